@@ -3,8 +3,10 @@
  * against the bytes that are left before anything is allocated. All failures are DecodeError.
  */
 import { HLC_STEPS_PER_MS, type Ballot } from '../domain/ballot.ts';
-import type { Epoch, NodeId } from '../domain/ids.ts';
+import type { Epoch } from '../domain/ids.ts';
 import { EPOCH_MAX } from '../domain/limits.ts';
+import { getU32, getU64 } from './bytes.ts';
+import { NODE_ID_BYTES, nodeIdAt } from './node-id-cache.ts';
 
 /** The bytes aren't what they should be. Callers catch exactly this. */
 export class DecodeError extends Error {
@@ -21,7 +23,7 @@ export class BinaryReader {
   constructor(buffer: Buffer, start = 0, end = buffer.length) {
     this.#buffer = buffer;
     this.#at = start;
-    this.#end = end;
+    this.#end = Math.min(end, buffer.length);
   }
 
   get remaining(): number {
@@ -36,7 +38,7 @@ export class BinaryReader {
   }
 
   u8(): number {
-    return this.#buffer.readUInt8(this.#take(1));
+    return this.#buffer[this.#take(1)] as number;
   }
 
   bool(): boolean {
@@ -50,14 +52,13 @@ export class BinaryReader {
   }
 
   u32(): number {
-    return this.#buffer.readUInt32BE(this.#take(4));
+    return getU32(this.#buffer, this.#take(4));
   }
 
   u64(): number {
-    const at = this.#take(8);
-    const high = this.#buffer.readUInt32BE(at);
-    if (high >= 2 ** 21) throw new DecodeError('integer above 2^53');
-    return high * 2 ** 32 + this.#buffer.readUInt32BE(at + 4);
+    const value = getU64(this.#buffer, this.#take(8));
+    if (value >= 2 ** 53) throw new DecodeError('integer above 2^53');
+    return value;
   }
 
   f64(): number {
@@ -84,9 +85,13 @@ export class BinaryReader {
   text(maxBytes = 0xffff): string {
     const length = this.u16();
     if (length > maxBytes) throw new DecodeError(`text of ${length} bytes, at most ${maxBytes} allowed`);
-    const bytes = this.raw(length);
+    const at = this.#take(length);
+    let bits = 0;
+    for (let i = at; i < at + length; i++) bits |= this.#buffer[i] as number;
+    const isAscii = bits < 0x80;
+    if (isAscii) return this.#buffer.toString('latin1', at, at + length);
     try {
-      return UTF8.decode(bytes);
+      return UTF8.decode(this.#buffer.subarray(at, at + length));
     } catch {
       throw new DecodeError('text is not UTF-8');
     }
@@ -96,7 +101,7 @@ export class BinaryReader {
     const epoch = this.epoch();
     const hlc = this.u64();
     if (hlc / HLC_STEPS_PER_MS > 8.64e15) throw new DecodeError('clock out of range');
-    return { epoch, hlc, nodeId: this.hex(16) as NodeId };
+    return { epoch, hlc, nodeId: nodeIdAt(this.#buffer, this.#take(NODE_ID_BYTES)) };
   }
 
   epoch(): Epoch {

@@ -3,6 +3,7 @@
  * Integers above 32 bits are safe integers in 8 bytes (the upper 11 bits are zero). One allocation in the usual case.
  */
 import type { Ballot } from '../domain/ballot.ts';
+import { setHex, setU32, setU64 } from './bytes.ts';
 
 export class BinaryWriter {
   #buffer: Buffer;
@@ -43,15 +44,16 @@ export class BinaryWriter {
   }
 
   u32(value: number): void {
+    if (value < 0 || value >= 2 ** 32) throw new RangeError(`${value} does not fit 4 bytes`);
     const at = this.#room(4);
-    this.#buffer.writeUInt32BE(value, at);
+    setU32(this.#buffer, at, value);
   }
 
   /** A safe non-negative integer in 8 bytes. */
   u64(value: number): void {
+    if (value < 0 || value >= 2 ** 64) throw new RangeError(`${value} does not fit 8 bytes`);
     const at = this.#room(8);
-    this.#buffer.writeUInt32BE(Math.floor(value / 2 ** 32), at);
-    this.#buffer.writeUInt32BE(value >>> 0, at + 4);
+    setU64(this.#buffer, at, value);
   }
 
   f64(value: number): void {
@@ -62,9 +64,11 @@ export class BinaryWriter {
   /** Hex digits as raw bytes; `byteCount` is fixed by the layout (16 for ids, 20 for keys, 32 for SHA-256). */
   hex(value: string, byteCount: number): void {
     const at = this.#room(byteCount);
-    const written = this.#buffer.write(value, at, byteCount, 'hex');
-    if (written !== byteCount || value.length !== byteCount * 2)
-      throw new RangeError(`not ${byteCount} bytes of hex: ${value}`);
+    setHex(this.#buffer, at, value, byteCount);
+  }
+
+  zeros(byteCount: number): void {
+    for (let at = this.#room(byteCount); at < this.#length; at++) this.#buffer[at] = 0;
   }
 
   /** Raw bytes without a length. */
@@ -85,7 +89,10 @@ export class BinaryWriter {
     if (bytes > 0xffff) throw new RangeError(`text of ${bytes} bytes is longer than 65535`);
     this.u16(bytes);
     const at = this.#room(bytes);
-    this.#buffer.write(value, at, bytes, 'utf8');
+    const buffer = this.#buffer;
+    const isAscii = bytes === value.length;
+    if (isAscii) for (let i = 0; i < bytes; i++) buffer[at + i] = value.charCodeAt(i);
+    else buffer.write(value, at, bytes, 'utf8');
   }
 
   ballot(value: Ballot): void {

@@ -21,7 +21,8 @@ export function ringKindOf(type: number): MessageKind | null {
 }
 
 const BY_TYPE: readonly (MessageEntry<PeerMessage> | undefined)[] = codecsByType();
-const HEADER_SPACE = Buffer.alloc(FRAME_HEADER_BYTES);
+/** Room for header and head of a usual ACCEPT. */
+const WRITER_BYTES = 512;
 
 /** What a decoder of peer frames allows, by type. */
 export const FRAME_LIMITS: readonly (FrameLimits | undefined)[] = BY_TYPE.map((codec, type) =>
@@ -43,8 +44,8 @@ export type EncodeOutcome =
 /** The message as a whole frame. */
 export function encodeMessage(message: PeerMessage, envelope: Envelope): EncodeOutcome {
   const codec = MESSAGES[message.kind] as unknown as MessageEntry<PeerMessage>;
-  const writer = new BinaryWriter();
-  writer.raw(HEADER_SPACE);
+  const writer = new BinaryWriter(WRITER_BYTES);
+  writer.zeros(FRAME_HEADER_BYTES);
   const body = codec.write(writer, message);
   const headed = writer.finish();
   const headBytes = headed.length - FRAME_HEADER_BYTES;
