@@ -9,10 +9,12 @@ RUN npm ci --ignore-scripts --omit=optional
 COPY tsconfig.json tsconfig.build.json ./
 COPY src src
 COPY console console
+# The image has its own Node, so it leaves out our optional packages. It keeps the binary for CRC32, which is optional too.
 RUN node_modules/.bin/tsc -p tsconfig.build.json \
   && node console/build.js \
   && find dist -name '*.tsbuildinfo' -delete \
-  && npm prune --ignore-scripts --omit=dev --omit=optional
+  && npm pkg delete optionalDependencies \
+  && npm prune --ignore-scripts --omit=dev
 
 FROM node:26-bookworm-slim${NODE_DIGEST:+@$NODE_DIGEST}
 ARG NODE_DIGEST

@@ -2,7 +2,7 @@
  * CRC32 (IEEE) of bytes that pass through several hands. A large body goes into a frame for each replica and into a
  * file, each with a checksum of its own around the same bytes: they are summed once and the rest is joined on.
  */
-import { crc32 } from 'node:zlib';
+import { crc32 } from './crc32.ts';
 
 /** Bytes from which remembering and joining cost less than summing again. */
 const LARGE_BYTES_MIN = 32 * 1024;

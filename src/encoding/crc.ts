@@ -3,7 +3,7 @@
  * the checksum of joined bytes out of those of its parts, for all three.
  * Source: [CRC catalogue] "CRC-32/ISCSI", "CRC-64/NVME".
  */
-import { crc32 } from 'node:zlib';
+import { crc32 } from './crc32.ts';
 
 export type CrcAlgorithm = 'CRC32' | 'CRC32C' | 'CRC64NVME';
 
@@ -23,10 +23,10 @@ export interface Crc {
 }
 
 export function createCrc(algorithm: CrcAlgorithm): Crc {
-  return algorithm === 'CRC32' ? new ZlibCrc32() : new TableCrc(algorithm);
+  return algorithm === 'CRC32' ? new IeeeCrc32() : new TableCrc(algorithm);
 }
 
-class ZlibCrc32 implements Crc {
+class IeeeCrc32 implements Crc {
   #sum = 0;
 
   update(bytes: Uint8Array): void {

@@ -78,6 +78,7 @@ const PACKAGE_HOME: ReadonlyMap<string, string> = new Map([
   ['express', 'gateway'],
   ['sax', 'gateway'],
   ['busboy', 'gateway'],
+  ['@node-rs/crc32', 'encoding'],
   ['prom-client', 'metrics'],
   ['@kubernetes/client-node', 'kubernetes'],
 ]);

@@ -11,7 +11,7 @@
  * client wrote. Integers are big-endian, CRCs are CRC32 (IEEE).
  * Source: protocol#body-files.
  */
-import { crc32 } from 'node:zlib';
+import { crc32 } from '../../encoding/crc32.ts';
 import type { BodyId } from '../../domain/ids.ts';
 import { isIdText } from '../../domain/ids.ts';
 import { BinaryReader } from '../../encoding/binary-reader.ts';

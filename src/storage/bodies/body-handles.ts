@@ -83,7 +83,8 @@ export class BodyHandles {
         this.#forget(bodyId, handle);
         return { kind: 'corrupt' };
       }
-      return { kind: 'read', bytes: bytes.subarray(offset - from, end - from), size };
+      // The same Buffer where possible: its checksum is remembered.
+      return { kind: 'read', bytes: end - offset === wanted ? bytes : bytes.subarray(offset - from, end - from), size };
     } catch (error) {
       this.#forget(bodyId, handle);
       throw error;

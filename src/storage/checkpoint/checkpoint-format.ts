@@ -23,7 +23,7 @@
  * are CRC32, salted like the log's; a block is at most BLOCK_BYTES_MAX long. Integers are big-endian.
  * Source: protocol#checkpoints.
  */
-import { crc32 } from 'node:zlib';
+import { crc32 } from '../../encoding/crc32.ts';
 import { BinaryReader } from '../../encoding/binary-reader.ts';
 import { BinaryWriter } from '../../encoding/binary-writer.ts';
 

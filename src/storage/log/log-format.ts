@@ -16,8 +16,9 @@
  * no second CRC over a batch, for its records cover every byte. Integers are big-endian, CRCs are CRC32 (IEEE).
  * Source: protocol#log, R16.
  */
-import { crc32 } from 'node:zlib';
+import { crc32 } from '../../encoding/crc32.ts';
 import { BinaryWriter } from '../../encoding/binary-writer.ts';
+import { getU64 } from '../../encoding/bytes.ts';
 
 export const LOG_FORMAT_VERSION = 1;
 export const SEGMENT_HEADER_BYTES = 64;
@@ -90,8 +91,8 @@ export function parseSegmentHeader(bytes: Buffer, salt: Buffer): SegmentHeaderOu
     header: {
       number: bytes.readUInt32BE(16),
       keyBits: bytes.readUInt32BE(20),
-      position: readU64(bytes, 24),
-      sequence: readU64(bytes, 32),
+      position: getU64(bytes, 24),
+      sequence: getU64(bytes, 32),
       nodeId: bytes.toString('hex', 40, 56),
     },
   };
@@ -118,9 +119,9 @@ export function parseBatchHeader(bytes: Buffer, at: number, salt: Buffer): Batch
   return {
     segment: bytes.readUInt32BE(at + 8),
     count: bytes.readUInt32BE(at + 12),
-    sequence: readU64(bytes, at + 16),
-    position: readU64(bytes, at + 24),
-    durablePosition: readU64(bytes, at + 32),
+    sequence: getU64(bytes, at + 16),
+    position: getU64(bytes, at + 24),
+    durablePosition: getU64(bytes, at + 32),
     payloadBytes: bytes.readUInt32BE(at + 40),
   };
 }
@@ -144,8 +145,4 @@ export function recordCrc(record: Buffer): number {
 function patchU64(writer: BinaryWriter, at: number, value: number): void {
   writer.patchU32(at, Math.floor(value / 2 ** 32));
   writer.patchU32(at + 4, value >>> 0);
-}
-
-function readU64(bytes: Buffer, at: number): number {
-  return bytes.readUInt32BE(at) * 2 ** 32 + bytes.readUInt32BE(at + 4);
 }

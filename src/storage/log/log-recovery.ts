@@ -21,7 +21,7 @@
  * the repeated part in windows. Source: protocol#damaged-starts; [ProtocolAware18] "Crash-corruption disentanglement";
  * [FsyncFailures] "Can applications recover from fsync failures?".
  */
-import { crc32 } from 'node:zlib';
+import { crc32 } from '../../encoding/crc32.ts';
 import { must } from '../../domain/assert.ts';
 import { BinaryReader, DecodeError } from '../../encoding/binary-reader.ts';
 import type { Disk, DiskFile } from '../../ports/disk.ts';

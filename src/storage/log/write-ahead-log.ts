@@ -13,7 +13,7 @@
  * to anyone.
  * Source: protocol#log; [FsyncFailures] "Can applications recover from fsync failures?".
  */
-import { crc32 } from 'node:zlib';
+import { crc32 } from '../../encoding/crc32.ts';
 import { assert } from '../../domain/assert.ts';
 import { DhtError } from '../../domain/error-catalogue.ts';
 import type { ObjectKey } from '../../domain/ring-position.ts';
@@ -100,8 +100,8 @@ const WRITER_KEPT_BYTES_MAX = 16 * 1024 * 1024;
 const ZEROED_PART = 64;
 /** Part of the zeroed bytes up to which a batch is small. */
 const SMALL_BATCH_PART = 8;
+const DONE = Promise.resolve();
 const NOTHING = Buffer.alloc(0);
-const EMPTY_BATCH_HEADER = Buffer.alloc(BATCH_HEADER_BYTES);
 
 export class WriteAheadLog {
   readonly #deps: LogDeps;
@@ -202,9 +202,9 @@ export class WriteAheadLog {
     }
   }
 
-  /** The bytes of the record that was appended last, until the next one. */
-  justAppended({ recordAt, recordBytes }: Appended): Buffer {
-    return this.#filling.writer.view(recordAt - this.#filling.position).subarray(0, recordBytes);
+  /** The bytes of the record that was appended last, without a body, until the next one. */
+  justAppended({ recordAt }: Appended): Buffer {
+    return this.#filling.writer.view(recordAt - this.#filling.position);
   }
 
   /** Resolves when everything appended so far is durable. */
@@ -215,7 +215,7 @@ export class WriteAheadLog {
       this.#flushing ??= this.#flush();
       return this.#filling.done;
     }
-    return this.#writing?.done ?? Promise.resolve();
+    return this.#writing?.done ?? DONE;
   }
 
   /** Everything appended so far may wait for the next commit, unless that is too much. */
@@ -227,7 +227,7 @@ export class WriteAheadLog {
   settled(key: ObjectKey): Promise<void> {
     if (this.#failure !== null) return Promise.reject(this.#failure);
     if (changes(this.#filling, key)) return this.commit();
-    return this.#writing !== null && changes(this.#writing, key) ? this.#writing.done : Promise.resolve();
+    return this.#writing !== null && changes(this.#writing, key) ? this.#writing.done : DONE;
   }
 
   /** Whether `settled` would resolve at once. */
@@ -366,7 +366,7 @@ function changes(batch: Batch, key: ObjectKey): boolean {
 
 function newBatch(writer: BinaryWriter, position: number, sequence: number): Batch {
   writer.rewind(0);
-  writer.raw(EMPTY_BATCH_HEADER);
+  writer.zeros(BATCH_HEADER_BYTES);
   const { promise, resolve, reject } = Promise.withResolvers<undefined>();
   // A change that nobody waits for must not end the process by itself: a failure reaches it through onFailure.
   promise.catch(() => undefined);
