@@ -44,6 +44,14 @@ describe('the cache of what is in the log', () => {
     expect(heldOf(cache, 57)).toEqual([47, 48, 49, 50, 51, 52, 53, 54, 55, 56]);
   });
 
+  test.each([300, 4096, 2 ** 20])('keeps nearly all of what fits when positions lie %d apart', (distance) => {
+    const count = 2000;
+    const cache = new LogCache(count * 400);
+    const positions = Array.from({ length: count }, (_, i) => 2 ** 40 + i * distance);
+    for (const position of positions) cache.put(position, bodyOf(1, 400));
+    expect(positions.filter((position) => cache.view(position) !== null).length).toBeGreaterThan(0.9 * count);
+  });
+
   test('gives a part of a body, in bytes that nothing changes any more', () => {
     const cache = new LogCache(BYTES);
     cache.put(1, Buffer.from('hello world'));
