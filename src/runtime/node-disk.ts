@@ -65,27 +65,27 @@ class NodeDiskFile implements DiskFile {
   }
 
   async write(position: number, chunks: readonly Uint8Array[]): Promise<void> {
-    const [first] = chunks;
-    const fitsDirect = first !== undefined && chunks.length === 1 && position % PAGE_BYTES === 0 && fillsPages(first);
-    if (fitsDirect && (await this.#writeDirectly(position, first))) return;
-    await despiteShortage(() => writeAll(this.#handle, position, chunks));
+    const odd = position % PAGE_BYTES === 0 ? chunks.findIndex((chunk) => !fillsPages(chunk)) : 0;
+    const written = odd === 0 ? 0 : await this.#writeDirectly(position, odd < 0 ? chunks : chunks.slice(0, odd));
+    const rest = withoutFirstBytes(chunks, written);
+    if (rest.length > 0) await despiteShortage(() => writeAll(this.#handle, position + written, rest));
   }
 
   /**
-   * Without a copy to the system's cache, which costs more than all else that happens to a large body. False: not, or
-   * not all of it, was written.
+   * Without a copy to the system's cache, which costs more than all else that happens to a large body. Returns how
+   * many bytes were written.
    */
-  async #writeDirectly(position: number, bytes: Uint8Array): Promise<boolean> {
+  async #writeDirectly(position: number, chunks: readonly Uint8Array[]): Promise<number> {
     const direct = await (this.#direct ??= openDirectly(this.#path));
-    if (direct === null) return false;
-    const written = await direct.write(bytes, 0, bytes.length, position).catch(() => null);
-    if (written?.bytesWritten === bytes.length) return true;
+    if (direct === null) return 0;
+    const written = await direct.writev(chunks, position).catch(() => null);
+    if (written !== null) return written.bytesWritten;
     // The volume can't do it after all. If something else is wrong, the ordinary write that follows says what.
     this.#direct = direct.close().then(
       () => null,
       () => null,
     );
-    return false;
+    return 0;
   }
 
   /** One call at a time. */

@@ -19,8 +19,9 @@ test.each([tmpdir(), '/dev/shm'])(
       const tail = randomFillSync(Buffer.alloc(1001));
       const expected = Buffer.concat([...chunks, tail]);
       await Promise.all([
-        ...chunks.map((chunk, i) => file.write(i * CHUNK_BYTES, [chunk])),
-        file.write(chunks.length * CHUNK_BYTES, [tail]),
+        file.write(0, chunks.slice(0, 1)),
+        file.write(CHUNK_BYTES, chunks.slice(1, 5)),
+        file.write(5 * CHUNK_BYTES, [...chunks.slice(5), tail]),
       ]);
       await file.sync();
       chunks.forEach(freeBody);

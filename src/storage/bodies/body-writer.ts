@@ -1,7 +1,10 @@
 /**
  * Writes one large body into `staging/`, and makes it a body file when all of it is there and is what was announced.
  *
- * A chunk is hashed while the disk takes it. Now and then the file is synced in the background, which bounds both what
+ * One write is under way at a time, and the chunks that come meanwhile go together in the next: a file that grows takes
+ * its writes one by one anyway.
+ *
+ * Now and then the file is synced in the background, which bounds both what
  * the last sync has to write and the dirty memory of the machine; then the checksums of its chunks go to a file beside
  * it. A later attempt reads both, keeps what agrees, and goes on behind it: checksums that got lost only cost bytes
  * read again.
@@ -12,7 +15,7 @@
  * so a full disk is neither. Source: protocol#large-bodies, protocol#body-files, R6.
  */
 import { createHash, type Hash } from 'node:crypto';
-import { crc32 } from 'node:zlib';
+import { crc32 } from '../../encoding/crc32.ts';
 import { DhtError } from '../../domain/error-catalogue.ts';
 import type { BodyId } from '../../domain/ids.ts';
 import { BinaryWriter } from '../../encoding/binary-writer.ts';
@@ -47,6 +50,11 @@ export interface BodyFileWriterOptions {
 /** Chunks after which the file is synced while it grows: 16 MiB. Fewer: more syncs; more: more to write at the end. */
 const SYNC_CHUNKS = 64;
 
+interface GatheredWrite {
+  readonly chunks: Buffer[];
+  readonly done: Promise<void>;
+}
+
 export class BodyFileWriter implements BodyWriter {
   readonly #deps: BodyFileWriterDeps;
   readonly #options: BodyFileWriterOptions;
@@ -59,6 +67,8 @@ export class BodyFileWriter implements BodyWriter {
   /** Up to where the file was synced, or is being. */
   #syncedTo = 0;
   #writing: Promise<unknown> = Promise.resolve();
+  /** The write that hasn't begun yet. */
+  #next: GatheredWrite | null = null;
   #syncing: Promise<void> = Promise.resolve();
   #failure: DhtError | null = null;
   #finishing: Promise<'held' | 'mismatch'> | null = null;
@@ -98,14 +108,11 @@ export class BodyFileWriter implements BodyWriter {
   async append(bytes: Buffer): Promise<void> {
     this.#throwFailure();
     this.#assertOpen();
-    const before = this.#writing;
-    const written = this.#file.write(this.#length, [bytes]);
-    // Without its value: that would hold the one before, and so on back to the first chunk.
-    this.#writing = Promise.allSettled([before, written]).then(() => undefined);
+    const { chunks, done } = (this.#next ??= this.#nextWrite(this.#length));
+    chunks.push(bytes);
     this.#note(bytes);
     try {
-      await written;
-      await before;
+      await done;
       this.#throwFailure();
       const isMuchUnsynced = this.#length - this.#syncedTo >= SYNC_CHUNKS * this.#options.chunkBytes;
       // `finish` syncs everything itself, and has waited for the syncs before.
@@ -113,6 +120,16 @@ export class BodyFileWriter implements BodyWriter {
     } catch (error) {
       throw this.#fail(error);
     }
+  }
+
+  #nextWrite(position: number): GatheredWrite {
+    const chunks: Buffer[] = [];
+    const done = this.#writing.then(() => {
+      this.#next = null;
+      return this.#file.write(position, chunks);
+    });
+    this.#writing = done.catch((error: unknown) => void this.#fail(error));
+    return { chunks, done };
   }
 
   async finish(expected: { readonly size: number; readonly sha256: string }): Promise<'held' | 'mismatch'> {

@@ -839,3 +839,39 @@ describe('rot', () => {
     expect(damages).toEqual([]);
   });
 });
+
+describe('chunks that come while the disk writes', () => {
+  /** Appends one chunk, and three more while the write of the first is under way and then ends so. */
+  async function appendBehind(first: () => Promise<void>): Promise<{ writes: number[]; ends: string[] }> {
+    const disk = testSimDisk('gathered').boot();
+    const store = await opened(disk, OPTIONS);
+    const writes: number[] = [];
+    const { promise: held, resolve: goOn } = Promise.withResolvers<void>();
+    const open = disk.open.bind(disk);
+    disk.open = async (path, mode) => {
+      const file = await open(path, mode);
+      const write = file.write.bind(file);
+      file.write = async (position, chunks) => {
+        if (writes.push(chunks.length) === 1) await held.then(first);
+        await write(position, chunks);
+      };
+      return file;
+    };
+    const writer = await writerOf(store, 1);
+    const appended = [writer.append(bytesOf(0, CHUNK))];
+    await settle();
+    appended.push(...[1, 2, 3].map((n) => writer.append(bytesOf(n, CHUNK))));
+    goOn();
+    return { writes, ends: (await Promise.allSettled(appended)).map(({ status }) => status) };
+  }
+
+  test('go together in the next write', async () => {
+    const { writes, ends } = await appendBehind(() => Promise.resolve());
+    expect([writes, ends]).toEqual([[1, 3], Array(4).fill('fulfilled')]);
+  });
+
+  test('are not acknowledged when the write before them fails', async () => {
+    const { ends } = await appendBehind(() => Promise.reject(Object.assign(new Error('broken'), { code: 'EIO' })));
+    expect(ends).toEqual(Array(4).fill('rejected'));
+  });
+});
