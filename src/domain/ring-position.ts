@@ -10,9 +10,12 @@ export type Position = Brand<number, 'Position'>;
 export const KEY_BITS_MIN = 8;
 export const KEY_BITS_MAX = 48;
 
+/** Every request needs them several times, and `**` calls into the C library. */
+const POWERS_OF_TWO = Array.from({ length: KEY_BITS_MAX + 1 }, (_, bits) => 2 ** bits);
+
 /** N = 2^M. */
 export function ringSize(keyBits: number): number {
-  return 2 ** keyBits;
+  return POWERS_OF_TWO[keyBits] ?? 2 ** keyBits;
 }
 
 /** Whether `x` lies in the arc (from, to], clockwise; from === to is the whole ring. */
@@ -46,5 +49,16 @@ export function alignedPosition(position: number, keyBits: number): number {
 
 /** The ring position inside an ObjectKey. */
 export function positionOfKey(key: ObjectKey, keyBits: number): Position {
-  return Math.floor(parseInt(key.slice(0, 12), 16) / 2 ** (KEY_BITS_MAX - keyBits)) as Position;
+  return Math.floor(hexNumber(key, 0, 12) / ringSize(KEY_BITS_MAX - keyBits)) as Position;
+}
+
+/** The number in the lower-case hex digits [from, to) of the text; at most 13 of them. */
+export function hexNumber(text: string, from: number, to: number): number {
+  let number = 0;
+  for (let i = from; i < to; i++) {
+    const code = text.charCodeAt(i);
+    // "0" is 0x30, "a" is 0x61.
+    number = number * 16 + (code & 0xf) + 9 * (code >>> 6);
+  }
+  return number;
 }

@@ -50,6 +50,7 @@ export class SlotMap<T extends object> {
 
   /** All, the oldest first. */
   values(): readonly T[] {
+    if (this.#size === 0) return [];
     const slots = [...this.#items.keys()].filter((slot) => this.#items[slot] !== undefined);
     return slots
       .sort((a, b) => (this.#numbers[a] ?? 0) - (this.#numbers[b] ?? 0))

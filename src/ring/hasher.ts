@@ -43,16 +43,14 @@ interface Located {
   readonly position: Position;
 }
 
-/**
- * Names that came lately, because an operation needs its key several times. A name's place follows from its length and
- * its last characters: in a Map, V8 would have to hash each name, which is new memory with each request.
- */
-const recent: (Located | undefined)[] = Array.from({ length: 1024 }, () => undefined);
+const SLOT_BITS = 10;
+/** Names that came lately, because an operation needs its key several times. A name has one slot, by a cheap hash. */
+const recent: (Located | undefined)[] = Array.from({ length: 2 ** SLOT_BITS }, () => undefined);
 
 function located(name: string, keyBits: number): Located {
-  const { length } = name;
-  const tail = (name.charCodeAt(length - 1) * 31 + name.charCodeAt(length - 2)) * 31 + name.charCodeAt(length - 3);
-  const slot = (tail + length) & (recent.length - 1);
+  let mixed = 0;
+  for (let i = 0; i < name.length; i++) mixed = Math.imul(mixed ^ name.charCodeAt(i), 0x9e3779b1);
+  const slot = mixed >>> (32 - SLOT_BITS);
   const found = recent[slot];
   if (found?.name === name && found.keyBits === keyBits) return found;
   const key = keyOfName(name, keyBits);

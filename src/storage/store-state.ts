@@ -22,9 +22,9 @@ import {
 import { WatermarkMap } from './index/watermark-map.ts';
 import { addDigest, digestOf, DIGEST_WORDS, PAGE_BUCKETS, PAGE_COUNT } from './index/hash-tree.ts';
 import { visitStretches } from './index/hash-stretches.ts';
-import { namesOf, NOTHING_ACCEPTED, visitPlaces, type IndexEntry } from './index/entry-format.ts';
+import { namesOf, visitPlaces, type IndexEntry } from './index/entry-format.ts';
 import { KeyIndex } from './index/key-index.ts';
-import { keyOfName } from '../ring/hasher.ts';
+import { keyOfName, objectKey } from '../ring/hasher.ts';
 import type { Appended } from './log/write-ahead-log.ts';
 import { BODY_IN_FILE } from './log/log-format.ts';
 import type { LogRecord } from './log/log-record.ts';
@@ -383,20 +383,18 @@ export class StoreState {
 
   #accept(record: LogRecord & { kind: 'accept' }, at: Appended): void {
     const { key, ballot: accepted, bodyAt, record: value } = record;
-    const place = {
-      ...NOTHING_ACCEPTED,
+    const body = value.kind === 'object' ? value.body : null;
+    const before = this.index.setAccepted(key, {
       accepted,
       version: value.version,
       kind: value.kind,
       recordAt: at.recordAt,
       recordBytes: at.recordBytes,
-    };
-    const body = value.kind === 'object' ? value.body : null;
-    const before = this.index.setAccepted(
-      key,
-      body === null ? place : { ...place, bodyAt, bodyId: body.bodyId, size: body.size },
-    );
-    if (!before.wasAccepted) this.names.add(record.name, key);
+      bodyAt: body === null ? 0 : bodyAt,
+      bodyId: body?.bodyId ?? null,
+      size: body?.size ?? 0,
+    });
+    if (!before.wasAccepted) this.names.add(record.name, key, objectKey(record.name, this.#keyBits));
     if (before.fileBodyId !== null && before.fileBodyId !== body?.bodyId) this.#unnamed.add(before.fileBodyId);
     if (body !== null && bodyAt !== 0) this.#staged.delete(body.bodyId);
   }

@@ -1,11 +1,7 @@
-/**
- * One value for each of the 65,536 buckets, in two levels of 256 so that an almost empty store stays small. The bucket
- * of a key is its top 16 bits: an arc of the ring is a run of buckets, and scans skip what isn't there.
- */
-import { alignedPosition, ringSize, type ObjectKey, type RingArc } from '../../domain/ring-position.ts';
+/** The 65,536 buckets of the index. The bucket of a key is its top 16 bits: an arc of the ring is a run of buckets. */
+import { alignedPosition, hexNumber, ringSize, type ObjectKey, type RingArc } from '../../domain/ring-position.ts';
 
 export const BUCKET_COUNT = 65_536;
-const PAGE_BUCKETS = 256;
 /** Bits of a key's position below its bucket. */
 const BITS_BELOW_BUCKET = 32;
 
@@ -13,42 +9,6 @@ const BITS_BELOW_BUCKET = 32;
 export interface Span {
   readonly first: number;
   readonly last: number;
-}
-
-interface Page<T> {
-  readonly values: (T | null)[];
-  /** How many there are. */
-  used: number;
-}
-
-export class BucketTable<T> {
-  readonly #pages: (Page<T> | null)[] = [];
-
-  get(bucket: number): T | null {
-    return this.#pages[bucket >>> 8]?.values[bucket & 255] ?? null;
-  }
-
-  set(bucket: number, value: T | null): void {
-    const page = (this.#pages[bucket >>> 8] ??= { values: new Array<T | null>(PAGE_BUCKETS).fill(null), used: 0 });
-    page.used += Number(value !== null) - Number((page.values[bucket & 255] ?? null) !== null);
-    page.values[bucket & 255] = value;
-    if (page.used === 0) this.#pages[bucket >>> 8] = null;
-  }
-
-  /** The first bucket from `bucket` on, and before `end`, that has a value; `end` when there is none. */
-  nextFrom(bucket: number, end = BUCKET_COUNT): number {
-    let at = bucket;
-    while (at < end) {
-      const page = this.#pages[at >>> 8] ?? null;
-      if (page === null) {
-        at = ((at >>> 8) + 1) * PAGE_BUCKETS;
-        continue;
-      }
-      if ((page.values[at & 255] ?? null) !== null) return at;
-      at++;
-    }
-    return end;
-  }
 }
 
 /** The aligned 48-bit positions of an arc, clockwise from its beginning: two spans when it wraps over 0. */
@@ -71,7 +31,7 @@ export function bucketOfAligned(position: number): number {
 }
 
 export function bucketOfKey(key: ObjectKey): number {
-  return parseInt(key.slice(0, 4), 16);
+  return hexNumber(key, 0, 4);
 }
 
 /** Buckets that the arc touches. */

@@ -14,6 +14,7 @@ import { must } from '../../domain/assert.ts';
 import { equalBallots, ZERO_BALLOT, type Ballot } from '../../domain/ballot.ts';
 import type { BodyId } from '../../domain/ids.ts';
 import type { ObjectKey } from '../../domain/ring-position.ts';
+import { setHex } from '../../encoding/bytes.ts';
 import { BODY_IN_FILE } from '../log/log-format.ts';
 import type { NodeIdTable } from './node-id-table.ts';
 
@@ -100,8 +101,8 @@ export function writeEntry(form: EntryForm, bytes: Buffer, at: number, entry: In
   const { recordAt, recordBytes, bodyAt, bodyId, size } = entry;
   writeBallot(bytes, at + form.accepted, entry.accepted, nodeIds);
   bytes.writeUIntBE(recordAt, at + form.recordAt, 6);
-  if (bodyId === null) bytes.fill(0, at + form.bodyId, at + form.bodyId + BODY_ID_BYTES);
-  else bytes.write(bodyId, at + form.bodyId, BODY_ID_BYTES, 'hex');
+  if (bodyId === null) for (let i = 0; i < BODY_ID_BYTES; i++) bytes[at + form.bodyId + i] = 0;
+  else setHex(bytes, at + form.bodyId, bodyId, BODY_ID_BYTES);
   bytes[at + form.kind] = KINDS.indexOf(entry.kind) | (bodyId === null ? 0 : HAS_BODY_ID);
   if (form === COMPACT) {
     bytes.writeUInt16BE(recordBytes, at + COMPACT_RECORD_BYTES);

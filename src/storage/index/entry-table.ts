@@ -9,20 +9,15 @@
  * An entry begins with its key, without the bucket. Its *place* is a number that holds until the next change.
  * Cost: O(log entries of the bucket) to find; to add or remove, a move of what lies behind it in the bucket.
  */
-import { must } from '../../domain/assert.ts';
-import { BucketTable } from './bucket-table.ts';
+import { assert } from '../../domain/assert.ts';
+import { getU32 } from '../../encoding/bytes.ts';
+import { BucketPages } from './bucket-pages.ts';
 import { KEY_REST_BYTES, type EntryForm } from './entry-format.ts';
 
-/** Pages of a slab: 2^8. */
-const SLAB_SHIFT = 8;
+/** Pages of a slab: 2^9. */
+const SLAB_SHIFT = 9;
 /** Bytes of a key before what an entry has of it. */
 const BUCKET_BYTES = 2;
-
-interface Bucket {
-  /** Numbers of its pages. All but the last are full. */
-  pages: number[];
-  count: number;
-}
 
 export class EntryTable {
   readonly form: EntryForm;
@@ -30,7 +25,7 @@ export class EntryTable {
   readonly #shift: number;
   readonly #inPage: number;
   readonly #inSlab: number;
-  readonly #buckets = new BucketTable<Bucket>();
+  readonly #buckets = new BucketPages();
   readonly #slabs: Buffer[] = [];
   readonly #freePages: number[] = [];
   #pages = 0;
@@ -58,34 +53,35 @@ export class EntryTable {
 
   /** The place of the key (20 bytes); -1: it isn't here. */
   find(key: Buffer): number {
-    const bucket = this.#buckets.get(key.readUInt16BE(0));
-    const slot = bucket === null ? -1 : this.#search(bucket, key);
-    return bucket === null || slot < 0 ? -1 : this.#placeOf(bucket, slot);
+    const bucket = key.readUInt16BE(0);
+    const slot = this.#search(bucket, key);
+    return slot < 0 ? -1 : this.#placeOf(bucket, slot);
   }
 
   /** Makes room for a key that isn't here, and writes the key. Returns the place. */
   add(key: Buffer): number {
-    const number = key.readUInt16BE(0);
-    let bucket = this.#buckets.get(number);
-    if (bucket === null) this.#buckets.set(number, (bucket = { pages: [], count: 0 }));
+    const bucket = key.readUInt16BE(0);
+    const count = this.countOf(bucket);
     const slot = ~this.#search(bucket, key);
-    if (bucket.count === bucket.pages.length << this.#shift) bucket.pages.push(this.#takePage());
-    this.#move(bucket, slot, 1);
-    bucket.count++;
+    if ((count & this.#inPage) === 0) this.#buckets.setPages(bucket, count >>> this.#shift, [this.#takePage()]);
+    if (slot < count) this.#move(bucket, slot, 1);
+    this.#buckets.addCount(bucket, 1);
     const place = this.#placeOf(bucket, slot);
-    key.copy(this.bytesOf(place), this.offsetOf(place), BUCKET_BYTES);
+    const bytes = this.bytesOf(place);
+    const at = this.offsetOf(place);
+    for (let i = 0; i < KEY_REST_BYTES; i++) bytes[at + i] = key[BUCKET_BYTES + i] as number;
     return place;
   }
 
   /** The key is here. */
   remove(key: Buffer): void {
-    const number = key.readUInt16BE(0);
-    const bucket = must(this.#buckets.get(number), 'bucket of a key');
+    const bucket = key.readUInt16BE(0);
     const slot = this.#search(bucket, key);
-    bucket.count--;
-    this.#move(bucket, slot, -1);
-    if ((bucket.count & this.#inPage) === 0) this.#freePages.push(must(bucket.pages.pop(), 'last page'));
-    if (bucket.count === 0) this.#buckets.set(number, null);
+    assert(slot >= 0, 'a key that is removed is here');
+    this.#buckets.addCount(bucket, -1);
+    const count = this.countOf(bucket);
+    if (slot < count) this.#move(bucket, slot, -1);
+    if ((count & this.#inPage) === 0) this.#freePages.push(this.#buckets.page(bucket, count >>> this.#shift));
   }
 
   /** The first bucket from `bucket` on, and before `end`, that has entries; `end` when there is none. */
@@ -94,37 +90,35 @@ export class EntryTable {
   }
 
   countOf(bucket: number): number {
-    return this.#buckets.get(bucket)?.count ?? 0;
+    return this.#buckets.countOf(bucket);
   }
 
   /** The place of an entry by its number in the bucket; -1: there are fewer. */
-  placeIn(number: number, slot: number): number {
-    const bucket = this.#buckets.get(number);
-    return bucket === null || slot >= bucket.count ? -1 : this.#placeOf(bucket, slot);
+  placeIn(bucket: number, slot: number): number {
+    return slot >= this.countOf(bucket) ? -1 : this.#placeOf(bucket, slot);
   }
 
   /** How many entries of its bucket are below the key. */
   countBelow(key: Buffer): number {
-    const bucket = this.#buckets.get(key.readUInt16BE(0));
-    const slot = bucket === null ? 0 : this.#search(bucket, key);
+    const slot = this.#search(key.readUInt16BE(0), key);
     return slot < 0 ? ~slot : slot;
   }
 
   /** Copies the entries of a bucket to `at`; returns where they end. */
-  copyBucket(number: number, into: Buffer, at: number): number {
-    const bucket = this.#buckets.get(number);
+  copyBucket(bucket: number, into: Buffer, at: number): number {
+    const count = this.countOf(bucket);
     let end = at;
-    for (let slot = 0; bucket !== null && slot < bucket.count; slot += this.#inPage + 1) {
+    for (let slot = 0; slot < count; slot += this.#inPage + 1) {
       const place = this.#placeOf(bucket, slot);
       const from = this.offsetOf(place);
-      const bytes = Math.min(this.#pageBytes, (bucket.count - slot) * this.form.bytes);
+      const bytes = Math.min(this.#pageBytes, (count - slot) * this.form.bytes);
       end += this.bytesOf(place).copy(into, end, from, from + bytes);
     }
     return end;
   }
 
   /** Takes over the sorted entries of a bucket that has none yet; copies them. */
-  load(number: number, entries: Buffer): void {
+  load(bucket: number, entries: Buffer): void {
     if (entries.length === 0) return;
     const pages = new Array<number>(Math.ceil(entries.length / this.#pageBytes));
     for (let i = 0, from = 0; i < pages.length; i++, from += this.#pageBytes) {
@@ -133,28 +127,29 @@ export class EntryTable {
       pages[i] = page;
       entries.copy(this.bytesOf(place), this.offsetOf(place), from, from + this.#pageBytes);
     }
-    this.#buckets.set(number, { pages, count: entries.length / this.form.bytes });
+    this.#buckets.setPages(bucket, 0, pages);
+    this.#buckets.addCount(bucket, entries.length / this.form.bytes);
   }
 
   get #pageBytes(): number {
     return this.form.bytes << this.#shift;
   }
 
-  #placeOf(bucket: Bucket, slot: number): number {
-    return ((bucket.pages[slot >>> this.#shift] as number) << this.#shift) | (slot & this.#inPage);
+  #placeOf(bucket: number, slot: number): number {
+    return (this.#buckets.page(bucket, slot >>> this.#shift) << this.#shift) | (slot & this.#inPage);
   }
 
   /** Slot of the key, or the complement of the slot where it belongs. */
-  #search(bucket: Bucket, key: Buffer): number {
-    const head = key.readUInt32BE(BUCKET_BYTES);
+  #search(bucket: number, key: Buffer): number {
+    const head = getU32(key, BUCKET_BYTES);
     let low = 0;
-    let high = bucket.count;
+    let high = this.countOf(bucket);
     while (low < high) {
       const middle = (low + high) >>> 1;
       const place = this.#placeOf(bucket, middle);
       const bytes = this.bytesOf(place);
       const at = this.offsetOf(place);
-      const order = bytes.readUInt32BE(at) - head || compareRest(bytes, at, key);
+      const order = getU32(bytes, at) - head || compareRest(bytes, at, key);
       if (order === 0) return middle;
       if (order < 0) low = middle + 1;
       else high = middle;
@@ -163,10 +158,10 @@ export class EntryTable {
   }
 
   /** Moves the entries from `slot` on up by one, or, over the one at `slot`, down by one. */
-  #move(bucket: Bucket, slot: number, by: 1 | -1): void {
+  #move(bucket: number, slot: number, by: 1 | -1): void {
     const entryBytes = this.form.bytes;
     const first = slot >>> this.#shift;
-    const last = bucket.count >>> this.#shift;
+    const last = this.countOf(bucket) >>> this.#shift;
     for (let i = by === 1 ? last : first; i >= first && i <= last; i -= by) {
       const place = this.#placeOf(bucket, i << this.#shift);
       const bytes = this.bytesOf(place);

@@ -11,6 +11,7 @@
 import type { Ballot } from '../../domain/ballot.ts';
 import type { BodyId, NodeId } from '../../domain/ids.ts';
 import type { ObjectKey } from '../../domain/ring-position.ts';
+import { setHex } from '../../encoding/bytes.ts';
 import { BODY_IN_FILE } from '../log/log-format.ts';
 import { BUCKET_COUNT, bucketOfAligned, type Span } from './bucket-table.ts';
 import {
@@ -44,28 +45,32 @@ export interface Replaced {
 const NOTHING_REPLACED: Replaced = { wasAccepted: false, fileBodyId: null };
 
 const KEY_BYTES = 20;
-/** Compact entries come in pages of 8, full ones, which are few, in pages of 4. */
-const COMPACT_PAGE_SHIFT = 3;
-const FULL_PAGE_SHIFT = 2;
+/** Entries come in pages of 4. A page for each bucket is 16 MiB, and 200,000 names touch nearly all of them. */
+const PAGE_SHIFT = 2;
 
 /** An entry in memory; holds until the next change. */
 interface Found {
   readonly table: EntryTable;
   readonly bytes: Buffer;
   readonly at: number;
+  /** Null: it wasn't read yet. */
+  entry: IndexEntry | null;
 }
 
 export class KeyIndex {
   /** Digests of what is accepted, always those of the entries. */
   readonly tree = new HashTree();
-  readonly #compact = new EntryTable(COMPACT, COMPACT_PAGE_SHIFT);
-  readonly #full = new EntryTable(FULL, FULL_PAGE_SHIFT);
+  readonly #compact = new EntryTable(COMPACT, PAGE_SHIFT);
+  readonly #full = new EntryTable(FULL, PAGE_SHIFT);
   readonly #nodeIds = new NodeIdTable();
   /** Node ids by number, as words of a digest. */
   readonly #nodeWords: Uint32Array[] = [];
   readonly #digest = new Uint32Array(DIGEST_WORDS);
   /** The key looked for. */
   readonly #wanted = Buffer.alloc(KEY_BYTES);
+  /** The key in `#wanted` and its entry, until either changes: a request asks for one key several times in a row. */
+  #lastKey: ObjectKey | null = null;
+  #lastFound: Found | null = null;
   /** What `entriesOf` hands out. */
   #copied = Buffer.alloc(0);
   #registers = 0;
@@ -103,14 +108,14 @@ export class KeyIndex {
 
   setPromised(key: ObjectKey, promised: Ballot): void {
     const found = this.#locate(key);
-    this.#put(found, { ...(this.#read(found) ?? NOTHING_ACCEPTED), promised });
+    this.#put(found, withPromise(this.#read(found) ?? NOTHING_ACCEPTED, promised));
   }
 
   /** Sets promised = accepted and what is accepted; returns what was accepted before. */
   setAccepted(key: ObjectKey, entry: AcceptedEntry): Replaced {
     const found = this.#locate(key);
     const replaced = this.#takeOut(found);
-    this.#count(this.#put(found, { ...entry, promised: entry.accepted }), 1);
+    this.#count(this.#put(found, withPromise(entry, entry.accepted)), 1);
     return replaced;
   }
 
@@ -141,6 +146,7 @@ export class KeyIndex {
     if (found === null) return NOTHING_REPLACED;
     this.#beforeChange?.(this.#wanted.readUInt16BE(0));
     const replaced = this.#takeOut(found);
+    this.#lastKey = null;
     found.table.remove(this.#wanted);
     this.#registers--;
     return replaced;
@@ -156,6 +162,7 @@ export class KeyIndex {
     const firstBucket = bucketOfAligned(start);
     const lastBucket = bucketOfAligned(span.last);
     const lastKeyPrefix = span.last.toString(16).padStart(12, '0');
+    this.#lastKey = null;
     this.#wanted.writeUIntBE(start, 0, 6);
     this.#wanted.fill(0, 6);
     let compactSlot = this.#compact.countBelow(this.#wanted);
@@ -212,8 +219,9 @@ export class KeyIndex {
     const compact = bytes.subarray(0, fullAt);
     this.#compact.load(number, compact);
     this.#registers += compact.length / COMPACT.bytes;
+    this.#lastKey = null;
     this.#wanted.writeUInt16BE(number, 0);
-    for (let at = 0; at < fullAt; at += COMPACT.bytes) this.#count({ table: this.#compact, bytes, at }, 1);
+    for (let at = 0; at < fullAt; at += COMPACT.bytes) this.#count({ table: this.#compact, bytes, at, entry: null }, 1);
     for (let at = fullAt; at < bytes.length; at += FULL.bytes) {
       // Checkpoints of version 1 have only full entries.
       bytes.copy(this.#wanted, KEY_BYTES - KEY_REST_BYTES, at, at + KEY_REST_BYTES);
@@ -223,30 +231,34 @@ export class KeyIndex {
 
   /** Writes the key to `#wanted`; null: it has no entry. */
   #locate(key: ObjectKey): Found | null {
-    this.#wanted.write(key, 0, KEY_BYTES, 'hex');
-    return (
-      this.#at(this.#compact, this.#compact.find(this.#wanted)) ?? this.#at(this.#full, this.#full.find(this.#wanted))
-    );
+    if (key === this.#lastKey) return this.#lastFound;
+    this.#lastKey = null;
+    setHex(this.#wanted, 0, key, KEY_BYTES);
+    this.#lastFound =
+      this.#at(this.#full, this.#full.find(this.#wanted)) ?? this.#at(this.#compact, this.#compact.find(this.#wanted));
+    this.#lastKey = key;
+    return this.#lastFound;
   }
 
   #at(table: EntryTable, place: number): Found | null {
-    return place < 0 ? null : { table, bytes: table.bytesOf(place), at: table.offsetOf(place) };
+    return place < 0 ? null : { table, bytes: table.bytesOf(place), at: table.offsetOf(place), entry: null };
   }
 
   #read(found: Found | null): IndexEntry | null {
-    return found === null ? null : readEntry(found.table.form, found.bytes, found.at, this.#nodeIds);
+    return found === null ? null : (found.entry ??= readEntry(found.table.form, found.bytes, found.at, this.#nodeIds));
   }
 
   /** Writes the entry of the wanted key, in the place of the one found, or in the other table. */
   #put(before: Found | null, entry: IndexEntry): Found {
     this.#beforeChange?.(this.#wanted.readUInt16BE(0));
+    this.#lastKey = null;
     const table = formOf(entry) === COMPACT ? this.#compact : this.#full;
     let found = before;
     if (found?.table !== table) {
       if (found === null) this.#registers++;
       else found.table.remove(this.#wanted);
       const place = table.add(this.#wanted);
-      found = { table, bytes: table.bytesOf(place), at: table.offsetOf(place) };
+      found = { table, bytes: table.bytesOf(place), at: table.offsetOf(place), entry: null };
     }
     writeEntry(table.form, found.bytes, found.at, entry, this.#nodeIds);
     return found;
@@ -294,6 +306,11 @@ export class KeyIndex {
     if (kindOf(table.form, bytes, at) === 'object' && bodyAtOf(table.form, bytes, at) === BODY_IN_FILE)
       this.#fileBytes += sign * sizeOf(table.form, bytes, at);
   }
+}
+
+function withPromise(entry: AcceptedEntry, promised: Ballot): IndexEntry {
+  const { accepted, version, kind, recordAt, recordBytes, bodyAt, bodyId, size } = entry;
+  return { promised, accepted, version, kind, recordAt, recordBytes, bodyAt, bodyId, size };
 }
 
 /** The one with the lower key. */

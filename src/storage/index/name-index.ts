@@ -86,9 +86,9 @@ export class NameIndex {
     return this.#bytes;
   }
 
-  /** The name of a register that had nothing accepted before. */
-  add(name: string, key: ObjectKey): void {
-    const ownKey = this.#deps.keyOf(name) === key ? null : Buffer.from(key, 'hex');
+  /** The name of a register that had nothing accepted before. `usualKey`: `keyOf` it, if that is at hand. */
+  add(name: string, key: ObjectKey, usualKey = this.#deps.keyOf(name)): void {
+    const ownKey = usualKey === key ? null : Buffer.from(key, 'hex');
     if (this.#gathered === null) {
       this.#insert(Buffer.from(name), ownKey);
       return;
