@@ -243,6 +243,7 @@ export class FrameStream {
     this.#deps.meters.bytes.add('in', bytes.length);
     this.#decoder.push(bytes);
     this.#pump();
+    this.#decoder.giveBack();
   }
 
   #pump(): void {

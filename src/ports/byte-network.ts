@@ -6,7 +6,7 @@ import type { DhtError } from '../domain/error-catalogue.ts';
 import type { NodeAddress } from '../domain/node-address.ts';
 
 export interface ByteStreamHandlers {
-  /** Bytes in order. The buffer belongs to the receiver from now on. May be any split of what was written. */
+  /** Bytes in order. May be any split of what was written. The buffer is overwritten after the call. */
   onBytes(bytes: Buffer): void;
   /** The write side has room again after `write` returned false. */
   onDrain(): void;

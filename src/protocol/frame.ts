@@ -11,13 +11,12 @@
  * limits of the frame's type; it never throws; after the first invalid frame it stays invalid, because a stream that
  * lost its place cannot be trusted to find it again.
  *
- * Cost: a frame that lies whole in one chunk is not copied, except a large body and one that would keep more than
- * BODY_PIN_RATIO times its size of socket buffer alive; a frame across chunks is copied once, into one allocation of
- * its exact size, and the chunks are freed.
+ * Cost: a body is copied once, out of the bytes that the stream lends. A head is copied only if it comes in pieces.
  * Source: protocol#frames, I24.
  */
+import { pooledCopy, getU32, getU64, setU32, setU64 } from '../encoding/bytes.ts';
 import { joinedChecksum } from '../encoding/checksum.ts';
-import { chunkMemory, freeBuffer, OWN_MEMORY_BYTES_MIN } from '../domain/body-memory.ts';
+import { chunkMemory, OWN_MEMORY_BYTES_MIN } from '../domain/body-memory.ts';
 
 export const FRAME_HEADER_BYTES = 40;
 
@@ -26,7 +25,6 @@ const FRAME_VERSION = 1;
 const HEAD_LENGTH_AT = 28;
 const BODY_LENGTH_AT = 32;
 const CRC_AT = 36;
-const BODY_PIN_RATIO = 4;
 const EMPTY = Buffer.alloc(0);
 
 /** Bytes that a frame of one type may have. */
@@ -78,23 +76,14 @@ export function sealFrame(headed: Buffer, body: Uint8Array, type: number, envelo
   headed.writeUInt16BE(MAGIC, 0);
   headed[2] = FRAME_VERSION;
   headed[3] = type;
-  headed.writeUInt32BE(0, 4);
-  writeSafeInteger(headed, envelope.reqId, 8);
-  writeSafeInteger(headed, envelope.epoch, 16);
-  headed.writeUInt32BE(envelope.deadlineMs, 24);
-  headed.writeUInt32BE(headed.length - FRAME_HEADER_BYTES, HEAD_LENGTH_AT);
-  headed.writeUInt32BE(body.length, BODY_LENGTH_AT);
-  headed.writeUInt32BE(0, CRC_AT);
-  headed.writeUInt32BE(joinedChecksum(headed, body), CRC_AT);
-}
-
-function writeSafeInteger(buffer: Buffer, value: number, at: number): void {
-  buffer.writeUInt32BE(Math.floor(value / 2 ** 32), at);
-  buffer.writeUInt32BE(value >>> 0, at + 4);
-}
-
-function readInteger(buffer: Buffer, at: number): number {
-  return buffer.readUInt32BE(at) * 2 ** 32 + buffer.readUInt32BE(at + 4);
+  setU32(headed, 4, 0);
+  setU64(headed, 8, envelope.reqId);
+  setU64(headed, 16, envelope.epoch);
+  setU32(headed, 24, envelope.deadlineMs);
+  setU32(headed, HEAD_LENGTH_AT, headed.length - FRAME_HEADER_BYTES);
+  setU32(headed, BODY_LENGTH_AT, body.length);
+  setU32(headed, CRC_AT, 0);
+  setU32(headed, CRC_AT, joinedChecksum(headed, body));
 }
 
 interface PartialFrame {
@@ -110,8 +99,8 @@ export class FrameDecoder {
   /** Received and not yet looked at; more than one only while the owner doesn't ask for frames. */
   readonly #chunks: Buffer[] = [];
   #at = 0;
-  /** A frame that was handed out lies in the first chunk. */
-  #isShared = false;
+  /** The last chunk is still the caller's. */
+  #isBorrowed = false;
   #heldBytes = 0;
   /** A header cut by the end of a chunk. */
   readonly #header = Buffer.allocUnsafe(FRAME_HEADER_BYTES);
@@ -129,11 +118,19 @@ export class FrameDecoder {
     return this.#heldBytes;
   }
 
-  /** Takes bytes over; they must not be used by the caller any more. */
+  /** Borrows the bytes until `giveBack`. */
   push(chunk: Buffer): void {
     if (chunk.length === 0 || this.#failure !== null) return;
     this.#chunks.push(chunk);
     this.#heldBytes += chunk.length;
+    this.#isBorrowed = true;
+  }
+
+  /** The bytes of the last `push` may change from now on: if frames are left in them, they are copied. */
+  giveBack(): void {
+    const last = this.#isBorrowed ? this.#chunks.pop() : undefined;
+    if (last !== undefined) this.#chunks.push(pooledCopy(last));
+    this.#isBorrowed = false;
   }
 
   /** The next whole frame, or why there is none. */
@@ -165,15 +162,14 @@ export class FrameDecoder {
       }
       const bytes = this.#frameBytes(chunk, this.#at);
       if (bytes === null) break;
-      const bodyBytes = chunk.readUInt32BE(this.#at + BODY_LENGTH_AT);
+      const bodyBytes = getU32(chunk, this.#at + BODY_LENGTH_AT);
       if (available < bytes || bodyBytes >= OWN_MEMORY_BYTES_MIN) {
         this.#partial = this.#newPartial(chunk, this.#at);
         continue;
       }
       const end = this.#at + bytes;
       const headed = chunk.subarray(this.#at, end - bodyBytes);
-      const body = bodyBytes === 0 ? EMPTY : smallBody(chunk, end - bodyBytes, end);
-      this.#isShared = true;
+      const body = bodyBytes === 0 ? EMPTY : pooledCopy(chunk.subarray(end - bodyBytes, end));
       this.#advance(chunk, bytes);
       return this.#frame(headed, body);
     }
@@ -182,10 +178,10 @@ export class FrameDecoder {
 
   /** Memory for the frame whose checked header lies there. */
   #newPartial(buffer: Buffer, at: number): PartialFrame {
-    const headedBytes = FRAME_HEADER_BYTES + buffer.readUInt32BE(at + HEAD_LENGTH_AT);
-    const bodyBytes = buffer.readUInt32BE(at + BODY_LENGTH_AT);
+    const headedBytes = FRAME_HEADER_BYTES + getU32(buffer, at + HEAD_LENGTH_AT);
+    const bodyBytes = getU32(buffer, at + BODY_LENGTH_AT);
     if (bodyBytes < OWN_MEMORY_BYTES_MIN) {
-      const whole = Buffer.allocUnsafeSlow(headedBytes + bodyBytes);
+      const whole = Buffer.allocUnsafe(headedBytes + bodyBytes);
       return { headed: whole.subarray(0, headedBytes), body: whole.subarray(headedBytes), filled: 0 };
     }
     const isFreed = this.#limits[buffer[at + 3] ?? 0]?.isBodyDone === true;
@@ -215,8 +211,6 @@ export class FrameDecoder {
     if (this.#at < chunk.length) return;
     this.#chunks.shift();
     this.#at = 0;
-    if (!this.#isShared) freeBuffer(chunk);
-    this.#isShared = false;
   }
 
   /** Checks the header and returns the bytes of the whole frame; null: invalid. */
@@ -228,10 +222,10 @@ export class FrameDecoder {
     const limits = this.#limits[type];
     if (limits === undefined) return this.#fail('type', `frame type ${type}`);
     // Integers above 2^53 would lose digits.
-    if (buffer.readUInt32BE(at + 8) >= 2 ** 21 || buffer.readUInt32BE(at + 16) >= 2 ** 21)
+    if (getU32(buffer, at + 8) >= 2 ** 21 || getU32(buffer, at + 16) >= 2 ** 21)
       return this.#fail('number', 'integer above 2^53');
-    const headBytes = buffer.readUInt32BE(at + HEAD_LENGTH_AT);
-    const bodyBytes = buffer.readUInt32BE(at + BODY_LENGTH_AT);
+    const headBytes = getU32(buffer, at + HEAD_LENGTH_AT);
+    const bodyBytes = getU32(buffer, at + BODY_LENGTH_AT);
     if (headBytes > limits.headBytesMax)
       return this.#fail('head-length', `head of ${headBytes} bytes in a frame of type ${type}`);
     if (bodyBytes > limits.bodyBytesMax)
@@ -240,8 +234,8 @@ export class FrameDecoder {
   }
 
   #frame(headed: Buffer, body: Buffer): FrameResult {
-    const crc = headed.readUInt32BE(CRC_AT);
-    headed.writeUInt32BE(0, CRC_AT);
+    const crc = getU32(headed, CRC_AT);
+    setU32(headed, CRC_AT, 0);
     if (joinedChecksum(headed, body) !== crc) {
       this.#fail('crc', 'the checksum of the frame is wrong');
       return this.#failure ?? NEED_MORE;
@@ -249,9 +243,9 @@ export class FrameDecoder {
     return {
       kind: 'frame',
       type: headed[3] ?? 0,
-      reqId: readInteger(headed, 8),
-      epoch: readInteger(headed, 16),
-      deadlineMs: headed.readUInt32BE(24),
+      reqId: getU64(headed, 8),
+      epoch: getU64(headed, 16),
+      deadlineMs: getU32(headed, 24),
       head: headed.subarray(FRAME_HEADER_BYTES),
       body,
     };
@@ -264,10 +258,4 @@ export class FrameDecoder {
     this.#partial = null;
     return null;
   }
-}
-
-/** A body that lies whole in a chunk of the socket: copied when it is a small part of it. */
-function smallBody(chunk: Buffer, from: number, to: number): Buffer {
-  const body = chunk.subarray(from, to);
-  return body.length * BODY_PIN_RATIO >= chunk.buffer.byteLength ? body : Buffer.from(body);
 }

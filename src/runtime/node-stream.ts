@@ -2,24 +2,34 @@
  * A socket as a ByteStream. What is written in one turn of the event loop leaves as one write: 16 small frames cost one
  * system call and one TLS record instead of 16, and a single frame waits a few microseconds for the end of the turn.
  *
- * Small pieces are copied together (13 GB/s) because gathered writes cost more per piece; large ones go as they are.
- * Measured by test/bench/peer-bench.ts.
+ * The pieces are copied together into memory that is used again: for a gathered write TLS would copy them into new
+ * memory. One write is under way at a time. Measured by test/bench/peer-bench.ts.
  */
 import type { Socket } from 'node:net';
 import type { ByteStream, ByteStreamHandlers } from '../ports/byte-network.ts';
+import { CHUNK_BYTES } from '../domain/limits.ts';
+import { readSocket } from './socket-reads.ts';
 
 /** Queued bytes above which `write` answers false. */
 const HIGH_WATER_BYTES = 512 * 1024;
-/** Batches whose pieces are no larger than this on average are copied into one buffer. */
-const COPIED_PIECE_BYTES_MAX = 16 * 1024;
+/** Bytes of one write: a chunk and the head of its frame. */
+const WRITE_BYTES = CHUNK_BYTES + 4096;
+/** Writes up to this size take their memory from Node's pool. */
+const SMALL_WRITE_BYTES = 4096;
+const SPARE_BUFFERS_MAX = 16;
 const KEEP_ALIVE_MS = 10_000;
+
+/** Of WRITE_BYTES each, shared by all streams. */
+const spareBuffers: Buffer[] = [];
 
 export class NodeStream implements ByteStream {
   readonly remote: string;
   readonly #socket: Socket;
   #handlers: ByteStreamHandlers | null = null;
   #pending: Uint8Array[] = [];
-  #pendingBytes = 0;
+  /** Bytes of the first pending chunk that were written already. */
+  #movedBytes = 0;
+  #isWriting = false;
   #flush: NodeJS.Immediate | null = null;
   /** Pending, or given to the socket and not yet taken by the operating system. */
   #queuedBytes = 0;
@@ -44,7 +54,7 @@ export class NodeStream implements ByteStream {
 
   start(handlers: ByteStreamHandlers): void {
     this.#handlers = handlers;
-    this.#socket.on('data', (bytes: Buffer) => {
+    readSocket(this.#socket, (bytes) => {
       if (!this.#isDestroyed) handlers.onBytes(bytes);
     });
     if (this.#isClosed)
@@ -57,12 +67,9 @@ export class NodeStream implements ByteStream {
     if (this.#isEnding || this.#isDestroyed || this.#isClosed) return true;
     for (const chunk of chunks) {
       this.#pending.push(chunk);
-      this.#pendingBytes += chunk.length;
       this.#queuedBytes += chunk.length;
     }
-    this.#flush ??= setImmediate(() => {
-      this.#flushNow();
-    });
+    if (!this.#isWriting) this.#flush ??= setImmediate(this.#flushNow);
     if (this.#queuedBytes <= HIGH_WATER_BYTES) return true;
     this.#isBlocked = true;
     return false;
@@ -82,9 +89,8 @@ export class NodeStream implements ByteStream {
 
   end(): void {
     if (this.#isEnding || this.#isDestroyed) return;
-    this.#flushNow();
     this.#isEnding = true;
-    this.#socket.end();
+    if (!this.#isWriting) this.#flush ??= setImmediate(this.#flushNow);
   }
 
   destroy(): void {
@@ -94,28 +100,42 @@ export class NodeStream implements ByteStream {
     this.#socket.destroy();
   }
 
-  #flushNow(): void {
-    if (this.#flush !== null) clearImmediate(this.#flush);
+  readonly #flushNow = (): void => {
     this.#flush = null;
-    const chunks = this.#pending;
-    const bytes = this.#pendingBytes;
-    const [first] = chunks;
-    if (first === undefined || this.#isClosed) return;
-    this.#pending = [];
-    this.#pendingBytes = 0;
-    const taken = (): void => {
-      this.#taken(bytes);
-    };
-    if (chunks.length === 1) {
-      this.#socket.write(first, taken);
-    } else if (bytes <= COPIED_PIECE_BYTES_MAX * chunks.length) {
-      this.#socket.write(Buffer.concat(chunks, bytes), taken);
-    } else {
-      // Not corked: TLS copies what comes gathered.
-      chunks.forEach((chunk, i) => {
-        this.#socket.write(chunk, i === chunks.length - 1 ? taken : undefined);
-      });
+    if (!this.#socket.writable) return;
+    if (this.#pending.length === 0) {
+      if (this.#isEnding) this.#socket.end();
+      return;
     }
+    const length = Math.min(this.#queuedBytes, WRITE_BYTES);
+    const reused = length > SMALL_WRITE_BYTES ? (spareBuffers.pop() ?? Buffer.allocUnsafeSlow(WRITE_BYTES)) : null;
+    const bytes = reused?.subarray(0, length) ?? Buffer.allocUnsafe(length);
+    this.#movePendingTo(bytes);
+    this.#isWriting = true;
+    this.#socket.write(bytes, (error) => {
+      // After a failure the socket closes, and may still use the bytes.
+      if (error || this.#socket.destroyed) return;
+      if (reused !== null && spareBuffers.length < SPARE_BUFFERS_MAX) spareBuffers.push(reused);
+      this.#taken(length);
+      this.#isWriting = false;
+      this.#flushNow();
+    });
+  };
+
+  #movePendingTo(target: Buffer): void {
+    let at = 0;
+    let moved = 0;
+    for (const chunk of this.#pending) {
+      const from = this.#movedBytes;
+      const length = Math.min(chunk.length - from, target.length - at);
+      target.set(length === chunk.length ? chunk : chunk.subarray(from, from + length), at);
+      at += length;
+      this.#movedBytes += length;
+      if (this.#movedBytes < chunk.length) break;
+      this.#movedBytes = 0;
+      moved++;
+    }
+    this.#pending = this.#pending.slice(moved);
   }
 
   #taken(bytes: number): void {

@@ -39,6 +39,7 @@ const simulated: Run = async (main) => {
 class End {
   readonly stream: ByteStream;
   readonly received: Buffer[] = [];
+  onBytes: (bytes: Buffer) => void = () => undefined;
   drains = 0;
   closes: (Error | null)[] = [];
 
@@ -46,7 +47,8 @@ class End {
     this.stream = stream;
     stream.start({
       onBytes: (bytes) => {
-        this.received.push(bytes);
+        this.received.push(Buffer.from(bytes));
+        this.onBytes(bytes);
       },
       onDrain: () => {
         this.drains++;
@@ -151,6 +153,27 @@ describe.each<readonly [string, Run]>([
       await close();
     }));
 
+  test('hands over nothing while paused, and everything in order when the receiver pauses after each piece', () =>
+    run(async (bench) => {
+      const { near, far, close } = await pair(bench);
+      let isPaused = false;
+      let whilePaused = 0;
+      far.onBytes = () => {
+        if (isPaused) whilePaused++;
+        isPaused = true;
+        far.stream.pause();
+      };
+      near.stream.write([pattern(1_000_000)]);
+      near.stream.end();
+      await until(bench, () => {
+        isPaused = false;
+        far.stream.resume();
+        return far.closes.length === 1;
+      });
+      expect([whilePaused, sha256(far.bytes)]).toEqual([0, sha256(pattern(1_000_000))]);
+      await close();
+    }));
+
   test('destroy() closes both ends once, and nothing comes afterwards', () =>
     run(async (bench) => {
       const { near, far, close } = await pair(bench);
@@ -195,3 +218,22 @@ describe.each<readonly [string, Run]>([
       await until(bench, () => far.closes.length === 1);
     }));
 });
+
+// Fails on a Node that has changed what runtime/socket-reads.ts relies on: nodes work there, but more slowly.
+test.each([
+  ['plain', null],
+  ['TLS', secret],
+])('NodeNetwork, %s, reads into one buffer at each end', (_name, used) =>
+  real({ secret: used })(async (bench) => {
+    const { near, far, close } = await pair(bench);
+    const buffers = new Set<ArrayBufferLike>();
+    for (const end of [near, far]) {
+      end.onBytes = ({ buffer }) => buffers.add(buffer);
+      end.stream.write([pattern(3_000_000)]);
+    }
+    await until(bench, () => near.bytes.length + far.bytes.length === 6_000_000);
+    near.stream.destroy();
+    await close();
+    expect(buffers.size).toBe(2);
+  }),
+);

@@ -40,7 +40,7 @@ async function echoServer(
       streams.push(stream);
       stream.start({
         onBytes: (bytes) => {
-          stream.write([bytes]);
+          stream.write([Buffer.from(bytes)]);
         },
         onDrain: () => {},
         onClose: () => {},
@@ -62,7 +62,7 @@ async function echoed(stream: ByteStream, text: string): Promise<string> {
   const pieces: Buffer[] = [];
   stream.start({
     onBytes: (bytes) => {
-      pieces.push(bytes);
+      pieces.push(Buffer.from(bytes));
       if (Buffer.concat(pieces).length >= text.length) resolve(Buffer.concat(pieces).toString());
     },
     onDrain: () => {},

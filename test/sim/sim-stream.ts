@@ -294,9 +294,10 @@ export class SimStream implements ByteStream {
   }
 
   #handOver(handlers: ByteStreamHandlers, bytes: Buffer): void {
-    // The receiver may free the buffer, and then it has no length.
     const { length } = bytes;
     handlers.onBytes(bytes);
+    // As a socket does with its buffer, so that a receiver that keeps it is found.
+    bytes.fill(0xdb);
     const peer = this.#peer;
     if (peer === null || peer.#isClosed) return;
     peer.#underwayBytes -= length;

@@ -183,16 +183,28 @@ describe('the frame decoder', () => {
     expect(second.body).toEqual(reply.body);
   });
 
-  test('frees the chunks of a frame that it copied together, and only those', () => {
-    const small = stream([{ kind: 'body-fetch-reply', isHeld: true, size: 9, body: Buffer.from('it stays!') }]);
-    const large = stream([{ kind: 'body-fetch-reply', isHeld: true, size: 60_000, body: Buffer.alloc(60_000, 7) }]);
-    const cuts = [Buffer.concat([small, large.subarray(0, 100)]), large.subarray(100, 40_000), large.subarray(40_000)];
-    const chunks = cuts.map((cut) => Buffer.from(Uint8Array.from(cut).buffer));
-    const decoder = new FrameDecoder(FRAME_LIMITS);
-    for (const chunk of chunks) decoder.push(chunk);
-    const [first, second] = [decoder.next(), decoder.next()];
-    expect(first.kind === 'frame' && first.body.toString()).toBe('it stays!');
-    expect(second.kind === 'frame' && second.body.equals(Buffer.alloc(60_000, 7))).toBe(true);
-    expect(chunks.map((chunk) => chunk.length > 0)).toEqual([true, false, false]);
+  test('keeps nothing of the bytes that it gave back, however many frames were taken meanwhile', () => {
+    const step = fc.record({ bytes: fc.integer({ min: 1, max: 600 }), frames: fc.nat(3) });
+    fc.assert(
+      fc.property(fc.array(anyMessage, { maxLength: 6 }), fc.array(step, { maxLength: 30 }), (messages, steps) => {
+        let rest = stream(messages);
+        const expected = read([rest]).messages;
+        const decoder = new FrameDecoder(FRAME_LIMITS);
+        const found: PeerMessage[] = [];
+        for (const { bytes, frames } of [...steps, { bytes: rest.length, frames: messages.length }]) {
+          const lent = rest.subarray(0, bytes);
+          rest = rest.subarray(bytes);
+          decoder.push(lent);
+          for (let i = 0; i < frames; i++) {
+            const frame = decoder.next();
+            const outcome = frame.kind === 'frame' ? decodeMessage(frame) : null;
+            if (outcome?.kind === 'message') found.push(outcome.message);
+          }
+          decoder.giveBack();
+          lent.fill(0xff);
+        }
+        expect(found).toEqual(expected);
+      }),
+    );
   });
 });
