@@ -2,12 +2,16 @@
  * The Meter port on prom-client. One registry a node, so that tests can run several in one process. Every label set
  * that was announced exists from the start: a rate over a counter that appears with its first event misses that event.
  *
+ * Counters and histograms count in plain numbers, which prom-client gets at each scrape: it would check and hash the
+ * labels for every event.
+ *
  * Left out of the default metrics: the three nodejs_active_*_total gauges, whose names claim to be counters, and the
  * distribution of the event loop's delay, which wakes an idle process 100 times a second.
  * Source: [Prometheus] "Writing client libraries".
  */
 import * as prom from 'prom-client';
-import type { Counter, Gauge, Histogram, Labels, Meter, MetricOptions } from '../ports/meter.ts';
+import type { Counter, Gauge, Histogram, Meter, MetricOptions } from '../ports/meter.ts';
+import { Series } from './series.ts';
 
 const LEFT_OUT = [
   ...['resources', 'handles', 'requests'].map((what) => `nodejs_active_${what}_total`),
@@ -15,11 +19,6 @@ const LEFT_OUT = [
 ];
 /** prom-client can't be told not to measure; once an hour costs nothing. */
 const HOUR_MS = 3_600_000;
-
-const NO_LABELS: Labels = {};
-/** Values of one set of labels that wait to be counted. */
-const VALUES_WAITING_MAX = 256;
-const LABELS_WAITING_MAX = 64;
 
 export interface PromMeterOptions {
   readonly version: string;
@@ -31,8 +30,6 @@ export interface PromMeterOptions {
 export class PromMeter implements Meter {
   readonly #registry = new prom.Registry();
   readonly #refreshes: (() => void)[] = [];
-  /** Hand over what waits to be counted. */
-  readonly #flushes: (() => void)[] = [];
 
   constructor(options: PromMeterOptions) {
     prom.collectDefaultMetrics({ register: this.#registry, eventLoopMonitoringPrecision: HOUR_MS });
@@ -52,20 +49,23 @@ export class PromMeter implements Meter {
 
   text(): Promise<string> {
     for (const refresh of this.#refreshes) refresh();
-    for (const flush of this.#flushes) flush();
     return this.#registry.metrics();
   }
 
   counter(options: MetricOptions): Counter {
-    const counter = new prom.Counter(this.#configuration(options));
-    for (const labels of options.initial ?? []) counter.inc(labels, 0);
-    const add = this.#gathered((labels, amounts) => {
-      counter.inc(
-        labels,
-        amounts.reduce((sum, amount) => sum + amount, 0),
-      );
+    const series = new Series(options, (labels) => ({ labels, total: 0 }));
+    new prom.Counter({
+      ...this.#configuration(options),
+      collect() {
+        this.reset();
+        for (const { labels, total } of series.all()) this.inc(labels, total);
+      },
     });
-    return { add: (amount, labels) => add(labels, amount) };
+    return {
+      add: (amount, labels) => {
+        series.of(labels).total += amount;
+      },
+    };
   }
 
   gauge(options: MetricOptions): Gauge {
@@ -80,34 +80,33 @@ export class PromMeter implements Meter {
   }
 
   histogram(options: MetricOptions & { readonly buckets: readonly number[] }): Histogram {
-    const histogram = new prom.Histogram({ ...this.#configuration(options), buckets: [...options.buckets] });
-    for (const labels of options.initial ?? []) histogram.zero(labels);
-    const add = this.#gathered((labels, values) => {
-      for (const value of values) histogram.observe(labels, value);
-    });
-    return { observe: (value, labels) => add(labels, value) };
-  }
-
-  /**
-   * Keeps values back until there are many, or somebody asks: the library looks labels up for each, which costs a
-   * fraction when it does so in a row. `hand`: gives values of one set of labels to it.
-   */
-  #gathered(
-    hand: (labels: Labels, values: readonly number[]) => void,
-  ): (labels: Labels | undefined, value: number) => void {
-    /** By the object, which most callers make once. */
-    let waiting = new Map<Labels, number[]>();
-    const flush = (): void => {
-      const full = waiting;
-      waiting = new Map();
-      for (const [labels, values] of full) hand(labels, values);
-    };
-    this.#flushes.push(flush);
-    return (labels = NO_LABELS, value) => {
-      const values = waiting.get(labels);
-      if (values === undefined) waiting.set(labels, [value]);
-      else values.push(value);
-      if (waiting.size > LABELS_WAITING_MAX || (values?.length ?? 0) >= VALUES_WAITING_MAX) flush();
+    const { name, help, buckets } = options;
+    const series = new Series(options, (labels) => ({ labels, sum: 0, counts: new Float64Array(buckets.length + 1) }));
+    const values = (): readonly object[] =>
+      series.all().flatMap(({ labels, sum, counts }) => {
+        let count = 0;
+        const cumulative = Array.from(counts, (inBucket, i) => ({
+          metricName: `${name}_bucket`,
+          labels: { le: buckets[i] ?? '+Inf', ...labels },
+          value: (count += inBucket),
+        }));
+        return [
+          ...cumulative,
+          { metricName: `${name}_sum`, labels, value: sum },
+          { metricName: `${name}_count`, labels, value: count },
+        ];
+      });
+    // prom-client's histogram takes single values only. Its registry needs no more of a metric than this.
+    const metric = { name, get: () => ({ name, help, type: 'histogram', values: values() }) };
+    this.#registry.registerMetric(metric as unknown as prom.Histogram);
+    return {
+      observe: (value, labels) => {
+        const found = series.of(labels);
+        let bucket = 0;
+        while (bucket < buckets.length && value > (buckets[bucket] as number)) bucket++;
+        found.counts[bucket] = (found.counts[bucket] as number) + 1;
+        found.sum += value;
+      },
     };
   }
 

@@ -1,7 +1,4 @@
-/**
- * Numbers about peers for Prometheus. What happens per frame is counted in plain numbers and handed over at each
- * scrape, so that the hot path pays an addition.
- */
+/** Numbers about peers for Prometheus. */
 import { GossipMeters } from './gossip-meters.ts';
 import type { CallOutcome } from './peer-caller.ts';
 import type { ErrorCode } from '../domain/error-catalogue.ts';
@@ -31,9 +28,8 @@ type Drop = (typeof DROPS)[number];
 
 const DURATION_BUCKETS_SECONDS = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30];
 
-/** Counts in memory by label, handed over at a scrape. */
+/** A counter with one label. */
 class Tally<K extends string> {
-  readonly #counts = new Map<K, number>();
   readonly #labels: ReadonlyMap<K, Labels>;
   readonly #counter: Counter;
 
@@ -43,12 +39,7 @@ class Tally<K extends string> {
   }
 
   add(key: K, amount: number): void {
-    this.#counts.set(key, (this.#counts.get(key) ?? 0) + amount);
-  }
-
-  flush(): void {
-    for (const [key, count] of this.#counts) this.#counter.add(count, this.#labels.get(key));
-    this.#counts.clear();
+    this.#counter.add(amount, this.#labels.get(key));
   }
 }
 
@@ -111,8 +102,6 @@ export class PeerMeters {
     });
     const inFlight = meter.gauge({ name: 'dht_peer_inflight_requests', help: 'Peer requests awaiting an answer.' });
     meter.onScrape(() => {
-      for (const tally of [this.bytes, this.frames, this.handshakeFailures, this.connectionFailures, this.drops])
-        tally.flush();
       for (const direction of DIRECTIONS) connections.set(this.#open[direction], { direction });
       inFlight.set(this.callsInFlight);
     });
