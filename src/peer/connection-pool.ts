@@ -35,6 +35,7 @@ export function connectionPools({ dataConnectionsMax, bodyConnectionsMax }: Peer
 /** Where the request goes: fixed by its lane, else where the fewest calls are, rather where a connection is open. */
 export function poolFor(request: PeerRequest, pools: PoolsByChannel, mayDial: boolean): ConnectionPool {
   const candidates = pools[channelOf(request.kind)];
+  if (candidates.length === 1) return candidates[0];
   const lane = laneOf(request);
   const fixed = lane === null ? undefined : candidates[crc32(lane) % candidates.length];
   if (fixed !== undefined) return fixed;

@@ -37,6 +37,8 @@ export interface CallDeadlinesDeps {
   readonly meters: PeerMeters;
 }
 
+const HELD_NOWHERE = (): void => {};
+
 export class CallDeadlines {
   readonly #deps: CallDeadlinesDeps;
   readonly #open = new SlotMap<PendingCall>();
@@ -61,7 +63,7 @@ export class CallDeadlines {
       startedAt,
       deadlineAt: plusMs(startedAt, timeoutMs),
       state: 'waiting',
-      release: () => {},
+      release: HELD_NOWHERE,
       resolve,
     };
     call.number = this.#open.add(call);

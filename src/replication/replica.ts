@@ -382,9 +382,10 @@ export class Replica {
   }
 
   /** Rule R1. A rejection means that the disk failed: the store ends the process. */
-  async #durable(change: Promise<void>): Promise<void> {
-    if (this.#deps.rules.replyAfterFsync) await change;
-    else change.catch(() => undefined);
+  #durable(change: Promise<void>): Promise<void> {
+    if (this.#deps.rules.replyAfterFsync) return change;
+    change.catch(() => undefined);
+    return Promise.resolve();
   }
 
   #fetch(

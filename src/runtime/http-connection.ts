@@ -95,13 +95,11 @@ export class HttpConnection {
     this.place.setBusy(true);
     // What couldn't be read is its body.
     if (this.#lastWords !== null && !exchange.req.complete) return this.endWith(this.#lastWords);
-    exchange.res.once('close', () => {
-      this.#ended();
-    });
+    exchange.res.on('close', this.#ended);
     this.#serve(exchange.req, exchange.res);
   }
 
-  #ended(): void {
+  readonly #ended = (): void => {
     this.#exchange = null;
     if (this.socket.destroyed) return;
     const next = this.#waiting.shift();
@@ -113,5 +111,5 @@ export class HttpConnection {
     }
     this.place.setBusy(false);
     if (this.#lastWords !== null) this.endWith(this.#lastWords);
-  }
+  };
 }

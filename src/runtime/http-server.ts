@@ -8,13 +8,14 @@
  * of its handshake, which has a time-out of its own.
  * Source: protocol#overload; [Node http] "server.headersTimeout".
  */
-import * as http from 'node:http';
+import type * as http from 'node:http';
 import * as https from 'node:https';
 import type { Socket } from 'node:net';
 import { DhtError } from '../domain/error-catalogue.ts';
 import { bindServer } from './bind-server.ts';
 import { ConnectionPlaces, remoteOf, type Place } from './connection-places.ts';
-import { HttpConnection, WaitingRequests } from './http-connection.ts';
+import { HttpConnection, WaitingRequests, type HttpExchange } from './http-connection.ts';
+import { nodeHttp } from './node-http.ts';
 import { checkTls, type TlsIdentity } from './tls-identity.ts';
 import { ProgressWatchdog, type ProgressOptions } from './progress-watchdog.ts';
 
@@ -97,11 +98,11 @@ export class HttpServer {
     const state = { isDraining: false };
     const connections = new Map<Socket, HttpConnection>();
     const waiting = new WaitingRequests(options.waitingRequestsMax ?? WAITING_REQUESTS_MAX);
-    const serve: http.RequestListener = (req, res) => {
+    const serve = inBatches((req, res) => {
       // While the server closes, each connection ends with its next answer.
       if (!server.listening || state.isDraining) res.shouldKeepAlive = false;
       app(req, res);
-    };
+    });
     const places = new Map<string, Place>();
     const connectionPlaces = new ConnectionPlaces(options.connectionsMax);
     const refuse = refuser(options);
@@ -184,6 +185,22 @@ export class HttpServer {
   }
 }
 
+/**
+ * Serves the requests of one turn of the event loop together, at its end. They then take each step one right after the
+ * other, while its code is in the processor's cache; and a small body has arrived whole by then.
+ */
+function inBatches(serve: http.RequestListener): http.RequestListener {
+  let batch: HttpExchange[] = [];
+  const serveBatch = (): void => {
+    const exchanges = batch;
+    batch = [];
+    for (const { req, res } of exchanges) if (!req.socket.destroyed) serve(req, res);
+  };
+  return (req, res) => {
+    if (batch.push({ req, res }) === 1) setImmediate(serveBatch);
+  };
+}
+
 function createServer(tls: TlsIdentity | null, listener: http.RequestListener): http.Server {
   const options: http.ServerOptions = {
     requestTimeout: 0,
@@ -192,6 +209,8 @@ function createServer(tls: TlsIdentity | null, listener: http.RequestListener): 
     connectionsCheckingInterval: CONNECTIONS_CHECK_MS,
     maxHeaderSize: HEADER_BYTES_MAX,
     insecureHTTPParser: false,
+    // A request without a body is no stream then: see gateway/http/body-collector.ts.
+    optimizeEmptyRequests: true,
     noDelay: true,
     keepAlive: true,
     keepAliveInitialDelay: PEER_CHECK_MS,
@@ -199,7 +218,7 @@ function createServer(tls: TlsIdentity | null, listener: http.RequestListener): 
   if (tls !== null) checkTls(tls);
   const server =
     tls === null
-      ? http.createServer(options, listener)
+      ? nodeHttp.createServer(options, listener)
       : https.createServer({ ...options, ...tls, handshakeTimeout: HANDSHAKE_TIMEOUT_MS }, listener);
   // A client may end its side after its last request, as `nc -N` does, and still take the answer.
   return Object.assign(server, { httpAllowHalfOpen: true });

@@ -1,5 +1,5 @@
 /** The HttpClient port on node:http and node:https: not fetch, which rewrites paths with dot segments. */
-import * as http from 'node:http';
+import type * as http from 'node:http';
 import * as https from 'node:https';
 import type { BodyReader } from '../domain/object-operation.ts';
 import {
@@ -10,6 +10,7 @@ import {
   type HttpResponse,
   type HttpUpload,
 } from '../ports/http-client.ts';
+import { nodeHttp } from './node-http.ts';
 
 export interface NodeHttpClientOptions {
   /** Of an answer that is collected. */
@@ -125,7 +126,7 @@ function open(
     reject(noAnswer(origin, error, isConnected && !isCertificateRefusal(error)));
   };
   try {
-    const request = (isSecure ? https : http).request(
+    const request = (isSecure ? https : nodeHttp).request(
       {
         method,
         hostname: server.hostname.replace(/^\[|\]$/g, ''),

@@ -13,20 +13,20 @@ export class NodeRandom implements Random {
   #pool = Buffer.alloc(0);
   #at = 0;
 
-  #take(byteCount: number): Buffer {
-    if (byteCount > POOL_BYTES) return randomBytes(byteCount);
+  /** Where so many unused bytes begin in the pool, which may be a new one. */
+  #take(byteCount: number): number {
     if (this.#at + byteCount > this.#pool.length) {
-      this.#pool = randomBytes(POOL_BYTES);
+      this.#pool = randomBytes(Math.max(POOL_BYTES, byteCount));
       this.#at = 0;
     }
     this.#at += byteCount;
-    return this.#pool.subarray(this.#at - byteCount, this.#at);
+    return this.#at - byteCount;
   }
 
   float(): number {
-    const bytes = this.#take(7);
+    const at = this.#take(7);
     // 53 random bits over 2^53.
-    return (bytes.readUIntBE(0, 6) * 32 + ((bytes[6] ?? 0) & 31)) / 2 ** 53;
+    return (this.#pool.readUIntBE(at, 6) * 32 + ((this.#pool[at + 6] ?? 0) & 31)) / 2 ** 53;
   }
 
   below(bound: number): number {
@@ -35,7 +35,8 @@ export class NodeRandom implements Random {
   }
 
   hex(byteCount: number): string {
-    return this.#take(byteCount).toString('hex');
+    const at = this.#take(byteCount);
+    return this.#pool.toString('hex', at, at + byteCount);
   }
 
   fork(_label: string): Random {

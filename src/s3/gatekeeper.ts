@@ -40,7 +40,8 @@ export class Gatekeeper {
     const valuesOf: ConditionValues = (name) =>
       name === 's3:VersionId' && versionId !== null ? [versionId] : asked.valuesOf(name);
     const request: AccessRequest = {
-      ...asked,
+      principal: asked.principal,
+      action: asked.action,
       bucket: bucket?.name ?? null,
       key,
       settings: bucket?.access ?? null,

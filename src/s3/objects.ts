@@ -398,23 +398,29 @@ export class Objects {
 
   /** What somebody wrote since the permit was given may be for other eyes. */
   async #outcome(permit: Permit, want: Omit<GetRequest, 'name'>, versionId: string | null): Promise<GetOutcome> {
-    const outcome = await this.#present(permit, want, versionId);
+    const { consistency, wantBody } = want;
+    const latest = await this.#deps.registers.get({ name: permit.name, consistency, wantBody });
+    const outcome = versionId === null ? latest : await this.#version(permit, want, versionId, latest);
     if (outcome.kind !== 'found' || isAsDecided(permit, outcome.record)) return outcome;
     return permit.seen === null ? { kind: 'absent' } : { kind: 'unavailable', ...CHANGED };
   }
 
-  async #present(permit: Permit, want: Omit<GetRequest, 'name'>, versionId: string | null): Promise<GetOutcome> {
-    const { consistency, wantBody } = want;
-    const latest = await this.#deps.registers.get({ name: permit.name, consistency, wantBody });
-    const isWanted = latest.kind === 'found' && (versionId === null || versionIdOf(latest.record) === versionId);
-    if (versionId === null || isWanted || latest.kind === 'unavailable') return latest;
+  async #version(
+    permit: Permit,
+    { consistency, wantBody }: Omit<GetRequest, 'name'>,
+    versionId: string,
+    latest: GetOutcome,
+  ): Promise<GetOutcome> {
+    const isWanted = latest.kind === 'found' && versionIdOf(latest.record) === versionId;
+    if (isWanted || latest.kind === 'unavailable') return latest;
     const place = await this.#placeOf(permit, versionId);
     return place === null ? { kind: 'absent' } : await this.#deps.registers.get({ name: place, consistency, wantBody });
   }
 
   async #found(permit: Permit, outcome: Found, customerKey: CustomerKey | null): Promise<ReadOutcome> {
     const { record, body, open, isStalePossible } = outcome;
-    const cipher = await this.cipherOf(permit, record, customerKey).catch((error: unknown) => unavailable(error));
+    const isEncrypted = attributeOf(record, 'encryption') !== null;
+    const cipher = isEncrypted ? await this.cipherOf(permit, record, customerKey).catch(unavailable) : null;
     if (cipher !== null && 'kind' in cipher) return cipher;
     const id = record.body.size === 0 ? attributeOf(record, 'parts') : null;
     if (id === null) {
@@ -775,9 +781,10 @@ function putFingerprint({
   });
 }
 
-function withSealedBody({ cipher = null, ...request }: WriteObject): WriteObject {
+function withSealedBody(request: WriteObject): WriteObject {
+  const { cipher = null } = request;
   if (cipher === null) return request;
-  const { sha256: _ofPlain, ...rest } = request;
+  const { sha256: _ofPlain, cipher: _cipher, ...rest } = request;
   const meta = [...request.meta, ...attributesMeta({ encryption: encryptionText(cipher) })];
   return { ...rest, meta, body: encryptedBytes(request.body, cipher) };
 }

@@ -107,10 +107,9 @@ export class Access {
   }
 
   /** Rejects with a DhtError when the ring can't tell. */
-  async identify(req: IncomingMessage, requestId: string): Promise<Identity | Refusal> {
+  identify(req: IncomingMessage, requestId: string): Promise<Identity | Refusal> {
     const learning = this.#options.learnsWhetherOpen?.() ?? null;
-    if (learning !== null) await learning;
-    return await this.#identified(req, requestId);
+    return learning === null ? this.#identified(req, requestId) : learning.then(() => this.#identified(req, requestId));
   }
 
   async #identified(req: IncomingMessage, requestId: string): Promise<Identity | Refusal> {

@@ -67,28 +67,25 @@ export class Admission {
   }
 
   begin(req: IncomingMessage, res: ServerResponse, admitted: Admitted): void {
-    const { requestIds, access } = this.#deps;
-    const { route } = admitted;
-    const exchange = new Exchange(this.#exchangeDeps, { req, res, requestId: requestIds.next(), route });
-    access
-      .identify(req, exchange.requestId)
-      .then(async (identity) => {
-        const user = identity.kind === 'known' ? nameOf(identity.principal) : null;
-        access.follow(req, res, exchange.requestId, user);
-        if (identity.kind === 'known') return await this.#place(exchange, identity, admitted);
-        exchange.metrics.rejected(identity.code === 'DHT_ERR_UNAUTHORIZED' ? 'unauthorized' : 'cross_site');
-        return admitted.refuse(exchange, identity);
-      })
-      .catch((error: unknown) => admitted.failed(exchange, error));
+    const requestId = this.#deps.requestIds.next();
+    const exchange = new Exchange(this.#exchangeDeps, { req, res, requestId, route: admitted.route });
+    this.#admit(exchange, admitted).catch((error: unknown) => admitted.failed(exchange, error));
   }
 
-  async #place(exchange: Exchange, identity: Identity, admitted: Admitted): Promise<void> {
-    const client = this.#deps.clientOf(exchange.req);
+  async #admit(exchange: Exchange, admitted: Admitted): Promise<void> {
+    const { access, clientOf } = this.#deps;
+    const { req, res, requestId } = exchange;
+    const identity = await access.identify(req, requestId);
+    access.follow(req, res, requestId, identity.kind === 'known' ? nameOf(identity.principal) : null);
+    if (identity.kind !== 'known') {
+      exchange.metrics.rejected(identity.code === 'DHT_ERR_UNAUTHORIZED' ? 'unauthorized' : 'cross_site');
+      return admitted.refuse(exchange, identity);
+    }
+    const client = clientOf(req);
     const leave = this.#enter(exchange, client);
     if (leave === null) {
       exchange.metrics.rejected('overload');
-      admitted.refuse(exchange, 'overload');
-      return;
+      return admitted.refuse(exchange, 'overload');
     }
     try {
       const turn = this.#turns.begin(client);

@@ -22,7 +22,8 @@ const DISCARD_BYTES_MAX = 4 * 1024 * 1024;
  * how Node's server reads it, which answers 417 to any other. HTTP/1.0 has no such answer.
  */
 export function expectsContinue({ headers, httpVersion }: IncomingMessage): boolean {
-  return httpVersion === '1.1' && /(?:^|\W)100-continue(?:$|\W)/i.test(headers.expect ?? '');
+  const { expect } = headers;
+  return expect !== undefined && httpVersion === '1.1' && /(?:^|\W)100-continue(?:$|\W)/i.test(expect);
 }
 
 export function announcesBody(req: IncomingMessage): boolean {
@@ -38,6 +39,12 @@ export function announcedLength(req: IncomingMessage): number | null {
 
 /** Collects the body; asks for it first where the client waits for "100 Continue". Resolves, never rejects. */
 export function collectBody(req: IncomingMessage, res: ServerResponse, bytesMax: number): Promise<BodyOutcome> {
+  if (expectsContinue(req) && !req.destroyed) res.writeContinue();
+  // The server makes no stream of a request without a body: it has no events.
+  if (!announcesBody(req)) return Promise.resolve({ kind: 'body', bytes: EMPTY });
+  const hasArrived = req.complete && !req.destroyed && req.readableLength <= bytesMax;
+  if (hasArrived)
+    return Promise.resolve({ kind: 'body', bytes: (req.read(req.readableLength) as Buffer | null) ?? EMPTY });
   return new Promise((resolve) => {
     const chunks: Buffer[] = [];
     let byteCount = 0;
@@ -66,7 +73,6 @@ export function collectBody(req: IncomingMessage, res: ServerResponse, bytesMax:
     };
     req.on('data', onData).on('end', onEnd).on('close', onBroken).on('error', onBroken);
     if (req.destroyed) onBroken();
-    else if (expectsContinue(req)) res.writeContinue();
   });
 }
 

@@ -14,6 +14,21 @@ const FORMS = [
 /** Two digits up to this are of this century: the form is extinct, and no object is older. */
 const CENTURY_TURN = 69;
 
+const DAY_MS = 86_400_000;
+const TWO_DIGITS = Array.from({ length: 60 }, (_, number) => String(number).padStart(2, '0'));
+/** The day that was written last, up to its time: `toUTCString` takes as long as all other headers of an answer. */
+let lastDay = { number: NaN, text: '' };
+
+/** The form of today, for milliseconds since 1970. */
+export function httpDate(ms: number): string {
+  const number = Math.floor(ms / DAY_MS);
+  if (number !== lastDay.number)
+    lastDay = { number, text: new Date(ms).toUTCString().slice(0, -'00:00:00 GMT'.length) };
+  const seconds = Math.floor((ms - number * DAY_MS) / 1000);
+  const digits = (unitSeconds: number): string => TWO_DIGITS[Math.floor(seconds / unitSeconds) % 60] ?? '';
+  return `${lastDay.text}${digits(3600)}:${digits(60)}:${digits(1)} GMT`;
+}
+
 /** Milliseconds since 1970; null when it is no date. */
 export function parseHttpDate(text: string): number | null {
   for (const form of FORMS) {

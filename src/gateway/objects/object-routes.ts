@@ -59,7 +59,7 @@ export class ObjectRoutes {
       failed: fail,
       serve: (exchange, identity) => {
         const encodedName = isCollection ? null : path.slice(OBJECTS_PREFIX.length);
-        return this.#serve(exchange, identity, encodedName, query).catch((error: unknown) => fail(exchange, error));
+        return this.#serve(exchange, identity, encodedName, query);
       },
     };
     this.#deps.admission.begin(req, res, route);
@@ -104,8 +104,9 @@ export class ObjectRoutes {
       );
     const store = this.#readyStore(exchange);
     if (store === null) return;
-    const permit = await this.#permit(exchange, store, identity, action, name.name);
-    if (permit === null) return;
+    const { principal, valuesOf } = asked(exchange, identity);
+    const permit = await store.gatekeeper.permitName({ principal, valuesOf, action }, name.name);
+    if (permit === null) return refusePermit(exchange, identity, action);
     if (method === 'PUT')
       return await putObject(exchange, store, permit, identity.payload, this.#options.objectBytesMax);
     if (announcesBody(exchange.req)) discardBody(exchange.req);
@@ -137,19 +138,6 @@ export class ObjectRoutes {
     const permit = await store.gatekeeper.permitListing(asking, request.prefix);
     if (permit === null) refusePermit(exchange, identity, 's3:ListBucket');
     else await listObjects(exchange, store, asking, request);
-  }
-
-  /** Null: refused, and answered so. */
-  async #permit(
-    exchange: Exchange,
-    store: ObjectStore,
-    identity: Identity,
-    action: Action,
-    name: string,
-  ): Promise<Permit | null> {
-    const permit = await store.gatekeeper.permitName({ ...asked(exchange, identity), action }, name);
-    if (permit === null) refusePermit(exchange, identity, action);
-    return permit;
   }
 
   #readyStore(exchange: Exchange): ObjectStore | null {

@@ -13,7 +13,7 @@
 import type { IncomingHttpHeaders } from 'node:http';
 import { ballotWallMs, equalBallots, type Ballot } from '../../domain/ballot.ts';
 import { IF_MATCH_INVALID, parseEntityTags } from '../http/entity-tag.ts';
-import { parseHttpDate } from '../http/http-date.ts';
+import { httpDate, parseHttpDate } from '../http/http-date.ts';
 
 export type ReadVerdict =
   | { readonly kind: 'go-on' }
@@ -55,7 +55,7 @@ export function isRangeWanted(headers: IncomingHttpHeaders, version: Ballot): bo
 
 export function lastModified(version: Ballot, nowMs: number): string {
   const ms = ballotWallMs(version);
-  return new Date(nowMs - ms >= SETTLED_MS ? ms : Math.min(ms, nowMs) - 1000).toUTCString();
+  return httpDate(nowMs - ms >= SETTLED_MS ? ms : Math.min(ms, nowMs) - 1000);
 }
 
 function includes(versions: readonly Ballot[], version: Ballot): boolean {

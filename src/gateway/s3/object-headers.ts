@@ -24,6 +24,7 @@ import { expiryOf } from '../../s3/lifecycle-rules.ts';
 import { hasLegalHold, retentionOf } from '../../s3/object-lock.ts';
 import { S3Error } from '../../s3/s3-error.ts';
 import { versionIdOf } from '../../s3/versions.ts';
+import { httpDate } from '../http/http-date.ts';
 import { parseAclHeader } from './acl-document.ts';
 import { encryptionHeaders } from './encryption-headers.ts';
 import { HEADER_VALUE, type S3Request } from './s3-request.ts';
@@ -220,7 +221,7 @@ export function answeredHeaders(request: S3Request, bucket: Bucket, record: Live
 }
 
 export function validators(record: LiveRecord): string[] {
-  return ['etag', `"${etagOf(record)}"`, 'last-modified', new Date(modifiedMs(record)).toUTCString()];
+  return ['etag', `"${etagOf(record)}"`, 'last-modified', httpDate(modifiedMs(record))];
 }
 
 /** Where the client asked for it. */
@@ -236,7 +237,7 @@ export function expirationText(request: S3Request, bucket: Bucket, record: LiveR
   const expiry = expiryOf(bucket.lifecycle, object, store.lifecycle.dayMs);
   return expiry === null
     ? null
-    : `expiry-date="${new Date(expiry.atMs).toUTCString()}", rule-id="${encodeURIComponent(expiry.rule)}"`;
+    : `expiry-date="${httpDate(expiry.atMs)}", rule-id="${encodeURIComponent(expiry.rule)}"`;
 }
 
 /** Only where the bucket keeps versions. */

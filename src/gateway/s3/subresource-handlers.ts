@@ -10,6 +10,7 @@ import { hasLegalHold, retentionOf } from '../../s3/object-lock.ts';
 import type { FoundObject } from '../../s3/objects.ts';
 import { S3Error } from '../../s3/s3-error.ts';
 import { versionIdOf } from '../../s3/versions.ts';
+import { httpDate } from '../http/http-date.ts';
 import { aclDocument, parseAclDocument, parseAclHeader } from './acl-document.ts';
 import { isoDate } from './dates.ts';
 import { checkCustomerKey } from './encryption-headers.ts';
@@ -172,7 +173,7 @@ export async function getObjectAttributes(request: S3Request, permit: Permit, bu
     ],
     [
       'last-modified',
-      new Date(Number(attributeOf(record, 'modified') ?? record.createdMs)).toUTCString(),
+      httpDate(Number(attributeOf(record, 'modified') ?? record.createdMs)),
       ...versionHeader(bucket.versioning === 'off' ? null : versionIdOf(record)),
     ],
   );
