@@ -13,6 +13,7 @@
  * files that pass through make it collect garbage all the time. It lets the heap grow by 40 % between two collections,
  * and keeps new objects in 8 MiB instead of 16: a node needs 60 MiB less and is as fast. Of all these only the last has
  * to be known when a process starts, so a node takes the place of its launcher, under the same process id.
+ * So has the number of glibc's arenas: with the default of eight for each core, the threads leave holes in memory.
  */
 import { existsSync } from 'node:fs';
 import path from 'node:path';
@@ -37,6 +38,7 @@ if (nodeMajor < NODE_MAJOR_MIN) {
 if (!existsSync(main)) refuse('is not built yet. Run "npm run build" first ("npm start" does it too)');
 
 process.env.UV_THREADPOOL_SIZE ??= '16';
+process.env.MALLOC_ARENA_MAX ??= '2';
 if (process.argv[2] === 'node' && mayStartAgain()) startAgain('--max-semi-space-size=8');
 if (nodeMajor >= 26) setFlagsFromString('--external-memory-accounted-in-global-limit');
 setFlagsFromString('--heap-growing-percent=40');
