@@ -19,7 +19,8 @@ import { elapsedMs, type MonotonicMs } from '../domain/instant.ts';
 import type { Layout } from '../domain/layout.ts';
 import { assertLimits, FILES_PAGE_MAX, OPERATION_DEADLINE_MS } from '../domain/limits.ts';
 import { parseAddress } from '../domain/node-address.ts';
-import type { ObjectService } from '../domain/object-operation.ts';
+import type { GetOutcome, GetRequest, ObjectService } from '../domain/object-operation.ts';
+import { isReservedName } from '../domain/reserved-name.ts';
 import { ringSize } from '../domain/ring-position.ts';
 import type { ClientOperation } from '../pacing/background-rate.ts';
 import type { Timer } from '../ports/clock.ts';
@@ -101,7 +102,7 @@ export class DhtNode implements NodeService {
     put: (request) => this.#whenServing() ?? this.#timed('write', this.#parts.coordinator.put(request)),
     putStream: (request) => this.#whenServing() ?? this.#parts.coordinator.putStream(request),
     amend: (request) => this.#whenServing() ?? this.#timed('write', this.#parts.coordinator.amend(request)),
-    get: (request) => this.#whenReadable() ?? this.#timed('read', this.#parts.coordinator.get(request)),
+    get: (request) => this.#whenReadable() ?? this.#get(request),
     delete: (request) => this.#whenServing() ?? this.#timed('write', this.#parts.coordinator.delete(request)),
     list: async (request) => {
       const refusal = await this.#whenServing();
@@ -600,6 +601,12 @@ export class DhtNode implements NodeService {
     const settle = this.#recoverWaiter;
     this.#recoverWaiter = null;
     settle?.(outcome);
+  }
+
+  /** A node reads the service's own names also when it has no clients, so those say nothing about clients. */
+  #get(request: GetRequest): Promise<GetOutcome> {
+    const outcome = this.#parts.coordinator.get(request);
+    return isReservedName(request.name) ? outcome : this.#timed('read', outcome);
   }
 
   /** Background work gives way when clients wait longer than usual. */

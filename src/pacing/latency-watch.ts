@@ -8,7 +8,7 @@
  * clients' own load that lasts, and repair must not be held down by it for ever.
  *
  * Below `noiseMs` a doubling is noise. Where clients do little, their samples are gathered for longer; until there are
- * enough nobody knows how they are.
+ * enough nobody knows how they are. After a few seconds without any, nobody waits.
  * Cost: one number for each sample, at most `samplesMax` a second.
  * Source: protocol#repair.
  */
@@ -28,6 +28,8 @@ const USUAL_SHARE = 0.2;
 const NEAR = 0.3;
 /** Seconds for which samples are gathered at most: who does less is no client to speak of. */
 const GATHERING_SECONDS = 20;
+/** Seconds without a sample after which there are no clients to give way to. */
+const SILENT_SECONDS = 3;
 /** Seconds in which background work can have given way. */
 const PATIENCE_SECONDS = 30;
 
@@ -38,6 +40,7 @@ export class LatencyWatch {
   #usualMs: number | null = null;
   #presentMs: number | null = null;
   #slowSeconds = 0;
+  #silentSeconds = 0;
   /** Since there were enough samples. */
   #gatheringSeconds = GATHERING_SECONDS;
 
@@ -47,13 +50,15 @@ export class LatencyWatch {
 
   /** It took so long. */
   add(durationMs: number): void {
+    this.#silentSeconds = 0;
     if (this.#samples.length < this.#options.samplesMax) this.#samples.push(durationMs);
   }
 
   /** To be asked once a second. Null: nobody knows yet. */
   slowdown(): number | null {
     const samples = this.#samples;
-    if (samples.length < this.#options.samplesMin && this.#isGathering()) return null;
+    const isSilent = this.#silentSeconds++ >= SILENT_SECONDS;
+    if (samples.length < this.#options.samplesMin && this.#isGathering()) return isSilent ? 0 : null;
     this.#samples = [];
     if (samples.length < this.#options.samplesMin) return 0;
     this.#gatheringSeconds = 0;

@@ -38,6 +38,17 @@ describe('the slowdown of clients', () => {
     expect([last[0], last.at(-1)]).toEqual([null, 0]);
   });
 
+  test('is none soon after a single request, which would otherwise hold copies at their rate', () => {
+    const clients = latency();
+    expect([1, 0, 0, 0, 0].map((count) => second(clients, 20, count))).toEqual([null, null, null, 0, 0]);
+  });
+
+  test('is known of clients that pause between a few requests', () => {
+    const clients = latency();
+    second(clients, 20);
+    expect([5, 0, 0, 0, 0, 5].map((count) => second(clients, 40, count)).at(-1)).toBe(0.5);
+  });
+
   test('says nothing of changes among short times', () => {
     const fast = latency();
     expect([second(fast, 1), second(fast, 4)]).toEqual([0, 0]);
