@@ -27,7 +27,7 @@ interface Server {
 }
 
 export async function runCompareBench(rounds: number, seconds: number): Promise<void> {
-  const ring = await RealRing.create();
+  const ring = await RealRing.create({ isBuilt: true });
   let raw: RawServer | null = null;
   let etcd: Etcd | null = null;
   try {
@@ -44,10 +44,12 @@ export async function runCompareBench(rounds: number, seconds: number): Promise<
     if (etcd !== null) servers.push({ system: 'etcd', ...etcd, put: etcdPutRequest, get: etcdGetRequest });
 
     // Programs get faster as they run, and servers run for weeks: the first round isn't counted.
+    console.log('warming up');
     const warmUp = new Figures();
     for (const server of servers) await measureSmall(server, seconds, warmUp);
     const figures = new Figures();
     for (let round = 0; round < rounds; round++) {
+      console.log(`round ${round + 1} of ${rounds}`);
       for (const server of servers) await measureSmall(server, seconds, figures);
       figures.add(PUT_LARGE, 'plain files', (await writePlainFiles(seconds)).megabytesPerSecond);
       const { put, get } = await putAndGetFiles(ring, seconds);

@@ -1,12 +1,12 @@
 /**
  * A node joins a ring of three that has data, while clients read and write small objects at a steady pace: how fast it
- * gets its share, against the disk, and what the clients notice.
+ * gets its share, against the disk, and what the clients notice. Then another one joins while there are no clients.
  *
  *   npm run bench -- join --gib 2
  *
  * All nodes and the clients share one disk and the cores of one machine here.
  */
-import { RealRing, until } from '../support/real-ring.ts';
+import { RealRing, until, type RealNode } from '../support/real-ring.ts';
 import { copiedBytes, fill, lack, objectsOf, untilPolled } from './filled-ring.ts';
 import { runLoad, type LoadResult } from './http-load.ts';
 import { writePlainFiles } from './large-files.ts';
@@ -24,7 +24,7 @@ const PLAIN_COPIES = 3;
 const NAMES = 300;
 
 export async function runJoinBench(report: Report, { gib }: { readonly gib: number }): Promise<void> {
-  const ring = await RealRing.create();
+  const ring = await RealRing.create({ isBuilt: true });
   try {
     const founder = await ring.startNew([]);
     for (let i = 1; i < MEMBERS; i++) await ring.startNew([founder]);
@@ -51,23 +51,15 @@ export async function runJoinBench(report: Report, { gib }: { readonly gib: numb
     const quiet = await clients(QUIET_SECONDS);
     report({ what: 'join: clients before it, a second', ...quiet });
 
-    const begunAt = performance.now();
-    const joined = await ring.startNew([founder]);
     const rounds: LoadResult[] = [];
     let isWhole = false;
     const served = (async () => {
       while (!isWhole) rounds.push(await clients(1));
     })();
-    await untilPolled(async () => (await lack([...members, joined], MEMBERS + 1)) === null, JOIN_MS_MAX);
-    const joinSeconds = (performance.now() - begunAt) / 1000;
+    const rate = await joinRate(ring, founder);
     isWhole = true;
     await served;
-    const moved = await copiedBytes([joined]);
-    report({
-      what: 'join: MB/s to the new node',
-      perSecond: moved / 1e6 / joinSeconds,
-      ratioToRaw: moved / 1e6 / joinSeconds / diskRate,
-    });
+    report({ what: 'join: MB/s to the new node', perSecond: rate, ratioToRaw: rate / diskRate });
     const during = slowest(rounds);
     report({ what: 'join: clients in its slowest second', ...during });
     const medians = rounds.map(({ p50Ms }) => p50Ms).sort((a, b) => a - b);
@@ -75,9 +67,22 @@ export async function runJoinBench(report: Report, { gib }: { readonly gib: numb
       what: 'join: median latency of clients, during / before',
       perSecond: (medians[Math.floor(medians.length / 2)] ?? NaN) / quiet.p50Ms,
     });
+    const alone = await joinRate(ring, founder);
+    report({ what: 'join: MB/s to a new node, without clients', perSecond: alone, ratioToRaw: alone / diskRate });
   } finally {
     await ring.stop();
   }
+}
+
+/** Starts a node: MB/s of what it copies, from its start until the ring has all copies. */
+async function joinRate(ring: RealRing, seed: RealNode): Promise<number> {
+  const begunAt = performance.now();
+  const joined = await ring.startNew([seed]);
+  // Only the new node is asked while it copies: to ask all of them would be more load than the clients are.
+  await untilPolled(async () => (await joined.view()).progress === null, JOIN_MS_MAX);
+  await untilPolled(async () => (await lack(ring.nodes, ring.nodes.length)) === null, JOIN_MS_MAX);
+  const seconds = (performance.now() - begunAt) / 1000;
+  return (await copiedBytes([joined])) / 1e6 / seconds;
 }
 
 function slowest(rounds: readonly LoadResult[]): LoadResult {

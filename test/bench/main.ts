@@ -1,10 +1,11 @@
 /**
  * All benchmarks, one after the other, as one table: `npm run bench [-- store memory restart balance peer ring large
  * list s3]`. Machines are noisy: compare rows of one run, and the ratios to the plain way of doing the same. `compare`,
- * `repair` and `join` run only when they are named.
+ * `repair`, `join` and `idle` run only when they are named.
  */
 import { runBalanceBench } from './balance-bench.ts';
 import { runCompareBench } from './compare-bench.ts';
+import { runIdleBench } from './idle-bench.ts';
 import { runIndexMemoryBench } from './index-memory-bench.ts';
 import { runJoinBench } from './join-bench.ts';
 import { runLargeBench } from './large-bench.ts';
@@ -30,12 +31,12 @@ const BENCHES: Readonly<Record<string, (report: Report) => void | Promise<void>>
   s3: runS3Bench,
 };
 
-const ONLY_NAMED = ['compare', 'repair', 'join'];
+const ONLY_NAMED = ['compare', 'repair', 'join', 'idle'];
 
 const USAGE = `Usage: npm run bench -- [NAME...] [--rounds 3] [--seconds 5] [--gib 1]
 
 Runs those that are named: ${[...Object.keys(BENCHES), ...ONLY_NAMED].join(', ')};
-without a name all but the last three.
+without a name all but the last four.
 
   --rounds 3        compare: how often everything is measured; medians are printed
   --seconds 5       compare: for each measurement
@@ -72,4 +73,8 @@ if (wanted.includes('repair')) {
 if (wanted.includes('join')) {
   console.log('-- join');
   await runJoinBench(print, { gib: Number(values.gib) });
+}
+if (wanted.includes('idle')) {
+  console.log('-- idle');
+  await runIdleBench(print);
 }

@@ -6,11 +6,13 @@ import { NodeDisk } from '../../src/runtime/node-disk.ts';
 export interface Counts {
   /** Collections of the whole heap. */
   readonly collections: number;
+  /** Collections of the young generation: one for each 8 MiB of new objects, more in a young process. */
+  readonly scavenges: number;
   /** Waits for the medium: of files, directories, and durable writes. */
   readonly syncs: number;
 }
 
-const counts = { collections: 0, syncs: 0 } satisfies Counts;
+const counts = { collections: 0, scavenges: 0, syncs: 0 } satisfies Counts;
 
 function add(what: keyof Counts): void {
   counts[what] += 1;
@@ -18,8 +20,11 @@ function add(what: keyof Counts): void {
 }
 
 new PerformanceObserver((list) => {
-  for (const { detail } of list.getEntries() as PerformanceNodeEntry[])
-    if ((detail as { readonly kind: number }).kind === constants.NODE_PERFORMANCE_GC_MAJOR) add('collections');
+  for (const { detail } of list.getEntries() as PerformanceNodeEntry[]) {
+    const { kind } = detail as { readonly kind: number };
+    if (kind === constants.NODE_PERFORMANCE_GC_MAJOR) add('collections');
+    if (kind === constants.NODE_PERFORMANCE_GC_MINOR) add('scavenges');
+  }
 }).observe({ entryTypes: ['gc'] });
 
 const disk = NodeDisk.prototype;

@@ -24,6 +24,8 @@ export interface RealRingOptions {
   readonly isInsecure?: boolean;
   /** False: no secret is handed to the nodes; they get it elsewhere. */
   readonly hasSecretFile?: boolean;
+  /** The built program, as users run it, instead of the sources: those take more memory and start slowly. */
+  readonly isBuilt?: boolean;
   /** Where data and logs go; a fresh temporary directory by default, removed at the end. */
   readonly directory?: string;
 }
@@ -116,6 +118,7 @@ export class RealNode {
 export class RealRing {
   readonly directory: string;
   readonly #flags: readonly string[];
+  readonly #program: string;
   readonly #isTemporary: boolean;
   readonly #secretFlags: readonly string[];
   readonly nodes: RealNode[] = [];
@@ -123,6 +126,7 @@ export class RealRing {
   private constructor(directory: string, options: RealRingOptions) {
     this.directory = directory;
     this.#flags = options.flags ?? [];
+    this.#program = path.join(ROOT, options.isBuilt === true ? 'bin/dht.js' : 'src/main.ts');
     this.#isTemporary = options.directory === undefined;
     this.#secretFlags =
       options.isInsecure === true
@@ -171,7 +175,7 @@ export class RealRing {
         '--external-memory-accounted-in-global-limit',
         '--heap-growing-percent=40',
         '--max-semi-space-size=8',
-        entryPoint ?? path.join(ROOT, 'src/main.ts'),
+        entryPoint ?? this.#program,
         'node',
         '--host',
         node.host,
