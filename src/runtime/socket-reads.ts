@@ -6,6 +6,7 @@
  * fields behind the option are set here. On a Node that doesn't have them, all bytes come as 'data' events.
  */
 import type { Socket } from 'node:net';
+import { Duplex } from 'node:stream';
 
 /** TLS hands over one record at a time. */
 const TLS_READ_BYTES = 16 * 1024;
@@ -28,11 +29,13 @@ export function readSocket(socket: Socket, onBytes: (bytes: Buffer) => void): vo
   /** False: stop reading. */
   const onRead = (length: number): boolean => {
     const bytes = length === buffer.length ? buffer : buffer.subarray(0, length);
-    // TLS goes on decrypting what it has after a pause. That waits in the socket's own queue, in order.
+    // During a pause bytes wait in the socket's own queue, and reading stops when that is full.
     if (socket.isPaused() || socket.readableLength > 0) return socket.push(Buffer.from(bytes));
     onBytes(bytes);
     return true;
   };
+  // With the option, a socket's own methods would start reading again however full that queue is.
+  for (const method of ['read', 'pause', 'resume']) Reflect.set(socket, method, Reflect.get(Duplex.prototype, method));
   Object.assign(socket, { [bufferField]: buffer, [callbackField]: onRead });
   handle.useUserBuffer(buffer);
 }
