@@ -84,3 +84,13 @@ describe('the stream of events', () => {
     expect((await edge.admin('/v1/events')).status).toBe(503);
   });
 });
+
+test('a client that ended its side before its request was served keeps no place', async () => {
+  const socket = net.connect(edge.adminPort, '127.0.0.1');
+  const head = 'HTTP/1.1\r\nHost: localhost\r\n\r\n';
+  socket.end(`GET /livez ${head}GET /v1/events ${head}`);
+  await new Promise((resolve) => socket.resume().on('close', resolve));
+  const streams = await Promise.all(Array.from({ length: 32 }, () => edge.admin('/v1/events')));
+  expect(streams.filter(({ ok }) => ok)).toHaveLength(32);
+  for (const { body } of streams) await body?.cancel();
+});

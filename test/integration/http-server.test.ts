@@ -2,6 +2,7 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 import * as net from 'node:net';
 import * as tls from 'node:tls';
 import { afterEach, describe, expect, test } from '@jest/globals';
+import { collectBody } from '../../src/gateway/http/body-collector.ts';
 import { HttpServer, type HttpServerOptions } from '../../src/runtime/http-server.ts';
 import { CERTIFICATE, CERTIFICATE_KEY } from '../support/gateway-certificate.ts';
 
@@ -225,4 +226,15 @@ test('a client whose connections are all in use is told to come back later', asy
   const next = connect();
   next.socket.write(get('/next'));
   await until(() => held.at(-1)?.url === '/next');
+});
+
+test('a request without a body that expects "100 Continue" has an empty one, and keeps its connection', async () => {
+  server = await HttpServer.start((req, res) => {
+    void collectBody(req, res, 10).then(({ kind }) => res.end(`${kind}!`));
+  }, OPTIONS);
+  const { socket, received } = connect();
+  socket.write('PUT / HTTP/1.1\r\nHost: localhost\r\nExpect: 100-continue\r\n\r\n');
+  await until(() => received().endsWith('!'));
+  socket.destroy();
+  expect(received()).toMatch(/100 Continue.*Connection: keep-alive.*body!$/s);
 });

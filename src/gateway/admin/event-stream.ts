@@ -68,9 +68,8 @@ export class EventStreams {
     };
     timer = this.#clock.after(HEARTBEAT_MS, beat);
     // A closed page only half-closes the connection; its place is wanted now.
-    req.socket.once('end', () => {
-      res.destroy();
-    });
+    if (req.socket.readableEnded) res.destroy();
+    else req.socket.once('end', () => res.destroy());
     res.on('close', () => {
       unsubscribe();
       timer?.cancel();

@@ -26,6 +26,11 @@ export function expectsContinue({ headers, httpVersion }: IncomingMessage): bool
   return expect !== undefined && httpVersion === '1.1' && /(?:^|\W)100-continue(?:$|\W)/i.test(expect);
 }
 
+/** Sends "100 Continue" where the client waits for it. */
+export function askForBody(req: IncomingMessage, res: ServerResponse): void {
+  if (expectsContinue(req) && !res.closed) res.writeContinue();
+}
+
 export function announcesBody(req: IncomingMessage): boolean {
   const length = req.headers['content-length'];
   return req.headers['transfer-encoding'] !== undefined || (length !== undefined && length !== '0');
@@ -39,7 +44,7 @@ export function announcedLength(req: IncomingMessage): number | null {
 
 /** Collects the body; asks for it first where the client waits for "100 Continue". Resolves, never rejects. */
 export function collectBody(req: IncomingMessage, res: ServerResponse, bytesMax: number): Promise<BodyOutcome> {
-  if (expectsContinue(req) && !req.destroyed) res.writeContinue();
+  askForBody(req, res);
   // The server makes no stream of a request without a body: it has no events.
   if (!announcesBody(req)) return Promise.resolve({ kind: 'body', bytes: EMPTY });
   const hasArrived = req.complete && !req.destroyed && req.readableLength <= bytesMax;

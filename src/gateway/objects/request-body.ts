@@ -12,7 +12,7 @@ import { DhtError } from '../../domain/error-catalogue.ts';
 import { CHUNK_BYTES } from '../../domain/limits.ts';
 import type { BodySource } from '../../domain/object-operation.ts';
 import { freeBuffer } from '../../domain/body-memory.ts';
-import { announcesBody, expectsContinue } from '../http/body-collector.ts';
+import { announcesBody, askForBody } from '../http/body-collector.ts';
 
 const READ_AHEAD_BYTES = CHUNK_BYTES;
 
@@ -80,10 +80,10 @@ export class RequestBody implements BodySource {
 
   #ask(): void {
     this.#state = 'flowing';
+    askForBody(this.#req, this.#res);
     // Without a body a request counts as destroyed from the start.
     if (this.#req.destroyed) return announcesBody(this.#req) ? this.#fail('broken') : this.#onEnd();
     this.#req.on('data', this.#onData).on('end', this.#onEnd).on('close', this.#onBroken).on('error', this.#onBroken);
-    if (expectsContinue(this.#req)) this.#res.writeContinue();
   }
 
   readonly #onData = (bytes: Buffer): void => {
