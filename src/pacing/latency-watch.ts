@@ -8,7 +8,7 @@
  * clients' own load that lasts, and repair must not be held down by it for ever.
  *
  * Below `noiseMs` a doubling is noise. Where clients do little, their samples are gathered for longer; until there are
- * enough nobody knows how they are. After a few seconds without any, nobody waits.
+ * enough nobody knows how they are. Stray requests after a rest count for a few seconds only.
  * Cost: one number for each sample, at most `samplesMax` a second.
  * Source: protocol#repair.
  */
@@ -28,7 +28,7 @@ const USUAL_SHARE = 0.2;
 const NEAR = 0.3;
 /** Seconds for which samples are gathered at most: who does less is no client to speak of. */
 const GATHERING_SECONDS = 20;
-/** Seconds without a sample after which there are no clients to give way to. */
+/** Seconds without a sample after which the first few were stray requests. */
 const SILENT_SECONDS = 3;
 /** Seconds in which background work can have given way. */
 const PATIENCE_SECONDS = 30;
@@ -41,6 +41,8 @@ export class LatencyWatch {
   #presentMs: number | null = null;
   #slowSeconds = 0;
   #silentSeconds = 0;
+  /** The last gathering found enough samples: silence is then a pause of busy clients. */
+  #hasClients = false;
   /** Since there were enough samples. */
   #gatheringSeconds = GATHERING_SECONDS;
 
@@ -57,10 +59,11 @@ export class LatencyWatch {
   /** To be asked once a second. Null: nobody knows yet. */
   slowdown(): number | null {
     const samples = this.#samples;
-    const isSilent = this.#silentSeconds++ >= SILENT_SECONDS;
+    const isSilent = this.#silentSeconds++ >= SILENT_SECONDS && !this.#hasClients;
     if (samples.length < this.#options.samplesMin && this.#isGathering()) return isSilent ? 0 : null;
     this.#samples = [];
-    if (samples.length < this.#options.samplesMin) return 0;
+    this.#hasClients = samples.length >= this.#options.samplesMin;
+    if (!this.#hasClients) return 0;
     this.#gatheringSeconds = 0;
     samples.sort((a, b) => a - b);
     const median = samples[Math.floor(samples.length / 2)] ?? 0;

@@ -6,6 +6,7 @@
  *
  * All nodes and the clients share one disk and the cores of one machine here.
  */
+import { setTimeout as sleep } from 'node:timers/promises';
 import { RealRing, until, type RealNode } from '../support/real-ring.ts';
 import { copiedBytes, fill, lack, objectsOf, untilPolled } from './filled-ring.ts';
 import { runLoad, type LoadResult } from './http-load.ts';
@@ -21,6 +22,8 @@ const PAUSE_MS = 40;
 const QUIET_SECONDS = 8;
 const PLAIN_SECONDS = 3;
 const PLAIN_COPIES = 3;
+/** Nodes give way to clients for 20 s after their last request. */
+const CLIENTS_FORGOTTEN_MS = 30_000;
 const NAMES = 300;
 
 export async function runJoinBench(report: Report, { gib }: { readonly gib: number }): Promise<void> {
@@ -67,6 +70,7 @@ export async function runJoinBench(report: Report, { gib }: { readonly gib: numb
       what: 'join: median latency of clients, during / before',
       perSecond: (medians[Math.floor(medians.length / 2)] ?? NaN) / quiet.p50Ms,
     });
+    await sleep(CLIENTS_FORGOTTEN_MS);
     const alone = await joinRate(ring, founder);
     report({ what: 'join: MB/s to a new node, without clients', perSecond: alone, ratioToRaw: alone / diskRate });
   } finally {

@@ -43,10 +43,10 @@ describe('the slowdown of clients', () => {
     expect([1, 0, 0, 0, 0].map((count) => second(clients, 20, count))).toEqual([null, null, null, 0, 0]);
   });
 
-  test('is known of clients that pause between a few requests', () => {
+  test('stays unknown between the bursts of busy clients, so that copies do not speed up meanwhile', () => {
     const clients = latency();
-    second(clients, 20);
-    expect([5, 0, 0, 0, 0, 5].map((count) => second(clients, 40, count)).at(-1)).toBe(0.5);
+    seconds(clients, [20, 60]);
+    expect(Array.from({ length: 15 }, () => second(clients, 0, 0))).toEqual(Array(15).fill(null));
   });
 
   test('says nothing of changes among short times', () => {
