@@ -12,7 +12,7 @@ import { runLoad, type LoadTarget } from './http-load.ts';
 import { putAndGetFiles, writePlainFiles } from './large-files.ts';
 import { getRequest, putRequest, rawServer, type RawServer } from './small-objects.ts';
 
-const SYSTEMS = ['ring', 'plain files', 'node:http', 'etcd'] as const;
+const SYSTEMS = ['dht', 'plain copies', 'node:http', 'etcd'] as const;
 type System = (typeof SYSTEMS)[number];
 const PUT_LARGE = 'put 64 MiB, 4 at once, MB/s';
 const GET_LARGE = 'get 64 MiB, 4 at once, MB/s';
@@ -38,7 +38,7 @@ export async function runCompareBench(rounds: number, seconds: number): Promise<
     const pids = ring.nodes.map((node) => node.process?.pid ?? 0);
     const targets = ring.nodes.map((node) => ({ port: node.httpPort }));
     const servers: Server[] = [
-      { system: 'ring', targets, pids, put: putRequest, get: getRequest },
+      { system: 'dht', targets, pids, put: putRequest, get: getRequest },
       { system: 'node:http', targets: [raw.target], pids: [raw.pid], put: putRequest, get: getRequest },
     ];
     if (etcd !== null) servers.push({ system: 'etcd', ...etcd, put: etcdPutRequest, get: etcdGetRequest });
@@ -51,10 +51,10 @@ export async function runCompareBench(rounds: number, seconds: number): Promise<
     for (let round = 0; round < rounds; round++) {
       console.log(`round ${round + 1} of ${rounds}`);
       for (const server of servers) await measureSmall(server, seconds, figures);
-      figures.add(PUT_LARGE, 'plain files', (await writePlainFiles(seconds)).megabytesPerSecond);
+      figures.add(PUT_LARGE, 'plain copies', (await writePlainFiles(seconds)).megabytesPerSecond);
       const { put, get } = await putAndGetFiles(ring, seconds);
-      figures.add(PUT_LARGE, 'ring', put.megabytesPerSecond, put.failures);
-      figures.add(GET_LARGE, 'ring', get.megabytesPerSecond, get.failures);
+      figures.add(PUT_LARGE, 'dht', put.megabytesPerSecond, put.failures);
+      figures.add(GET_LARGE, 'dht', get.megabytesPerSecond, get.failures);
     }
     figures.print();
   } finally {
@@ -97,16 +97,19 @@ class Figures {
     const line = (what: string, cells: readonly string[]): void => {
       console.log((what.padEnd(32) + cells.map((cell) => cell.padStart(16)).join('')).trimEnd());
     };
-    line('in brackets: ring / other', SYSTEMS);
+    console.log('Medians. In brackets: the figure of dht divided by that one. For CPU and memory, less is better.');
+    console.log('plain copies: three files, fsynced. node:http: a server that keeps nothing.');
+    console.log('etcd is asked through its JSON gateway, which is slower than its gRPC.');
+    line('', SYSTEMS);
     for (const [what, row] of this.#values) {
-      const ring = median(row.get('ring') ?? []);
+      const ring = median(row.get('dht') ?? []);
       line(
         what,
         SYSTEMS.map((system) => {
           const values = row.get(system);
           if (values === undefined) return '';
           const value = median(values);
-          return `${short(value)}${system === 'ring' ? '' : ` (${Number((ring / value).toPrecision(2))})`}`;
+          return `${short(value)}${system === 'dht' ? '' : ` (${Number((ring / value).toPrecision(2))})`}`;
         }),
       );
     }
