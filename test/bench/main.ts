@@ -3,6 +3,7 @@
  * list s3]`. Machines are noisy: compare rows of one run, and the ratios to the plain way of doing the same. `compare`,
  * `repair`, `join` and `idle` run only when they are named.
  */
+import { execSync } from 'node:child_process';
 import { runBalanceBench } from './balance-bench.ts';
 import { runCompareBench } from './compare-bench.ts';
 import { runIdleBench } from './idle-bench.ts';
@@ -52,6 +53,8 @@ const { values, positionals: wanted } = toolArguments(USAGE, {
 });
 const unknown = wanted.filter((name) => !ONLY_NAMED.includes(name) && BENCHES[name] === undefined);
 if (unknown.length > 0) endWithUsage(USAGE, `no such benchmark: ${unknown.join(', ')}`);
+// These measure the program as it is shipped.
+if (wanted.some((name) => ONLY_NAMED.includes(name))) execSync('npm run --silent build', { stdio: 'inherit' });
 for (const [name, run] of Object.entries(BENCHES)) {
   if (wanted.length > 0 && !wanted.includes(name)) continue;
   console.log(`-- ${name}`);

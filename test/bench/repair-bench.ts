@@ -20,7 +20,7 @@ const GIB = 2 ** 30;
 const SAMPLE = 300;
 const REPAIR_MS_MAX = 3 * 3600 * 1000;
 export async function runRepairBench(report: Report, { gib }: { readonly gib: number }): Promise<void> {
-  const ring = await RealRing.create({ flags: ['--out-after', String(OUT_AFTER_SECONDS)] });
+  const ring = await RealRing.create({ isBuilt: true, flags: ['--out-after', String(OUT_AFTER_SECONDS)] });
   try {
     const founder = await ring.startNew([]);
     for (let i = 1; i < NODES; i++) await ring.startNew([founder]);
