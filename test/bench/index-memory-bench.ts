@@ -28,12 +28,13 @@ export function runIndexMemoryBench(report: Report): void {
     collect();
     return process.memoryUsage.rss();
   };
-  // What a first use takes once.
-  fill(10_000, String);
+  // The first fill pays for what a first use takes once. All are kept, or the next would reuse their memory.
+  const kept = [fill(10_000, String)];
   for (const [what, nameOf] of Object.entries(NAMES)) {
     for (const count of COUNTS) {
       const before = residentBytes();
       const filled = fill(count, nameOf);
+      kept.push(filled);
       report({
         what: `${count} ${what}: bytes of memory a name`,
         perSecond: (residentBytes() - before) / count,
