@@ -74,6 +74,7 @@ async function open(
       name: '127.0.0.1:7001',
       keyBits: 48,
       segmentBytes,
+      indexBytesMax: Infinity,
       bodies: BODY_LIMITS,
       resolveBeforeSync: false,
       unlinkBeforeSync: false,
