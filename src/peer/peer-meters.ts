@@ -22,7 +22,8 @@ const CONNECTION_FAILURES: readonly ConnectionFailure[] = [
   'stalled',
   'limit',
 ];
-type Result = 'ok' | 'error' | 'timeout' | 'refused';
+const RESULTS = ['ok', 'error', 'timeout', 'refused'] as const;
+type Result = (typeof RESULTS)[number];
 const DROPS = ['expired', 'malformed', 'late_reply'] as const;
 type Drop = (typeof DROPS)[number];
 
@@ -52,11 +53,6 @@ export class PeerMeters {
   readonly gossip: GossipMeters;
   readonly #requests: Counter;
   readonly #durations: Histogram;
-  /** Label sets are made once: a meter may recognise them by identity. */
-  readonly #requestLabels: ReadonlyMap<
-    RequestKind,
-    { readonly op: Labels; readonly results: Readonly<Record<Result, Labels>> }
-  >;
   readonly #open: Record<Direction, number> = { in: 0, out: 0 };
   callsInFlight = 0;
 
@@ -79,19 +75,17 @@ export class PeerMeters {
     );
     this.gossip = new GossipMeters(meter);
     this.drops = new Tally(meter, 'dht_peer_dropped_frames_total', 'Frames that were not acted on.', 'reason', DROPS);
-    this.#requestLabels = new Map(REQUEST_KINDS.map((op) => [op, { op: { op }, results: resultLabels(op) }]));
-    const perKind = [...this.#requestLabels.values()];
     this.#requests = meter.counter({
       name: 'dht_peer_requests_total',
       help: 'Requests sent to peers.',
       labelNames: ['op', 'result'],
-      initial: perKind.flatMap(({ results }) => Object.values(results)),
+      initial: REQUEST_KINDS.flatMap((op) => RESULTS.map((result) => ({ op, result }))),
     });
     this.#durations = meter.histogram({
       name: 'dht_peer_request_duration_seconds',
       help: 'Duration of requests to peers.',
       labelNames: ['op'],
-      initial: perKind.map(({ op }) => op),
+      initial: REQUEST_KINDS.map((op) => ({ op })),
       buckets: DURATION_BUCKETS_SECONDS,
     });
     const connections = meter.gauge({
@@ -116,9 +110,8 @@ export class PeerMeters {
   }
 
   callEnded(kind: RequestKind, outcome: CallOutcome<RequestKind>, durationMs: number): void {
-    const labels = this.#requestLabels.get(kind);
-    this.#requests.add(1, labels?.results[resultOf(outcome)]);
-    this.#durations.observe(durationMs / 1000, labels?.op);
+    this.#requests.add(1, { op: kind, result: resultOf(outcome) });
+    this.#durations.observe(durationMs / 1000, { op: kind });
   }
 
   /** A HELLO was refused, by either side. */
@@ -128,15 +121,6 @@ export class PeerMeters {
       1,
     );
   }
-}
-
-function resultLabels(op: RequestKind): Readonly<Record<Result, Labels>> {
-  return {
-    ok: { op, result: 'ok' },
-    error: { op, result: 'error' },
-    timeout: { op, result: 'timeout' },
-    refused: { op, result: 'refused' },
-  };
 }
 
 function resultOf(outcome: CallOutcome<RequestKind>): Result {

@@ -1,5 +1,5 @@
-/** Numbers of a gateway. Label objects are made once and used again: they are on the path of every request. */
-import type { Counter, Gauge, Histogram, Labels, Meter } from '../../ports/meter.ts';
+/** Numbers of a gateway. */
+import type { Counter, Gauge, Histogram, Meter } from '../../ports/meter.ts';
 
 /** Seconds. */
 const DURATION_BUCKETS = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30];
@@ -71,7 +71,7 @@ export class GatewayMetrics {
       labelNames: ['method', 'route', 'code'],
       initial: ROUTES.flatMap((route) =>
         Object.entries(STATUSES[route]).flatMap(([method, statuses]) =>
-          statuses.map((status) => requestLabels(route, method, status)),
+          statuses.map((status) => ({ method, route, code: String(status) })),
         ),
       ),
     });
@@ -79,9 +79,7 @@ export class GatewayMetrics {
       name: 'dht_gateway_request_duration_seconds',
       help: 'Time from request head to end of response.',
       labelNames: ['method', 'route'],
-      initial: ROUTES.flatMap((route) =>
-        Object.keys(STATUSES[route]).map((method) => methodLabels(route, method).both),
-      ),
+      initial: ROUTES.flatMap((route) => Object.keys(STATUSES[route]).map((method) => ({ method, route }))),
       buckets: DURATION_BUCKETS,
     });
     this.#requestSizes = meter.histogram({
@@ -136,8 +134,8 @@ export class GatewayMetrics {
     bytes: { readonly received: number; readonly sent: number },
   ): void {
     const known = Object.hasOwn(STATUSES[route], method) ? method : 'other';
-    this.#requests.add(1, requestLabels(route, known, status));
-    this.#durations.observe(elapsedMs / 1000, methodLabels(route, known).both);
+    this.#requests.add(1, { method: known, route, code: String(status) });
+    this.#durations.observe(elapsedMs / 1000, { method: known, route });
     if (status === 200 || status === 201 || status === 206 || status === 207) this.#transferred(route, known, bytes);
   }
 
@@ -174,31 +172,8 @@ export class GatewayMetrics {
     method: string,
     { received, sent }: { readonly received: number; readonly sent: number },
   ): void {
-    const labels = methodLabels(route, method).method;
-    if (UPLOADS.includes(method)) this.#requestSizes.observe(received, labels);
+    if (UPLOADS.includes(method)) this.#requestSizes.observe(received, { method });
     else if (method === DOWNLOAD && (route === OBJECT_ROUTE || route === S3_OBJECT_ROUTE))
-      this.#responseSizes.observe(sent, labels);
+      this.#responseSizes.observe(sent, { method });
   }
-}
-
-interface MethodLabels {
-  readonly method: Labels;
-  readonly both: Labels;
-  readonly byStatus: Record<number, Labels | undefined>;
-}
-
-const labels: Readonly<Record<Route, Record<string, MethodLabels | undefined>>> = {
-  [OBJECT_ROUTE]: {},
-  [COLLECTION_ROUTE]: {},
-  [S3_OBJECT_ROUTE]: {},
-  [S3_BUCKET_ROUTE]: {},
-};
-
-/** `method`: one of STATUSES, so that their number is bounded. */
-function methodLabels(route: Route, method: string): MethodLabels {
-  return (labels[route][method] ??= { method: { method }, both: { method, route }, byStatus: {} });
-}
-
-function requestLabels(route: Route, method: string, status: number): Labels {
-  return (methodLabels(route, method).byStatus[status] ??= { method, route, code: String(status) });
 }
