@@ -1,4 +1,7 @@
 /** The gateway's port on a real socket, before registers in memory: S3 and /v1 with users and keys, without a ring. */
+import { request, type IncomingHttpHeaders } from 'node:http';
+import { S3Client, type S3ClientConfig } from '@aws-sdk/client-s3';
+import type { Grant } from '../../src/access/principal.ts';
 import { Documents } from '../../src/documents/documents.ts';
 import { createGatewayApp } from '../../src/gateway/gateway-app.ts';
 import { Access } from '../../src/gateway/http/access.ts';
@@ -14,6 +17,7 @@ import { ObjectStore } from '../../src/s3/object-store.ts';
 import { SWEEPER_OPTIONS } from '../../src/s3/sweeper.ts';
 import { MemoryObjects } from './memory-objects.ts';
 import { RecordingMeter } from './recording-meter.ts';
+import { signedHeaders } from './sign-request.ts';
 import { silentLog } from './silent-log.ts';
 
 export const ROOT_KEY: Credential = { id: 'root-key', secret: 'secret-of-the-root-key' };
@@ -22,6 +26,22 @@ export interface Asking extends Omit<RequestInit, 'headers'> {
   /** ID:SECRET; left out: nothing is shown. */
   readonly key?: string;
   readonly headers?: Readonly<Record<string, string>>;
+}
+
+export interface SignedRequestInit {
+  /** Defaults to the root key. */
+  readonly credential?: Credential;
+  /** Lower-case names. All of them are signed. */
+  readonly headers?: Readonly<Record<string, string>>;
+  readonly body?: Uint8Array | string;
+}
+
+export interface S3Response {
+  readonly status: number;
+  readonly headers: IncomingHttpHeaders;
+  readonly text: string;
+  /** The S3 error code in the body, or null. */
+  readonly code: string | null;
 }
 
 /** Of an express router. */
@@ -35,7 +55,7 @@ export class S3Gateway {
   /** Those that express serves: "GET /path". */
   readonly routes: readonly string[];
   readonly #server: HttpServer;
-  readonly #store: ObjectStore;
+  readonly store: ObjectStore;
 
   private constructor(
     parts: Pick<S3Gateway, 'registers' | 'identities' | 'routes'> & {
@@ -47,7 +67,7 @@ export class S3Gateway {
     this.identities = parts.identities;
     this.routes = parts.routes;
     this.#server = parts.server;
-    this.#store = parts.store;
+    this.store = parts.store;
   }
 
   static async start(): Promise<S3Gateway> {
@@ -107,8 +127,54 @@ export class S3Gateway {
   }
 
   async stop(): Promise<void> {
-    this.#store.stop();
+    this.store.stop();
     await this.#server.close(0);
+  }
+
+  /** Creates a user with one access key. */
+  async addUser(name: string, grants: readonly Grant[] = [], mayCreateBuckets = false): Promise<Credential> {
+    await this.identities.saveUser({ name, grants, mayCreateBuckets, roles: [] }, 'create');
+    const credential = { id: `${name}-key`, secret: `secret-of-the-${name}-key` };
+    return await this.identities.createKey(name, { credential, expiresMs: null });
+  }
+
+  /** Returns an AWS SDK client that does not retry. */
+  client({ id, secret }: Credential = ROOT_KEY, config: S3ClientConfig = {}): S3Client {
+    return new S3Client({
+      endpoint: `http://${this.host}`,
+      region: 'us-east-1',
+      forcePathStyle: true,
+      credentials: { accessKeyId: id, secretAccessKey: secret },
+      maxAttempts: 1,
+      ...config,
+    });
+  }
+
+  /** Sends a request signed with Signature Version 4. `target` is percent-encoded and is not normalized. */
+  send(method: string, target: string, init: SignedRequestInit = {}): Promise<S3Response> {
+    const { credential = ROOT_KEY, headers = {}, body = '' } = init;
+    const [path = '', rawQuery = ''] = target.split('?');
+    const query = rawQuery
+      .split('&')
+      .filter((parameter) => parameter !== '')
+      .map((parameter) => (parameter.includes('=') ? parameter : `${parameter}=`).replace('=', '\0'))
+      .toSorted()
+      .join('&')
+      .replaceAll('\0', '=');
+    const signed = signedHeaders(credential, { method, host: this.host, path, query, body, headers });
+    const length = { 'content-length': String(Buffer.byteLength(body)) };
+    const options = { method, host: '127.0.0.1', port: this.#server.port, path: target, agent: false };
+    return new Promise((resolve, reject) => {
+      request({ ...options, headers: { ...length, ...signed } }, (response) => {
+        response.toArray().then((chunks) => {
+          const text = Buffer.concat(chunks as Buffer[]).toString();
+          const code = /<Error><Code>(\w+)</.exec(text)?.[1] ?? null;
+          resolve({ status: response.statusCode ?? 0, headers: response.headers, text, code });
+        }, reject);
+      })
+        .on('error', reject)
+        .end(Buffer.from(body));
+    });
   }
 
   ask(method: string, target: string, { key, headers = {}, ...init }: Asking = {}): Promise<Response> {

@@ -40,6 +40,8 @@ export function signedHeaders(
     readonly path: string;
     readonly query?: string;
     readonly body?: Uint8Array | string;
+    /** Additional headers to sign, with lower-case names. */
+    readonly headers?: Readonly<Record<string, string>>;
   },
 ): Readonly<Record<string, string>> {
   const { timestamp, scope, key } = scopeOf(secret);
@@ -47,9 +49,11 @@ export function signedHeaders(
     host: request.host,
     'x-amz-content-sha256': hash('sha256', request.body ?? '', 'hex'),
     'x-amz-date': timestamp,
+    ...request.headers,
   };
-  const names = Object.keys(headers).join(';');
-  const lines = Object.entries(headers).map(([name, value]) => `${name}:${value}\n`);
+  const sorted = Object.entries(headers).toSorted(([a], [b]) => (a < b ? -1 : 1));
+  const names = sorted.map(([name]) => name).join(';');
+  const lines = sorted.map(([name, value]) => `${name}:${value.replace(/ +/g, ' ')}\n`);
   const { method, path, query = '' } = request;
   const canonical = [method, path, query, lines.join(''), names, headers['x-amz-content-sha256']].join('\n');
   const signature = signatureOf(canonical, timestamp, scope, key);
