@@ -1,17 +1,24 @@
 /**
- * The clients, as their users install them: into a folder of their own below node_modules, once. What can't be had on
- * this machine is skipped, with the reason.
+ * Locates the client programs. Python and npm packages are installed once, under node_modules/.cache; other programs
+ * must be on the PATH. A missing program fails the tests that need it.
  */
-import { execFile, execFileSync, type ExecFileOptions } from 'node:child_process';
+import { execFile, execFileSync, spawnSync, type ExecFileOptions } from 'node:child_process';
 import { copyFileSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
 const HERE = import.meta.dirname;
 const FOLDER = path.resolve(HERE, '../../node_modules/.cache/s3-clients');
 const PYTHON = path.join(FOLDER, 'python');
-const DEBIAN = path.join(FOLDER, 'debian');
 /** Where the Node programs find their packages. */
 export const NODE_FOLDER = path.join(FOLDER, 'node');
+const PROGRAMS = {
+  aws: { args: ['--version'], version: /aws-cli\/2\./, source: 'version 2 of the AWS CLI (conda-forge: awscli)' },
+  mc: { args: ['--version'], version: /MinIO/, source: 'the MinIO client (conda-forge: minio-client)' },
+  minio: { args: ['--version'], version: /MinIO/, source: 'the MinIO server (conda-forge: minio-server)' },
+  nginx: { args: ['-v'], version: /nginx\//, source: 'nginx (Debian: nginx-light)' },
+  rclone: { args: ['version'], version: /rclone v/, source: 'rclone (conda-forge: rclone)' },
+  restic: { args: ['version'], version: /restic \d/, source: 'restic (conda-forge: restic)' },
+} as const;
 
 /** Runs a program to its end; rejects with all that it wrote when that isn't a good one. */
 export function run(
@@ -58,29 +65,23 @@ export function installNodePackages(): void {
   remember('package.json', NODE_FOLDER);
 }
 
-/** A program on the PATH whose version fits; null: there is none. */
-export function systemProgram(name: string, versionArgs: readonly string[], fits: RegExp): string | null {
-  const folders = [...(process.env['PATH'] ?? '').split(path.delimiter), path.join(DEBIAN, 'usr/bin')];
-  const files = folders.map((folder) => path.join(folder, name)).filter((file) => existsSync(file));
-  return files.find((file) => fits.test(output(file, versionArgs))) ?? null;
-}
-
-/** The same, or else the one of Debian's package of this name, unpacked beside the system. */
-export function debianProgram(name: string, versionArgs: readonly string[], fits: RegExp): string | null {
-  const present = systemProgram(name, versionArgs, fits);
-  if (present !== null) return present;
-  mkdirSync(DEBIAN, { recursive: true });
-  output('sh', ['-c', `cd '${DEBIAN}' && apt-get download ${name} && dpkg -x ${name}_*.deb .`]);
-  return systemProgram(name, versionArgs, fits);
-}
-
-/** What a program prints; "" when it fails or isn't there. */
-function output(file: string, args: readonly string[]): string {
-  try {
-    return execFileSync(file, args, { encoding: 'utf8', stdio: ['ignore', 'pipe', 'ignore'] });
-  } catch {
-    return '';
-  }
+/**
+ * Finds a program on the PATH, skipping unrelated programs of the same name (`mc` is also Midnight Commander).
+ *
+ * @returns The path of the executable.
+ * @throws Error with installation instructions if there is none.
+ */
+export function requireProgram(name: keyof typeof PROGRAMS): string {
+  const { args, version, source } = PROGRAMS[name];
+  const found = [...(process.env['PATH'] ?? '').split(path.delimiter), '/usr/sbin']
+    .map((folder) => path.join(folder, name))
+    .filter((file) => existsSync(file))
+    .find((file) => {
+      const { stdout, stderr } = spawnSync(file, args, { encoding: 'utf8' });
+      return version.test(stdout + stderr);
+    });
+  if (found === undefined) throw new Error(`${name} is not on the PATH. Install ${source}.`);
+  return found;
 }
 
 const stamp = (list: string, folder: string): string => path.join(folder, `.installed-${list}`);

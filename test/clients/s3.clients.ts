@@ -1,12 +1,11 @@
 /**
- * S3 clients as their users run them, each through two nodes of a ring of three: what one node takes the other gives.
- * A client that can't be had on this machine is skipped, with a line that says so.
+ * Real S3 clients against a three-node cluster. Each client writes through one node and reads through another.
  */
 import { randomBytes } from 'node:crypto';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
-import { debianProgram, installNodePackages, NODE_FOLDER, pythonProgram, run, systemProgram } from './installed.ts';
+import { installNodePackages, NODE_FOLDER, pythonProgram, requireProgram, run } from './installed.ts';
 import { S3Ring } from './s3-ring.ts';
 
 /** In some parts; 100 MB go through the two libraries of AWS. */
@@ -14,17 +13,7 @@ const LARGE_BYTES = 30_000_000;
 const INSTALL_MS = 600_000;
 
 const python = pythonProgram('python');
-const aws2 = systemProgram('aws', ['--version'], /aws-cli\/2\./);
-const rclone = debianProgram('rclone', ['version'], /rclone v/);
-const restic = debianProgram('restic', ['version'], /restic \d/);
-const mc = systemProgram('mc', ['--version'], /RELEASE/);
 installNodePackages();
-
-/** A test of a program that may not be there. */
-function withProgram(name: string, file: string | null, body: (file: string) => Promise<void>): void {
-  if (file !== null) test(name, () => body(file));
-  else test.skip(`${name}: not on this machine`, () => undefined);
-}
 
 describe.each(['http', 'https'] as const)('over %s', (scheme) => {
   let ring: S3Ring;
@@ -81,7 +70,7 @@ describe.each(['http', 'https'] as const)('over %s', (scheme) => {
   }
 
   test('awscli 1', () => testAws(pythonProgram('aws'), 'awscli1'));
-  withProgram('awscli 2', aws2, (file) => testAws(file, 'awscli2'));
+  test('awscli 2', () => testAws(requireProgram('aws'), 'awscli2'));
 
   test('s3cmd', async () => {
     const files = tree('s3cmd');
@@ -102,7 +91,8 @@ describe.each(['http', 'https'] as const)('over %s', (scheme) => {
     await s3cmd(0, 'rb', '--recursive', '--force', 's3://s3cmd');
   });
 
-  withProgram('rclone', rclone, async (file) => {
+  test('rclone', async () => {
+    const file = requireProgram('rclone');
     const files = tree('rclone');
     const back = path.join(ring.directory('rclone'), 'back');
     const env: Record<string, string> = { ...ring.environment };
@@ -132,7 +122,8 @@ describe.each(['http', 'https'] as const)('over %s', (scheme) => {
     expect(await rcloneRun('lsd', 'other:')).not.toContain('rclone');
   });
 
-  withProgram('restic, which restores while a node is killed', restic, async (file) => {
+  test('restic, which restores while a node is killed', async () => {
+    const file = requireProgram('restic');
     const files = tree('restic');
     const back = path.join(ring.directory('restic'), 'back');
     const env = { ...ring.environment, RESTIC_PASSWORD: 'restic', RESTIC_PROGRESS_FPS: '0.1' };
@@ -150,7 +141,8 @@ describe.each(['http', 'https'] as const)('over %s', (scheme) => {
     await ring.restart(2);
   });
 
-  withProgram("mc, MinIO's client", mc, async (file) => {
+  test("mc, MinIO's client", async () => {
+    const file = requireProgram('mc');
     const files = tree('mc');
     const back = ring.directory('mc-back');
     const { AWS_ACCESS_KEY_ID: key = '', AWS_SECRET_ACCESS_KEY: secret = '' } = ring.environment;
