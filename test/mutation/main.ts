@@ -1,0 +1,91 @@
+/** `npm run test:mutation`: checks that the tests fail for every mutant in `*.mutants.ts`. See README.md. */
+import { spawnSync } from 'node:child_process';
+import { readdirSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { parseArgs } from 'node:util';
+import { applyMutant, type Mutant } from './mutant.ts';
+
+interface JestReport {
+  readonly success: boolean;
+  readonly numPassedTests: number;
+  readonly testResults: readonly {
+    readonly message: string;
+    readonly assertionResults: readonly { readonly status: string; readonly fullName: string }[];
+  }[];
+}
+
+/** `error`: the run proves nothing, for example because the mutant does not compile. */
+type TestResult = { readonly kind: 'passed' } | { readonly kind: 'failed' | 'error'; readonly detail: string };
+
+const ROOT = join(import.meta.dirname, '../..');
+const SUFFIX = '.mutants.ts';
+const TIMEOUT_MS = 180_000;
+
+async function loadMutants(): Promise<Mutant[]> {
+  const mutants: Mutant[] = [];
+  for (const file of readdirSync(import.meta.dirname).filter((name) => name.endsWith(SUFFIX))) {
+    const { MUTANTS } = (await import(`./${file}`)) as { readonly MUTANTS: readonly Mutant[] };
+    const area = file.slice(0, -SUFFIX.length);
+    mutants.push(...MUTANTS.map((mutant) => ({ ...mutant, name: `${area}: ${mutant.name}` })));
+  }
+  return mutants;
+}
+
+function runTests(tests: readonly string[], mutant: Mutant | null): TestResult {
+  const node = ['--experimental-vm-modules', '--disable-warning=ExperimentalWarning', 'node_modules/jest/bin/jest.js'];
+  const jest = ['--config', 'jest.mutation.config.js', '--runInBand', '--forceExit', '--json', '--runTestsByPath'];
+  const { stdout, stderr, error } = spawnSync(process.execPath, [...node, ...jest, ...tests], {
+    cwd: ROOT,
+    env: { ...process.env, DHT_MUTANT: JSON.stringify(mutant) },
+    encoding: 'utf8',
+    timeout: TIMEOUT_MS,
+    killSignal: 'SIGKILL',
+    maxBuffer: 2 ** 28,
+  });
+  if (error !== undefined || !stdout.startsWith('{')) return { kind: 'error', detail: error?.message ?? stderr };
+  const report = JSON.parse(stdout) as JestReport;
+  if (report.success && report.numPassedTests > 0) return { kind: 'passed' };
+  const failed = report.testResults.flatMap((file) => file.assertionResults).find(({ status }) => status === 'failed');
+  if (failed !== undefined) return { kind: 'failed', detail: failed.fullName };
+  return { kind: 'error', detail: report.testResults.map(({ message }) => message).join('\n') };
+}
+
+function matchesSource(mutant: Mutant): boolean {
+  try {
+    applyMutant(readFileSync(join(ROOT, mutant.file), 'utf8'), mutant);
+    return true;
+  } catch (error) {
+    console.log(`STALE     ${mutant.name}\n          ${String(error)}`);
+    return false;
+  }
+}
+
+function isKilled(mutant: Mutant): boolean {
+  for (const test of mutant.tests) {
+    const result = runTests([test], mutant);
+    if (result.kind === 'passed') continue;
+    console.log(`${result.kind === 'failed' ? 'killed' : 'ERROR '}    ${mutant.name}  <-  ${result.detail}`);
+    return result.kind === 'failed';
+  }
+  console.log(`SURVIVED  ${mutant.name}`);
+  return false;
+}
+
+async function main(): Promise<boolean> {
+  const { values } = parseArgs({ options: { only: { type: 'string', default: '' }, check: { type: 'boolean' } } });
+  const selected = (await loadMutants()).filter(({ name }) => new RegExp(values.only).test(name));
+  if (selected.length === 0) throw new Error(`No mutant matches "${values.only}".`);
+  const mutants = selected.filter(matchesSource);
+  if (values.check === true || mutants.length === 0) {
+    console.log(`${mutants.length} of ${selected.length} mutants match the source; no tests were run`);
+    return mutants.length === selected.length;
+  }
+  // A test that already fails would appear to kill every mutant.
+  const baseline = runTests([...new Set(mutants.flatMap(({ tests }) => tests))], null);
+  if (baseline.kind !== 'passed') throw new Error(`The tests fail without a mutant: ${baseline.detail}`);
+  const killed = mutants.filter(isKilled).length;
+  console.log(`${killed} of ${selected.length} mutants killed`);
+  return killed === selected.length;
+}
+
+process.exitCode = (await main()) ? 0 : 1;

@@ -1,0 +1,25 @@
+/** A hand-written fault in one source file. See README.md. */
+export interface Mutant {
+  /** The faulty behavior, unique within its area. */
+  readonly name: string;
+  /** Path relative to the repository root. */
+  readonly file: string;
+  /** Source text that occurs exactly once in the file. Any run of whitespace matches any other. */
+  readonly from: string;
+  readonly to: string;
+  /** Test files, relative to the repository root. At least one of their tests must fail. */
+  readonly tests: readonly string[];
+}
+
+/**
+ * Returns the source text with the mutation applied.
+ *
+ * @throws Error unless `from` occurs exactly once.
+ */
+export function applyMutant(source: string, { file, from, to }: Pick<Mutant, 'file' | 'from' | 'to'>): string {
+  const words = from.trim().split(/\s+/);
+  const pattern = new RegExp(words.map((word) => word.replace(/[^\w]/g, '\\$&')).join('\\s+'), 'g');
+  const count = source.match(pattern)?.length ?? 0;
+  if (count !== 1) throw new Error(`Expected 1 match in ${file}, found ${count}: ${from}`);
+  return source.replace(pattern, () => to);
+}
