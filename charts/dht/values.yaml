@@ -85,6 +85,9 @@ gateway:
   # -- More names by which clients without a token may call the nodes, for instance that of a load balancer, and sites whose
   # pages may use them. Services, gateway.ingress.hosts and gateway.httpRoute.hostnames are known.
   allowedHosts: []
+  # -- IP addresses or CIDR ranges of the ingress controller or load balancer. Their X-Forwarded-For and X-Forwarded-Proto
+  # headers give the client address and scheme for bucket policies, sign-in throttling and the audit log.
+  trustedProxies: []
   # -- Writes a JSON line to the standard output for each write, each change of users, keys and the ring, and each refusal.
   auditLog: false
   # -- Buckets that are made where they are not there yet.

@@ -18,6 +18,7 @@ const OF_A_RING: readonly string[] = [
   'DHT_USERS_FILE',
   'DHT_S3_DOMAIN',
   'DHT_S3_REGION',
+  'DHT_TRUSTED_PROXIES',
 ];
 
 export class DevProcesses {

@@ -62,6 +62,8 @@ export interface NodeSettings {
   readonly lifecycleDay: number;
   /** Names of this node beside its own, and of sites whose pages may use it. */
   readonly allowedHosts: readonly string[];
+  /** IP addresses and CIDR ranges whose X-Forwarded-For and X-Forwarded-Proto headers are honored. */
+  readonly trustedProxies: readonly string[];
   /** Both or neither; null: the gateway speaks plain HTTP. */
   readonly tlsCertFile: string | null;
   readonly tlsKeyFile: string | null;

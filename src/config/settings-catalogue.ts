@@ -4,6 +4,7 @@
  *
  * The mapped type makes the compiler ask for an entry for every field of NodeSettings, and for the right kind of value.
  */
+import { isInRange } from '../access/ip-range.ts';
 import { CLUSTER_SECRET_BYTES_MIN } from '../domain/limits.ts';
 import { addressText, isSameAddress, parseAddress, type NodeAddress } from '../domain/node-address.ts';
 import { PROTOCOL_VERSIONS } from '../domain/protocol-versions.ts';
@@ -123,6 +124,12 @@ const ALLOWED_HOST = /^(?:\*|(?:\*\.)?[A-Za-z0-9_][A-Za-z0-9._-]{0,252})$/;
 function hostList(text: string): readonly string[] | undefined {
   const hosts = text.split(',').map((host) => host.trim());
   return hosts.every((host) => ALLOWED_HOST.test(host)) ? hosts : undefined;
+}
+
+function parseIpRanges(text: string): readonly string[] | undefined {
+  const ranges = text.split(',').map((range) => range.trim());
+  // A range is well-formed exactly if it contains its own base address.
+  return ranges.every((range) => isInRange(range.split('/')[0] ?? '', range)) ? ranges : undefined;
 }
 
 export const SETTINGS: SettingsCatalogue = {
@@ -519,6 +526,18 @@ export const SETTINGS: SettingsCatalogue = {
       'a dot, --host, --advertise and those in its certificate. Web pages of these hosts may use it too, and pages ' +
       'of no others.',
     parse: hostList,
+  },
+  trustedProxies: {
+    flag: 'trusted-proxies',
+    environment: 'DHT_TRUSTED_PROXIES',
+    arity: 'list',
+    placeholder: 'CIDR',
+    default: [],
+    defaultText: 'none',
+    unit: 'addresses',
+    allowed: 'IP addresses or CIDR ranges such as 10.0.0.0/8 (repeat the flag, or separate by commas)',
+    help: 'Reverse proxies whose X-Forwarded-For and X-Forwarded-Proto headers give the client address and scheme.',
+    parse: parseIpRanges,
   },
   tlsCertFile: {
     flag: 'tls-cert-file',

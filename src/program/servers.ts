@@ -14,6 +14,7 @@ import { OWNER_TOKEN } from '../gateway/http/bearer-tokens.ts';
 import { AuditLog } from '../gateway/http/audit-log.ts';
 import type { ClosedRing } from '../identity/closed-ring.ts';
 import { rawProblem } from '../gateway/http/problem.ts';
+import { applyForwardedHeaders } from '../gateway/http/remote-client.ts';
 import { RequestIds } from '../gateway/http/request-ids.ts';
 import type { PromMeter } from '../metrics/prom-meter.ts';
 import type { DhtNode } from '../node/dht-node.ts';
@@ -44,6 +45,8 @@ export interface ServedState {
   readonly tokens: GatewayTokens;
   operatorToken: string | null;
 }
+
+type App = Parameters<typeof HttpServer.start>[0];
 
 /** Of the first node on a machine. */
 const USUAL_CONSOLE_PORT = 9080;
@@ -117,6 +120,13 @@ export async function openServers(settings: NodeSettings, deps: ServersDeps, sta
       for (const server of servers) server.belongsTo(socket, user);
     },
   });
+  const withForwardedHeaders =
+    (app: App): App =>
+    (req, res) => {
+      const client = applyForwardedHeaders(req, settings.trustedProxies);
+      if (client !== null) for (const server of servers) server.assignToAddress(req.socket, client.address);
+      app(req, res);
+    };
   const edge = { node: () => state.node, log, requestIds, access };
   const health = {
     node: () => state.node,
@@ -150,7 +160,7 @@ export async function openServers(settings: NodeSettings, deps: ServersDeps, sta
   const atGateway = { host: bind.httpListen, port: settings.httpPort, connectionsMax: connections.gateway };
   const gateway: HttpServer = await listening(
     '--http-port',
-    HttpServer.start(gatewayApp, { ...common, ...atGateway, tls: deps.tls }),
+    HttpServer.start(withForwardedHeaders(gatewayApp), { ...common, ...atGateway, tls: deps.tls }),
   );
   servers.push(gateway);
 
@@ -163,7 +173,10 @@ export async function openServers(settings: NodeSettings, deps: ServersDeps, sta
     { version },
   );
   const atAdmin = { host: bind.adminListen, port: settings.adminPort, connectionsMax: connections.admin };
-  const admin = await listening('--admin-port', HttpServer.start(adminApp, { ...common, ...atAdmin }));
+  const admin = await listening(
+    '--admin-port',
+    HttpServer.start(withForwardedHeaders(adminApp), { ...common, ...atAdmin }),
+  );
   servers.push(admin);
 
   const consoleApp = createConsoleApp(
@@ -178,7 +191,7 @@ export async function openServers(settings: NodeSettings, deps: ServersDeps, sta
     },
   );
   const startConsole = (port: number): Promise<HttpServer> =>
-    HttpServer.start(consoleApp, {
+    HttpServer.start(withForwardedHeaders(consoleApp), {
       ...common,
       host: bind.httpListen,
       port,

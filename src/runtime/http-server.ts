@@ -12,6 +12,7 @@ import type * as http from 'node:http';
 import * as https from 'node:https';
 import type { Socket } from 'node:net';
 import { DhtError } from '../domain/error-catalogue.ts';
+import { clientAt } from '../pacing/fair-shares.ts';
 import { bindServer } from './bind-server.ts';
 import { ConnectionPlaces, remoteOf, type Place } from './connection-places.ts';
 import { HttpConnection, WaitingRequests, type HttpExchange } from './http-connection.ts';
@@ -150,6 +151,11 @@ export class HttpServer {
   /** The connection has shown the user's token: from now on it counts towards the user's share, not the address's. */
   belongsTo(socket: Socket, user: string): void {
     this.#connections.get(socket)?.place.belongsTo(`user ${user}`);
+  }
+
+  /** Counts a trusted proxy's connection towards the share of the client whose request it now carries. */
+  assignToAddress(socket: Socket, address: string | null): void {
+    this.#connections.get(socket)?.place.belongsTo(clientAt(address ?? undefined));
   }
 
   /**

@@ -65,7 +65,7 @@ const MAY_IMPORT: ReadonlyMap<string, readonly string[]> = new Map(
     kubernetes: ['domain', 'ports', 'status'],
     metrics: ['domain', 'ports'],
     runtime: ['domain', 'ports', 'pacing'],
-    config: ['domain', 'ports'],
+    config: ['domain', 'ports', 'access'],
     cli: ['domain', 'ports', 'canary'],
     program: foldersUpTo(9),
     'main.ts': foldersUpTo(10),

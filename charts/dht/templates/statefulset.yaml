@@ -153,6 +153,10 @@ spec:
             - name: DHT_BUCKETS
               value: {{ join "," . | quote }}
             {{- end }}
+            {{- with .Values.gateway.trustedProxies }}
+            - name: DHT_TRUSTED_PROXIES
+              value: {{ join "," . | quote }}
+            {{- end }}
             {{- with .Values.gateway.s3Domain }}
             - name: DHT_S3_DOMAIN
               value: {{ . | quote }}

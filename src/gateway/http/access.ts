@@ -16,6 +16,7 @@ import { S3Error, type S3Code } from '../../s3/s3-error.ts';
 import type { AuditLog } from './audit-log.ts';
 import { isSameToken, ownerOf, shownToken, tokenUser, type BearerToken, type ShownToken } from './bearer-tokens.ts';
 import { crossSiteReason, type HostNames } from './cross-site.ts';
+import { remoteClient } from './remote-client.ts';
 import { isApiPath, requestTarget } from './request-target.ts';
 import { maybeSigned, signatureOf, type Payload, type Signature } from './signature.ts';
 
@@ -120,7 +121,7 @@ export class Access {
         requestId,
         method: req.method,
         reason: found.detail,
-        remote: req.socket.remoteAddress,
+        remote: remoteClient(req).address,
       });
     } else if (found.principal !== EVERYBODY && name !== null) {
       this.#options.onUser?.(req, name);

@@ -2,6 +2,7 @@
 import type { ConditionValues } from '../../access/policy.ts';
 import { nameOf, type Principal } from '../../access/principal.ts';
 import type { Exchange } from './exchange.ts';
+import { remoteClient } from './remote-client.ts';
 
 /** `more`: what only some requests have. */
 export function requestValues(
@@ -9,7 +10,7 @@ export function requestValues(
   principal: Principal,
   more: ConditionValues,
 ): ConditionValues {
-  const { headers, socket } = exchange.req;
+  const { headers } = exchange.req;
   return (key) => {
     switch (key) {
       case 'aws:CurrentTime':
@@ -17,9 +18,9 @@ export function requestValues(
       case 'aws:EpochTime':
         return [String(Math.floor(exchange.wallNow() / 1000))];
       case 'aws:SourceIp':
-        return present(socket.remoteAddress);
+        return present(remoteClient(exchange.req).address);
       case 'aws:SecureTransport':
-        return [String('encrypted' in socket)];
+        return [String(remoteClient(exchange.req).scheme === 'https')];
       case 'aws:Referer':
         return present(headers.referer);
       case 'aws:UserAgent':
