@@ -52,7 +52,7 @@ export async function listBuckets(request: S3Request): Promise<void> {
 export async function createBucket(request: S3Request): Promise<void> {
   const { bucket, store, principal } = request;
   const body = await request.body(SETTINGS_BYTES_MAX);
-  const wanted = body.length === 0 ? null : parseXml(body, 'CreateBucketConfiguration', 'CreateBucketRequest');
+  const wanted = body.length === 0 ? null : parseXml(body, 'CreateBucketConfiguration');
   const location = wanted?.textOf('LocationConstraint') ?? null;
   if (location !== null && location !== '' && !/^[a-z0-9-]{1,64}$/i.test(location))
     throw new S3Error('InvalidLocationConstraint', 'The specified location-constraint is not valid');

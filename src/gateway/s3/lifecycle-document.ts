@@ -62,8 +62,8 @@ function parseFilter(rule: XmlElement): Filter {
   return {
     prefix: part.textOf('Prefix') ?? '',
     tags,
-    sizeAbove: part.integerOf('ObjectSizeGreaterThan', 0),
-    sizeBelow: part.integerOf('ObjectSizeLessThan', 0),
+    sizeAbove: part.integerOf('ObjectSizeGreaterThan', 0, Number.MAX_SAFE_INTEGER),
+    sizeBelow: part.integerOf('ObjectSizeLessThan', 0, Number.MAX_SAFE_INTEGER),
     form: and === null ? 'filter' : 'and',
   };
 }

@@ -15,16 +15,17 @@ import { lifecycleDocument, parseLifecycle } from './lifecycle-document.ts';
 import type { S3Request } from './s3-request.ts';
 import { checkTags, parseTagging, taggingDocument } from './tag-document.ts';
 import { malformed, parseXml, type XmlElement, type XmlNode } from './xml.ts';
+import type { XmlDocumentName } from './xml-schemas.ts';
 
 const DOCUMENT_BYTES_MAX = 1024 * 1024;
 const POLICY_BYTES_MAX = 20 * 1024;
 const BUCKET_TAGS_MAX = 50;
 
 /** The body, which has to be this document and, where it comes with a digest, the right one. */
-async function document(request: S3Request, ...roots: readonly string[]): Promise<XmlElement> {
+async function document(request: S3Request, name: XmlDocumentName): Promise<XmlElement> {
   const bytes = await request.body(DOCUMENT_BYTES_MAX);
   if (bytes.length === 0) throw new S3Error('MissingRequestBodyError', 'Request Body is empty');
-  return parseXml(bytes, ...roots);
+  return parseXml(bytes, name);
 }
 
 async function update(
@@ -298,7 +299,7 @@ export const putEncryption: BucketHandler = async (request) => {
 export const deleteEncryption = removes({ encryption: null });
 
 /** Reads of settings that this service doesn't have, as a new bucket answers them. */
-export const UNSET: Readonly<Record<string, BucketHandler>> = {
+export const UNSET = {
   accelerate: shows(() => ['AccelerateConfiguration', []]),
   logging: shows(() => ['BucketLoggingStatus', []]),
   notification: shows(() => ['NotificationConfiguration', []]),

@@ -20,6 +20,7 @@ import { aclText, retentionAttributes, versionHeader } from './object-headers.ts
 import type { S3Request } from './s3-request.ts';
 import { checkTags, parseTagging, taggingDocument, tagQuery, TAGS_HEADER } from './tag-document.ts';
 import { parseXml, type XmlElement, type XmlNode } from './xml.ts';
+import type { XmlDocumentName } from './xml-schemas.ts';
 
 const DOCUMENT_BYTES_MAX = 256 * 1024;
 
@@ -46,7 +47,7 @@ async function amend(
   request.answer(status, versionHeader(bucket.versioning === 'off' ? null : versionIdOf(record)));
 }
 
-async function document(request: S3Request, root: string): Promise<XmlElement> {
+async function document(request: S3Request, root: XmlDocumentName): Promise<XmlElement> {
   return parseXml(await request.body(DOCUMENT_BYTES_MAX), root);
 }
 

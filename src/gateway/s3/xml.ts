@@ -1,21 +1,26 @@
 /**
- * XML in and out. What comes in is small, has no DOCTYPE, and is read into a plain tree without name spaces; what goes
- * out is built from nested lists.
+ * Parses XML request bodies and serializes XML responses. A body is validated against its schema while it is parsed,
+ * so the schema also bounds the depth and size of the tree.
  */
-import sax from 'sax';
+import sax, { type SAXOptions } from 'sax';
 import { S3Error } from '../../s3/s3-error.ts';
+import { ROOT_ALIASES, XML_SCHEMAS, type Content, type XmlDocumentName } from './xml-schemas.ts';
 
-const DEPTH_MAX = 12;
-const ELEMENTS_MAX = 100_000;
 const CDATA_MAX = 10_000;
+/** Characters of client input that an error message quotes. */
+const QUOTED_MAX = 100;
 export const XML_TYPE = 'application/xml';
 const NAMESPACE = 'http://s3.amazonaws.com/doc/2006-03-01/';
+const UTF8 = new TextDecoder('utf-8', { fatal: true });
+/** Without `strictEntities`, which its type declarations lack, sax also expands HTML entities. */
+const PARSER_OPTIONS = { xmlns: false, trim: false, position: false, strictEntities: true } as SAXOptions;
 
-/** An element that was read. */
+/** A parsed element that conforms to its schema. Namespace prefixes are removed from element names. */
 export class XmlElement {
   readonly name: string;
   readonly attributes: Readonly<Record<string, string>>;
   readonly children: XmlElement[] = [];
+  /** Verbatim for strings, and trimmed for other types. A boolean is "true" or "false". */
   text = '';
 
   constructor(name: string, attributes: Readonly<Record<string, string>>) {
@@ -23,97 +28,150 @@ export class XmlElement {
     this.attributes = attributes;
   }
 
-  /** The only element of this name; null: there is none. MalformedXML where there are more. */
   child(name: string): XmlElement | null {
-    const found = this.all(name);
-    if (found.length > 1) throw malformed(`${this.name} has ${found.length} elements ${name}`);
-    return found[0] ?? null;
+    return this.children.find((child) => child.name === name) ?? null;
   }
 
   all(name: string): readonly XmlElement[] {
     return this.children.filter((child) => child.name === name);
   }
 
-  /** Null: there is no such element. */
   textOf(name: string): string | null {
-    return this.child(name)?.text.trim() ?? null;
+    return this.child(name)?.text ?? null;
   }
 
-  /** MalformedXML where it is missing. */
+  /** @throws S3Error MalformedXML if the child is missing. */
   need(name: string): XmlElement {
     const found = this.child(name);
-    if (found === null) throw malformed(`${this.name} has no ${name}`);
+    if (found === null) throw malformed(`${this.name} requires ${name}`);
     return found;
   }
 
-  /** MalformedXML where it is missing or none of these. */
+  /** @throws S3Error MalformedXML if the child is missing or has another value. */
   oneOf<T extends string>(name: string, values: readonly T[]): T {
-    const text = this.need(name).text.trim();
+    const { text } = this.need(name);
     const found = values.find((value) => value === text);
-    if (found === undefined) throw malformed(`${name} is "${text}", not one of ${values.join(', ')}`);
+    if (found === undefined) throw malformed(`${name} must be one of ${values.join(', ')}`);
     return found;
   }
 
-  /** An integer; null: there is no such element. MalformedXML, InvalidArgument. */
-  integerOf(name: string, min: number): number | null {
+  /**
+   * Returns the value of an integer child, or null if it is missing.
+   *
+   * @throws S3Error InvalidArgument unless it is within [min, max].
+   */
+  integerOf(name: string, min: number, max = 2 ** 31 - 1): number | null {
     const text = this.textOf(name);
     if (text === null) return null;
-    if (!/^-?\d{1,15}$/.test(text)) throw malformed(`${name} is no number`);
-    if (Number(text) < min) throw new S3Error('InvalidArgument', `${name} has to be at least ${min}.`);
-    return Number(text);
+    if (Number(text) >= min && Number(text) <= max) return Number(text);
+    throw new S3Error('InvalidArgument', `${name} must be an integer from ${min} to ${max}.`);
   }
 }
 
-/** The root element, which has to be one of these. MalformedXML. */
-export function parseXml(bytes: Buffer, ...roots: readonly string[]): XmlElement {
-  const parser = sax.parser(true, { xmlns: false, trim: false, position: false });
-  const open: XmlElement[] = [];
-  let root: XmlElement | null = null;
-  let count = 0;
+interface OpenElement {
+  readonly element: XmlElement;
+  readonly content: Content;
+  readonly counts: Map<string, number>;
+}
+
+/**
+ * Parses and validates a request body.
+ *
+ * @throws S3Error MalformedXML (MalformedACLError for an ACL), or NotImplemented for an unsupported element.
+ */
+export function parseXml(bytes: Buffer, document: XmlDocumentName): XmlElement {
+  try {
+    return buildTree(decode(bytes), document);
+  } catch (error) {
+    if (error instanceof S3Error && error.code !== 'MalformedXML') throw error;
+    const failure = error instanceof S3Error ? error : malformed(firstLine(error));
+    throw document === 'AccessControlPolicy' ? new S3Error('MalformedACLError', failure.message) : failure;
+  }
+}
+
+/** Lenient decoding would turn invalid bytes into U+FFFD, and so name a different key. */
+function decode(bytes: Buffer): string {
+  const text = UTF8.decode(bytes);
+  const encoding = /^<\?xml[^>]{1,80}?encoding\s?=\s?["']([\w-]{1,40})/.exec(text)?.[1] ?? 'UTF-8';
+  if (!/^utf-?8$/i.test(encoding) && text.length !== bytes.length) throw malformed('the encoding must be UTF-8');
+  return text;
+}
+
+function buildTree(text: string, document: XmlDocumentName): XmlElement {
+  const parser = sax.parser(true, PARSER_OPTIONS);
+  const open: OpenElement[] = [];
+  const roots: XmlElement[] = [];
   let cdataCount = 0;
-  const fail = (detail: string): never => {
-    throw malformed(detail);
-  };
-  parser.ondoctype = () => fail('it has a DOCTYPE');
   parser.onopentag = ({ name, attributes }) => {
-    count++;
-    if (open.length >= DEPTH_MAX || count > ELEMENTS_MAX) fail('it has too many elements');
-    if (open.length === 0 && root !== null) fail('it has two roots');
-    const element = new XmlElement(name.replace(/^.*:/, ''), attributes as Readonly<Record<string, string>>);
-    open.at(-1)?.children.push(element);
-    root ??= element;
-    open.push(element);
+    const element = new XmlElement(name.slice(name.lastIndexOf(':') + 1), attributes as Record<string, string>);
+    const parent = open.at(-1);
+    if (
+      parent === undefined &&
+      (roots.push(element) > 1 || (ROOT_ALIASES.get(element.name) ?? element.name) !== document)
+    )
+      throw malformed(`expected a single ${document} element`);
+    const content = parent === undefined ? XML_SCHEMAS[document] : appendChild(parent, element);
+    open.push({ element, content, counts: new Map() });
   };
   parser.onclosetag = () => {
-    open.pop();
+    const closed = open.pop();
+    if (closed !== undefined) validateContent(closed);
   };
-  const addText = (text: string): void => {
-    const element = open.at(-1);
-    if (element !== undefined) element.text += text;
+  const appendText = (more: string): void => {
+    const element = open.at(-1)?.element;
+    if (element !== undefined) element.text += more;
   };
-  parser.ontext = addText;
-  parser.oncdata = (text) => {
-    // No client writes many, and each takes long.
-    if (++cdataCount > CDATA_MAX) fail('it has too many CDATA sections');
-    addText(text);
+  parser.ontext = appendText;
+  parser.oncdata = (more) => {
+    if (++cdataCount > CDATA_MAX) throw malformed('too many CDATA sections');
+    appendText(more);
+  };
+  parser.ondoctype = () => {
+    throw malformed('DOCTYPE is not allowed');
   };
   parser.onerror = (error) => {
     throw error;
   };
-  try {
-    parser.write(bytes.toString('utf8')).close();
-  } catch (error) {
-    throw error instanceof S3Error
-      ? error
-      : malformed(error instanceof Error ? (error.message.split('\n')[0] ?? '') : '');
+  parser.write(text).close();
+  if (roots[0] === undefined) throw malformed(`expected a single ${document} element`);
+  return roots[0];
+}
+
+/** Returns the content model of the child. */
+function appendChild({ element, content, counts }: OpenElement, child: XmlElement): Content {
+  const rule = typeof content === 'string' ? undefined : content.get(child.name);
+  if (rule === undefined) throw malformed(`unexpected element ${child.name.slice(0, QUOTED_MAX)} in ${element.name}`);
+  if (rule.content === 'unsupported') throw new S3Error('NotImplemented', `${child.name} is not supported.`);
+  const count = (counts.get(child.name) ?? 0) + 1;
+  if (count > rule.max) throw malformed(`${element.name} allows at most ${rule.max} ${child.name}`);
+  counts.set(child.name, count);
+  element.children.push(child);
+  return rule.content;
+}
+
+function validateContent({ element, content, counts }: OpenElement): void {
+  const { name, text } = element;
+  // Character references can produce both. Neither can be stored in a key or sent in a header.
+  if (!text.isWellFormed() || text.includes('\0')) throw malformed(`${name} contains an invalid character`);
+  if (content === 'string') return;
+  element.text = text.trim();
+  if (content === 'integer' && !/^-?\d{1,19}$/.test(element.text)) throw malformed(`${name} must be an integer`);
+  if (content === 'boolean') {
+    if (!/^(?:true|false|1|0)$/i.test(element.text)) throw malformed(`${name} must be true or false`);
+    element.text = String(/^[t1]/i.test(element.text));
   }
-  const found = root as XmlElement | null;
-  if (found === null || !roots.includes(found.name)) throw malformed(`it is no ${roots.join(' or ')}`);
-  return found;
+  if (typeof content === 'string') return;
+  if (element.text !== '') throw malformed(`${name} must not contain text`);
+  for (const [child, { min }] of content)
+    if ((counts.get(child) ?? 0) < min) throw malformed(`${name} requires ${child}`);
+}
+
+function firstLine(error: unknown): string {
+  return (error instanceof Error ? error.message : '').split('\n', 1)[0]?.slice(0, QUOTED_MAX) ?? '';
 }
 
 export function malformed(detail: string): S3Error {
-  return new S3Error('MalformedXML', `The XML is not what this request takes: ${detail}.`);
+  return new S3Error('MalformedXML', `The XML is not well-formed or does not match the schema: ${detail}.`);
 }
 
 /** An element to write: its name and its text or children. Null and undefined are left out. */

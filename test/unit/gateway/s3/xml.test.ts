@@ -1,61 +1,79 @@
-import { describe, expect, test } from '@jest/globals';
-import { parseXml, xmlText } from '../../../../src/gateway/s3/xml.ts';
+import { expect, test } from '@jest/globals';
+import { parseXml, xmlText, type XmlNode } from '../../../../src/gateway/s3/xml.ts';
+import type { XmlDocumentName } from '../../../../src/gateway/s3/xml-schemas.ts';
 import type { S3Error } from '../../../../src/s3/s3-error.ts';
 import { fc } from '../../../support/property-testing.ts';
 
-const parse = (text: string) => parseXml(Buffer.from(text), 'Root');
-const nested = (depth: number): string => `<Root>${'<a>'.repeat(depth)}${'</a>'.repeat(depth)}</Root>`;
+const deleteRequest = (object: string, more = ''): string => `<Delete><Object>${object}</Object>${more}</Delete>`;
+const parseDelete = (text: string) => parseXml(Buffer.from(text), 'Delete');
 
-test('a document is read without its name spaces', () => {
-  const root = parse('<?xml version="1.0"?><s3:Root xmlns:s3="x"><A>1 &lt; 2</A><B><![CDATA[<b>]]></B><C/></s3:Root>');
-  expect([root.textOf('A'), root.textOf('B'), root.textOf('C'), root.textOf('D')]).toEqual(['1 < 2', '<b>', '', null]);
+function errorCode(body: string | Buffer, document: XmlDocumentName = 'Delete'): string | null {
+  try {
+    parseXml(Buffer.from(body), document);
+    return null;
+  } catch (error) {
+    return (error as S3Error).code;
+  }
+}
+
+test('namespace prefixes, entities, CDATA and indentation are handled', () => {
+  const root = parseDelete(`<?xml version="1.0"?><s3:Delete xmlns:s3="x">
+    <s3:Object><Key>1 &lt; <![CDATA[<2>]]></Key><VersionId>\n null </VersionId></s3:Object>
+    <Quiet> True </Quiet></s3:Delete>`);
+  const object = root.need('Object');
+  expect([object.textOf('Key'), object.textOf('VersionId'), root.textOf('Quiet')]).toEqual(['1 < <2>', 'null', 'true']);
 });
 
-test('every text that XML can have comes back as it was written', () => {
+test('keys round-trip exactly, including surrounding whitespace', () => {
+  const key = fc.tuple(
+    fc.constantFrom('', ' ', '\n', '\r', '\u00a0'),
+    fc.string({ unit: 'grapheme' }),
+    fc.string({ unit: 'binary-ascii' }),
+  );
   fc.assert(
-    fc.property(fc.string({ unit: 'grapheme' }), fc.string({ unit: 'binary-ascii' }), (one, other) => {
-      const texts = [one, other].map((text) => text.replace(/[\x00-\x08\x0b\x0c\x0e-\x1f]/g, ''));
-      const root = parseXml(xmlText(['Root', texts.map((text) => ['T', text] as const)]), 'Root');
-      expect(root.all('T').map(({ text }) => text)).toEqual(texts);
+    fc.property(key, ([space, ...texts]) => {
+      const text = (space + texts.join('') + space).replace(/[\x00-\x08\x0b\x0c\x0e-\x1f]/g, '');
+      const document: XmlNode = ['Delete', [['Object', [['Key', text]]]]];
+      expect(parseXml(xmlText(document), 'Delete').need('Object').textOf('Key')).toBe(text);
     }),
   );
 });
 
-describe('what is refused as MalformedXML', () => {
-  const bomb = '<!DOCTYPE Root [<!ENTITY a "aaaa"><!ENTITY b "&a;&a;">]><Root>&b;</Root>';
-  test.each([
-    ['entities that grow', bomb],
-    ['a file of the machine', '<!DOCTYPE Root [<!ENTITY a SYSTEM "file:///etc/passwd">]><Root>&a;</Root>'],
-    ['any DOCTYPE', '<!DOCTYPE Root><Root/>'],
-    ['an unknown entity', '<Root>&a;</Root>'],
-    ['many levels', nested(12)],
-    ['very many levels', nested(100_000)],
-    ['very many elements', `<Root>${'<a/>'.repeat(100_000)}</Root>`],
-    ['another document', '<Other/>'],
-    ['a document without an end', '<Root><a>'],
-    ['crossed elements', '<Root><a></Root></a>'],
-    ['two documents', '<Root/><Root/>'],
-    ['text that is none', 'hello'],
-    ['nothing', ''],
-  ])('%s', (_what, text) => {
-    let code = '';
-    try {
-      parse(text);
-    } catch (error) {
-      ({ code } = error as S3Error);
-    }
-    expect(code).toBe('MalformedXML');
-  });
+test.each([
+  ['entity expansion', `<!DOCTYPE Delete [<!ENTITY a "aaaa">]>${deleteRequest('<Key>&a;</Key>')}`],
+  [
+    'an external entity',
+    `<!DOCTYPE Delete [<!ENTITY a SYSTEM "file:///etc/passwd">]>${deleteRequest('<Key>&a;</Key>')}`,
+  ],
+  ['any DOCTYPE', `<!DOCTYPE Delete>${deleteRequest('<Key>a</Key>')}`],
+  ['an HTML entity', deleteRequest('<Key>&nbsp;</Key>')],
+  ['a lone surrogate', deleteRequest('<Key>&#xD800;</Key>')],
+  ['invalid UTF-8', Buffer.from(deleteRequest('<Key>\xff</Key>'), 'latin1')],
+  ['another encoding', `<?xml version="1.0" encoding="ISO-8859-1"?>${deleteRequest('<Key>é</Key>')}`],
+  ['a misspelled element', deleteRequest('<Key>a</Key><VersionID>1</VersionID>')],
+  ['a misplaced element', deleteRequest('<Key>a</Key>', '<VersionId>1</VersionId>')],
+  ['an element inside a key', deleteRequest('<Key>a<b>c</b></Key>')],
+  ['an inherited property name', deleteRequest('<Key>a</Key><constructor/>')],
+  ['text in a container', deleteRequest('a<Key>b</Key>')],
+  ['a repeated element', deleteRequest('<Key>a</Key><Key>b</Key>')],
+  ['a missing element', deleteRequest('<VersionId>1</VersionId>')],
+  ['an invalid boolean', deleteRequest('<Key>a</Key>', '<Quiet>yes</Quiet>')],
+  ['an invalid integer', deleteRequest('<Key>a</Key><Size>1e3</Size>')],
+  ['too many objects', `<Delete>${'<Object><Key>a</Key></Object>'.repeat(1001)}</Delete>`],
+  ['deep nesting', `<Delete>${'<Object>'.repeat(100_000)}`],
+  ['another document', '<Tagging><TagSet/></Tagging>'],
+  ['a truncated document', '<Delete><Object><Key>a</Key></Object>'],
+  ['two documents', deleteRequest('<Key>a</Key>').repeat(2)],
+  ['plain text', 'hello'],
+  ['an empty body', ''],
+])('%s is MalformedXML', (_name, body) => {
+  expect(errorCode(body)).toBe('MalformedXML');
+});
 
-  test('an element that is there twice or is none of the allowed', () => {
-    const root = parse('<Root><a>1</a><a>2</a><b>x</b></Root>');
-    expect(() => root.textOf('a')).toThrow('2 elements a');
-    expect(() => root.oneOf('b', ['y', 'z'])).toThrow('not one of y, z');
-    expect(() => root.need('c')).toThrow('no c');
-    expect(() => root.integerOf('b', 0)).toThrow('no number');
-  });
+test('an element that S3 defines but this server does not support is NotImplemented', () => {
+  expect(errorCode('<Retention><EventHold>ON</EventHold></Retention>', 'Retention')).toBe('NotImplemented');
+});
 
-  test('but not a document as deep as S3 has them', () => {
-    expect(parse(nested(11)).children).toHaveLength(1);
-  });
+test('an invalid ACL is MalformedACLError', () => {
+  expect(errorCode('<AccessControlPolicy/>', 'AccessControlPolicy')).toBe('MalformedACLError');
 });
