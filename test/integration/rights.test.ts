@@ -8,7 +8,7 @@ import type { Grant, User } from '../../src/access/principal.ts';
 import { KEY_PREFIX } from '../../src/documents/reserved-names.ts';
 import { cursorText } from '../../src/domain/list-cursor.ts';
 import { isReservedName } from '../../src/domain/reserved-name.ts';
-import { BUCKET_OPERATIONS, OBJECT_OPERATIONS } from '../../src/gateway/s3/s3-operations.ts';
+import { OPERATIONS } from '../../src/gateway/s3/s3-operations.ts';
 import { ROOT_KEY, S3Gateway, type Asking } from '../support/s3-gateway.ts';
 
 const SECRET = 'secret-for-tests';
@@ -81,14 +81,17 @@ interface Case {
   readonly init?: Asking;
 }
 
-const ofTable = (routes: typeof BUCKET_OPERATIONS, path: string): readonly (readonly [string, Case])[] =>
-  Object.entries(routes).flatMap(([method, byName]) =>
-    Object.entries(byName).map(([name, { action }]) => {
-      const target = (): string =>
-        name === '' ? path : `${path}?${name}${name === 'uploadId' ? `=${uploadId}&partNumber=1` : ''}`;
-      return [`${method} ${path}?${name} (${action})`, { method, target, right: rightFor(action) }] as const;
-    }),
-  );
+/** Copies need two permissions and are tested separately. */
+const OPERATION_CASES = OPERATIONS.flatMap(({ name, route, handler }): (readonly [string, Case])[] => {
+  if (handler.scope !== 'resource' || route.endsWith('x-amz-copy-source')) return [];
+  const [method = '', path = ''] = route.replace(' with ?list-type', '?list-type=2').split(' ');
+  const target = (): string =>
+    path
+      .replace('BUCKET', 'photos')
+      .replace('KEY', 'a.txt')
+      .replace('uploadId', `uploadId=${uploadId}${method === 'PUT' ? '&partNumber=1' : ''}`);
+  return [[`${name} (${handler.action})`, { method, target, right: rightFor(handler.action) }]];
+});
 
 const form = (): FormData => {
   const fields = new FormData();
@@ -99,8 +102,7 @@ const form = (): FormData => {
 const object = (): string => '/v1/objects/photos/a.txt';
 
 describe.each<readonly [string, Case]>([
-  ...ofTable(BUCKET_OPERATIONS, '/photos'),
-  ...ofTable(OBJECT_OPERATIONS, '/photos/a.txt'),
+  ...OPERATION_CASES,
   ['GET a version', { method: 'GET', target: () => '/photos/a.txt?versionId=null', right: 'read' }],
   ['DELETE a version', { method: 'DELETE', target: () => '/photos/a.txt?versionId=null', right: 'delete' }],
   ['POST a form', { method: 'POST', target: () => '/photos', right: 'write', init: { body: form() } }],

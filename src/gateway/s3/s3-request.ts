@@ -15,6 +15,7 @@ import { announcesBody, collectBody, discardBody } from '../http/body-collector.
 import type { Exchange } from '../http/exchange.ts';
 import { present, requestValues } from '../http/request-values.ts';
 import { percentDecode } from '../objects/object-name.ts';
+import { selectInputs } from './operation-inputs.ts';
 import { xmlText, XML_TYPE, type XmlNode } from './xml.ts';
 
 export interface Address {
@@ -101,6 +102,41 @@ export class S3Request {
     return value === undefined ? null : Array.isArray(value) ? value.join(',') : value;
   };
 
+  /**
+   * Returns this request with only the inputs that the operation declares.
+   *
+   * @param encodedQuery - The query string as received, in which repeated parameters are still visible.
+   * @throws S3Error if an input can be neither honored nor ignored, or is repeated with different values.
+   */
+  restrictTo(operation: Parameters<typeof selectInputs>[0], encodedQuery: string): S3Request {
+    const { exchange, identity, bucket, key, service } = this;
+    const { headers, query } = selectInputs(operation, this);
+    if (query.size > 0)
+      for (const [name, value] of parseParameters(encodedQuery))
+        if ((query.get(name) ?? value) !== value) throw invalidArgument(name, value, `${name} has conflicting values.`);
+    return new S3Request(exchange, identity, { bucket, key }, query, service, headers);
+  }
+
+  /** @throws S3Error AccessDenied if the header names someone other than the bucket's owner. */
+  checkExpectedOwner(header: string, bucket: Bucket): void {
+    if ((this.header(header) ?? bucket.owner) !== bucket.owner) throw accessDenied();
+  }
+
+  /**
+   * Returns a boolean header or "?parameter"; false if it is absent or empty.
+   *
+   * @throws S3Error InvalidArgument for any value other than true or false.
+   */
+  flag(input: string): boolean {
+    const text = this.#input(input);
+    if (!/^(?:true|false|)$/i.test(text)) throw invalidArgument(input, text, 'The value must be true or false.');
+    return text.toLowerCase() === 'true';
+  }
+
+  #input(input: string): string {
+    return (input.startsWith('?') ? this.query.get(input.slice(1)) : this.header(input)) ?? '';
+  }
+
   /** The same request, as if it had this header. */
   withHeader(name: string, value: string): S3Request {
     const { exchange, identity, bucket, key, query, service, headers } = this;
@@ -128,16 +164,13 @@ export class S3Request {
       return parameter === undefined ? [] : present(this.query.get(parameter));
     })(name);
 
-  /** A parameter that is a number; `fallback` when it isn't there. InvalidArgument. */
+  /**
+   * Returns an integer query parameter, or `fallback` if it is absent or empty.
+   *
+   * @throws S3Error InvalidArgument unless it is within [min, max].
+   */
   number(name: string, fallback: number, min: number, max: number): number {
-    const text = this.query.get(name);
-    if (text === undefined || text === '') return fallback;
-    const value = /^\d{1,10}$/.test(text) ? Number(text) : NaN;
-    if (!(value >= min && value <= max))
-      throw new S3Error('InvalidArgument', `${name} has to be an integer from ${min} to ${max}.`, {
-        details: { ArgumentName: name, ArgumentValue: text },
-      });
-    return value;
+    return parseInteger(name, this.query.get(name) ?? '', min, max) ?? fallback;
   }
 
   /** A small body, such as a document of settings. */
@@ -195,6 +228,23 @@ export function asHeaders(texts: readonly (readonly [name: string, value: string
   );
 }
 
+/**
+ * Returns the value of a decimal integer input, or null if `text` is empty.
+ *
+ * @throws S3Error InvalidArgument unless it is within [min, max].
+ */
+export function parseInteger(name: string, text: string, min: number, max: number): number | null {
+  if (text === '') return null;
+  const value = /^\d{1,15}$/.test(text) ? Number(text) : NaN;
+  if (value >= min && value <= max) return value;
+  throw invalidArgument(name, text, `${name} must be an integer from ${min} to ${max}.`);
+}
+
+export function invalidArgument(input: string, value: string, message: string): S3Error {
+  const details = { ArgumentName: input.replace(/^\?/, ''), ArgumentValue: value };
+  return new S3Error('InvalidArgument', message, { details });
+}
+
 export function accessDenied(): S3Error {
   return new S3Error('AccessDenied', 'Access Denied');
 }
@@ -224,14 +274,19 @@ export function parseKey(key: string): string {
 }
 
 export function parseQuery(query: string): Query {
-  const parameters = new Map<string, string>();
-  for (const part of query.split('&')) {
-    if (part === '') continue;
-    const at = part.indexOf('=');
-    const name = decodeText(at < 0 ? part : part.slice(0, at));
-    parameters.set(name, at < 0 ? '' : decodeText(part.slice(at + 1).replaceAll('+', '%20')));
-  }
-  return parameters;
+  return new Map(parseParameters(query));
+}
+
+/** Returns the decoded parameters in order, including repeated ones. */
+export function parseParameters(query: string): readonly (readonly [name: string, value: string])[] {
+  return query
+    .split('&')
+    .filter((part) => part !== '')
+    .map((part) => {
+      const at = part.indexOf('=');
+      const decode = (text: string): string => decodeText(text.replaceAll('+', '%20'));
+      return at < 0 ? [decode(part), ''] : [decode(part.slice(0, at)), decode(part.slice(at + 1))];
+    });
 }
 
 /** Percent-decoded once. InvalidURI. */

@@ -1,6 +1,6 @@
 /**
- * S3 beside /v1, on the same port: finds out what a request asks for, whether it may, and who does it. Each route names
- * the action that it needs, and gets a permit for it; without one there is nothing that it could call.
+ * Dispatches S3 requests, which share the gateway port with /v1: finds the operation, validates its inputs, authorizes
+ * it and calls its handler with the resulting permit.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { ofVersion, type Action } from '../../access/actions.ts';
@@ -14,12 +14,9 @@ import { announcesBody, discardBody } from '../http/body-collector.ts';
 import type { Exchange } from '../http/exchange.ts';
 import { S3_BUCKET_ROUTE, S3_OBJECT_ROUTE } from '../http/gateway-metrics.ts';
 import { isApiPath, requestTarget } from '../http/request-target.ts';
-import * as buckets from './bucket-handlers.ts';
-import { allowOrigin, answerPreflight } from './cors.ts';
-import { deleteObjects } from './delete-objects.ts';
+import { allowOrigin } from './cors.ts';
 import { checkHeaderRights } from './object-headers.ts';
-import { postObject } from './post-object.ts';
-import { BUCKET_OPERATIONS, OBJECT_OPERATIONS, operationIn } from './s3-operations.ts';
+import { findOperation } from './s3-operations.ts';
 import { accessDenied, parseAddress, parseQuery, S3Request, type S3Service } from './s3-request.ts';
 import { xmlText, XML_TYPE } from './xml.ts';
 
@@ -70,43 +67,28 @@ export class S3Routes {
     const service = this.#deps.service();
     if (service === null) throw new S3Error('ServiceUnavailable', 'The node is starting.');
     const address = parseAddress(path, hostBucket);
-    const query = parseQuery(encodedQuery);
-    const request = new S3Request(exchange, identity, address, query, service);
-    const method = exchange.req.method ?? '';
-    if (address.bucket === null) return await serveService(request, method);
-    if (address.key === null && method === 'PUT' && operationIn(BUCKET_OPERATIONS, method, query) === null) {
-      await permitService(request, 's3:CreateBucket');
-      return await buckets.createBucket(request);
+    const received = new S3Request(exchange, identity, address, parseQuery(encodedQuery), service);
+    const operation = findOperation(exchange.req.method ?? '', address, received);
+    const { handler } = operation;
+    if (handler.scope === 'service') {
+      const request = received.restrictTo(operation, encodedQuery);
+      await permitService(request, handler.action);
+      return await handler.handle(request);
     }
-    const { buckets: known } = service.store;
-    // Whoever asks for a bucket itself sees the last change, whichever node made it.
-    const bucket = await (address.key === null ? known.findNow(address.bucket) : known.find(address.bucket));
-    if (bucket === null) throw noSuchBucket(address.bucket);
-    const expectedOwner = request.header('x-amz-expected-bucket-owner');
-    if (expectedOwner !== null && expectedOwner !== bucket.owner) throw accessDenied();
-    if (method === 'OPTIONS') return answerPreflight(request, bucket);
-    allowOrigin(request, bucket);
-    const found = operationIn(address.key === null ? BUCKET_OPERATIONS : OBJECT_OPERATIONS, method, query);
-    if (address.key === null && method === 'POST') {
-      if (query.has('delete')) return await deleteObjects(request, bucket);
-      if (found === null) return await postObject(request, bucket);
-    }
-    if (found === null)
-      throw new S3Error('MethodNotAllowed', 'The specified method is not allowed against this resource.');
-    const { action, handle } = found;
-    const versionId = query.get('versionId') ?? null;
-    const needed = versionId === null ? action : ofVersion(action);
-    const permit = await request.need(needed, bucket, address.key, versionId);
+    const { buckets } = service.store;
+    // Bucket-level operations bypass the cache, so that they observe a change made through any node.
+    const bucket = await (address.key === null ? buckets.findNow(received.bucket) : buckets.find(received.bucket));
+    if (bucket === null) throw noSuchBucket(received.bucket);
+    if (exchange.req.method !== 'OPTIONS') allowOrigin(received, bucket);
+    const request = received.restrictTo(operation, encodedQuery);
+    request.checkExpectedOwner('x-amz-expected-bucket-owner', bucket);
+    if (handler.scope === 'body') return await handler.handle(request, bucket);
+    const versionId = request.query.get('versionId') ?? null;
+    const action = versionId === null ? handler.action : ofVersion(handler.action);
+    const permit = await request.need(action, bucket, address.key, versionId);
     await checkHeaderRights(request, permit, bucket);
-    await handle(request, permit, bucket);
+    await handler.handle(request, permit, bucket);
   }
-}
-
-async function serveService(request: S3Request, method: string): Promise<void> {
-  if (method !== 'GET' && method !== 'HEAD')
-    throw new S3Error('MethodNotAllowed', 'The specified method is not allowed against this resource.');
-  await permitService(request, 's3:ListAllMyBuckets');
-  await buckets.listBuckets(request);
 }
 
 async function permitService({ store, principal, valuesOf }: S3Request, action: Action): Promise<void> {

@@ -1,52 +1,59 @@
-/** The table of docs/s3.md says of each operation what the gateway does with it. */
+/** Routing of S3 requests, and the operation table in docs/s3.md. */
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { expect, test } from '@jest/globals';
-import { BUCKET_OPERATIONS, NOT_YET, OBJECT_OPERATIONS, operationIn } from '../../../src/gateway/s3/s3-operations.ts';
-import { UNSET } from '../../../src/gateway/s3/settings-handlers.ts';
+import { findOperation, OPERATIONS } from '../../../src/gateway/s3/s3-operations.ts';
+import { parseAddress, parseQuery } from '../../../src/gateway/s3/s3-request.ts';
+import { S3Error } from '../../../src/s3/s3-error.ts';
 
-/** Served before the tables are looked at. */
-const OTHERS = ['GET /', 'PUT /BUCKET', 'POST /BUCKET', 'POST /BUCKET?delete', 'OPTIONS /BUCKET/KEY'];
-
-const document = readFileSync(path.resolve(import.meta.dirname, '../../../docs/s3.md'), 'utf8');
-const rows = [...document.matchAll(/^\| ([^|]+) \| `([^`]+)` \| (works|partly: [^|]+|not yet) \|$/gm)].map(
-  ([, name = '', request = '', state = '']) => ({ name, request, state: state.replace(/:.*/, '') }),
-);
-
-function stateOf(request: string): string {
-  if (OTHERS.includes(request)) return 'works';
-  const [, method = '', target = '', parameter = ''] = /^(\w+) ([^?]+)\??(.*)$/.exec(request) ?? [];
-  const operations = target === '/BUCKET' ? BUCKET_OPERATIONS : OBJECT_OPERATIONS;
-  const found = operationIn(operations, method, new Map(parameter === '' ? [] : [[parameter, '']]));
-  if (found === null) return 'no such method';
-  return found === NOT_YET ? 'not yet' : 'works';
+/** Returns the name of the operation, or the error code. */
+function route(request: string, headers: Record<string, string> = {}): string {
+  const [method = '', target = '', query = ''] = request.split(/[ ?]/);
+  try {
+    return findOperation(method, parseAddress(target, ''), { headers, query: parseQuery(query) }).name;
+  } catch (error) {
+    if (error instanceof S3Error) return error.code;
+    throw error;
+  }
 }
 
-test('each operation is where the table says, and works or not as it says', () => {
+test('docs/s3.md lists every operation with its route and support status', () => {
+  const document = readFileSync(path.resolve(import.meta.dirname, '../../../docs/s3.md'), 'utf8');
+  const rows = [...document.matchAll(/^\| (\w+)[^|]* \| `([^`]+)` \| (works|partly: [^|]+|not yet) \|$/gm)];
   expect(rows.length).toBeGreaterThan(100);
-  const partly = rows.filter(({ state }) => state === 'partly').map(({ request }) => request);
-  expect(partly).toEqual(expect.arrayContaining(Object.keys(UNSET).map((name) => `GET /BUCKET?${name}`)));
-  expect(rows.filter(({ request, state }) => stateOf(request) !== state.replace('partly', 'works'))).toEqual([]);
+  for (const [, name = '', request = '', status] of rows) {
+    const headers = name.includes('Copy') ? { 'x-amz-copy-source': 'a/b' } : {};
+    expect([name, route(request, headers)]).toEqual([name, status === 'not yet' ? 'NotImplemented' : name]);
+  }
+  expect(rows.map(([, name]) => name)).toEqual(expect.arrayContaining(OPERATIONS.map(({ name }) => name)));
 });
 
-test('the table has every operation that works', () => {
-  const requests = [['/BUCKET', BUCKET_OPERATIONS] as const, ['/BUCKET/KEY', OBJECT_OPERATIONS] as const].flatMap(
-    ([target, operations]) =>
-      Object.entries(operations).flatMap(([method, byName]) =>
-        Object.entries(byName)
-          .filter(([, operation]) => operation !== NOT_YET)
-          .map(([name]) => `${method} ${target}${name === '' ? '' : `?${name}`}`),
-      ),
-  );
-  const listed = new Set(rows.map(({ request }) => request));
-  expect(requests.filter((request) => !listed.has(request))).toEqual([]);
+test.each([
+  ['DELETE /photos?acl', 'MethodNotAllowed'],
+  ['DELETE /photos?versioning=1', 'MethodNotAllowed'],
+  ['DELETE /photos?uploadId=1', 'MethodNotAllowed'],
+  ['DELETE /photos/a?retention=x', 'MethodNotAllowed'],
+  ['DELETE /photos/a?lifecycle=x', 'MethodNotAllowed'],
+  ['PUT /photos/a?uploads=1', 'MethodNotAllowed'],
+  ['PUT /photos?location=x', 'MethodNotAllowed'],
+  ['GET /photos/a?uploads', 'MethodNotAllowed'],
+  ['PUT /photos/a?restore=1', 'NotImplemented'],
+  ['DELETE /photos?future-subresource', 'NotImplemented'],
+  ['PUT /photos/a?future-subresource', 'NotImplemented'],
+  ['DELETE /photos?policy&lifecycle', 'InvalidArgument'],
+  ['PUT /photos/a?acl&tagging', 'InvalidArgument'],
+  ['POST /photos?delete&metadataTable', 'InvalidArgument'],
+])('%s does not fall back to another operation', (request, code) => {
+  expect(route(request)).toBe(code);
 });
 
-test('a write with a parameter that nobody knows is not taken for the plain one', () => {
-  const unknown = new Map([['whatever-comes-next', '']]);
-  for (const operations of [BUCKET_OPERATIONS, OBJECT_OPERATIONS])
-    expect(operationIn(operations, 'DELETE', unknown)).toBe(NOT_YET);
-  expect(operationIn(OBJECT_OPERATIONS, 'PUT', unknown)).toBe(NOT_YET);
-  const plain = new Map([['x-id', 'PutObject']]);
-  expect(operationIn(OBJECT_OPERATIONS, 'PUT', plain)).toBe(OBJECT_OPERATIONS['PUT']?.['']);
+test.each([
+  ['PUT /photos/a?x-id=PutObject&_=1', 'PutObject'],
+  ['GET /photos/a?nocache&session=1', 'GetObject'],
+  ['PUT /photos/a?tagging&trace', 'PutObjectTagging'],
+  ['GET /photos?list-type=1', 'ListObjects'],
+  ['GET /photos?list-type=2&versions', 'ListObjectVersions'],
+  ['OPTIONS /photos?uploads&acl', 'PreflightRequest'],
+])('%s ignores parameters with no defined meaning', (request, name) => {
+  expect(route(request)).toBe(name);
 });
