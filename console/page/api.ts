@@ -66,13 +66,16 @@ export function reasonIn(text: string, status: number): string {
   return message === '' ? `The node answered ${status}.` : message;
 }
 
-/** Percent-encoded but for slashes, as names of objects are in paths. */
-export function encodeName(name: string): string {
-  return name.split('/').map(encodeURIComponent).join('/');
+/** Returns `/BUCKET/KEY`, percent-encoded, for headers and request bodies. Not for URLs: see `objectPath`. */
+export function resourcePath(bucket: string, key: string): string {
+  return `/${encodeURIComponent(bucket)}/${key.split('/').map(encodeURIComponent).join('/')}`;
 }
 
+/** Returns an object's URL. The key is in base64url because browsers resolve "." and ".." even if percent-encoded. */
 export function objectPath(bucket: string, key: string): string {
-  return `/gateway/${encodeURIComponent(bucket)}/${encodeName(key)}`;
+  const base64 = btoa(String.fromCharCode(...new TextEncoder().encode(key)));
+  const base64url = base64.replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '');
+  return `/object/${encodeURIComponent(bucket)}/${base64url}`;
 }
 
 export function wordsOf(error: unknown): string {

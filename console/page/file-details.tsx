@@ -1,7 +1,7 @@
 /** One file: how it looks, what is known of it, its tags and versions, and a link for others. */
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
-import { ask, objectPath, sendJson } from './api.ts';
+import { ask, objectPath, resourcePath, sendJson } from './api.ts';
 import { bytesText, dateText, nameOf } from './formats.ts';
 import { tell, tellFailure } from './notes.tsx';
 import {
@@ -133,7 +133,7 @@ const SPANS = [
 function Share({ bucket, entryKey }: { readonly bucket: string; readonly entryKey: string }): JSX.Element {
   const [url, setUrl] = useState('');
   const make = async (fields: FormData): Promise<void> => {
-    const path = objectPath(bucket, entryKey).slice('/gateway'.length);
+    const path = resourcePath(bucket, entryKey);
     const made = await sendJson<{ readonly url: string }>('POST', '/links', {
       path,
       seconds: Number(fields.get('seconds')),

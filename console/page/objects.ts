@@ -1,5 +1,5 @@
 /** Buckets and files, in S3's words. */
-import { ApiError, ask, askJson, askXml, encodeName, escapeXml, objectPath, textIn } from './api.ts';
+import { ApiError, ask, askJson, askXml, escapeXml, objectPath, resourcePath, textIn } from './api.ts';
 
 export interface Entry {
   /** The whole key; of a folder with the slash at its end. */
@@ -164,7 +164,7 @@ export async function deleteObjects(
 
 export async function copyObject(bucket: string, from: string, to: string, versionId = ''): Promise<void> {
   const version = versionId === '' ? '' : `?versionId=${encodeURIComponent(versionId)}`;
-  const source = `/${encodeURIComponent(bucket)}/${encodeName(from)}${version}`;
+  const source = resourcePath(bucket, from) + version;
   // A new name that is taken already would replace that file.
   const headers = new Headers({ 'x-amz-copy-source': source });
   if (from !== to) headers.set('if-none-match', '*');

@@ -1,4 +1,5 @@
 /** Requests of a command to a node. What isn't a success becomes a failure with an exit code. */
+import { hasDotSegment } from '../domain/url-path.ts';
 import type { Receipt } from '../domain/object-operation.ts';
 import { OperationKeys } from '../domain/operation-key.ts';
 import { NoAnswer, type HttpDownload, type HttpRequest, type HttpResponse } from '../ports/http-client.ts';
@@ -176,6 +177,9 @@ export class NodeClient {
   }
 
   #objectUrl(name: string): string {
+    // The node rejects these too, but a proxy may resolve the dots first. `rm -r` would then delete another object.
+    if (hasDotSegment(name))
+      throw new CommandFailure(EXIT.USAGE, 'Names with a "." or ".." segment require an S3 client or the console.');
     return `${this.#gateway()}/v1/objects/${encodeName(name)}`;
   }
 

@@ -6,6 +6,7 @@
  *   bucket/NAME                    its settings              upload/BUCKET/KEY NUL ID     an upload in parts under way
  *   user/NAME                      rights                    part/ID/NUMBER/UNIQUE        one part's bytes
  *   key/ID                         an access key             parts/ID                     of which parts an object is
+ *   revoked-sessions/ID            console sessions of an access key that were signed out
  *   closed                         nobody gets in without a key
  *   vault                          what seals the keys       version/BUCKET/KEY NUL ORDER an earlier version
  */
@@ -17,6 +18,7 @@ export const FIRST_CLIENT_NAME = { name: '\x01', isInclusive: true } as const;
 export const BUCKET_PREFIX = `${RESERVED_MARK}bucket/`;
 export const USER_PREFIX = `${RESERVED_MARK}user/`;
 export const KEY_PREFIX = `${RESERVED_MARK}key/`;
+export const REVOKED_SESSIONS_PREFIX = `${RESERVED_MARK}revoked-sessions/`;
 export const CLOSED_NAME = `${RESERVED_MARK}closed`;
 export const VAULT_NAME = `${RESERVED_MARK}vault`;
 export const UPLOAD_PREFIX = `${RESERVED_MARK}upload/`;

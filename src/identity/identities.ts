@@ -25,6 +25,8 @@ export interface Credential {
 /** A key that may be used now, and who is behind it. */
 export interface KnownKey extends Credential {
   readonly user: User;
+  /** Distinguishes a key from a deleted one with the same ID. Absent for the root key and for gateway tokens. */
+  readonly createdMs?: number;
 }
 
 /** What is shown of a key: never its secret. */
@@ -100,7 +102,8 @@ export class Identities {
     if (user === null) return null;
     const opened = await this.#secretOf(key);
     if (now - (key.lastUsedMs ?? 0) >= NOTE_USE_MS) this.#noteUse(id, now);
-    return { id, secret: opened, user };
+    // Nodes that have the root key in their settings do not know when it was stored.
+    return { id, secret: opened, user, ...(key.user !== ROOT && { createdMs: key.createdMs }) };
   }
 
   // ------------------------------------------------------------------------------------------------------------- users
@@ -206,7 +209,7 @@ export class Identities {
     return document === null ? null : parseKey(document);
   }
 
-  /** Counts everywhere after some seconds. */
+  /** Takes effect on every node within five seconds, also for the key's console sessions. */
   async deleteKey(id: string): Promise<void> {
     await this.#deps.documents.remove(KEY_PREFIX + id, { kind: 'none' });
     this.#keys.forget(KEY_PREFIX + id);

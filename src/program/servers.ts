@@ -180,7 +180,15 @@ export async function openServers(settings: NodeSettings, deps: ServersDeps, sta
   servers.push(admin);
 
   const consoleApp = createConsoleApp(
-    { clock, log, requestIds, access, gateway: gatewayApp, admin: adminApp, signInLinks },
+    {
+      ...edge,
+      clock,
+      random: deps.random.fork('console sessions'),
+      documents: objects.store.documents,
+      gateway: gatewayApp,
+      admin: adminApp,
+      signInLinks,
+    },
     {
       page: consolePage(),
       publicUrl: settings.publicUrl,

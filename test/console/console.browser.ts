@@ -94,6 +94,28 @@ withBrowser('the console', () => {
     await page.context().close();
   });
 
+  test('opens, shares and deletes a key with ".." without touching the bucket that it points to', async () => {
+    const page = await fixture.signedIn();
+    await createBucket(page, 'payroll');
+    await upload(page, [textFile('pay.txt', 'confidential')]);
+    await createBucket(page, 'inbox');
+    const put = { headers: { 'x-console': '1', 'content-type': 'text/plain' }, data: 'planted' };
+    expect((await page.request.put(`${fixture.url}gateway/inbox/..%2Fpayroll%2Fpay.txt`, put)).status()).toBe(200);
+    await page.goto(`${fixture.url}#/files/inbox/../payroll/`);
+    await nameOf(page, 'pay.txt').click();
+    await page.locator('pre').getByText('planted').waitFor();
+    await page.getByText('Share by a link').click();
+    await page.getByRole('button', { name: 'Make a link' }).click();
+    expect(await (await fetch(await page.getByRole('textbox', { name: 'Link' }).inputValue())).text()).toBe('planted');
+    await page.keyboard.press('Escape');
+    await page.getByRole('grid').focus();
+    await page.keyboard.press('Control+a');
+    await page.keyboard.press('Delete');
+    await page.getByText('1 file deleted.').waitFor();
+    expect(await (await page.request.get(`${fixture.url}gateway/payroll/pay.txt`)).text()).toBe('confidential');
+    await page.context().close();
+  });
+
   test('deletes and brings back, and asks before it replaces', async () => {
     const page = await fixture.signedIn();
     await createBucket(page, 'drafts');

@@ -1,7 +1,9 @@
 /** The console's port: who gets in, what a session may do, and what pages of other sites can't. */
 import { createHash } from 'node:crypto';
-import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
+import { afterAll, beforeAll, describe, expect, jest, test } from '@jest/globals';
 import type { WallMs } from '../../src/domain/instant.ts';
+import { Documents } from '../../src/documents/documents.ts';
+import { REVOKED_SESSIONS_PREFIX } from '../../src/documents/reserved-names.ts';
 import { parseBearerTokens } from '../../src/gateway/http/bearer-tokens.ts';
 import { NodeClock } from '../../src/runtime/node-clock.ts';
 import { MemoryObjects } from '../support/memory-objects.ts';
@@ -22,12 +24,18 @@ class MovedClock extends NodeClock {
 }
 
 const clock = new MovedClock();
+const registers = new MemoryObjects();
+const documents = new Documents(registers);
 let edge: EdgeFixture;
 
+/** Every node started here shares the same registers. */
+function startNode(): Promise<EdgeFixture> {
+  const service = Object.assign(new FakeNode(), { objects: registers });
+  return EdgeFixture.start({ service, rootKey: ROOT, tokens: parseBearerTokens(`ci:${TOKEN}`), clock });
+}
+
 beforeAll(async () => {
-  const service = Object.assign(new FakeNode(), { objects: new MemoryObjects() });
-  const tokens = parseBearerTokens(`ci:${TOKEN}`);
-  edge = await EdgeFixture.start({ service, rootKey: ROOT, tokens, clock });
+  edge = await startNode();
   const root = await signedIn(ROOT.id, ROOT.secret);
   await call('/gateway/photos', { method: 'PUT', headers: { ...OWN, cookie: root } });
   await call('/gateway/photos/a.html', {
@@ -154,6 +162,107 @@ describe('a session', () => {
   });
 });
 
+describe('signing out', () => {
+  const signOut = (cookie: string): Promise<Response> =>
+    call('/session', { method: 'DELETE', headers: { ...OWN, cookie } });
+  const statusOf = async (cookie: string): Promise<number> => (await call('/gateway/', { headers: { cookie } })).status;
+
+  test('revokes that session, and no other, on every node', async () => {
+    const [cookie, other] = [await signedIn(ROOT.id, ROOT.secret), await signedIn(ROOT.id, ROOT.secret)];
+    const peer = await startNode();
+    const statusAtPeer = async (text: string): Promise<number> => {
+      const headers = { cookie: text.replace(String(edge.consolePort), String(peer.consolePort)) };
+      return (await fetch(`http://127.0.0.1:${peer.consolePort}/gateway/`, { headers })).status;
+    };
+    expect(await statusAtPeer(cookie)).toBe(200);
+    expect((await signOut(cookie)).status).toBe(200);
+    expect([await statusOf(cookie), await statusAtPeer(cookie), await statusAtPeer(other)]).toEqual([401, 401, 200]);
+    const body = JSON.stringify({ path: '/photos/a.html', seconds: 60 });
+    expect((await call('/links', { method: 'POST', headers: { ...OWN, cookie }, body })).status).toBe(401);
+    await peer.stop();
+  });
+
+  test('fails if the revocation is not stored, and sessions fail if it cannot be read', async () => {
+    const cookie = await signedIn(ROOT.id, ROOT.secret);
+    const failure = { code: 'DHT_ERR_NOT_READY', detail: 'no quorum' } as const;
+    const put = jest.spyOn(registers, 'put').mockResolvedValue({ kind: 'not-applied', ...failure });
+    const response = await signOut(cookie);
+    put.mockRestore();
+    expect([response.status, response.headers.get('set-cookie')]).toEqual([503, expect.stringContaining('Max-Age=0')]);
+    const get = jest.spyOn(registers, 'get').mockResolvedValue({ kind: 'unavailable', ...failure });
+    const { status } = await call('/admin/v1/ring', { headers: { cookie } });
+    get.mockRestore();
+    expect(status).toBe(503);
+  });
+
+  test('keeps a bounded list without reviving a session, and deletes it after expiry', async () => {
+    const cookies = [await newUser('busy')];
+    while (cookies.length < 103) cookies.push(await signedIn('busy-key', 'busy-secret'));
+    for (const cookie of cookies) await signOut(cookie);
+    const name = `${REVOKED_SESSIONS_PREFIX}busy-key`;
+    expect((await documents.read(name))?.value).toHaveProperty('sessions.length', 100);
+    for (const cookie of cookies.slice(0, 5)) expect(await statusOf(cookie)).toBe(401);
+    expect(await statusOf(await signedIn('busy-key', 'busy-secret'))).toBe(200);
+
+    const existsAfter = async (hours: number): Promise<boolean> => {
+      clock.aheadMs = hours * HOUR_MS;
+      await signOut(await signedIn(ROOT.id, ROOT.secret));
+      await call('/session');
+      clock.aheadMs = 0;
+      return (await documents.read(name)) !== null;
+    };
+    expect([await existsAfter(11), await existsAfter(40)]).toEqual([true, false]);
+    await documents.remove(REVOKED_SESSIONS_PREFIX + ROOT.id, { kind: 'none' });
+  });
+
+  test('closes an open event stream', async () => {
+    const cookie = await signedIn(ROOT.id, ROOT.secret);
+    const stream = await call('/admin/v1/events', { headers: { cookie } });
+    expect(stream.status).toBe(200);
+    await signOut(cookie);
+    await expect(stream.text()).rejects.toThrow('terminated');
+  });
+
+  test('is implied by deleting the user, even if user and key are recreated', async () => {
+    const cookie = await newUser('gone');
+    const headers = { ...OWN, cookie: await signedIn(ROOT.id, ROOT.secret) };
+    await call('/gateway/v1/users/gone', { method: 'DELETE', headers });
+    expect(await statusOf(cookie)).toBe(401);
+    expect([await statusOf(await newUser('gone')), await statusOf(cookie)]).toEqual([200, 401]);
+  });
+});
+
+describe('keys that URL parsers rewrite', () => {
+  const objectUrl = (key: string): string => `/object/inbox/${Buffer.from(key).toString('base64url')}`;
+  const KEYS = ['../photos/a.html', 'a/./b', 'a/..', '/a//b/', '..\\photos\\a.html', '%2e%2e/x', 'a?acl#b', '.', '..'];
+
+  test.each(KEYS)('%s is written, shared and deleted as itself', async (key) => {
+    const headers = { ...OWN, cookie: await signedIn(ROOT.id, ROOT.secret) };
+    await call('/gateway/inbox', { method: 'PUT', headers });
+    expect((await call(objectUrl(key), { method: 'PUT', headers, body: key })).status).toBe(200);
+    expect(await (await call('/gateway/inbox', { headers })).text()).toContain(`<Key>${key}</Key>`);
+
+    const body = JSON.stringify({ path: `/inbox/${key.split('/').map(encodeURIComponent).join('/')}`, seconds: 60 });
+    const { url } = (await (await call('/links', { method: 'POST', headers, body })).json()) as { url?: string };
+    const shared = url === undefined ? null : await (await fetch(url)).text();
+    expect(shared).toBe(key === '.' || key === '..' ? null : key);
+
+    expect((await call(objectUrl(key), { method: 'DELETE', headers })).status).toBe(204);
+    expect(await (await call('/gateway/inbox', { headers })).text()).not.toContain('<Key>');
+    expect(await (await call('/gateway/photos/a.html', { headers })).text()).toContain('alert');
+  });
+
+  test('object URLs and share links cannot address a bucket or the /v1 API', async () => {
+    const headers = { ...OWN, cookie: await signedIn(ROOT.id, ROOT.secret) };
+    for (const path of ['/object/v1/dXNlcnM', '/object/photos/', '/object/photos/A', '/object/photos/_w'])
+      expect([path, (await call(path, { headers })).status]).toEqual([path, 400]);
+    for (const path of ['/v1/users', '/photos', '/photos/', '/../photos/a.html']) {
+      const body = JSON.stringify({ path, seconds: 60 });
+      expect([path, (await call('/links', { method: 'POST', headers, body })).status]).toEqual([path, 400]);
+    }
+  });
+});
+
 describe('a user without rights', () => {
   test('sees no file, changes none, and no other user', async () => {
     const headers = { ...OWN, cookie: await newUser('ann') };
@@ -180,6 +289,16 @@ describe('a page of another site', () => {
     for (const method of ['PUT', 'POST', 'DELETE'])
       expect((await call('/gateway/photos/a.html', { method, headers: { cookie } })).status).toBe(403);
     expect((await call('/session', { method: 'POST', body: JSON.stringify(ROOT) })).status).toBe(403);
+  });
+
+  test("cannot read through the console by means of a bucket's CORS rules", async () => {
+    const cookie = await signedIn(ROOT.id, ROOT.secret);
+    const origin = 'http://127.0.0.1:1';
+    const rule = `<CORSRule><AllowedOrigin>${origin}</AllowedOrigin><AllowedMethod>GET</AllowedMethod></CORSRule>`;
+    const body = `<CORSConfiguration>${rule}</CORSConfiguration>`;
+    expect((await call('/gateway/photos?cors', { method: 'PUT', headers: { ...OWN, cookie }, body })).status).toBe(200);
+    const { headers } = await call('/gateway/photos/a.html', { headers: { cookie, origin } });
+    expect([headers.get('access-control-allow-origin'), headers.get('vary')]).toEqual([null, 'cookie']);
   });
 });
 

@@ -185,7 +185,7 @@ export class EdgeFixture {
     );
     servers.push(await HttpServer.start(fixture.#watched('admin', admin), { ...serve, tls: null }));
     const page = createConsoleApp(
-      { clock, log, requestIds, access, gateway, admin, signInLinks },
+      { clock, log, requestIds, access, gateway, admin, signInLinks, documents, random: new NodeRandom() },
       {
         page: '<style>a {}</style><script>1</script>',
         publicUrl: null,

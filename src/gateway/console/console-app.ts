@@ -11,21 +11,30 @@
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
 import { gzipSync } from 'node:zlib';
 import { hash } from 'node:crypto';
+import { hasRole } from '../../access/principal.ts';
+import type { Documents } from '../../documents/documents.ts';
 import { DhtError } from '../../domain/error-catalogue.ts';
+import { encodeKeyPath } from '../../domain/url-path.ts';
 import type { KnownKey } from '../../identity/identities.ts';
-import type { Clock } from '../../ports/clock.ts';
+import type { Clock, Timer } from '../../ports/clock.ts';
 import type { Log } from '../../ports/log.ts';
+import type { Random } from '../../ports/random.ts';
+import { isBucketName, splitName } from '../../s3/bucket.ts';
 import type { Access } from '../http/access.ts';
 import { collectBody } from '../http/body-collector.ts';
 import { answerJson, answerProblem, answerText, fallThrough, plainApp } from '../http/plain-app.ts';
 import type { RequestIds } from '../http/request-ids.ts';
+import { requestTarget } from '../http/request-target.ts';
 import { presignedQuery } from '../http/signature.ts';
+import { parseQueryText } from '../objects/object-name.ts';
 import type { SignInLinks } from './sign-in-links.ts';
 import { Sessions } from './sessions.ts';
 
 export interface ConsoleDeps {
   readonly clock: Clock;
   readonly log: Log;
+  readonly random: Random;
+  readonly documents: Documents;
   readonly requestIds: RequestIds;
   readonly access: Access;
   /** The apps of the two other ports. */
@@ -53,11 +62,13 @@ const BODY_BYTES_MAX = 16 * 1024;
 /** A page of another site can't send it without asking first, and nobody answers that. */
 const OWN_HEADER = 'x-console';
 const LINK_SECONDS_MAX = 7 * 24 * 3600;
+const SESSION_RECHECK_MS = 2_000;
+const SESSION_CLEANUP_INTERVAL_MS = 3600_000;
 const NOT_BUILT = '<!doctype html><title>dht</title><p>The console is not built yet: run "npm run build".</p>\n';
 
 export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): RequestListener {
-  const { access, requestIds, clock } = deps;
-  const sessions = new Sessions({ clock, key: (id) => access.key(id) });
+  const { access, requestIds, clock, random, documents, log } = deps;
+  const sessions = new Sessions({ clock, random, documents, key: (id) => access.key(id) });
   const app = plainApp(requestIds);
   const page = options.page ?? NOT_BUILT;
   const pageHeaders = { 'content-security-policy': policyOf(page), 'referrer-policy': 'no-referrer' };
@@ -100,7 +111,11 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
     if (key !== null) access.vouch(req, key.user);
     if (options.isExposed) access.expose(req);
   };
-  route('get', '/session', async (req, res, requestId) => await show(req, res, await sessions.of(req), requestId));
+  route(
+    'get',
+    '/session',
+    async (req, res, requestId) => await show(req, res, await sessions.authenticate(req), requestId),
+  );
   const keyOfLink = async (token: string): Promise<KnownKey | null> => {
     const id = deps.signInLinks.take(token);
     return id === null ? null : await access.key(id);
@@ -119,17 +134,30 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
     await show(req, res, key, requestId, { 'set-cookie': sessions.cookie(key, req) });
   });
   route('delete', '/session', async (req, res, requestId) => {
-    await show(req, res, null, requestId, { 'set-cookie': sessions.cookie(null, req) });
+    // The browser drops the cookie even if the revocation fails.
+    res.setHeader('set-cookie', sessions.cookie(null, req));
+    await sessions.revoke(req);
+    await show(req, res, null, requestId);
+    deleteExpiredSessions();
   });
+  let lastCleanupMs = -Infinity;
+  // Only signing out creates records, so it also triggers their cleanup.
+  const deleteExpiredSessions = (): void => {
+    if (clock.wallNow() - lastCleanupMs < SESSION_CLEANUP_INTERVAL_MS) return;
+    lastCleanupMs = clock.wallNow();
+    sessions.deleteExpired().catch((error: unknown) => {
+      log.warn('Failed to delete expired console sessions', { detail: String(error) });
+    });
+  };
   route('post', '/links', async (req, res, requestId) => {
-    const key = await sessions.of(req);
+    const key = await sessions.authenticate(req);
     if (key === null && !access.isOpen)
       return answerProblem(req, res, 'DHT_ERR_UNAUTHORIZED', 'The session has ended: sign in again.', requestId);
     answerJson(res, 200, link(await bodyOf(req, res), key, gatewayUrl(req, options)), requestId);
   });
   const link = (body: Body, key: KnownKey | null, origin: string): { readonly url: string } => {
-    const { path, seconds } = body;
-    if (typeof path !== 'string' || !/^\/[^?#\s]+$/.test(path)) throw invalid('path is /BUCKET/KEY, percent-encoded.');
+    const { seconds } = body;
+    const path = parseSharePath(body['path']);
     if (typeof seconds !== 'number' || !(seconds >= 1 && seconds <= LINK_SECONDS_MAX))
       throw invalid(`seconds is a number from 1 to ${LINK_SECONDS_MAX}, which is a week.`);
     // In an open ring everybody may read, so there is nothing to sign.
@@ -139,27 +167,72 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
     return { url: `${origin}${path}?${presignedQuery(key, signed)}` };
   };
 
-  const pass = (path: string, target: RequestListener, isAllowed: (req: IncomingMessage) => boolean): void => {
-    app.use(path, (req, res, next) => {
-      sessions.of(req).then((key) => {
-        if (!isAllowed(req)) return next();
-        introduce(req, key);
-        if (key === null && !access.isOpen)
-          return answerProblem(
-            req,
-            res,
-            'DHT_ERR_UNAUTHORIZED',
-            'There is no session, or it has ended: sign in.',
-            requestIds.next(),
-          );
-        target(req, res);
-      }, next);
-    });
+  /** Forwards the request to another port's app as the session's user. */
+  const forward = async (req: IncomingMessage, res: ServerResponse, target: RequestListener): Promise<void> => {
+    const key = await sessions.authenticate(req);
+    introduce(req, key);
+    if (key === null && !access.isOpen)
+      return answerProblem(req, res, 'DHT_ERR_UNAUTHORIZED', 'No valid session. Sign in again.', requestIds.next());
+    if (key !== null) {
+      // A bucket's CORS rules must not let another origin read responses that the cookie authorized.
+      delete req.headers.origin;
+      // An object's own Cache-Control must not let a shared cache serve it to other users.
+      res.setHeader('vary', 'cookie');
+      if (target === deps.admin) closeWhenUnauthorized(req, res);
+    }
+    target(req, res);
   };
-  pass('/gateway', deps.gateway, () => true);
-  pass('/admin', deps.admin, ({ method, url }) => method === 'GET' || method === 'HEAD' || url === '/v1/ring/remove');
+  /** Authorization happens once per request, but an event stream stays open indefinitely. */
+  const closeWhenUnauthorized = (req: IncomingMessage, res: ServerResponse): void => {
+    if (res.closed) return;
+    let timer: Timer;
+    const recheck = async (): Promise<void> => {
+      if (res.headersSent) {
+        const key = await sessions.authenticate(req).catch(() => null);
+        if (key === null || !hasRole(key.user, 'see')) return void res.destroy();
+      }
+      if (!res.closed) schedule();
+    };
+    const schedule = (): void => {
+      timer = clock.after(SESSION_RECHECK_MS, () => void recheck());
+    };
+    schedule();
+    res.once('close', () => timer.cancel());
+  };
+  app.use('/gateway', (req, res) => forward(req, res, deps.gateway));
+  app.use('/object', (req, res) => {
+    req.url = toS3Target(req.url);
+    return forward(req, res, deps.gateway);
+  });
+  app.use('/admin', (req, res, next) => {
+    const isAllowed = req.method === 'GET' || req.method === 'HEAD' || req.url === '/v1/ring/remove';
+    return isAllowed ? forward(req, res, deps.admin) : next();
+  });
   fallThrough(app, deps);
   return app;
+}
+
+/**
+ * Translates `/BUCKET/BASE64URL(KEY)?QUERY` into an S3 request target. The page addresses objects this way because
+ * browsers and proxies rewrite paths: they resolve "." and "..", and may merge or decode slashes.
+ */
+function toS3Target(url: string): string {
+  const { path, query } = requestTarget(url);
+  const [, bucket = '', encodedKey = ''] = /^\/([^/]+)\/([\w-]+)$/.exec(path) ?? [];
+  const key = Buffer.from(encodedKey, 'base64url').toString();
+  if (!isBucketName(bucket) || Buffer.from(key).toString('base64url') !== encodedKey)
+    throw invalid('The path must be /object/BUCKET/KEY, with the key in base64url.');
+  return `/${bucket}/${encodeKeyPath(key)}${query === '' ? '' : `?${query}`}`;
+}
+
+/** Re-encodes a percent-encoded `/BUCKET/KEY` so that the recipient's browser requests exactly that object. */
+function parseSharePath(path: unknown): string {
+  const isPath = typeof path === 'string' && /^\/[^?#\s]+$/.test(path);
+  const object = isPath ? splitName(parseQueryText(path.slice(1), BODY_BYTES_MAX) ?? '') : null;
+  if (object === null) throw invalid('path must be /BUCKET/KEY, percent-encoded.');
+  if (object.key === '.' || object.key === '..')
+    throw invalid(`The key "${object.key}" cannot be part of a URL. Rename the object to share it.`);
+  return `/${object.bucket}/${encodeKeyPath(object.key)}`;
 }
 
 /** Nothing is loaded from elsewhere, and nothing else may run. Pictures and films are the files that are shown. */

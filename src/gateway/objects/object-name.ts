@@ -8,13 +8,13 @@
  */
 import type { ErrorCode } from '../../domain/error-catalogue.ts';
 import { OBJECT_NAME_BYTES_MAX } from '../../domain/limits.ts';
+import { hasDotSegment } from '../../domain/url-path.ts';
 
 export type NameOutcome =
   | { readonly kind: 'name'; readonly name: string }
   | { readonly kind: 'refused'; readonly code: ErrorCode; readonly detail: string };
 
 const PLAIN = /^[!$&-;=@-Z_a-z~[\]]*$/;
-const DOT_SEGMENT = /(?:^|\/)\.\.?(?:\/|$)/;
 const UTF8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
 const refused = (code: ErrorCode, detail: string): NameOutcome => ({ kind: 'refused', code, detail });
@@ -75,7 +75,7 @@ function checkedName(name: string, byteCount: number): NameOutcome {
       'DHT_ERR_NAME_TOO_LONG',
       `The name has ${byteCount} bytes, at most ${OBJECT_NAME_BYTES_MAX} are allowed.`,
     );
-  if (DOT_SEGMENT.test(name)) return refused('DHT_ERR_NAME_DOT_SEGMENT', 'A segment of the name is "." or "..".');
+  if (hasDotSegment(name)) return refused('DHT_ERR_NAME_DOT_SEGMENT', 'A segment of the name is "." or "..".');
   return { kind: 'name', name };
 }
 

@@ -1,0 +1,20 @@
+/**
+ * Object keys in URL paths. S3 allows "." and ".." segments in keys, but browsers and most HTTP clients resolve them,
+ * even when the dots are percent-encoded, and then address another object or bucket.
+ *
+ * @see RFC 3986, "Remove Dot Segments"; WHATWG URL, "double-dot URL path segment"
+ */
+const DOT_SEGMENT = /(?:^|\/)\.\.?(?:\/|$)/;
+
+export function hasDotSegment(key: string): boolean {
+  return DOT_SEGMENT.test(key);
+}
+
+/**
+ * Percent-encodes a key for a URL path. A key with dot segments becomes a single segment, which clients leave alone.
+ * The keys "." and ".." have no such encoding.
+ */
+export function encodeKeyPath(key: string): string {
+  const encoded = encodeURIComponent(key.toWellFormed());
+  return hasDotSegment(key) ? encoded : encoded.replaceAll('%2F', '/');
+}
