@@ -1,7 +1,7 @@
 /** Requests of a command to a node. What isn't a success becomes a failure with an exit code. */
-import { hasDotSegment } from '../domain/url-path.ts';
 import type { Receipt } from '../domain/object-operation.ts';
 import { OperationKeys } from '../domain/operation-key.ts';
+import { hasDotSegment } from '../domain/url-path.ts';
 import { NoAnswer, type HttpDownload, type HttpRequest, type HttpResponse } from '../ports/http-client.ts';
 import { FileChanged, type OpenFile } from '../ports/local-files.ts';
 import { readWithRetries, writeWithRetries } from './attempts.ts';

@@ -2,7 +2,7 @@
  * Object keys in URL paths. S3 allows "." and ".." segments in keys, but browsers and most HTTP clients resolve them,
  * even when the dots are percent-encoded, and then address another object or bucket.
  *
- * @see RFC 3986, "Remove Dot Segments"; WHATWG URL, "double-dot URL path segment"
+ * @see [RFC 3986] "Remove Dot Segments"
  */
 const DOT_SEGMENT = /(?:^|\/)\.\.?(?:\/|$)/;
 

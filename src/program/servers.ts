@@ -98,7 +98,10 @@ export interface Servers {
 
 export async function openServers(settings: NodeSettings, deps: ServersDeps, state: ServedState): Promise<Servers> {
   const { clock, log, meter, connections, version, objects } = deps;
-  const hostBucket = bucketOfHost(settings.s3Domain);
+  const gatewayHostBucket = bucketOfHost(settings.s3Domain);
+  // The console sends path-style requests, even if its own host name is under the S3 domain.
+  const hostBucket: typeof gatewayHostBucket = (req) =>
+    req.socket.localPort === gateway.port ? gatewayHostBucket(req) : '';
   const bind = interfaces(settings);
   const requestIds = new RequestIds(deps.random);
   const servers: HttpServer[] = [];
@@ -195,6 +198,7 @@ export async function openServers(settings: NodeSettings, deps: ServersDeps, sta
       httpPort: () => gateway.port,
       isTls: deps.tls !== null,
       region: settings.s3Region,
+      s3Domain: settings.s3Domain,
       isExposed: !isLoopback(bind.httpListen),
     },
   );

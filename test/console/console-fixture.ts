@@ -48,7 +48,8 @@ export class ConsoleFixture {
   startNode(node: RealNode): void {
     const [founder] = this.ring.nodes;
     const seeds = founder === undefined || founder === node ? [] : ['--join', founder.name];
-    this.ring.start(node, ['--console-port', String(this.#ports[node.index]), ...seeds], null, ENVIRONMENT);
+    const flags = ['--console-port', String(this.#ports[node.index]), '--s3-domain', 's3.localhost'];
+    this.ring.start(node, [...flags, ...seeds], null, ENVIRONMENT);
   }
 
   get url(): string {

@@ -116,6 +116,19 @@ withBrowser('the console', () => {
     await page.context().close();
   });
 
+  test('does not take its own host name for a bucket', async () => {
+    const page = await fixture.open();
+    await page.goto(fixture.url.replace('localhost', 'console.s3.localhost'));
+    await signIn(page, ROOT);
+    await createBucket(page, 'hosted');
+    await upload(page, [textFile('a.txt', '1')]);
+    await nameOf(page, 'a.txt').click();
+    await page.getByText('Share by a link').click();
+    await page.getByRole('button', { name: 'Make a link' }).click();
+    expect(await page.getByRole('textbox', { name: 'Link' }).inputValue()).toMatch(/\/\/s3.localhost:\d+\/hosted\//);
+    await page.context().close();
+  });
+
   test('deletes and brings back, and asks before it replaces', async () => {
     const page = await fixture.signedIn();
     await createBucket(page, 'drafts');

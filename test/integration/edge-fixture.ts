@@ -192,6 +192,7 @@ export class EdgeFixture {
         httpPort: () => fixture.port,
         isTls: false,
         region: 'us-east-1',
+        s3Domain: null,
         isExposed: isConsoleExposed,
       },
     );

@@ -61,7 +61,7 @@ const MAY_IMPORT: ReadonlyMap<string, readonly string[]> = new Map(
     identity: ['domain', 'ports', 'access', 'documents'],
     node: foldersUpTo(7),
     canary: ['domain', 'ports'],
-    gateway: ['domain', 'encoding', 'ports', 'access', 'pacing', 'status', 's3', 'identity'],
+    gateway: ['domain', 'encoding', 'ports', 'access', 'pacing', 'status', 'documents', 's3', 'identity'],
     kubernetes: ['domain', 'ports', 'status'],
     metrics: ['domain', 'ports'],
     runtime: ['domain', 'ports', 'pacing'],

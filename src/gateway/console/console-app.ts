@@ -52,6 +52,8 @@ export interface ConsoleOptions {
   readonly httpPort: () => number;
   readonly isTls: boolean;
   readonly region: string;
+  /** The domain of virtual-hosted-style requests, if any. */
+  readonly s3Domain: string | null;
   /** Whether other machines reach this port: then nobody runs an open ring through it. */
   readonly isExposed: boolean;
 }
@@ -256,9 +258,12 @@ function strangerReason({ method = '', headers }: IncomingMessage): string | nul
   return `Only the console's own page may do this: the header ${OWN_HEADER} is missing.`;
 }
 
-function gatewayUrl(req: IncomingMessage, { publicUrl, httpPort, isTls }: ConsoleOptions): string {
+function gatewayUrl(req: IncomingMessage, { publicUrl, httpPort, isTls, s3Domain }: ConsoleOptions): string {
   if (publicUrl !== null) return publicUrl;
-  const host = (req.headers.host ?? 'localhost').replace(/:\d+$/, '');
+  const consoleHost = (req.headers.host ?? 'localhost').replace(/:\d+$/, '');
+  // Under the S3 domain, the gateway would take the console's host name for a bucket.
+  const host =
+    s3Domain !== null && consoleHost.toLowerCase().endsWith(`.${s3Domain.toLowerCase()}`) ? s3Domain : consoleHost;
   return `http${isTls ? 's' : ''}://${host}:${httpPort()}`;
 }
 

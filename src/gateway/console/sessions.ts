@@ -5,7 +5,7 @@
  * Signing out adds the session to its key's revocation list, which every request reads from a quorum. There is one
  * list of bounded size per access key. It is pruned on every write and deleted once all of its sessions have expired.
  *
- * @see RFC 6265, "Set-Cookie"
+ * @see [RFC 6265] "Set-Cookie"
  */
 import { createHmac } from 'node:crypto';
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
@@ -15,6 +15,7 @@ import type { KnownKey } from '../../identity/identities.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Random } from '../../ports/random.ts';
 import { isSameToken } from '../http/bearer-tokens.ts';
+import { remoteClient } from '../http/remote-client.ts';
 
 export interface SessionsDeps {
   readonly clock: Clock;
@@ -103,9 +104,11 @@ export class Sessions {
   }
 
   /** Returns a Set-Cookie header that starts a session or, without a key, clears the cookie. */
-  cookie(key: KnownKey | null, { socket, headers }: IncomingMessage): string {
+  cookie(key: KnownKey | null, req: IncomingMessage): string {
+    const { headers } = req;
     const value = key === null ? '' : this.#createCookieValue(key);
-    const isSecure = 'encrypted' in socket || headers['x-forwarded-proto'] === 'https';
+    // The header needs no trust here: it can only restrict the cookie.
+    const isSecure = remoteClient(req).scheme === 'https' || headers['x-forwarded-proto'] === 'https';
     const flags = `Path=/; HttpOnly; SameSite=Strict; Max-Age=${key === null ? 0 : SESSION_SECONDS}`;
     return `${cookieName(headers)}=${value}; ${flags}${isSecure ? '; Secure' : ''}`;
   }

@@ -37,6 +37,14 @@ const BROKEN = new NoAnswer('no answer from http://x (socket hang up)', true);
 const REFUSED = new NoAnswer('no answer from http://x (connect ECONNREFUSED)', false);
 const keys = (): readonly (string | undefined)[] => adapters.requests.map(({ headers }) => headers['idempotency-key']);
 
+test.each(['get', 'rm'])(
+  'dht %s sends no request for a name that a proxy could resolve to another',
+  async (command) => {
+    expect(await run(command, 'inbox/../payroll/a')).not.toBe(EXIT.OK);
+    expect(adapters.requests).toEqual([]);
+  },
+);
+
 describe('an answer that comes from no node', () => {
   test.each([
     [404, 'get', EXIT.ERROR],

@@ -38,7 +38,11 @@ describe('an access key', () => {
   test('leads to its user on every node, and its secret lies nowhere', async () => {
     expect(await identities.createKey('anna', { credential: CREDENTIAL, expiresMs: null })).toEqual(CREDENTIAL);
     for (const node of [identities, others()])
-      expect(await node.key('anna-key')).toEqual({ ...CREDENTIAL, user: { kind: 'user', ...ANNA }, createdMs: expect.any(Number) });
+      expect(await node.key('anna-key')).toEqual({
+        ...CREDENTIAL,
+        user: { kind: 'user', ...ANNA },
+        createdMs: expect.any(Number),
+      });
     expect(stored()).toContain('anna-key');
     expect(stored()).not.toContain(CREDENTIAL.secret);
     expect(JSON.stringify(await identities.keysOf('anna'))).not.toContain('secret');
