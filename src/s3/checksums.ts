@@ -2,16 +2,19 @@
 import { createHash, hash } from 'node:crypto';
 import { createCrc, joinCrcs, type CrcAlgorithm } from '../encoding/crc.ts';
 
-export const CHECKSUM_ALGORITHMS = ['CRC32', 'CRC32C', 'CRC64NVME', 'SHA1', 'SHA256'] as const;
+export const CHECKSUM_ALGORITHMS = ['CRC32', 'CRC32C', 'CRC64NVME', 'MD5', 'SHA1', 'SHA256', 'SHA512'] as const;
 export type ChecksumAlgorithm = (typeof CHECKSUM_ALGORITHMS)[number];
 /** FULL_OBJECT: of all bytes. COMPOSITE: of the checksums of the parts. */
 export type ChecksumType = 'FULL_OBJECT' | 'COMPOSITE';
 
-export interface Checksum {
+export interface ChecksumValue {
   readonly algorithm: ChecksumAlgorithm;
-  readonly type: ChecksumType;
-  /** Base64; of a composite one with "-N" of N parts. */
+  /** Base64. A composite checksum of N parts has the suffix "-N". */
   readonly value: string;
+}
+
+export interface Checksum extends ChecksumValue {
+  readonly type: ChecksumType;
 }
 
 export interface RunningChecksum {
@@ -23,8 +26,10 @@ const DIGEST_BYTES: Readonly<Record<ChecksumAlgorithm, number>> = {
   CRC32: 4,
   CRC32C: 4,
   CRC64NVME: 8,
+  MD5: 16,
   SHA1: 20,
   SHA256: 32,
+  SHA512: 64,
 };
 
 export function isCrc(algorithm: ChecksumAlgorithm): algorithm is CrcAlgorithm {

@@ -41,6 +41,7 @@ const STATUS = {
   MalformedACLError: 400,
   MalformedPOSTRequest: 400,
   MalformedPolicy: 400,
+  MalformedTrailerError: 400,
   MalformedXML: 400,
   MaxMessageLengthExceeded: 400,
   MetadataTooLarge: 400,

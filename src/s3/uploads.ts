@@ -23,11 +23,15 @@ import {
   checksumText,
   joinedChecksum,
   joinedEtag,
+  isChecksum,
   parseChecksum,
+  type Checksum,
   type ChecksumAlgorithm,
   type ChecksumType,
+  type ChecksumValue,
 } from './checksums.ts';
 import type { Buckets } from './buckets.ts';
+import { encryptionOf, type CustomerKey } from './encryption.ts';
 import { failedWrite, s3ErrorOf } from './failures.ts';
 import { withSealedSource, type Objects, type StreamObject, type WriteObject } from './objects.ts';
 import { parsePartName, partName, partsPrefix, type Part, type PartsList, type PartsLists } from './parts.ts';
@@ -52,30 +56,42 @@ export interface Upload {
 }
 
 export interface StoredPart extends Part {
+  /** The algorithm of `checksum`. */
+  readonly algorithm: ChecksumAlgorithm | null;
   readonly modifiedMs: number;
   /** Of two uploads of a part the one that ended last has the higher. */
   readonly hlc: number;
 }
 
-/** As a client names it in Complete. */
+/** A Part element of CompleteMultipartUpload. */
 export interface WantedPart {
   readonly number: number;
+  /** Null matches any ETag. The S3 API requires one. */
   readonly etag: string | null;
-  readonly checksum: string | null;
+  readonly checksum: ChecksumValue | null;
 }
 
-/** The condition of a Complete, and whether somebody still waits for it. */
-export interface CompleteWrite extends Pick<WriteObject, 'condition' | 'isAwaited'> {
+/** What CompleteMultipartUpload asserts about the resulting object. Null or missing fields assert nothing. */
+export interface ExpectedObject {
+  /** Bytes. */
+  readonly size?: number | null;
+  /** The "-N" suffix of a composite checksum is optional. */
+  readonly checksum: ChecksumValue | null;
+  readonly checksumType?: ChecksumType | null;
+  readonly customerKey?: CustomerKey | null;
+}
+
+export interface CompleteWrite extends Pick<WriteObject, 'condition' | 'isAwaited'>, ExpectedObject {
   readonly isMatchWanted: boolean;
-  /** Base64, with "-N" of a composite one, as the client worked it out; null: it says nothing. */
-  readonly checksum: string | null;
 }
 
 export interface Completed {
   readonly etag: string;
   readonly checksum: string | null;
-  /** Null: the bucket keeps no versions. */
+  /** Null if versioning is not enabled. */
   readonly versionId: string | null;
+  /** The object's metadata and attributes. */
+  readonly meta: Meta;
 }
 
 export interface UploadsDeps {
@@ -155,24 +171,32 @@ export class Uploads {
     permit: Permit,
     id: string,
     wanted: readonly WantedPart[],
-    { checksum: wantedChecksum, ...write }: CompleteWrite,
+    { size, checksum: expectedChecksum, checksumType, customerKey, ...write }: CompleteWrite,
   ): Promise<Completed> {
+    const expected = {
+      size: size ?? null,
+      checksum: expectedChecksum,
+      checksumType: checksumType ?? null,
+      customerKey: customerKey ?? null,
+    };
     const { parts, clock, objects } = this.#deps;
     const upload = await this.find(permit, id);
-    if (upload === null) return await this.#completedBefore(permit, id);
+    if (upload === null) return await this.#completedBefore(permit, id, wanted, expected);
     const decided = await parts.read(id);
     // Before the list is written the upload can still go on.
     if (decided === null && write.condition.kind !== 'none') await this.#checkCondition(permit, write);
-    const list = decided ?? (await this.#decide(upload, wanted, wantedChecksum));
+    const list = decided ?? (await this.#decide(upload, wanted, expected));
     if (list.state === 'aborted') throw noSuchUpload();
-    if (!isSameList(list, wanted)) throw new S3Error('InvalidPart', 'The upload was completed with other parts.');
     const attributes = attributesOf(upload, list);
+    const meta = [...upload.meta, ...attributesMeta(attributes)];
+    // A previous or concurrent request may have written the manifest.
+    verifyCompletion({ meta }, list, wanted, expected);
     const outcome = await objects.put(permit, {
       ...write,
       body: Buffer.alloc(0),
       cipher: null,
       contentType: upload.contentType,
-      meta: [...upload.meta, ...attributesMeta(attributes)],
+      meta,
       opId: hash('sha256', `complete ${id}`, 'hex').slice(0, ID_HEX_LENGTH) as OpId,
       firstSentMs: Math.min(list.decidedMs, clock.wallNow()),
     });
@@ -181,7 +205,7 @@ export class Uploads {
     await this.#deleteOthers(id, list);
     await this.#forget(upload);
     const { etag = '', checksum = null } = attributes;
-    return { etag: etag ?? '', checksum, versionId: outcome.versionId ?? null };
+    return { etag: etag ?? '', checksum, versionId: outcome.versionId ?? null, meta };
   }
 
   /** NoSuchUpload; OperationAborted while it is being completed. */
@@ -240,7 +264,7 @@ export class Uploads {
   }
 
   async #checkCondition(permit: Permit, { condition, isMatchWanted }: Omit<CompleteWrite, 'checksum'>): Promise<void> {
-    const found = await this.#deps.objects.get(permit, { consistency: 'linearizable', wantBody: false });
+    const found = await this.#deps.objects.find(permit, null);
     if (found.kind === 'unavailable') throw s3ErrorOf(found.code, found.detail);
     const record = found.kind === 'found' ? found.record : null;
     if (!isConditionMet(condition, record))
@@ -317,26 +341,35 @@ export class Uploads {
   }
 
   /** Writes the list, or finds the one that somebody wrote meanwhile. */
-  async #decide(upload: Upload, wanted: readonly WantedPart[], checksum: string | null): Promise<PartsList> {
+  async #decide(upload: Upload, wanted: readonly WantedPart[], expected: Required<ExpectedObject>): Promise<PartsList> {
     const { parts, clock } = this.#deps;
     const chosen = choose(wanted, await this.#storedParts(upload.id, 0, PARTS_MAX), upload);
     const { id, bucket, key } = upload;
     const list: PartsList = { state: 'complete', bucket, key, parts: chosen, decidedMs: clock.wallNow() };
-    if (checksum !== null && parseChecksum(attributesOf(upload, list).checksum ?? null)?.value !== checksum)
-      throw new S3Error('BadDigest', 'The checksum you specified did not match that of the parts.');
+    // Verify before writing the manifest, so that the client can correct a rejected request.
+    verifyCompletion({ meta: [...upload.meta, ...attributesMeta(attributesOf(upload, list))] }, list, wanted, expected);
     if (await parts.decide(id, list)) return list;
     const other = await parts.read(id);
     if (other?.state !== 'complete') throw noSuchUpload();
     return other;
   }
 
-  async #completedBefore(permit: Permit, id: string): Promise<Completed> {
+  async #completedBefore(
+    permit: Permit,
+    id: string,
+    wanted: readonly WantedPart[],
+    expected: Required<ExpectedObject>,
+  ): Promise<Completed> {
     const found = await this.#deps.registers.get({ name: permit.name, consistency: 'linearizable', wantBody: false });
     if (found.kind === 'unavailable') throw new DhtError(found.code, found.detail);
     if (found.kind === 'absent' || attributeOf(found.record, 'parts') !== id) throw noSuchUpload();
     const { record } = found;
+    const list = await this.#deps.parts.read(id);
+    if (list === null) throw noSuchUpload();
+    verifyCompletion(record, list, wanted, expected);
     const versionId = versionIdOf(record);
     return {
+      meta: record.meta,
       etag: etagOf(record),
       checksum: attributeOf(record, 'checksum'),
       versionId: versionId === NULL_VERSION ? null : versionId,
@@ -364,45 +397,112 @@ export function uploadName({ bucket, key, id }: Pick<Upload, 'bucket' | 'key' | 
 
 function storedPart({ name, record }: ListedObject, prefix: string): StoredPart | null {
   if (record === undefined) return null;
-  const checksum = parseChecksum(attributeOf(record, 'checksum'))?.value ?? null;
+  const checksum = parseChecksum(attributeOf(record, 'checksum'));
   const { size } = record.body;
   return {
     ...parsePartName(name, prefix),
     size,
     etag: etagOf(record),
-    checksum,
+    checksum: checksum?.value ?? null,
+    algorithm: checksum?.algorithm ?? null,
     modifiedMs: modifiedMs(record),
     hlc: record.version.hlc,
   };
 }
 
-/** The stored parts that the client means. InvalidPart, InvalidPartOrder, EntityTooSmall. */
+/** Resolves the requested parts to stored parts. @throws S3Error InvalidPart, EntityTooSmall, InvalidRequest */
 function choose(wanted: readonly WantedPart[], stored: readonly StoredPart[], { checksum }: Upload): readonly Part[] {
   const byNumber = new Map(stored.map((part) => [part.number, part]));
   return wanted.map((want, i) => {
-    if (i > 0 && want.number <= (wanted[i - 1]?.number ?? 0))
-      throw new S3Error('InvalidPartOrder', 'The parts are not in the order of their numbers.');
     const part = byNumber.get(want.number);
-    const isIt =
-      part !== undefined &&
-      (want.etag === null || want.etag === part.etag) &&
-      (want.checksum === null || want.checksum === part.checksum);
-    if (!isIt) throw new S3Error('InvalidPart', `Part ${want.number} was not uploaded, or with another ETag.`);
+    if (
+      part === undefined ||
+      !isSamePart(part, want) ||
+      (want.checksum?.algorithm ?? part.algorithm) !== part.algorithm
+    )
+      throw new S3Error('InvalidPart', `Part ${want.number} was not uploaded, or its ETag or checksum differs.`);
     if (part.size < PART_BYTES_MIN && i < wanted.length - 1)
       throw new S3Error('EntityTooSmall', `Part ${part.number} has ${part.size} bytes; all but the last need 5 MiB.`, {
         details: { PartNumber: String(part.number), ETag: part.etag },
       });
-    if (checksum !== null && part.checksum === null)
-      throw new S3Error('InvalidRequest', `Part ${part.number} came without the ${checksum.algorithm} of the upload.`);
+    if (checksum !== null && part.algorithm !== checksum.algorithm)
+      throw new S3Error(
+        'InvalidRequest',
+        `Part ${part.number} has no ${checksum.algorithm} checksum; upload it again.`,
+      );
     const { number, unique, size, etag } = part;
     return { number, unique, size, etag, checksum: part.checksum };
   });
 }
 
-function isSameList({ parts }: PartsList, wanted: readonly WantedPart[]): boolean {
-  const isSame = ({ number, etag }: Part, i: number): boolean =>
-    wanted[i]?.number === number && (wanted[i].etag === null || wanted[i].etag === etag);
-  return parts.length === wanted.length && parts.every(isSame);
+function isSamePart(part: Part, { number, etag, checksum }: WantedPart): boolean {
+  return (
+    part.number === number &&
+    (etag === null || etag === part.etag) &&
+    (checksum === null || checksum.value === part.checksum)
+  );
+}
+
+/**
+ * Verifies a CompleteMultipartUpload request against the object that it creates or, on a retry, has created.
+ *
+ * @throws S3Error InvalidPart, InvalidRequest, BadDigest
+ */
+function verifyCompletion(
+  object: { readonly meta: Meta },
+  { parts }: PartsList,
+  wanted: readonly WantedPart[],
+  expected: Required<ExpectedObject>,
+): void {
+  const isSame = parts.length === wanted.length && wanted.every((want, i) => parts[i] && isSamePart(parts[i], want));
+  if (!isSame) throw new S3Error('InvalidPart', 'The multipart upload was completed with different parts.');
+  // As on AWS, the SSE-C key is optional unless checksums of the plaintext are involved.
+  if (expected.customerKey !== null || parts.some(({ checksum }) => checksum !== null))
+    verifyCustomerKey(object, expected.customerKey);
+  const size = Number(attributeOf(object, 'size'));
+  if (expected.size !== null && expected.size !== size)
+    throw new S3Error('InvalidRequest', `x-amz-mp-object-size is ${expected.size}, but the parts total ${size} bytes.`);
+  verifyObjectChecksum(parseChecksum(attributeOf(object, 'checksum')), parts, expected);
+}
+
+function verifyObjectChecksum(
+  actual: Checksum | null,
+  parts: readonly Part[],
+  expected: Required<ExpectedObject>,
+): void {
+  const { checksum, checksumType } = expected;
+  if (actual !== null && checksumType !== null && checksumType !== actual.type)
+    throw new S3Error('BadDigest', `The multipart upload has the checksum type ${actual.type}, not ${checksumType}.`);
+  if (checksum === null) {
+    if (actual === null && checksumType === 'COMPOSITE')
+      throw new S3Error('BadDigest', 'The multipart upload was created without a composite checksum.');
+    return;
+  }
+  const { algorithm, value } = checksum;
+  const sums = parts.map((part) => ({ checksum: part.checksum ?? '', size: part.size }));
+  if ((actual?.algorithm ?? algorithm) !== algorithm || !sums.every((sum) => isChecksum(algorithm, sum.checksum)))
+    throw new S3Error('InvalidRequest', `The multipart upload was not created with the ${algorithm} algorithm.`);
+  // An upload without an algorithm stores no object checksum, but its part checksums can still verify one.
+  const types = checksumType === null ? (['COMPOSITE', 'FULL_OBJECT'] as const) : [checksumType];
+  const candidates = actual === null ? types.map((type) => joinedChecksum(algorithm, type, sums)) : [actual];
+  if (!candidates.some((candidate) => [value, `${value}-${parts.length}`].includes(candidate.value)))
+    throw new S3Error('BadDigest', `The ${algorithm} you specified did not match the calculated checksum.`);
+}
+
+/**
+ * Verifies that a request has the SSE-C key of its multipart upload, and none if the upload does not use SSE-C.
+ *
+ * @throws S3Error InvalidRequest
+ */
+export function verifyCustomerKey(upload: { readonly meta: Meta }, key: CustomerKey | null): void {
+  const md5 = encryptionOf(upload)?.customerMd5 ?? null;
+  if (md5 === (key?.md5 ?? null)) return;
+  throw new S3Error(
+    'InvalidRequest',
+    md5 === null
+      ? 'The multipart upload was not created with SSE-C.'
+      : 'The request must include the SSE-C key that the multipart upload was created with.',
+  );
 }
 
 function attributesOf({ id, checksum }: Upload, { parts }: PartsList): Attributes {

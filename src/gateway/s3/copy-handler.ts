@@ -5,7 +5,7 @@ import { INLINE_BODY_BYTES_MAX } from '../../domain/limits.ts';
 import type { ByteRange, Meta } from '../../domain/object-operation.ts';
 import { amendedMeta, attributeOf, attributesMeta, tagsOf, type Attributes } from '../../s3/attributes.ts';
 import { isBucketName, type Bucket } from '../../s3/bucket.ts';
-import { parseChecksum, startChecksum, checksumText } from '../../s3/checksums.ts';
+import { parseChecksum, startChecksum, checksumText, type ChecksumAlgorithm } from '../../s3/checksums.ts';
 import { failedWrite, s3ErrorOf } from '../../s3/failures.ts';
 import type { FoundObject, ObjectPutOutcome } from '../../s3/objects.ts';
 import { collect } from '../../s3/parts.ts';
@@ -17,7 +17,7 @@ import { PUT_BYTES_MAX } from './object-handlers.ts';
 import { storedHeaders, versionHeader, type ObjectHeaders } from './object-headers.ts';
 import { decodeText, parseKey, parseQuery, type S3Request } from './s3-request.ts';
 import { tagQuery, TAGS_HEADER } from './tag-document.ts';
-import { parseAlgorithm } from './upload-body.ts';
+import { parseAlgorithm } from './checksum-headers.ts';
 import type { XmlNode } from './xml.ts';
 import { isoDate } from './dates.ts';
 import { cipherHeaders, customerKey, newObjectCipher } from './encryption-headers.ts';
@@ -99,7 +99,11 @@ export async function copyObject(request: S3Request, permit: Permit, bucket: Buc
   if (areTagsCopied(request))
     await request.withHeader(TAGS_HEADER, tagQuery(tagsOf(found.record))).need(permit.action, bucket, permit.key);
   const cipher = await newObjectCipher(request, permit, bucket);
-  const { outcome, etag, checksum } = await storeCopy(request, found, headers, (body) =>
+  const algorithm =
+    parseAlgorithm(request.header('x-amz-checksum-algorithm')) ??
+    parseChecksum(attributeOf(found.record, 'checksum'))?.algorithm ??
+    null;
+  const { outcome, etag, checksum } = await storeCopy(found, algorithm, headers, (body) =>
     body.kind === 'bytes'
       ? request.store.objects.put(permit, { ...body.write, condition, cipher, body: body.bytes, opId: null })
       : request.store.objects.putStream(permit, { ...body.write, condition, cipher, opId: null }),
@@ -115,6 +119,7 @@ export async function copyObject(request: S3Request, permit: Permit, bucket: Buc
 
 /** Headers by which a copy onto itself changes something. */
 const CHANGES = [
+  'x-amz-checksum-algorithm',
   'x-amz-server-side-encryption',
   'x-amz-server-side-encryption-customer-algorithm',
   'x-amz-storage-class',
@@ -152,16 +157,14 @@ type CopiedBody =
       };
     };
 
-/** Copies the bytes, and sums them up where that isn't known of the source. */
+/** Copies a range of the source, computing its ETag and, if `algorithm` is set, its checksum. */
 export async function storeCopy(
-  request: S3Request,
   found: FoundObject,
+  algorithm: ChecksumAlgorithm | null,
   headers: ObjectHeaders,
   store: (body: CopiedBody) => Promise<ObjectPutOutcome>,
   range: ByteRange = { offset: 0, length: found.size },
 ): Promise<{ outcome: ObjectPutOutcome; etag: string; checksum: string | null }> {
-  const ofSource = parseChecksum(attributeOf(found.record, 'checksum'));
-  const algorithm = parseAlgorithm(request.header('x-amz-checksum-algorithm')) ?? ofSource?.algorithm ?? null;
   const md5 = createHash('md5');
   const running = algorithm === null ? null : startChecksum(algorithm);
   const update = (bytes: Buffer): void => {

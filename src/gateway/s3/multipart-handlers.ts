@@ -1,22 +1,32 @@
-/** Uploads in parts. */
+/** The multipart upload operations. */
 import type { Permit } from '../../access/decision.ts';
 import { compareNames } from '../../domain/name-order.ts';
 import { attributeOf, attributesMeta } from '../../s3/attributes.ts';
 import type { Bucket } from '../../s3/bucket.ts';
-import { CHECKSUM_ALGORITHMS, isCrc, type ChecksumAlgorithm, type ChecksumType } from '../../s3/checksums.ts';
+import { isCrc, parseChecksum, type ChecksumAlgorithm, type ChecksumType } from '../../s3/checksums.ts';
+import { encryptionOf, type BodyCipher } from '../../s3/encryption.ts';
 import { failedWrite } from '../../s3/failures.ts';
 import { S3Error } from '../../s3/s3-error.ts';
-import { PART_BYTES_MAX, PARTS_MAX, type Upload, type WantedPart } from '../../s3/uploads.ts';
+import { PART_BYTES_MAX, PARTS_MAX, verifyCustomerKey, type Upload, type WantedPart } from '../../s3/uploads.ts';
+import { parseHttpDate } from '../http/http-date.ts';
 import { ownerNode } from './acl-document.ts';
+import {
+  expectedChecksum,
+  headerChecksum,
+  parseAlgorithm,
+  parseChecksumType,
+  requireAlgorithm,
+  trailingChecksum,
+} from './checksum-headers.ts';
 import { writeCondition } from './conditions.ts';
 import { checksumNodes, copySource, storeCopy } from './copy-handler.ts';
 import { isoDate } from './dates.ts';
-import { cipherHeaders, customerKey, newObjectCipher } from './encryption-headers.ts';
+import { cipherHeaders, customerKey, encryptionHeaders, newObjectCipher } from './encryption-headers.ts';
 import { encoder } from './listing-handlers.ts';
 import { storedBodyHeaders } from './object-handlers.ts';
 import { storageClass, storedHeaders, versionHeader } from './object-headers.ts';
 import type { S3Request } from './s3-request.ts';
-import { headerOf, parseAlgorithm, UploadBody } from './upload-body.ts';
+import { UploadBody } from './upload-body.ts';
 import { malformed, parseXml, type XmlElement, type XmlNode } from './xml.ts';
 
 /** Bytes of the document that completes 10,000 parts, each with a checksum. */
@@ -25,7 +35,7 @@ const COMPLETE_BYTES_MAX = 4 * 2 ** 20;
 export async function beginUpload(request: S3Request, permit: Permit, bucket: Bucket): Promise<void> {
   const headers = storedHeaders(request, bucket);
   const algorithm = parseAlgorithm(request.header('x-amz-checksum-algorithm'));
-  const type = checksumType(request.header('x-amz-checksum-type'), algorithm);
+  const type = checksumType(parseChecksumType(request), algorithm);
   const cipher = await newObjectCipher(request, permit, bucket);
   const encryption = cipher === null ? null : JSON.stringify(cipher.encryption);
   const { id } = await request.store.uploads.begin({
@@ -52,25 +62,30 @@ export async function beginUpload(request: S3Request, permit: Permit, bucket: Bu
   );
 }
 
-/** InvalidRequest where the algorithm can't have the type. */
-function checksumType(given: string | null, algorithm: ChecksumAlgorithm | null): ChecksumType {
-  const usual = algorithm === 'CRC64NVME' ? 'FULL_OBJECT' : 'COMPOSITE';
-  const type = given ?? usual;
-  const isPossible =
-    type === 'COMPOSITE' ? algorithm !== 'CRC64NVME' : type === 'FULL_OBJECT' && algorithm !== null && isCrc(algorithm);
-  if (!isPossible && given !== null)
-    throw new S3Error(
-      'InvalidRequest',
-      `The ${type} checksum type cannot be used with the ${algorithm ?? 'no'} algorithm.`,
-    );
-  return type === 'FULL_OBJECT' ? 'FULL_OBJECT' : 'COMPOSITE';
+/** Applies the default type. @throws S3Error InvalidRequest if the algorithm does not support the given type. */
+function checksumType(given: ChecksumType | null, algorithm: ChecksumAlgorithm | null): ChecksumType {
+  if (given === null) return algorithm === 'CRC64NVME' ? 'FULL_OBJECT' : 'COMPOSITE';
+  if (algorithm === null) throw new S3Error('InvalidRequest', 'x-amz-checksum-type requires x-amz-checksum-algorithm.');
+  if (given === 'COMPOSITE' ? algorithm === 'CRC64NVME' : !isCrc(algorithm))
+    throw new S3Error('InvalidRequest', `The ${given} checksum type cannot be used with the ${algorithm} algorithm.`);
+  return given;
+}
+
+function partCipher(request: S3Request, permit: Permit, upload: Upload): Promise<BodyCipher | null> {
+  const key = customerKey(request);
+  verifyCustomerKey(upload, key);
+  return request.store.objects.cipherOf(permit, upload, key);
 }
 
 export async function uploadPart(request: S3Request, permit: Permit): Promise<void> {
   const number = partNumber(request);
   const upload = await request.store.uploads.get(permit, uploadId(request));
-  const cipher = await request.store.objects.cipherOf(permit, upload, customerKey(request));
-  const body = new UploadBody(request, PART_BYTES_MAX, upload.checksum?.algorithm ?? null);
+  const cipher = await partCipher(request, permit, upload);
+  const body = UploadBody.forObject(
+    request,
+    PART_BYTES_MAX,
+    expectedChecksum(request, upload.checksum?.algorithm ?? null),
+  );
   try {
     const outcome = await request.store.uploads.putPart(upload, number, {
       contentType: '',
@@ -95,11 +110,11 @@ export async function copyPart(request: S3Request, permit: Permit): Promise<void
   const upload = await uploads.get(permit, uploadId(request));
   const { found, versionId } = await copySource(request);
   const range = copyRange(request.header('x-amz-copy-source-range'), found.size);
-  const cipher = await request.store.objects.cipherOf(permit, upload, customerKey(request));
+  const cipher = await partCipher(request, permit, upload);
   const headers = { contentType: '', meta: [] };
   const { outcome, etag, checksum } = await storeCopy(
-    request,
     found,
+    upload.checksum?.algorithm ?? null,
     headers,
     (body) =>
       uploads.putPart(
@@ -112,10 +127,15 @@ export async function copyPart(request: S3Request, permit: Permit): Promise<void
     range,
   );
   if (outcome.kind !== 'stored') throw failedWrite(outcome);
+  const sum = parseChecksum(checksum);
   request.answerXml(
     [
       'CopyPartResult',
-      [['ETag', `"${etag}"`], ['LastModified', isoDate(request.exchange.wallNow())], ...checksumNodes(checksum)],
+      [
+        ['ETag', `"${etag}"`],
+        ['LastModified', isoDate(request.exchange.wallNow())],
+        sum === null ? null : [`Checksum${sum.algorithm}`, sum.value],
+      ],
     ],
     [...(versionId === null ? [] : ['x-amz-copy-source-version-id', versionId]), ...cipherHeaders(cipher)],
   );
@@ -138,22 +158,17 @@ function copyRange(header: string | null, size: number): { offset: number; lengt
 }
 
 export async function completeUpload(request: S3Request, permit: Permit): Promise<void> {
-  const root = parseXml(await request.body(COMPLETE_BYTES_MAX), 'CompleteMultipartUpload');
-  // A part that was sent again may be named again: the last one counts.
-  const wanted = root
-    .all('Part')
-    .map(wantedPart)
-    .filter(({ number }, i, all) => all[i + 1]?.number !== number);
-  if (wanted.length === 0) throw malformed('it has no Part');
-  if (wanted.length > PARTS_MAX)
-    throw new S3Error('InvalidArgument', `An upload has at most ${PARTS_MAX} parts, not ${wanted.length}.`);
-  const { uploads } = request.store;
-  const id = uploadId(request);
-  const upload = await uploads.find(permit, id);
-  const cipher = upload === null ? null : await request.store.objects.cipherOf(permit, upload, customerKey(request));
-  const completed = await uploads.complete(permit, id, wanted, {
+  const document = await request.body(COMPLETE_BYTES_MAX, trailingChecksum(request));
+  const wanted = wantedParts(parseXml(document, 'CompleteMultipartUpload'));
+  const expected = {
+    size: objectSize(request),
+    checksum: headerChecksum(request),
+    checksumType: parseChecksumType(request),
+    customerKey: customerKey(request),
+  };
+  const completed = await request.store.uploads.complete(permit, uploadId(request), wanted, {
     ...writeCondition(request),
-    checksum: wantedChecksum(request),
+    ...expected,
     isAwaited: request.exchange.isAwaited,
   });
   const { bucket, key } = request;
@@ -168,35 +183,74 @@ export async function completeUpload(request: S3Request, permit: Permit): Promis
         ...checksumNodes(completed.checksum),
       ],
     ],
-    [...versionHeader(completed.versionId), ...cipherHeaders(cipher)],
+    [
+      ...versionHeader(completed.versionId),
+      ...(lacksCustomerKey(request, completed) ? [] : encryptionHeaders(completed)),
+    ],
   );
 }
 
-/** Of the whole object, where the client sends one. */
-function wantedChecksum(request: S3Request): string | null {
-  const algorithm = CHECKSUM_ALGORITHMS.find((one) => request.header(headerOf(one)) !== null);
-  return algorithm === undefined ? null : request.header(headerOf(algorithm));
+function lacksCustomerKey(request: S3Request, upload: Pick<Upload, 'meta'>): boolean {
+  return (encryptionOf(upload)?.customerMd5 ?? null) !== null && customerKey(request) === null;
+}
+
+function objectSize(request: S3Request): number | null {
+  const text = request.header('x-amz-mp-object-size');
+  if (text === null) return null;
+  if (!/^\d{1,15}$/.test(text))
+    throw new S3Error('InvalidRequest', 'x-amz-mp-object-size must be a non-negative integer.');
+  return Number(text);
+}
+
+/** @throws S3Error MalformedXML, InvalidArgument, InvalidPartOrder */
+function wantedParts(root: XmlElement): WantedPart[] {
+  const parts = root.all('Part').map(wantedPart);
+  if (parts.length === 0) throw malformed('it has no Part');
+  if (parts.length > PARTS_MAX)
+    throw new S3Error('InvalidArgument', `A multipart upload has at most ${PARTS_MAX} parts, not ${parts.length}.`);
+  // Dropping one of two entries with the same number would silently truncate the object.
+  if (parts.some(({ number }, i) => number <= (parts[i - 1]?.number ?? 0)))
+    throw new S3Error('InvalidPartOrder', 'Part numbers must be unique and in ascending order.');
+  return parts;
 }
 
 function wantedPart(part: XmlElement): WantedPart {
-  const number = Number(part.textOf('PartNumber'));
-  if (!Number.isInteger(number) || number < 1) throw malformed('a Part has no valid PartNumber');
-  const checksum = part.children.find(({ name }) => name.startsWith('Checksum'))?.text.trim() ?? null;
-  return { number, etag: part.textOf('ETag')?.replace(/^"(.*)"$/, '$1') ?? null, checksum };
+  const number = part.integerOf('PartNumber', 1);
+  if (number === null) throw malformed('a Part has no PartNumber');
+  const etag = part.need('ETag').text.trim();
+  const checksums = part.children
+    .filter(({ name, text }) => name.startsWith('Checksum') && text.trim() !== '')
+    .map(({ name, text }) => ({ algorithm: requireAlgorithm(name.slice('Checksum'.length)), value: text.trim() }));
+  if (checksums.length > 1) throw new S3Error('InvalidPart', `Part ${number} has more than one checksum.`);
+  return { number, etag: etag.replace(/^"(.*)"$/, '$1'), checksum: checksums[0] ?? null };
 }
 
 export async function abortUpload(request: S3Request, permit: Permit): Promise<void> {
-  await request.store.uploads.abort(permit, uploadId(request));
+  const { uploads } = request.store;
+  const initiated = request.header('x-amz-if-match-initiated-time');
+  if (initiated !== null) {
+    const initiatedMs = parseHttpDate(initiated);
+    if (initiatedMs === null)
+      throw new S3Error('InvalidArgument', 'x-amz-if-match-initiated-time must be an HTTP date.');
+    // The initiation time of an upload ID never changes, so this check cannot go stale.
+    const { begunMs } = await uploads.get(permit, uploadId(request));
+    if (Math.floor(begunMs / 1000) * 1000 !== initiatedMs)
+      throw new S3Error('PreconditionFailed', 'The multipart upload was initiated at a different time.');
+  }
+  await uploads.abort(permit, uploadId(request));
   request.answer(204);
 }
 
 export async function listParts(request: S3Request, permit: Permit): Promise<void> {
   const { store, bucket, key } = request;
   const upload = await store.uploads.get(permit, uploadId(request));
-  const marker = request.number('part-number-marker', 0, 0, PARTS_MAX);
+  const marker = request.number('part-number-marker', 0, 0, 2 ** 31 - 1);
   const limit = Math.min(request.number('max-parts', 1000, 0, 2 ** 31 - 1), 1000);
-  const { parts, isCut } = await store.uploads.listParts(upload.id, marker, limit);
-  const next = parts.at(-1)?.number ?? 0;
+  const { parts, isCut } = await store.uploads.listParts(upload.id, Math.min(marker, PARTS_MAX), limit);
+  // Part checksums describe the plaintext, so they are listed only for a client that has the SSE-C key.
+  const hidesChecksums = lacksCustomerKey(request, upload);
+  if (!hidesChecksums) verifyCustomerKey(upload, customerKey(request));
+  const next = parts.at(-1)?.number;
   request.answerXml([
     'ListPartsResult',
     [
@@ -207,7 +261,8 @@ export async function listParts(request: S3Request, permit: Permit): Promise<voi
       ownerNode(upload.owner ?? ''),
       ['StorageClass', upload.storageClass ?? 'STANDARD'],
       ['PartNumberMarker', marker],
-      ['NextPartNumberMarker', next],
+      // The SDK's paginator ignores IsTruncated and follows this marker until it is absent.
+      next === undefined ? null : ['NextPartNumberMarker', next],
       ['MaxParts', limit],
       ['IsTruncated', isCut],
       upload.checksum === null ? null : ['ChecksumAlgorithm', upload.checksum.algorithm],
@@ -219,16 +274,16 @@ export async function listParts(request: S3Request, permit: Permit): Promise<voi
           ['LastModified', isoDate(part.modifiedMs)],
           ['ETag', `"${part.etag}"`],
           ['Size', part.size],
-          part.checksum === null || upload.checksum === null
+          part.checksum === null || part.algorithm === null || upload.checksum === null || hidesChecksums
             ? null
-            : [`Checksum${upload.checksum.algorithm}`, part.checksum],
+            : [`Checksum${part.algorithm}`, part.checksum],
         ],
       ]),
     ],
   ]);
 }
 
-/** Uploads of a bucket that are under way, by key and time. */
+/** Lists in-progress multipart uploads, ordered by key and initiation time. */
 export async function listUploads(request: S3Request, _permit: Permit, bucket: Bucket): Promise<void> {
   const { query, store } = request;
   const prefix = query.get('prefix') ?? '';
@@ -246,7 +301,8 @@ export async function listUploads(request: S3Request, _permit: Permit, bucket: B
     if (keyMarker !== '' && (isBehind < 0 || (isBehind === 0 && (idMarker === '' || upload.id <= idMarker)))) continue;
     const at = delimiter === '' ? -1 : upload.key.indexOf(delimiter, prefix.length);
     const group = at < 0 ? null : upload.key.slice(0, at + delimiter.length);
-    if (group !== null && groups.at(-1) === group) continue;
+    // A common prefix that is not greater than key-marker was on an earlier page.
+    if (group !== null && (groups.at(-1) === group || compareNames(group, keyMarker) <= 0)) continue;
     if (uploads.length + groups.length === limit) {
       isCut = limit > 0;
       break;
@@ -267,6 +323,7 @@ export async function listUploads(request: S3Request, _permit: Permit, bucket: B
       isCut ? ['NextUploadIdMarker', isGroupLast ? '' : (last?.id ?? '')] : null,
       ['Prefix', encode(prefix)],
       delimiter === '' ? null : ['Delimiter', encode(delimiter)],
+      query.get('encoding-type') === 'url' ? ['EncodingType', 'url'] : null,
       ['MaxUploads', limit],
       ['IsTruncated', isCut],
       ...uploads.map(({ key, id, owner, storageClass: ofUpload, begunMs, checksum }): XmlNode => [
@@ -292,8 +349,9 @@ function uploadId({ query }: S3Request): string {
 }
 
 function partNumber(request: S3Request): number {
-  const number = Number(request.query.get('partNumber'));
-  if (!Number.isInteger(number) || number < 1 || number > PARTS_MAX)
+  const text = request.query.get('partNumber') ?? '';
+  const number = Number(text);
+  if (!/^\d+$/.test(text) || number < 1 || number > PARTS_MAX)
     throw new S3Error('InvalidArgument', `Part number must be an integer between 1 and ${PARTS_MAX}, inclusive`);
   return number;
 }

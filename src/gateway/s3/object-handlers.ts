@@ -17,7 +17,8 @@ import { cipherHeaders, customerKey, newObjectCipher, refuseNewCipher } from './
 import { deleteCondition, readVerdict, writeCondition } from './conditions.ts';
 import { answeredHeaders, checksumHeaders, storedHeaders, validators, versionHeader } from './object-headers.ts';
 import type { S3Request } from './s3-request.ts';
-import { headerOf, UploadBody } from './upload-body.ts';
+import { headerOf } from './checksum-headers.ts';
+import { UploadBody } from './upload-body.ts';
 
 /** Bytes of a body that comes in one request; larger ones come in parts. */
 export const PUT_BYTES_MAX = 5 * 2 ** 30;
@@ -26,7 +27,7 @@ export async function putObject(request: S3Request, permit: Permit, bucket: Buck
   const { condition, isMatchWanted } = writeCondition(request);
   const headers = storedHeaders(request, bucket);
   const cipher = await newObjectCipher(request, permit, bucket);
-  const body = new UploadBody(request, PUT_BYTES_MAX);
+  const body = UploadBody.forObject(request, PUT_BYTES_MAX);
   const outcome = await storeBody(request, permit, body, { ...headers, condition, cipher });
   if (outcome === null) return;
   if (outcome.kind !== 'stored') throw body.error ?? failedWrite(outcome, isMatchWanted);

@@ -29,7 +29,7 @@ import { parseAclHeader } from './acl-document.ts';
 import { encryptionHeaders } from './encryption-headers.ts';
 import { HEADER_VALUE, type S3Request } from './s3-request.ts';
 import { checkTags, parseTagQuery, TAGS_HEADER } from './tag-document.ts';
-import { headerOf } from './upload-body.ts';
+import { headerOf } from './checksum-headers.ts';
 
 const META_PREFIX = 'x-amz-meta-';
 const DEFAULT_TYPE = 'binary/octet-stream';

@@ -17,7 +17,7 @@ import { checkHeaderRights, storedHeaders, versionHeader } from './object-header
 import { checkPostPolicy, lengthRange, parsePostPolicy } from './post-policy.ts';
 import { asHeaders, parseKey, S3Request } from './s3-request.ts';
 import { checkTags, parseTagging, tagQuery, TAGS_HEADER } from './tag-document.ts';
-import { expectedChecksum, type ExpectedChecksum } from './upload-body.ts';
+import { expectedChecksum, type ExpectedChecksum } from './checksum-headers.ts';
 import { parseXml, xmlText, XML_TYPE } from './xml.ts';
 
 const FIELD_BYTES_MAX = 64 * 1024;

@@ -1,5 +1,4 @@
 /** One request of an S3 client: its bucket and key, its parameters, and how answers leave. */
-import { hash } from 'node:crypto';
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import type { Action } from '../../access/actions.ts';
 import type { Permit } from '../../access/decision.ts';
@@ -11,11 +10,13 @@ import { S3Error } from '../../s3/s3-error.ts';
 import type { ObjectStore } from '../../s3/object-store.ts';
 import type { KnownKey } from '../../identity/identities.ts';
 import type { Identity } from '../http/access.ts';
-import { announcesBody, collectBody, discardBody } from '../http/body-collector.ts';
+import { announcesBody, discardBody } from '../http/body-collector.ts';
 import type { Exchange } from '../http/exchange.ts';
 import { present, requestValues } from '../http/request-values.ts';
 import { percentDecode } from '../objects/object-name.ts';
 import { selectInputs } from './operation-inputs.ts';
+import { expectedChecksum, isPresignedChecksum } from './checksum-headers.ts';
+import { readDocument } from './upload-body.ts';
 import { xmlText, XML_TYPE, type XmlNode } from './xml.ts';
 
 export interface Address {
@@ -173,20 +174,13 @@ export class S3Request {
     return parseInteger(name, this.query.get(name) ?? '', min, max) ?? fallback;
   }
 
-  /** A small body, such as a document of settings. */
-  async body(bytesMax: number): Promise<Buffer> {
-    const collected = await collectBody(this.req, this.exchange.res, bytesMax);
-    if (collected.kind === 'too-large')
-      throw new S3Error('MaxMessageLengthExceeded', `The body is longer than ${bytesMax} bytes.`);
-    if (collected.kind === 'broken') throw new S3Error('IncompleteBody', 'The body broke off.');
-    const { bytes } = collected;
-    const { payload } = this.identity;
-    if (payload?.kind === 'hashed' && hash('sha256', bytes, 'hex') !== payload.sha256)
-      throw new S3Error('XAmzContentSHA256Mismatch', 'The x-amz-content-sha256 is not that of the body.');
-    const md5 = this.header('content-md5');
-    if (md5 !== null && hash('md5', bytes, 'base64') !== md5)
-      throw new S3Error('BadDigest', 'The Content-MD5 you specified did not match what we received.');
-    return bytes;
+  /**
+   * Reads and verifies an XML or JSON request body.
+   *
+   * @param checksum - Overridden by CompleteMultipartUpload, whose checksum header describes the object.
+   */
+  body(bytesMax: number, checksum = expectedChecksum(this, null)): Promise<Buffer> {
+    return readDocument(this, bytesMax, checksum);
   }
 
   /** `headers`: names and values in turn. */
@@ -208,7 +202,7 @@ export class S3Request {
 
 /** Some clients put headers into the query of a signed link, which then signs them too. */
 function headersOf(query: Query): IncomingHttpHeaders {
-  return asHeaders([...query].filter(([name]) => IN_LINKS.test(name)));
+  return asHeaders([...query].filter(([name, value]) => IN_LINKS.test(name) || isPresignedChecksum(name, value)));
 }
 
 /**

@@ -1,32 +1,19 @@
 /**
- * The body of an upload: takes off the coding of the transfer, sums up what S3 wants to know of the bytes, and holds it
- * against what the client announced. Nothing is stored of a body that isn't what it was said to be.
+ * Request bodies, both object data and XML or JSON documents: decodes aws-chunked, computes the ETag and checksum, and
+ * verifies the length, payload hash, Content-MD5 and checksum. A body that fails verification has no effect.
  */
-import { createHash, type Hash } from 'node:crypto';
+import { createHash, hash, type Hash } from 'node:crypto';
+import { DhtError } from '../../domain/error-catalogue.ts';
 import type { BodySource } from '../../domain/object-operation.ts';
 import { INLINE_BODY_BYTES_MAX } from '../../domain/limits.ts';
 import type { Attributes } from '../../s3/attributes.ts';
-import {
-  CHECKSUM_ALGORITHMS,
-  checksumText,
-  isChecksum,
-  startChecksum,
-  type ChecksumAlgorithm,
-  type RunningChecksum,
-} from '../../s3/checksums.ts';
+import { checksumText, startChecksum, type RunningChecksum } from '../../s3/checksums.ts';
 import { S3Error } from '../../s3/s3-error.ts';
 import { announcedLength, collectBody } from '../http/body-collector.ts';
 import { RequestBody } from '../objects/request-body.ts';
 import { AwsChunkedDecoder } from './aws-chunked.ts';
+import { expectedChecksum, headerOf, type ExpectedChecksum } from './checksum-headers.ts';
 import type { S3Request } from './s3-request.ts';
-
-export interface ExpectedChecksum {
-  readonly algorithm: ChecksumAlgorithm;
-  /** Base64; null: it follows the body, or only the algorithm was named. */
-  readonly value: string | null;
-  /** It has to follow the body. */
-  readonly isTrailing: boolean;
-}
 
 type Refusal = { readonly code: 'DHT_ERR_DIGEST_MISMATCH'; readonly detail: string };
 
@@ -48,28 +35,39 @@ export class UploadBody implements BodySource {
   /** Bytes of the object; null: not announced. */
   readonly size: number | null;
 
-  /** MissingContentLength, InvalidDigest, EntityTooLarge, InvalidRequest. `algorithm`: that of the upload in parts. */
-  constructor(request: S3Request, bytesMax: number, algorithm: ChecksumAlgorithm | null = null) {
+  /**
+   * @param bytesMax - Limit on the decoded length.
+   * @param expected - The checksum to compute and verify.
+   * @throws S3Error EntityTooLarge, InvalidDigest, InvalidRequest
+   */
+  constructor(request: S3Request, bytesMax: number, expected = expectedChecksum(request, null)) {
     this.#request = request;
     const { exchange, identity, req } = request;
-    const chunked = identity.payload?.kind === 'chunked' ? identity.payload : null;
-    const isCoded = chunked !== null || request.header('x-amz-decoded-content-length') !== null;
-    this.#decoder = isCoded ? new AwsChunkedDecoder(chunked?.chain ?? null) : null;
-    this.size = isCoded ? decodedLength(request) : announcedLength(req);
-    if (this.size === null && req.headers['transfer-encoding'] === undefined)
-      throw new S3Error('MissingContentLength', 'The request has no Content-Length.');
+    const chain = identity.payload?.kind === 'chunked' ? identity.payload.chain : null;
+    this.#decoder = isAwsChunked(request) ? new AwsChunkedDecoder(chain) : null;
+    this.size = decodedLength(request);
     if (this.size !== null && this.size > bytesMax)
       throw new S3Error('EntityTooLarge', 'Your proposed upload exceeds the maximum allowed size.', {
         details: { ProposedSize: String(this.size), MaxSizeAllowed: String(bytesMax) },
       });
+    if (expected?.isTrailing === true && this.#decoder === null)
+      throw new S3Error('InvalidRequest', 'x-amz-trailer requires an aws-chunked body.');
     this.#expectedMd5 = md5Header(request);
-    this.#expected = expectedChecksum(request, algorithm);
-    this.#checksum = this.#expected === null ? null : startChecksum(this.#expected.algorithm);
+    this.#expected = expected;
+    this.#checksum = expected === null ? null : startChecksum(expected.algorithm);
     this.#raw = new RequestBody(req, exchange.res, {
       // Heads of the pieces come on top.
       bytesMax: 2 * bytesMax,
       onBytes: (bytes) => exchange.received(bytes.length),
     });
+  }
+
+  /** Like the constructor, for object data. @throws S3Error MissingContentLength */
+  static forObject(request: S3Request, bytesMax: number, expected = expectedChecksum(request, null)): UploadBody {
+    const body = new UploadBody(request, bytesMax, expected);
+    if (body.size === null && request.req.headers['transfer-encoding'] === undefined)
+      throw new S3Error('MissingContentLength', 'The request has no Content-Length.');
+    return body;
   }
 
   /** Why the body was refused; null: it wasn't, as far as is known. */
@@ -168,55 +166,87 @@ export class UploadBody implements BodySource {
     this.#etag = md5.toString('hex');
     if (this.#expectedMd5 !== null && md5.toString('base64') !== this.#expectedMd5)
       return new S3Error('BadDigest', 'The Content-MD5 you specified did not match what we received.');
-    if (this.#checksum === null || this.#expected === null) return null;
+    return this.#verifyChecksum();
+  }
+
+  #verifyChecksum(): S3Error | null {
+    const expected = this.#expected;
+    const declared = expected?.isTrailing === true ? headerOf(expected.algorithm) : null;
+    const trailers = this.#decoder?.trailers ?? new Map<string, string>();
+    if ([...trailers.keys()].some((name) => name !== declared))
+      return new S3Error('MalformedTrailerError', 'The body has a trailer that x-amz-trailer does not declare.');
+    if (declared !== null && !trailers.has(declared))
+      return new S3Error('MalformedTrailerError', `The declared trailer ${declared} is missing.`);
+    if (this.#checksum === null || expected === null) return null;
     this.#sum = this.#checksum.digest().toString('base64');
-    const { algorithm, value, isTrailing } = this.#expected;
-    const expected = value ?? this.#decoder?.trailers.get(headerOf(algorithm)) ?? null;
-    if (expected === null && isTrailing)
-      return new S3Error('IncompleteBody', `The ${headerOf(algorithm)} that was to follow the body is missing.`);
-    if (expected !== null && expected !== this.#sum)
-      return new S3Error('BadDigest', `The ${algorithm} you specified did not match the calculated checksum.`);
+    if ([expected.value, ...trailers.values()].some((value) => value !== null && value !== this.#sum))
+      return new S3Error('BadDigest', `The ${expected.algorithm} you specified did not match the calculated checksum.`);
     return null;
   }
 }
 
-export function headerOf(algorithm: ChecksumAlgorithm): string {
-  return `x-amz-checksum-${algorithm.toLowerCase()}`;
+/**
+ * Reads and verifies a body that is held in memory, such as an XML document.
+ *
+ * @param bytesMax - Limit on the decoded length.
+ * @throws S3Error MaxMessageLengthExceeded, IncompleteBody, or any verification error.
+ */
+export async function readDocument(
+  request: S3Request,
+  bytesMax: number,
+  expected: ExpectedChecksum | null,
+): Promise<Buffer> {
+  const tooLong = (): S3Error => new S3Error('MaxMessageLengthExceeded', `The body is longer than ${bytesMax} bytes.`);
+  if ((decodedLength(request) ?? 0) > bytesMax) throw tooLong();
+  const body = new UploadBody(request, bytesMax, expected);
+  const chunks: Buffer[] = [];
+  let length = 0;
+  try {
+    for (let chunk = await body.next(); chunk !== null && length <= bytesMax; chunk = await body.next()) {
+      chunks.push(chunk);
+      length += chunk.length;
+    }
+  } catch (error) {
+    throw error instanceof DhtError && error.code === 'DHT_ERR_TOO_LARGE' ? tooLong() : (body.error ?? error);
+  } finally {
+    body.release();
+  }
+  if (length > bytesMax) throw tooLong();
+  const bytes = Buffer.concat(chunks);
+  body.verify(() => hash('sha256', bytes, 'hex'));
+  if (body.error !== null) throw body.error;
+  return bytes;
 }
 
-/** The algorithm that a client names; null: none. InvalidRequest. */
-export function parseAlgorithm(text: string | null): ChecksumAlgorithm | null {
-  if (text === null || text === '') return null;
-  const found = CHECKSUM_ALGORITHMS.find((algorithm) => algorithm === text.toUpperCase());
-  if (found === undefined) throw new S3Error('InvalidRequest', `"${text}" is no checksum algorithm of S3.`);
-  return found;
+/**
+ * Normally x-amz-content-sha256 selects aws-chunked. Presigned and anonymous requests have no payload hash, so there
+ * the other headers decide. Content-Encoding alone does not: clients copy it from object metadata.
+ */
+function isAwsChunked({ identity: { payload }, header }: S3Request): boolean {
+  if (payload?.kind === 'chunked') return true;
+  if (payload?.kind === 'hashed') return false;
+  if (header('x-amz-content-sha256')?.startsWith('STREAMING-') === true) return true;
+  return header('x-amz-decoded-content-length') !== null && /aws-chunked/i.test(header('content-encoding') ?? '');
 }
 
+/** Returns the length of the decoded body in bytes, or null if the request does not declare it. */
 function decodedLength(request: S3Request): number | null {
+  const plainLength = isAwsChunked(request) ? null : announcedLength(request.req);
   const text = request.header('x-amz-decoded-content-length');
-  if (text === null) return null;
-  if (!/^\d{1,15}$/.test(text)) throw new S3Error('InvalidArgument', 'x-amz-decoded-content-length is no number.');
+  if (text === null) return plainLength;
+  if (!/^\d{1,15}$/.test(text))
+    throw new S3Error('InvalidArgument', 'x-amz-decoded-content-length must be a non-negative integer.');
+  if (plainLength !== null && plainLength !== Number(text))
+    throw new S3Error(
+      'InvalidRequest',
+      'x-amz-decoded-content-length differs from Content-Length, but the body is not aws-chunked.',
+    );
   return Number(text);
 }
 
-export function md5Header(request: S3Request): string | null {
+function md5Header(request: S3Request): string | null {
   const text = request.header('content-md5');
   if (text === null) return null;
   if (Buffer.from(text, 'base64').length !== 16) throw new S3Error('InvalidDigest', 'The Content-MD5 is not valid.');
   return text;
-}
-
-/** BadDigest, InvalidRequest. */
-export function expectedChecksum(request: S3Request, ofUpload: ChecksumAlgorithm | null): ExpectedChecksum | null {
-  const given = CHECKSUM_ALGORITHMS.filter((algorithm) => request.header(headerOf(algorithm)) !== null);
-  if (given.length > 1) throw new S3Error('InvalidRequest', 'Expecting a single x-amz-checksum- header.');
-  const trailer = (request.header('x-amz-trailer') ?? '').toLowerCase();
-  const trailing = CHECKSUM_ALGORITHMS.find((algorithm) => trailer.includes(headerOf(algorithm)));
-  const named = parseAlgorithm(request.header('x-amz-sdk-checksum-algorithm'));
-  const algorithm = given[0] ?? trailing ?? named ?? ofUpload;
-  if (algorithm === null) return null;
-  const value = request.header(headerOf(algorithm));
-  if (value !== null && !isChecksum(algorithm, value))
-    throw new S3Error('BadDigest', `Value for ${headerOf(algorithm)} header is invalid.`);
-  return { algorithm, value, isTrailing: value === null && algorithm === trailing };
 }

@@ -1,0 +1,143 @@
+/** Inputs and outputs of the multipart upload operations. Checksums are covered by s3-checksums.test.ts. */
+import { hash } from 'node:crypto';
+import { ListMultipartUploadsCommand, paginateListParts } from '@aws-sdk/client-s3';
+import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
+import { S3Gateway, type S3Response } from '../support/s3-gateway.ts';
+
+type Fields = Readonly<Record<string, string>>;
+
+const ETAG = `<ETag>"${hash('md5', 'abc')}"</ETag>`;
+const part = (number: number | string): string => `<Part><PartNumber>${number}</PartNumber>${ETAG}</Part>`;
+
+let gateway: S3Gateway;
+
+beforeEach(async () => {
+  gateway = await S3Gateway.start();
+  await gateway.send('PUT', '/data');
+});
+afterEach(() => gateway.stop());
+
+/** Creates a multipart upload with one three-byte part, and returns its request target. */
+async function upload(createHeaders: Fields = {}, partHeaders: Fields = {}): Promise<string> {
+  const { text } = await gateway.send('POST', '/data/key?uploads', { headers: createHeaders });
+  const target = `/data/key?uploadId=${/<UploadId>(\w+)/.exec(text)?.[1] ?? ''}`;
+  expect((await gateway.send('PUT', `${target}&partNumber=1`, { body: 'abc', headers: partHeaders })).code).toBeNull();
+  return target;
+}
+
+function complete(target: string, headers: Fields = {}, parts = part(1)): Promise<S3Response> {
+  return gateway.send('POST', target, { headers, body: `<CompleteMultipartUpload>${parts}</CompleteMultipartUpload>` });
+}
+
+describe('CompleteMultipartUpload', () => {
+  test('verifies x-amz-mp-object-size, also on a retry', async () => {
+    const target = await upload();
+    for (const objectStatus of [404, 200]) {
+      for (const size of ['0', '4', '-3', '3.0'])
+        expect((await complete(target, { 'x-amz-mp-object-size': size })).code).toBe('InvalidRequest');
+      expect((await gateway.send('HEAD', '/data/key')).status).toBe(objectStatus);
+      expect((await complete(target, { 'x-amz-mp-object-size': '3' })).status).toBe(200);
+    }
+  });
+
+  test.each([
+    ['a duplicate part', part(1) + part(1), 'InvalidPartOrder'],
+    ['descending parts', part(2) + part(1), 'InvalidPartOrder'],
+    ['a part without an ETag', '<Part><PartNumber>1</PartNumber></Part>', 'MalformedXML'],
+    ['a part with an empty ETag', '<Part><PartNumber>1</PartNumber><ETag/></Part>', 'InvalidPart'],
+    ['a part without a number', `<Part>${ETAG}</Part>`, 'MalformedXML'],
+    ['a hexadecimal part number', part('0x1'), 'MalformedXML'],
+    ['a fractional part number', part('1.0'), 'MalformedXML'],
+  ])('rejects %s and leaves the upload open', async (_name, parts, code) => {
+    const target = await upload();
+    expect((await complete(target, {}, parts)).code).toBe(code);
+    expect((await complete(target)).status).toBe(200);
+  });
+
+  test('rejects a retry with different parts', async () => {
+    const target = await upload();
+    await complete(target);
+    expect((await complete(target, {}, part(1) + part(2))).code).toBe('InvalidPart');
+  });
+});
+
+test.each(['0', '10001', '1e0', '0x1', '1.0', '%201', ''])('UploadPart rejects the part number "%s"', async (text) => {
+  expect((await gateway.send('PUT', `${await upload()}&partNumber=${text}`)).code).toBe('InvalidArgument');
+});
+
+describe('SSE-C', () => {
+  const customerKey = (key: string): Fields => ({
+    'x-amz-server-side-encryption-customer-algorithm': 'AES256',
+    'x-amz-server-side-encryption-customer-key': btoa(key),
+    'x-amz-server-side-encryption-customer-key-md5': hash('md5', key, 'base64'),
+  });
+  const key = customerKey('k'.repeat(32));
+
+  test('an upload without checksums completes without the key, but not with a wrong one', async () => {
+    const target = await upload(key, key);
+    expect((await complete(target, customerKey('x'.repeat(32)))).code).toBe('InvalidRequest');
+    const { status, headers } = await complete(target);
+    expect([status, headers['x-amz-server-side-encryption-customer-key-md5']]).toEqual([200, undefined]);
+    expect((await gateway.send('GET', '/data/key', { headers: key })).text).toBe('abc');
+  });
+
+  test('checksums are returned only to a client that has the key', async () => {
+    const target = await upload({ ...key, 'x-amz-checksum-algorithm': 'SHA256' }, key);
+    expect((await gateway.send('GET', target)).text).not.toContain('ChecksumSHA256');
+    expect((await gateway.send('GET', target, { headers: key })).text).toContain('ChecksumSHA256');
+    for (let attempt = 0; attempt < 2; attempt++) {
+      expect((await complete(target)).code).toBe('InvalidRequest');
+      expect((await complete(target, key)).text).toContain('ChecksumSHA256');
+    }
+  });
+
+  test('If-Match works on an encrypted object', async () => {
+    const { headers } = await gateway.send('PUT', '/data/key', { body: 'old', headers: key });
+    const conditional = { ...key, 'if-match': headers.etag ?? '' };
+    expect((await complete(await upload(key, key), conditional)).status).toBe(200);
+    expect((await complete(await upload(key, key), conditional)).code).toBe('PreconditionFailed');
+  });
+
+  test('a part with a key is not stored in plaintext in an unencrypted upload', async () => {
+    expect((await gateway.send('PUT', `${await upload()}&partNumber=2`, { headers: key })).code).toBe('InvalidRequest');
+  });
+});
+
+test('AbortMultipartUpload honors x-amz-if-match-initiated-time', async () => {
+  const target = await upload();
+  const { Uploads = [] } = await gateway.client().send(new ListMultipartUploadsCommand({ Bucket: 'data' }));
+  const abort = async (time: string): Promise<number> =>
+    (await gateway.send('DELETE', target, { headers: { 'x-amz-if-match-initiated-time': time } })).status;
+  expect(await abort(new Date(0).toUTCString())).toBe(412);
+  expect(await abort('yesterday')).toBe(400);
+  expect(await abort(Uploads[0]?.Initiated?.toUTCString() ?? '')).toBe(204);
+  expect((await gateway.send('GET', target)).code).toBe('NoSuchUpload');
+});
+
+test('ListParts paginates', async () => {
+  const target = await upload();
+  for (const number of [7, 10_000]) await gateway.send('PUT', `${target}&partNumber=${number}`);
+  const input = { Bucket: 'data', Key: 'key', UploadId: target.split('=')[1] };
+  const numbers: unknown[] = [];
+  for await (const { Parts = [] } of paginateListParts({ client: gateway.client(), pageSize: 1 }, input))
+    numbers.push(...Parts.map(({ PartNumber }) => PartNumber));
+  expect(numbers).toEqual([1, 7, 10_000]);
+  expect((await gateway.send('GET', `${target}&part-number-marker=100000`)).text).not.toContain('<Part>');
+});
+
+test.each([1, 2, 3])('ListMultipartUploads returns every entry once with %i per page', async (MaxUploads) => {
+  for (const key of ['a/1', 'a/2', 'b', 'b', 'c%20d/1', 'e']) await gateway.send('POST', `/data/${key}?uploads`);
+  const entries: unknown[] = [];
+  let marker: { KeyMarker?: string; UploadIdMarker?: string } | null = {};
+  for (let pages = 0; marker !== null && pages < 10; pages++) {
+    const input = { Bucket: 'data', Delimiter: '/', EncodingType: 'url', MaxUploads } as const;
+    const command: ListMultipartUploadsCommand = new ListMultipartUploadsCommand({ ...input, ...marker });
+    const page = await gateway.client().send(command);
+    expect(page.EncodingType).toBe('url');
+    entries.push(...(page.Uploads ?? []).map(({ Key }) => Key), ...(page.CommonPrefixes ?? []).map((p) => p.Prefix));
+    const { NextKeyMarker = '', NextUploadIdMarker = '' } = page;
+    const next = { KeyMarker: decodeURIComponent(NextKeyMarker), UploadIdMarker: NextUploadIdMarker };
+    marker = page.IsTruncated === true ? next : null;
+  }
+  expect(entries.toSorted()).toEqual(['a/', 'b', 'b', 'c%20d/', 'e']);
+});
