@@ -276,11 +276,11 @@ describe.each(UNSUPPORTED)('%s is rejected', (algorithm) => {
       await send('PUT', path, '', { ...chosen, 'x-amz-copy-source': source }),
       await send('POST', `${path}?uploads`, '', chosen),
       await send('POST', upload, manifest([SMALL]), { [name]: value }),
-      await send('POST', upload, manifest([SMALL], part), {}),
       await postForm(path, { [name]: value }),
       await postForm(path, chosen),
     ];
     expect(codes).toEqual(codes.map(() => 'InvalidArgument'));
+    expect(await send('POST', upload, manifest([SMALL], part), {})).toBe('NotImplemented');
   });
 });
 

@@ -67,7 +67,7 @@ test('an upload ends with its bucket, though another one of that name follows', 
   gateway.registers.nowMs += 1000;
   await made('PUT', '/album');
   expect(await made('GET', '/album?uploads')).not.toContain(id);
-  const body = '<CompleteMultipartUpload><Part><PartNumber>1</PartNumber></Part></CompleteMultipartUpload>';
+  const body = '<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag/></Part></CompleteMultipartUpload>';
   expect((await gateway.ask('POST', `/album/a?uploadId=${id}`, { key, body })).status).toBe(404);
 });
 
@@ -126,7 +126,7 @@ describe('an upload', () => {
   test.each<readonly [string, Asking, string]>([
     ['another sum behind it', coded(right.replace(sumOf('hello'), sumOf('other'))), 'BadDigest'],
     ['another sum behind a large one', coded(longRight.replace('xxx\r', 'xxy\r'), '300000'), 'BadDigest'],
-    ['no sum behind it, though one was to come', coded('5\r\nhello\r\n0\r\n\r\n'), 'IncompleteBody'],
+    ['no sum behind it, though one was to come', coded('5\r\nhello\r\n0\r\n\r\n'), 'MalformedTrailerError'],
     ['no last piece', coded('5\r\nhello\r\n'), 'IncompleteBody'],
     ['no last piece of a large one', coded(longRight.slice(0, 300_010), '300000'), 'IncompleteBody'],
     ['another length than announced', coded(right, '6'), 'IncompleteBody'],

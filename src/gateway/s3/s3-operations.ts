@@ -372,6 +372,7 @@ export const OPERATIONS: readonly Operation[] = [
   define('ListParts', 'GET /BUCKET/KEY?uploadId', requires('s3:ListMultipartUploadParts', multipart.listParts), [
     '?max-parts',
     '?part-number-marker',
+    SSE_C,
   ]),
   define(
     'ListMultipartUploads',

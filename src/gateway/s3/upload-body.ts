@@ -9,16 +9,24 @@ import { INLINE_BODY_BYTES_MAX } from '../../domain/limits.ts';
 import type { Attributes } from '../../s3/attributes.ts';
 import { checksumText, startChecksum, type RunningChecksum } from '../../s3/checksums.ts';
 import { S3Error } from '../../s3/s3-error.ts';
+import type { Identity } from '../http/access.ts';
 import { announcedLength, collectBody } from '../http/body-collector.ts';
+import type { Exchange } from '../http/exchange.ts';
 import { RequestBody } from '../objects/request-body.ts';
 import { AwsChunkedDecoder } from './aws-chunked.ts';
-import { expectedChecksum, headerOf, type ExpectedChecksum } from './checksum-headers.ts';
-import type { S3Request } from './s3-request.ts';
+import { expectedChecksum, headerOf, type ExpectedChecksum, type HeaderSource } from './checksum-headers.ts';
+
+/** The parts of an S3Request that reading its body needs. */
+interface BodyRequest extends HeaderSource {
+  readonly exchange: Exchange;
+  readonly req: Exchange['req'];
+  readonly identity: Identity;
+}
 
 type Refusal = { readonly code: 'DHT_ERR_DIGEST_MISMATCH'; readonly detail: string };
 
 export class UploadBody implements BodySource {
-  readonly #request: S3Request;
+  readonly #request: BodyRequest;
   readonly #raw: RequestBody;
   readonly #decoder: AwsChunkedDecoder | null;
   readonly #md5: Hash = createHash('md5');
@@ -40,7 +48,7 @@ export class UploadBody implements BodySource {
    * @param expected - The checksum to compute and verify.
    * @throws S3Error EntityTooLarge, InvalidDigest, InvalidRequest
    */
-  constructor(request: S3Request, bytesMax: number, expected = expectedChecksum(request, null)) {
+  constructor(request: BodyRequest, bytesMax: number, expected = expectedChecksum(request, null)) {
     this.#request = request;
     const { exchange, identity, req } = request;
     const chain = identity.payload?.kind === 'chunked' ? identity.payload.chain : null;
@@ -63,7 +71,7 @@ export class UploadBody implements BodySource {
   }
 
   /** Like the constructor, for object data. @throws S3Error MissingContentLength */
-  static forObject(request: S3Request, bytesMax: number, expected = expectedChecksum(request, null)): UploadBody {
+  static forObject(request: BodyRequest, bytesMax: number, expected = expectedChecksum(request, null)): UploadBody {
     const body = new UploadBody(request, bytesMax, expected);
     if (body.size === null && request.req.headers['transfer-encoding'] === undefined)
       throw new S3Error('MissingContentLength', 'The request has no Content-Length.');
@@ -192,7 +200,7 @@ export class UploadBody implements BodySource {
  * @throws S3Error MaxMessageLengthExceeded, IncompleteBody, or any verification error.
  */
 export async function readDocument(
-  request: S3Request,
+  request: BodyRequest,
   bytesMax: number,
   expected: ExpectedChecksum | null,
 ): Promise<Buffer> {
@@ -222,7 +230,7 @@ export async function readDocument(
  * Normally x-amz-content-sha256 selects aws-chunked. Presigned and anonymous requests have no payload hash, so there
  * the other headers decide. Content-Encoding alone does not: clients copy it from object metadata.
  */
-function isAwsChunked({ identity: { payload }, header }: S3Request): boolean {
+function isAwsChunked({ identity: { payload }, header }: BodyRequest): boolean {
   if (payload?.kind === 'chunked') return true;
   if (payload?.kind === 'hashed') return false;
   if (header('x-amz-content-sha256')?.startsWith('STREAMING-') === true) return true;
@@ -230,7 +238,7 @@ function isAwsChunked({ identity: { payload }, header }: S3Request): boolean {
 }
 
 /** Returns the length of the decoded body in bytes, or null if the request does not declare it. */
-function decodedLength(request: S3Request): number | null {
+function decodedLength(request: BodyRequest): number | null {
   const plainLength = isAwsChunked(request) ? null : announcedLength(request.req);
   const text = request.header('x-amz-decoded-content-length');
   if (text === null) return plainLength;
@@ -244,7 +252,7 @@ function decodedLength(request: S3Request): number | null {
   return Number(text);
 }
 
-function md5Header(request: S3Request): string | null {
+function md5Header(request: BodyRequest): string | null {
   const text = request.header('content-md5');
   if (text === null) return null;
   if (Buffer.from(text, 'base64').length !== 16) throw new S3Error('InvalidDigest', 'The Content-MD5 is not valid.');

@@ -72,9 +72,7 @@ const GRANT = element({
 const COMPLETED_PART = element({
   PartNumber: required('integer'),
   ETag: 'token',
-  ...Object.fromEntries(
-    ['XXHASH64', 'XXHASH3', 'XXHASH128', 'SHA512', 'MD5'].map((name) => [`Checksum${name}`, 'unsupported']),
-  ),
+  ...Object.fromEntries(['XXHASH64', 'XXHASH3', 'XXHASH128'].map((name) => [`Checksum${name}`, 'unsupported'])),
   ...Object.fromEntries(CHECKSUM_ALGORITHMS.map((name) => [`Checksum${name}`, 'token'])),
   // Some clients echo the output of ListParts. The ETag already identifies the part.
   LastModified: 'token',
