@@ -21,6 +21,8 @@ export interface PublicAccessBlock {
 
 /** What a bucket says about access to it. */
 export interface BucketAccess {
+  /** Creation time in Unix milliseconds. Distinguishes the bucket from others that had or will have its name. */
+  readonly createdMs?: number;
   readonly owner: string;
   readonly acl: Acl;
   readonly policy: Policy | null;
@@ -52,6 +54,8 @@ export interface AccessRequest {
 
 class IssuedPermit {
   readonly #isIssued = true;
+  /** The permit does not apply to another bucket of the same name. Undefined: it is not tied to a bucket. */
+  readonly bucketCreatedMs: number | undefined;
   readonly principal: Principal;
   readonly action: Action;
   readonly bucket: string | null;
@@ -61,7 +65,8 @@ class IssuedPermit {
   /** The user has it by a grant: no owner, policy or access list gave it. */
   readonly isByGrant: boolean;
 
-  constructor({ principal, action, bucket, key, seen }: AccessRequest, isByGrant: boolean) {
+  constructor({ principal, action, bucket, key, settings, seen }: AccessRequest, isByGrant: boolean) {
+    this.bucketCreatedMs = settings?.createdMs;
     this.seen = seen;
     this.isByGrant = isByGrant;
     this.principal = principal;

@@ -42,7 +42,7 @@ export type AttributeName =
   | 'filed'
   /** Of a filed version: somebody makes it the latest again, or did. */
   | 'returning'
-  /** Of the latest version: somebody is deleting it for good, and nobody changes or keeps it any more. */
+  /** The current version is being deleted permanently and can no longer be locked or become noncurrent (R20). */
   | 'ending'
   /** "marker": there is no object, it was deleted in this version. */
   | 'deleted'
@@ -76,6 +76,11 @@ export function isAttributeName(name: string): boolean {
 /** What the client gave. */
 export function userMeta({ meta }: Pick<LiveRecord, 'meta'>): Meta {
   return meta.some(([name]) => isAttributeName(name)) ? meta.filter(([name]) => !isAttributeName(name)) : meta;
+}
+
+/** Returns the named attributes of a record; those that it lacks are null. */
+export function pickAttributes(record: Pick<LiveRecord, 'meta'>, names: readonly AttributeName[]): Attributes {
+  return Object.fromEntries(names.map((name) => [name, attributeOf(record, name)]));
 }
 
 export function attributesMeta(attributes: Attributes): Meta {

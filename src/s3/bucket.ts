@@ -107,7 +107,12 @@ export function bucketOf(name: string, { value, createdMs }: Document): Bucket {
   const { owner, acl, ownership, publicAccessBlock } = settings;
   const policy = settings.policy === null ? null : storedPolicy(settings.policy, name);
   const hasAcls = ownership !== 'BucketOwnerEnforced';
-  return { ...settings, name, createdMs, access: { owner, acl: acl ?? [], policy, publicAccessBlock, hasAcls } };
+  return {
+    ...settings,
+    name,
+    createdMs,
+    access: { createdMs, owner, acl: acl ?? [], policy, publicAccessBlock, hasAcls },
+  };
 }
 
 const NAME = /^[a-z0-9](?:[a-z0-9.-]{1,61})[a-z0-9]$/;

@@ -11,13 +11,13 @@
  * one look.
  */
 import { isOwner, type Principal } from '../access/principal.ts';
-import { DhtError } from '../domain/error-catalogue.ts';
 import type { ObjectService } from '../domain/object-operation.ts';
 import { DocumentCache, SETTINGS_CACHE } from '../documents/document-cache.ts';
 import type { Document, Documents } from '../documents/documents.ts';
 import { BUCKET_PREFIX, VERSION_PREFIX } from '../documents/reserved-names.ts';
 import type { Clock } from '../ports/clock.ts';
 import { bucketOf, isBucketName, newBucket, type Bucket, type BucketSettings } from './bucket.ts';
+import { findFirst } from './find-first.ts';
 import { S3Error } from './s3-error.ts';
 
 export interface BucketsDeps {
@@ -27,6 +27,9 @@ export interface BucketsDeps {
   /** Whether the ring has no other node. */
   readonly isAlone: () => boolean;
 }
+
+/** A name means whichever bucket has it now. A bucket means that one, and not a later bucket of the same name. */
+export type BucketTarget = string | Pick<Bucket, 'name' | 'createdMs'>;
 
 /** Milliseconds between two looks at a bucket that somebody is deleting, and until it counts as abandoned. */
 const CLOSING_POLL_MS = 50;
@@ -96,25 +99,36 @@ export class Buckets {
         'BucketAlreadyExists',
         `Objects below ${name}/ exist without a bucket; only an operator can make the bucket over them.`,
       );
-    const isMade =
-      existing === null &&
-      (await documents.write(
-        BUCKET_PREFIX + name,
-        { name, ...newBucket(settings.owner), ...settings },
-        { kind: 'absent' },
-      ));
+    const isCreated = existing === null && (await this.#insert(name, { ...newBucket(settings.owner), ...settings }));
     this.#cache.forget(BUCKET_PREFIX + name);
-    // Others may remember a bucket of this name that kept none.
-    if (isMade) return settings.versioning === 'enabled' ? await this.#untilKnown() : undefined;
+    if (isCreated) return;
     const other = await this.find(name);
     throw other?.owner === settings.owner
       ? new S3Error('BucketAlreadyOwnedByYou', 'You have a bucket of this name already.')
       : new S3Error('BucketAlreadyExists', 'Somebody has a bucket of this name already.');
   }
 
-  /** `change` may throw; null: it leaves the bucket as it is. */
-  async update(name: string, change: (bucket: Bucket) => Partial<BucketSettings> | null): Promise<void> {
+  /** Returns false if the bucket exists. */
+  async #insert(name: string, settings: BucketSettings): Promise<boolean> {
+    const { documents } = this.#deps;
+    const register = BUCKET_PREFIX + name;
+    if (await documents.write(register, { name, ...settings }, { kind: 'unused' })) return true;
+    if ((await documents.read(register)) !== null) return false;
+    // Other nodes may still cache a deleted bucket of this name, and would apply its owner and settings to this one.
+    await this.#untilKnown();
+    return await documents.write(register, { name, ...settings }, { kind: 'absent' });
+  }
+
+  /**
+   * Changes the bucket's settings atomically.
+   *
+   * @param change - May run more than once and may throw. Returns null to change nothing.
+   * @throws S3Error NoSuchBucket.
+   */
+  async update(target: BucketTarget, change: (bucket: Bucket) => Partial<BucketSettings> | null): Promise<void> {
+    const name = nameOf(target);
     const changed = await this.#deps.documents.change(BUCKET_PREFIX + name, (document) => {
+      if (typeof target !== 'string' && document.createdMs !== target.createdMs) throw noSuchBucket(name);
       const settings = change(parseBucket(document));
       return settings === null ? null : { ...(document.value as object), ...settings };
     });
@@ -122,12 +136,9 @@ export class Buckets {
     if (changed === null) throw noSuchBucket(name);
   }
 
-  /**
-   * The same for what has to count for every write that begins afterwards, at any node: waits until nobody can have the
-   * settings from before.
-   */
-  async updateEverywhere(name: string, change: (bucket: Bucket) => Partial<BucketSettings>): Promise<void> {
-    await this.update(name, change);
+  /** Like `update`, but returns only after the previous settings have expired from every node's cache. */
+  async updateEverywhere(target: BucketTarget, change: (bucket: Bucket) => Partial<BucketSettings>): Promise<void> {
+    await this.update(target, change);
     await this.#untilKnown();
   }
 
@@ -139,18 +150,28 @@ export class Buckets {
     });
   }
 
-  /** BucketNotEmpty, NoSuchBucket. */
-  async delete(name: string): Promise<void> {
+  /**
+   * Deletes an empty bucket.
+   *
+   * @throws S3Error BucketNotEmpty, NoSuchBucket, or OperationAborted if the bucket changed concurrently.
+   * @throws DhtError if the bucket could not be listed.
+   * @see docs/protocol.md#r17
+   */
+  async delete(target: BucketTarget): Promise<void> {
+    const name = nameOf(target);
     const register = BUCKET_PREFIX + name;
     const { documents } = this.#deps;
-    await this.update(name, () => ({ state: 'closing' }));
+    await this.update(target, () => ({ state: 'closing' }));
     const closing = await documents.read(register);
     if (closing === null) throw noSuchBucket(name);
-    // Somebody opened it again: what was written since then is acknowledged.
+    // Writes to a reopened bucket are acknowledged, and the listing below could miss them.
     if (parseBucket(closing).state !== 'closing') throw changedMeanwhile();
-    if (!(await this.#isEmpty(name).catch(() => false))) {
-      await this.update(name, () => ({ state: 'open' }));
-      throw new S3Error('BucketNotEmpty', 'The bucket still has objects or versions of them.');
+    try {
+      if (!(await this.#isEmpty(name)))
+        throw new S3Error('BucketNotEmpty', 'The bucket still has objects or versions of them.');
+    } catch (error) {
+      await this.#reopen(name);
+      throw error;
     }
     const isGone = await documents.remove(register, { kind: 'version', versions: [closing.version] });
     this.#cache.forget(register);
@@ -182,27 +203,35 @@ export class Buckets {
       const document = await documents.read(BUCKET_PREFIX + name);
       if (document === null) return false;
       if (parseBucket(document).state === 'open') return true;
-      // Who was deleting it has gone: an object is in it now, so it stays.
-      if (waitedMs >= CLOSING_MS_MAX) {
-        await this.update(name, () => ({ state: 'open' }));
-        return true;
-      }
+      // The DeleteBucket has crashed or is slow. The bucket now holds an object, so it must stay.
+      if (waitedMs >= CLOSING_MS_MAX) return await this.#reopen(name);
       await new Promise<void>((resolve) => {
         clock.after(CLOSING_POLL_MS, resolve);
       });
     }
   }
 
-  /** Uploads that are under way don't count: they end with the bucket. */
+  /** Makes a DeleteBucket in flight fail. Returns false if the bucket is already deleted. */
+  async #reopen(name: string): Promise<boolean> {
+    const register = BUCKET_PREFIX + name;
+    const reopened = await this.#deps.documents.change(register, ({ value }) => ({
+      ...(value as object),
+      state: 'open',
+    }));
+    this.#cache.forget(register);
+    return reopened !== null;
+  }
+
+  /** Ignores incomplete multipart uploads: they are aborted after the bucket is deleted. */
   async #isEmpty(name: string): Promise<boolean> {
-    const { objects } = this.#deps;
-    for (const prefix of [`${name}/`, `${VERSION_PREFIX}${name}/`]) {
-      const page = await objects.list({ prefix, delimiter: null, limit: 1, cursor: null });
-      if (page.kind === 'failed') throw new DhtError(page.code, page.detail);
-      if (page.objects.length > 0) return false;
-    }
+    for (const prefix of [`${name}/`, `${VERSION_PREFIX}${name}/`])
+      if ((await findFirst(this.#deps.objects, prefix)) !== null) return false;
     return true;
   }
+}
+
+function nameOf(target: BucketTarget): string {
+  return typeof target === 'string' ? target : target.name;
 }
 
 export function noSuchBucket(name: string): S3Error {

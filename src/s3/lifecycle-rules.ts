@@ -24,6 +24,13 @@ export interface LifecycleObject {
   readonly modifiedMs: number;
 }
 
+export interface LifecycleTime {
+  /** Unix milliseconds. */
+  readonly nowMs: number;
+  /** The length of a rule's day in milliseconds; shorter in tests. */
+  readonly dayMs: number;
+}
+
 export function isRuleFor(rule: LifecycleRule, { key, size, tags }: LifecycleObject): boolean {
   return (
     rule.isEnabled &&
@@ -59,4 +66,50 @@ export function expiryOf(
     if (first === null || atMs < first.atMs) first = { atMs, rule: rule.id };
   }
   return first;
+}
+
+/** Whether a rule expires a current version or, for a delete marker, removes it once it is the only version. */
+export function isCurrentVersionDue(
+  rules: readonly LifecycleRule[],
+  object: LifecycleObject,
+  isDeleteMarker: boolean,
+  { nowMs, dayMs }: LifecycleTime,
+): boolean {
+  const removesMarker = (rule: LifecycleRule): boolean =>
+    rule.expiration !== null && 'markers' in rule.expiration && isRuleFor(rule, object);
+  return (isDeleteMarker && rules.some(removesMarker)) || (expiryOf(rules, object, dayMs)?.atMs ?? Infinity) <= nowMs;
+}
+
+/**
+ * Returns how many newer noncurrent versions must exist for a noncurrent version to expire; Infinity if no rule is due.
+ *
+ * @param noncurrentSinceMs - When its successor was created, in Unix milliseconds.
+ */
+export function newerVersionsRequired(
+  rules: readonly LifecycleRule[],
+  object: LifecycleObject,
+  noncurrentSinceMs: number,
+  { nowMs, dayMs }: LifecycleTime,
+): number {
+  const counts = rules.map((rule) => {
+    const { noncurrent } = rule;
+    // Release 0.2.0 stored a missing NoncurrentDays as 0.
+    if (noncurrent === null || noncurrent.days < 1 || !isRuleFor(rule, object)) return Infinity;
+    return afterDays(noncurrentSinceMs, noncurrent.days, dayMs) <= nowMs ? noncurrent.kept : Infinity;
+  });
+  return Math.min(...counts);
+}
+
+/** Whether a rule aborts an incomplete multipart upload. An upload has no tags or size for a filter to match. */
+export function isUploadDue(
+  rules: readonly LifecycleRule[],
+  { key, begunMs }: { readonly key: string; readonly begunMs: number },
+  { nowMs, dayMs }: LifecycleTime,
+): boolean {
+  return rules.some(({ isEnabled, prefix, tags, sizeAbove, sizeBelow, abortUploadsDays }) => {
+    // Release 0.2.0 stored a missing DaysAfterInitiation as 0, and accepted tag and size filters.
+    if (abortUploadsDays === null || abortUploadsDays < 1) return false;
+    if (tags.length > 0 || sizeAbove !== null || sizeBelow !== null) return false;
+    return isEnabled && key.startsWith(prefix) && afterDays(begunMs, abortUploadsDays, dayMs) <= nowMs;
+  });
 }

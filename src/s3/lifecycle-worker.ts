@@ -1,24 +1,33 @@
 /**
- * Carries out the lifecycle rules of the buckets that this node looks after: the owner of a bucket's register walks its
- * objects, versions and uploads. Each object is deleted only if it is still the one that was due.
+ * Applies lifecycle rules. The node that owns a bucket's register scans its versions and multipart uploads.
+ *
+ * A scan can take hours, so the listing only nominates candidates. Each deletion is decided again from the current
+ * rules and the current record, and is conditional on that record.
  */
 import { decide, type Permit } from '../access/decision.ts';
 import { owner } from '../access/principal.ts';
 import { DhtError } from '../domain/error-catalogue.ts';
-import { LIST_PAGE_MAX } from '../domain/limits.ts';
 import type { ObjectService } from '../domain/object-operation.ts';
-import { BUCKET_PREFIX, UPLOAD_PREFIX } from '../documents/reserved-names.ts';
+import type { LiveRecord } from '../domain/stored-object.ts';
+import { BUCKET_PREFIX } from '../documents/reserved-names.ts';
 import type { Clock, Timer } from '../ports/clock.ts';
 import type { Log } from '../ports/log.ts';
 import { modifiedMs, sizeOf, tagsOf } from './attributes.ts';
 import type { Bucket } from './bucket.ts';
 import type { Buckets } from './buckets.ts';
-import { afterDays, expiryOf, isRuleFor, type LifecycleObject } from './lifecycle-rules.ts';
-import { listVersions, type ListedVersion } from './listing.ts';
+import {
+  isCurrentVersionDue,
+  isUploadDue,
+  newerVersionsRequired,
+  type LifecycleObject,
+  type LifecycleRule,
+  type LifecycleTime,
+} from './lifecycle-rules.ts';
+import { listVersions, type ListedVersion, type VersionsRequest } from './listing.ts';
 import { isLocked } from './object-lock.ts';
-import type { Objects } from './objects.ts';
+import type { MayDelete, Objects } from './objects.ts';
 import type { Upload, Uploads } from './uploads.ts';
-import { clockOf } from './versions.ts';
+import { clockOf, findFiled, versionIdOf } from './versions.ts';
 
 export interface LifecycleWorkerDeps {
   readonly registers: ObjectService;
@@ -35,6 +44,13 @@ export interface LifecycleOptions {
   readonly walkMs: number;
   /** Milliseconds that a day of a rule lasts: shorter in tests. */
   readonly dayMs: number;
+}
+
+interface ScanResult {
+  deleted: number;
+  aborted: number;
+  failed: number;
+  lastError: string | null;
 }
 
 /** Who acts when nobody asked. */
@@ -75,134 +91,180 @@ export class LifecycleWorker {
     this.#timer?.cancel();
   }
 
-  /** Looks at every bucket that this node looks after. */
+  /** Scans every bucket that this node owns. A failure is logged and does not stop the scan. */
   async walk(): Promise<void> {
     const { buckets, owns, log } = this.#deps;
-    for (const bucket of await buckets.all()) {
-      if (this.#isStopped || !owns(BUCKET_PREFIX + bucket.name) || !bucket.lifecycle.some(({ isEnabled }) => isEnabled))
-        continue;
-      const deleted = await this.#walkVersions(bucket);
-      const aborted = await this.#walkUploads(bucket);
-      if (deleted + aborted > 0)
-        log.info('Lifecycle rules were carried out', { bucket: bucket.name, deleted, aborted });
+    for (const name of await buckets.names()) {
+      if (this.#isStopped || !owns(BUCKET_PREFIX + name)) continue;
+      const scan: ScanResult = { deleted: 0, aborted: 0, failed: 0, lastError: null };
+      await recordFailure(scan, async () => {
+        const bucket = await buckets.find(name);
+        if (bucket === null || !bucket.lifecycle.some(({ isEnabled }) => isEnabled)) return;
+        await recordFailure(scan, () => this.#scanVersions(bucket, scan));
+        await this.#scanUploads(bucket, scan);
+      });
+      const { deleted, aborted, failed, lastError } = scan;
+      if (deleted + aborted > 0) log.info('Applied lifecycle rules', { bucket: name, deleted, aborted });
+      if (failed > 0) log.warn('Lifecycle actions failed; the next scan retries', { bucket: name, failed, lastError });
     }
   }
 
-  async #walkVersions(bucket: Bucket): Promise<number> {
-    let deleted = 0;
-    let after: { readonly key: string; readonly versionId: string | null } | null = null;
-    /** Versions of the present key, newest first; how many that are not the latest came before. */
-    let key = '';
-    let earlier: { readonly modifiedMs: number; readonly count: number } = { modifiedMs: 0, count: 0 };
+  async #scanVersions(bucket: Bucket, scan: ScanResult): Promise<void> {
+    /** The oldest remaining version that is newer than the one being checked. */
+    let successor: ListedVersion | null = null;
+    let newerNoncurrent = 0;
+    for await (const version of this.#versions(bucket)) {
+      if (successor?.key !== version.key) [successor, newerNoncurrent] = [null, 0];
+      const expiry: Promise<boolean> =
+        successor === null
+          ? this.#expireCurrent(bucket, version)
+          : this.#expireNoncurrent(bucket, version, successor, newerNoncurrent);
+      const isExpired = (await recordFailure(scan, () => expiry)) === true;
+      if (isExpired) scan.deleted++;
+      if (successor !== null && isExpired) continue;
+      if (successor !== null) newerNoncurrent++;
+      successor = version;
+    }
+  }
+
+  /** Yields all versions and delete markers by key, newest first, until the worker stops. */
+  async *#versions({ name }: Bucket): AsyncGenerator<ListedVersion> {
+    let after: VersionsRequest['after'] = null;
     do {
-      const page = await listVersions(this.#deps.registers, {
-        bucket: bucket.name,
-        prefix: '',
-        delimiter: null,
-        limit: PAGE,
-        after,
-      });
+      const request = { bucket: name, prefix: '', delimiter: null, limit: PAGE };
+      const page = await listVersions(this.#deps.registers, { ...request, after });
       for (const version of page.versions) {
-        if (this.#isStopped) return deleted;
-        if (version.key !== key) earlier = { modifiedMs: 0, count: 0 };
-        key = version.key;
-        if (version.isLatest) deleted += await this.#expire(bucket, version);
-        else deleted += await this.#expireNoncurrent(bucket, version, earlier);
-        earlier = { modifiedMs: modifiedMs(version.record), count: earlier.count + (version.isLatest ? 0 : 1) };
+        if (this.#isStopped) return;
+        yield version;
       }
       after = page.next;
     } while (after !== null);
-    return deleted;
   }
 
-  /** Deletes the latest version, or the mark of a deleted object with nothing beneath it. */
-  async #expire(bucket: Bucket, version: ListedVersion): Promise<number> {
-    const { objects, clock } = this.#deps;
-    const { dayMs } = this.#options;
-    const object = lifecycleObject(version);
-    const permit = servicePermit('s3:DeleteObject', bucket, version.key);
-    if (version.isMarker) {
-      const isWanted = bucket.lifecycle.some((rule) => {
-        const { expiration } = rule;
-        return expiration !== null && 'markers' in expiration && isRuleFor(rule, object);
-      });
-      const isOld = (expiryOf(bucket.lifecycle, object, dayMs)?.atMs ?? Infinity) <= clock.wallNow();
-      if (!(isWanted || isOld) || (await this.#hasEarlier(bucket, version.key))) return 0;
-      return (await objects.deleteVersion(permit, version.versionId, isStill(version))).kind === 'deleted' ? 1 : 0;
+  /** Applies Expiration to a current version or an expired object delete marker. Returns whether it did. */
+  async #expireCurrent(bucket: Bucket, version: ListedVersion): Promise<boolean> {
+    const { objects, registers } = this.#deps;
+    const { key, record, isMarker } = version;
+    const isDue = (rules: readonly LifecycleRule[]): boolean =>
+      isCurrentVersionDue(rules, lifecycleObject(key, record), isMarker, this.#time());
+    if (!isDue(bucket.lifecycle)) return false;
+    if (isMarker) {
+      // Removing a marker that hides a version would restore the object. Older versions cannot appear later.
+      const isOlder = (other: LiveRecord): boolean => clockOf(other) < clockOf(record);
+      if ((await findFiled(registers, bucket.name, key, isOlder)) !== null) return false;
+      const permit = servicePermit('s3:DeleteObject', bucket, key);
+      return await this.#deleteVersion(
+        permit,
+        version,
+        async (_, isCurrent) => isCurrent && isDue(await this.#currentRules(bucket)),
+      );
     }
-    const expiry = expiryOf(bucket.lifecycle, object, dayMs);
-    if (expiry === null || expiry.atMs > clock.wallNow()) return 0;
-    const condition = { kind: 'version', versions: [version.record.version] } as const;
-    const outcome = await objects.delete(permit, { condition, opId: null });
-    return outcome.kind === 'deleted' ? 1 : 0;
+    if (!isDue(await this.#currentRules(bucket))) return false;
+    // Changing an object's tags also changes its record version.
+    const condition = { kind: 'version', versions: [record.version] } as const;
+    const outcome = await objects.delete(servicePermit('s3:DeleteObject', bucket, key), { condition, opId: null });
+    if (outcome.kind === 'not-applied' || outcome.kind === 'unknown') throw new DhtError(outcome.code, outcome.detail);
+    return outcome.kind === 'deleted';
   }
 
-  /** `earlier`: the version that took its place, and how many newer ones aren't the latest either. */
+  /**
+   * Applies NoncurrentVersionExpiration. Returns whether the version was deleted.
+   *
+   * @param newerNoncurrent - The number of newer noncurrent versions, according to the listing.
+   */
   async #expireNoncurrent(
     bucket: Bucket,
     version: ListedVersion,
-    earlier: { readonly modifiedMs: number; readonly count: number },
-  ): Promise<number> {
-    const { objects, clock } = this.#deps;
-    const now = clock.wallNow();
-    const object = lifecycleObject(version);
-    const isDue = bucket.lifecycle.some((rule) => {
-      const { noncurrent } = rule;
-      if (noncurrent === null || !isRuleFor(rule, object)) return false;
-      const dueMs = afterDays(earlier.modifiedMs, noncurrent.days, this.#options.dayMs);
-      return earlier.count >= noncurrent.kept && dueMs <= now;
+    successor: ListedVersion,
+    newerNoncurrent: number,
+  ): Promise<boolean> {
+    const { key } = version;
+    const required = (rules: readonly LifecycleRule[], record: LiveRecord): number =>
+      newerVersionsRequired(rules, lifecycleObject(key, record), modifiedMs(successor.record), this.#time());
+    if (newerNoncurrent < required(bucket.lifecycle, version.record)) return false;
+    const permit = servicePermit('s3:DeleteObjectVersion', bucket, key);
+    return await this.#deleteVersion(permit, version, async (record, isCurrent) => {
+      if (isCurrent || isLocked(record, this.#time().nowMs, false)) return false;
+      // While the successor exists, this version has been noncurrent ever since the successor was created.
+      const found = await this.#readVersion(permit, successor.versionId);
+      if (found === null || clockOf(found) !== clockOf(successor.record)) return false;
+      return await this.#hasNewerNoncurrent(permit, record, required(await this.#currentRules(bucket), record));
     });
-    if (!isDue) return 0;
-    const permit = servicePermit('s3:DeleteObjectVersion', bucket, version.key);
-    const isSame = isStill(version);
-    const mayDelete = (record: ListedVersion['record']): boolean => isSame(record) && !isLocked(record, now, false);
-    const outcome = await objects.deleteVersion(permit, version.versionId, mayDelete);
-    return outcome.kind === 'deleted' ? 1 : 0;
   }
 
-  async #hasEarlier(bucket: Bucket, key: string): Promise<boolean> {
-    const request = { bucket: bucket.name, prefix: key, delimiter: null, limit: 2, after: null };
-    const { versions } = await listVersions(this.#deps.registers, request);
-    return versions.filter((version) => version.key === key).length > 1;
+  /** Deletes the listed version if `mayDelete` agrees. Returns false if it was kept or no longer exists. */
+  async #deleteVersion(permit: Permit, listed: ListedVersion, mayDelete: MayDelete): Promise<boolean> {
+    let isApproved = false;
+    const outcome = await this.#deps.objects.deleteVersion(permit, listed.versionId, async (record, isCurrent) => {
+      // The ID "null" may belong to a newer version by now.
+      isApproved = clockOf(record) === clockOf(listed.record) && (await mayDelete(record, isCurrent));
+      return isApproved;
+    });
+    return outcome.kind === 'deleted' && isApproved;
   }
 
-  async #walkUploads(bucket: Bucket): Promise<number> {
-    const { registers, uploads, clock, buckets } = this.#deps;
-    const rules = bucket.lifecycle.filter(({ abortUploadsDays }) => abortUploadsDays !== null);
-    if (rules.length === 0 || (await buckets.find(bucket.name)) === null) return 0;
-    let aborted = 0;
-    let cursor: string | null = null;
-    do {
-      const prefix = `${UPLOAD_PREFIX}${bucket.name}/`;
-      const page = await registers.list({ prefix, delimiter: null, limit: LIST_PAGE_MAX, cursor });
-      if (page.kind === 'failed') throw new DhtError(page.code, page.detail);
-      for (const { name } of page.objects) {
-        const upload = await uploads.read(name);
-        if (upload === null || !this.#isUploadDue(rules, upload, clock.wallNow())) continue;
-        await uploads.discard(upload);
-        aborted++;
-      }
-      cursor = page.cursor;
-    } while (cursor !== null);
-    return aborted;
+  /** Whether at least `count` noncurrent versions are newer than `record`. */
+  async #hasNewerNoncurrent(permit: Permit, record: LiveRecord, count: number): Promise<boolean> {
+    if (count === 0 || count === Infinity) return count === 0;
+    const current = await this.#readVersion(permit, null);
+    if (current === null) return false;
+    // The current version can also have a copy among the noncurrent ones.
+    const isBetween = (other: LiveRecord): boolean =>
+      clockOf(other) > clockOf(record) && clockOf(other) < clockOf(current);
+    const ids = new Set<string>();
+    await findFiled(this.#deps.registers, permit.bucket ?? '', permit.key ?? '', (other) => {
+      if (isBetween(other)) ids.add(versionIdOf(other));
+      return ids.size >= count || clockOf(other) <= clockOf(record);
+    });
+    return ids.size >= count;
   }
 
-  #isUploadDue(rules: Bucket['lifecycle'], { key, begunMs }: Upload, now: number): boolean {
-    const object = { key, size: 0, tags: [], modifiedMs: begunMs };
-    return rules.some(
-      (rule) =>
-        isRuleFor({ ...rule, tags: [], sizeAbove: null, sizeBelow: null }, object) &&
-        afterDays(begunMs, rule.abortUploadsDays ?? 0, this.#options.dayMs) <= now,
-    );
+  /** Returns a version or delete marker, or null. A null ID means the current one. */
+  async #readVersion(permit: Permit, versionId: string | null): Promise<LiveRecord | null> {
+    const found = await this.#deps.objects.find(permit, versionId);
+    if (found.kind === 'unavailable') throw new DhtError(found.code, found.detail);
+    return found.kind === 'found' ? found.record : found.marker;
+  }
+
+  async #scanUploads(bucket: Bucket, scan: ScanResult): Promise<void> {
+    if (bucket.lifecycle.every(({ abortUploadsDays }) => abortUploadsDays === null)) return;
+    for await (const upload of this.#deps.uploads.all(bucket.name, '', '')) {
+      if (this.#isStopped) return;
+      if ((await recordFailure(scan, () => this.#abortUpload(bucket, upload))) === true) scan.aborted++;
+    }
+  }
+
+  /** Applies AbortIncompleteMultipartUpload. Returns whether the upload was aborted. */
+  async #abortUpload(bucket: Bucket, upload: Upload): Promise<boolean> {
+    if (!isUploadDue(bucket.lifecycle, upload, this.#time())) return false;
+    if (!isUploadDue(await this.#currentRules(bucket), upload, this.#time())) return false;
+    await this.#deps.uploads.discard(upload);
+    return true;
+  }
+
+  /** Reads the rules, bypassing the cache. A bucket that was deleted or re-created has none. */
+  async #currentRules({ name, createdMs }: Bucket): Promise<readonly LifecycleRule[]> {
+    const bucket = await this.#deps.buckets.findNow(name);
+    return bucket?.createdMs === createdMs ? bucket.lifecycle : [];
+  }
+
+  #time(): LifecycleTime {
+    return { nowMs: this.#deps.clock.wallNow(), dayMs: this.#options.dayMs };
   }
 }
 
-/** Versions without an id are all called "null": somebody may have written another one since. */
-function isStill({ record: listed }: ListedVersion): (record: ListedVersion['record']) => boolean {
-  return (record) => clockOf(record) === clockOf(listed);
+/** Runs one step of a scan. Returns null if it fails. */
+async function recordFailure<T>(scan: ScanResult, step: () => Promise<T>): Promise<T | null> {
+  try {
+    return await step();
+  } catch (error) {
+    scan.failed++;
+    scan.lastError = String(error);
+    return null;
+  }
 }
 
-function lifecycleObject({ key, record }: ListedVersion): LifecycleObject {
+function lifecycleObject(key: string, record: LiveRecord): LifecycleObject {
   return { key, size: sizeOf(record), tags: tagsOf(record), modifiedMs: modifiedMs(record) };
 }
 

@@ -44,7 +44,7 @@ import {
   sizeOf,
   type Attributes,
 } from './attributes.ts';
-import type { Bucket } from './bucket.ts';
+import { splitName, type Bucket } from './bucket.ts';
 import {
   decrypted,
   decryptedBytes,
@@ -60,7 +60,7 @@ import {
 } from './encryption.ts';
 import type { Buckets } from './buckets.ts';
 import { accessText } from './gatekeeper.ts';
-import { defaultRetention, retentionOf } from './object-lock.ts';
+import { defaultRetention, isLocked, retentionOf } from './object-lock.ts';
 import { partName, type PartsLists } from './parts.ts';
 import type { Quotas } from './quotas.ts';
 import { clockOf, findFiled, idOf, isMarker, NULL_VERSION, versionIdOf, versionName } from './versions.ts';
@@ -118,7 +118,13 @@ export type ObjectPutOutcome = PutOutcome & { readonly versionId?: string };
 /** `marker`: id of the version that says that it was deleted. */
 export type ObjectDeleteOutcome = DeleteOutcome & { readonly marker?: string };
 
-/** locked: it may not be deleted yet. */
+/**
+ * Decides whether a version may be deleted. It runs after the version is read, and the deletion is conditional on that
+ * read: if the version's metadata changes or it becomes current or noncurrent, the check runs again.
+ */
+export type MayDelete = (record: LiveRecord, isCurrent: boolean) => boolean | Promise<boolean>;
+
+/** `locked`: `MayDelete` returned false. */
 export type VersionDeleteOutcome =
   | { readonly kind: 'deleted'; readonly wasMarker: boolean }
   | { readonly kind: 'locked' }
@@ -137,6 +143,9 @@ const NOTHING = Buffer.alloc(0);
 const NEVER: WriteCondition = { kind: 'judged', id: 'never', holds: () => false };
 const CHANGED = { code: 'DHT_ERR_OVERLOADED', detail: 'access to the object was changed just now' } as const;
 const NO_BUCKET = notApplied('DHT_ERR_NOT_FOUND', 'there is no such bucket');
+const BUCKET_CREATED = notApplied('DHT_ERR_OVERLOADED', 'the bucket was created during the request');
+const VERSIONING_CHANGED = notApplied('DHT_ERR_OVERLOADED', 'versioning was enabled during the request');
+const LOCKED = notApplied('DHT_ERR_FORBIDDEN', 'the object is protected by Object Lock');
 
 export class Objects {
   readonly #deps: ObjectsDeps;
@@ -234,9 +243,9 @@ export class Objects {
 
   async #put(permit: Permit, bucket: Bucket | null, request: WriteObject): Promise<ObjectPutOutcome> {
     if (bucket !== null && bucket.versioning !== 'off') return await this.#putVersion(permit, bucket, request);
-    const { onReplace, release, kept } = this.#replaced(bucket);
+    const { onReplace, release, rejection } = this.#guardUnversionedWrite(permit);
     const outcome = await this.#deps.registers.put({ ...request, name: permit.name, onReplace });
-    return (await this.#spared(permit, kept())) ?? (await this.#confirmed(permit, bucket, outcome, release));
+    return (await rejection(outcome)) ?? (await this.#confirmed(permit, bucket, outcome, release));
   }
 
   /** Bodies of any length. */
@@ -254,10 +263,34 @@ export class Objects {
 
   async #putStream(permit: Permit, bucket: Bucket | null, request: StreamObject): Promise<ObjectPutOutcome> {
     if (bucket !== null && bucket.versioning !== 'off') return await this.#putInParts(permit, bucket, request);
-    const { onReplace, release, kept } = this.#replaced(bucket);
-    const sealed = withSealedSource(request, null);
+    const { onReplace, release, rejection } = this.#guardUnversionedWrite(permit);
+    const sealed = withSealedSource(this.#recheckBucketAfterBody(permit, request), null);
     const outcome = await this.#deps.registers.putStream({ ...sealed, name: permit.name, onReplace });
-    return (await this.#spared(permit, kept())) ?? (await this.#confirmed(permit, bucket, outcome, release));
+    return (await rejection(outcome)) ?? (await this.#confirmed(permit, bucket, outcome, release));
+  }
+
+  /** A body can take hours to arrive. Rejects an unversioned write if its bucket was replaced or versioned since. */
+  #recheckBucketAfterBody(permit: Permit, request: StreamObject): StreamObject {
+    const { source, verify } = request;
+    let refusal: ReturnType<StreamObject['verify']> = null;
+    const next = async (): Promise<Buffer | null> => {
+      const chunk = await source.next();
+      if (chunk === null) refusal = await this.#checkStillUnversioned(permit).catch(unavailable);
+      return chunk;
+    };
+    return {
+      ...request,
+      source: { next, free: (chunk) => source.free?.(chunk), size: source.size ?? null },
+      verify: (sha256) => verify(sha256) ?? (refusal && { code: refusal.code, detail: refusal.detail }),
+    };
+  }
+
+  async #checkStillUnversioned(permit: Permit): Promise<ReturnType<StreamObject['verify']>> {
+    if (permit.bucket === null)
+      return (await this.#deps.buckets.find(splitName(permit.name)?.bucket ?? '')) === null ? null : BUCKET_CREATED;
+    const bucket = await this.#bucketOf(permit);
+    if (bucket === 'gone') return NO_BUCKET;
+    return bucket?.versioning === 'off' ? null : VERSIONING_CHANGED;
   }
 
   /** The client, who needn't know of it, is told the digest of what it sent, and may send it again. */
@@ -285,10 +318,10 @@ export class Objects {
     const bucket = await this.#bucketOf(permit);
     if (bucket === 'gone') return NO_BUCKET;
     if (bucket === null || bucket.versioning === 'off') {
-      const { onReplace, release, kept } = this.#replaced(bucket);
+      const { onReplace, release, rejection } = this.#guardUnversionedWrite(permit);
       const outcome = await this.#deps.registers.delete({ ...request, name: permit.name, onReplace });
       if (outcome.kind === 'deleted') release();
-      return (await this.#spared(permit, kept())) ?? outcome;
+      return (await rejection(outcome)) ?? outcome;
     }
     const marker = { body: NOTHING, contentType: '', meta: attributesMeta({ deleted: 'marker' }) };
     const fingerprint = fingerprintOf({ kind: 'delete', condition: request.condition });
@@ -306,34 +339,50 @@ export class Objects {
   }
 
   /**
-   * Deletes one version for good, if the condition holds and `mayDelete` allows it; the one before becomes the latest
-   * if it was. What isn't there counts as deleted.
+   * Permanently deletes one object version. If it was current, the newest noncurrent version becomes current.
+   *
+   * @param versionId - An S3 version ID, or "null". Deleting a missing version succeeds.
+   * @throws DhtError, with DHT_ERR_NOT_FOUND if the permit's bucket was deleted.
+   * @see docs/protocol.md#r20
    */
   async deleteVersion(
     permit: Permit,
     versionId: string,
-    mayDelete: (record: LiveRecord) => boolean,
+    mayDelete: MayDelete,
     condition: WriteCondition = { kind: 'none' },
   ): Promise<VersionDeleteOutcome> {
-    const { registers, buckets } = this.#deps;
-    const hasVersions = (await buckets.find(permit.bucket ?? ''))?.versioning !== 'off';
-    let wasMarker = false;
+    const bucket = await this.#bucketOf(permit);
+    if (bucket === 'gone') throw failureOf(NO_BUCKET);
+    return await this.#deleteVersion(permit, bucket?.versioning !== 'off', versionId, mayDelete, condition);
+  }
+
+  async #deleteVersion(
+    permit: Permit,
+    isVersioned: boolean,
+    versionId: string,
+    mayDelete: MayDelete,
+    condition: WriteCondition,
+  ): Promise<VersionDeleteOutcome> {
+    const { registers } = this.#deps;
+    /** The version that this call has flagged. Any other request may finish deleting it. */
+    let flagged: LiveRecord | null = null;
     for (let i = 0; i < TRIES_MAX; i++) {
       const latest = await this.#read(permit.name);
       const isLatest = latest !== null && versionIdOf(latest.record) === versionId;
       const place = isLatest ? null : await this.#placeOf(permit, versionId);
       const found = isLatest ? latest : place === null ? null : await this.#read(place);
-      if (found === null) return { kind: 'deleted', wasMarker };
+      // The ID "null" may belong to a newer version by now.
+      if (found === null || (flagged !== null && clockOf(found.record) !== clockOf(flagged)))
+        return { kind: 'deleted', wasMarker: flagged !== null && isMarker(flagged) };
       const { record } = found;
       if (!isEnding(record)) {
         if (!isConditionMet(condition, record)) return { kind: 'precondition-failed', current: record.version };
-        if (!mayDelete(record)) return { kind: 'locked' };
+        if (!(await mayDelete(record, isLatest))) return { kind: 'locked' };
       }
       if (place === null) {
-        // From here on nobody can lock or keep it: it would be lost to them when it is buried.
-        if (hasVersions && !isEnding(record)) {
-          wasMarker = isMarker(record);
-          await this.#amendRecord(permit.name, record, ENDING);
+        // The flag stops other requests from locking the version or making it noncurrent before it is deleted.
+        if (isVersioned && !isEnding(record)) {
+          if (await this.#amendRecord(permit.name, record, ENDING)) flagged = record;
           continue;
         }
         if (!(await this.#replaceByEarlier(permit, record))) continue;
@@ -361,6 +410,7 @@ export class Objects {
     versionId: string | null,
     change: (record: LiveRecord) => Attributes,
   ): Promise<LiveRecord | null> {
+    if ((await this.#bucketOf(permit)) === 'gone') throw failureOf(NO_BUCKET);
     for (let i = 0; i < TRIES_MAX; i++) {
       const latest = await this.#read(permit.name);
       if (latest !== null && (await this.#hasEnded(permit, latest.record))) continue;
@@ -473,9 +523,12 @@ export class Objects {
 
   // ---------------------------------------------------------------------------------------------------------- writing
 
-  /** Null: the name is in none. gone: it was deleted since the permit was given. */
-  async #bucketOf({ bucket }: Permit): Promise<Bucket | 'gone' | null> {
-    return bucket === null ? null : ((await this.#deps.buckets.find(bucket)) ?? 'gone');
+  /** Returns null for a /v1 name outside any bucket, and "gone" if the permit's bucket was deleted or re-created. */
+  async #bucketOf({ bucket: name, bucketCreatedMs }: Permit): Promise<Bucket | 'gone' | null> {
+    if (name === null) return null;
+    const bucket = await this.#deps.buckets.find(name);
+    if (bucket === null) return 'gone';
+    return bucketCreatedMs === undefined || bucketCreatedMs === bucket.createdMs ? bucket : 'gone';
   }
 
   /** `onPresent`: hears what is the latest version, or null, before it is replaced. */
@@ -510,6 +563,8 @@ export class Objects {
       if (!isMet && request.opId === null) return { kind: 'precondition-failed', current: live?.version ?? null };
       onPresent(live);
       const isKept = present !== null && (isEnabled || versionIdOf(present.record) !== NULL_VERSION);
+      // Object Lock requires versioning, so a locked null version means that `bucket` is stale.
+      if (isMet && !isKept && present !== null && this.#isLocked(present.record)) return VERSIONING_CHANGED;
       if (isMet && isKept && rules.versionFiledFirst) await this.#file(permit, present);
       const same: WriteCondition =
         present === null ? { kind: 'absent' } : { kind: 'version', versions: [present.record.version] };
@@ -624,7 +679,7 @@ export class Objects {
     const { bucket, key, name } = permit;
     if (bucket === null || key === null) return true;
     const id = versionIdOf(latest);
-    if ((await this.#deps.buckets.find(bucket))?.versioning !== 'off') await this.#bury(bucket, key, latest);
+    if (isEnding(latest)) await this.#bury(bucket, key, latest);
     const earlier = await findFiled(registers, bucket, key, (record) => versionIdOf(record) !== id);
     const condition: WriteCondition = { kind: 'version', versions: [latest.version] };
     if (earlier === null) {
@@ -655,29 +710,39 @@ export class Objects {
   }
 
   /**
-   * Before a filed version is changed or deleted: who is making it the latest again has to begin anew. False: it is the
-   * latest already, or somebody was faster.
+   * Confirms that a version is still noncurrent before it is changed or deleted, and makes a promotion in flight start
+   * again. Call it after reading `filed`: any later promotion changes that record first (R21).
+   *
+   * @returns False if the version is current or the key changed concurrently.
    */
   async #keptFiled({ name }: Permit, filed: LiveRecord): Promise<boolean> {
-    if (attributeOf(filed, 'returning') === null || !this.#deps.rules.returningVersionMarked) return true;
+    if (!this.#deps.rules.returningVersionMarked) return true;
     const latest = await this.#read(name);
     if (latest === null) return true;
-    return clockOf(latest.record) !== clockOf(filed) && (await this.#amendRecord(name, latest.record, {}));
+    if (clockOf(latest.record) === clockOf(filed)) return false;
+    return attributeOf(filed, 'returning') === null || (await this.#amendRecord(name, latest.record, {}));
   }
 
-  /** Deletes the filed versions without an id that are older: a key has one at most. */
+  /** Deletes noncurrent null versions older than `clock`, unless they are locked: a key has one null version. */
   async #dropNullVersions(permit: Permit, clock: number): Promise<void> {
     const { registers } = this.#deps;
     const { bucket, key } = permit;
-    const isOlder = (record: LiveRecord): boolean => isNull(record) && clockOf(record) < clock;
-    for (;;) {
-      const filed = await findFiled(registers, bucket ?? '', key ?? '', isOlder);
+    const isReplaced = (record: LiveRecord): boolean =>
+      isNull(record) && clockOf(record) < clock && !this.#isLocked(record);
+    for (let i = 0; i < TRIES_MAX; i++) {
+      const filed = await findFiled(registers, bucket ?? '', key ?? '', isReplaced);
       if (filed === null) return;
       if (!(await this.#keptFiled(permit, filed.record))) continue;
-      const outcome = await registers.delete({ name: filed.name, condition: { kind: 'none' }, opId: null });
-      if (outcome.kind !== 'deleted') throw failureOf(outcome);
-      this.#released(permit.bucket, filed.record);
+      const unchanged = { kind: 'version', versions: [filed.record.version] } as const;
+      const outcome = await registers.delete({ name: filed.name, condition: unchanged, opId: null });
+      if (outcome.kind === 'deleted') this.#released(permit.bucket, filed.record);
+      else if (outcome.kind !== 'precondition-failed') throw failureOf(outcome);
     }
+    throw tooBusy();
+  }
+
+  #isLocked(record: LiveRecord): boolean {
+    return isLocked(record, this.#deps.clock.wallNow(), false);
   }
 
   /** A bucket that was deleted while the object was written takes it with it. */
@@ -710,41 +775,46 @@ export class Objects {
     }
     const id = versioning === 'enabled' ? idOf(version.hlc) : NULL_VERSION;
     const isOwn = (record: LiveRecord): boolean => clockOf(record) === version.hlc;
-    const taken = await this.deleteVersion(permit, id, isOwn).catch((error: unknown) => unavailable(error));
+    const taken = await this.#deleteVersion(permit, true, id, isOwn, { kind: 'none' }).catch(unavailable);
     return taken.kind !== 'unavailable';
   }
 
   /**
-   * Remembers what a write replaces, so that its parts can go. `kept`: a version that it met and left alone, although
-   * the bucket had none when the write began.
+   * Guards a write that keeps no previous version. The bucket settings that it relies on may be stale, so `onReplace`
+   * refuses, atomically with the write, to destroy a version that has an ID or is locked.
+   *
+   * @returns `rejection` gives the failure to report if `onReplace` refused; `release` frees the replaced object.
    */
-  #replaced(bucket: Bucket | null): {
+  #guardUnversionedWrite(permit: Permit): {
     readonly onReplace: OnReplace;
     readonly release: () => void;
-    readonly kept: () => LiveRecord | null;
+    readonly rejection: (outcome: PutOutcome | DeleteOutcome) => Promise<WriteFailure | null>;
   } {
     let replaced: LiveRecord | null = null;
-    let kept: LiveRecord | null = null;
+    let refused: LiveRecord | null = null;
     return {
       onReplace: (record) => {
         replaced = record;
-        kept = bucket === null || record === null || isNull(record) ? null : record;
-        return kept === null;
+        refused = record !== null && (!isNull(record) || this.#isLocked(record)) ? record : null;
+        return refused === null;
       },
-      kept: () => kept,
+      // Any other outcome stands: an earlier round of the same write may have been accepted.
+      rejection: async ({ kind }) =>
+        kind === 'precondition-failed' && refused !== null ? await this.#rejectOverwrite(permit, refused) : null,
       release: () => {
-        if (replaced !== null) this.#released(bucket?.name ?? null, replaced);
+        if (replaced !== null) this.#released(permit.bucket, replaced);
       },
     };
   }
 
-  /** Null: no version was in the way. Otherwise the client has to send the write again, which will keep it. */
-  async #spared({ bucket, name }: Permit, version: LiveRecord | null): Promise<WriteFailure | null> {
-    if (version === null) return null;
-    const now = await this.#deps.buckets.findNow(bucket ?? '');
-    // It was left by an earlier bucket of this name.
-    if (now?.versioning === 'off') await this.#amendRecord(name, version, { versioned: null, version: null });
-    return notApplied('DHT_ERR_OVERLOADED', 'the bucket has begun to keep versions');
+  /** Refreshes the bucket's settings, so that the client's retry creates a new version. */
+  async #rejectOverwrite({ name }: Permit, version: LiveRecord): Promise<WriteFailure> {
+    const bucket = await this.#deps.buckets.findNow(splitName(name)?.bucket ?? '');
+    if (bucket !== null && bucket.versioning !== 'off') return VERSIONING_CHANGED;
+    // The version is left over from a deleted bucket of this name. Without its ID, the retry can replace it.
+    if (this.#isLocked(version)) return LOCKED;
+    await this.#amendRecord(name, version, { versioned: null, version: null });
+    return VERSIONING_CHANGED;
   }
 
   #released(bucket: string | null, record: LiveRecord): void {
@@ -799,14 +869,18 @@ export function withSealedSource({ cipher = null, ...request }: StreamObject, pa
 
 /** What follows from the record's own version, spelled out for another record of the same object. */
 function keptIdentity(record: LiveRecord): Attributes {
-  const kept = { modified: String(modifiedMs(record)), returning: null };
+  const kept = { modified: String(modifiedMs(record)), returning: null, ending: isEnding(record) ? 'yes' : null };
   return isNull(record)
     ? { ...kept, clock: String(clockOf(record)) }
     : { ...kept, versioned: null, version: versionIdOf(record) };
 }
 
+/**
+ * Whether the version is being deleted. In release 0.2.0, CopyObject could inherit `ending` from its source. A genuine
+ * flag is written by a metadata update, which also sets `modified`; a copy never inherited that.
+ */
 function isEnding(record: LiveRecord): boolean {
-  return attributeOf(record, 'ending') !== null;
+  return attributeOf(record, 'ending') !== null && attributeOf(record, 'modified') !== null;
 }
 
 function isNull(record: LiveRecord): boolean {
@@ -823,7 +897,7 @@ function isNewerThanFiled({ version }: LiveRecord): WriteCondition {
   };
 }
 
-function notApplied(code: ErrorCode, detail: string): WriteFailure {
+function notApplied(code: ErrorCode, detail: string): Extract<WriteFailure, { kind: 'not-applied' }> {
   return { kind: 'not-applied', code, detail };
 }
 

@@ -16,6 +16,7 @@ import { BUCKET_PREFIX, PART_PREFIX, PARTS_PREFIX, UPLOAD_PREFIX } from '../docu
 import type { Clock, Timer } from '../ports/clock.ts';
 import type { Log } from '../ports/log.ts';
 import { attributeOf } from './attributes.ts';
+import { findFirst } from './find-first.ts';
 import type { PartsList, PartsLists } from './parts.ts';
 import { partsPrefix } from './parts.ts';
 import { uploadName, type Uploads } from './uploads.ts';
@@ -89,11 +90,11 @@ export class Sweeper {
     }
     for (const id of await this.#ids(PARTS_PREFIX, null)) {
       if (this.#isStopped) return;
-      if (this.#deps.owns(PARTS_PREFIX + id) && (await this.#isUnused(id))) this.unused(id);
+      if (this.#deps.owns(PARTS_PREFIX + id)) await this.#tried(() => this.#scheduleIfUnused(id));
     }
     for (const id of await this.#ids(PART_PREFIX, '/')) {
       if (this.#isStopped) return;
-      if (this.#deps.owns(PARTS_PREFIX + id)) await this.#lookAtForgotten(id);
+      if (this.#deps.owns(PARTS_PREFIX + id)) await this.#tried(() => this.#collectOrphanedParts(id));
     }
   }
 
@@ -112,6 +113,10 @@ export class Sweeper {
     } catch (error) {
       this.#deps.log.debug('Unused parts could not be looked at', { detail: String(error) });
     }
+  }
+
+  async #scheduleIfUnused(id: string): Promise<void> {
+    if (await this.#isUnused(id)) this.unused(id);
   }
 
   async #deleteUnused(id: string): Promise<void> {
@@ -153,18 +158,16 @@ export class Sweeper {
     if (found.kind === 'absent' || isAnother) await uploads.discard(upload);
   }
 
-  /** A part without a list: of an upload that goes on, or left by a crash. */
-  async #lookAtForgotten(id: string): Promise<void> {
+  /** Deletes parts that have neither a manifest nor a multipart upload. A crash leaves those behind. */
+  async #collectOrphanedParts(id: string): Promise<void> {
     const { registers, parts, uploads, clock } = this.#deps;
     if ((await parts.read(id)) !== null) return;
-    const prefix = partsPrefix(id);
-    const page = await registers.list({ prefix, delimiter: null, limit: 1, cursor: null, records: 'all' });
-    const record = page.kind === 'page' ? page.objects[0]?.record : undefined;
-    if (record === undefined || clock.wallNow() - record.createdMs < FORGOTTEN_MS) return;
-    const upload = attributeOf(record, 'upload');
-    const found =
-      upload === null ? null : await registers.get({ name: upload, consistency: 'linearizable', wantBody: false });
-    if (found === null || found.kind === 'absent') await uploads.deleteParts(id, () => true);
+    const part = await findFirst(registers, partsPrefix(id));
+    if (part === null || clock.wallNow() - part.record.createdMs < FORGOTTEN_MS) return;
+    const upload = attributeOf(part.record, 'upload');
+    if (upload !== null && (await uploads.read(upload)) !== null) return;
+    // The upload may be gone because it has just been completed. Its manifest is written first, so read that again.
+    if ((await parts.read(id)) === null) await uploads.deleteParts(id, () => true);
   }
 
   /** Names behind the prefix, up to the delimiter. */

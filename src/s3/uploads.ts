@@ -214,21 +214,22 @@ export class Uploads {
     await this.discard(upload);
   }
 
-  /** The same for the service itself. */
+  /**
+   * Aborts a multipart upload without authorization, for lifecycle rules and the garbage collector.
+   *
+   * @throws S3Error OperationAborted while a CompleteMultipartUpload may be in flight.
+   */
   async discard(upload: Upload): Promise<void> {
     const { parts, clock } = this.#deps;
     const { id, bucket, key } = upload;
     const aborted: PartsList = { state: 'aborted', bucket, key, parts: [], decidedMs: clock.wallNow() };
-    const isAborted = await parts.decide(id, aborted);
-    const list = isAborted ? null : await parts.read(id);
-    if (list?.state !== 'complete') await this.#dropParts(bucket, id, () => true);
-    else if (clock.wallNow() - list.decidedMs < COMPLETING_MS_MAX)
+    const list = (await parts.decide(id, aborted)) ? aborted : ((await parts.read(id)) ?? aborted);
+    if (list.state === 'complete' && clock.wallNow() - list.decidedMs < COMPLETING_MS_MAX)
       throw new S3Error('OperationAborted', 'The upload is being completed; try again when that is over.');
-    else {
-      // Whether the object was written after all is looked at again before its parts go.
-      await this.#deleteOthers(id, list);
-      await parts.abandon(id);
-    }
+    // An object may reference the parts in the manifest, even after an earlier abort marked the manifest as aborted.
+    // Only the garbage collector deletes those.
+    await this.#deleteOthers(id, list);
+    if (list.state === 'complete') await parts.abandon(id);
     await this.#forget(upload);
   }
 
@@ -255,12 +256,6 @@ export class Uploads {
       cursor = page.cursor;
     } while (cursor !== null);
     return bytes;
-  }
-
-  /** The same for parts that are no object's, and never were. */
-  async #dropParts(bucket: string, id: string, isUnused: Parameters<Uploads['deleteParts']>[1]): Promise<void> {
-    const bytes = await this.deleteParts(id, isUnused);
-    this.#deps.quotas.freed(bucket, { bytes, objects: 0 });
   }
 
   async #checkCondition(permit: Permit, { condition, isMatchWanted }: Omit<CompleteWrite, 'checksum'>): Promise<void> {
@@ -376,10 +371,11 @@ export class Uploads {
     };
   }
 
-  /** Deletes the parts that weren't chosen. */
+  /** Deletes the parts that are not in the manifest. */
   async #deleteOthers(id: string, { bucket, parts }: PartsList): Promise<void> {
     const used = new Set(parts.map(({ unique }) => unique));
-    await this.#dropParts(bucket, id, ({ unique }) => !used.has(unique));
+    const bytes = await this.deleteParts(id, ({ unique }) => !used.has(unique));
+    this.#deps.quotas.freed(bucket, { bytes, objects: 0 });
   }
 
   async #forget(upload: Upload): Promise<void> {

@@ -95,7 +95,7 @@ export class UsageCounter {
     const amount: Amount = { bytes, objects };
     const used = { ...amount, countedMs: clock.wallNow() };
     // Who is deleting the bucket needs it to stay as it is.
-    await buckets.update(name, ({ quota, state }) =>
+    await buckets.update(bucket, ({ quota, state }) =>
       quota === null || state === 'closing' ? null : { quota: { ...quota, used } },
     );
   }

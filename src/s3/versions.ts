@@ -9,8 +9,8 @@
 import type { ObjectService } from '../domain/object-operation.ts';
 import type { LiveRecord } from '../domain/stored-object.ts';
 import { KEY_END, VERSION_PREFIX } from '../documents/reserved-names.ts';
-import { DhtError } from '../domain/error-catalogue.ts';
 import { attributeOf } from './attributes.ts';
+import { findFirst } from './find-first.ts';
 
 export const NULL_VERSION = 'null';
 const ID_DIGITS = 14;
@@ -57,20 +57,12 @@ export interface FiledVersion {
   readonly record: LiveRecord;
 }
 
-/** Versions of the key that are filed, newest first, until `wanted` holds. Rejects with a DhtError. */
-export async function findFiled(
+/** Returns the newest noncurrent version of the key that matches `wanted`, or null. Rejects with a DhtError. */
+export function findFiled(
   objects: Pick<ObjectService, 'list'>,
   bucket: string,
   key: string,
   wanted: (record: LiveRecord) => boolean,
 ): Promise<FiledVersion | null> {
-  let cursor: string | null = null;
-  do {
-    const prefix = versionsPrefix(bucket, key);
-    const page = await objects.list({ prefix, delimiter: null, limit: 100, cursor, records: 'all' });
-    if (page.kind === 'failed') throw new DhtError(page.code, page.detail);
-    for (const { name, record } of page.objects) if (record !== undefined && wanted(record)) return { name, record };
-    cursor = page.cursor;
-  } while (cursor !== null);
-  return null;
+  return findFirst(objects, versionsPrefix(bucket, key), wanted);
 }

@@ -76,17 +76,17 @@ export function addBucketRoutes(app: Express, deps: BucketRoutesDeps): void {
   route('get', '/:name/quota', async (request) => quotaView((await permitted(request, 's3:GetBucketQuota')).quota));
   route('put', '/:name/quota', async (request) => {
     const { store, name, body } = request;
-    await permitted(request, 's3:PutBucketQuota');
+    const bucket = await permitted(request, 's3:PutBucketQuota');
     const limits: QuotaLimits = { bytes: limitOf(body, 'bytes'), objects: limitOf(body, 'objects') };
     if (limits.bytes === null && limits.objects === null) throw invalid('A quota has bytes, objects, or both.');
-    await store.buckets.update(name, ({ quota }) => ({ quota: { used: null, ...quota, ...limits } }));
+    await store.buckets.update(bucket, ({ quota }) => ({ quota: { used: null, ...quota, ...limits } }));
     // Nobody waits for it: a large bucket takes minutes.
     void store.usage.count(name);
     return quotaView((await store.buckets.get(name)).quota);
   });
   route('delete', '/:name/quota', async (request) => {
-    await permitted(request, 's3:PutBucketQuota');
-    await request.store.buckets.update(request.name, () => ({ quota: null }));
+    const bucket = await permitted(request, 's3:PutBucketQuota');
+    await request.store.buckets.update(bucket, () => ({ quota: null }));
   });
 }
 

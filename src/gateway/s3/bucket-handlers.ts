@@ -91,8 +91,8 @@ export function headBucket(request: S3Request): Promise<void> {
   return Promise.resolve();
 }
 
-export async function deleteBucket(request: S3Request): Promise<void> {
-  await request.store.buckets.delete(request.bucket);
+export async function deleteBucket(request: S3Request, _permit: Permit, bucket: Bucket): Promise<void> {
+  await request.store.buckets.delete(bucket);
   request.answer(204);
 }
 

@@ -3,7 +3,16 @@ import { createHash } from 'node:crypto';
 import type { Permit } from '../../access/decision.ts';
 import { INLINE_BODY_BYTES_MAX } from '../../domain/limits.ts';
 import type { ByteRange, Meta } from '../../domain/object-operation.ts';
-import { amendedMeta, attributeOf, attributesMeta, tagsOf, type Attributes } from '../../s3/attributes.ts';
+import {
+  amendedMeta,
+  attributeOf,
+  attributesMeta,
+  isAttributeName,
+  pickAttributes,
+  tagsOf,
+  userMeta,
+  type AttributeName,
+} from '../../s3/attributes.ts';
 import { isBucketName, type Bucket } from '../../s3/bucket.ts';
 import { parseChecksum, startChecksum, checksumText, type ChecksumAlgorithm } from '../../s3/checksums.ts';
 import { failedWrite, s3ErrorOf } from '../../s3/failures.ts';
@@ -22,25 +31,14 @@ import type { XmlNode } from './xml.ts';
 import { isoDate } from './dates.ts';
 import { cipherHeaders, customerKey, newObjectCipher } from './encryption-headers.ts';
 
-/** What belongs to the version and not to the object that is copied. */
-const NOT_COPIED: Attributes = {
-  owner: null,
-  acl: null,
-  modified: null,
-  parts: null,
-  size: null,
-  version: null,
-  versioned: null,
-  clock: null,
-  filed: null,
-  returning: null,
-  'retention-mode': null,
-  'retain-until': null,
-  'legal-hold': null,
-  encryption: null,
-  'storage-class': null,
-  'website-redirect-location': null,
-};
+/** The only attributes that a copy inherits. The others describe the source version or its internal state. */
+const COPIED_ATTRIBUTES: readonly AttributeName[] = [
+  'cache-control',
+  'content-disposition',
+  'content-encoding',
+  'content-language',
+  'expires',
+];
 
 export interface CopySource {
   readonly found: FoundObject;
@@ -133,11 +131,8 @@ function copiedHeaders(request: S3Request, bucket: Bucket, { record }: FoundObje
     if (value !== 'COPY' && value !== 'REPLACE') throw new S3Error('InvalidArgument', `Unknown directive "${value}".`);
   const given = storedHeaders(request, bucket, areTagsCopied(request) ? tagsOf(record) : null);
   if (directive === 'REPLACE') return given;
-  // The client's headers count only for what is new about the copy.
-  const ownAttributes: Attributes = Object.fromEntries(
-    [...Object.keys(NOT_COPIED), 'tags'].map((name) => [name, attributeOf(given, name as keyof Attributes)]),
-  );
-  const meta = amendedMeta(record, { ...NOT_COPIED, ...ownAttributes, etag: null, checksum: null });
+  const attributes = given.meta.filter(([name]) => isAttributeName(name));
+  const meta = [...userMeta(record), ...amendedMeta({ meta: attributes }, pickAttributes(record, COPIED_ATTRIBUTES))];
   return { contentType: record.contentType, meta };
 }
 
