@@ -1,0 +1,210 @@
+/** Two nodes over shared in-memory registers and a virtual clock, for tests that control the order of operations. */
+import type { Permit } from '../../src/access/decision.ts';
+import { owner } from '../../src/access/principal.ts';
+import { must } from '../../src/domain/assert.ts';
+import { cursorText } from '../../src/domain/list-cursor.ts';
+import { ALL_RULES } from '../../src/domain/rules.ts';
+import { attributesMeta, type Attributes } from '../../src/s3/attributes.ts';
+import type { BucketSettings } from '../../src/s3/bucket.ts';
+import type { LifecycleRule } from '../../src/s3/lifecycle-rules.ts';
+import { listVersions } from '../../src/s3/listing.ts';
+import type { ObjectStore } from '../../src/s3/object-store.ts';
+import { collect, sourceOf } from '../../src/s3/parts.ts';
+import type { Completed, Upload } from '../../src/s3/uploads.ts';
+import { NULL_VERSION } from '../../src/s3/versions.ts';
+import { EventQueue } from '../sim/event-queue.ts';
+import { SimClock } from '../sim/sim-clock.ts';
+import { MemoryObjects } from './memory-objects.ts';
+import { memoryStore, ownersPermit } from './memory-store.ts';
+
+export const BUCKET = 'photos';
+export const UNCONDITIONAL = { condition: { kind: 'none' }, opId: null } as const;
+export const WRITE = { ...UNCONDITIONAL, contentType: '', meta: [] } as const;
+export const LEGAL_HOLD = { 'legal-hold': 'ON' } as const;
+const NO_QUORUM = { code: 'DHT_ERR_NO_QUORUM', detail: 'injected failure' } as const;
+
+type Hook = MemoryObjects['before'];
+
+export class StoreFixture {
+  readonly registers = new MemoryObjects();
+  readonly #events = new EventQueue();
+  readonly clock = new SimClock(this.#events);
+  /** The node under test. */
+  readonly node = memoryStore(this.registers, ALL_RULES, 'node', this.clock);
+  /** The node that the helper methods use. It has its own cache of bucket settings. */
+  readonly peer = memoryStore(this.registers, ALL_RULES, 'peer', this.clock);
+
+  static async create(settings: Partial<BucketSettings> = {}): Promise<StoreFixture> {
+    const fixture = new StoreFixture();
+    fixture.registers.nowMs = fixture.clock.wallNow();
+    await fixture.peer.buckets.create(BUCKET, { owner: 'anna', ...settings }, false);
+    return fixture;
+  }
+
+  /** Advances the clock and runs the timers that become due. */
+  async advance(ms: number): Promise<void> {
+    const end = Promise.withResolvers<void>();
+    this.clock.after(ms, end.resolve);
+    await this.run(end.promise);
+  }
+
+  /** Runs timers until `work` settles. */
+  async run<T>(work: Promise<T>): Promise<T> {
+    let isSettled = false;
+    void work.catch(() => undefined).then(() => (isSettled = true));
+    for (;;) {
+      await new Promise(setImmediate);
+      const event = isSettled ? null : this.#events.pop();
+      if (event === null) return await work;
+      this.clock.advanceTo(event.atMs);
+      this.registers.nowMs = this.clock.wallNow();
+      event.run?.();
+    }
+  }
+
+  /** Changes the bucket without waiting for the cache of `node` to expire. */
+  configure(settings: Partial<BucketSettings>): Promise<void> {
+    return this.peer.buckets.update(BUCKET, () => settings);
+  }
+
+  /** Replaces the bucket, which must be empty, with one of another owner. */
+  async recreateBucket(settings: Partial<BucketSettings> = {}): Promise<void> {
+    await this.peer.buckets.delete(BUCKET);
+    await this.run(this.peer.buckets.create(BUCKET, { owner: 'bob', ...settings }, false));
+  }
+
+  /** Returns a permit of `node` that is tied to the current bucket. */
+  async authorize(key = 'a'): Promise<Permit> {
+    const request = { principal: owner('anna'), action: 's3:PutObject', valuesOf: () => [] } as const;
+    return must(await this.node.gatekeeper.permit(request, await this.node.buckets.get(BUCKET), key), 'permit');
+  }
+
+  /** Returns the version ID. */
+  async put(body: string, attributes: Attributes = {}, key = 'a'): Promise<string> {
+    const write = { ...WRITE, meta: attributesMeta(attributes), body: Buffer.from(body) };
+    const outcome = await this.peer.objects.put(ownersPermit(BUCKET, key), write);
+    if (outcome.kind !== 'stored') throw new Error(`PutObject failed: ${JSON.stringify(outcome)}`);
+    return outcome.versionId ?? NULL_VERSION;
+  }
+
+  /** Returns the version ID of the delete marker. */
+  async delete(key = 'a'): Promise<string> {
+    const outcome = await this.peer.objects.delete(ownersPermit(BUCKET, key), UNCONDITIONAL);
+    if (outcome.kind !== 'deleted') throw new Error(`DeleteObject failed: ${JSON.stringify(outcome)}`);
+    return outcome.marker ?? NULL_VERSION;
+  }
+
+  async deleteVersion(versionId: string): Promise<void> {
+    await this.peer.objects.deleteVersion(ownersPermit(BUCKET, 'a'), versionId, () => true);
+  }
+
+  /** Updates a version's attributes. Returns false if it does not exist. */
+  async update(versionId: string | null, attributes: Attributes): Promise<boolean> {
+    return (await this.peer.objects.amend(ownersPermit(BUCKET, 'a'), versionId, () => attributes)) !== null;
+  }
+
+  /** Returns the body, or null if there is no such object. Rejects if a part is missing. */
+  async read(versionId: string | null = null, key = 'a'): Promise<string | null> {
+    const want = { consistency: 'linearizable', wantBody: true } as const;
+    const found = await this.peer.objects.get(ownersPermit(BUCKET, key), want, versionId);
+    if (found.kind === 'unavailable') throw new Error(found.detail);
+    return found.kind === 'absent' ? null : String(await collect(found.open({ offset: 0, length: found.size })));
+  }
+
+  /** Returns the body of each version, or "marker", by key and newest first. */
+  async versions(): Promise<(string | null)[]> {
+    const request = { bucket: BUCKET, prefix: '', delimiter: null, limit: 1000, after: null };
+    const { versions } = await listVersions(this.registers, request);
+    return await Promise.all(versions.map(async (v) => (v.isMarker ? 'marker' : await this.read(v.versionId, v.key))));
+  }
+
+  /** Starts a multipart upload with one part. */
+  async startUpload(body: string, key = 'a'): Promise<Upload> {
+    const { uploads, buckets } = this.peer;
+    const { createdMs: bucketMs } = await buckets.get(BUCKET);
+    const settings = { owner: null, contentType: '', meta: [], storageClass: null, checksum: null };
+    const upload = await uploads.begin({ ...settings, bucket: BUCKET, bucketMs, key });
+    await uploads.putPart(upload, 1, streamOf(body));
+    return upload;
+  }
+
+  complete({ id, key }: Upload, store: ObjectStore = this.peer): Promise<Completed> {
+    const write = { condition: { kind: 'none' }, isMatchWanted: false, checksum: null } as const;
+    return store.uploads.complete(ownersPermit(BUCKET, key), id, [{ number: 1, etag: null, checksum: null }], write);
+  }
+
+  /** Runs `action` once, just before the first register operation that matches. */
+  before(matches: (operation: string, name: string) => boolean, action: () => Promise<unknown>): void {
+    const none: Hook = () => Promise.resolve();
+    this.registers.before = async (operation, name) => {
+      if (!matches(operation, name)) return;
+      this.registers.before = none;
+      await action();
+    };
+  }
+
+  /** Makes matching reads and listings report that no quorum is available. Returns a function that ends the outage. */
+  failReads(matches: (name: string) => boolean): () => void {
+    const { registers } = this;
+    const [get, list] = [registers.get.bind(registers), registers.list.bind(registers)];
+    registers.get = async (request) => (matches(request.name) ? { kind: 'unavailable', ...NO_QUORUM } : get(request));
+    registers.list = async (request) => (matches(request.prefix) ? { kind: 'failed', ...NO_QUORUM } : list(request));
+    return () => void Object.assign(registers, { get, list });
+  }
+
+  /** Makes the first page of every listing empty, as when it reaches its deadline among tombstones. */
+  timeOutFirstPages(): void {
+    const list = this.registers.list.bind(this.registers);
+    const cursor = cursorText({ kind: 'name', text: '\0' });
+    this.registers.list = async (request) =>
+      request.cursor === null
+        ? { kind: 'page', objects: [], commonPrefixes: [], cursor }
+        : await list(request.cursor === cursor ? { ...request, cursor: null } : request);
+  }
+}
+
+export interface Race {
+  readonly fixture: StoreFixture;
+  readonly work: () => Promise<unknown>;
+  /** Runs to completion between two register operations of `work`. */
+  readonly concurrent: () => Promise<unknown>;
+  readonly check: () => Promise<void>;
+}
+
+/** Runs a race once for each register operation of `work`, with `concurrent` placed just before that operation. */
+export async function forEachInterleaving(setUp: () => Promise<Race>): Promise<void> {
+  for (let step = 0; ; step++) {
+    const { fixture, work, concurrent, check } = await setUp();
+    let steps = 0;
+    let interleaved: Promise<unknown> | null = null;
+    fixture.before(
+      () => steps++ === step,
+      () => (interleaved = concurrent()),
+    );
+    await work();
+    if (steps === 0) throw new Error('The work performed no register operation.');
+    if (steps <= step) return;
+    // Background work swallows errors, including those of `concurrent`.
+    await Promise.resolve(interleaved);
+    await check();
+  }
+}
+
+/** Returns the fields of a streamed write. */
+export function streamOf(body: string) {
+  return { ...WRITE, source: sourceOf(Buffer.from(body)), expectedSize: null, verify: () => null };
+}
+
+/** Returns an enabled rule that matches every object and has only the given actions. */
+export function lifecycleRule(fields: Partial<LifecycleRule>): LifecycleRule {
+  const filter = { prefix: '', tags: [], sizeAbove: null, sizeBelow: null, form: 'filter' } as const;
+  return {
+    id: 'rule',
+    isEnabled: true,
+    expiration: null,
+    noncurrent: null,
+    abortUploadsDays: null,
+    ...filter,
+    ...fields,
+  };
+}
