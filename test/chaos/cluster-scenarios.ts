@@ -43,7 +43,7 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
       const kills: KillFigures[] = [];
       for (let i = 0; i < KILLS; i++) {
         stage.note(`SIGKILL of ${ring.podName(i % ring.replicas)}`);
-        const figures = await killOne(ring, i % ring.replicas, PROBES_PER_SECOND);
+        const figures = await killOne(ring, stage.target, i % ring.replicas, PROBES_PER_SECOND);
         kills.push(figures);
         const {
           detection: { suspectMs, downMs },

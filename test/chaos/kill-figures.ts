@@ -6,6 +6,7 @@
 import { until } from '../kube/kube-client.ts';
 import type { ClusterRing } from './cluster-ring.ts';
 import { detectionOf, type Detection } from './detection.ts';
+import type { Target } from '../histories/target.ts';
 import { Probe, quantile, type Availability } from './probe.ts';
 
 const LACKING = 'dht_replication_under_replicated_objects';
@@ -29,9 +30,14 @@ export interface KillFigures {
 }
 
 /** Kills the process of a pod and waits until all is intact again. */
-export async function killOne(ring: ClusterRing, ordinal: number, perSecond: number): Promise<KillFigures> {
+export async function killOne(
+  ring: ClusterRing,
+  target: Target,
+  ordinal: number,
+  perSecond: number,
+): Promise<KillFigures> {
   const detection = detectionOf(ring, ordinal, BACK_MS_MAX);
-  const probe = await Probe.begin(ring.serviceUrl, perSecond);
+  const probe = await Probe.begin(ring.serviceUrl, target, perSecond);
   let isOver = false;
   let underReplicatedMax = 0;
   await pause(1_000);

@@ -1,15 +1,15 @@
 /**
- * A ring in one process and in memory, behind the same interfaces as a real one, with one lie planted: what the oracle
- * has to find. Without a lie it is as promised, so that the oracle is seen not to cry wolf.
+ * The real gateway on in-memory registers, behind the interfaces of a ring, with one planted fault that the oracle must
+ * detect. Without a fault the oracle must report nothing.
  */
-import { createHash } from 'node:crypto';
-import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
-import type { AddressInfo } from 'node:net';
+import { VERSION_PREFIX } from '../../src/documents/reserved-names.ts';
 import type { ExplainView, NodeView, RingView } from '../../src/status/node-service.ts';
+import { ROOT_KEY, S3Gateway } from '../support/s3-gateway.ts';
 import type { ChaosNode, ChaosRing } from './chaos-ring.ts';
 
 export const LIES = [
   'lost-write',
+  'lost-noncurrent-version',
   'stale-read',
   'resurrected-delete',
   'corrupt-byte',
@@ -22,16 +22,9 @@ export const LIES = [
 ] as const;
 export type Lie = (typeof LIES)[number];
 
-interface Stored {
-  readonly version: number;
-  /** Null: deleted. */
-  readonly body: Buffer | null;
-}
-
 const NODES = 3;
 /** One in so many calls of its kind is a lie. */
-const EVERY = 6;
-const BACK_MS = 150;
+const EVERY = 3;
 const HOARDED = 1_000;
 
 export class LyingRing implements ChaosRing {
@@ -40,36 +33,26 @@ export class LyingRing implements ChaosRing {
   readonly unexpectedEnds: readonly string[];
   readonly nodes: readonly ChaosNode[];
   readonly #lie: Lie | null;
-  readonly #server: Server;
-  readonly #objects = new Map<string, Stored>();
-  readonly #before = new Map<string, Stored>();
-  readonly #counts = new Map<string, number>();
-  #versions = 0;
+  /** For OracleOptions. */
+  readonly token = `${ROOT_KEY.id}:${ROOT_KEY.secret}`;
+  readonly #gateway: S3Gateway;
+  #calls = 0;
   #openFiles = 10;
 
-  private constructor(lie: Lie | null) {
+  private constructor(lie: Lie | null, gateway: S3Gateway) {
+    this.#gateway = gateway;
     this.#lie = lie;
     this.unexpectedEnds = lie === 'crashed-node' ? ['node 1 ended with code 70'] : [];
-    this.#server = createServer((req, res) => {
-      const pieces: Buffer[] = [];
-      req.on('data', (piece: Buffer) => pieces.push(piece));
-      req.on('end', () => {
-        this.#answer(req, res, Buffer.concat(pieces));
-      });
-    });
+    this.#plantFault();
     this.nodes = Array.from({ length: NODES }, (_, ordinal) => this.#node(ordinal));
   }
 
   static async start(lie: Lie | null): Promise<LyingRing> {
-    const ring = new LyingRing(lie);
-    await new Promise<void>((resolve) => {
-      ring.#server.listen(0, '127.0.0.1', resolve);
-    });
-    return ring;
+    return new LyingRing(lie, await S3Gateway.start());
   }
 
   get serviceUrl(): string {
-    return `http://127.0.0.1:${(this.#server.address() as AddressInfo).port}`;
+    return `http://${this.#gateway.host}`;
   }
 
   whyNot = (): string => 'it only answers';
@@ -108,10 +91,7 @@ export class LyingRing implements ChaosRing {
   }
 
   async stop(): Promise<string> {
-    this.#server.closeAllConnections();
-    await new Promise((resolve) => {
-      this.#server.close(resolve);
-    });
+    await this.#gateway.stop();
     return '';
   }
 
@@ -134,7 +114,8 @@ export class LyingRing implements ChaosRing {
   }
 
   #explain(key: string): ExplainView {
-    const body = this.#objects.get(key)?.body ?? null;
+    const record = this.#gateway.registers.registers.get(key)?.record;
+    const body = record?.kind === 'object' ? record.body : null;
     const preferenceList = Array.from({ length: NODES }, (_, ordinal) => {
       const isMissing = body === null || (this.#lie === 'missing-replica' && ordinal === 2);
       return {
@@ -147,8 +128,8 @@ export class LyingRing implements ChaosRing {
           : {
               version: '1',
               kind: 'object' as const,
-              size: body.length,
-              sha256: createHash('sha256').update(body).digest('hex'),
+              size: body.size,
+              sha256: body.sha256,
               durable: true,
             },
       };
@@ -167,51 +148,52 @@ export class LyingRing implements ChaosRing {
   }
 
   #lies(lie: Lie): boolean {
-    if (this.#lie !== lie) return false;
-    const count = (this.#counts.get(lie) ?? 0) + 1;
-    this.#counts.set(lie, count);
-    return count % EVERY === 0;
+    return this.#lie === lie && ++this.#calls % EVERY === 0;
   }
 
-  #answer({ method, url = '', headers }: IncomingMessage, res: ServerResponse, body: Buffer): void {
-    const { pathname, searchParams } = new URL(url, 'http://ring');
-    const key = decodeURIComponent(pathname.slice('/v1/objects/'.length));
-    if (this.#lie === 'unavailable' && key.startsWith('probe/') && method === 'GET')
-      return void res.writeHead(503).end();
-    if (pathname === '/v1/objects') {
-      const objects = [...this.#objects]
-        .filter(([name, stored]) => stored.body !== null && name.startsWith(searchParams.get('prefix') ?? ''))
-        .map(([name]) => ({ name }));
-      return void res.end(JSON.stringify({ objects }));
-    }
-    const present = this.#objects.get(key) ?? { version: 0, body: null };
-    const etag = ({ version }: Stored): string => `"${version}"`;
-    if (method === 'GET') {
-      const shown = this.#lies('stale-read') ? (this.#before.get(key) ?? present) : present;
-      if (shown.body === null) return void res.writeHead(404).end();
-      const bytes = Buffer.from(shown.body);
-      if (this.#lies('corrupt-byte')) bytes[0] = (bytes[0] ?? 0) ^ 1;
-      return void res.writeHead(200, { etag: etag(shown) }).end(bytes);
-    }
-    const { 'if-match': match, 'if-none-match': noneMatch } = headers;
-    const isThere = present.body !== null;
-    if (
-      (noneMatch === '*' && isThere) ||
-      (match !== undefined && (!isThere || (match !== '*' && match !== etag(present))))
-    )
-      return void res.writeHead(412).end();
-    const next = { version: ++this.#versions, body: method === 'PUT' ? body : null };
-    this.#before.set(key, present);
-    if (method === 'PUT') {
-      if (!this.#lies('lost-write')) this.#objects.set(key, next);
-      return void res.writeHead(isThere ? 200 : 201, { etag: etag(next) }).end();
-    }
-    this.#objects.set(key, next);
-    if (this.#lie === 'resurrected-delete' && isThere)
-      setTimeout(() => {
-        if (this.#objects.get(key) === next) this.#objects.set(key, present);
-      }, BACK_MS);
-    res.writeHead(204).end();
+  #plantFault(): void {
+    const service = this.#gateway.registers;
+    const stored = service.registers;
+    const [put, get, remove] = [service.put.bind(service), service.get.bind(service), service.delete.bind(service)];
+    const previous: typeof stored = new Map();
+    const isWorkloadKey = (name: string): boolean => /^(\w+\/)?(k|set)\//.test(name);
+    const undo = (name: string): void => {
+      const old = previous.get(name);
+      if (old === undefined) stored.delete(name);
+      else stored.set(name, old);
+    };
+    const remember = (name: string): void => {
+      const current = stored.get(name);
+      if (current !== undefined) previous.set(name, current);
+    };
+    service.put = async (request) => {
+      const { name } = request;
+      remember(name);
+      const outcome = await put(request);
+      if (outcome.kind !== 'stored') return outcome;
+      if (isWorkloadKey(name) && this.#lies('lost-write')) undo(name);
+      if (name.startsWith(VERSION_PREFIX) && this.#lies('lost-noncurrent-version')) undo(name);
+      return outcome;
+    };
+    service.delete = async (request) => {
+      const { name } = request;
+      remember(name);
+      const outcome = await remove(request);
+      if (this.#lie === 'resurrected-delete' && (isWorkloadKey(name) || name.startsWith(VERSION_PREFIX))) undo(name);
+      return outcome;
+    };
+    service.get = async (request) => {
+      const { name } = request;
+      if (name.includes('probe/') && stored.has(name) && this.#lies('unavailable'))
+        return { kind: 'unavailable', code: 'DHT_ERR_NO_QUORUM', detail: 'planted' };
+      const outcome = await get(request);
+      if (outcome.kind !== 'found' || outcome.body === null || !isWorkloadKey(name)) return outcome;
+      const old = previous.get(name);
+      if (old?.record.kind === 'object' && this.#lies('stale-read'))
+        return { ...outcome, record: old.record, body: old.body };
+      if (!this.#lies('corrupt-byte')) return outcome;
+      return { ...outcome, body: Buffer.from(outcome.body.map((byte, i) => (i === 0 ? byte ^ 1 : byte))) };
+    };
   }
 }
 

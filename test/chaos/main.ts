@@ -13,7 +13,8 @@ import os from 'node:os';
 import path from 'node:path';
 import { playedLocally, SCENARIOS, scenarioOf } from './catalogue.ts';
 import { CLUSTER_SCENARIOS } from './cluster-scenarios.ts';
-import { toolArguments } from '../support/tool-arguments.ts';
+import { endWithUsage, toolArguments } from '../support/tool-arguments.ts';
+import { APIS } from '../histories/target.ts';
 import { runLocally } from './local-run.ts';
 import { report, type ScenarioResult } from './report.ts';
 import type { Scenario } from './scenario.ts';
@@ -30,6 +31,7 @@ promised.
   --scenario NAME   or its number; repeat it for several
   --all, --short    all scenarios, or twelve of them
   --list            names them
+  --api s3          s3: signed requests to a versioned bucket; v1: the native API
   --seed 1          what chance follows from
   --clients 4       clients that put load on the ring
   --times 1         rounds, each with the next seed
@@ -43,6 +45,7 @@ const { values } = toolArguments(USAGE, {
     all: { type: 'boolean', default: false },
     short: { type: 'boolean', default: false },
     list: { type: 'boolean', default: false },
+    api: { type: 'string', default: 's3' },
     seed: { type: 'string', default: '1' },
     clients: { type: 'string', default: '4' },
     times: { type: 'string', default: '1' },
@@ -51,6 +54,7 @@ const { values } = toolArguments(USAGE, {
     busy: { type: 'boolean', default: false },
   },
 });
+const api = APIS.find((name) => name === values.api) ?? endWithUsage(USAGE, '--api must be s3 or v1');
 const minutes = Number(values.minutes);
 if (values.list) {
   for (const { number, name, about, isShort } of playedLocally(minutes))
@@ -87,6 +91,7 @@ for (let round = 0; round < Number(values.times); round++) {
   for (const scenario of chosen) {
     console.log(`\n${scenario.number} ${scenario.name}, seed ${seed}: ${scenario.about}`);
     const result = await runLocally(scenario, {
+      api,
       seed,
       clients: Number(values.clients),
       directory,

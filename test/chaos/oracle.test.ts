@@ -2,6 +2,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
+import { APIS, type Api } from '../histories/target.ts';
 import { LyingRing, type Lie } from './lying-ring.ts';
 import { runScenario, type Verdict } from './oracle.ts';
 import { report } from './report.ts';
@@ -27,10 +28,12 @@ afterEach(() => {
   rmSync(directory, { recursive: true });
 });
 
-async function judge(lie: Lie | null): Promise<Verdict> {
+async function judge(api: Api, lie: Lie | null): Promise<Verdict> {
   const ring = await LyingRing.start(lie);
   try {
     return await runScenario(ring, QUIET, {
+      api,
+      token: ring.token,
       seed: 3,
       clients: 6,
       directory,
@@ -43,10 +46,10 @@ async function judge(lie: Lie | null): Promise<Verdict> {
   }
 }
 
-test(
-  'a ring that keeps its promises is found to keep them, and the report says what was done',
-  async () => {
-    const verdict = await judge(null);
+test.each(APIS)(
+  'a correct ring passes over %s, and the report lists the actions',
+  async (api) => {
+    const verdict = await judge(api, null);
     expect(verdict.wrong).toEqual([]);
     const text = report({ startedAt: 'now', command: 'chaos', driver: 'memory' }, [
       { kind: 'ran', verdict, keptAt: null },
@@ -57,21 +60,26 @@ test(
   TEST_MS_MAX,
 );
 
-test.each<[Lie, RegExp]>([
-  ['lost-write', /is not linearizable|does not list/],
-  ['stale-read', /is not linearizable/],
-  ['resurrected-delete', /is not linearizable|is read at rest/],
-  ['corrupt-byte', /that nobody wrote/],
-  ['two-rings', /two rings/],
-  ['missing-replica', /lack a copy on a replica/],
-  ['unavailable', /requests not answered/],
-  ['crashed-node', /ended with code 70/],
-  ['unhandled-rejection', /unhandledRejection/],
-  ['hoarded-files', /open files/],
+test.each<[Api, Lie, RegExp]>([
+  ['s3', 'lost-write', /is not linearizable/],
+  ['s3', 'lost-noncurrent-version', /listing omits version/],
+  ['s3', 'stale-read', /is not linearizable/],
+  ['s3', 'resurrected-delete', /listing includes deleted version/],
+  ['s3', 'corrupt-byte', /that nobody wrote/],
+  ['s3', 'two-rings', /two rings/],
+  ['s3', 'missing-replica', /lack a copy on a replica/],
+  ['s3', 'unavailable', /requests not answered/],
+  ['s3', 'crashed-node', /ended with code 70/],
+  ['s3', 'unhandled-rejection', /unhandledRejection/],
+  ['s3', 'hoarded-files', /open files/],
+  ['v1', 'lost-write', /is not linearizable|does not list/],
+  ['v1', 'stale-read', /is not linearizable/],
+  ['v1', 'resurrected-delete', /is not linearizable|is read at rest/],
+  ['v1', 'corrupt-byte', /that nobody wrote/],
 ])(
-  'the oracle reports the planted bug %s',
-  async (lie, what) => {
-    const { wrong } = await judge(lie);
+  'over %s the oracle reports the planted bug %s',
+  async (api, lie, what) => {
+    const { wrong } = await judge(api, lie);
     expect(wrong.join('\n')).toMatch(what);
   },
   TEST_MS_MAX,

@@ -14,8 +14,9 @@ import path from 'node:path';
 import { SimRandom } from '../sim/sim-random.ts';
 import { auditListings, auditReads, auditReplicas } from '../histories/audit.ts';
 import { checkHistory } from '../histories/history-check.ts';
-import { HistoryRecorder } from '../histories/history-file.ts';
+import { describeOperations, HistoryRecorder } from '../histories/history-file.ts';
 import type { ClientDeps } from '../histories/register-client.ts';
+import { prepareTarget, type Api, type Target } from '../histories/target.ts';
 import { Availability as AnsweredKeys, workload } from '../histories/workload.ts';
 import type { ChaosRing } from './chaos-ring.ts';
 import { Probe, type Availability } from './probe.ts';
@@ -23,6 +24,10 @@ import { RingMonitor } from './ring-monitor.ts';
 import { LOOSE, type AvailabilityLimits, type Scenario, type Stage } from './scenario.ts';
 
 export interface OracleOptions {
+  /** The API of the recorded clients and of the probe. Defaults to s3; a scenario's own `api` takes precedence. */
+  readonly api?: Api;
+  /** NAME:TOKEN or KEY:SECRET, if the ring has authentication enabled. */
+  readonly token?: string;
   readonly seed: number;
   readonly clients: number;
   /** Where the history goes. */
@@ -71,7 +76,8 @@ export async function runScenario(ring: ChaosRing, scenario: Scenario, options: 
   await mkdir(options.directory, { recursive: true });
   const historyFile = path.join(options.directory, `${scenario.name}-${options.seed}.jsonl`);
   const random = new SimRandom(`chaos ${scenario.name} ${options.seed}`);
-  const history = new HistoryRecorder(historyFile, options.seed);
+  const target = await prepareTarget(scenario.api ?? options.api ?? 's3', ring.serviceUrl, options.token);
+  const history = new HistoryRecorder(historyFile, options.seed, target.api);
   const wrong: string[] = [];
   const summary: string[] = [];
   const timeline: TimelineEntry[] = [];
@@ -91,6 +97,7 @@ export async function runScenario(ring: ChaosRing, scenario: Scenario, options: 
   // A ring that sleeps has no nodes; clients go on asking where they were.
   const entriesNow = (): ChaosRing['nodes'] => (entries = ring.nodes.length > 0 ? ring.nodes : entries);
   const deps: ClientDeps = {
+    target,
     history,
     entries: entriesNow,
     corrupt: fail,
@@ -101,6 +108,7 @@ export async function runScenario(ring: ChaosRing, scenario: Scenario, options: 
   };
   const stage = stageOf(
     ring,
+    target,
     random.fork('scenario'),
     (what) => {
       history.fault(what);
@@ -149,20 +157,15 @@ export async function runScenario(ring: ChaosRing, scenario: Scenario, options: 
     summary.push(
       `${ok + refused + unknown} recorded operations: ${ok} answered, ${refused} refused, ${unknown} unknown; ` +
         `longest time without an answer for a key ${(answered.longestMs / 1000).toFixed(1)} s`,
+      `API ${target.api}, ${describeOperations(history.lines)}`,
     );
     try {
       const wholeMs = await ring.untilWhole(options.wholeMsMax);
       tell('figure', `whole ${(wholeMs / 1000).toFixed(1)} s after the last fault`);
       const { nodes } = ring;
       await auditReads(nodes, deps, [...keys], random);
-      for (const text of await auditListings(nodes, history.lines, options.keyPrefix)) fail(text);
-      const { lacking, lost, waitedMs } = await auditReplicas(
-        nodes,
-        history.lines,
-        [...keys],
-        random,
-        options.auditMsMax,
-      );
+      for (const text of await auditListings(nodes, deps, options.keyPrefix)) fail(text);
+      const { lacking, lost, waitedMs } = await auditReplicas(nodes, deps, [...keys], random, options.auditMsMax);
       for (const text of lost) fail(text);
       if (lacking > 0)
         fail(
@@ -207,6 +210,7 @@ export async function runScenario(ring: ChaosRing, scenario: Scenario, options: 
 
 function stageOf(
   ring: ChaosRing,
+  target: Target,
   random: SimRandom,
   note: (what: string) => void,
   say: (what: string) => void,
@@ -219,6 +223,7 @@ function stageOf(
         say(`late, on a busy machine: ${what}`);
       };
   return {
+    target,
     random,
     note,
     say,
@@ -226,7 +231,7 @@ function stageOf(
     late,
     pause,
     observe: async (what, act, limits = LOOSE) => {
-      const probe = await Probe.begin(ring.serviceUrl, PROBES_PER_SECOND);
+      const probe = await Probe.begin(ring.serviceUrl, target, PROBES_PER_SECOND);
       await pause(AROUND_MS);
       let figures: Availability;
       try {

@@ -3,6 +3,8 @@
  * model: one that waits for its answers hides the time in which there are none), each on a connection of its own
  * through the Service, tried once.
  */
+import { signRequest, type S3Request } from '../../src/canary/s3-client.ts';
+import type { Target } from '../histories/target.ts';
 import { requestTo } from '../support/http-or-https.ts';
 
 /** Milliseconds until a request counts as not answered. */
@@ -36,13 +38,15 @@ interface Sample {
 
 export class Probe {
   readonly #url: string;
+  readonly #target: Target;
   readonly #samples: Sample[] = [];
   readonly #open = new Set<Promise<void>>();
   readonly #timer: ReturnType<typeof setInterval>;
   #sent = 0;
 
   /** Four of five requests are gets. */
-  constructor(url: string, perSecond: number) {
+  constructor(url: string, target: Target, perSecond: number) {
+    this.#target = target;
     this.#url = url;
     const beganAt = performance.now();
     this.#timer = setInterval(() => {
@@ -57,19 +61,20 @@ export class Probe {
   }
 
   /** Every name is stored, so that a 404 is a wrong answer. */
-  static async begin(url: string, perSecond: number): Promise<Probe> {
+  static async begin(url: string, target: Target, perSecond: number): Promise<Probe> {
+    const store = (i: number): Promise<string | null> => once(buildRequest('PUT', url, target, i));
     let next = 0;
     const endAt = performance.now() + STORE_MS_MAX;
     await Promise.all(
       Array.from({ length: STORED_AT_ONCE }, async () => {
         for (let i = next++; i < NAMES; i = next++) {
-          for (let failure = await store(i, url); failure !== null; failure = await store(i, url)) {
+          for (let failure = await store(i); failure !== null; failure = await store(i)) {
             if (performance.now() > endAt) throw new Error(`probe/${i} can't be stored: ${failure}`);
           }
         }
       }),
     );
-    return new Probe(url, perSecond);
+    return new Probe(url, target, perSecond);
   }
 
   async end(): Promise<Availability> {
@@ -80,12 +85,7 @@ export class Probe {
 
   async #send(i: number): Promise<void> {
     const sentAt = performance.now();
-    const isPut = i % 5 === 0;
-    const failure = await once(
-      isPut ? 'PUT' : 'GET',
-      `${this.#url}/v1/objects/probe/${(i * 7) % NAMES}`,
-      isPut ? BODY : null,
-    );
+    const failure = await once(buildRequest(i % 5 === 0 ? 'PUT' : 'GET', this.#url, this.#target, (i * 7) % NAMES));
     this.#samples.push({ sentAt, ms: performance.now() - sentAt, failure });
   }
 }
@@ -125,14 +125,20 @@ export function quantile(sorted: readonly number[], q: number): number {
   return sorted[Math.min(sorted.length - 1, Math.ceil(q * sorted.length) - 1)] ?? 0;
 }
 
-const store = (i: number, url: string): Promise<string | null> => once('PUT', `${url}/v1/objects/probe/${i}`, BODY);
+function buildRequest(method: 'GET' | 'PUT', url: string, target: Target, index: number): S3Request {
+  const body = method === 'PUT' ? BODY : null;
+  if (target.api === 'v1')
+    return { method, url: `${url}/v1/objects/probe/${index}`, headers: target.authHeaders, body };
+  const request = { method, url: `${url}/${target.bucket}/probe/${index}`, headers: {}, body };
+  return signRequest(request, target.accessKey, Date.now());
+}
 
 /** Null: answered as it should be. */
-function once(method: string, url: string, body: Buffer | null): Promise<string | null> {
+function once({ method, url, headers, body }: S3Request): Promise<string | null> {
   return new Promise((resolve) => {
     const call = requestTo(
       url,
-      { method, agent: false, headers: body === null ? {} : { 'content-length': body.length } },
+      { method, agent: false, headers: body === null ? headers : { ...headers, 'content-length': body.length } },
       (response) => {
         let bytes = 0;
         response.on('data', (piece: Buffer) => {

@@ -3,10 +3,13 @@
  * oracle asks of every run. Written once, for every driver that has the capabilities.
  */
 import type { Availability } from './probe.ts';
+import type { Api, Target } from '../histories/target.ts';
 import type { SimRandom } from '../sim/sim-random.ts';
 import type { Capability, ChaosRing } from './chaos-ring.ts';
 
 export interface Stage {
+  /** The API and credentials of this run. */
+  readonly target: Target;
   readonly random: SimRandom;
   /** An action, for the timeline. */
   note(what: string): void;
@@ -44,6 +47,8 @@ export interface Scenario {
   readonly about: string;
   readonly replicas: number;
   readonly needs: readonly Capability[];
+  /** Set if the scenario works with only one API. */
+  readonly api?: Api;
   /** Part of the short set that every push runs. */
   readonly isShort?: boolean;
   /**

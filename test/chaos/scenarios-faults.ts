@@ -234,6 +234,8 @@ export const FAULTS: readonly Scenario[] = [
     about: 'the wall clocks of two nodes are an hour off, each its way: no time-out and no order depends on them',
     replicas: 3,
     needs: ['clock'],
+    // A node whose clock is more than 15 minutes off must reject signed requests (RequestTimeTooSkewed).
+    api: 'v1',
     steps: async (ring, stage) => {
       await stage.observe('clocks an hour off', async () => {
         stage.note('node 0 is an hour ahead, node 1 an hour behind');

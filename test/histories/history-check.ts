@@ -1,17 +1,27 @@
 /**
- * Whether a history is one of linearizable registers, key by key: the search of the simulator's checker with a model
- * that knows what HTTP tells (a DELETE doesn't say whether there was something). Then, without any search and therefore
- * independent of it: what the last reads saw was written by a put that no acknowledged write came strictly after, and
- * all last reads of a key saw the same. Resurrection of a deleted value is a case of both.
+ * Checks a history key by key with the simulator's linearizability search. S3 histories use the model and the extra
+ * checks in version-check.ts. /v1 histories use a register model, plus a check that needs no search: all reads at rest
+ * return the same value, and no acknowledged write came strictly after the put that wrote it.
  */
-import { checkLinearizability, type SequentialModel } from '../sim/checkers/linearizability.ts';
+import {
+  checkLinearizability,
+  type LinearizabilityVerdict,
+  type SequentialModel,
+} from '../sim/checkers/linearizability.ts';
 import { OBJECT_MODEL, type ModelOp, type ObjectCell } from '../sim/checkers/object-model.ts';
-import { entriesOf, type FileEntry, type HistoryLine, type HistoryOp, type HistoryResult } from './history-file.ts';
+import {
+  AUDITOR,
+  entriesOf,
+  entryText,
+  type FileEntry,
+  type HistoryLine,
+  type HistoryOp,
+  type HistoryResult,
+} from './history-file.ts';
+import { analyzeVersions } from './version-check.ts';
 
 /** Steps of the search for one key; a key has some hundred operations, a handful of them unknown. */
 const STEPS_MAX = 2_000_000;
-/** Clients of this name read at rest, after all others have ended. */
-export const AUDITOR = 'audit';
 
 const FILE_MODEL: SequentialModel<ObjectCell, HistoryOp, HistoryResult> = {
   initial: OBJECT_MODEL.initial,
@@ -23,7 +33,9 @@ const FILE_MODEL: SequentialModel<ObjectCell, HistoryOp, HistoryResult> = {
       case 'value':
         return OBJECT_MODEL.step(state, modelOp, { kind: 'value', tag: result.value });
       case 'stored':
-        return OBJECT_MODEL.step(state, modelOp, result);
+        return OBJECT_MODEL.step(state, modelOp, { kind: 'stored', isCreated: result.isCreated === true });
+      case 'versions':
+        return null;
       case 'deleted':
         return OBJECT_MODEL.step(state, modelOp, { kind: 'deleted', wasPresent: state.tag !== null });
       case 'precondition-failed':
@@ -40,6 +52,10 @@ function modelOpOf(op: HistoryOp): ModelOp {
       return { kind: 'put', tag: op.value, condition: op.condition };
     case 'delete':
       return { kind: 'delete', condition: op.condition };
+    case 'get-version':
+    case 'delete-version':
+    case 'list-versions':
+      throw new Error(`${op.f} is not a /v1 operation`);
   }
 }
 
@@ -53,26 +69,51 @@ export interface HistoryVerdict {
 export function checkHistory(lines: readonly HistoryLine[]): HistoryVerdict {
   const entries = entriesOf(lines);
   const byKey = Map.groupBy(entries, ({ key }) => key);
-  const wrong = [...byKey].flatMap(([key, own]) => wrongIn(key, own));
-  return { keys: byKey.size, operations: entries.length, wrong };
+  const isS3 = lines[0]?.type === 'head' && lines[0].api === 's3';
+  const wrong = [...byKey].flatMap(([key, own]) => (isS3 ? checkVersionedKey(key, own) : checkRegister(key, own)));
+  return { keys: byKey.size, operations: entries.length, wrong: [...checkLengths(lines, entries), ...wrong] };
 }
 
-function wrongIn(key: string, entries: readonly FileEntry[]): readonly string[] {
-  const verdict = checkLinearizability(entries, FILE_MODEL, STEPS_MAX);
-  const wrong = checkEnd(key, entries);
+function checkRegister(key: string, entries: readonly FileEntry[]): readonly string[] {
+  return [...describeVerdict(checkLinearizability(entries, FILE_MODEL, STEPS_MAX)), ...checkEnd(key, entries)];
+}
+
+function checkVersionedKey(key: string, own: readonly FileEntry[]): readonly string[] {
+  const { wrong, entries, model } = analyzeVersions(key, own);
+  return [...wrong, ...describeVerdict(checkLinearizability(entries, model, STEPS_MAX))];
+}
+
+function describeVerdict(verdict: LinearizabilityVerdict<HistoryOp, HistoryResult>): readonly string[] {
   switch (verdict.kind) {
     case 'undecided':
-      return [`"${key}" is undecided after ${STEPS_MAX} steps: no pass`, ...wrong];
+      return [`"${verdict.key}" is undecided after ${STEPS_MAX} steps: no pass`];
     case 'violation':
       return [
-        `"${key}" is not linearizable. The longest order found ends ` +
+        `"${verdict.key}" is not linearizable. The longest order found ends ` +
           `with\n${verdict.prefix.slice(-8).map(entryText).join('\n')}\nthen none of these ` +
           `fits:\n${verdict.stuck.map(entryText).join('\n')}`,
-        ...wrong,
       ];
-    default:
-      return wrong;
+    case 'linearizable':
+      return [];
   }
+}
+
+/** A body is its value repeated, so a missing last part shows only in the length. */
+function checkLengths(lines: readonly HistoryLine[], entries: readonly FileEntry[]): readonly string[] {
+  const written = writtenLengths(lines);
+  return entries.flatMap((entry) => {
+    const { key, result } = entry;
+    if (result?.kind !== 'value' || result.value === null || result.bytes === undefined) return [];
+    const bytes = written.get(result.value) ?? result.bytes;
+    return bytes === result.bytes ? [] : [`"${key}": read ${result.bytes} of ${bytes} bytes\n${entryText(entry)}`];
+  });
+}
+
+/** Returns the body length in bytes of each value that was put. */
+export function writtenLengths(lines: readonly HistoryLine[]): ReadonlyMap<string, number | undefined> {
+  return new Map(
+    lines.flatMap((line) => (line.type === 'invoke' && line.call.f === 'put' ? [[line.call.value, line.bytes]] : [])),
+  );
 }
 
 /** What the reads at rest say against the acknowledged writes. */
@@ -95,25 +136,4 @@ function checkEnd(key: string, entries: readonly FileEntry[]): readonly string[]
   return isPossible
     ? []
     : [`"${key}" is read at rest as ${value ?? 'nothing'}, but the last writes are\n${last.map(entryText).join('\n')}`];
-}
-
-function entryText({ client, op, result, invokeAt, returnAt }: FileEntry): string {
-  const condition =
-    op.f === 'get' || op.condition.kind === 'none'
-      ? ''
-      : ` if ${op.condition.kind}${op.condition.kind === 'tag' ? ` ${op.condition.tag}` : ''}`;
-  const answer =
-    result === null
-      ? 'unknown'
-      : result.kind === 'value'
-        ? (result.value ?? 'nothing')
-        : result.kind === 'stored'
-          ? result.isCreated
-            ? 'created'
-            : 'replaced'
-          : result.kind;
-  return (
-    `  line ${invokeAt + 1} to ${returnAt === null ? '?' : returnAt + 1}: ${client} ` +
-    `${op.f}${op.f === 'put' ? ` ${op.value}` : ''}${condition} -> ${answer}`
-  );
 }

@@ -2,8 +2,9 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { describe, expect, test } from '@jest/globals';
-import { AUDITOR, checkHistory } from './history-check.ts';
+import { checkHistory } from './history-check.ts';
 import {
+  AUDITOR,
   entriesOf,
   HistoryRecorder,
   parseHistory,

@@ -10,29 +10,46 @@ import { createWriteStream, type WriteStream } from 'node:fs';
 import { once } from 'node:events';
 import type { HistoryEntry } from '../sim/checkers/linearizability.ts';
 import type { ModelCondition } from '../sim/checkers/object-model.ts';
+import type { Api } from './target.ts';
 
 export const HISTORY_FORMAT = 'dht-history';
 export const HISTORY_VERSION = 1;
+/** The client name of the reads at rest, which start after all other clients have stopped. */
+export const AUDITOR = 'audit';
 
 export type HistoryOp =
   | { readonly f: 'get' }
   /** `value` is unique in the file. */
-  | { readonly f: 'put'; readonly value: string; readonly condition: ModelCondition }
-  | { readonly f: 'delete'; readonly condition: ModelCondition };
+  | { readonly f: 'put'; readonly value: string; readonly condition: ModelCondition; readonly isMultipart?: true }
+  | { readonly f: 'delete'; readonly condition: ModelCondition }
+  | { readonly f: 'get-version'; readonly versionId: string }
+  | { readonly f: 'delete-version'; readonly versionId: string }
+  | { readonly f: 'list-versions' };
 
+/** `versionId` is present in S3 histories when the operation read or created a version or delete marker. */
 export type HistoryResult =
-  /** Of a get; null: there was no such object. */
-  | { readonly kind: 'value'; readonly value: string | null }
-  | { readonly kind: 'stored'; readonly isCreated: boolean }
-  /** Whether there was something to delete isn't told. */
-  | { readonly kind: 'deleted' }
-  | { readonly kind: 'precondition-failed' };
+  /** `value` is null if there was no object. `bytes` is the length of the body that was read. */
+  | { readonly kind: 'value'; readonly value: string | null; readonly bytes?: number; readonly versionId?: string }
+  /** Only /v1 reports `isCreated`. */
+  | { readonly kind: 'stored'; readonly isCreated?: boolean; readonly versionId?: string }
+  | { readonly kind: 'deleted'; readonly versionId?: string }
+  | { readonly kind: 'precondition-failed' }
+  /** In response order. */
+  | { readonly kind: 'versions'; readonly versions: readonly ListedVersion[] };
+
+export interface ListedVersion {
+  readonly versionId: string;
+  readonly isMarker: boolean;
+  readonly isLatest: boolean;
+}
 
 export type HistoryLine =
   | {
       readonly type: 'head';
       readonly format: string;
       readonly version: number;
+      /** Defaults to v1. */
+      readonly api?: Api;
       readonly seed: number;
       readonly startedAt: string;
     }
@@ -60,12 +77,13 @@ export class HistoryRecorder {
   readonly #beganAt = performance.now();
   #operations = 0;
 
-  constructor(path: string, seed: number) {
+  constructor(path: string, seed: number, api: Api = 'v1') {
     this.#file = createWriteStream(path);
     this.#write({
       type: 'head',
       format: HISTORY_FORMAT,
       version: HISTORY_VERSION,
+      api,
       seed,
       startedAt: new Date().toISOString(),
     });
@@ -164,12 +182,45 @@ export function entriesOf(lines: readonly HistoryLine[]): FileEntry[] {
         known.isAnswered = true;
         if (line.type === 'ok') known.entry = { ...known.entry, returnAt: moment, result: line.result };
         // A read without an answer saw nothing.
-        else if (line.type === 'fail' || known.entry.op.f === 'get') open.delete(line.op);
+        else if (line.type === 'fail' || isRead(known.entry.op)) open.delete(line.op);
         break;
       }
     }
   }
   return [...open.values()]
-    .filter(({ entry, isAnswered }) => isAnswered || entry.op.f !== 'get')
+    .filter(({ entry, isAnswered }) => isAnswered || !isRead(entry.op))
     .map(({ entry }) => entry);
+}
+
+/** Summarizes how many operations of each kind got a definite response, to show what a run really covered. */
+export function describeOperations(lines: readonly HistoryLine[]): string {
+  const completed = entriesOf(lines).filter(({ client, result }) => client !== AUDITOR && result !== null);
+  const kinds = Map.groupBy(completed, ({ op }) => ('isMultipart' in op ? 'multipart' : op.f));
+  const counts = [...kinds].map(([kind, { length }]) => `${kind} ${length}`);
+  return `completed operations: ${counts.toSorted().join(', ')}`;
+}
+
+function isRead({ f }: HistoryOp): boolean {
+  return f === 'get' || f === 'get-version' || f === 'list-versions';
+}
+
+/** Formats an operation as one indented line of a violation report. */
+export function entryText({ client, op, result, invokeAt, returnAt }: FileEntry): string {
+  const argument = 'value' in op ? ` ${op.value}` : 'versionId' in op ? ` ${op.versionId}` : '';
+  const condition =
+    !('condition' in op) || op.condition.kind === 'none'
+      ? ''
+      : ` if ${op.condition.kind}${op.condition.kind === 'tag' ? ` ${op.condition.tag}` : ''}`;
+  const version = result !== null && 'versionId' in result ? ` (${result.versionId})` : '';
+  return (
+    `  line ${invokeAt + 1} to ${returnAt === null ? '?' : returnAt + 1}: ${client} ` +
+    `${op.f}${argument}${condition} -> ${result === null ? 'unknown' : resultText(result)}${version}`
+  );
+}
+
+function resultText(result: HistoryResult): string {
+  if (result.kind === 'value') return result.value ?? 'nothing';
+  if (result.kind === 'versions') return `[${result.versions.map(({ versionId }) => versionId).join(' ')}]`;
+  if (result.kind === 'stored' && result.isCreated !== undefined) return result.isCreated ? 'created' : 'replaced';
+  return result.kind;
 }

@@ -7,12 +7,14 @@ import type { RealNode } from '../support/real-ring.ts';
 import { auditListings, auditReads, auditReplicas } from './audit.ts';
 import { FaultyRing } from './faulty-ring.ts';
 import { checkHistory } from './history-check.ts';
-import { HistoryRecorder } from './history-file.ts';
+import { describeOperations, HistoryRecorder } from './history-file.ts';
 import { Nemesis } from './nemesis.ts';
 import type { ClientDeps } from './register-client.ts';
+import { prepareTarget, type Api } from './target.ts';
 import { Availability, workload } from './workload.ts';
 
 export interface HistoryRunOptions {
+  readonly api: Api;
   readonly seed: number;
   readonly seconds: number;
   readonly nodes: number;
@@ -40,27 +42,32 @@ const WHOLE_MS_MAX = 120_000;
 export async function runHistory(options: HistoryRunOptions): Promise<HistoryRunResult> {
   const random = new SimRandom(`histories ${options.seed}`);
   const faulty = await FaultyRing.create(options.entryPoint);
-  const history = new HistoryRecorder(options.file, options.seed);
+  const history = new HistoryRecorder(options.file, options.seed, options.api);
   const wrong: string[] = [];
   const summary: string[] = [];
   const availability = new Availability();
   const entries = (): readonly RealNode[] => [...faulty.members];
-  const deps: ClientDeps = {
-    history,
-    entries,
-    corrupt: (what) => wrong.push(what),
-    answered: (what, key) => {
-      availability.answered(what, key);
-    },
-  };
   const keys = new Set<string>();
   let isOver = false;
   let isKept = options.isKeptWhenWrong;
   try {
-    await faulty.untilReady(await faulty.add());
+    const first = await faulty.add();
+    await faulty.untilReady(first);
+    const deps: ClientDeps = {
+      // A single node enables versioning at once; a larger ring waits for its caches to expire.
+      target: await prepareTarget(options.api, first.url),
+      history,
+      entries,
+      corrupt: (what) => wrong.push(what),
+      answered: (what, key) => {
+        availability.answered(what, key);
+      },
+    };
     for (let i = 1; i < options.nodes; i++) await faulty.add();
     await faulty.untilWhole(WHOLE_MS_MAX);
-    options.print(`a ring of ${options.nodes} is whole, seed ${options.seed}, ${options.seconds} s`);
+    options.print(
+      `a ring of ${options.nodes} is whole, API ${options.api}, seed ${options.seed}, ${options.seconds} s`,
+    );
 
     const note = (what: string): void => {
       history.fault(what);
@@ -99,6 +106,7 @@ export async function runHistory(options: HistoryRunOptions): Promise<HistoryRun
       `${ok + fail + unknown} operations in ${seconds.toFixed(0)} s ` +
         `(${((ok + fail + unknown) / seconds).toFixed(0)}/s): ${ok} answered, ${fail} refused, ${unknown} unknown`,
       `longest time without an answer for a key: ${(availability.longestMs / 1000).toFixed(1)} s`,
+      describeOperations(history.lines),
       `faults: ${[...nemesis.counts].map(([kind, count]) => `${kind} ${count}`).join(', ') || 'none'}`,
       `${faulty.links.connections} connections between nodes, ${faulty.links.unidentified} of them from an ` +
         'unknown dialer',
@@ -106,8 +114,8 @@ export async function runHistory(options: HistoryRunOptions): Promise<HistoryRun
     try {
       summary.push(`whole ${((await faulty.untilWhole(WHOLE_MS_MAX)) / 1000).toFixed(1)} s after the last fault`);
       await auditReads(entries(), deps, [...keys], random);
-      wrong.push(...(await auditListings(entries(), history.lines)));
-      const { lacking, lost, waitedMs } = await auditReplicas(entries(), history.lines, [...keys], random);
+      wrong.push(...(await auditListings(entries(), deps)));
+      const { lacking, lost, waitedMs } = await auditReplicas(entries(), deps, [...keys], random);
       wrong.push(...lost);
       summary.push(
         lacking === 0

@@ -22,6 +22,7 @@ afterEach(() => {
 
 async function run(seconds: number, entryPoint: string | null, isKeptWhenWrong: boolean): Promise<HistoryRunResult> {
   return await runHistory({
+    api: 's3',
     seed: 5,
     seconds,
     nodes: 5,

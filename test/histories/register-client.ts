@@ -1,5 +1,5 @@
 /**
- * One client of the ring over HTTP: one operation at a time, through a node of its choice, each recorded with what the
+ * One client of the ring over /v1: one operation at a time, through a node of its choice, each recorded with what the
  * answer allows to conclude. Some writes are tried again under one Idempotency-Key after an answer that isn't final, as
  * the command line does it; they are one operation, from the first call to the last answer.
  *
@@ -10,24 +10,36 @@
  * A body is its value's text, repeated up to the wanted length: whoever reads it knows whose it is, and sees when two
  * are mixed.
  */
-import type { OutgoingHttpHeaders } from 'node:http';
 import type { WallMs } from '../../src/domain/instant.ts';
 import { operationKey } from '../../src/domain/operation-key.ts';
+import { NoAnswer } from '../../src/ports/http-client.ts';
 import type { ModelCondition } from '../sim/checkers/object-model.ts';
 import { between, chance, pick, type SimRandom } from '../sim/sim-random.ts';
-import { Agents, requestTo } from '../support/http-or-https.ts';
 import type { HistoryRecorder } from './history-file.ts';
+import { sendRequest, type Target, type V1Target } from './target.ts';
 
 export interface Entry {
   readonly name: string;
+  /** The gateway, as `http://host:port`. */
+  readonly url: string;
   readonly objectUrl: (key: string) => string;
 }
 
+export interface WorkloadClient {
+  /** Runs one random operation on the key. */
+  operate(key: string): Promise<void>;
+  /** Returns whether the read succeeded. */
+  get(key: string, entry: Entry): Promise<boolean>;
+  /** Writes a new unique value. */
+  put(key: string, condition: ModelCondition): Promise<void>;
+}
+
 export interface ClientDeps {
+  readonly target: Target;
   readonly history: HistoryRecorder;
   /** Nodes that a client may ask, those that are down too. */
   readonly entries: () => readonly Entry[];
-  /** What a body held that no put of this run wrote, or that is a mixture. */
+  /** Reports a response that is wrong by itself, such as a body that no put wrote. */
   readonly corrupt: (what: string) => void;
   readonly answered: (what: 'ok' | 'fail' | 'unknown', key: string) => void;
   /**
@@ -62,7 +74,7 @@ const TRIES_MAX = 4;
 
 export function bodyOf(value: string, bytes: number): Buffer {
   const text = `${value}\n`;
-  return Buffer.from(text.repeat(Math.max(1, Math.ceil(bytes / text.length))).slice(0, Math.max(text.length, bytes)));
+  return Buffer.alloc(Math.max(text.length, bytes), text);
 }
 
 /** The value that a body is made of; null: it is no such body. */
@@ -72,9 +84,44 @@ export function valueOf(body: Buffer): string | null {
   return value !== null && body.equals(bodyOf(value, body.length)) ? value : null;
 }
 
+/** Returns a body length in bytes: mostly tiny, sometimes around or above the inline limit. */
+export function drawBodySize(random: SimRandom): number {
+  return chance(random, LARGE_SHARE)
+    ? Math.floor(between(random, INLINE_BYTES_MAX - 500, LARGE_BYTES_MAX))
+    : random.below(300);
+}
+
+/** Returns an idle timeout. One request in ten gives up before the node does. */
+export function drawTimeoutMs(random: SimRandom, { silenceMs = SILENCE_MS }: ClientDeps): number {
+  return chance(random, 0.1) ? IMPATIENT_MS : silenceMs;
+}
+
+export function conditionHeaders(condition: ModelCondition, known: Known | undefined): Record<string, string> {
+  switch (condition.kind) {
+    case 'none':
+      return {};
+    case 'absent':
+      return { 'if-none-match': '*' };
+    case 'present':
+      return { 'if-match': '*' };
+    case 'tag':
+      return { 'if-match': known?.etag ?? '""' };
+  }
+}
+
 /** What any client last saw under a key: conditional writes are based on it. */
 export class KnownVersions {
   readonly #known = new Map<string, Known>();
+  readonly #versionIds = new Map<string, Set<string>>();
+
+  /** Returns the IDs that clients wrote or read, oldest first, including deleted ones. */
+  versionIds(key: string): readonly string[] {
+    return [...(this.#versionIds.get(key) ?? [])];
+  }
+
+  addVersionId(key: string, versionId: string | null): void {
+    if (versionId !== null) this.#versionIds.set(key, (this.#versionIds.get(key) ?? new Set<string>()).add(versionId));
+  }
 
   get(key: string): Known | undefined {
     return this.#known.get(key);
@@ -86,26 +133,22 @@ export class KnownVersions {
   }
 }
 
-export class RegisterClient {
+export class RegisterClient implements WorkloadClient {
   readonly #name: string;
   readonly #deps: ClientDeps;
   readonly #random: SimRandom;
   readonly #known: KnownVersions;
-  readonly #agents = new Agents({ keepAlive: true, maxSockets: 4 });
+  readonly #target: V1Target;
   #puts = 0;
 
-  constructor(name: string, deps: ClientDeps, random: SimRandom, known: KnownVersions) {
+  constructor(name: string, deps: ClientDeps, target: V1Target, random: SimRandom, known: KnownVersions) {
+    this.#target = target;
     this.#name = name;
     this.#deps = deps;
     this.#random = random;
     this.#known = known;
   }
 
-  close(): void {
-    this.#agents.destroy();
-  }
-
-  /** One operation of any kind on the key. */
   async operate(key: string): Promise<void> {
     const draw = this.#random.float();
     if (draw < 0.45) await this.get(key, pick(this.#random, this.#deps.entries()));
@@ -113,7 +156,7 @@ export class RegisterClient {
     else await this.remove(key, this.#condition(key, false));
   }
 
-  async get(key: string, entry: Entry): Promise<'ok' | 'fail'> {
+  async get(key: string, entry: Entry): Promise<boolean> {
     const { history } = this.#deps;
     const op = history.invoke(this.#name, key, { f: 'get' });
     const attempt = await this.#send(entry, key, 'GET', {}, null);
@@ -125,31 +168,25 @@ export class RegisterClient {
           `${this.#name} read ${body.length} bytes under "${key}" through ${entry.name} that nobody wrote: ` +
             `${body.toString('latin1', 0, 60)}...`,
         );
-      history.ok(op, { kind: 'value', value });
+      history.ok(op, { kind: 'value', value, ...(value !== null && { bytes: body.length }) });
       this.#deps.answered('ok', key);
       this.#known.saw(key, value === null || etag === null ? null : { value, etag });
-      return 'ok';
+      return true;
     }
     history.fail(op, reasonOf(attempt));
     this.#deps.answered('fail', key);
-    return 'fail';
+    return false;
   }
 
-  /** A value of its own under the key; true when it is acknowledged. */
-  async put(key: string, condition: ModelCondition): Promise<boolean> {
+  async put(key: string, condition: ModelCondition): Promise<void> {
     const value = `${this.#name}.${this.#puts++}`;
-    const isLarge = chance(this.#random, LARGE_SHARE);
-    const body = bodyOf(
-      value,
-      isLarge ? Math.floor(between(this.#random, INLINE_BYTES_MAX - 500, LARGE_BYTES_MAX)) : this.#random.below(300),
-    );
+    const body = bodyOf(value, drawBodySize(this.#random));
     const op = this.#deps.history.invoke(this.#name, key, { f: 'put', value, condition }, body.length);
     const answer = await this.#write(op, key, 'PUT', condition, body);
-    if (answer === null) return false;
+    if (answer === null) return;
     this.#deps.history.ok(op, { kind: 'stored', isCreated: answer.status === 201 });
     this.#deps.answered('ok', key);
     if (answer.etag !== null) this.#known.saw(key, { value, etag: answer.etag });
-    return true;
   }
 
   async remove(key: string, condition: ModelCondition): Promise<void> {
@@ -169,8 +206,8 @@ export class RegisterClient {
   ): Promise<Answer | null> {
     const { history, entries, answered } = this.#deps;
     const isRetried = chance(this.#random, 0.5);
-    const headers: OutgoingHttpHeaders = {
-      ...this.#conditionHeaders(key, condition),
+    const headers = {
+      ...conditionHeaders(condition, this.#known.get(key)),
       ...(isRetried && { 'idempotency-key': operationKey(Date.now() as WallMs, this.#random) }),
     };
     let isUnknown = false;
@@ -213,78 +250,21 @@ export class RegisterClient {
     return { kind: 'none' };
   }
 
-  #conditionHeaders(key: string, condition: ModelCondition): OutgoingHttpHeaders {
-    switch (condition.kind) {
-      case 'none':
-        return {};
-      case 'absent':
-        return { 'if-none-match': '*' };
-      case 'present':
-        return { 'if-match': '*' };
-      case 'tag':
-        return { 'if-match': this.#known.get(key)?.etag ?? '""' };
-    }
-  }
-
-  #send(
+  async #send(
     entry: Entry,
     key: string,
-    method: string,
-    headers: OutgoingHttpHeaders,
+    method: 'GET' | 'PUT' | 'DELETE',
+    headers: Readonly<Record<string, string>>,
     body: Buffer | null,
   ): Promise<Attempt> {
-    const silenceMs = chance(this.#random, 0.1) ? IMPATIENT_MS : (this.#deps.silenceMs ?? SILENCE_MS);
-    return new Promise((resolve) => {
-      let isConnected = false;
-      const url = entry.objectUrl(key);
-      const call = requestTo(url, {
-        method,
-        agent: this.#agents.of(url),
-        headers: body === null ? headers : { ...headers, 'content-length': body.length },
-      });
-      const failed = (error: Error): void => {
-        resolve({ kind: isConnected ? 'broken' : 'not-sent', why: error.message });
-      };
-      call.setTimeout(silenceMs, () => {
-        call.destroy(new Error(`silent for ${silenceMs} ms`));
-      });
-      call.once('socket', (socket) => {
-        if (!socket.connecting) {
-          isConnected = true;
-          return;
-        }
-        // The request's own time-out begins only once it is connected, and a machine that is gone never refuses.
-        const connecting = setTimeout(() => {
-          call.destroy(new Error(`no connection in ${silenceMs} ms`));
-        }, silenceMs);
-        socket.once('close', () => {
-          clearTimeout(connecting);
-        });
-        socket.once('connect', () => {
-          clearTimeout(connecting);
-          isConnected = true;
-        });
-      });
-      call.on('error', failed);
-      call.once('response', (response) => {
-        const pieces: Buffer[] = [];
-        response.on('data', (piece: Buffer) => pieces.push(piece));
-        response.on('error', failed);
-        response.once('end', () => {
-          if (response.complete)
-            resolve({
-              kind: 'answer',
-              answer: {
-                status: response.statusCode ?? 0,
-                etag: response.headers.etag ?? null,
-                body: Buffer.concat(pieces),
-              },
-            });
-          else failed(new Error('the answer broke off'));
-        });
-      });
-      call.end(body ?? undefined);
-    });
+    const request = { method, url: entry.objectUrl(key), headers: { ...this.#target.authHeaders, ...headers }, body };
+    try {
+      const response = await sendRequest(request, drawTimeoutMs(this.#random, this.#deps));
+      return { kind: 'answer', answer: { ...response, etag: response.headers.get('etag') ?? null } };
+    } catch (error) {
+      if (!(error instanceof NoAnswer)) throw error;
+      return { kind: error.mayHaveArrived ? 'broken' : 'not-sent', why: error.message };
+    }
   }
 }
 

@@ -6,7 +6,8 @@
  * in the gets and in the listings of every node.
  */
 import type { SimRandom } from '../sim/sim-random.ts';
-import { KnownVersions, RegisterClient, type ClientDeps } from './register-client.ts';
+import { KnownVersions, RegisterClient, type ClientDeps, type WorkloadClient } from './register-client.ts';
+import { VersionedClient } from './versioned-client.ts';
 
 const SLOTS = 12;
 const OPERATIONS_PER_KEY = 150;
@@ -32,6 +33,13 @@ export class Availability {
   }
 }
 
+export function createClient(name: string, deps: ClientDeps, random: SimRandom, known: KnownVersions): WorkloadClient {
+  const { target } = deps;
+  return target.api === 's3'
+    ? new VersionedClient(name, deps, target, random, known)
+    : new RegisterClient(name, deps, target, random, known);
+}
+
 /** Runs clients until `isOver`; every key that they touch begins with `prefix` and is added to `keys`. */
 export async function workload(
   clients: number,
@@ -54,22 +62,20 @@ export async function workload(
   };
   const client = async (name: string): Promise<void> => {
     const own = random.fork(name);
-    const one = new RegisterClient(name, deps, own, known);
+    const one = createClient(name, deps, own, known);
     while (!isOver()) {
       await pause(own.float() * thinkMsMax);
       await one.operate(keyOf(own.below(SLOTS)));
     }
-    one.close();
   };
   const setClient = async (): Promise<void> => {
-    const one = new RegisterClient('set', deps, random.fork('set'), known);
+    const one = createClient('set', deps, random.fork('set'), known);
     for (let i = 0; !isOver(); i++) {
       const key = `${prefix}set/${String(i).padStart(5, '0')}`;
       keys.add(key);
       await one.put(key, { kind: 'absent' });
       await pause(setPauseMs);
     }
-    one.close();
   };
   await Promise.all([setClient(), ...Array.from({ length: clients }, (_, i) => client(`c${i}`))]);
 }

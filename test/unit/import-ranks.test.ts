@@ -74,9 +74,10 @@ const MAY_IMPORT: ReadonlyMap<string, readonly string[]> = new Map(
 );
 
 /** Where each outside package may be imported. A package that isn't listed may be imported nowhere. */
-const PACKAGE_HOME: ReadonlyMap<string, string> = new Map([
+const PACKAGE_HOME: ReadonlyMap<string, string | readonly string[]> = new Map<string, string | readonly string[]>([
   ['express', 'gateway'],
-  ['sax', 'gateway'],
+  ['sax', ['gateway', 'canary']],
+  ['aws4', 'canary'],
   ['busboy', 'gateway'],
   ['@node-rs/crc32', 'encoding'],
   ['prom-client', 'metrics'],
@@ -141,9 +142,9 @@ function violation({ file, specifier }: Import): string | null {
     if (file === 'sim/main.ts' && specifier === 'node:fs') return null;
     return `${file}: ${specifier} only in runtime`;
   }
-  const home = PACKAGE_HOME.get(packageOf(specifier));
-  if (home === from) return null;
-  return `${file}: ${specifier} ${home === undefined ? 'is no runtime dependency' : `only in ${home}`}`;
+  const homes = [PACKAGE_HOME.get(packageOf(specifier)) ?? []].flat();
+  if (homes.includes(from)) return null;
+  return `${file}: ${specifier} ${homes.length === 0 ? 'is no runtime dependency' : `only in ${homes.join(', ')}`}`;
 }
 
 /** Every module a source text names: import, import type, export from, import(). */
