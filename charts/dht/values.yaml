@@ -401,11 +401,15 @@ canary:
   enabled: false
   # -- Gateways that it uses in turn; the client Service when empty.
   urls: []
+  # -- The API that it checks: s3, v1, or auto (S3; falls back to /v1 with a warning if the bucket cannot be set up).
+  api: auto
+  # -- Its versioned S3 bucket, created if missing.
+  bucket: dht-canary
   # -- Objects in its set.
   objects: 64
-  # -- Turns a second, each a request; two of five are writes, which save its memory first.
+  # -- Turns per second; two of five are writes or version audits, the rest are reads.
   rate: 5
-  # -- Bytes of its largest object.
+  # -- Maximum object size in bytes. Over S3, one object is sometimes 5 MiB larger, to have two parts.
   sizeMaxBytes: 262144
   # -- Seconds until an outcome counts as unknown.
   timeoutSeconds: 10
@@ -414,7 +418,7 @@ canary:
   tokenSecret:
     # -- Secret with a token of its own; empty: it uses the gateway's first one.
     name: ""
-    # -- The entry with the token.
+    # -- The entry with the credential: NAME:TOKEN or KEY:SECRET. A bare token works too, but cannot sign requests.
     key: token
   # -- Secret whose entry `ca.crt` is the authority of the gateway's certificate, when the system doesn't know it.
   caSecret: ""

@@ -2,7 +2,7 @@
 import type { Counter, Gauge, Histogram, Meter } from '../ports/meter.ts';
 import type { Findings } from './canary-state.ts';
 
-export const OPERATIONS = ['put', 'get', 'delete'] as const;
+export const OPERATIONS = ['put', 'get', 'delete', 'list'] as const;
 export type Operation = (typeof OPERATIONS)[number];
 /** ok: answered, a 404 too. conflict: its condition didn't hold. unknown: a write that may have been applied. */
 export const RESULTS = ['ok', 'conflict', 'unavailable', 'unknown', 'error'] as const;
@@ -33,6 +33,8 @@ export interface CanaryGauges {
   /** Objects that should exist. */
   readonly objects: number;
   readonly doubtful: number;
+  /** 1 or 0. */
+  readonly usesS3: number;
   readonly unknownWrites: number;
   /** Seconds since 1970. */
   readonly oldestVerified: number;
@@ -86,6 +88,13 @@ export class CanaryMetrics {
       [meter.gauge({ name: 'dht_canary_objects', help: 'Objects of the canary that should exist now.' }), 'objects'],
       [
         meter.gauge({
+          name: 'dht_canary_s3_enabled',
+          help: '1 if the canary uses the S3 API; 0 if it uses /v1 or is starting.',
+        }),
+        'usesS3',
+      ],
+      [
+        meter.gauge({
           name: 'dht_canary_doubtful_objects',
           help: 'Objects whose last answers were wrong and are being read again.',
         }),
@@ -112,7 +121,7 @@ export class CanaryMetrics {
   operation(op: Operation, result: Result, durationMs: number): void {
     this.#operations.add(1, { op, result });
     this.#durations.observe(durationMs / 1000, { op });
-    if (op !== 'get' && result === 'ok') this.#acknowledged.add(1);
+    if ((op === 'put' || op === 'delete') && result === 'ok') this.#acknowledged.add(1);
   }
 
   skipped(): void {

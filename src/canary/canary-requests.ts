@@ -1,5 +1,5 @@
 /**
- * The requests of the canary, each sent once to a gateway taken at random: a retry would hide what it is there to see.
+ * The /v1 requests of the canary, each sent once to a gateway taken at random: a retry would hide what it is there to see.
  * What an answer means for the object is decided here. Whatever might have been applied is unknown: a time-out, a
  * broken connection, an answer that doesn't say. A refused connection and a node's own "not-applied" changed nothing.
  *
@@ -12,15 +12,16 @@ import type { Clock } from '../ports/clock.ts';
 import { NoAnswer, type HttpClient, type HttpRequest, type HttpResponse } from '../ports/http-client.ts';
 import type { Random } from '../ports/random.ts';
 
+/** `versionId`: of the S3 object version or delete marker; null over /v1. */
 export type ReadAnswer =
-  | { readonly kind: 'body'; readonly body: Buffer; readonly etag: string }
-  | { readonly kind: 'absent' }
+  | { readonly kind: 'body'; readonly body: Buffer; readonly etag: string; readonly versionId: string | null }
+  | { readonly kind: 'absent'; readonly versionId: string | null }
   | { readonly kind: 'unavailable'; readonly reason: string }
   | { readonly kind: 'error'; readonly reason: string };
 
 export type WriteAnswer =
   /** `etag` null: of a delete, or an answer that doesn't name it. */
-  | { readonly kind: 'ok'; readonly etag: string | null }
+  | { readonly kind: 'ok'; readonly etag: string | null; readonly versionId: string | null }
   /** A condition didn't hold: not applied. */
   | { readonly kind: 'conflict' }
   /** unavailable, error: certainly not applied. */
@@ -65,8 +66,9 @@ export class CanaryRequests {
       return { kind: 'unavailable', reason: textOf(error) };
     }
     const { status, headers, body } = answer;
-    if (status === 200 && headers.has(VERSION_HEADER)) return { kind: 'body', body, etag: headers.get('etag') ?? '' };
-    if (parseProblem(body)?.code === 'DHT_ERR_NOT_FOUND') return { kind: 'absent' };
+    if (status === 200 && headers.has(VERSION_HEADER))
+      return { kind: 'body', body, etag: headers.get('etag') ?? '', versionId: null };
+    if (parseProblem(body)?.code === 'DHT_ERR_NOT_FOUND') return { kind: 'absent', versionId: null };
     return { kind: status >= 500 ? 'unavailable' : 'error', reason: reasonOf(answer) };
   }
 
@@ -135,7 +137,7 @@ export class CanaryRequests {
   }
 }
 
-function headersOf(condition: Condition): Readonly<Record<string, string>> {
+export function headersOf(condition: Condition): Readonly<Record<string, string>> {
   switch (condition.kind) {
     case 'etag':
       return { 'if-match': condition.etag };
@@ -150,7 +152,7 @@ function writeAnswer(method: 'PUT' | 'DELETE', answer: HttpResponse): WriteAnswe
   const { status, headers, body } = answer;
   const isDone =
     method === 'DELETE' ? status === 204 : (status === 200 || status === 201) && headers.has(VERSION_HEADER);
-  if (isDone) return { kind: 'ok', etag: headers.get('etag') ?? null };
+  if (isDone) return { kind: 'ok', etag: headers.get('etag') ?? null, versionId: null };
   const problem = parseProblem(body);
   if (problem?.code === 'DHT_ERR_PRECONDITION_FAILED') return { kind: 'conflict' };
   const reason = reasonOf(answer);

@@ -1,10 +1,10 @@
 /**
- * The durability canary: stores, reads back, deletes and verifies a bounded set of objects all the time, and counts
- * what must never be. One request an object at a time; a fixed number of turns a second, each one request (a write is
- * two: its memory is saved first), at most INFLIGHT_MAX under way, further turns are left out and counted.
+ * The durability canary: continuously writes, reads, deletes and verifies a bounded set of objects, and counts
+ * violations. It takes a fixed number of turns per second, with at most one in flight per object and INFLIGHT_MAX in
+ * total. A turn is a read, a write (preceded by a save of the state) or, over S3, an audit of an object's versions.
  *
- * Reading goes to the object that waits longest for it; an object in doubt goes first. What answers mean is in
- * expectation.ts, what is remembered over a restart in canary-state.ts.
+ * Reads go to an object in doubt first, then to the least recently read one. See expectation.ts for how responses are
+ * judged, version-auditor.ts for noncurrent versions, and canary-state.ts for what survives a restart.
  */
 import { elapsedMs } from '../domain/instant.ts';
 import type { Clock, Timer } from '../ports/clock.ts';
@@ -12,8 +12,17 @@ import type { HttpClient } from '../ports/http-client.ts';
 import type { Meter } from '../ports/meter.ts';
 import type { Random } from '../ports/random.ts';
 import { CanaryMetrics, type Operation, type Result } from './canary-metrics.ts';
-import { CanaryRequests, type Condition, type RequestOptions, type WriteAnswer } from './canary-requests.ts';
-import { NEW_SLOT, NO_FINDINGS, stateName, type CanaryState, type Findings } from './canary-state.ts';
+import { CanaryRequests, type Condition, type WriteAnswer } from './canary-requests.ts';
+import {
+  NEW_SLOT,
+  NO_FINDINGS,
+  NO_VERSIONS,
+  slotIndexOf,
+  stateName,
+  type CanaryState,
+  type Findings,
+  type VersionHistory,
+} from './canary-state.ts';
 import {
   ABSENT,
   NOTHING_KNOWN,
@@ -27,9 +36,16 @@ import {
   type Expectation,
 } from './expectation.ts';
 import { digestHeader, payload, sizeOf, versionIn } from './payload.ts';
+import { PART_BYTES_MIN } from './s3-client.ts';
+import { S3Requests, type S3RequestOptions } from './s3-requests.ts';
 import { StateKeeper, type Saved } from './state-keeper.ts';
+import { addVersion, VersionAuditor } from './version-auditor.ts';
 
-export interface CanaryOptions extends RequestOptions {
+/** auto: S3, or /v1 if the gateway refuses to set up the bucket. */
+export const CANARY_APIS = ['auto', 's3', 'v1'] as const;
+
+export interface CanaryOptions extends S3RequestOptions {
+  readonly api: (typeof CANARY_APIS)[number];
   /** All names begin with it. */
   readonly prefix: string;
   /** Lower-case hex: what the bytes follow from. */
@@ -37,7 +53,7 @@ export interface CanaryOptions extends RequestOptions {
   readonly objects: number;
   /** Turns a second. */
   readonly rate: number;
-  /** Bytes of the largest object. */
+  /** Bytes of the largest object, not counting the first part of a two-part upload. */
   readonly sizeMax: number;
 }
 
@@ -61,11 +77,20 @@ const RUN_BYTES = 8;
 const WRITES_IN_100 = 40;
 /** Of 100 writes of an object that is there. */
 const DELETES_IN_100 = 20;
+/** An S3 object is not written again until it has been audited, which bounds its versions. */
+const WRITES_PER_AUDIT = 3;
+/** Every Nth version of an S3 object is a multipart upload. */
+const MULTIPART_INTERVAL = 4;
+/** Every Nth version of the first object has two parts. Only that object is affected, because a part takes 5 MiB. */
+const TWO_PART_INTERVAL = 2 * MULTIPART_INTERVAL;
+const GC_INTERVAL_MS = 300_000;
 
 interface Slot {
   readonly index: number;
   generation: number;
   expectation: Expectation;
+  history: VersionHistory;
+  writesSinceAudit: number;
   /** Of what is settled; null: of absence. */
   etag: string | null;
   /** Whether what is settled was so at the last look: else it is read before it is written. */
@@ -88,6 +113,11 @@ export class Canary {
   readonly #run: string;
   readonly #startedAt: number;
   readonly #ended = Promise.withResolvers<'stopped' | 'superseded'>();
+  /** Null over /v1. */
+  #s3: { readonly requests: S3Requests; readonly auditor: VersionAuditor } | null = null;
+  /** As loaded. The slots of the API that is not in use are saved unchanged. */
+  #loaded: CanaryState | null = null;
+  #nextGcAtMs = 0;
   #seed: string;
   #findings: Findings = NO_FINDINGS;
   #slots: readonly Slot[] = [];
@@ -105,6 +135,7 @@ export class Canary {
     this.#keeper = new StateKeeper(this.#requests, stateName(options.prefix), this.#run, () => this.#state());
     this.#metrics = new CanaryMetrics(deps.meter, () => ({
       objects: this.#slots.filter(({ expectation: { settled } }) => settled !== null && settled !== ABSENT).length,
+      usesS3: Number(this.#s3 !== null),
       doubtful: this.#slots.filter(({ expectation }) => expectation.doubt !== null).length,
       unknownWrites: this.#slots.reduce((sum, { expectation }) => sum + expectation.pending.length, 0),
       oldestVerified: this.#slots.reduce(
@@ -134,14 +165,20 @@ export class Canary {
   async #load(): Promise<void> {
     const loaded = await this.#keeper.load();
     if (loaded.kind === 'unavailable') return this.#loadLater(loaded.reason);
-    const { prefix, objects, seed } = this.#options;
+    const failure = await this.#selectApi();
+    if (failure !== null) return this.#loadLater(failure);
+    const { prefix, objects, seed, bucket } = this.#options;
     const kept = loaded.kind === 'found' ? loaded.state : null;
     this.#seed = kept?.seed ?? seed;
     this.#findings = kept?.findings ?? NO_FINDINGS;
-    const count = Math.max(objects, kept?.slots.length ?? 0);
+    this.#loaded = kept;
+    const s3Slots = kept?.s3?.bucket === bucket ? kept.s3.slots : [];
+    const slots = this.#s3 === null ? (kept?.slots ?? []) : s3Slots;
+    const count = Math.max(objects, slots.length);
     this.#slots = Array.from({ length: count }, (_, index) => ({
-      ...(kept?.slots[index] ?? NEW_SLOT),
+      ...(slots[index] ?? NEW_SLOT),
       index,
+      writesSinceAudit: WRITES_PER_AUDIT,
       etag: null,
       isFresh: false,
       isBusy: false,
@@ -155,8 +192,34 @@ export class Canary {
     for (const [finding, found] of Object.entries(this.#findings) as [keyof Findings, number][])
       this.#metrics.found(finding, found);
     if (loaded.kind === 'unreadable') this.#found('corrupt', 1, stateName(prefix));
-    this.#deps.note(`${kept === null ? 'begins' : 'goes on'} with ${count} objects below ${prefix}`);
+    const signing = this.#s3?.requests.isSigned === false ? ', unsigned because the token has no name' : '';
+    const where = this.#s3 === null ? 'over /v1' : `in S3 bucket ${bucket}${signing}`;
+    this.#deps.note(`${slots.length === 0 ? 'starts' : 'resumes'} with ${count} objects under ${prefix} ${where}`);
     this.#turn();
+  }
+
+  /** Sets up the bucket if S3 is wanted. Returns null when done, or the reason to retry. */
+  async #selectApi(): Promise<string | null> {
+    const { api, bucket } = this.#options;
+    this.#s3 = null;
+    if (api === 'v1') return null;
+    const requests = new S3Requests({ ...this.#deps, random: this.#deps.random.fork('s3') }, this.#options);
+    const result = await requests.client.ensureVersionedBucket();
+    if (result.kind !== 'ok') {
+      const reason = `cannot set up versioned bucket ${bucket} (${result.reason})`;
+      if (api === 's3' || result.kind !== 'rejected' || result.code === 'RequestTimeTooSkewed') return reason;
+      this.#deps.note(`WARNING: ${reason}; falling back to /v1, so S3 is not checked`);
+      return null;
+    }
+    const auditor = new VersionAuditor({
+      requests,
+      decode: (key, body) => versionIn(body, this.#seed, key),
+      report: (finding, what) => this.#found(finding, 1, what),
+      save: async () => (await this.#save()) === 'ok' && !this.#isStopping,
+      timed: (op, send, toResult) => this.#timed(op, send, toResult),
+    });
+    this.#s3 = { requests, auditor };
+    return null;
   }
 
   #loadLater(reason: string): void {
@@ -172,15 +235,41 @@ export class Canary {
       this.#metrics.skipped();
       return;
     }
+    if (this.#s3 !== null && this.#deps.clock.monotonicNow() >= this.#nextGcAtMs)
+      this.#track(this.#collectGarbage(this.#s3.auditor));
     const step = this.#nextStep();
     if (step === null) return;
-    step.slot.isBusy = true;
+    const { kind, slot } = step;
+    slot.isBusy = true;
+    this.#track(
+      (kind === 'read' ? this.#read(slot) : this.#writeOrAudit(slot)).then(() => {
+        slot.isBusy = false;
+      }),
+    );
+  }
+
+  #track(work: Promise<void>): void {
     this.#inflight += 1;
-    void (step.kind === 'read' ? this.#read(step.slot) : this.#write(step.slot)).then(() => {
-      step.slot.isBusy = false;
+    void work.then(() => {
       this.#inflight -= 1;
       if (this.#isStopping && this.#inflight === 0) this.#ended.resolve('stopped');
     });
+  }
+
+  async #collectGarbage(auditor: VersionAuditor): Promise<void> {
+    const { prefix } = this.#options;
+    this.#nextGcAtMs = Infinity;
+    await auditor.collectGarbage(prefix, (key) => {
+      const slot = this.#slots[slotIndexOf(key, prefix) ?? -1];
+      if (slot === undefined || slot.isBusy) return 'ignore';
+      return key === this.#name(slot) ? 'current' : 'retired';
+    });
+    this.#nextGcAtMs = this.#deps.clock.monotonicNow() + GC_INTERVAL_MS;
+  }
+
+  async #writeOrAudit(slot: Slot): Promise<void> {
+    if (this.#s3 === null || slot.writesSinceAudit < WRITES_PER_AUDIT) await this.#write(slot);
+    else if (await this.#s3.auditor.audit(this.#name(slot), slot)) slot.writesSinceAudit = 0;
   }
 
   #nextStep(): { readonly kind: 'read' | 'write'; readonly slot: Slot } | null {
@@ -207,7 +296,7 @@ export class Canary {
     const name = this.#name(slot);
     const answer = await this.#timed(
       'get',
-      () => this.#requests.read(name),
+      () => (this.#s3?.requests ?? this.#requests).read(name),
       ({ kind }) => (kind === 'body' || kind === 'absent' ? 'ok' : kind),
     );
     const now = clock.monotonicNow();
@@ -237,8 +326,11 @@ export class Canary {
       case 'resurrected':
       case 'unexpected':
         this.#found(verdict.kind, 1, name);
+        // The audit must not count the same loss again.
+        slot.history = NO_VERSIONS;
         break;
     }
+    slot.history = addVersion(slot.history, answer.versionId, seen);
     slot.verifiedAt = clock.wallNow() / 1000;
     if (expectation.pending.length >= PENDING_MAX) await this.#takeAnotherName(slot, name);
   }
@@ -255,17 +347,15 @@ export class Canary {
       slot.expectation = refused(slot.expectation, write);
       return;
     }
+    slot.writesSinceAudit += 1;
     const answer = isDelete
-      ? await this.#timed('delete', () => this.#requests.remove(name, condition), resultOf)
-      : await this.#timed(
-          'put',
-          () => this.#requests.store(name, ...this.#body(name, write.result), condition),
-          resultOf,
-        );
+      ? await this.#timed('delete', () => (this.#s3?.requests ?? this.#requests).remove(name, condition), resultOf)
+      : await this.#timed('put', () => this.#put(slot, write.result, condition), resultOf);
     switch (answer.kind) {
       case 'ok':
         slot.expectation = acknowledged(slot.expectation, write);
         slot.etag = isDelete ? null : answer.etag;
+        slot.history = addVersion(slot.history, answer.versionId, write.result);
         return;
       case 'unknown':
         slot.isFresh = false;
@@ -281,10 +371,13 @@ export class Canary {
     }
   }
 
-  #body(object: string, version: number): readonly [body: Buffer, digest: string] {
-    const name = { seed: this.#seed, object, version };
-    const body = payload(name, sizeOf(name, this.#options.sizeMax));
-    return [body, digestHeader(body)];
+  #put(slot: Slot, version: number, condition: Condition): Promise<WriteAnswer> {
+    const name = { seed: this.#seed, object: this.#name(slot), version };
+    const hasTwoParts = this.#s3 !== null && slot.index === 0 && version % TWO_PART_INTERVAL === 0;
+    const body = payload(name, sizeOf(name, this.#options.sizeMax) + (hasTwoParts ? PART_BYTES_MIN : 0));
+    return this.#s3 === null
+      ? this.#requests.store(name.object, body, digestHeader(body), condition)
+      : this.#s3.requests.put(name.object, body, condition, version % MULTIPART_INTERVAL === 0);
   }
 
   /**
@@ -292,14 +385,17 @@ export class Canary {
    * goes only once the new name is kept: a canary that goes on from here would miss it.
    */
   async #takeAnotherName(slot: Slot, old: string): Promise<void> {
-    const { generation, expectation, etag } = slot;
+    const { generation, expectation, history, etag } = slot;
     slot.generation += 1;
     slot.expectation = NOTHING_KNOWN;
+    slot.history = NO_VERSIONS;
     slot.isFresh = false;
     if ((await this.#save()) !== 'ok') {
       slot.generation = generation;
       slot.expectation = expectation;
-    } else if (etag !== null) {
+      slot.history = history;
+    } else if (etag !== null && this.#s3 === null) {
+      // Over S3, garbage collection deletes the old key.
       await this.#timed('delete', () => this.#requests.remove(old, { kind: 'etag', etag }), resultOf);
     }
   }
@@ -327,11 +423,13 @@ export class Canary {
   }
 
   #state(): CanaryState {
+    const slots = this.#slots.map(({ generation, expectation, history }) => ({ generation, expectation, history }));
     return {
       seed: this.#seed,
       run: this.#run,
       findings: this.#findings,
-      slots: this.#slots.map(({ generation, expectation }) => ({ generation, expectation })),
+      slots: this.#s3 === null ? slots : (this.#loaded?.slots ?? []),
+      s3: this.#s3 === null ? (this.#loaded?.s3 ?? null) : { bucket: this.#options.bucket, slots },
     };
   }
 

@@ -1,10 +1,34 @@
 /** Removes a canary's set: all names below its prefix, the memory first, so that a canary that still runs ends. */
 import type { CanaryRequests } from './canary-requests.ts';
-import { stateName } from './canary-state.ts';
+import { slotIndexOf, stateName } from './canary-state.ts';
+import type { S3Client } from './s3-client.ts';
 
 export type CleanUp =
   | { readonly kind: 'clean'; readonly removed: number }
   | { readonly kind: 'incomplete'; readonly removed: number; readonly reason: string };
+
+/** Deletes the canary's versions and multipart uploads in its bucket. The bucket stays: other canaries may share it. */
+export async function cleanUpBucket(client: S3Client, prefix: string): Promise<CleanUp> {
+  const isOwn = ({ key }: { readonly key: string }): boolean => slotIndexOf(key, prefix) !== null;
+  let removed = 0;
+  const listing = await client.listVersions(prefix);
+  if (listing.kind !== 'ok')
+    return listing.code === 'NoSuchBucket'
+      ? { kind: 'clean', removed }
+      : { kind: 'incomplete', removed, reason: listing.reason };
+  for (const { key, versionId } of listing.versions.filter(isOwn).toReversed()) {
+    const result = await client.deleteVersion(key, versionId);
+    if (result.kind !== 'ok') return { kind: 'incomplete', removed, reason: result.reason };
+    removed += 1;
+  }
+  const incomplete = await client.listUploads(prefix);
+  if (incomplete.kind !== 'ok') return { kind: 'incomplete', removed, reason: incomplete.reason };
+  for (const { key, uploadId } of incomplete.uploads.filter(isOwn)) {
+    const result = await client.abortUpload(key, uploadId);
+    if (result.kind !== 'ok') return { kind: 'incomplete', removed, reason: result.reason };
+  }
+  return { kind: 'clean', removed };
+}
 
 export async function cleanUp(requests: CanaryRequests, prefix: string): Promise<CleanUp> {
   let removed = 0;

@@ -1,22 +1,23 @@
 /** dht canary: stores, reads back and verifies objects until it is told to stop, and publishes what it finds. */
 import { hash } from 'node:crypto';
 import { CanaryRequests, type RequestOptions } from '../canary/canary-requests.ts';
-import { Canary, type CanaryOptions } from '../canary/canary.ts';
-import { cleanUp } from '../canary/clean-up.ts';
+import { Canary, CANARY_APIS, type CanaryOptions } from '../canary/canary.ts';
+import { cleanUp, cleanUpBucket } from '../canary/clean-up.ts';
+import { S3Requests } from '../canary/s3-requests.ts';
 import type { CommandContext, CommandFlags } from './command-context.ts';
 import { gatewayToken, gatewayUrls } from './connection-settings.ts';
 import { CommandFailure, EXIT, messageOf, usageFailure, type ExitCode } from './exit-code.ts';
 import { printable } from './progress-bar.ts';
 
 export const CANARY_FLAGS: CommandFlags = {
-  values: ['listen', 'port', 'objects', 'rate', 'size-max', 'prefix', 'seed', 'timeout'],
+  values: ['api', 'bucket', 'listen', 'port', 'objects', 'rate', 'size-max', 'prefix', 'seed', 'timeout'],
   switches: ['clean'],
 };
 
 const PORT_DEFAULT = 9465;
 const PORT_MAX = 65_535;
 const OBJECTS_DEFAULT = 64;
-/** Each costs some 30 bytes of what is saved before a write. */
+/** Each costs up to 150 bytes of what is saved before a write. */
 const OBJECTS_MAX = 10_000;
 /** Turns a second. */
 const RATE_DEFAULT = 5;
@@ -70,15 +71,19 @@ export async function canary(context: CommandContext): Promise<ExitCode> {
 }
 
 async function clean({ args, deps }: CommandContext, options: CanaryOptions): Promise<ExitCode> {
-  const outcome = await cleanUp(
-    new CanaryRequests({ ...deps, random: deps.random.fork('clean') }, options),
-    options.prefix,
-  );
-  if (outcome.kind === 'incomplete')
-    throw new CommandFailure(EXIT.UNKNOWN, `${outcome.removed} objects removed, then: ${outcome.reason}`);
-  deps.terminal.print(
-    args.isJson ? `${JSON.stringify({ removed: outcome.removed })}\n` : `${outcome.removed} objects removed\n`,
-  );
+  const requestDeps = { ...deps, random: deps.random.fork('clean') };
+  // The state goes first, which stops a canary that is still running.
+  const steps = [() => cleanUp(new CanaryRequests(requestDeps, options), options.prefix)];
+  if (options.api !== 'v1')
+    steps.push(() => cleanUpBucket(new S3Requests(requestDeps, options).client, options.prefix));
+  let removed = 0;
+  for (const step of steps) {
+    const outcome = await step();
+    removed += outcome.removed;
+    if (outcome.kind === 'incomplete')
+      throw new CommandFailure(EXIT.UNKNOWN, `${removed} objects removed, then: ${outcome.reason}`);
+  }
+  deps.terminal.print(args.isJson ? `${JSON.stringify({ removed })}\n` : `${removed} objects removed\n`);
   return EXIT.OK;
 }
 
@@ -89,6 +94,13 @@ async function canaryOptions(context: CommandContext): Promise<CanaryOptions> {
   const prefix = args.value('prefix') ?? 'canary/';
   if (!/^[\w.-]{1,64}(?:\/[\w.-]{1,64}){0,3}\/$/.test(prefix) || /(?:^|\/)\.{1,2}\//.test(prefix))
     throw usageFailure(`--prefix is "${prefix}": allowed are letters, digits, dots and dashes with a slash at the end`);
+  const api = CANARY_APIS.find((name) => name === (args.value('api') ?? 'auto'));
+  if (api === undefined) throw usageFailure(`--api must be one of ${CANARY_APIS.join(', ')}`);
+  const bucket = args.value('bucket') ?? 'dht-canary';
+  if (!/^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$/.test(bucket)) throw usageFailure(`Invalid bucket name "${bucket}"`);
+  // The state is rewritten before every write, and would pile up versions.
+  if (api !== 'v1' && prefix.startsWith(`${bucket}/`))
+    throw usageFailure(`--prefix must not start with "${bucket}/": the state cannot be in the versioned bucket`);
   const requests: RequestOptions = {
     gateways: gatewayUrls(context),
     token: await gatewayToken(context),
@@ -96,6 +108,8 @@ async function canaryOptions(context: CommandContext): Promise<CanaryOptions> {
   };
   return {
     ...requests,
+    api,
+    bucket,
     prefix,
     seed: hash('sha256', args.value('seed') ?? prefix, 'hex').slice(0, SEED_DIGITS),
     objects: args.integer('objects', OBJECTS_DEFAULT, 1, OBJECTS_MAX),

@@ -51,6 +51,8 @@ Ring
 Watching
   dht canary                     store, read back and verify objects all the time; publish what is lost or wrong
       --url URL...               gateways, in turn; repeat the flag
+      --api auto|s3|v1           auto: S3, or /v1 if the bucket cannot be set up
+      --bucket dht-canary        versioned bucket; created if it is missing
       --listen localhost --port 9465   where /metrics and /livez are served
       --objects 64 --rate 5 --size-max 262144   how many, turns a second, bytes of the largest
       --prefix canary/ --seed TEXT   names, and what their bytes follow from

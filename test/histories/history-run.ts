@@ -38,6 +38,10 @@ export interface HistoryRunResult {
 
 const PROGRESS_MS = 5_000;
 const WHOLE_MS_MAX = 120_000;
+const S3_IDLE_TIMEOUT_MS = 5_000;
+/** Operations before the first fault, so that faults hit keys that already have versions. */
+const WARM_UP_OPERATIONS = 200;
+const WARM_UP_MS_MAX = 60_000;
 
 export async function runHistory(options: HistoryRunOptions): Promise<HistoryRunResult> {
   const random = new SimRandom(`histories ${options.seed}`);
@@ -56,6 +60,8 @@ export async function runHistory(options: HistoryRunOptions): Promise<HistoryRun
     const deps: ClientDeps = {
       // A single node enables versioning at once; a larger ring waits for its caches to expire.
       target: await prepareTarget(options.api, first.url),
+      // Versioned operations take several round trips. With the default, clients would sit out most faults.
+      ...(options.api === 's3' && { silenceMs: S3_IDLE_TIMEOUT_MS }),
       history,
       entries,
       corrupt: (what) => wrong.push(what),
@@ -79,7 +85,11 @@ export async function runHistory(options: HistoryRunOptions): Promise<HistoryRun
       { membersMin: options.nodes - 1, membersMax: options.nodes + 2 },
       note,
     );
+    const beganAt = performance.now();
     const work = workload(options.clients, deps, random, keys, () => isOver);
+    const warmUpEndsAt = performance.now() + WARM_UP_MS_MAX;
+    while (availability.counts.ok < WARM_UP_OPERATIONS && performance.now() < warmUpEndsAt)
+      await Promise.race([pause(100), work]);
     const progress = setInterval(() => {
       const { ok, fail, unknown } = availability.counts;
       options.print(
@@ -87,7 +97,6 @@ export async function runHistory(options: HistoryRunOptions): Promise<HistoryRun
           `${faulty.members.size} members`,
       );
     }, PROGRESS_MS);
-    const beganAt = performance.now();
     const failure = Promise.all([nemesis.run(), work]).then(
       () => null,
       (error: unknown) => (error instanceof Error ? error : new Error(String(error))),

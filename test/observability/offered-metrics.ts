@@ -92,7 +92,7 @@ const tokensFile = (ring: RealRing): string => path.join(ring.directory, 'tokens
 /** What the canary publishes before it has done anything. */
 export function canaryScrape(): Promise<string> {
   const meter = new PromMeter({ version: '0', revision: '0', nodeVersion: '0' });
-  new CanaryMetrics(meter, () => ({ objects: 0, doubtful: 0, unknownWrites: 0, oldestVerified: 0 }));
+  new CanaryMetrics(meter, () => ({ objects: 0, doubtful: 0, usesS3: 0, unknownWrites: 0, oldestVerified: 0 }));
   return meter.text();
 }
 

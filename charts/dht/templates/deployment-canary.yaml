@@ -50,6 +50,8 @@ spec:
             - canary
             - "--listen=::"
             - --port={{ $canary.port }}
+            - --api={{ $canary.api }}
+            - --bucket={{ $canary.bucket }}
             - --objects={{ $canary.objects }}
             - --rate={{ $canary.rate }}
             - --size-max={{ int $canary.sizeMaxBytes }}

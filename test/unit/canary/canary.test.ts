@@ -10,6 +10,8 @@ import { Simulation } from '../../sim/simulation.ts';
 import { FakeRing, type Stored } from './fake-ring.ts';
 
 const OPTIONS: CanaryOptions = {
+  api: 'v1',
+  bucket: 'dht-canary',
   gateways: ['http://a', 'http://b'],
   token: 'secret',
   timeoutMs: 10_000,

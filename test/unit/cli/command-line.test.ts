@@ -627,7 +627,20 @@ describe('dht canary', () => {
       };
     };
     expect(
-      await run(['canary', '--url', 'http://a:1', '--url', 'http://b:2/', '--port', '7', '--objects', '4', '--json']),
+      await run([
+        'canary',
+        '--api',
+        'v1',
+        '--url',
+        'http://a:1',
+        '--url',
+        'http://b:2/',
+        '--port',
+        '7',
+        '--objects',
+        '4',
+        '--json',
+      ]),
     ).toBe(EXIT.OK);
     expect(new Set(adapters.requests.map(({ url }) => new URL(url).host))).toEqual(new Set(['a:1', 'b:2']));
     expect(adapters.noted).toContain('publishes on port 7');
@@ -637,7 +650,9 @@ describe('dht canary', () => {
 
   test('takes gateways and token from the environment', async () => {
     adapters.answer = ({ method }) => (method === 'DELETE' ? { ...noObjects, status: 204 } : noObjects);
-    expect(await run(['canary', '--clean'], { DHT_URL: 'http://a:1, http://b:2', DHT_TOKEN: 't' })).toBe(EXIT.OK);
+    expect(await run(['canary', '--clean', '--api', 'v1'], { DHT_URL: 'http://a:1, http://b:2', DHT_TOKEN: 't' })).toBe(
+      EXIT.OK,
+    );
     expect(adapters.requests.every(({ headers }) => headers['authorization'] === 'Bearer t')).toBe(true);
     expect(adapters.printed).toBe('1 objects removed\n');
   });
@@ -645,6 +660,9 @@ describe('dht canary', () => {
   test.each([
     [['canary', 'x'], 'dht canary takes no "x"'],
     [['canary', '--url', 'a'], '--url is "a"'],
+    [['canary', '--api', 'v2'], '--api must be one of'],
+    [['canary', '--bucket', 'A'], 'Invalid bucket name'],
+    [['canary', '--bucket', 'canary'], '--prefix must not start with'],
     [['canary', '--rate', '0'], '--rate is "0"'],
     [['canary', '--prefix', 'canary'], '--prefix is "canary"'],
     [['canary', '--prefix', '../x/'], '--prefix is "../x/"'],

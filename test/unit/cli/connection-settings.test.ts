@@ -16,7 +16,7 @@ const run = (args: readonly string[], environment: Record<string, string> = {}):
   runCommandLine(args, adapters.deps(), { environment, program: ['dht'], version: '1', nodeFlags: [] });
 const sent = (): string | undefined => adapters.requests.at(-1)?.headers['authorization'];
 
-describe.each([['ls'], ['canary', '--clean']])('the token of dht %s %s', (...command) => {
+describe.each([['ls'], ['canary', '--clean', '--api=v1']])('the token of dht %s %s', (...command) => {
   const args = command.filter((word) => word !== undefined);
 
   test.each([`${TOKEN}\n`, `${TOKEN}\r\n`, ` ${TOKEN} \n\n`, `\ufeff${TOKEN}`])(

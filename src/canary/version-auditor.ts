@@ -1,0 +1,140 @@
+/**
+ * Verifies the versions of the canary's objects in a versioned bucket, and deletes old ones to bound its space.
+ *
+ * Each version is checked twice, in ListObjectVersions and by GetObject. It is lost (or resurrected) if both are
+ * wrong; if only one is, that response was stale.
+ */
+import type { Operation, Result } from './canary-metrics.ts';
+import type { Findings, KnownVersion, VersionHistory } from './canary-state.ts';
+import { ABSENT } from './expectation.ts';
+import type { ObjectVersion, S3Result } from './s3-client.ts';
+import { failureResult, type S3Requests } from './s3-requests.ts';
+
+/** Versions of a key that an audit keeps: the current one and one noncurrent. */
+const RETAINED_VERSIONS = 2;
+
+export interface AuditorDeps {
+  readonly requests: S3Requests;
+  /** Returns the version number in a body; null if it is corrupt. */
+  readonly decode: (key: string, body: Buffer) => number | null;
+  readonly report: (finding: keyof Findings, what: string) => void;
+  /** Saves the canary's state. False if that failed or another canary has taken over. */
+  readonly save: () => Promise<boolean>;
+  readonly timed: <T>(op: Operation, send: () => Promise<T>, toResult: (response: T) => Result) => Promise<T>;
+}
+
+export class VersionAuditor {
+  readonly #deps: AuditorDeps;
+
+  constructor(deps: AuditorDeps) {
+    this.#deps = deps;
+  }
+
+  /**
+   * Checks the known versions of `key`, then deletes all but the newest. No write of the key may be in flight.
+   *
+   * @param slot - Its `history` is updated as the audit proceeds, so that each save includes it.
+   * @returns Whether the audit ran to its end.
+   */
+  async audit(key: string, slot: { history: VersionHistory }): Promise<boolean> {
+    const listed = (await this.#listVersions(key))?.filter((version) => version.key === key);
+    if (listed === undefined) return false;
+    const ids = listed.map(({ versionId }) => versionId);
+    for (const known of slot.history.live) {
+      const verdict = await this.#checkLive(key, known, ids.includes(known.id));
+      if (verdict === 'unavailable') return false;
+      if (verdict === 'broken') slot.history = { ...slot.history, live: slot.history.live.filter((v) => v !== known) };
+    }
+    const { deleted, live } = slot.history;
+    if (deleted !== null && !(await this.#checkDeleted(key, deleted, ids.includes(deleted)))) return false;
+    slot.history = { live: live.slice(-RETAINED_VERSIONS), deleted: null };
+    const oldestRetained = ids.indexOf(slot.history.live[0]?.id ?? '');
+    const expired = oldestRetained < 0 ? [] : ids.slice(oldestRetained + 1);
+    // Save first: after a restart, a deleted version that is still in the state would count as lost.
+    if (expired.length > 0 && !(await this.#deps.save())) return false;
+    for (const id of expired.filter((one) => !slot.history.live.some((known) => known.id === one))) {
+      if (!(await this.#delete(() => this.#deps.requests.client.deleteVersion(key, id)))) return false;
+      slot.history = { ...slot.history, deleted: id };
+    }
+    return true;
+  }
+
+  /**
+   * Deletes all versions of retired keys and aborts abandoned multipart uploads. The next call retries what fails.
+   *
+   * @param statusOf - Returns 'ignore' for a key that is not this canary's or has a request in flight.
+   */
+  async collectGarbage(prefix: string, statusOf: (key: string) => 'current' | 'retired' | 'ignore'): Promise<void> {
+    const { requests, timed, save } = this.#deps;
+    const retired = (await this.#listVersions(prefix))?.filter(({ key }) => statusOf(key) === 'retired') ?? [];
+    const listing = await timed('list', () => requests.client.listUploads(prefix), readResult);
+    const abandoned = listing.kind === 'ok' ? listing.uploads.filter(({ key }) => statusOf(key) !== 'ignore') : [];
+    // A save after the listings proves that no successor wrote anything in them.
+    if (retired.length + abandoned.length === 0 || !(await save())) return;
+    // Oldest first, so that no deletion promotes a noncurrent version.
+    for (const { key, versionId } of retired.toReversed())
+      await this.#delete(() => requests.client.deleteVersion(key, versionId));
+    for (const { key, uploadId } of abandoned) await this.#delete(() => requests.client.abortUpload(key, uploadId));
+  }
+
+  async #checkLive(key: string, known: KnownVersion, isListed: boolean): Promise<'intact' | 'broken' | 'unavailable'> {
+    const read = await this.#readVersion(key, known.id);
+    if (read === 'unavailable') return read;
+    const what = `${key} version ${known.id}`;
+    if (read !== 'missing' && read !== known.version) {
+      this.#deps.report('corrupt', what);
+      return 'broken';
+    }
+    if (read === 'missing' && !isListed) {
+      this.#deps.report('lost', what);
+      return 'broken';
+    }
+    if (read === 'missing' || !isListed) this.#deps.report('stale', what);
+    return 'intact';
+  }
+
+  /** Returns false if the version could not be read. */
+  async #checkDeleted(key: string, id: string, isListed: boolean): Promise<boolean> {
+    const read = await this.#readVersion(key, id);
+    if (read === 'unavailable') return false;
+    const isReadable = read !== 'missing';
+    if (isReadable || isListed)
+      this.#deps.report(isReadable && isListed ? 'resurrected' : 'stale', `${key} version ${id}`);
+    return true;
+  }
+
+  /** Returns the version number in the body, or ABSENT for a delete marker. */
+  async #readVersion(key: string, id: string): Promise<number | 'corrupt' | 'missing' | 'unavailable'> {
+    const { requests, timed, decode } = this.#deps;
+    const read = await timed(
+      'get',
+      () => requests.read(key, id),
+      ({ kind }) => (kind === 'body' || kind === 'absent' ? 'ok' : kind),
+    );
+    if (read.kind === 'body') return decode(key, read.body) ?? 'corrupt';
+    if (read.kind === 'absent') return read.versionId === null ? 'missing' : ABSENT;
+    return 'unavailable';
+  }
+
+  async #listVersions(prefix: string): Promise<readonly ObjectVersion[] | null> {
+    const listing = await this.#deps.timed('list', () => this.#deps.requests.client.listVersions(prefix), readResult);
+    return listing.kind === 'ok' ? listing.versions : null;
+  }
+
+  async #delete(send: () => Promise<S3Result<object>>): Promise<boolean> {
+    const result = await this.#deps.timed('delete', send, (one) => (one.kind === 'ok' ? 'ok' : failureResult(one)));
+    return result.kind === 'ok';
+  }
+}
+
+/** Appends a version that was just written or read as the current one. */
+export function addVersion(history: VersionHistory, id: string | null, version: number): VersionHistory {
+  // The "null" version exists only while versioning is suspended, and the next write replaces it.
+  if (id === null || id === 'null' || history.live.some((known) => known.id === id)) return history;
+  return { ...history, live: [...history.live, { id, version }] };
+}
+
+function readResult({ kind }: S3Result<object>): Result {
+  if (kind === 'ok') return kind;
+  return kind === 'rejected' ? 'error' : 'unavailable';
+}
