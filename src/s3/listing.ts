@@ -8,7 +8,7 @@ import { behindPrefix, compareNames } from '../domain/name-order.ts';
 import type { ListedObject, ListOutcome, ListRequest, ObjectService } from '../domain/object-operation.ts';
 import type { LiveRecord } from '../domain/stored-object.ts';
 import { KEY_END, VERSION_PREFIX } from '../documents/reserved-names.ts';
-import { isMarker, NULL_VERSION, versionIdOf } from './versions.ts';
+import { clockOf, isMarker, NULL_VERSION, versionIdOf } from './versions.ts';
 
 export interface ListedKey {
   readonly key: string;
@@ -128,9 +128,15 @@ export async function listVersions(
   let last: VersionsPage['next'] = null;
   let presentKey: string | null = null;
   let presentIds = new Set<string>();
+  let newestClock = 0;
   let isResumed = resumed === null;
   for (;;) {
-    const [ofLatest, ofFiled] = await Promise.all([latest.head(), filed.head()]);
+    // A write copies the current version to the noncurrent range and then replaces it. Reading that range after each
+    // page of current versions finds the version in at least one of the two.
+    const pagesBefore = latest.pagesRead;
+    const ofLatest = await latest.head();
+    if (latest.pagesRead > pagesBefore) filed.discardPage();
+    const ofFiled = await filed.head();
     const isFiledNext = ofFiled !== null && (ofLatest === null || compareNames(ofFiled.key, ofLatest.key) < 0);
     const item = isFiledNext ? ofFiled : ofLatest;
     if (item === null) return none;
@@ -152,11 +158,16 @@ export async function listVersions(
     }
     (isFiledNext ? filed : latest).take();
     const isFirst = presentKey !== key;
-    if (isFirst) presentIds = new Set();
+    if (isFirst) {
+      presentIds = new Set();
+      newestClock = clockOf(record);
+    }
     presentKey = key;
     const versionId = versionIdOf(record);
     // A crash left it twice.
     if (presentIds.has(versionId)) continue;
+    // Written after the current version was read; it would be listed out of order.
+    if (clockOf(record) > newestClock) continue;
     presentIds.add(versionId);
     if (!isResumed && resumed?.key === key) {
       const { versionId: lastShown } = resumed;
@@ -188,6 +199,9 @@ class Walk {
   #cursor: string | null = null;
   #from: NonNullable<From> | null = null;
   #isRead = false;
+  /** Where the entries that were neither taken nor skipped begin. */
+  #position: NonNullable<From> | null = null;
+  pagesRead = 0;
 
   constructor(registers: Pick<ObjectService, 'list'>, options: WalkOptions) {
     this.#registers = registers;
@@ -206,18 +220,26 @@ class Walk {
   }
 
   take(): void {
-    this.#at++;
+    const taken = this.#objects[this.#at++];
+    if (taken !== undefined) this.#position = { name: taken.name, isInclusive: false };
+  }
+
+  /** Makes the next `head` read the remaining entries again. */
+  discardPage(): void {
+    this.#objects = [];
+    this.#from = this.#position;
+    this.#cursor = null;
+    this.#isRead = false;
   }
 
   /** Goes on with the first key that isn't before this one. */
   skipTo(key: string): void {
+    this.#position = { name: this.#options.start + key, isInclusive: true };
     const isBefore = ({ name }: ListedObject): boolean => compareNames(this.#keyOf(name), key) < 0;
     const left = this.#objects.slice(this.#at).findIndex((object) => !isBefore(object));
     this.#at = left < 0 ? this.#objects.length : this.#at + left;
     if (left >= 0 || (this.#isRead && this.#cursor === null)) return;
-    this.#from = { name: this.#options.start + key, isInclusive: true };
-    this.#cursor = null;
-    this.#isRead = false;
+    this.discardPage();
   }
 
   async #read(): Promise<void> {
@@ -235,6 +257,7 @@ class Walk {
     this.#at = 0;
     this.#cursor = page.cursor;
     this.#isRead = true;
+    this.pagesRead++;
   }
 
   #keyOf(name: string): string {
