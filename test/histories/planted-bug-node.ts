@@ -1,6 +1,6 @@
 /**
  * The program with a bug planted, to see that a run of histories notices: one rule of the protocol switched off,
- * `localReads` (reads ask this node's own disk alone) or `lostDeletes` (deletes are answered and not done).
+ * `localReads` (reads ask this node's own disk alone) or `lostDeletes` (deletes are acknowledged and not done).
  *
  *   HISTORIES_BUG=localReads npm run histories -- --entry-point test/histories/planted-bug-node.ts
  *

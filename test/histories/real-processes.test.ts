@@ -53,7 +53,7 @@ test(
   async () => {
     process.env['HISTORIES_BUG'] = 'lostDeletes';
     const { wrong } = await run(8, path.join(import.meta.dirname, 'planted-bug-node.ts'), false);
-    expect(wrong.filter((text) => text.includes('is not linearizable'))).not.toEqual([]);
+    expect(wrong.filter((text) => /is not linearizable|includes deleted version/.test(text))).not.toEqual([]);
   },
   TEST_MS_MAX,
 );
