@@ -6,7 +6,7 @@ import { countText, dateText } from './formats.ts';
 import { tell, tellFailure } from './notes.tsx';
 import { ActionForm, CopyText, Dialog, Field, Trouble, useAnswer, textOf } from './widgets.tsx';
 
-const RIGHTS = ['list', 'read', 'write', 'delete', 'administer'] as const;
+const RIGHTS = ['list', 'read', 'write', 'delete', 'administer', 'backup'] as const;
 const ROLES = { see: 'See how the ring is', run: 'Run the ring', own: 'Everything, users included' } as const;
 const USERS = '/gateway/v1/users';
 const KEYS = '/gateway/v1/keys';

@@ -1,12 +1,12 @@
 /** Access control lists of buckets and objects: who else may read or write. Source: [S3] "Access control list". */
 import type { Action } from './actions.ts';
-import { nameOf, type Principal } from './principal.ts';
+import { canonicalIdOf, type Principal } from './principal.ts';
 
 export const PERMISSIONS = ['READ', 'WRITE', 'READ_ACP', 'WRITE_ACP', 'FULL_CONTROL'] as const;
 export type Permission = (typeof PERMISSIONS)[number];
 
-/** all: everybody. users: everybody with a key. */
-export type Grantee = { readonly user: string; readonly isByEmail?: true } | { readonly group: 'all' | 'users' };
+/** `user` is a canonical user ID. The groups are AllUsers and AuthenticatedUsers. */
+export type Grantee = { readonly user: string } | { readonly group: 'all' | 'users' };
 
 export interface AclGrant {
   readonly grantee: Grantee;
@@ -52,12 +52,17 @@ export function isPublicAcl(acl: Acl): boolean {
   return acl.some(({ grantee }) => 'group' in grantee);
 }
 
+/** Whether the ACL grants nothing to anyone but these owners. */
+export function isPrivateAcl(acl: Acl, ...owners: readonly string[]): boolean {
+  return acl.every(({ grantee }) => 'user' in grantee && owners.includes(grantee.user));
+}
+
 export function aclAllows(acl: Acl, principal: Principal, wanted: Permission, isPublicIgnored: boolean): boolean {
-  const name = nameOf(principal);
+  const id = canonicalIdOf(principal);
   return acl.some(({ grantee, permission }) => {
     if (permission !== wanted && permission !== 'FULL_CONTROL') return false;
-    if ('user' in grantee) return grantee.user === name;
-    return !isPublicIgnored && (grantee.group === 'all' || name !== null);
+    if ('user' in grantee) return grantee.user === id;
+    return !isPublicIgnored && (grantee.group === 'all' || id !== null);
   });
 }
 

@@ -3,8 +3,11 @@
  * /v1/objects/photos/a.jpg is an s3:GetObject of a.jpg in photos.
  */
 
-/** What a user can be given in a bucket, or below a prefix of it. administer: settings and access of the bucket. */
-export const RIGHTS = ['list', 'read', 'write', 'delete', 'administer'] as const;
+/**
+ * Permissions that a user can be granted on a bucket or a key prefix. `administer` covers bucket settings, ACLs and
+ * Object Lock. `backup` is a set for backup clients: it overlaps the others but cannot destroy a version.
+ */
+export const RIGHTS = ['list', 'read', 'write', 'delete', 'administer', 'backup'] as const;
 export type Right = (typeof RIGHTS)[number];
 
 const ACTIONS = {
@@ -88,6 +91,14 @@ export const KNOWN_ACTIONS: readonly string[] = [
   ...Object.keys(ACTIONS),
   ...OTHERS.split(' ').map((name) => `s3:${name}`),
 ];
+
+/** Returns the resource type of an action, or null if a bucket policy never governs it. */
+export function resourceTypeOf(action: string): 'bucket' | 'object' | null {
+  if (action === 's3:ListAllMyBuckets' || action === 's3:CreateBucket') return null;
+  return /^s3:(?!\w*Bucket).*(?:Object|MultipartUpload|Governance|Replicate|InitiateReplication)/.test(action)
+    ? 'object'
+    : 'bucket';
+}
 
 /** Earlier versions need a right of their own. */
 const OF_VERSIONS: Readonly<Partial<Record<Action, Action>>> = {

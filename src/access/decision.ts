@@ -1,15 +1,14 @@
 /**
- * The one place that decides who may do what. It makes the permits without which nothing is done with buckets and
- * objects: a route that forgot to ask would have none to show, and doesn't compile.
+ * The only place that decides who may do what. Every bucket and object operation takes a permit, and only `decide`
+ * issues one, so a route that skips authorization does not compile.
  *
- * In this order: whoever owns the service may do everything; a policy that denies ends it; the bucket's owner may do
- * everything in it; then the user's grants, the policy, and the access lists of bucket and object may allow it. Nobody
- * else may. What isn't known yet and could change the answer is asked for: `ask-object`.
+ * In order: an administrator may do everything; a policy Deny is final; the bucket owner may do everything else; then
+ * the user's grants, the policy, and the bucket and object ACLs may each allow. Everything else is denied.
  */
 import { aclAllows, BUCKET_PERMISSIONS, OBJECT_PERMISSIONS, type Acl } from './acl.ts';
-import { rightFor, type Action } from './actions.ts';
-import { evaluatePolicy, isPublicPolicy, type ConditionValues, type Policy } from './policy.ts';
-import { isOwner, nameOf, type Principal } from './principal.ts';
+import { rightFor, type Action, type Right } from './actions.ts';
+import { evaluatePolicy, isPublicPolicy, type ConditionValues, type Policy, type Verdict } from './policy.ts';
+import { canonicalIdOf, isOwner, type Principal } from './principal.ts';
 
 /** What keeps strangers out whatever lists and policies say. */
 export interface PublicAccessBlock {
@@ -29,12 +28,19 @@ export interface BucketAccess {
   readonly publicAccessBlock: PublicAccessBlock | null;
   /** False: access lists count for nothing. */
   readonly hasAcls: boolean;
+  /** Versioning is enabled, so overwrites and deletes keep the previous version. */
+  readonly isVersioned: boolean;
 }
 
 export interface ObjectAccess {
   readonly owner: string | null;
   readonly acl: Acl;
+  /** The owner wrote it through the bucket's ACL or policy. Releases up to 0.2 did not record this. */
+  readonly isWriterOwned: boolean;
 }
+
+/** What allowed an action. `implied`: see the mode `unless-denied`. */
+export type PermitSource = 'user' | 'bucket-owner' | 'grant' | 'policy' | 'acl' | 'implied';
 
 export interface AccessRequest {
   readonly principal: Principal;
@@ -50,6 +56,13 @@ export interface AccessRequest {
   /** What the object said of access to it, as one text; null: there was none. Undefined: nobody has looked. */
   readonly seen?: string | null;
   readonly valuesOf: ConditionValues;
+  /** Unknown condition values count in the client's favor. The caller must authorize again once it knows them. */
+  readonly isProvisional?: boolean;
+  /**
+   * For an action that accompanies another, already authorized one. `upload-option`: it sets the ACL, tags or lock of
+   * the object being uploaded. `unless-denied`: only an explicit Deny prevents it.
+   */
+  readonly mode?: 'upload-option' | 'unless-denied';
 }
 
 class IssuedPermit {
@@ -62,13 +75,12 @@ class IssuedPermit {
   readonly key: string | null;
   /** What it hangs on: it counts for an object that still says the same. Undefined: it hangs on no object. */
   readonly seen: string | null | undefined;
-  /** The user has it by a grant: no owner, policy or access list gave it. */
-  readonly isByGrant: boolean;
+  readonly source: PermitSource;
 
-  constructor({ principal, action, bucket, key, settings, seen }: AccessRequest, isByGrant: boolean) {
+  constructor({ principal, action, bucket, key, settings, seen }: AccessRequest, source: PermitSource) {
     this.bucketCreatedMs = settings?.createdMs;
     this.seen = seen;
-    this.isByGrant = isByGrant;
+    this.source = source;
     this.principal = principal;
     this.action = action;
     this.bucket = bucket;
@@ -103,49 +115,88 @@ const ABOUT_POLICY: readonly Action[] = ['s3:GetBucketPolicy', 's3:PutBucketPoli
 
 const LISTINGS: readonly Action[] = ['s3:ListBucket', 's3:ListBucketVersions', 's3:ListBucketMultipartUploads'];
 
-export function decide(request: AccessRequest): Decision {
-  const { principal, action, bucket, key, settings, object, valuesOf } = request;
-  const granted = (isByGrant = false): Decision => ({
-    kind: 'granted',
-    permit: new IssuedPermit(request, isByGrant),
-  });
-  if (isOwner(principal)) return granted();
-  const name = nameOf(principal);
-  // Everybody sees their own. A stranger has none, and an empty list would look like an empty ring.
-  if (action === 's3:ListAllMyBuckets') return name === null ? DENIED : granted();
-  if (action === 's3:CreateBucket' && principal.kind === 'user' && principal.mayCreateBuckets) return granted();
+/** What WRITE in a bucket ACL includes for the object being uploaded. */
+const UPLOAD_OPTIONS: readonly Action[] = ['s3:PutObjectAcl', 's3:PutObjectTagging'];
 
-  const isBucketOwner = settings !== null && name !== null && settings.owner === name;
-  const policy = settings?.policy ?? null;
-  const verdict =
-    policy === null || bucket === null ? 'none' : evaluatePolicy(policy, { principal, action, bucket, key, valuesOf });
-  if (verdict === 'deny') return isBucketOwner && ABOUT_POLICY.includes(action) ? granted() : DENIED;
+export function decide(request: AccessRequest): Decision {
+  const { principal, action, settings } = request;
+  if (isOwner(principal)) return granted(request, 'user');
+  const id = canonicalIdOf(principal);
+  // An empty list would tell an anonymous client that there are no buckets.
+  if (action === 's3:ListAllMyBuckets') return id === null ? DENIED : granted(request, 'user');
+  if (action === 's3:CreateBucket' && principal.kind === 'user' && principal.mayCreateBuckets)
+    return granted(request, 'user');
+
+  const isBucketOwner = settings !== null && settings.owner === id;
+  const verdict = verdictOf(request);
+  if (isBucketOwner && ABOUT_POLICY.includes(action)) return granted(request, 'bucket-owner');
+  if (verdict === 'deny') return DENIED;
   if (verdict === 'unknown') return ASK_OBJECT;
-  if (isBucketOwner) return granted();
-  if (hasGrant(request)) return granted(true);
+  if (request.mode === 'unless-denied') return granted(request, 'implied');
+  if (isBucketOwner) return granted(request, 'bucket-owner');
+  if (hasGrant(request)) return granted(request, 'grant');
   if (settings === null) return DENIED;
-  const block = settings.publicAccessBlock;
-  if (verdict === 'allow') {
-    const isRestricted = block?.restrictPublicBuckets === true && policy !== null && isPublicPolicy(policy);
-    return isRestricted ? DENIED : granted();
-  }
-  if (!settings.hasAcls) return DENIED;
-  const isPublicIgnored = block?.ignorePublicAcls === true;
-  const ofBucket = BUCKET_PERMISSIONS[action];
-  if (ofBucket !== undefined && aclAllows(settings.acl, principal, ofBucket, isPublicIgnored)) return granted();
-  const ofObject = key === null ? undefined : OBJECT_PERMISSIONS[action];
-  if (ofObject === undefined) return DENIED;
-  if (object === undefined) return ASK_OBJECT;
-  if (object === null) return DENIED;
-  const isObjectOwner = name !== null && object.owner === name;
-  return isObjectOwner || aclAllows(object.acl, principal, ofObject, isPublicIgnored) ? granted() : DENIED;
+  if (verdict === 'allow' && !isPolicyRestricted(settings)) return granted(request, 'policy');
+  return settings.hasAcls ? decideByAcl(request, settings) : DENIED;
 }
 
-/** A grant counts for everything below its prefix; a listing has to stay below it. */
-function hasGrant({ principal, action, bucket, key, valuesOf }: AccessRequest): boolean {
+function granted(request: AccessRequest, source: PermitSource): Decision {
+  return { kind: 'granted', permit: new IssuedPermit(request, source) };
+}
+
+function verdictOf(request: AccessRequest): Verdict {
+  const { settings, bucket } = request;
+  const policy = settings?.policy ?? null;
+  return policy === null || bucket === null ? 'none' : evaluatePolicy(policy, { ...request, bucket });
+}
+
+function isPolicyRestricted({ policy, publicAccessBlock }: BucketAccess): boolean {
+  return publicAccessBlock?.restrictPublicBuckets === true && policy !== null && isPublicPolicy(policy);
+}
+
+function decideByAcl(request: AccessRequest, settings: BucketAccess): Decision {
+  const { principal, action, key, object } = request;
+  const isPublicIgnored = settings.publicAccessBlock?.ignorePublicAcls === true;
+  const isUploadOption = request.mode === 'upload-option' && UPLOAD_OPTIONS.includes(action);
+  const ofBucket = isUploadOption ? 'WRITE' : BUCKET_PERMISSIONS[action];
+  if (ofBucket !== undefined)
+    return aclAllows(settings.acl, principal, ofBucket, isPublicIgnored) ? granted(request, 'acl') : DENIED;
+  const ofObject = key === null ? undefined : OBJECT_PERMISSIONS[action];
+  if (ofObject === undefined || object === null) return DENIED;
+  if (object === undefined) return ASK_OBJECT;
+  const isObjectOwner = object.owner !== null && object.owner === canonicalIdOf(principal);
+  if (isObjectOwner && (object.isWriterOwned || mayWriteWithoutGrant(request, settings)))
+    return granted(request, 'acl');
+  // Older releases made a user who wrote under a grant the owner. That must not outlive the grant.
+  const acl = isObjectOwner ? object.acl.filter(({ grantee }) => 'group' in grantee) : object.acl;
+  return aclAllows(acl, principal, ofObject, isPublicIgnored) ? granted(request, 'acl') : DENIED;
+}
+
+/** Whether the bucket's policy or ACL admits some upload of this key by the principal. */
+function mayWriteWithoutGrant(request: AccessRequest, settings: BucketAccess): boolean {
+  const valuesOf: ConditionValues = (key) => (key.startsWith('s3:') ? undefined : request.valuesOf(key));
+  const upload = { ...request, action: 's3:PutObject', valuesOf, isProvisional: true } as const;
+  if (verdictOf(upload) === 'allow' && !isPolicyRestricted(settings)) return true;
+  return decideByAcl(upload, settings).kind === 'granted';
+}
+
+/** A grant covers everything below its prefix, and listings that stay below it. */
+function hasGrant(request: AccessRequest): boolean {
+  const { principal, action, bucket, key, valuesOf } = request;
   if (principal.kind !== 'user') return false;
-  const right = rightFor(action);
   const below = key ?? (LISTINGS.includes(action) ? (valuesOf('s3:prefix')?.[0] ?? '') : '');
   const resource = bucket === null ? below : `${bucket}/${below}`;
-  return principal.grants.some(({ resource: given, rights }) => rights.includes(right) && resource.startsWith(given));
+  const covers = (right: Right): boolean => (right === 'backup' ? isBackupAction(request) : right === rightFor(action));
+  return principal.grants.some((grant) => resource.startsWith(grant.resource) && grant.rights.some(covers));
+}
+
+/**
+ * Whether the action leaves every existing version intact. Without versioning, writes and deletes do not. Retagging is
+ * excluded because it could make a lifecycle rule expire the version.
+ */
+function isBackupAction({ action, settings, mode }: AccessRequest): boolean {
+  if (action === 's3:PutObject' || action === 's3:DeleteObject') return settings?.isVersioned === true;
+  if (action === 's3:PutObjectTagging') return mode === 'upload-option';
+  if (action === 's3:AbortMultipartUpload' || action === 's3:ListMultipartUploadParts') return true;
+  return rightFor(action) === 'list' || rightFor(action) === 'read';
 }

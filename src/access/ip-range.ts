@@ -1,25 +1,37 @@
 /** Whether an address is in a range such as 10.0.0.0/8 or 2001:db8::/32; of one address without "/". */
-const IPV4_BITS = 32;
+export const IPV4_BITS = 32;
 const IPV6_BITS = 128;
 
-interface Address {
+export interface Address {
   readonly bits: number;
   readonly value: bigint;
 }
 
+export interface IpRange extends Address {
+  readonly prefixLength: number;
+}
+
 export function isInRange(address: string, range: string): boolean {
+  const [parsedRange, parsedAddress] = [parseRange(range), parseIp(address)];
+  return parsedRange !== null && parsedAddress !== null && rangeContains(parsedRange, parsedAddress);
+}
+
+/** Parses CIDR notation or a single address. Returns null if the text is neither. */
+export function parseRange(range: string): IpRange | null {
   const [base = '', length, more] = range.split('/');
-  const wanted = parseIp(base);
-  const given = parseIp(address);
-  if (wanted === null || given === null || wanted.bits !== given.bits || more !== undefined) return false;
-  const prefix = length === undefined ? wanted.bits : /^\d+$/.test(length) ? Number(length) : NaN;
-  if (!(prefix <= wanted.bits)) return false;
-  const rest = BigInt(wanted.bits - prefix);
-  return wanted.value >> rest === given.value >> rest;
+  const address = parseIp(base);
+  if (address === null || more !== undefined) return null;
+  const prefixLength = length === undefined ? address.bits : /^\d+$/.test(length) ? Number(length) : NaN;
+  return prefixLength <= address.bits ? { ...address, prefixLength } : null;
+}
+
+export function rangeContains(range: IpRange, address: Address): boolean {
+  const hostBits = BigInt(range.bits - range.prefixLength);
+  return range.bits === address.bits && range.value >> hostBits === address.value >> hostBits;
 }
 
 /** An IPv4 address that is written as IPv6 (::ffff:10.0.0.1) counts as IPv4. Null: no address. */
-function parseIp(text: string): Address | null {
+export function parseIp(text: string): Address | null {
   const mapped = /^::ffff:([\d.]+)$/i.exec(text)?.[1] ?? text;
   if (/^\d{1,3}(?:\.\d{1,3}){3}$/.test(mapped)) {
     const parts = mapped.split('.').map(Number);

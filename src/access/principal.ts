@@ -14,6 +14,8 @@ export type Role = (typeof ROLES)[number];
 export interface User {
   readonly kind: 'user';
   readonly name: string;
+  /** The canonical user ID if it differs from the name, which happens when a deleted user's name is reused. */
+  readonly id?: string;
   readonly grants: readonly Grant[];
   /** Whoever creates a bucket owns it. */
   readonly mayCreateBuckets: boolean;
@@ -41,3 +43,22 @@ export function isOwner(principal: Principal): boolean {
 export function nameOf(principal: Principal): string | null {
   return principal.kind === 'user' ? principal.name : null;
 }
+
+/** The ID that owners, ACL grantees and policy principals are matched against. Null for an anonymous client. */
+export function canonicalIdOf(principal: Principal): string | null {
+  return principal.kind === 'user' ? (principal.id ?? principal.name) : null;
+}
+
+/** Returns the ID of the user who has a name after `deletions` earlier users of that name were deleted. */
+export function canonicalId(name: string, deletions: number): string {
+  return deletions === 0 ? name : `${name}~${deletions + 1}`;
+}
+
+export function userNameOf(id: string): string {
+  return id.replace(/~\d+$/, '');
+}
+
+export const ROOT_USER = 'root';
+
+/** Names of built-in principals, which may own buckets and objects. */
+export const RESERVED_USER_NAMES: readonly string[] = [ROOT_USER, 'operator', 'anonymous', 'lifecycle'];

@@ -27,7 +27,7 @@ interface KeyJson {
 export const USER_FLAGS: CommandFlags = { values: ['role'], switches: ['create-buckets'] };
 export const KEY_FLAGS: CommandFlags = { values: ['expires', 'key-file'] };
 
-const RIGHTS = ['list', 'read', 'write', 'delete', 'administer'];
+const RIGHTS = ['list', 'read', 'write', 'delete', 'administer', 'backup'];
 const KEY_FILE_BYTES_MAX = 4096;
 
 export async function user(context: CommandContext): Promise<ExitCode> {

@@ -30,7 +30,7 @@ Buckets, users and keys
   dht user add NAME              make a user with a first access key
       --create-buckets           who may make buckets; whoever makes one owns it
       --role see|run|own         who may also see the ring, run it, or do everything
-  dht user grant NAME BUCKET[/PREFIX] RIGHTS   list,read,write,delete,administer; "*" is every bucket
+  dht user grant NAME BUCKET[/PREFIX] RIGHTS   list,read,write,delete,administer,backup; "*": all buckets
   dht user revoke NAME BUCKET[/PREFIX]         take them back
   dht user remove NAME           delete the user with all keys
   dht key list [USER]            access keys and their last use

@@ -17,6 +17,8 @@ export const FIRST_CLIENT_NAME = { name: '\x01', isInclusive: true } as const;
 
 export const BUCKET_PREFIX = `${RESERVED_MARK}bucket/`;
 export const USER_PREFIX = `${RESERVED_MARK}user/`;
+/** Followed by a user name. Counts the deleted users who had it. */
+export const DELETED_USER_PREFIX = `${RESERVED_MARK}deleted-user/`;
 export const KEY_PREFIX = `${RESERVED_MARK}key/`;
 export const REVOKED_SESSIONS_PREFIX = `${RESERVED_MARK}revoked-sessions/`;
 export const CLOSED_NAME = `${RESERVED_MARK}closed`;

@@ -6,11 +6,19 @@
  * delete it.
  */
 import { RIGHTS } from '../access/actions.ts';
-import { owner, ROLES, type Grant, type User } from '../access/principal.ts';
+import {
+  canonicalId,
+  owner,
+  RESERVED_USER_NAMES,
+  ROLES,
+  ROOT_USER as ROOT,
+  type Grant,
+  type User,
+} from '../access/principal.ts';
 import { DhtError } from '../domain/error-catalogue.ts';
 import { DocumentCache, SETTINGS_CACHE } from '../documents/document-cache.ts';
 import type { Document, Documents } from '../documents/documents.ts';
-import { KEY_PREFIX, USER_PREFIX } from '../documents/reserved-names.ts';
+import { DELETED_USER_PREFIX, KEY_PREFIX, USER_PREFIX } from '../documents/reserved-names.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Log } from '../ports/log.ts';
 import type { Random } from '../ports/random.ts';
@@ -54,6 +62,8 @@ export interface IdentitiesDeps {
   readonly log: Log;
   /** Null: there is none. */
   readonly rootKey: () => Credential | null;
+  /** Whether a gateway token has this name. */
+  readonly isTokenName?: (name: string) => boolean;
 }
 
 interface StoredKey {
@@ -66,7 +76,6 @@ interface StoredKey {
   readonly lastUsedMs: number | null;
 }
 
-const ROOT = 'root';
 const USER_NAME = /^[A-Za-z0-9][A-Za-z0-9._@-]{0,62}$/;
 /** As S3 clients and configuration files take them: no "/", which separates the parts of a signature's scope. */
 const KEY_ID = /^[A-Za-z0-9_.-]{3,128}$/;
@@ -115,25 +124,46 @@ export class Identities {
   }
 
   async user(name: string): Promise<User | null> {
-    return await this.#users.get(USER_PREFIX + name);
+    return USER_NAME.test(name) ? await this.#users.get(USER_PREFIX + name) : null;
   }
 
-  /** Makes the user or gives them other rights. DHT_ERR_REQUEST_INVALID. */
+  /**
+   * Creates a user, or replaces an existing user's permissions unless `mode` is "create".
+   *
+   * @throws DhtError DHT_ERR_REQUEST_INVALID for an invalid or reserved name, DHT_ERR_CONFLICT if the name is taken.
+   */
   async saveUser({ name, grants, mayCreateBuckets, roles }: Omit<User, 'kind'>, mode: 'create' | 'any'): Promise<void> {
-    if (!USER_NAME.test(name) || name === ROOT)
-      throw invalid(`A user's name has 1 to 63 letters, digits and . _ @ -, and is not "${ROOT}".`);
-    const isWritten = await this.#deps.documents.write(
-      USER_PREFIX + name,
-      { name, grants, mayCreateBuckets, roles },
-      { kind: mode === 'create' ? 'absent' : 'none' },
-    );
+    const { documents, isTokenName } = this.#deps;
+    if (!USER_NAME.test(name)) throw invalid('A user name has 1 to 63 letters, digits and . _ @ -.');
+    const permissions = { grants, mayCreateBuckets, roles };
+    const update = ({ value }: Document): object => ({ ...(value as object), ...permissions });
+    let isWritten = mode === 'any' && (await documents.change(USER_PREFIX + name, update)) !== null;
+    if (!isWritten) {
+      if (RESERVED_USER_NAMES.includes(name) || isTokenName?.(name) === true)
+        throw invalid(`The name "${name}" belongs to a built-in principal or a gateway token.`);
+      const id = canonicalId(name, await this.#deletionsOf(name));
+      const user = { name, ...(id !== name && { id }), ...permissions };
+      isWritten = await documents.write(USER_PREFIX + name, user, { kind: mode === 'create' ? 'absent' : 'none' });
+    }
     this.#users.forget(USER_PREFIX + name);
     if (!isWritten) throw new DhtError('DHT_ERR_CONFLICT', `There is a user ${name} already.`);
   }
 
-  /** With all their keys. Buckets that they own stay, and an owner of the service can give them to others. */
+  async #deletionsOf(name: string): Promise<number> {
+    const document = await this.#deps.documents.read(DELETED_USER_PREFIX + name);
+    return document === null ? 0 : (document.value as { readonly deletions: number }).deletions;
+  }
+
+  /** Deletes a user and its keys. Its buckets and objects stay, and a new user of that name does not inherit them. */
   async deleteUser(name: string): Promise<void> {
     const { documents } = this.#deps;
+    // Counted first: after a crash, a skipped ID is harmless and a reused one is not.
+    if ((await documents.read(USER_PREFIX + name)) !== null)
+      await documents.write(
+        DELETED_USER_PREFIX + name,
+        { deletions: (await this.#deletionsOf(name)) + 1 },
+        { kind: 'none' },
+      );
     // First the user: without one, none of the keys is valid any more.
     await documents.remove(USER_PREFIX + name, { kind: 'none' });
     this.#users.forget(USER_PREFIX + name);
@@ -252,10 +282,11 @@ function invalid(detail: string): DhtError {
 }
 
 function parseUser({ value }: Document): User {
-  const { name, grants, mayCreateBuckets, roles } = value as User;
+  const { name, id, grants, mayCreateBuckets, roles } = value as User;
   return {
     kind: 'user',
     name,
+    ...(id !== undefined && { id }),
     grants: grants.map(({ resource, rights }): Grant => ({ resource, rights: rights.filter(isOneOf(RIGHTS)) })),
     mayCreateBuckets,
     roles: roles.filter(isOneOf(ROLES)),

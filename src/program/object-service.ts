@@ -68,6 +68,7 @@ export function objectService(
     random: random.fork('access keys'),
     log,
     rootKey: () => rootKey,
+    isTokenName: (name) => tokenKey(name, tokens()) !== null,
   });
   return {
     store,
@@ -75,7 +76,7 @@ export function objectService(
     closedRing: new ClosedRing(documents),
     vault,
     region: settings.s3Region,
-    isUser: async (name) => (await identities.user(name)) !== null,
+    findUser: async (name) => (await identities.user(name)) ?? tokenKey(name, tokens())?.user ?? null,
     accessKey: async (id) => tokenKey(id, tokens()) ?? (await identities.key(id)),
   };
 }

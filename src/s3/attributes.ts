@@ -23,6 +23,8 @@ export type AttributeName =
   /** JSON: [name, value] each. */
   | 'tags'
   | 'owner'
+  /** The owner is a writer admitted by the bucket's ACL or policy. */
+  | 'writer-owned'
   /** JSON: an Acl. */
   | 'acl'
   /** Milliseconds since 1970, where the record is newer than the object. */

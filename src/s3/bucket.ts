@@ -1,7 +1,7 @@
 /** A bucket's settings, as they are kept in the ring. */
 import type { Acl } from '../access/acl.ts';
 import type { BucketAccess, PublicAccessBlock } from '../access/decision.ts';
-import { storedPolicy } from '../access/policy.ts';
+import { storedPolicy, type PrincipalIds } from '../access/policy.ts';
 import type { Document } from '../documents/documents.ts';
 import type { Tags } from './attributes.ts';
 import type { ServiceKey } from './encryption.ts';
@@ -64,6 +64,8 @@ export interface BucketSettings {
   readonly location: string | null;
   readonly versioning: 'off' | 'enabled' | 'suspended';
   readonly policy: string | null;
+  /** Lists only the principals whose ID differs from their name. */
+  readonly policyPrincipalIds?: PrincipalIds;
   readonly publicAccessBlock: PublicAccessBlock | null;
   readonly cors: readonly CorsRule[];
   readonly lifecycle: readonly LifecycleRule[];
@@ -105,14 +107,11 @@ export function bucketOf(name: string, { value, createdMs }: Document): Bucket {
   // Settings that a later version added have their defaults in older documents.
   const settings = { ...newBucket(''), ...(value as BucketSettings) };
   const { owner, acl, ownership, publicAccessBlock } = settings;
-  const policy = settings.policy === null ? null : storedPolicy(settings.policy, name);
+  const policy = settings.policy === null ? null : storedPolicy(settings.policy, name, settings.policyPrincipalIds);
   const hasAcls = ownership !== 'BucketOwnerEnforced';
-  return {
-    ...settings,
-    name,
-    createdMs,
-    access: { createdMs, owner, acl: acl ?? [], policy, publicAccessBlock, hasAcls },
-  };
+  const isVersioned = settings.versioning === 'enabled';
+  const access = { createdMs, owner, acl: acl ?? [], policy, publicAccessBlock, hasAcls, isVersioned };
+  return { ...settings, name, createdMs, access };
 }
 
 const NAME = /^[a-z0-9](?:[a-z0-9.-]{1,61})[a-z0-9]$/;

@@ -10,7 +10,7 @@
  * by anybody who closes it later; once it is gone, the writer takes the object back. Writes of the same moment share
  * one look.
  */
-import { isOwner, type Principal } from '../access/principal.ts';
+import { canonicalIdOf, isOwner, type Principal } from '../access/principal.ts';
 import type { ObjectService } from '../domain/object-operation.ts';
 import { DocumentCache, SETTINGS_CACHE } from '../documents/document-cache.ts';
 import type { Document, Documents } from '../documents/documents.ts';
@@ -78,7 +78,8 @@ export class Buckets {
   async allOf(principal: Principal): Promise<readonly Bucket[]> {
     // A stranger sees none, and looking them all up takes long.
     if (principal.kind === 'anonymous') return [];
-    const { name: user, grants } = principal;
+    const { grants } = principal;
+    const user = canonicalIdOf(principal);
     const isGranted = (name: string): boolean =>
       grants.some(({ resource }) => resource === '' || resource.startsWith(`${name}/`));
     const all = await this.all();

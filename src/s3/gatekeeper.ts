@@ -1,8 +1,8 @@
-/** Asks access/decision.ts with what the ring knows of bucket and object, and gives the permit. */
+/** Loads the bucket and object state that access/decision.ts needs, and returns its permit. */
 import { decide, type AccessRequest, type ObjectAccess, type Permit } from '../access/decision.ts';
-import type { Acl } from '../access/acl.ts';
+import { OBJECT_PERMISSIONS, type Acl } from '../access/acl.ts';
 import type { Action } from '../access/actions.ts';
-import type { ConditionValues } from '../access/policy.ts';
+import { EXISTING_TAG, type ConditionValues } from '../access/condition-keys.ts';
 import { isOwner, type Principal } from '../access/principal.ts';
 import { DhtError } from '../domain/error-catalogue.ts';
 import type { ObjectService } from '../domain/object-operation.ts';
@@ -17,15 +17,13 @@ export interface GatekeeperDeps {
   readonly registers: Pick<ObjectService, 'get' | 'list'>;
 }
 
-export interface Asked {
+export interface Asked extends Pick<AccessRequest, 'isProvisional' | 'mode'> {
   readonly principal: Principal;
   readonly action: Action;
   readonly valuesOf: ConditionValues;
   /** The version that it is about, with an access list and tags of its own; null or left out: the latest. */
   readonly versionId?: string | null;
 }
-
-const TAG_KEY = 's3:ExistingObjectTag/';
 
 export class Gatekeeper {
   readonly #deps: GatekeeperDeps;
@@ -36,36 +34,22 @@ export class Gatekeeper {
 
   /** `key` null: about the bucket itself. Null: denied. Rejects with a DhtError when the ring can't tell. */
   async permit(asked: Asked, bucket: Bucket | null, key: string | null): Promise<Permit | null> {
-    const { versionId = null } = asked;
-    const valuesOf: ConditionValues = (name) =>
-      name === 's3:VersionId' && versionId !== null ? [versionId] : asked.valuesOf(name);
-    const request: AccessRequest = {
-      principal: asked.principal,
-      action: asked.action,
-      bucket: bucket?.name ?? null,
-      key,
-      settings: bucket?.access ?? null,
-      valuesOf: (name) => (name.startsWith(TAG_KEY) ? undefined : valuesOf(name)),
-    };
-    const first = decide(request);
+    const first = decide(accessRequest(asked, bucket, key, undefined));
     if (first.kind !== 'ask-object') return first.kind === 'granted' ? first.permit : null;
-    const record = key === null || bucket === null ? null : await this.#record(bucket.name, key, versionId);
-    const tags = record === null ? [] : tagsOf(record);
-    const known: AccessRequest = {
-      ...request,
-      object: record === null ? null : objectAccess(record),
-      seen: record === null ? null : accessText(record),
-      valuesOf: (name) =>
-        name.startsWith(TAG_KEY)
-          ? tags.filter(([tag]) => tag === name.slice(TAG_KEY.length)).map(([, value]) => value)
-          : valuesOf(name),
-    };
-    const second = decide(known);
-    if (second.kind === 'granted') return second.permit;
-    // Who may list the bucket may know that there is no such object.
-    const mayKnow = record === null && key !== null && asked.action !== 's3:ListBucket';
-    const listing = mayKnow ? await this.permit(listingOf(asked, key), bucket, null) : null;
-    return listing === null ? null : forNothing(known);
+    const record =
+      key === null || bucket === null ? null : await this.#record(bucket.name, key, asked.versionId ?? null);
+    const permit = this.permitOn(asked, bucket, key, record);
+    if (permit !== null || record !== null || key === null || OBJECT_PERMISSIONS[asked.action] !== 'READ')
+      return permit;
+    // A client that may list the key gets NoSuchKey instead of AccessDenied. The permit is void if the key appears.
+    const mayList = (await this.permit(listingOf(asked, key), bucket, null)) !== null;
+    return mayList ? this.permitOn({ ...asked, mode: 'unless-denied' }, bucket, key, null) : null;
+  }
+
+  /** Like `permit`, for an object version that has already been read. `record` is null if it does not exist. */
+  permitOn(asked: Asked, bucket: Bucket | null, key: string | null, record: LiveRecord | null): Permit | null {
+    const decision = decide(accessRequest(asked, bucket, key, record));
+    return decision.kind === 'granted' ? decision.permit : null;
   }
 
   /**
@@ -133,11 +117,24 @@ export class Gatekeeper {
   }
 }
 
-/** A read that will find nothing: only what denies it all the same counts. */
-function forNothing(request: AccessRequest): Permit | null {
-  const everybodys = { owner: null, acl: [{ grantee: { group: 'all' }, permission: 'READ' }] } as const;
-  const decision = decide({ ...request, object: everybodys, seen: null });
-  return decision.kind === 'granted' ? decision.permit : null;
+/** @param record - Undefined if the object has not been read yet. */
+function accessRequest(
+  asked: Asked,
+  bucket: Bucket | null,
+  key: string | null,
+  record: LiveRecord | null | undefined,
+): AccessRequest {
+  const { versionId = null } = asked;
+  const valuesOf: ConditionValues = (name) => {
+    if (name === 's3:VersionId') return versionId === null ? [] : [versionId];
+    if (!name.startsWith(EXISTING_TAG)) return asked.valuesOf(name);
+    const tags = record === null ? [] : record && tagsOf(record);
+    return tags?.flatMap(([tag, value]) => (EXISTING_TAG + tag === name ? [value] : []));
+  };
+  const request = { ...asked, bucket: bucket?.name ?? null, key, settings: bucket?.access ?? null, valuesOf };
+  // The object's tags are never assumed in the client's favor: the handler could not tell that they were.
+  if (record === undefined) return { ...request, isProvisional: false };
+  return { ...request, object: record && objectAccess(record), seen: record && accessText(record) };
 }
 
 function listingOf({ principal, valuesOf }: Omit<Asked, 'action'>, prefix: string): Asked {
@@ -149,7 +146,13 @@ function listingOf({ principal, valuesOf }: Omit<Asked, 'action'>, prefix: strin
 }
 
 export function objectAccess(record: LiveRecord): ObjectAccess {
-  return { owner: attributeOf(record, 'owner'), acl: aclOf(record) ?? [] };
+  const isWriterOwned = attributeOf(record, 'writer-owned') !== null;
+  return { owner: attributeOf(record, 'owner'), acl: aclOf(record) ?? [], isWriterOwned };
+}
+
+/** Returns the owner to report for an object. */
+export function objectOwnerOf(record: LiveRecord, bucket: Bucket): string {
+  return (bucket.access.hasAcls ? attributeOf(record, 'owner') : null) ?? bucket.owner;
 }
 
 /** All that a decision can hang on. */

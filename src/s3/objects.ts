@@ -353,7 +353,11 @@ export class Objects {
   ): Promise<VersionDeleteOutcome> {
     const bucket = await this.#bucketOf(permit);
     if (bucket === 'gone') throw failureOf(NO_BUCKET);
-    return await this.#deleteVersion(permit, bucket?.versioning !== 'off', versionId, mayDelete, condition);
+    const ifStillAuthorized: MayDelete = (record, isLatest) => {
+      if (!isAsDecided(permit, record)) throw new DhtError(CHANGED.code, CHANGED.detail);
+      return mayDelete(record, isLatest);
+    };
+    return await this.#deleteVersion(permit, bucket?.versioning !== 'off', versionId, ifStillAuthorized, condition);
   }
 
   async #deleteVersion(
@@ -555,12 +559,15 @@ export class Objects {
       if (present !== null && (await this.#hasEnded(permit, present.record))) continue;
       const live = present === null || isMarker(present.record) ? null : present.record;
       // A condition of a client that knows of marks judges them itself.
-      const isMet = isConditionMet(
-        request.condition,
-        request.condition.kind === 'judged' ? (present?.record ?? null) : live,
-      );
+      const isAuthorized = mayReplace(permit, live);
+      const isMet =
+        isAuthorized &&
+        isConditionMet(request.condition, request.condition.kind === 'judged' ? (present?.record ?? null) : live);
+      const unmet: WriteFailure = isAuthorized
+        ? { kind: 'precondition-failed', current: live?.version ?? null }
+        : notApplied(CHANGED.code, CHANGED.detail);
       // One that was sent before may have been applied, and then its own version is in the way.
-      if (!isMet && request.opId === null) return { kind: 'precondition-failed', current: live?.version ?? null };
+      if (!isMet && request.opId === null) return unmet;
       onPresent(live);
       const isKept = present !== null && (isEnabled || versionIdOf(present.record) !== NULL_VERSION);
       // Object Lock requires versioning, so a locked null version means that `bucket` is stale.
@@ -572,7 +579,7 @@ export class Objects {
       const outcome = await registers.put({ ...request, name: permit.name, meta, condition, ...identity });
       if (outcome.kind === 'precondition-failed') {
         if (isMet) continue;
-        return { kind: 'precondition-failed', current: live?.version ?? null };
+        return unmet;
       }
       if (isKept && !rules.versionFiledFirst) await this.#file(permit, present);
       if (outcome.kind === 'stored' && !isEnabled) {
@@ -792,15 +799,20 @@ export class Objects {
   } {
     let replaced: LiveRecord | null = null;
     let refused: LiveRecord | null = null;
+    let isAuthorized = true;
     return {
       onReplace: (record) => {
         replaced = record;
         refused = record !== null && (!isNull(record) || this.#isLocked(record)) ? record : null;
-        return refused === null;
+        isAuthorized = mayReplace(permit, record);
+        return refused === null && isAuthorized;
       },
       // Any other outcome stands: an earlier round of the same write may have been accepted.
-      rejection: async ({ kind }) =>
-        kind === 'precondition-failed' && refused !== null ? await this.#rejectOverwrite(permit, refused) : null,
+      rejection: async ({ kind }) => {
+        if (kind !== 'precondition-failed') return null;
+        if (refused !== null) return await this.#rejectOverwrite(permit, refused);
+        return isAuthorized ? null : notApplied(CHANGED.code, CHANGED.detail);
+      },
       release: () => {
         if (replaced !== null) this.#released(permit.bucket, replaced);
       },
@@ -827,6 +839,11 @@ export class Objects {
 /** Whether the permit still counts: what it hangs on is as it was. */
 function isAsDecided({ seen }: Permit, record: LiveRecord): boolean {
   return seen === undefined || isMarker(record) || accessText(record) === seen;
+}
+
+/** A write that a policy authorized by the current object's tags may replace only an object with those tags. */
+function mayReplace({ seen }: Permit, current: LiveRecord | null): boolean {
+  return seen === undefined || seen === (current === null || isMarker(current) ? null : accessText(current));
 }
 
 function encryptionText(cipher: BodyCipher | null | undefined): string | null {

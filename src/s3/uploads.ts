@@ -52,6 +52,8 @@ export interface Upload {
   /** The object's metadata and attributes. */
   readonly meta: Meta;
   readonly storageClass: string | null;
+  /** The request headers that policy conditions test. Missing for uploads created by releases up to 0.2. */
+  readonly conditionHeaders?: Readonly<Record<string, string>>;
   readonly checksum: { readonly algorithm: ChecksumAlgorithm; readonly type: ChecksumType } | null;
 }
 
@@ -295,7 +297,7 @@ export class Uploads {
   }
 
   /** Null: it is over, or never began. */
-  async find({ bucket, key }: Permit, id: string): Promise<Upload | null> {
+  async find({ bucket, key }: Pick<Permit, 'bucket' | 'key'>, id: string): Promise<Upload | null> {
     const name = uploadName({ bucket: bucket ?? '', key: key ?? '', id });
     const upload = ID.test(id) ? await this.read(name) : null;
     if (upload?.bucketMs === undefined) return upload;

@@ -140,7 +140,7 @@ export class EdgeFixture {
     const objects = {
       store,
       region: 'us-east-1',
-      isUser: async (name: string) => (await identities.user(name)) !== null,
+      findUser: (name: string) => identities.user(name),
       accessKey: (id: string) => identities.key(id),
     };
     const access = new Access(log, {

@@ -235,12 +235,20 @@ describe('the admin port of a gateway with tokens', () => {
 
   test('tells whoever shows a token of the gateway or that of the operator', async () => {
     await start('of-the-operator');
-    for (const path of ['/v1/node?files=true', '/v1/ring', '/v1/events']) {
+    for (const path of ['/v1/node', '/v1/ring', '/v1/events']) {
       for (const init of [bearer(ANNA), bearer('of-the-operator'), basic(BERT), basic('of-the-operator')])
         expect([path, await status(path, init)]).toEqual([path, 200]);
     }
     expect(await status('/v1/node/leave', { method: 'POST', ...bearer(ANNA) })).toBe(401);
     expect(await status('/v1/node/leave', { method: 'POST', ...bearer('of-the-operator') })).toBe(202);
+  });
+
+  test('shows object keys and digests only to administrators', async () => {
+    await start('of-the-operator');
+    for (const path of ['/v1/node?files=true', '/v1/node?limit=1&files=true', '/v1/ring/lookup?name=a']) {
+      expect([path, await status(path, bearer(ANNA))]).toEqual([path, 401]);
+      expect([path, await status(path, bearer('of-the-operator'))]).toEqual([path, 200]);
+    }
   });
 
   test('lets a browser ask for the token, and takes it from no page of another site', async () => {

@@ -38,7 +38,9 @@ beforeAll(async () => {
   const grant = (rights: readonly Right[]): readonly Grant[] => [{ resource: 'photos/', rights }];
   for (const right of RIGHTS) {
     await addUser(`only-${right}`, { grants: grant([right]) });
-    await addUser(`all-but-${right}`, { grants: grant(RIGHTS.filter((other) => other !== right)) });
+    await addUser(`all-but-${right}`, {
+      grants: grant(RIGHTS.filter((other) => other !== right && other !== 'backup')),
+    });
   }
   await addUser('copier', { grants: grant(['read', 'write']) });
   await addUser('lister', { grants: [{ resource: 'albums/', rights: ['list'] }] });

@@ -123,7 +123,7 @@ function configurationOf({ protocol, hostname, port }: URL, users: SuiteOptions[
       `[${title}]`,
       `display_name = ${name}`,
       `user_id = ${name}`,
-      `email = ${name}@example.com`,
+      `email = ${name}`,
       `access_key = ${accessKey}`,
       `secret_key = ${secretKey}`,
       '',

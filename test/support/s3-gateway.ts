@@ -90,8 +90,8 @@ export class S3Gateway {
       isAdminExposed: false,
     });
     const requestIds = new RequestIds(random);
-    const isUser = async (name: string): Promise<boolean> => (await identities.user(name)) !== null;
-    const service = { store, region: 'us-east-1', isUser, accessKey: key };
+    const findUser = (name: string): ReturnType<Identities['user']> => identities.user(name);
+    const service = { store, region: 'us-east-1', findUser, accessKey: key };
     const app = createGatewayApp(
       {
         clock,

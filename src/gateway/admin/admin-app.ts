@@ -91,7 +91,8 @@ export function createAdminApp(deps: AdminDeps, { version }: { readonly version:
     'see',
     withNode((node, _req, res, requestId) => answerJson(res, 200, node.ring(), requestId)),
   );
-  get('/v1/ring/lookup', 'see', withNode(lookUp));
+  // Object keys, sizes and digests are not cluster status. Only administrators can access those of every bucket.
+  get('/v1/ring/lookup', 'own', withNode(lookUp));
   get(
     '/v1/events',
     'see',
@@ -99,6 +100,11 @@ export function createAdminApp(deps: AdminDeps, { version }: { readonly version:
       streams.serve(node, req, res, requestId);
     }),
   );
+  const requireAdministrator = requireRight('own', deps);
+  app.get('/v1/node', (req, res, next) => {
+    if (rawQueryValue(requestTarget(req.url).query, 'files') === 'true') requireAdministrator(req, res, next);
+    else next();
+  });
   get('/v1/node', 'see', withNode(showNode));
   get(
     '/v1/ring/capacity',

@@ -97,7 +97,8 @@ function foldersIn(store: ObjectStore, asked: Request['asked'], bucket: Bucket):
   const isWhole = store.gatekeeper.allowed(asked, bucket, null, ['s3:ListBucket']).length > 0;
   const granted = principal.kind === 'user' && !isWhole ? principal.grants : [];
   const folders = granted
-    .filter(({ resource, rights }) => rights.includes('list') && resource.startsWith(start) && resource.endsWith('/'))
+    .filter(({ rights }) => rights.includes('list') || rights.includes('backup'))
+    .filter(({ resource }) => resource.startsWith(start) && resource.endsWith('/'))
     .map(({ resource }) => resource.slice(start.length));
   return folders.length === 0 ? [''] : folders;
 }
@@ -115,7 +116,7 @@ async function serve(
   access.follow(req, res, requestId, nameOf(principal));
   const refusal = identity.kind === 'refused' ? identity : principal === ANONYMOUS ? needsCredentials() : null;
   if (refusal !== null) return answerProblem(req, res, refusal.code, refusal.detail, requestId);
-  const valuesOf = requestValues({ req, wallNow: () => clock.wallNow() }, principal, () => undefined);
+  const valuesOf = requestValues({ req, wallNow: () => clock.wallNow() }, () => undefined);
   const { query } = requestTarget(req.url ?? '');
   await serveJson(req, res, requestId, (body) => {
     const known = store();

@@ -1,15 +1,10 @@
 /** What a bucket's policy may ask of a request. Source: [IAM] "AWS global condition context keys". */
 import type { ConditionValues } from '../../access/policy.ts';
-import { nameOf, type Principal } from '../../access/principal.ts';
 import type { Exchange } from './exchange.ts';
 import { remoteClient } from './remote-client.ts';
 
 /** `more`: what only some requests have. */
-export function requestValues(
-  exchange: Pick<Exchange, 'req' | 'wallNow'>,
-  principal: Principal,
-  more: ConditionValues,
-): ConditionValues {
+export function requestValues(exchange: Pick<Exchange, 'req' | 'wallNow'>, more: ConditionValues): ConditionValues {
   const { headers } = exchange.req;
   return (key) => {
     switch (key) {
@@ -25,8 +20,6 @@ export function requestValues(
         return present(headers.referer);
       case 'aws:UserAgent':
         return present(headers['user-agent']);
-      case 'aws:username':
-        return present(nameOf(principal));
       default:
         return more(key);
     }

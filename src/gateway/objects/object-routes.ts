@@ -163,7 +163,7 @@ function asked(
   more: Readonly<Record<string, string | undefined>> = {},
 ): Omit<Asked, 'action'> {
   const moreOf = (key: string): readonly string[] => (more[key] === undefined ? [] : [more[key]]);
-  return { principal, valuesOf: requestValues(exchange, principal, moreOf) };
+  return { principal, valuesOf: requestValues(exchange, moreOf) };
 }
 
 function refusePermit(exchange: Exchange, { principal }: Identity, action: Action): void {

@@ -1,18 +1,26 @@
-/** Access lists as S3 writes them: canned, as headers that grant, and as a document. */
+/**
+ * Parses and serializes ACLs: canned, as x-amz-grant-* headers, and as an AccessControlPolicy document.
+ * Source: [S3] "Access control list (ACL) overview".
+ */
 import {
   CANNED_ACLS,
   expandAcl,
+  isPrivateAcl,
+  isPublicAcl,
   PERMISSIONS,
   type Acl,
   type AclGrant,
   type Grantee,
   type Permission,
 } from '../../access/acl.ts';
-import type { ObjectOwnership } from '../../s3/bucket.ts';
+import { userNameOf } from '../../access/principal.ts';
+import type { Bucket, ObjectOwnership } from '../../s3/bucket.ts';
 import { S3Error } from '../../s3/s3-error.ts';
-import type { S3Request } from './s3-request.ts';
-import type { XmlContent, XmlElement, XmlNode } from './xml.ts';
+import { findUser } from './known-users.ts';
+import { accessDenied, type S3Request } from './s3-request.ts';
+import { parseXml, type XmlContent, type XmlElement, type XmlNode } from './xml.ts';
 
+const GRANTS_MAX = 100;
 const ALL_USERS = 'http://acs.amazonaws.com/groups/global/AllUsers';
 const KNOWN_USERS = 'http://acs.amazonaws.com/groups/global/AuthenticatedUsers';
 const GRANT_HEADERS: readonly (readonly [header: string, permission: Permission])[] = [
@@ -23,61 +31,143 @@ const GRANT_HEADERS: readonly (readonly [header: string, permission: Permission]
   ['x-amz-grant-full-control', 'FULL_CONTROL'],
 ];
 
-/** What the headers give to others; null: there are none of these headers. InvalidArgument. */
-export function parseAclHeader(request: S3Request, bucketOwner: string): Acl | null {
-  const canned = request.header('x-amz-acl');
-  if (canned !== null) {
-    const known = CANNED_ACLS.find((name) => name === canned);
-    if (known === undefined) throw new S3Error('InvalidArgument', `"${canned}" is no canned ACL.`);
-    return expandAcl(known, request.user, bucketOwner);
+/** The element that identifies a grantee, by xsi:type, and the matching name in a grant header. */
+const GRANTEE_TYPES = [
+  { type: 'CanonicalUser', element: 'ID', kind: 'id' },
+  { type: 'AmazonCustomerByEmail', element: 'EmailAddress', kind: 'emailaddress' },
+  { type: 'Group', element: 'URI', kind: 'uri' },
+] as const;
+
+interface RequestedGrant {
+  /** "id", "emailaddress" or "uri" if valid. */
+  readonly kind: string;
+  readonly value: string;
+  readonly permission: Permission;
+}
+
+/** An empty header counts as absent. */
+export function hasAclHeaders(request: S3Request): boolean {
+  return (request.header('x-amz-acl') ?? '') !== '' || headerGrants(request).length > 0;
+}
+
+/**
+ * Returns the ACL in the x-amz-acl or x-amz-grant-* headers. Requires `hasAclHeaders`.
+ *
+ * @param owner - The owner of the bucket or object that gets the ACL.
+ * @throws S3Error InvalidRequest, InvalidArgument or UnresolvableGrantByEmailAddress.
+ */
+export async function parseAclHeaders(request: S3Request, owner: string, bucketOwner: string): Promise<Acl> {
+  const canned = request.header('x-amz-acl') ?? '';
+  const grants = headerGrants(request);
+  if (canned === '') return await resolveGrants(request, grants, [request.user]);
+  if (grants.length > 0)
+    throw new S3Error('InvalidRequest', 'Specifying both Canned ACLs and Header Grants is not allowed.');
+  const known = CANNED_ACLS.find((name) => name === canned);
+  if (known === undefined) throw new S3Error('InvalidArgument', `Invalid canned ACL "${canned}".`);
+  return expandAcl(known, owner, bucketOwner);
+}
+
+/**
+ * Returns the ACL of a PutBucketAcl or PutObjectAcl request.
+ *
+ * @param current - Its owner and grantees stay valid even if they are not users, so that it can be written back.
+ * @throws S3Error as `parseAclHeaders` does, MalformedACLError, or AccessDenied if the document names another owner.
+ */
+export async function parseAclRequest(
+  request: S3Request,
+  body: Buffer,
+  current: { readonly owner: string; readonly acl: Acl | null },
+  bucketOwner: string,
+): Promise<Acl> {
+  const { owner, acl } = current;
+  if (hasAclHeaders(request)) {
+    if (body.length > 0) throw new S3Error('InvalidRequest', 'An ACL cannot be in both the headers and the body.');
+    return await parseAclHeaders(request, owner, bucketOwner);
   }
-  const grants = GRANT_HEADERS.flatMap(([header, permission]) =>
+  const root = parseXml(body, 'AccessControlPolicy');
+  if ((root.need('Owner').textOf('ID') ?? owner) !== owner) throw accessDenied();
+  const grantees = (acl ?? []).flatMap(({ grantee }) => ('user' in grantee ? [grantee.user] : []));
+  const grants = root.need('AccessControlList').all('Grant').map(documentGrant);
+  return await resolveGrants(request, grants, [request.user, owner, ...grantees]);
+}
+
+function headerGrants(request: S3Request): readonly RequestedGrant[] {
+  return GRANT_HEADERS.flatMap(([header, permission]) =>
     (request.header(header) ?? '')
       .split(',')
-      .filter((grantee) => grantee.trim() !== '')
-      .map((grantee): AclGrant => ({ grantee: parseGrantee(grantee), permission })),
+      .filter((text) => text.trim() !== '')
+      .map((text) => {
+        const at = text.indexOf('=');
+        const kind = text.slice(0, Math.max(at, 0)).trim().toLowerCase();
+        return {
+          kind,
+          value: text
+            .slice(at + 1)
+            .trim()
+            .replace(/^"(.*)"$/, '$1'),
+          permission,
+        };
+      }),
   );
-  return grants.length === 0 ? null : grants;
 }
 
-/** id="...", emailAddress="..." or uri="...". */
-function parseGrantee(text: string): Grantee {
-  const at = text.indexOf('=');
-  const value = text
-    .slice(at + 1)
-    .trim()
-    .replace(/^"|"$/g, '');
-  const kind = value.includes('"') ? '' : text.slice(0, Math.max(at, 0)).trim();
-  return granteeOf(kind, value);
+function documentGrant(grant: XmlElement): RequestedGrant {
+  const permission = PERMISSIONS.find((one) => one === grant.textOf('Permission'));
+  const grantee = grant.need('Grantee');
+  const [given, other] = GRANTEE_TYPES.filter(({ element }) => (grantee.textOf(element) ?? '') !== '');
+  const declared = Object.entries(grantee.attributes).find(([name]) => /(?:^|:)type$/.test(name))?.[1];
+  if (permission === undefined || given === undefined || other !== undefined || (declared ?? given.type) !== given.type)
+    throw new S3Error('MalformedACLError', 'A Grant needs a valid Permission and one Grantee that matches its type.');
+  return { kind: given.kind, value: grantee.textOf(given.element) ?? '', permission };
 }
 
-function granteeOf(kind: string, value: string): Grantee {
-  if (kind === 'id') return { user: value };
-  // Users have no addresses here; the part before the "@" is their name.
-  if (kind === 'emailAddress') return { user: value.split('@', 1)[0] ?? '', isByEmail: true };
+/** @param knownIds - Accepted without a lookup. */
+async function resolveGrants(
+  request: S3Request,
+  grants: readonly RequestedGrant[],
+  knownIds: readonly string[],
+): Promise<Acl> {
+  if (grants.length > GRANTS_MAX) throw new S3Error('InvalidArgument', `An ACL has at most ${GRANTS_MAX} grants.`);
+  const acl: AclGrant[] = [];
+  for (const grant of grants) {
+    const isKnown = grant.kind === 'id' && knownIds.includes(grant.value);
+    const grantee = isKnown ? { user: grant.value } : await resolveGrantee(request, grant);
+    acl.push({ grantee, permission: grant.permission });
+  }
+  return acl;
+}
+
+/** Users have no separate email address, so an email grantee must equal a user name. */
+async function resolveGrantee(request: S3Request, { kind, value }: RequestedGrant): Promise<Grantee> {
   if (kind === 'uri' && value === ALL_USERS) return { group: 'all' };
   if (kind === 'uri' && value === KNOWN_USERS) return { group: 'users' };
-  throw new S3Error('InvalidArgument', 'Invalid id or group in a grant.');
+  const user = kind === 'id' || kind === 'emailaddress' ? await findUser(request, value) : null;
+  if (user !== null) return { user: user.id ?? user.name };
+  throw kind === 'emailaddress'
+    ? new S3Error('UnresolvableGrantByEmailAddress', 'The email address does not match any user name.')
+    : new S3Error('InvalidArgument', 'Invalid id or group in a grant.');
 }
 
-/** MalformedACLError, InvalidArgument. */
-export function parseAclDocument(root: XmlElement): Acl {
-  const list = root.child('AccessControlList');
-  if (list === null || root.child('Owner') === null)
-    throw new S3Error('MalformedACLError', 'The XML you provided was not well-formed or did not validate.');
-  return list.all('Grant').map((grant): AclGrant => {
-    const permission = PERMISSIONS.find((one) => one === grant.textOf('Permission'));
-    const grantee = grant.child('Grantee');
-    if (permission === undefined || grantee === null)
-      throw new S3Error('MalformedACLError', 'A Grant has no valid Grantee and Permission.');
-    const [kind, value] =
-      grantee.textOf('ID') !== null
-        ? ['id', grantee.textOf('ID')]
-        : grantee.textOf('EmailAddress') !== null
-          ? ['emailAddress', grantee.textOf('EmailAddress')]
-          : ['uri', grantee.textOf('URI')];
-    return { grantee: granteeOf(kind, value ?? ''), permission };
-  });
+/**
+ * Checks that the bucket's settings allow an object ACL.
+ *
+ * @throws S3Error as `checkBucketAcl` does.
+ */
+export function checkObjectAcl(request: S3Request, bucket: Bucket, acl: Acl): void {
+  if (request.header('x-amz-acl') !== 'bucket-owner-full-control') checkBucketAcl(request, bucket, acl);
+}
+
+/**
+ * Checks that the bucket's settings allow a bucket ACL. With ACLs disabled, only what Get*Acl returns can be written.
+ *
+ * @throws S3Error AccessControlListNotSupported, or AccessDenied under BlockPublicAcls.
+ */
+export function checkBucketAcl(request: S3Request, { access, owner }: Bucket, acl: Acl): void {
+  const isDefault = acl.length === 1 && isPrivateAcl(acl, owner) && acl[0]?.permission === 'FULL_CONTROL';
+  if (!access.hasAcls && (!isDefault || (request.header('x-amz-acl') ?? '') !== ''))
+    throw new S3Error('AccessControlListNotSupported', 'The bucket does not allow ACLs.');
+  if (access.publicAccessBlock?.blockPublicAcls === true && isPublicAcl(acl))
+    throw new S3Error('AccessDenied', 'Public ACLs are blocked by the BlockPublicAcls setting.');
 }
 
 /** `acl` null: the owner alone has access. */
@@ -97,7 +187,7 @@ export function ownerNode(owner: string, name = 'Owner'): XmlNode {
     name,
     [
       ['ID', owner],
-      ['DisplayName', owner],
+      ['DisplayName', userNameOf(owner)],
     ],
   ];
 }
@@ -108,16 +198,15 @@ function granteeNode(grantee: Grantee): XmlNode {
     'user' in grantee
       ? [
           ['ID', grantee.user],
-          ['DisplayName', grantee.user],
+          ['DisplayName', userNameOf(grantee.user)],
         ]
       : [['URI', grantee.group === 'all' ? ALL_USERS : KNOWN_USERS]];
   return [`Grantee xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance" xsi:type="${type}"`, content];
 }
 
-/** Access lists would count for nothing, and whoever is in one would lose their access. */
+/** @throws S3Error if disabling ACLs would take access away from a grantee of the bucket ACL. */
 export function checkOwnership(ownership: ObjectOwnership | null, acl: Acl | null, owner: string): void {
-  const isShared = acl?.some(({ grantee }) => !('user' in grantee) || grantee.user !== owner) ?? false;
-  if (ownership === 'BucketOwnerEnforced' && isShared)
+  if (ownership === 'BucketOwnerEnforced' && !isPrivateAcl(acl ?? [], owner))
     throw new S3Error(
       'InvalidBucketAclWithObjectOwnership',
       "Bucket cannot have ACLs set with ObjectOwnership's BucketOwnerEnforced setting",

@@ -3,9 +3,8 @@ import type { Permit } from '../../access/decision.ts';
 import { isOwner } from '../../access/principal.ts';
 import { OBJECT_OWNERSHIPS, type Bucket } from '../../s3/bucket.ts';
 import { S3Error } from '../../s3/s3-error.ts';
-import { checkOwnership, ownerNode, parseAclHeader } from './acl-document.ts';
+import { checkOwnership, hasAclHeaders, ownerNode, parseAclHeaders } from './acl-document.ts';
 import { isoDate } from './dates.ts';
-import { checkKnownUsers } from './known-users.ts';
 import type { S3Request } from './s3-request.ts';
 import { parseXml, type XmlNode } from './xml.ts';
 
@@ -57,8 +56,7 @@ export async function createBucket(request: S3Request): Promise<void> {
   if (location !== null && location !== '' && !/^[a-z0-9-]{1,64}$/i.test(location))
     throw new S3Error('InvalidLocationConstraint', 'The specified location-constraint is not valid');
   const owner = request.user;
-  const acl = parseAclHeader(request, owner);
-  await checkKnownUsers(request, acl ?? []);
+  const acl = hasAclHeaders(request) ? await parseAclHeaders(request, owner, owner) : null;
   const given = request.header('x-amz-object-ownership');
   const ownership = given === null ? null : OBJECT_OWNERSHIPS.find((one) => one === given);
   if (ownership === undefined) throw new S3Error('InvalidArgument', `Invalid ObjectOwnership: ${given ?? ''}`);

@@ -24,8 +24,8 @@ import { noSuchBucket } from '../../s3/buckets.ts';
 import { readVerdict, writeCondition } from './conditions.ts';
 import { PUT_BYTES_MAX } from './object-handlers.ts';
 import { storedHeaders, versionHeader, type ObjectHeaders } from './object-headers.ts';
-import { decodeText, parseKey, parseQuery, type S3Request } from './s3-request.ts';
-import { tagQuery, TAGS_HEADER } from './tag-document.ts';
+import { parseKey, splitCopySource, type S3Request } from './s3-request.ts';
+import { parseTagQuery, TAGS_HEADER } from './tag-document.ts';
 import { parseAlgorithm } from './checksum-headers.ts';
 import type { XmlNode } from './xml.ts';
 import { isoDate } from './dates.ts';
@@ -49,10 +49,7 @@ export interface CopySource {
 
 /** Reads x-amz-copy-source: /bucket/key?versionId=.... NoSuchBucket, NoSuchKey, AccessDenied, PreconditionFailed. */
 export async function copySource(request: S3Request): Promise<CopySource> {
-  const header = request.header('x-amz-copy-source') ?? '';
-  const at = header.lastIndexOf('?versionId=');
-  const path = decodeText((at < 0 ? header : header.slice(0, at)).replaceAll('+', '%20')).replace(/^\//, '');
-  const versionId = at < 0 ? null : (parseQuery(header.slice(at + 1)).get('versionId') ?? null);
+  const { path, versionId } = splitCopySource(request.header('x-amz-copy-source') ?? '');
   const slash = path.indexOf('/');
   const name = path.slice(0, Math.max(slash, 0));
   if (slash < 0 || slash === path.length - 1 || !isBucketName(name))
@@ -92,10 +89,15 @@ export async function copyObject(request: S3Request, permit: Permit, bucket: Buc
     );
   if (found.size > PUT_BYTES_MAX)
     throw new S3Error('InvalidRequest', 'The source is larger than 5 GiB: copy it in parts.');
-  const headers = copiedHeaders(request, bucket, found, directive);
-  // What a policy says of new tags could not be judged before the source was read.
-  if (areTagsCopied(request))
-    await request.withHeader(TAGS_HEADER, tagQuery(tagsOf(found.record))).need(permit.action, bucket, permit.key);
+  const tags = areTagsCopied(request) ? tagsOf(found.record) : parseTagQuery(request.header(TAGS_HEADER) ?? '');
+  if (areTagsCopied(request) && tags.length > 0)
+    await request.need(
+      versionId === null ? 's3:GetObjectTagging' : 's3:GetObjectVersionTagging',
+      sourceBucket,
+      key,
+      versionId,
+    );
+  const headers = copiedHeaders(request, await storedHeaders(request, permit, bucket, tags), found, directive);
   const cipher = await newObjectCipher(request, permit, bucket);
   const algorithm =
     parseAlgorithm(request.header('x-amz-checksum-algorithm')) ??
@@ -126,10 +128,14 @@ const CHANGES = [
 ];
 
 /** From the source, or from the request where it says REPLACE. */
-function copiedHeaders(request: S3Request, bucket: Bucket, { record }: FoundObject, directive: string): ObjectHeaders {
+function copiedHeaders(
+  request: S3Request,
+  given: ObjectHeaders,
+  { record }: FoundObject,
+  directive: string,
+): ObjectHeaders {
   for (const value of [directive, request.header('x-amz-tagging-directive') ?? 'COPY'])
     if (value !== 'COPY' && value !== 'REPLACE') throw new S3Error('InvalidArgument', `Unknown directive "${value}".`);
-  const given = storedHeaders(request, bucket, areTagsCopied(request) ? tagsOf(record) : null);
   if (directive === 'REPLACE') return given;
   const attributes = given.meta.filter(([name]) => isAttributeName(name));
   const meta = [...userMeta(record), ...amendedMeta({ meta: attributes }, pickAttributes(record, COPIED_ATTRIBUTES))];

@@ -6,6 +6,7 @@ import { parseChecksum } from '../../s3/checksums.ts';
 import { listKeys, listVersions, type KeysPage, type ListPlace } from '../../s3/listing.ts';
 import { S3Error } from '../../s3/s3-error.ts';
 import type { LiveRecord } from '../../domain/stored-object.ts';
+import { objectOwnerOf } from '../../s3/gatekeeper.ts';
 import { ownerNode } from './acl-document.ts';
 import { isoDate } from './dates.ts';
 import type { S3Request } from './s3-request.ts';
@@ -163,7 +164,7 @@ function entry(record: LiveRecord): readonly XmlNode[] {
 }
 
 function ownerOf(record: LiveRecord, bucket: Bucket): XmlNode {
-  return ownerNode(attributeOf(record, 'owner') ?? bucket.owner);
+  return ownerNode(objectOwnerOf(record, bucket));
 }
 
 export async function listObjectVersions(request: S3Request, _permit: Permit, bucket: Bucket): Promise<void> {

@@ -18,6 +18,7 @@ import {
   requireAlgorithm,
   trailingChecksum,
 } from './checksum-headers.ts';
+import { conditionHeadersOf } from './authorization.ts';
 import { writeCondition } from './conditions.ts';
 import { checksumNodes, copySource, storeCopy } from './copy-handler.ts';
 import { isoDate } from './dates.ts';
@@ -33,7 +34,7 @@ import { malformed, parseXml, type XmlElement, type XmlNode } from './xml.ts';
 const COMPLETE_BYTES_MAX = 4 * 2 ** 20;
 
 export async function beginUpload(request: S3Request, permit: Permit, bucket: Bucket): Promise<void> {
-  const headers = storedHeaders(request, bucket);
+  const headers = await storedHeaders(request, permit, bucket);
   const algorithm = parseAlgorithm(request.header('x-amz-checksum-algorithm'));
   const type = checksumType(parseChecksumType(request), algorithm);
   const cipher = await newObjectCipher(request, permit, bucket);
@@ -46,6 +47,7 @@ export async function beginUpload(request: S3Request, permit: Permit, bucket: Bu
     contentType: headers.contentType,
     meta: [...headers.meta, ...attributesMeta({ encryption })],
     storageClass: storageClass(request),
+    conditionHeaders: conditionHeadersOf(request),
     checksum: algorithm === null ? null : { algorithm, type },
   });
   const chosen = algorithm === null ? [] : ['x-amz-checksum-algorithm', algorithm, 'x-amz-checksum-type', type];

@@ -25,7 +25,7 @@ export const PUT_BYTES_MAX = 5 * 2 ** 30;
 
 export async function putObject(request: S3Request, permit: Permit, bucket: Bucket): Promise<void> {
   const { condition, isMatchWanted } = writeCondition(request);
-  const headers = storedHeaders(request, bucket);
+  const headers = await storedHeaders(request, permit, bucket);
   const cipher = await newObjectCipher(request, permit, bucket);
   const body = UploadBody.forObject(request, PUT_BYTES_MAX);
   const outcome = await storeBody(request, permit, body, { ...headers, condition, cipher });
@@ -228,7 +228,7 @@ export async function deleteOne(
     return { versionId: marker, isMarker: marker !== null };
   }
   const isBypassed = request.header('x-amz-bypass-governance-retention')?.toLowerCase() === 'true';
-  if (isBypassed) await request.need('s3:BypassGovernanceRetention', bucket, permit.key);
+  if (isBypassed) await request.need('s3:BypassGovernanceRetention', bucket, permit.key, versionId);
   const now = exchange.wallNow();
   const mayDelete = (record: FoundObject['record']): boolean => !isLocked(record, now, isBypassed);
   const outcome = await store.objects.deleteVersion(permit, versionId, mayDelete, condition);

@@ -4,7 +4,6 @@ import type { Meta } from '../../domain/object-operation.ts';
 import type { LiveRecord } from '../../domain/stored-object.ts';
 import type { Action } from '../../access/actions.ts';
 import type { Permit } from '../../access/decision.ts';
-import { isPublicAcl, type Acl } from '../../access/acl.ts';
 import {
   attributeOf,
   attributesMeta,
@@ -25,7 +24,7 @@ import { hasLegalHold, retentionOf } from '../../s3/object-lock.ts';
 import { S3Error } from '../../s3/s3-error.ts';
 import { versionIdOf } from '../../s3/versions.ts';
 import { httpDate } from '../http/http-date.ts';
-import { parseAclHeader } from './acl-document.ts';
+import { authorizeNewObject, mayAlso } from './authorization.ts';
 import { encryptionHeaders } from './encryption-headers.ts';
 import { HEADER_VALUE, type S3Request } from './s3-request.ts';
 import { checkTags, parseTagQuery, TAGS_HEADER } from './tag-document.ts';
@@ -52,26 +51,18 @@ export interface ObjectHeaders {
   readonly meta: Meta;
 }
 
-/** Access lists that open an object to nobody else: clients send them without being asked to. */
-const HARMLESS_ACLS: readonly (string | null)[] = [null, 'private', 'bucket-owner-full-control'];
-
 /**
- * Whoever was only given the right to write can't open objects to others. And nobody can lock them without that right:
- * an object under COMPLIANCE stays whatever its bucket's owner does. AccessDenied.
+ * Validates and authorizes the metadata of a new object.
+ *
+ * @param tags - For CopyObject, the tags that the copy gets.
+ * @throws S3Error
  */
-export async function checkHeaderRights(request: S3Request, permit: Permit, bucket: Bucket): Promise<void> {
-  if (permit.action !== 's3:PutObject') return;
-  const has = (prefix: string): boolean => Object.keys(request.headers).some((name) => name.startsWith(prefix));
-  const wanted: Action[] = [];
-  const isOpened = !HARMLESS_ACLS.includes(request.header('x-amz-acl')) || has('x-amz-grant-');
-  if (isOpened && permit.isByGrant) wanted.push('s3:PutObjectAcl');
-  if (request.header('x-amz-object-lock-mode') !== null) wanted.push('s3:PutObjectRetention');
-  if (request.header('x-amz-object-lock-legal-hold') !== null) wanted.push('s3:PutObjectLegalHold');
-  for (const action of wanted) await request.need(action, bucket, permit.key);
-}
-
-/** What a PUT, a copy or an upload in parts stores beside the body. Throws an S3Error. */
-export function storedHeaders(request: S3Request, bucket: Bucket, tags: Tags | null = null): ObjectHeaders {
+export async function storedHeaders(
+  request: S3Request,
+  permit: Permit,
+  bucket: Bucket,
+  tags: Tags | null = null,
+): Promise<ObjectHeaders> {
   const given = tags ?? parseTagQuery(request.header(TAGS_HEADER) ?? '');
   checkTags(given);
   const attributes: Attributes = {
@@ -80,8 +71,7 @@ export function storedHeaders(request: S3Request, bucket: Bucket, tags: Tags | n
     'website-redirect-location': request.header('x-amz-website-redirect-location'),
     'storage-class': storageClass(request),
     tags: tagsText(given),
-    owner: objectOwner(request, bucket),
-    acl: aclText(objectAcl(request, bucket)),
+    ...(await authorizeNewObject(request, permit, bucket, tags)),
     ...lockAttributes(request, bucket),
   };
   return {
@@ -124,30 +114,6 @@ export function storageClass(request: S3Request): string | null {
   if (!STORAGE_CLASSES.includes(wanted))
     throw new S3Error('InvalidStorageClass', 'The storage class you specified is not valid.');
   return wanted;
-}
-
-/** Of a new object. AccessDenied where the bucket allows no public lists, AccessControlListNotSupported. */
-export function objectAcl(request: S3Request, { access }: Bucket): Acl | null {
-  const { owner, hasAcls, publicAccessBlock } = access;
-  const acl = parseAclHeader(request, owner);
-  if (acl === null) return null;
-  if (!hasAcls) {
-    if (request.header('x-amz-acl') === 'bucket-owner-full-control') return null;
-    throw new S3Error('AccessControlListNotSupported', 'The bucket does not allow ACLs.');
-  }
-  if (publicAccessBlock?.blockPublicAcls === true && isPublicAcl(acl))
-    throw new S3Error('AccessDenied', 'The bucket allows no public access lists.');
-  return acl;
-}
-
-/** Whoever writes an object owns it, unless the bucket says that its own owner does. */
-function objectOwner(request: S3Request, { owner, ownership }: Bucket): string {
-  const isGiven = ownership === 'BucketOwnerPreferred' && request.header('x-amz-acl') === 'bucket-owner-full-control';
-  return ownership === 'BucketOwnerEnforced' || isGiven ? owner : request.user;
-}
-
-export function aclText(acl: Acl | null): string | null {
-  return acl === null ? null : JSON.stringify(acl);
 }
 
 /** Retention and legal hold, where the client gives them. InvalidRequest, InvalidArgument. */
@@ -210,12 +176,15 @@ export function answeredHeaders(request: S3Request, bucket: Bucket, record: Live
   add('x-amz-website-redirect-location', attributeOf(record, 'website-redirect-location'));
   add('x-amz-storage-class', attributeOf(record, 'storage-class'));
   const tagCount = tagsOf(record).length;
-  add('x-amz-tagging-count', tagCount === 0 ? null : String(tagCount));
+  const may = (action: Action): boolean => mayAlso(request, bucket, record, action);
+  if (tagCount > 0 && may('s3:GetObjectTagging')) add('x-amz-tagging-count', String(tagCount));
   add('x-amz-version-id', bucket.versioning === 'off' ? null : versionIdOf(record));
   const retention = retentionOf(record);
-  add('x-amz-object-lock-mode', retention?.mode ?? null);
-  add('x-amz-object-lock-retain-until-date', retention === null ? null : new Date(retention.untilMs).toISOString());
-  add('x-amz-object-lock-legal-hold', hasLegalHold(record) ? 'ON' : null);
+  if (retention !== null && may('s3:GetObjectRetention')) {
+    add('x-amz-object-lock-mode', retention.mode);
+    add('x-amz-object-lock-retain-until-date', new Date(retention.untilMs).toISOString());
+  }
+  if (hasLegalHold(record) && may('s3:GetObjectLegalHold')) add('x-amz-object-lock-legal-hold', 'ON');
   add('x-amz-expiration', expirationText(request, bucket, record));
   return [...headers, ...encryptionHeaders(record)];
 }

@@ -13,7 +13,7 @@ import { FormReader, type FormPart } from '../objects/form-reader.ts';
 import { RequestBody } from '../objects/request-body.ts';
 import { newObjectCipher } from './encryption-headers.ts';
 import { PUT_BYTES_MAX } from './object-handlers.ts';
-import { checkHeaderRights, storedHeaders, versionHeader } from './object-headers.ts';
+import { storedHeaders, versionHeader } from './object-headers.ts';
 import { checkPostPolicy, lengthRange, parsePostPolicy } from './post-policy.ts';
 import { asHeaders, parseKey, S3Request } from './s3-request.ts';
 import { checkTags, parseTagging, tagQuery, TAGS_HEADER } from './tag-document.ts';
@@ -90,8 +90,7 @@ async function storeFile(
   // The policy says nothing of the address, so nothing there counts.
   const asForm = new S3Request(exchange, identity, { bucket: bucket.name, key }, new Map(), service, headers);
   const permit = await asForm.need('s3:PutObject', bucket, key);
-  await checkHeaderRights(asForm, permit, bucket);
-  const stored = storedHeaders(asForm, bucket);
+  const stored = await storedHeaders(asForm, permit, bucket);
   const { min, max } = policy === null ? { min: 0, max: Infinity } : lengthRange(policy);
   const cipher = await newObjectCipher(asForm, permit, bucket);
   const source = new SummedFile(file, max, expectedChecksum(asForm, null));

@@ -1,11 +1,13 @@
 /** One request of an S3 client: its bucket and key, its parameters, and how answers leave. */
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import type { Action } from '../../access/actions.ts';
+import { REQUEST_TAG, REQUEST_TAG_KEYS } from '../../access/condition-keys.ts';
 import type { Permit } from '../../access/decision.ts';
 import type { ConditionValues } from '../../access/policy.ts';
-import { nameOf, type Principal } from '../../access/principal.ts';
-import type { Tags } from '../../s3/attributes.ts';
+import { canonicalIdOf, type Principal, type User } from '../../access/principal.ts';
 import type { Bucket } from '../../s3/bucket.ts';
+import type { Asked } from '../../s3/gatekeeper.ts';
+import { DAY_MS } from '../../s3/lifecycle-rules.ts';
 import { S3Error } from '../../s3/s3-error.ts';
 import type { ObjectStore } from '../../s3/object-store.ts';
 import type { KnownKey } from '../../identity/identities.ts';
@@ -30,19 +32,14 @@ export type Query = ReadonlyMap<string, string>;
 export interface S3Service {
   readonly store: ObjectStore;
   readonly region: string;
-  readonly isUser: (name: string) => Promise<boolean>;
+  /** Returns the user or gateway token with this name, or null. */
+  readonly findUser: (name: string) => Promise<User | null>;
   /** Null: there is no such key. */
   readonly accessKey: (id: string) => Promise<KnownKey | null>;
 }
 
 /** Not the sums: a client that signs a link without the body gives that of an empty one. */
 const IN_LINKS = /^x-amz-(?!checksum-|sdk-|content-|decoded-|date$|trailer$|security-)/;
-/** Parameters that a policy may ask for. A client can make up any other, so they prove nothing. */
-const CONDITION_PARAMETERS: Readonly<Record<string, string | undefined>> = {
-  's3:prefix': 'prefix',
-  's3:delimiter': 'delimiter',
-  's3:max-keys': 'max-keys',
-};
 const HEADER_NAME = /^[\w!#$%&'*+.^`|~-]+$/;
 /** Each character one byte. */
 export const HEADER_VALUE = /^[\t\x20-\x7e\x80-\xff]*$/;
@@ -59,7 +56,6 @@ export class S3Request {
   readonly query: Query;
   /** What the node is set to. */
   readonly region: string;
-  readonly isUser: (name: string) => Promise<boolean>;
   /** Those of the request; of a browser's form its fields. */
   readonly headers: IncomingHttpHeaders;
   readonly service: S3Service;
@@ -81,7 +77,6 @@ export class S3Request {
     this.key = key ?? '';
     this.query = query;
     this.region = service.region;
-    this.isUser = service.isUser;
   }
 
   get req(): IncomingMessage {
@@ -92,9 +87,9 @@ export class S3Request {
     return this.identity.principal;
   }
 
-  /** Who owns what this request makes. */
+  /** The client's canonical user ID. */
   get user(): string {
-    return nameOf(this.principal) ?? 'anonymous';
+    return canonicalIdOf(this.principal) ?? 'anonymous';
   }
 
   /** Null: it isn't there. */
@@ -144,26 +139,23 @@ export class S3Request {
     return new S3Request(exchange, identity, { bucket, key }, query, service, { ...headers, [name]: value });
   }
 
-  /** Another right than the one that the route needs. AccessDenied. */
-  async need(action: Action, bucket: Bucket, key: string | null, versionId: string | null = null): Promise<Permit> {
+  /** @throws S3Error AccessDenied unless the client may perform the action. */
+  async need(
+    action: Action,
+    bucket: Bucket,
+    key: string | null,
+    versionId: string | null = null,
+    options: Partial<Asked> = {},
+  ): Promise<Permit> {
     const { principal, store, valuesOf } = this;
-    const permit = await store.gatekeeper.permit({ principal, action, valuesOf, versionId }, bucket, key);
+    const permit = await store.gatekeeper.permit({ principal, action, valuesOf, versionId, ...options }, bucket, key);
     if (permit === null) throw accessDenied();
     return permit;
   }
 
-  /** What a policy may ask. */
+  /** The request's values for policy condition keys. */
   readonly valuesOf: ConditionValues = (name) =>
-    requestValues(this.exchange, this.principal, (key) => {
-      const tag = /^s3:RequestObjectTag\/(.*)$/s.exec(key)?.[1];
-      const tags = (): Tags => [...parseQuery(this.header('x-amz-tagging') ?? '')];
-      if (tag !== undefined) return tags().flatMap(([given, value]) => (given === tag ? [value] : []));
-      if (key === 's3:RequestObjectTagKeys') return tags().map(([given]) => given);
-      // s3:x-amz-acl and others are the headers of that name, wherever the client put them.
-      if (key.startsWith('s3:x-amz-')) return present(this.header(key.slice('s3:'.length)));
-      const parameter = CONDITION_PARAMETERS[key];
-      return parameter === undefined ? [] : present(this.query.get(parameter));
-    })(name);
+    requestValues(this.exchange, (key) => s3ConditionValues(this, key, this.exchange.wallNow()))(name);
 
   /**
    * Returns an integer query parameter, or `fallback` if it is absent or empty.
@@ -237,6 +229,44 @@ export function parseInteger(name: string, text: string, min: number, max: numbe
 export function invalidArgument(input: string, value: string, message: string): S3Error {
   const details = { ArgumentName: input.replace(/^\?/, ''), ArgumentValue: value };
   return new S3Error('InvalidArgument', message, { details });
+}
+
+/**
+ * Returns a request's values for an s3: condition key, in the form in which the handlers act on them.
+ *
+ * @param nowMs - The time from which the remaining retention is measured.
+ */
+export function s3ConditionValues(
+  { header, query, req }: Pick<S3Request, 'header' | 'query' | 'req'>,
+  key: string,
+  nowMs: number,
+): readonly string[] {
+  const name = key.slice('s3:'.length);
+  if (['prefix', 'delimiter', 'max-keys'].includes(name)) return present(query.get(name));
+  if (key === REQUEST_TAG_KEYS) return [...parseQuery(header('x-amz-tagging') ?? '').keys()];
+  if (key.startsWith(REQUEST_TAG))
+    return present(parseQuery(header('x-amz-tagging') ?? '').get(key.slice(REQUEST_TAG.length)));
+  if (name.startsWith('object-lock-ret') || name === 'object-lock-remaining-retention-days') {
+    const until = new Date(header('x-amz-object-lock-retain-until-date') ?? NaN);
+    if (Number.isNaN(until.getTime())) return [];
+    return [name.endsWith('days') ? String(Math.ceil((until.getTime() - nowMs) / DAY_MS)) : until.toISOString()];
+  }
+  const value = header(name.startsWith('object-lock-') ? `x-amz-${name}` : name) ?? '';
+  // A POST Object form can have any field, but it never copies.
+  const isCopyOnly = name === 'x-amz-copy-source' || name === 'x-amz-metadata-directive';
+  if (value === '' || (isCopyOnly && req.method !== 'PUT')) return [];
+  return [name === 'x-amz-copy-source' ? splitCopySource(value).path : value];
+}
+
+/**
+ * Splits x-amz-copy-source into the decoded "bucket/key" and the version ID.
+ *
+ * @throws S3Error InvalidURI.
+ */
+export function splitCopySource(header: string): { readonly path: string; readonly versionId: string | null } {
+  const at = header.lastIndexOf('?versionId=');
+  const path = decodeText((at < 0 ? header : header.slice(0, at)).replaceAll('+', '%20')).replace(/^\//, '');
+  return { path, versionId: at < 0 ? null : (parseQuery(header.slice(at + 1)).get('versionId') ?? null) };
 }
 
 export function accessDenied(): S3Error {

@@ -3,7 +3,7 @@
  * it and calls its handler with the resulting permit.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { ofVersion, type Action } from '../../access/actions.ts';
+import type { Action } from '../../access/actions.ts';
 import { DhtError } from '../../domain/error-catalogue.ts';
 import { noSuchBucket } from '../../s3/buckets.ts';
 import { s3ErrorOf } from '../../s3/failures.ts';
@@ -15,7 +15,7 @@ import type { Exchange } from '../http/exchange.ts';
 import { S3_BUCKET_ROUTE, S3_OBJECT_ROUTE } from '../http/gateway-metrics.ts';
 import { isApiPath, requestTarget } from '../http/request-target.ts';
 import { allowOrigin } from './cors.ts';
-import { checkHeaderRights } from './object-headers.ts';
+import { authorizeOperation } from './authorization.ts';
 import { findOperation } from './s3-operations.ts';
 import { accessDenied, parseAddress, parseQuery, S3Request, type S3Service } from './s3-request.ts';
 import { xmlText, XML_TYPE } from './xml.ts';
@@ -83,10 +83,7 @@ export class S3Routes {
     const request = received.restrictTo(operation, encodedQuery);
     request.checkExpectedOwner('x-amz-expected-bucket-owner', bucket);
     if (handler.scope === 'body') return await handler.handle(request, bucket);
-    const versionId = request.query.get('versionId') ?? null;
-    const action = versionId === null ? handler.action : ofVersion(handler.action);
-    const permit = await request.need(action, bucket, address.key, versionId);
-    await checkHeaderRights(request, permit, bucket);
+    const permit = await authorizeOperation(request, operation.name, handler.action, bucket);
     await handler.handle(request, permit, bucket);
   }
 }

@@ -6,11 +6,11 @@ import { isPublicPolicy, parsePolicy } from '../../access/policy.ts';
 import { isPublicAcl } from '../../access/acl.ts';
 import { OBJECT_OWNERSHIPS, type Bucket, type BucketSettings, type ObjectLock } from '../../s3/bucket.ts';
 import { S3Error, type S3Code } from '../../s3/s3-error.ts';
-import { aclDocument, checkOwnership, parseAclDocument, parseAclHeader } from './acl-document.ts';
+import { aclDocument, checkBucketAcl, checkOwnership, parseAclRequest } from './acl-document.ts';
 import type { BucketHandler } from './bucket-handlers.ts';
 import { corsDocument, parseCors } from './cors.ts';
 import { COMMON_NAME, NAMED } from './encryption-headers.ts';
-import { checkKnownUsers } from './known-users.ts';
+import { resolvePrincipals } from './known-users.ts';
 import { lifecycleDocument, parseLifecycle } from './lifecycle-document.ts';
 import type { S3Request } from './s3-request.ts';
 import { checkTags, parseTagging, taggingDocument } from './tag-document.ts';
@@ -133,17 +133,15 @@ function parseRetentionRule(rule: XmlElement): NonNullable<ObjectLock['default']
 
 // ------------------------------------------------------------------------------------------------------------- access
 
-export const getBucketAcl = shows(({ owner, acl }) => aclDocument(owner, acl));
+export const getBucketAcl = shows(({ owner, acl, access }) => aclDocument(owner, access.hasAcls ? acl : null));
 
-export const putBucketAcl: BucketHandler = async (request, _permit, { access, owner }) => {
-  const bytes = await request.body(DOCUMENT_BYTES_MAX);
-  const given = parseAclHeader(request, owner);
-  const acl = given ?? parseAclDocument(parseXml(bytes, 'AccessControlPolicy'));
-  await checkKnownUsers(request, acl);
-  if (!access.hasAcls) throw new S3Error('AccessControlListNotSupported', 'The bucket does not allow ACLs');
-  if (access.publicAccessBlock?.blockPublicAcls === true && isPublicAcl(acl))
-    throw new S3Error('AccessDenied', 'The bucket allows no public access lists.');
-  await update(request, () => ({ acl }));
+export const putBucketAcl: BucketHandler = async (request, _permit, bucket) => {
+  const acl = await parseAclRequest(request, await request.body(DOCUMENT_BYTES_MAX), bucket, bucket.owner);
+  await request.store.buckets.update(bucket, (current) => {
+    checkBucketAcl(request, current, acl);
+    return { acl };
+  });
+  request.answer(200);
 };
 
 export const getPolicy: BucketHandler = (request, _permit, { policy }) => {
@@ -156,12 +154,17 @@ export const putPolicy: BucketHandler = async (request, _permit, bucket) => {
   const text = (await request.body(POLICY_BYTES_MAX)).toString('utf8');
   const policy = parsePolicy(text, bucket.name);
   if (typeof policy === 'string') throw new S3Error('MalformedPolicy', policy);
-  if (bucket.publicAccessBlock?.blockPublicPolicy === true && isPublicPolicy(policy))
-    throw new S3Error('AccessDenied', 'The bucket allows no public policies.');
-  await update(request, () => ({ policy: text }), 204);
+  const policyPrincipalIds = await resolvePrincipals(request, policy, bucket);
+  const change = ({ publicAccessBlock }: Bucket): Partial<BucketSettings> => {
+    if (publicAccessBlock?.blockPublicPolicy === true && isPublicPolicy(policy))
+      throw new S3Error('AccessDenied', 'Public policies are blocked by the BlockPublicPolicy setting.');
+    return { policy: text, policyPrincipalIds };
+  };
+  await request.store.buckets.update(bucket, change);
+  request.answer(204);
 };
 
-export const deletePolicy = removes({ policy: null });
+export const deletePolicy = removes({ policy: null, policyPrincipalIds: [] });
 
 /** Whether strangers get in, by the policy or by the access list. */
 export const getPolicyStatus = shows(({ access: { policy, acl } }) => {

@@ -1,22 +1,20 @@
 /** What belongs to an object beside its body: tags, access list, locks, attributes. */
 import type { Permit } from '../../access/decision.ts';
-import { isPublicAcl } from '../../access/acl.ts';
 import { attributeOf, etagOf, tagsOf, tagsText, type Attributes } from '../../s3/attributes.ts';
 import type { Bucket } from '../../s3/bucket.ts';
 import { parseChecksum, type Checksum } from '../../s3/checksums.ts';
 import { s3ErrorOf } from '../../s3/failures.ts';
-import { aclOf } from '../../s3/gatekeeper.ts';
+import { aclOf, objectOwnerOf } from '../../s3/gatekeeper.ts';
 import { hasLegalHold, retentionOf } from '../../s3/object-lock.ts';
 import type { FoundObject } from '../../s3/objects.ts';
 import { S3Error } from '../../s3/s3-error.ts';
 import { versionIdOf } from '../../s3/versions.ts';
 import { httpDate } from '../http/http-date.ts';
-import { aclDocument, parseAclDocument, parseAclHeader } from './acl-document.ts';
+import { aclDocument, checkObjectAcl, parseAclRequest } from './acl-document.ts';
 import { isoDate } from './dates.ts';
 import { checkCustomerKey } from './encryption-headers.ts';
-import { checkKnownUsers } from './known-users.ts';
 import { absent, versionParameter } from './object-handlers.ts';
-import { aclText, retentionAttributes, versionHeader } from './object-headers.ts';
+import { retentionAttributes, versionHeader } from './object-headers.ts';
 import type { S3Request } from './s3-request.ts';
 import { checkTags, parseTagging, taggingDocument, tagQuery, TAGS_HEADER } from './tag-document.ts';
 import { parseXml, type XmlElement, type XmlNode } from './xml.ts';
@@ -51,6 +49,11 @@ async function document(request: S3Request, root: XmlDocumentName): Promise<XmlE
   return parseXml(await request.body(DOCUMENT_BYTES_MAX), root);
 }
 
+/** Replaces a provisional permit, now that the body's condition values are in the headers of `request`. */
+function reauthorize(request: S3Request, { action, key }: Permit, bucket: Bucket): Promise<Permit> {
+  return request.need(action, bucket, key, versionParameter(request));
+}
+
 export async function getTagging(request: S3Request, permit: Permit, bucket: Bucket): Promise<void> {
   const { record } = await find(request, permit);
   const version = versionHeader(bucket.versioning === 'off' ? null : versionIdOf(record));
@@ -60,11 +63,8 @@ export async function getTagging(request: S3Request, permit: Permit, bucket: Buc
 export async function putTagging(request: S3Request, permit: Permit, bucket: Bucket): Promise<void> {
   const tags = parseTagging(await document(request, 'Tagging'));
   checkTags(tags);
-  // What a policy says of new tags could not be judged before the body was read.
-  await request
-    .withHeader(TAGS_HEADER, tagQuery(tags))
-    .need(permit.action, bucket, permit.key, versionParameter(request));
-  await amend(request, permit, bucket, () => ({ tags: tagsText(tags) }));
+  const confirmed = await reauthorize(request.withHeader(TAGS_HEADER, tagQuery(tags)), permit, bucket);
+  await amend(request, confirmed, bucket, () => ({ tags: tagsText(tags) }));
 }
 
 export async function deleteTagging(request: S3Request, permit: Permit, bucket: Bucket): Promise<void> {
@@ -73,18 +73,22 @@ export async function deleteTagging(request: S3Request, permit: Permit, bucket: 
 
 export async function getObjectAcl(request: S3Request, permit: Permit, bucket: Bucket): Promise<void> {
   const { record } = await find(request, permit);
-  request.answerXml(aclDocument(attributeOf(record, 'owner') ?? bucket.owner, aclOf(record)));
+  request.answerXml(aclDocument(objectOwnerOf(record, bucket), bucket.access.hasAcls ? aclOf(record) : null));
 }
 
 export async function putObjectAcl(request: S3Request, permit: Permit, bucket: Bucket): Promise<void> {
-  const { access } = bucket;
-  const bytes = await request.body(DOCUMENT_BYTES_MAX);
-  const acl = parseAclHeader(request, bucket.owner) ?? parseAclDocument(parseXml(bytes, 'AccessControlPolicy'));
-  await checkKnownUsers(request, acl);
-  if (!access.hasAcls) throw new S3Error('AccessControlListNotSupported', 'The bucket does not allow ACLs');
-  if (access.publicAccessBlock?.blockPublicAcls === true && isPublicAcl(acl))
-    throw new S3Error('AccessDenied', 'The bucket allows no public access lists.');
-  await amend(request, permit, bucket, () => ({ acl: aclText(acl) }));
+  const body = await request.body(DOCUMENT_BYTES_MAX);
+  const { record } = await find(request, permit);
+  const owner = objectOwnerOf(record, bucket);
+  const acl = await parseAclRequest(request, body, { owner, acl: aclOf(record) }, bucket.owner);
+  // The settings may have changed while the body arrived.
+  checkObjectAcl(request, await request.store.buckets.get(bucket.name), acl);
+  await amend(request, permit, bucket, (current) => {
+    if (objectOwnerOf(current, bucket) !== owner)
+      throw new S3Error('OperationAborted', 'The object was replaced during the request.');
+    // An ACL stored before ACLs were disabled applies again when they are re-enabled.
+    return bucket.access.hasAcls ? { acl: JSON.stringify(acl) } : {};
+  });
 }
 
 export async function getRetention(request: S3Request, permit: Permit, bucket: Bucket): Promise<void> {
@@ -113,8 +117,12 @@ export async function putRetention(request: S3Request, permit: Permit, bucket: B
     ? { 'retention-mode': null, 'retain-until': null }
     : retentionAttributes(mode ?? '', until ?? '', now);
   const isBypassed = request.header('x-amz-bypass-governance-retention')?.toLowerCase() === 'true';
-  if (isBypassed) await request.need('s3:BypassGovernanceRetention', bucket, request.key);
-  await amend(request, permit, bucket, (record) => {
+  const described = request
+    .withHeader('x-amz-object-lock-mode', mode ?? '')
+    .withHeader('x-amz-object-lock-retain-until-date', until ?? '');
+  const confirmed = await reauthorize(described, permit, bucket);
+  if (isBypassed) await described.need('s3:BypassGovernanceRetention', bucket, request.key, versionParameter(request));
+  await amend(request, confirmed, bucket, (record) => {
     const present = retentionOf(record);
     const isLonger =
       present !== null && mode === present.mode && Number(wanted['retain-until'] ?? 0) >= present.untilMs;
@@ -136,7 +144,8 @@ export async function getLegalHold(request: S3Request, permit: Permit, bucket: B
 export async function putLegalHold(request: S3Request, permit: Permit, bucket: Bucket): Promise<void> {
   const status = (await document(request, 'LegalHold')).oneOf('Status', ['ON', 'OFF']);
   needLock(bucket);
-  await amend(request, permit, bucket, () => ({ 'legal-hold': status }));
+  const confirmed = await reauthorize(request.withHeader('x-amz-object-lock-legal-hold', status), permit, bucket);
+  await amend(request, confirmed, bucket, () => ({ 'legal-hold': status }));
 }
 
 function needLock({ objectLock }: Bucket): void {

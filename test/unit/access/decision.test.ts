@@ -26,6 +26,7 @@ const settings = (more: Partial<BucketAccess> = {}): BucketAccess => ({
   policy: null,
   publicAccessBlock: null,
   hasAcls: true,
+  isVersioned: false,
   ...more,
 });
 const request = (principal: Principal, more: Partial<AccessRequest> = {}): AccessRequest => ({
@@ -121,7 +122,9 @@ describe('access lists', () => {
     'bucket-owner-read': [false, false, true],
     'bucket-owner-full-control': [false, false, true],
   };
-  const objectOf = (acl: Acl): { readonly object: ObjectAccess } => ({ object: { owner: 'carl', acl } });
+  const objectOf = (acl: Acl): { readonly object: ObjectAccess } => ({
+    object: { owner: 'carl', acl, isWriterOwned: true },
+  });
   // The owner of the bucket has access by being that; so another one is named here.
   const inBucketOf = (name: string): Partial<AccessRequest> => ({ settings: settings({ owner: name }) });
 

@@ -1,0 +1,144 @@
+/**
+ * One condition of a policy statement: an operator, a key and values.
+ * Source: [IAM] "IAM JSON policy elements: Condition operators", "Single-valued vs. multivalued context keys".
+ */
+import { canonicalKey } from './condition-keys.ts';
+import { parseIp, parseRange, rangeContains } from './ip-range.ts';
+import { matches, parsePattern, type Budget, type Pattern, type Variable } from './wildcard.ts';
+
+/** The state of one policy evaluation. */
+export interface MatchContext {
+  readonly budget: Budget;
+  readonly resolve: (variable: Variable) => string | null;
+}
+
+/** Tests one value of the request against all values of a condition. */
+type Matcher = (given: string, context: MatchContext) => boolean;
+
+export interface Condition {
+  /** The positive form: StringEquals for StringNotEquals. */
+  readonly operator: string;
+  readonly isNegated: boolean;
+  readonly isIfExists: boolean;
+  readonly setOperator: 'ForAllValues' | 'ForAnyValue' | null;
+  readonly key: string;
+  readonly values: readonly string[];
+  /** The values of a string operator. Empty for other operators. */
+  readonly patterns: readonly Pattern[];
+  readonly matchesAny: Matcher;
+}
+
+const OPERATOR = /^(?:(ForAllValues|ForAnyValue):)?([A-Za-z]+?)(IfExists)?$/;
+const NEGATED =
+  /^(?:(?:String|Arn)Not(?:Equals|Like)|StringNotEqualsIgnoreCase|(?:Numeric|Date)NotEquals|NotIpAddress)$/;
+const STRING_OPERATOR = /^(?:(?:String|Arn)(?:Equals|Like)|StringEqualsIgnoreCase)$/;
+const COMPARISONS: ReadonlyMap<string, (given: number, wanted: number) => boolean> = new Map([
+  ['Equals', (a: number, b: number) => a === b],
+  ['LessThan', (a, b) => a < b],
+  ['LessThanEquals', (a, b) => a <= b],
+  ['GreaterThan', (a, b) => a > b],
+  ['GreaterThanEquals', (a, b) => a >= b],
+]);
+
+/**
+ * @param name - The operator as written, such as "ForAnyValue:StringLikeIfExists".
+ * @returns The condition, or an error message.
+ */
+export function parseCondition(
+  name: string,
+  writtenKey: string,
+  written: readonly string[],
+  hasVariables: boolean,
+): Condition | string {
+  const [, set, base = '', ifExists] = OPERATOR.exec(name) ?? [];
+  const isNegated = NEGATED.test(base);
+  const operator = isNegated ? base.replace('Not', '') : base;
+  const key = canonicalKey(writtenKey);
+  // The request's copy source is normalized to "bucket/key".
+  const values = key === 's3:x-amz-copy-source' ? written.map((value) => value.replace(/^\//, '')) : written;
+  const isString = STRING_OPERATOR.test(operator);
+  const syntax = { hasWildcards: !operator.startsWith('StringEquals'), hasVariables };
+  const patterns = isString ? parseAll(values, (value) => parsePattern(value, syntax)) : [];
+  const matchesAny = isString ? patterns && stringMatcher(operator, patterns) : typedMatcher(operator, values);
+  if (matchesAny === undefined || (operator === 'Null' && name !== 'Null'))
+    return `Unsupported condition operator "${name}".`;
+  if (key === null) return `Unsupported condition key "${writtenKey}".`;
+  if (values.length === 0) return `Condition ${name} on ${key} has no values.`;
+  if (matchesAny === null || patterns === null) return `Condition ${name} on ${key} has an invalid value.`;
+  const setOperator = set === 'ForAllValues' || set === 'ForAnyValue' ? set : null;
+  return { operator, isNegated, isIfExists: ifExists !== undefined, setOperator, key, values, patterns, matchesAny };
+}
+
+/** @param given - The request's values for the condition key. */
+export function isMet(condition: Condition, given: readonly string[], context: MatchContext): boolean {
+  const { operator, isNegated, isIfExists, setOperator, matchesAny } = condition;
+  if (operator === 'Null') return matchesAny(String(given.length === 0), context);
+  if (given.length === 0 && isIfExists) return true;
+  const isMatch = (value: string): boolean => matchesAny(value, context);
+  if (setOperator === null) return given.some(isMatch) !== isNegated;
+  const holds = (value: string): boolean => isMatch(value) !== isNegated;
+  return setOperator === 'ForAllValues' ? given.every(holds) : given.some(holds);
+}
+
+function stringMatcher(operator: string, patterns: readonly Pattern[]): Matcher {
+  if (operator !== 'StringEqualsIgnoreCase')
+    return (given, { budget, resolve }) => patterns.some((pattern) => matches(pattern, given, budget, resolve));
+  const lowerCased = patterns.map((pattern) =>
+    pattern.map((segment) => segment.map((token) => (typeof token === 'string' ? token.toLowerCase() : token))),
+  );
+  return (given, { budget, resolve }) => {
+    const lowerCase = (value: string | null): string | null => {
+      budget.steps -= value?.length ?? 0;
+      return budget.steps < 0 ? null : (value?.toLowerCase() ?? null);
+    };
+    const text = lowerCase(given) ?? '';
+    return lowerCased.some((pattern) => matches(pattern, text, budget, (variable) => lowerCase(resolve(variable))));
+  };
+}
+
+/** Returns null if a value is invalid for the operator, and undefined if the operator is unknown. */
+function typedMatcher(operator: string, values: readonly string[]): Matcher | null | undefined {
+  if (operator === 'Bool' || operator === 'Null') return matcherOf(values, parseBoolean, parseBoolean, Object.is);
+  if (operator === 'IpAddress') return matcherOf(values, parseRange, parseIp, (ip, range) => rangeContains(range, ip));
+  const [, type, comparison = ''] = /^(Numeric|Date)(.*)$/.exec(operator) ?? [];
+  const compare = COMPARISONS.get(comparison);
+  const parse = type === 'Date' ? parseTime : parseNumber;
+  return compare && matcherOf(values, parse, parse, compare);
+}
+
+function matcherOf<Wanted, Given>(
+  values: readonly string[],
+  parseWanted: (text: string) => Wanted | null,
+  parseGiven: (text: string) => Given | null,
+  test: (given: Given, wanted: Wanted) => boolean,
+): Matcher | null {
+  const wanted = parseAll(values, parseWanted);
+  if (wanted === null) return null;
+  return (text, { budget }) => {
+    budget.steps -= text.length + wanted.length;
+    const given = budget.steps < 0 ? null : parseGiven(text);
+    return given !== null && wanted.some((value) => test(given, value));
+  };
+}
+
+/** Returns null if any value is invalid. */
+function parseAll<T>(values: readonly string[], parse: (text: string) => T | null): readonly T[] | null {
+  const parsed = values.map(parse).filter((value) => value !== null);
+  return parsed.length === values.length ? parsed : null;
+}
+
+function parseBoolean(text: string): boolean | null {
+  return /^(?:true|false)$/i.test(text) ? text.toLowerCase() === 'true' : null;
+}
+
+function parseNumber(text: string): number | null {
+  return /^[+-]?\d+(?:\.\d+)?$/.test(text) ? Number(text) : null;
+}
+
+/** Parses epoch seconds or ISO 8601 to epoch milliseconds. A time without an offset is UTC. */
+function parseTime(text: string): number | null {
+  if (/^\d+$/.test(text)) return Number(text) * 1000;
+  const iso = /^\d{4}-\d\d(?:-\d\d(T[\d:.]+(Z|[+-]\d\d:?\d\d)?)?)?$/.exec(text);
+  const ms = iso === null ? NaN : Date.parse(iso[1] !== undefined && iso[2] === undefined ? `${text}Z` : text);
+  return Number.isNaN(ms) ? null : ms;
+}

@@ -1,0 +1,281 @@
+/**
+ * Parses and validates bucket policies. Anything that would not be enforced is rejected, because a partly understood
+ * policy protects less than its author expects.
+ * Source: [IAM] "IAM JSON policy element reference".
+ */
+import { KNOWN_ACTIONS, resourceTypeOf } from './actions.ts';
+import { appliesTo, canonicalKey, REQUEST_TAG_KEYS } from './condition-keys.ts';
+import { parseCondition, type Condition } from './policy-condition.ts';
+import { canExtend, matches, parsePattern, variablesOf, type Pattern } from './wildcard.ts';
+
+export const ARN_PREFIX = 'arn:aws:s3:::';
+
+export interface Statement {
+  readonly isDeny: boolean;
+  /** Canonical user IDs, or "*" for every client. A Deny also matches user names. */
+  readonly principals: readonly string[];
+  /** In lower case. */
+  readonly actions: readonly Pattern[];
+  readonly isNotAction: boolean;
+  readonly resources: readonly Pattern[];
+  readonly isNotResource: boolean;
+  readonly conditions: readonly Condition[];
+}
+
+export type Policy = readonly Statement[];
+
+/** Maps each user that a policy names to the canonical ID that the user had when the policy was stored. */
+export type PrincipalIds = readonly (readonly [name: string, id: string])[];
+
+interface Context {
+  readonly bucket: string;
+  /** The policy is already stored, possibly by a release that validated less. */
+  readonly isStored: boolean;
+  readonly hasVariables: boolean;
+}
+
+type JsonObject = Readonly<Record<string, unknown>>;
+
+class InvalidPolicy extends Error {}
+
+const VERSIONS: readonly unknown[] = [undefined, '2008-10-17', '2012-10-17'];
+const POLICY_ELEMENTS = ['Version', 'Id', 'Statement'];
+const STATEMENT_ELEMENTS = [
+  'Sid',
+  'Effect',
+  'Principal',
+  'Action',
+  'NotAction',
+  'Resource',
+  'NotResource',
+  'Condition',
+];
+const USER_ARN = /^arn:aws:iam::([^:]*):user\/([\w.@-]+)$/;
+const ACCOUNT_ARN = /^arn:aws:iam::[\w-]+:root$/;
+const USER_ID = /^[\w.@~-]+$/;
+const WILDCARDS_ONLY = { hasWildcards: true, hasVariables: false };
+const EVERYTHING: Pattern = [[], []];
+
+const DENY_ALL: Statement = {
+  isDeny: true,
+  principals: ['*'],
+  actions: [EVERYTHING],
+  isNotAction: false,
+  resources: [EVERYTHING],
+  isNotResource: false,
+  conditions: [],
+};
+
+/**
+ * Parses a new policy for `bucket`. The caller must check that its principals exist.
+ *
+ * @returns The policy, or an error message.
+ */
+export function parsePolicy(text: string, bucket: string): Policy | string {
+  try {
+    return parseDocument(text, bucket, false);
+  } catch (error) {
+    if (error instanceof InvalidPolicy) return error.message;
+    throw error;
+  }
+}
+
+/**
+ * Parses a stored policy and fails closed: an unsupported principal or condition matches in a Deny and does not match
+ * in an Allow, and an unreadable policy denies everything.
+ */
+export function storedPolicy(text: string, bucket: string, principalIds: PrincipalIds = []): Policy {
+  const ids = new Map(principalIds);
+  try {
+    return parseDocument(text, bucket, true).map((statement) => ({
+      ...statement,
+      principals: statement.principals.map((name) => (statement.isDeny ? name : (ids.get(name) ?? name))),
+    }));
+  } catch (error) {
+    if (error instanceof InvalidPolicy) return [DENY_ALL];
+    throw error;
+  }
+}
+
+function parseDocument(text: string, bucket: string, isStored: boolean): Policy {
+  const document = objectOf(parseJson(text), 'The policy', POLICY_ELEMENTS);
+  if (!isStored) {
+    rejectDuplicateKeys(text);
+    if (!VERSIONS.includes(document['Version'])) fail('Version must be "2012-10-17" or "2008-10-17".');
+  }
+  const context = { bucket, isStored, hasVariables: document['Version'] === '2012-10-17' };
+  const statements = listOf(document['Statement']);
+  if (statements.length === 0) fail('The policy has no Statement.');
+  return statements.flatMap((statement) => parseStatement(statement, context) ?? []);
+}
+
+function parseJson(text: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch {
+    return fail('The policy is not JSON.');
+  }
+}
+
+/** JSON.parse keeps only the last duplicate, which could drop a Deny. `text` is valid JSON. */
+function rejectDuplicateKeys(text: string): void {
+  const open: Set<unknown>[] = [];
+  for (const [token, quoted = '', colon] of text.matchAll(/("(?:[^"\\]|\\.)*")(\s*:)?|[{}]/g)) {
+    if (token === '{') open.push(new Set());
+    else if (token === '}') open.pop();
+    else if (colon !== undefined) {
+      const key: unknown = JSON.parse(quoted);
+      if (open.at(-1)?.has(key) === true) fail(`Duplicate key ${quoted}.`);
+      open.at(-1)?.add(key);
+    }
+  }
+}
+
+/** Returns null for a stored Allow that cannot be evaluated. */
+function parseStatement(value: unknown, context: Context): Statement | null {
+  const elements = objectOf(value, 'A Statement', STATEMENT_ELEMENTS);
+  const { Effect: effect } = elements;
+  if (effect !== 'Allow' && effect !== 'Deny') fail('Effect must be Allow or Deny.');
+  const isDeny = effect === 'Deny';
+  const principals = parsePrincipals(elements['Principal'], isDeny, context);
+  const [actions, isNotAction] = negatable(elements, 'Action');
+  const [resources, isNotResource] = negatable(elements, 'Resource');
+  const patterns = resources.map((resource) => parseResource(resource, context));
+  const conditions = parseConditions(elements['Condition'], context);
+  const error = [...patterns, ...conditions].find((parsed) => typeof parsed === 'string');
+  if (error !== undefined && !context.isStored) fail(error);
+  if (error !== undefined && !isDeny) return null;
+  const validPatterns = patterns.filter((parsed) => typeof parsed !== 'string');
+  const statement: Statement = {
+    isDeny,
+    principals,
+    actions: actions.map(actionPattern),
+    isNotAction,
+    resources: isNotResource || validPatterns.length === patterns.length ? validPatterns : [EVERYTHING],
+    isNotResource,
+    conditions: conditions.filter((parsed) => typeof parsed !== 'string'),
+  };
+  if (!context.isStored) checkApplicability(statement, actions, context.bucket);
+  return statement;
+}
+
+function parsePrincipals(value: unknown, isDeny: boolean, { isStored }: Context): readonly string[] {
+  const { AWS: aws, CanonicalUser: canonical, ...others } = isObject(value) ? value : { AWS: value };
+  const [otherType] = Object.keys(others);
+  if (otherType !== undefined && !isStored) fail(`Unsupported Principal type "${otherType}".`);
+  const written = [aws, canonical].flatMap((list) => stringsOf(list) ?? fail('Invalid Principal.'));
+  if (written.length === 0) fail('A Statement needs a Principal.');
+  return written.flatMap((principal) => {
+    if (principal === '*' || USER_ID.test(principal)) return [principal];
+    // There are no accounts here, so an ARN with an account ID names a user of some other system.
+    const [, account, name] = USER_ARN.exec(principal) ?? [];
+    if (name !== undefined && (account === '' || isStored)) return [name];
+    if (!isDeny && (isStored || ACCOUNT_ARN.test(principal))) return [];
+    return isStored ? ['*'] : fail(`Invalid principal "${principal}". Use "arn:aws:iam:::user/NAME" or "*".`);
+  });
+}
+
+function negatable(elements: JsonObject, name: string): readonly [values: readonly string[], isNegated: boolean] {
+  const isNegated = `Not${name}` in elements;
+  if (isNegated && name in elements) fail(`A Statement has both ${name} and Not${name}.`);
+  const values = stringsOf(elements[isNegated ? `Not${name}` : name]) ?? [];
+  if (values.length === 0) fail(`A Statement has no ${name}.`);
+  return [values, isNegated];
+}
+
+function actionPattern(action: string): Pattern {
+  const pattern = /^(?:s3:[a-z*?]+|\*)$/i.test(action) ? parsePattern(action.toLowerCase(), WILDCARDS_ONLY) : null;
+  return pattern ?? fail(`Unknown action "${action}".`);
+}
+
+function parseResource(resource: string, { bucket, isStored, hasVariables }: Context): Pattern | string {
+  const pattern = parsePattern(resource, { hasWildcards: true, hasVariables });
+  if (pattern === null) return `Malformed policy variable in "${resource}".`;
+  if (!isStored && !isBucket(pattern, bucket) && !isObjectIn(pattern, bucket))
+    return `Resource "${resource}" is not in the bucket.`;
+  return variableError([pattern]) ?? pattern;
+}
+
+function parseConditions(value: unknown, { isStored, hasVariables }: Context): readonly (Condition | string)[] {
+  return Object.entries(value === undefined ? {} : objectOf(value, 'Condition')).flatMap(([name, block]) => {
+    const entries = Object.entries(objectOf(block, `Condition ${name}`));
+    if (entries.length === 0 && !isStored) fail(`Condition ${name} has no keys.`);
+    return entries.map(([key, values]) => {
+      const condition = parseCondition(name, key, stringsOf(values) ?? [], hasVariables);
+      return typeof condition === 'string' ? condition : (variableError(condition.patterns) ?? condition);
+    });
+  });
+}
+
+function variableError(patterns: readonly Pattern[]): string | null {
+  const unsupported = patterns
+    .flatMap(variablesOf)
+    .find(({ key }) => canonicalKey(key) === null || canonicalKey(key) === REQUEST_TAG_KEYS);
+  return unsupported === undefined ? null : `Unsupported policy variable "${unsupported.key}".`;
+}
+
+/** Rejects unknown actions, condition keys that no action has, and a Deny that can never apply. */
+function checkApplicability(statement: Statement, written: readonly string[], bucket: string): void {
+  const { isDeny, isNotAction, resources, isNotResource, conditions } = statement;
+  const hasResourceFor = {
+    bucket: resources.some((pattern) => isBucket(pattern, bucket)) !== isNotResource,
+    object: isNotResource
+      ? !resources.some((pattern) => isEveryObjectIn(pattern, bucket))
+      : resources.some((pattern) => isObjectIn(pattern, bucket)),
+  };
+  const hasResource = (action: string): boolean => {
+    const type = resourceTypeOf(action);
+    return type !== null && hasResourceFor[type];
+  };
+  const named = new Set<string>();
+  for (const text of new Set(written)) {
+    const pattern = actionPattern(text);
+    const actions = KNOWN_ACTIONS.filter((action) => matches(pattern, action.toLowerCase()));
+    if (actions.length === 0) fail(`Unknown action "${text}".`);
+    if (isDeny && !isNotAction && !actions.some(hasResource))
+      fail(`Action "${text}" does not apply to any resource in the statement.`);
+    for (const action of actions) named.add(action);
+  }
+  const actions = KNOWN_ACTIONS.filter((action) => named.has(action) !== isNotAction && hasResource(action));
+  if (isDeny && actions.length === 0) fail('No action applies to any resource in the statement.');
+  const inapplicable = conditions.find(({ key }) => !actions.some((action) => appliesTo(key, action)));
+  if (inapplicable !== undefined)
+    fail(`Condition key "${inapplicable.key}" does not apply to the actions and resources in the statement.`);
+}
+
+function isBucket(pattern: Pattern, bucket: string): boolean {
+  return matches(pattern, ARN_PREFIX + bucket, undefined, () => bucket);
+}
+
+function isObjectIn(pattern: Pattern, bucket: string): boolean {
+  return canExtend(pattern, `${ARN_PREFIX}${bucket}/`);
+}
+
+function isEveryObjectIn(pattern: Pattern, bucket: string): boolean {
+  return pattern.at(-1)?.length === 0 && matches(pattern, `${ARN_PREFIX}${bucket}/`);
+}
+
+function fail(message: string): never {
+  throw new InvalidPolicy(message);
+}
+
+function isObject(value: unknown): value is JsonObject {
+  return typeof value === 'object' && value !== null && !Array.isArray(value);
+}
+
+function objectOf(value: unknown, what: string, allowedKeys?: readonly string[]): JsonObject {
+  if (!isObject(value)) fail(`${what} is not a JSON object.`);
+  const unsupported = Object.keys(value).find((key) => allowedKeys?.includes(key) === false);
+  if (unsupported !== undefined) fail(`${what} has the unsupported element "${unsupported}".`);
+  return value;
+}
+
+function listOf(value: unknown): readonly unknown[] {
+  return value === undefined ? [] : Array.isArray(value) ? (value as readonly unknown[]) : [value];
+}
+
+/** Returns null unless the value is a scalar or a list of scalars. */
+function stringsOf(value: unknown): readonly string[] | null {
+  const items = listOf(value);
+  return items.some((item) => typeof item === 'object') ? null : items.map(String);
+}
