@@ -69,11 +69,13 @@ export interface BucketSettings {
   readonly publicAccessBlock: PublicAccessBlock | null;
   readonly cors: readonly CorsRule[];
   readonly lifecycle: readonly LifecycleRule[];
+  /** TransitionDefaultMinimumObjectSize. There are no transitions, so it is only read back. */
+  readonly transitionMinimumSize?: string;
   readonly tags: Tags;
   /** Null: objects can't be locked, and never will be. */
   readonly objectLock: ObjectLock | null;
   /** What new objects are encrypted with; null: nothing, unless they ask for it. */
-  readonly encryption: ServiceKey | null;
+  readonly encryption: (ServiceKey & { readonly isBucketKeyEnabled?: boolean }) | null;
   /** Null: it may hold any amount. */
   readonly quota: Quota | null;
 }

@@ -12,6 +12,10 @@ export interface LifecycleRule {
   readonly sizeBelow: number | null;
   /** Whether the filter was written as a Filter element or as the older Prefix, to show it the same way again. */
   readonly form: 'filter' | 'and' | 'prefix';
+  /** Whether an empty prefix was spelled out. Terraform polls until it reads back exactly the rule that it wrote. */
+  readonly hasPrefixElement?: boolean;
+  /** ExpiredObjectDeleteMarker was given as false. It has no effect, and is stored for the same reason. */
+  readonly keepsMarkers?: true;
   readonly expiration: { readonly days: number } | { readonly atMs: number } | { readonly markers: true } | null;
   readonly noncurrent: { readonly days: number; readonly kept: number } | null;
   readonly abortUploadsDays: number | null;

@@ -70,6 +70,20 @@ export async function listKeys(list: List, request: KeysRequest): Promise<KeysPa
   };
 }
 
+/**
+ * Returns the position after which a listing resumes. A marker inside a common prefix skips that whole prefix, which
+ * does not sort after the marker. Source: [S3] "ListObjects".
+ */
+export function resolveMarker(
+  marker: string,
+  { prefix, delimiter }: Pick<KeysRequest, 'prefix' | 'delimiter'>,
+): ListPlace {
+  const at = delimiter === null || !marker.startsWith(prefix) ? -1 : marker.indexOf(delimiter, prefix.length);
+  return at < 0
+    ? { kind: 'key', text: marker }
+    : { kind: 'group', text: marker.slice(0, at + (delimiter?.length ?? 0)) };
+}
+
 function textOf(item: ListedKey | string): string {
   return typeof item === 'string' ? item : item.key;
 }
@@ -119,8 +133,8 @@ export async function listVersions(
   const filed = new Walk(registers, { start: `${VERSION_PREFIX}${bucket}/`, prefix, keyEnd: KEY_END, pageLimit });
   const resumed = after !== null && after.versionId !== null ? after : null;
   if (after !== null) {
-    const isGroup = resumed === null && delimiter !== null && after.key.endsWith(delimiter);
-    const next = isGroup ? behindPrefix(after.key) : resumed === null ? `${after.key}\x01` : after.key;
+    const place = resolveMarker(after.key, { prefix, delimiter });
+    const next = place.kind === 'group' ? behindPrefix(place.text) : resumed === null ? `${after.key}\x01` : after.key;
     if (next === null) return none;
     latest.skipTo(next);
     filed.skipTo(next);

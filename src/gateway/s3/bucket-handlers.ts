@@ -6,6 +6,7 @@ import { S3Error } from '../../s3/s3-error.ts';
 import { checkOwnership, hasAclHeaders, ownerNode, parseAclHeaders } from './acl-document.ts';
 import { isoDate } from './dates.ts';
 import type { S3Request } from './s3-request.ts';
+import { BUCKET_TAGS_MAX, checkTags, parseTags } from './tag-document.ts';
 import { parseXml, type XmlNode } from './xml.ts';
 
 const SETTINGS_BYTES_MAX = 64 * 1024;
@@ -17,10 +18,11 @@ export async function listBuckets(request: S3Request): Promise<void> {
   const limit = request.number('max-buckets', 10_000, 1, 10_000);
   const prefix = query.get('prefix') ?? '';
   const token = query.get('continuation-token') ?? '';
+  const isInRegion = (query.get('bucket-region') || request.region) === request.region;
   const shown: Bucket[] = [];
   let next: string | null = null;
   for (const bucket of await store.buckets.allOf(principal)) {
-    if (!bucket.name.startsWith(prefix) || bucket.name <= token) continue;
+    if (!isInRegion || !bucket.name.startsWith(prefix) || bucket.name <= token) continue;
     if (shown.length === limit) {
       next = shown.at(-1)?.name ?? null;
       break;
@@ -61,13 +63,18 @@ export async function createBucket(request: S3Request): Promise<void> {
   const ownership = given === null ? null : OBJECT_OWNERSHIPS.find((one) => one === given);
   if (ownership === undefined) throw new S3Error('InvalidArgument', `Invalid ObjectOwnership: ${given ?? ''}`);
   checkOwnership(ownership ?? null, acl, owner);
-  const hasLock = request.header('x-amz-bucket-object-lock-enabled')?.toLowerCase() === 'true';
+  const hasLock = request.flag('x-amz-bucket-object-lock-enabled');
+  if ((request.header('x-amz-bucket-namespace') ?? 'global') !== 'global')
+    throw new S3Error('NotImplemented', 'Only the global bucket namespace is supported.');
+  const tags = wanted?.children.filter(({ name }) => name === 'Tags').flatMap(parseTags) ?? [];
+  checkTags(tags, BUCKET_TAGS_MAX);
   try {
     await store.buckets.create(
       bucket,
       {
         owner,
         acl,
+        tags,
         location: location === '' ? null : location,
         ...(ownership !== null && { ownership }),
         ...(hasLock && { versioning: 'enabled', objectLock: { default: null } }),
@@ -78,7 +85,10 @@ export async function createBucket(request: S3Request): Promise<void> {
     // As in the first region of S3: whoever has the bucket may make it again, which scripts rely on.
     const isAgain = error instanceof S3Error && error.code === 'BucketAlreadyOwnedByYou';
     if (!isAgain || hasLock) throw error;
-    if (acl !== null || ((await store.buckets.find(bucket))?.acl ?? null) !== null)
+    const existing = await store.buckets.get(bucket);
+    // Success would claim that these settings were applied.
+    if (tags.length > 0 || (ownership ?? existing.ownership) !== existing.ownership) throw error;
+    if (acl !== null || existing.acl !== null)
       throw new S3Error('BucketAlreadyExists', 'The bucket exists, with another access list.');
   }
   request.answer(200, ['location', `/${bucket}`]);

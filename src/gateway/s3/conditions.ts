@@ -9,7 +9,8 @@ import { etagOf, modifiedMs, sizeOf } from '../../s3/attributes.ts';
 import { S3Error } from '../../s3/s3-error.ts';
 import { isMarker } from '../../s3/versions.ts';
 import { parseHttpDate } from '../http/http-date.ts';
-import type { S3Request } from './s3-request.ts';
+import { parseIsoDate } from './dates.ts';
+import { invalidArgument, type S3Request } from './s3-request.ts';
 
 const NONE: WriteCondition = { kind: 'none' };
 
@@ -52,14 +53,20 @@ export function etagCondition(header: string, isWanted: boolean): WriteCondition
   };
 }
 
-/** Of a DELETE: on ETag, date and size. `header`: null for one that isn't there. */
+/**
+ * Returns the condition of a delete: on ETag, modification time and size.
+ *
+ * @param header - Returns the value of a DeleteObject header, or null if it is absent.
+ * @throws S3Error InvalidArgument.
+ */
 export function deleteCondition(header: (name: string) => string | null): WriteCondition {
   const etag = header('if-match');
   const date = header('x-amz-if-match-last-modified-time');
   const size = header('x-amz-if-match-size');
   if (etag === null && date === null && size === null) return NONE;
   const tags = etag === null ? null : parseEtags(etag);
-  const seconds = date === null ? null : Math.floor(Date.parse(date) / 1000);
+  const seconds = date === null ? null : Math.floor(parseConditionDate('LastModifiedTime', date) / 1000);
+  if (size !== null && !/^\d{1,15}$/.test(size)) throw invalidArgument('Size', size, 'The size must be an integer.');
   return {
     kind: 'judged',
     id: `delete if ${[etag, date, size].join()}`,
@@ -73,6 +80,21 @@ export function deleteCondition(header: (name: string) => string | null): WriteC
   };
 }
 
+function parseConditionDate(name: string, text: string): number {
+  const ms = parseHttpDate(text.replace(/ (?:\+0000|UTC)$/, ' GMT')) ?? parseIsoDate(text);
+  if (ms === null) throw invalidArgument(name, text, 'The value must be an HTTP date.');
+  return ms;
+}
+
+/**
+ * Returns whether the Range header applies: If-Range is absent or identifies this version. A date identifies no
+ * version, because two can be written in the same second. Source: [RFC 9110] "If-Range".
+ */
+export function isRangeApplicable(request: S3Request, record: LiveRecord): boolean {
+  const validator = request.header('if-range');
+  return validator === null || validator === `"${etagOf(record)}"` || validator === etagOf(record);
+}
+
 export type ReadVerdict = 'go-on' | 'not-modified' | 'failed';
 
 /** `prefix`: "x-amz-copy-source-" for the source of a copy. */
@@ -80,7 +102,9 @@ export function readVerdict(request: S3Request, record: LiveRecord, prefix = '')
   const header = (name: string): string | null => request.header(prefix + name);
   const date = (name: string): number | null => {
     const text = header(name);
-    return text === null ? null : parseHttpDate(text);
+    if (text === null) return null;
+    // HTTP requires a read to ignore an invalid date. A copy would then overwrite its target unconditionally.
+    return prefix === '' ? parseHttpDate(text) : parseConditionDate(prefix + name, text);
   };
   // A date that is still to come says nothing.
   const now = request.exchange.wallNow();

@@ -5,35 +5,29 @@
 import type { Bucket, CorsRule } from '../../s3/bucket.ts';
 import { S3Error } from '../../s3/s3-error.ts';
 import type { S3Request } from './s3-request.ts';
-import { malformed, type XmlElement, type XmlNode } from './xml.ts';
+import type { XmlElement, XmlNode } from './xml.ts';
 
-const RULES_MAX = 100;
 const METHODS = ['GET', 'PUT', 'POST', 'DELETE', 'HEAD'];
 
+/** @throws S3Error InvalidRequest. */
 export function parseCors(root: XmlElement): readonly CorsRule[] {
-  const rules = root.all('CORSRule').map((rule): CorsRule => {
-    const texts = (name: string): readonly string[] => rule.all(name).map(({ text }) => text.trim());
-    const methods = texts('AllowedMethod');
-    const origins = texts('AllowedOrigin');
-    const wrong = methods.find((method) => !METHODS.includes(method));
-    if (wrong !== undefined)
-      throw new S3Error(
-        'InvalidRequest',
-        `Found unsupported HTTP method in CORS config. Unsupported method is ${wrong}`,
-      );
-    if (methods.length === 0 || origins.length === 0)
-      throw malformed('a CORSRule needs AllowedMethod and AllowedOrigin');
+  return root.all('CORSRule').map((rule): CorsRule => {
+    const parseAll = (name: string, isValid: (text: string) => boolean, requirement: string): readonly string[] =>
+      rule.all(name).map(({ text }) => {
+        if (isValid(text)) return text;
+        throw new S3Error('InvalidRequest', `${name} "${text.slice(0, 100)}" ${requirement}.`);
+      });
+    const isPattern = (text: string): boolean => text.indexOf('*') === text.lastIndexOf('*');
     return {
       id: rule.textOf('ID'),
-      origins,
-      methods,
-      headers: texts('AllowedHeader'),
-      exposedHeaders: texts('ExposeHeader'),
+      origins: parseAll('AllowedOrigin', isPattern, 'can not have more than one wildcard'),
+      methods: parseAll('AllowedMethod', (text) => METHODS.includes(text), 'is an unsupported HTTP method'),
+      headers: parseAll('AllowedHeader', isPattern, 'can not have more than one wildcard'),
+      // These are sent in a response header, where another character would fail every matching request.
+      exposedHeaders: parseAll('ExposeHeader', (text) => /^[\x20-\x7e]*$/.test(text), 'is not a header name'),
       maxAgeSeconds: rule.integerOf('MaxAgeSeconds', 0),
     };
   });
-  if (rules.length === 0 || rules.length > RULES_MAX) throw malformed(`it needs 1 to ${RULES_MAX} rules`);
-  return rules;
 }
 
 export function corsDocument(rules: readonly CorsRule[]): XmlNode {

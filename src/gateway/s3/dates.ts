@@ -1,4 +1,17 @@
-/** A time as XML documents of S3 have it: 2026-12-31T23:59:59.000Z. */
+const ISO_8601 = /^(\d{4}-\d\d-\d\d)(?:T(\d\d:\d\d(?::\d\d(?:\.\d{1,9})?)?)(Z|[+-]\d\d:?\d\d)?)?$/i;
+
+/** Formats milliseconds since 1970 as in S3's XML documents: 2026-12-31T23:59:59.000Z. */
 export function isoDate(ms: number): string {
   return new Date(ms).toISOString();
+}
+
+/**
+ * Parses an ISO 8601 timestamp into milliseconds since 1970. One without an offset is UTC. Returns null for anything
+ * else, where `Date.parse` would guess: it reads "1" as the year 2001 and February 31 as March 3.
+ */
+export function parseIsoDate(text: string): number | null {
+  const [, day, time = '00:00', offset = 'Z'] = ISO_8601.exec(text) ?? [];
+  const ms = Date.parse(`${day ?? ''}T${time}${offset}`);
+  if (day === undefined || Number.isNaN(ms)) return null;
+  return isoDate(Date.parse(day)).startsWith(day) ? ms : null;
 }

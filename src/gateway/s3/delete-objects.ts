@@ -10,7 +10,6 @@ import { deleteOne } from './object-handlers.ts';
 import { accessDenied, parseKey, type S3Request } from './s3-request.ts';
 import { malformed, parseXml, type XmlElement, type XmlNode } from './xml.ts';
 
-const KEYS_MAX = 1000;
 const DOCUMENT_BYTES_MAX = 4 * 2 ** 20;
 /** It is read before anything is known of the rights, and a long one takes a second. */
 const STRANGERS_BYTES_MAX = 256 * 1024;
@@ -27,8 +26,8 @@ export async function deleteObjects(request: S3Request, bucket: Bucket): Promise
   const bytesMax = request.principal.kind === 'anonymous' ? STRANGERS_BYTES_MAX : DOCUMENT_BYTES_MAX;
   const root = parseXml(await request.body(bytesMax), 'Delete');
   const objects = root.all('Object');
-  if (objects.length === 0 || objects.length > KEYS_MAX) throw malformed(`it names 1 to ${KEYS_MAX} objects`);
-  const isQuiet = root.textOf('Quiet')?.toLowerCase() === 'true';
+  if (objects.some((object) => object.textOf('Key') === '')) throw malformed('Key must not be empty');
+  const isQuiet = root.textOf('Quiet') === 'true';
   const results: XmlNode[] = [];
   // Versions of one key have to go one after the other.
   const byKey = Map.groupBy(objects, (object) => object.need('Key').text);

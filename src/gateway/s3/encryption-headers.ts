@@ -15,7 +15,17 @@ const ALGORITHM = 'AES256';
 export const NAMED = 'aws:kms';
 const KEY_NAME = `${SERVICE}-aws-kms-key-id`;
 /** The name of a key that was asked for without one. */
-export const COMMON_NAME = 'aws/s3';
+const COMMON_NAME = 'aws/s3';
+
+/**
+ * Returns a KMS key ID, or the default one if `text` is empty.
+ *
+ * @throws S3Error InvalidArgument if it could not be returned in a response header.
+ */
+export function parseKmsKeyId(text: string): string {
+  if (/^[\x21-\x7e]{0,2048}$/.test(text)) return text === '' ? COMMON_NAME : text;
+  throw new S3Error('InvalidArgument', 'A KMS key ID has at most 2048 printable ASCII characters.');
+}
 
 /** The key that the client sends for an object; null: it sends none. InvalidArgument, InvalidRequest. */
 export function customerKey(request: S3Request, of: 'object' | 'copy source' = 'object'): CustomerKey | null {
@@ -57,11 +67,11 @@ export async function newObjectCipher(request: S3Request, permit: Permit, bucket
   const keyName = request.header(KEY_NAME);
   if (service !== null && service !== ALGORITHM && service !== NAMED)
     throw new S3Error('InvalidArgument', 'The encryption method specified is not supported');
-  if (service !== NAMED && keyName !== null)
+  if (service !== NAMED && keyName !== null && keyName !== '')
     throw new S3Error('InvalidArgument', 'A key id of a key service needs x-amz-server-side-encryption: aws:kms.');
   const wanted =
     customer ??
-    (service === null ? bucket.encryption : { keyName: service === NAMED ? (keyName ?? COMMON_NAME) : null });
+    (service === null ? bucket.encryption : { keyName: service === NAMED ? parseKmsKeyId(keyName ?? '') : null });
   return wanted === null ? null : await request.store.objects.newCipher(permit, wanted);
 }
 

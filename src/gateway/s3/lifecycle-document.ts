@@ -1,17 +1,21 @@
-/** Lifecycle rules as a document. What isn't supported is refused, never left out. */
-import type { Tags } from '../../s3/attributes.ts';
+/**
+ * Parses and serializes LifecycleConfiguration. A rule is either applied with all of its conditions or rejected.
+ * Source: [S3] "Lifecycle configuration elements".
+ */
 import { DAY_MS, type LifecycleRule } from '../../s3/lifecycle-rules.ts';
 import { S3Error } from '../../s3/s3-error.ts';
-import { isoDate } from './dates.ts';
+import { isoDate, parseIsoDate } from './dates.ts';
+import { checkTags, parseTags } from './tag-document.ts';
 import { malformed, type XmlElement, type XmlNode } from './xml.ts';
 
-const RULES_MAX = 1000;
 const ID_CHARACTERS_MAX = 255;
 
-/** `newId`: for a rule without an id. MalformedXML, InvalidArgument, InvalidRequest, NotImplemented. */
+/**
+ * @param newId - Generates an ID for a rule that has none.
+ * @throws S3Error MalformedXML, InvalidArgument, InvalidRequest, InvalidTag, or NotImplemented for transitions.
+ */
 export function parseLifecycle(root: XmlElement, newId: () => string): readonly LifecycleRule[] {
   const rules = root.all('Rule').map((rule) => parseRule(rule, newId));
-  if (rules.length === 0 || rules.length > RULES_MAX) throw malformed(`it needs 1 to ${RULES_MAX} rules`);
   if (new Set(rules.map(({ id }) => id)).size < rules.length)
     throw new S3Error('InvalidArgument', 'Rule ID must be unique. Found same ID for more than one rule');
   return rules;
@@ -22,71 +26,88 @@ function parseRule(rule: XmlElement, newId: () => string): LifecycleRule {
   if (id.length > ID_CHARACTERS_MAX)
     throw new S3Error('InvalidArgument', `ID length should not exceed allowed limit of ${ID_CHARACTERS_MAX}`);
   const status = rule.oneOf('Status', ['Enabled', 'Disabled']);
-  const transition = rule.children.find(({ name }) => name.endsWith('Transition'));
-  // What is wrong with it is said first: a client that hears of something missing looks no further.
-  if (transition !== undefined) parseDate(transition);
-  if (transition !== undefined)
-    throw new S3Error('NotImplemented', `${transition.name} is not supported: all objects are kept in the same way.`);
+  if (rule.all('Transition').map(parseDate).length > 0)
+    throw new S3Error('NotImplemented', 'Transition is not supported: all storage classes are stored alike.');
+  const filter = parseFilter(rule);
   const expiration = parseExpiration(rule.child('Expiration'));
-  const noncurrent = rule.child('NoncurrentVersionExpiration');
-  const abort = rule.child('AbortIncompleteMultipartUpload');
-  if (expiration === null && noncurrent === null && abort === null) throw malformed('a Rule has no action');
+  const noncurrent = parseNoncurrentExpiration(rule.child('NoncurrentVersionExpiration'));
+  const abortUploadsDays = rule.child('AbortIncompleteMultipartUpload')?.integerOf('DaysAfterInitiation', 1) ?? null;
+  const keepsMarkers = rule.child('Expiration')?.textOf('ExpiredObjectDeleteMarker') === 'false';
+  if (expiration === null && noncurrent === null && abortUploadsDays === null && !keepsMarkers)
+    throw new S3Error('InvalidRequest', 'At least one action needs to be specified in a rule.');
+  // Multipart uploads and delete markers have neither tags nor a size.
+  if (filter.tags.length > 0 || filter.sizeAbove !== null || filter.sizeBelow !== null) {
+    const reject = (action: string): never => {
+      throw new S3Error('InvalidRequest', `${action} cannot be specified with a tag or object size filter.`);
+    };
+    if (abortUploadsDays !== null) reject('AbortIncompleteMultipartUpload');
+    if (expiration !== null && 'markers' in expiration) reject('ExpiredObjectDeleteMarker');
+  }
   return {
     id: id === '' ? newId() : id,
     isEnabled: status === 'Enabled',
-    ...parseFilter(rule),
+    ...filter,
     expiration,
-    noncurrent:
-      noncurrent === null
-        ? null
-        : {
-            days: noncurrent.integerOf('NoncurrentDays', 1) ?? 0,
-            kept: noncurrent.integerOf('NewerNoncurrentVersions', 0) ?? 0,
-          },
-    abortUploadsDays: abort === null ? null : (abort.integerOf('DaysAfterInitiation', 1) ?? 0),
+    noncurrent,
+    abortUploadsDays,
+    ...(keepsMarkers && { keepsMarkers }),
   };
 }
 
-type Filter = Pick<LifecycleRule, 'prefix' | 'tags' | 'sizeAbove' | 'sizeBelow' | 'form'>;
+type Filter = Pick<LifecycleRule, 'prefix' | 'tags' | 'sizeAbove' | 'sizeBelow' | 'form' | 'hasPrefixElement'>;
 
+/** Clients put conditions in Rule, Filter and And, sometimes in several at once. An object must meet all of them. */
 function parseFilter(rule: XmlElement): Filter {
   const filter = rule.child('Filter');
-  if (filter === null) {
-    const prefix = rule.textOf('Prefix');
-    if (prefix === null) throw malformed('a Rule has no Filter');
-    return { prefix, tags: [], sizeAbove: null, sizeBelow: null, form: 'prefix' };
-  }
-  const and = filter.child('And');
-  const part = and ?? filter;
-  const tags: Tags = part.all('Tag').map((tag) => [tag.need('Key').text, tag.need('Value').text] as const);
-  return {
-    prefix: part.textOf('Prefix') ?? '',
-    tags,
-    sizeAbove: part.integerOf('ObjectSizeGreaterThan', 0, Number.MAX_SAFE_INTEGER),
-    sizeBelow: part.integerOf('ObjectSizeLessThan', 0, Number.MAX_SAFE_INTEGER),
-    form: and === null ? 'filter' : 'and',
+  const and = filter?.child('And') ?? null;
+  const scopes = [rule, filter, and].filter((scope) => scope !== null);
+  const prefixes = scopes.flatMap((scope) => scope.textOf('Prefix') ?? []);
+  if (filter === null && prefixes.length === 0) throw malformed('Rule requires Filter');
+  if (and?.children.length === 0) throw malformed('And requires a condition');
+  const prefix = prefixes.reduce((longest, other) => (other.length > longest.length ? other : longest), '');
+  if (!prefixes.every((other) => prefix.startsWith(other)))
+    throw new S3Error('InvalidRequest', 'The rule has conflicting prefixes.');
+  const tags = [...new Map(scopes.flatMap(parseTags).map((tag) => [JSON.stringify(tag), tag])).values()];
+  checkTags(tags);
+  const bound = (name: string, strictest: (...values: number[]) => number): number | null => {
+    const values = scopes.flatMap((scope) => scope.integerOf(name, 0, Number.MAX_SAFE_INTEGER) ?? []);
+    return values.length === 0 ? null : strictest(...values);
   };
+  const sizeAbove = bound('ObjectSizeGreaterThan', Math.max);
+  const sizeBelow = bound('ObjectSizeLessThan', Math.min);
+  if (sizeAbove !== null && sizeBelow !== null && sizeAbove >= sizeBelow)
+    throw new S3Error('InvalidArgument', 'ObjectSizeGreaterThan must be less than ObjectSizeLessThan.');
+  const form = filter === null ? 'prefix' : and === null ? 'filter' : 'and';
+  return { prefix, tags, sizeAbove, sizeBelow, form, ...(prefix === '' && { hasPrefixElement: prefixes.length > 0 }) };
 }
 
 function parseExpiration(element: XmlElement | null): LifecycleRule['expiration'] {
   if (element === null) return null;
   const days = element.integerOf('Days', 1);
-  const date = element.textOf('Date');
-  const markers = element.textOf('ExpiredObjectDeleteMarker');
-  if ([days, date, markers].filter((one) => one !== null).length !== 1)
-    throw malformed('an Expiration has one of Days, Date and ExpiredObjectDeleteMarker');
-  if (days !== null) return { days };
   const atMs = parseDate(element);
-  if (atMs === null) return markers === 'true' ? { markers: true } : null;
-  return { atMs };
+  const actions = [
+    ...(days === null ? [] : [{ days }]),
+    ...(atMs === null ? [] : [{ atMs }]),
+    ...(element.textOf('ExpiredObjectDeleteMarker') === 'true' ? [{ markers: true } as const] : []),
+  ];
+  if (actions.length > 1 || element.children.length === 0)
+    throw malformed('Expiration requires exactly one of Days, Date and ExpiredObjectDeleteMarker');
+  return actions[0] ?? null;
 }
 
-/** Null: it has none. */
+function parseNoncurrentExpiration(element: XmlElement | null): LifecycleRule['noncurrent'] {
+  const days = element?.integerOf('NoncurrentDays', 1) ?? null;
+  return days === null ? null : { days, kept: element?.integerOf('NewerNoncurrentVersions', 0) ?? 0 };
+}
+
+/** Returns the Date child in milliseconds since 1970, or null if there is none. */
 function parseDate(element: XmlElement): number | null {
   const date = element.textOf('Date');
   if (date === null) return null;
-  const atMs = Date.parse(date);
-  if (Number.isNaN(atMs)) throw malformed(`the Date of an ${element.name} is no date`);
+  const atMs = parseIsoDate(date);
+  if (atMs === null) throw malformed(`the Date of ${element.name} must be in ISO 8601 format`);
+  // Go clients serialize an unset time as the year 1, which would expire every object at once.
+  if (atMs <= 0) throw new S3Error('InvalidArgument', "'Date' must be after 1970-01-01");
   if (atMs % DAY_MS !== 0) throw new S3Error('InvalidArgument', "'Date' must be at midnight GMT");
   return atMs;
 }
@@ -96,11 +117,11 @@ export function lifecycleDocument(rules: readonly LifecycleRule[]): XmlNode {
 }
 
 function ruleNode(rule: LifecycleRule): XmlNode {
-  const { expiration, noncurrent, abortUploadsDays } = rule;
+  const { noncurrent, abortUploadsDays } = rule;
   return [
     'Rule',
     [
-      expiration === null ? null : ['Expiration', expirationNodes(expiration)],
+      expirationNode(rule),
       ['ID', rule.id],
       filterNode(rule),
       ['Status', rule.isEnabled ? 'Enabled' : 'Disabled'],
@@ -120,16 +141,18 @@ function ruleNode(rule: LifecycleRule): XmlNode {
   ];
 }
 
-function expirationNodes(expiration: NonNullable<LifecycleRule['expiration']>): readonly XmlNode[] {
-  if ('days' in expiration) return [['Days', expiration.days]];
-  if ('atMs' in expiration) return [['Date', isoDate(expiration.atMs)]];
-  return [['ExpiredObjectDeleteMarker', true]];
+function expirationNode({ expiration, keepsMarkers }: LifecycleRule): XmlNode {
+  if (expiration === null) return keepsMarkers === true ? ['Expiration', [['ExpiredObjectDeleteMarker', false]]] : null;
+  if ('days' in expiration) return ['Expiration', [['Days', expiration.days]]];
+  if ('atMs' in expiration) return ['Expiration', [['Date', isoDate(expiration.atMs)]]];
+  return ['Expiration', [['ExpiredObjectDeleteMarker', true]]];
 }
 
-function filterNode({ form, prefix, tags, sizeAbove, sizeBelow }: LifecycleRule): XmlNode {
+function filterNode({ form, prefix, tags, sizeAbove, sizeBelow, hasPrefixElement }: LifecycleRule): XmlNode {
   if (form === 'prefix') return ['Prefix', prefix];
+  const hasOtherConditions = tags.length > 0 || sizeAbove !== null || sizeBelow !== null;
   const parts: readonly XmlNode[] = [
-    prefix === '' && (tags.length > 0 || sizeAbove !== null || sizeBelow !== null) ? null : ['Prefix', prefix],
+    prefix !== '' || (hasPrefixElement ?? !hasOtherConditions) ? ['Prefix', prefix] : null,
     ...tags.map(([name, value]): XmlNode => [
       'Tag',
       [

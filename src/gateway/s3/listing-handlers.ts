@@ -3,8 +3,9 @@ import type { Permit } from '../../access/decision.ts';
 import { attributeOf, etagOf, modifiedMs, sizeOf } from '../../s3/attributes.ts';
 import type { Bucket } from '../../s3/bucket.ts';
 import { parseChecksum } from '../../s3/checksums.ts';
-import { listKeys, listVersions, type KeysPage, type ListPlace } from '../../s3/listing.ts';
+import { listKeys, listVersions, resolveMarker, type KeysPage, type ListPlace } from '../../s3/listing.ts';
 import { S3Error } from '../../s3/s3-error.ts';
+import { isVersionId } from '../../s3/versions.ts';
 import type { LiveRecord } from '../../domain/stored-object.ts';
 import { objectOwnerOf } from '../../s3/gatekeeper.ts';
 import { ownerNode } from './acl-document.ts';
@@ -55,7 +56,7 @@ export async function listObjects(request: S3Request, _permit: Permit, bucket: B
   const { prefix, encode } = listing;
   const marker = request.query.get('marker') ?? '';
   await answerKeys(request, bucket, listing, {
-    after: marker === '' ? null : placeOf(marker, listing),
+    after: marker === '' ? null : resolveMarker(marker, listing),
     hasOwner: true,
     own: ({ next }) => [
       // The only name that this version leaves as it is.
@@ -66,26 +67,22 @@ export async function listObjects(request: S3Request, _permit: Permit, bucket: B
   });
 }
 
-/** A name that is itself a common prefix stands for all below it. */
-function placeOf(text: string, { prefix, delimiter }: Listing): ListPlace {
-  const isGroup = delimiter !== null && text.startsWith(prefix) && text.indexOf(delimiter, prefix.length) >= 0;
-  return isGroup &&
-    text.endsWith(delimiter) &&
-    text.indexOf(delimiter, prefix.length) === text.length - delimiter.length
-    ? { kind: 'group', text }
-    : { kind: 'key', text };
-}
-
 export async function listObjectsV2(request: S3Request, _permit: Permit, bucket: Bucket): Promise<void> {
   const { query } = request;
   const listing = parseListing(request);
   const { prefix, encode } = listing;
+  if (!['2', ''].includes(query.get('list-type') ?? ''))
+    throw new S3Error('InvalidArgument', 'Invalid List Type specified in Request');
   const token = query.get('continuation-token');
   const startAfter = query.get('start-after') ?? '';
   await answerKeys(request, bucket, listing, {
     after:
-      token !== undefined && token !== '' ? parseToken(token) : startAfter === '' ? null : placeOf(startAfter, listing),
-    hasOwner: query.get('fetch-owner') === 'true',
+      token !== undefined && token !== ''
+        ? parseToken(token)
+        : startAfter === ''
+          ? null
+          : resolveMarker(startAfter, listing),
+    hasOwner: request.flag('?fetch-owner'),
     own: ({ next, objects, commonPrefixes }) => [
       ['Prefix', encode(prefix)],
       startAfter === '' ? null : ['StartAfter', encode(startAfter)],
@@ -175,6 +172,8 @@ export async function listObjectVersions(request: S3Request, _permit: Permit, bu
   const versionMarker = query.get('version-id-marker') ?? '';
   if (keyMarker === '' && versionMarker !== '')
     throw new S3Error('InvalidArgument', 'A version-id marker cannot be specified without a key marker.');
+  if (versionMarker !== '' && !isVersionId(versionMarker))
+    throw new S3Error('InvalidArgument', 'Invalid version id specified');
   const page = await listVersions(store.registers, {
     bucket: bucket.name,
     prefix,

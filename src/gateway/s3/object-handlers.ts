@@ -9,13 +9,21 @@ import { failedWrite, s3ErrorOf } from '../../s3/failures.ts';
 import { isLocked } from '../../s3/object-lock.ts';
 import type { FoundObject, ObjectPutOutcome } from '../../s3/objects.ts';
 import { S3Error } from '../../s3/s3-error.ts';
+import { PARTS_MAX } from '../../s3/uploads.ts';
 import { isVersionId, NULL_VERSION, versionIdOf } from '../../s3/versions.ts';
 import { PUBLISHED_HEADER_LIST } from '../http/browser-headers.ts';
 import { answerPieces } from '../objects/answer-pieces.ts';
 import { byteRange } from '../objects/byte-range.ts';
 import { cipherHeaders, customerKey, newObjectCipher, refuseNewCipher } from './encryption-headers.ts';
-import { deleteCondition, readVerdict, writeCondition } from './conditions.ts';
-import { answeredHeaders, checksumHeaders, storedHeaders, validators, versionHeader } from './object-headers.ts';
+import { deleteCondition, isRangeApplicable, readVerdict, writeCondition } from './conditions.ts';
+import {
+  answeredHeaders,
+  checksumHeaders,
+  expirationHeader,
+  notModifiedHeaders,
+  storedHeaders,
+  versionHeader,
+} from './object-headers.ts';
 import type { S3Request } from './s3-request.ts';
 import { headerOf } from './checksum-headers.ts';
 import { UploadBody } from './upload-body.ts';
@@ -31,7 +39,12 @@ export async function putObject(request: S3Request, permit: Permit, bucket: Buck
   const outcome = await storeBody(request, permit, body, { ...headers, condition, cipher });
   if (outcome === null) return;
   if (outcome.kind !== 'stored') throw body.error ?? failedWrite(outcome, isMatchWanted);
-  request.answer(200, [...storedBodyHeaders(body), ...versionHeader(outcome.versionId), ...cipherHeaders(cipher)]);
+  request.answer(200, [
+    ...storedBodyHeaders(body),
+    ...versionHeader(outcome.versionId),
+    ...cipherHeaders(cipher),
+    ...expirationHeader(request, bucket, headers, outcome.receipt.size),
+  ]);
 }
 
 /** ETag and checksum of a body that was stored. */
@@ -84,6 +97,7 @@ export async function getObject(request: S3Request, permit: Permit, bucket: Buck
   const isHead = request.req.method === 'HEAD';
   const versionId = versionParameter(request);
   refuseNewCipher(request);
+  checkReadInputs(request);
   const want = { consistency: 'linearizable', wantBody: !isHead, customerKey: customerKey(request) } as const;
   const found = await store.objects.get(permit, want, versionId);
   if (found.kind === 'unavailable') {
@@ -97,10 +111,11 @@ export async function getObject(request: S3Request, permit: Permit, bucket: Buck
   if (request.identity.isPresigned || request.principal.kind === 'anonymous')
     exchange.browserHeaders = PUBLISHED_HEADER_LIST;
   const verdict = readVerdict(request, record);
-  if (verdict === 'not-modified') return request.answer(304, validators(record));
+  if (verdict === 'not-modified') return request.answer(304, notModifiedHeaders(request, bucket, record));
   if (verdict === 'failed') throw failedWrite({ kind: 'precondition-failed', current: record.version });
   const part = await partRange(request, found);
-  const choice = part ?? byteRange(request.header('range') ?? undefined, size);
+  const rangeHeader = isRangeApplicable(request, record) ? request.header('range') : null;
+  const choice = part ?? byteRange(rangeHeader ?? undefined, size);
   if (choice.kind === 'unsatisfiable')
     throw new S3Error('InvalidRange', 'The requested range is not satisfiable', {
       details: { ActualObjectSize: String(size), RangeRequested: request.header('range') ?? '' },
@@ -122,6 +137,16 @@ export async function getObject(request: S3Request, permit: Permit, bucket: Buck
   if (isPart) headers.push('content-range', `bytes ${range.offset}-${range.offset + range.length - 1}/${size}`);
   if (part !== null && part.count > 0) headers.push('x-amz-mp-parts-count', String(part.count));
   await sendBody(request, found, range, isPart ? 206 : 200, headers);
+}
+
+/** @throws S3Error InvalidRequest or InvalidArgument. */
+function checkReadInputs(request: S3Request): void {
+  const { query, principal } = request;
+  // Otherwise anyone could craft a URL that serves a public image as an executable.
+  if (principal.kind === 'anonymous' && query.keys().some((name) => name.startsWith('response-')))
+    throw new S3Error('InvalidRequest', 'Request specific response headers cannot be used for anonymous GET requests.');
+  if (request.number('partNumber', 0, 1, PARTS_MAX) > 0 && request.header('range') !== null)
+    throw new S3Error('InvalidRequest', 'Cannot specify both Range header and partNumber query parameter.');
 }
 
 /** Null: there is no such parameter, and the latest version is meant. */
@@ -227,7 +252,7 @@ export async function deleteOne(
     const { marker = null } = outcome;
     return { versionId: marker, isMarker: marker !== null };
   }
-  const isBypassed = request.header('x-amz-bypass-governance-retention')?.toLowerCase() === 'true';
+  const isBypassed = request.flag('x-amz-bypass-governance-retention');
   if (isBypassed) await request.need('s3:BypassGovernanceRetention', bucket, permit.key, versionId);
   const now = exchange.wallNow();
   const mayDelete = (record: FoundObject['record']): boolean => !isLocked(record, now, isBypassed);

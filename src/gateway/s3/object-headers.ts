@@ -8,6 +8,7 @@ import {
   attributeOf,
   attributesMeta,
   etagOf,
+  isAttributeName,
   modifiedMs,
   sizeOf,
   tagsOf,
@@ -20,18 +21,21 @@ import {
 import type { Bucket, RetentionMode } from '../../s3/bucket.ts';
 import { parseChecksum } from '../../s3/checksums.ts';
 import { expiryOf } from '../../s3/lifecycle-rules.ts';
-import { hasLegalHold, retentionOf } from '../../s3/object-lock.ts';
+import { retentionOf } from '../../s3/object-lock.ts';
 import { S3Error } from '../../s3/s3-error.ts';
 import { versionIdOf } from '../../s3/versions.ts';
 import { httpDate } from '../http/http-date.ts';
 import { authorizeNewObject, mayAlso } from './authorization.ts';
+import { parseIsoDate } from './dates.ts';
 import { encryptionHeaders } from './encryption-headers.ts';
-import { HEADER_VALUE, type S3Request } from './s3-request.ts';
+import { HEADER_VALUE, invalidArgument, type S3Request } from './s3-request.ts';
 import { checkTags, parseTagQuery, TAGS_HEADER } from './tag-document.ts';
 import { headerOf } from './checksum-headers.ts';
 
 const META_PREFIX = 'x-amz-meta-';
 const DEFAULT_TYPE = 'binary/octet-stream';
+/** An HTTP date has a four-digit year. */
+const HTTP_DATE_END_MS = Date.UTC(10_000, 0);
 const KEPT = ['cache-control', 'content-disposition', 'content-language', 'expires'] as const;
 /** Classes are taken and shown; all objects are kept in the same way. */
 const STORAGE_CLASSES: readonly string[] = [
@@ -89,8 +93,8 @@ function metaHeaders({ headers }: S3Request): Meta {
     const field = name.slice(META_PREFIX.length);
     const value = String(headers[name]);
     byteCount += field.length + value.length;
-    // What only this service may set.
-    if (!field.startsWith('!')) meta.push([field, value]);
+    if (isAttributeName(field)) throw invalidArgument(name, value, 'A metadata name cannot start with "!".');
+    meta.push([field, value]);
   }
   if (byteCount > META_BYTES_MAX)
     throw new S3Error('MetadataTooLarge', 'Your metadata headers exceed the maximum allowed metadata size.', {
@@ -132,7 +136,7 @@ function lockAttributes(request: S3Request, bucket: Bucket): Attributes {
     throw new S3Error('InvalidArgument', 'Legal Hold must be either of "ON" or "OFF"');
   return {
     ...(mode === null || until === null ? {} : retentionAttributes(mode, until, request.exchange.wallNow())),
-    'legal-hold': hold === 'ON' ? 'ON' : null,
+    'legal-hold': hold,
   };
 }
 
@@ -140,8 +144,9 @@ function lockAttributes(request: S3Request, bucket: Bucket): Attributes {
 export function retentionAttributes(mode: string, until: string, nowMs: number): Attributes {
   if (mode !== 'GOVERNANCE' && mode !== 'COMPLIANCE')
     throw new S3Error('InvalidArgument', 'Unknown wormMode directive.');
-  const untilMs = Date.parse(until);
-  if (!(untilMs > nowMs)) throw new S3Error('InvalidArgument', 'The retain until date must be in the future!');
+  const untilMs = parseIsoDate(until);
+  if (untilMs === null) throw new S3Error('InvalidArgument', 'The retain until date must be in ISO 8601 format.');
+  if (untilMs <= nowMs) throw new S3Error('InvalidArgument', 'The retain until date must be in the future!');
   return { 'retention-mode': mode satisfies RetentionMode, 'retain-until': String(untilMs) };
 }
 
@@ -184,12 +189,23 @@ export function answeredHeaders(request: S3Request, bucket: Bucket, record: Live
     add('x-amz-object-lock-mode', retention.mode);
     add('x-amz-object-lock-retain-until-date', new Date(retention.untilMs).toISOString());
   }
-  if (hasLegalHold(record) && may('s3:GetObjectLegalHold')) add('x-amz-object-lock-legal-hold', 'ON');
-  add('x-amz-expiration', expirationText(request, bucket, record));
+  const legalHold = attributeOf(record, 'legal-hold');
+  if (legalHold !== null && may('s3:GetObjectLegalHold')) add('x-amz-object-lock-legal-hold', legalHold);
+  // Expiration rules apply to the current version only.
+  if (!request.query.has('versionId'))
+    headers.push(...expirationHeader(request, bucket, record, sizeOf(record), modifiedMs(record)));
   return [...headers, ...encryptionHeaders(record)];
 }
 
-export function validators(record: LiveRecord): string[] {
+/** The headers that a cache updates from a 304 response. Source: [RFC 9110] "304 Not Modified". */
+export function notModifiedHeaders(request: S3Request, bucket: Bucket, record: LiveRecord): string[] {
+  const headers = answeredHeaders(request, bucket, record);
+  return headers.filter((_, i) =>
+    /^(?:etag|last-modified|cache-control|expires|x-amz-version-id)$/.test(headers[i - (i % 2)] ?? ''),
+  );
+}
+
+function validators(record: LiveRecord): string[] {
   return ['etag', `"${etagOf(record)}"`, 'last-modified', httpDate(modifiedMs(record))];
 }
 
@@ -200,13 +216,24 @@ export function checksumHeaders(request: S3Request, text: string | null): string
   return [headerOf(checksum.algorithm), checksum.value, 'x-amz-checksum-type', checksum.type];
 }
 
-export function expirationText(request: S3Request, bucket: Bucket, record: LiveRecord): string | null {
-  const { store, key } = request;
-  const object = { key, size: sizeOf(record), tags: tagsOf(record), modifiedMs: modifiedMs(record) };
-  const expiry = expiryOf(bucket.lifecycle, object, store.lifecycle.dayMs);
-  return expiry === null
-    ? null
-    : `expiry-date="${httpDate(expiry.atMs)}", rule-id="${encodeURIComponent(expiry.rule)}"`;
+/**
+ * Returns the x-amz-expiration header if a lifecycle rule will expire the object.
+ *
+ * @param size - Bytes.
+ * @param writtenMs - Milliseconds since 1970. Defaults to now, for an object that this request wrote.
+ */
+export function expirationHeader(
+  { store, key, exchange }: S3Request,
+  { lifecycle }: Bucket,
+  object: Pick<LiveRecord, 'meta'>,
+  size: number,
+  writtenMs: number = exchange.wallNow(),
+): string[] {
+  if (lifecycle.length === 0) return [];
+  const expiry = expiryOf(lifecycle, { key, size, tags: tagsOf(object), modifiedMs: writtenMs }, store.lifecycle.dayMs);
+  if (expiry === null || expiry.atMs >= HTTP_DATE_END_MS) return [];
+  const rule = encodeURIComponent(expiry.rule.toWellFormed());
+  return ['x-amz-expiration', `expiry-date="${httpDate(expiry.atMs)}", rule-id="${rule}"`];
 }
 
 /** Only where the bucket keeps versions. */

@@ -9,17 +9,24 @@ import { S3Error, type S3Code } from '../../s3/s3-error.ts';
 import { aclDocument, checkBucketAcl, checkOwnership, parseAclRequest } from './acl-document.ts';
 import type { BucketHandler } from './bucket-handlers.ts';
 import { corsDocument, parseCors } from './cors.ts';
-import { COMMON_NAME, NAMED } from './encryption-headers.ts';
+import { NAMED, parseKmsKeyId } from './encryption-headers.ts';
 import { resolvePrincipals } from './known-users.ts';
 import { lifecycleDocument, parseLifecycle } from './lifecycle-document.ts';
-import type { S3Request } from './s3-request.ts';
-import { checkTags, parseTagging, taggingDocument } from './tag-document.ts';
+import { invalidArgument, type S3Request } from './s3-request.ts';
+import { BUCKET_TAGS_MAX, checkTags, parseTagging, taggingDocument } from './tag-document.ts';
 import { malformed, parseXml, type XmlElement, type XmlNode } from './xml.ts';
 import type { XmlDocumentName } from './xml-schemas.ts';
 
 const DOCUMENT_BYTES_MAX = 1024 * 1024;
 const POLICY_BYTES_MAX = 20 * 1024;
-const BUCKET_TAGS_MAX = 50;
+/**
+ * Bytes of JSON that lifecycle rules, CORS rules and tags may take together. All settings of a bucket share one inline
+ * record, and the rest is reserved so that a policy or an ACL can always be set.
+ */
+const RULES_AND_TAGS_BYTES_MAX = 64 * 1024;
+const RETENTION_MAX = { Days: 36_500, Years: 100 };
+const TRANSITION_SIZE_HEADER = 'x-amz-transition-default-minimum-object-size';
+const TRANSITION_SIZES = ['all_storage_classes_128K', 'varies_by_storage_class'] as const;
 
 /** The body, which has to be this document and, where it comes with a digest, the right one. */
 async function document(request: S3Request, name: XmlDocumentName): Promise<XmlElement> {
@@ -73,7 +80,9 @@ export const getVersioning = shows(({ versioning }) => [
 export const putVersioning: BucketHandler = async (request) => {
   const root = await document(request, 'VersioningConfiguration');
   const status = root.oneOf('Status', ['Enabled', 'Suspended']);
-  if (root.textOf('MfaDelete') === 'Enabled') throw new S3Error('NotImplemented', 'MFA Delete is not supported.');
+  for (const name of ['MfaDelete', 'MFADelete'])
+    if (root.child(name) !== null && root.oneOf(name, ['Enabled', 'Disabled']) === 'Enabled')
+      throw new S3Error('NotImplemented', 'MFA Delete is not supported.');
   await updateEverywhere(request, ({ objectLock }) => {
     if (objectLock !== null && status === 'Suspended')
       throw new S3Error(
@@ -126,9 +135,10 @@ function parseRetentionRule(rule: XmlElement): NonNullable<ObjectLock['default']
   const years = rule.textOf('Years');
   if ((days === null) === (years === null)) throw malformed('a DefaultRetention has either Days or Years');
   const count = Number(days ?? years);
-  if (!Number.isInteger(count) || count <= 0)
-    throw new S3Error('InvalidRetentionPeriod', 'Default retention period must be a positive integer value.');
-  return { mode, unit: days === null ? 'Years' : 'Days', count };
+  const unit = days === null ? 'Years' : 'Days';
+  if (count <= 0 || count > RETENTION_MAX[unit])
+    throw new S3Error('InvalidRetentionPeriod', `${unit} must be an integer from 1 to ${RETENTION_MAX[unit]}.`);
+  return { mode, unit, count };
 }
 
 // ------------------------------------------------------------------------------------------------------------- access
@@ -218,6 +228,19 @@ export const deleteOwnership = removes({ ownership: null });
 
 // -------------------------------------------------------------------------------------------------------------- others
 
+/** The returned change throws MaxMessageLengthExceeded if it grows the settings beyond their limit. */
+function withinSizeLimit(settings: Partial<BucketSettings>): (bucket: Bucket) => Partial<BucketSettings> {
+  const measure = ({ lifecycle, cors, tags }: BucketSettings): number =>
+    Buffer.byteLength(JSON.stringify([lifecycle, cors, tags]));
+  return (bucket) => {
+    if (measure({ ...bucket, ...settings }) <= Math.max(RULES_AND_TAGS_BYTES_MAX, measure(bucket))) return settings;
+    throw new S3Error(
+      'MaxMessageLengthExceeded',
+      `The lifecycle rules, CORS rules and tags of a bucket are limited to ${RULES_AND_TAGS_BYTES_MAX} bytes in total.`,
+    );
+  };
+}
+
 export const getCors = shows(
   ({ cors }) => (cors.length === 0 ? null : corsDocument(cors)),
   ['NoSuchCORSConfiguration', 'The CORS configuration does not exist'],
@@ -225,21 +248,30 @@ export const getCors = shows(
 
 export const putCors: BucketHandler = async (request) => {
   const cors = parseCors(await document(request, 'CORSConfiguration'));
-  await update(request, () => ({ cors }));
+  await update(request, withinSizeLimit({ cors }));
 };
 
 export const deleteCors = removes({ cors: [] });
 
-export const getLifecycle = shows(
-  ({ lifecycle }) => (lifecycle.length === 0 ? null : lifecycleDocument(lifecycle)),
-  ['NoSuchLifecycleConfiguration', 'The lifecycle configuration does not exist'],
-);
+export const getLifecycle: BucketHandler = (request, _permit, { lifecycle, transitionMinimumSize }) => {
+  if (lifecycle.length === 0)
+    throw new S3Error('NoSuchLifecycleConfiguration', 'The lifecycle configuration does not exist');
+  request.answerXml(lifecycleDocument(lifecycle), [
+    TRANSITION_SIZE_HEADER,
+    transitionMinimumSize ?? TRANSITION_SIZES[0],
+  ]);
+  return Promise.resolve();
+};
 
 export const putLifecycle: BucketHandler = async (request) => {
+  const given = request.header(TRANSITION_SIZE_HEADER) || TRANSITION_SIZES[0];
+  if (!TRANSITION_SIZES.some((size) => size === given))
+    throw invalidArgument(TRANSITION_SIZE_HEADER, given, `The value must be ${TRANSITION_SIZES.join(' or ')}.`);
   const root = await document(request, 'LifecycleConfiguration');
   let count = 0;
   const lifecycle = parseLifecycle(root, () => `${request.exchange.requestId}-${++count}`);
-  await update(request, () => ({ lifecycle }));
+  await request.store.buckets.update(request.bucket, withinSizeLimit({ lifecycle, transitionMinimumSize: given }));
+  request.answer(200, [TRANSITION_SIZE_HEADER, given]);
 };
 
 export const deleteLifecycle = removes({ lifecycle: [] });
@@ -252,7 +284,7 @@ export const getBucketTagging = shows(
 export const putBucketTagging: BucketHandler = async (request) => {
   const tags = parseTagging(await document(request, 'Tagging'));
   checkTags(tags, BUCKET_TAGS_MAX);
-  await update(request, () => ({ tags }));
+  await update(request, withinSizeLimit({ tags }));
 };
 
 export const deleteBucketTagging = removes({ tags: [] });
@@ -283,7 +315,7 @@ export const getEncryption = shows(
                         ['KMSMasterKeyID', encryption.keyName],
                       ],
                 ],
-                ['BucketKeyEnabled', false],
+                ['BucketKeyEnabled', encryption.isBucketKeyEnabled ?? false],
               ],
             ],
           ],
@@ -291,12 +323,22 @@ export const getEncryption = shows(
   ['ServerSideEncryptionConfigurationNotFoundError', 'The server side encryption configuration was not found'],
 );
 
-export const putEncryption: BucketHandler = async (request) => {
-  const root = await document(request, 'ServerSideEncryptionConfiguration');
-  const rule = root.need('Rule').need('ApplyServerSideEncryptionByDefault');
-  const isNamed = rule.oneOf('SSEAlgorithm', ['AES256', NAMED]) === NAMED;
-  const keyName = isNamed ? (rule.textOf('KMSMasterKeyID') ?? COMMON_NAME) : null;
-  await updateEverywhere(request, () => ({ encryption: { keyName } }));
+export const putEncryption: BucketHandler = async (request, permit) => {
+  const rule = (await document(request, 'ServerSideEncryptionConfiguration')).need('Rule');
+  if (rule.child('BlockedEncryptionTypes')?.children.some(({ text }) => text !== 'NONE') === true)
+    throw new S3Error('NotImplemented', 'BlockedEncryptionTypes is not supported. Use a bucket policy instead.');
+  const byDefault = rule.need('ApplyServerSideEncryptionByDefault');
+  const isKms = byDefault.oneOf('SSEAlgorithm', ['AES256', NAMED]) === NAMED;
+  const keyId = byDefault.textOf('KMSMasterKeyID') ?? '';
+  if (!isKms && keyId !== '')
+    throw invalidArgument('KMSMasterKeyID', keyId, `KMSMasterKeyID is allowed only with the ${NAMED} algorithm.`);
+  const encryption = {
+    keyName: isKms ? parseKmsKeyId(keyId) : null,
+    isBucketKeyEnabled: rule.textOf('BucketKeyEnabled') === 'true',
+  };
+  // Fails without a cluster secret, as every later PutObject would.
+  await request.store.objects.newCipher(permit, encryption);
+  await updateEverywhere(request, () => ({ encryption }));
 };
 
 export const deleteEncryption = removes({ encryption: null });

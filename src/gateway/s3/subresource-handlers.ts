@@ -1,9 +1,9 @@
 /** What belongs to an object beside its body: tags, access list, locks, attributes. */
 import type { Permit } from '../../access/decision.ts';
-import { attributeOf, etagOf, tagsOf, tagsText, type Attributes } from '../../s3/attributes.ts';
+import { attributeOf, etagOf, modifiedMs, tagsOf, tagsText, type Attributes } from '../../s3/attributes.ts';
 import type { Bucket } from '../../s3/bucket.ts';
 import { parseChecksum, type Checksum } from '../../s3/checksums.ts';
-import { s3ErrorOf } from '../../s3/failures.ts';
+import { failedWrite, s3ErrorOf } from '../../s3/failures.ts';
 import { aclOf, objectOwnerOf } from '../../s3/gatekeeper.ts';
 import { hasLegalHold, retentionOf } from '../../s3/object-lock.ts';
 import type { FoundObject } from '../../s3/objects.ts';
@@ -11,11 +11,12 @@ import { S3Error } from '../../s3/s3-error.ts';
 import { versionIdOf } from '../../s3/versions.ts';
 import { httpDate } from '../http/http-date.ts';
 import { aclDocument, checkObjectAcl, parseAclRequest } from './acl-document.ts';
+import { readVerdict } from './conditions.ts';
 import { isoDate } from './dates.ts';
 import { checkCustomerKey } from './encryption-headers.ts';
 import { absent, versionParameter } from './object-handlers.ts';
 import { retentionAttributes, versionHeader } from './object-headers.ts';
-import type { S3Request } from './s3-request.ts';
+import { parseInteger, type S3Request } from './s3-request.ts';
 import { checkTags, parseTagging, taggingDocument, tagQuery, TAGS_HEADER } from './tag-document.ts';
 import { parseXml, type XmlElement, type XmlNode } from './xml.ts';
 import type { XmlDocumentName } from './xml-schemas.ts';
@@ -116,7 +117,7 @@ export async function putRetention(request: S3Request, permit: Permit, bucket: B
   const wanted: Attributes = isEmpty
     ? { 'retention-mode': null, 'retain-until': null }
     : retentionAttributes(mode ?? '', until ?? '', now);
-  const isBypassed = request.header('x-amz-bypass-governance-retention')?.toLowerCase() === 'true';
+  const isBypassed = request.flag('x-amz-bypass-governance-retention');
   const described = request
     .withHeader('x-amz-object-lock-mode', mode ?? '')
     .withHeader('x-amz-object-lock-retain-until-date', until ?? '');
@@ -160,6 +161,9 @@ export async function getObjectAttributes(request: S3Request, permit: Permit, bu
   if (wrong !== undefined) throw new S3Error('InvalidArgument', 'Invalid attribute name specified.');
   const { record, size } = await find(request, permit);
   await checkCustomerKey(request, permit, record);
+  const verdict = readVerdict(request, record);
+  if (verdict === 'not-modified') return request.answer(304);
+  if (verdict === 'failed') throw failedWrite({ kind: 'precondition-failed', current: record.version });
   const checksum = parseChecksum(attributeOf(record, 'checksum'));
   const has = (name: string): boolean => wanted.includes(name);
   request.answerXml(
@@ -183,7 +187,7 @@ export async function getObjectAttributes(request: S3Request, permit: Permit, bu
     ],
     [
       'last-modified',
-      httpDate(Number(attributeOf(record, 'modified') ?? record.createdMs)),
+      httpDate(modifiedMs(record)),
       ...versionHeader(bucket.versioning === 'off' ? null : versionIdOf(record)),
     ],
   );
@@ -198,8 +202,9 @@ async function partsNode(
   const id = attributeOf(record, 'parts');
   const list = id === null || !etagOf(record).includes('-') ? null : await request.store.parts.read(id);
   if (list === null) return null;
-  const marker = Number(request.header('x-amz-part-number-marker') ?? 0);
-  const limit = Math.min(Number(request.header('x-amz-max-parts') ?? 1000), 1000);
+  const integerHeader = (name: string): number | null => parseInteger(name, request.header(name) ?? '', 0, 2 ** 31 - 1);
+  const marker = integerHeader('x-amz-part-number-marker') ?? 0;
+  const limit = Math.min(integerHeader('x-amz-max-parts') ?? 1000, 1000);
   const behind = list.parts.filter(({ number }) => number > marker);
   const shown = behind.slice(0, limit);
   return [

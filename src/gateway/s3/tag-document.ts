@@ -2,12 +2,15 @@
 import { compareNames } from '../../domain/name-order.ts';
 import type { Tags } from '../../s3/attributes.ts';
 import { S3Error } from '../../s3/s3-error.ts';
-import { parseQuery } from './s3-request.ts';
-import { XmlElement, type XmlNode } from './xml.ts';
+import { parseParameters } from './s3-request.ts';
+import type { XmlElement, XmlNode } from './xml.ts';
 
 const OBJECT_TAGS_MAX = 10;
+export const BUCKET_TAGS_MAX = 50;
 const KEY_CHARACTERS_MAX = 128;
 const VALUE_CHARACTERS_MAX = 256;
+/** Clients could not parse a GetObjectTagging response that contained one of these. */
+const NOT_IN_XML = /[\x00-\x08\x0b\x0c\x0e-\x1f\ufffe\uffff]/;
 
 /** Has the tags of a new object as name=value&name=value. */
 export const TAGS_HEADER = 'x-amz-tagging';
@@ -17,30 +20,27 @@ export function tagQuery(tags: Tags): string {
 }
 
 export function parseTagQuery(text: string): Tags {
-  if (text === '') return [];
-  const tags = [...parseQuery(text)];
-  if (tags.length !== text.split('&').length)
-    throw new S3Error('InvalidTag', 'Cannot provide multiple Tags with the same key');
-  return tags;
+  return parseParameters(text);
 }
 
-/** The Tagging document. MalformedXML, InvalidTag. */
 export function parseTagging(root: XmlElement): Tags {
-  return root
-    .need('TagSet')
-    .all('Tag')
-    .map((tag) => [tag.need('Key').text, tag.need('Value').text] as const);
+  return parseTags(root.need('TagSet'));
 }
 
-/** InvalidTag, BadRequest. */
+/** Returns the Tag children of an element. */
+export function parseTags(parent: XmlElement): Tags {
+  return parent.all('Tag').map((tag) => [tag.need('Key').text, tag.need('Value').text] as const);
+}
+
+/** @throws S3Error InvalidTag. */
 export function checkTags(tags: Tags, countMax = OBJECT_TAGS_MAX): void {
-  if (tags.length > countMax) throw new S3Error('InvalidTag', `Object tags cannot be greater than ${countMax}`);
+  if (tags.length > countMax) throw new S3Error('InvalidTag', `At most ${countMax} tags are allowed.`);
   if (new Set(tags.map(([name]) => name)).size < tags.length)
     throw new S3Error('InvalidTag', 'Cannot provide multiple Tags with the same key');
   for (const [name, value] of tags) {
-    if (name === '' || [...name].length > KEY_CHARACTERS_MAX)
+    if (name === '' || [...name].length > KEY_CHARACTERS_MAX || NOT_IN_XML.test(name))
       throw new S3Error('InvalidTag', 'The TagKey you have provided is invalid');
-    if ([...value].length > VALUE_CHARACTERS_MAX)
+    if ([...value].length > VALUE_CHARACTERS_MAX || NOT_IN_XML.test(value))
       throw new S3Error('InvalidTag', 'The TagValue you have provided is invalid');
   }
 }
