@@ -28,6 +28,11 @@ export interface LifecycleObject {
   readonly modifiedMs: number;
 }
 
+export interface LifecycleUpload {
+  readonly key: string;
+  readonly begunMs: number;
+}
+
 export interface LifecycleTime {
   /** Unix milliseconds. */
   readonly nowMs: number;
@@ -105,15 +110,21 @@ export function newerVersionsRequired(
 }
 
 /** Whether a rule aborts an incomplete multipart upload. An upload has no tags or size for a filter to match. */
-export function isUploadDue(
+export function isUploadDue(rules: readonly LifecycleRule[], upload: LifecycleUpload, time: LifecycleTime): boolean {
+  return (findUploadAbort(rules, upload, time.dayMs)?.atMs ?? Infinity) <= time.nowMs;
+}
+
+/** Returns the first rule to abort the multipart upload and the time in Unix milliseconds, or null if none will. */
+export function findUploadAbort(
   rules: readonly LifecycleRule[],
-  { key, begunMs }: { readonly key: string; readonly begunMs: number },
-  { nowMs, dayMs }: LifecycleTime,
-): boolean {
-  return rules.some(({ isEnabled, prefix, tags, sizeAbove, sizeBelow, abortUploadsDays }) => {
+  { key, begunMs }: LifecycleUpload,
+  dayMs: number,
+): { readonly atMs: number; readonly rule: string } | null {
+  const aborts = rules.flatMap(({ id, isEnabled, prefix, tags, sizeAbove, sizeBelow, abortUploadsDays }) => {
     // Release 0.2.0 stored a missing DaysAfterInitiation as 0, and accepted tag and size filters.
-    if (abortUploadsDays === null || abortUploadsDays < 1) return false;
-    if (tags.length > 0 || sizeAbove !== null || sizeBelow !== null) return false;
-    return isEnabled && key.startsWith(prefix) && afterDays(begunMs, abortUploadsDays, dayMs) <= nowMs;
+    if (abortUploadsDays === null || abortUploadsDays < 1) return [];
+    if (tags.length > 0 || sizeAbove !== null || sizeBelow !== null) return [];
+    return isEnabled && key.startsWith(prefix) ? [{ atMs: afterDays(begunMs, abortUploadsDays, dayMs), rule: id }] : [];
   });
+  return aborts.toSorted((a, b) => a.atMs - b.atMs)[0] ?? null;
 }

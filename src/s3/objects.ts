@@ -425,6 +425,8 @@ export class Objects {
       const { record } = found;
       if (!isAsDecided(permit, record)) throw new DhtError(CHANGED.code, CHANGED.detail);
       const changed = change(record);
+      // Internal attributes are exempt from the limit, or a version close to it could not be deleted.
+      checkHead({ contentType: record.contentType, meta: amendedMeta(record, changed) });
       if (name !== permit.name && !(await this.#keptFiled(permit, record))) continue;
       if (await this.#amendRecord(name, record, changed)) return record;
     }
@@ -442,7 +444,6 @@ export class Objects {
   async #amendRecord(name: string, record: LiveRecord, attributes: Attributes): Promise<boolean> {
     const { contentType } = record;
     const meta = amendedMeta(record, { ...keptIdentity(record), ...attributes });
-    checkHead({ contentType, meta });
     const outcome = await this.#deps.registers.amend({ name, current: record, contentType, meta, opId: null });
     if (outcome.kind !== 'stored' && outcome.kind !== 'precondition-failed') throw failureOf(outcome);
     return outcome.kind === 'stored';
@@ -473,8 +474,8 @@ export class Objects {
 
   async #found(permit: Permit, outcome: Found, customerKey: CustomerKey | null): Promise<ReadOutcome> {
     const { record, body, open, isStalePossible } = outcome;
-    const isEncrypted = attributeOf(record, 'encryption') !== null;
-    const cipher = isEncrypted ? await this.cipherOf(permit, record, customerKey).catch(unavailable) : null;
+    const needsCipher = customerKey !== null || attributeOf(record, 'encryption') !== null;
+    const cipher = needsCipher ? await this.cipherOf(permit, record, customerKey).catch(unavailable) : null;
     if (cipher !== null && 'kind' in cipher) return cipher;
     const id = record.body.size === 0 ? attributeOf(record, 'parts') : null;
     if (id === null) {
@@ -499,6 +500,8 @@ export class Objects {
     customerKey: CustomerKey | null,
   ): Promise<BodyCipher | null> {
     const encryption = encryptionOf(record);
+    if (customerKey !== null && (encryption?.customerMd5 ?? null) === null)
+      throw new DhtError('DHT_ERR_REQUEST_INVALID', 'The SSE-C parameters are not applicable to this object.');
     if (encryption === null) return null;
     const { customerMd5, sealedKey } = encryption;
     if (sealedKey !== null) return openKey(sealedKey, encryption, this.#deps.sealer, permit.name);

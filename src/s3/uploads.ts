@@ -55,6 +55,14 @@ export interface Upload {
   /** The request headers that policy conditions test. Missing for uploads created by releases up to 0.2. */
   readonly conditionHeaders?: Readonly<Record<string, string>>;
   readonly checksum: { readonly algorithm: ChecksumAlgorithm; readonly type: ChecksumType } | null;
+  /** MinIO's SDKs send it when they create the upload. It is checked when the upload is completed. */
+  readonly precondition?: Precondition;
+}
+
+/** An If-Match or If-None-Match header. */
+export interface Precondition {
+  readonly etags: string;
+  readonly isMatchWanted: boolean;
 }
 
 export interface StoredPart extends Part {

@@ -234,15 +234,12 @@ test("names that the service keeps for itself are nobody's to list", async () =>
   }
 });
 
-test('what only the service may say of an object is taken from nobody', async () => {
+test('clients cannot set internal attributes through user metadata', async () => {
   for (const name of ['!parts', '!owner', '!acl']) {
     const init = { key: ROOT, body: '', headers: { [`x-dht-meta-${name}`]: uploadId } };
     expect((await gateway.ask('PUT', '/v1/objects/photos/b.txt', init)).status).toBe(400);
     const headers = { [`x-amz-meta-${name}`]: uploadId };
-    expect((await gateway.ask('PUT', '/photos/b.txt', { ...init, headers })).status).toBe(200);
-    expect(gateway.registers.registers.get('photos/b.txt')?.record).not.toMatchObject({
-      meta: expect.arrayContaining([[name, uploadId]]) as unknown,
-    });
+    expect((await gateway.ask('PUT', '/photos/b.txt', { ...init, headers })).status).toBe(400);
   }
 });
 

@@ -7,6 +7,7 @@ import type { WriteCondition } from '../../domain/object-operation.ts';
 import type { LiveRecord, ObjectRecord } from '../../domain/stored-object.ts';
 import { etagOf, modifiedMs, sizeOf } from '../../s3/attributes.ts';
 import { S3Error } from '../../s3/s3-error.ts';
+import type { Precondition } from '../../s3/uploads.ts';
 import { isMarker } from '../../s3/versions.ts';
 import { parseHttpDate } from '../http/http-date.ts';
 import { parseIsoDate } from './dates.ts';
@@ -28,18 +29,36 @@ function matches(tags: readonly string[], record: LiveRecord): boolean {
   return tags.includes('*') || tags.includes(etagOf(record));
 }
 
-/** InvalidRequest. `isMatchWanted`: fails otherwise where there is no object. */
-export function writeCondition(request: S3Request): {
-  readonly condition: WriteCondition;
-  readonly isMatchWanted: boolean;
-} {
+/**
+ * Returns the If-Match or If-None-Match header of a write, or null if it has neither.
+ *
+ * @throws S3Error NotImplemented if it has both.
+ */
+export function parsePrecondition(request: S3Request): Precondition | null {
   const ifMatch = request.header('if-match');
   const ifNoneMatch = request.header('if-none-match');
   if (ifMatch !== null && ifNoneMatch !== null)
-    throw new S3Error('NotImplemented', 'If-Match and If-None-Match exclude each other in a write.');
-  if (ifMatch !== null) return { condition: etagCondition(ifMatch, true), isMatchWanted: true };
-  if (ifNoneMatch === null) return { condition: NONE, isMatchWanted: false };
-  return { condition: etagCondition(ifNoneMatch, false), isMatchWanted: false };
+    throw new S3Error('NotImplemented', 'A write cannot have both If-Match and If-None-Match.');
+  const etags = ifMatch ?? ifNoneMatch;
+  return etags === null ? null : { etags, isMatchWanted: ifMatch !== null };
+}
+
+/**
+ * Returns the condition of a write. With `isMatchWanted`, a missing object is NoSuchKey, not PreconditionFailed.
+ *
+ * @param inherited - The precondition with which the multipart upload was created.
+ * @throws S3Error InvalidRequest if the request has a different one, or as `parsePrecondition` does.
+ */
+export function writeCondition(
+  request: S3Request,
+  inherited: Precondition | null = null,
+): { readonly condition: WriteCondition; readonly isMatchWanted: boolean } {
+  const precondition = parsePrecondition(request) ?? inherited;
+  if (precondition === null) return { condition: NONE, isMatchWanted: false };
+  const { etags, isMatchWanted } = precondition;
+  if (inherited !== null && (inherited.etags !== etags || inherited.isMatchWanted !== isMatchWanted))
+    throw new S3Error('InvalidRequest', 'The precondition differs from that of CreateMultipartUpload.');
+  return { condition: etagCondition(etags, isMatchWanted), isMatchWanted };
 }
 
 export function etagCondition(header: string, isWanted: boolean): WriteCondition {

@@ -19,11 +19,11 @@ import { failedWrite, s3ErrorOf } from '../../s3/failures.ts';
 import type { FoundObject, ObjectPutOutcome } from '../../s3/objects.ts';
 import { collect } from '../../s3/parts.ts';
 import { S3Error } from '../../s3/s3-error.ts';
-import { isVersionId } from '../../s3/versions.ts';
+import { isVersionId, versionIdOf } from '../../s3/versions.ts';
 import { noSuchBucket } from '../../s3/buckets.ts';
 import { readVerdict, writeCondition } from './conditions.ts';
 import { PUT_BYTES_MAX } from './object-handlers.ts';
-import { storedHeaders, versionHeader, type ObjectHeaders } from './object-headers.ts';
+import { expirationHeader, storedHeaders, versionHeader, type ObjectHeaders } from './object-headers.ts';
 import { parseKey, splitCopySource, type S3Request } from './s3-request.ts';
 import { parseTagQuery, TAGS_HEADER } from './tag-document.ts';
 import { parseAlgorithm } from './checksum-headers.ts';
@@ -49,6 +49,9 @@ export interface CopySource {
 
 /** Reads x-amz-copy-source: /bucket/key?versionId=.... NoSuchBucket, NoSuchKey, AccessDenied, PreconditionFailed. */
 export async function copySource(request: S3Request): Promise<CopySource> {
+  // An aws-chunked body has framing even when it is empty.
+  if (Number(request.req.headers['x-amz-decoded-content-length'] ?? request.req.headers['content-length'] ?? 0) > 0)
+    throw new S3Error('UnexpectedContent', 'A copy request must not have a body.');
   const { path, versionId } = splitCopySource(request.header('x-amz-copy-source') ?? '');
   const slash = path.indexOf('/');
   const name = path.slice(0, Math.max(slash, 0));
@@ -59,6 +62,7 @@ export async function copySource(request: S3Request): Promise<CopySource> {
   const key = parseKey(path.slice(slash + 1));
   const bucket = await request.store.buckets.find(name);
   if (bucket === null) throw noSuchBucket(name);
+  request.checkExpectedOwner('x-amz-source-expected-bucket-owner', bucket);
   const action = versionId === null ? 's3:GetObject' : 's3:GetObjectVersion';
   const permit = await request.need(action, bucket, key, versionId);
   const want = {
@@ -77,7 +81,8 @@ export async function copySource(request: S3Request): Promise<CopySource> {
 
 export async function copyObject(request: S3Request, permit: Permit, bucket: Bucket): Promise<void> {
   const { condition, isMatchWanted } = writeCondition(request);
-  const { found, bucket: sourceBucket, key, versionId } = await copySource(request);
+  const source = await copySource(request);
+  const { found, bucket: sourceBucket, key, versionId } = source;
   const directive = request.header('x-amz-metadata-directive') ?? 'COPY';
   const isSame = sourceBucket.name === bucket.name && key === request.key && versionId === null;
   const isUnchanged = directive === 'COPY' && CHANGES.every((name) => request.header(name) === null);
@@ -109,12 +114,20 @@ export async function copyObject(request: S3Request, permit: Permit, bucket: Buc
       : request.store.objects.putStream(permit, { ...body.write, condition, cipher, opId: null }),
   );
   if (outcome.kind !== 'stored') throw failedWrite(outcome, isMatchWanted);
-  const source = versionId === null ? [] : ['x-amz-copy-source-version-id', versionId];
   const root: XmlNode = [
     'CopyObjectResult',
     [['ETag', `"${etag}"`], ['LastModified', isoDate(request.exchange.wallNow())], ...checksumNodes(checksum)],
   ];
-  request.answerXml(root, [...versionHeader(outcome.versionId), ...source, ...cipherHeaders(cipher)]);
+  request.answerXml(root, [
+    ...versionHeader(outcome.versionId),
+    ...sourceVersionHeader(source),
+    ...cipherHeaders(cipher),
+    ...expirationHeader(request, bucket, headers, found.size),
+  ]);
+}
+
+export function sourceVersionHeader({ bucket, found }: CopySource): string[] {
+  return bucket.versioning === 'off' ? [] : ['x-amz-copy-source-version-id', versionIdOf(found.record)];
 }
 
 /** Headers by which a copy onto itself changes something. */

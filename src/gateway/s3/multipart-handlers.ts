@@ -19,13 +19,13 @@ import {
   trailingChecksum,
 } from './checksum-headers.ts';
 import { conditionHeadersOf } from './authorization.ts';
-import { writeCondition } from './conditions.ts';
-import { checksumNodes, copySource, storeCopy } from './copy-handler.ts';
+import { parsePrecondition, writeCondition } from './conditions.ts';
+import { checksumNodes, copySource, sourceVersionHeader, storeCopy } from './copy-handler.ts';
 import { isoDate } from './dates.ts';
 import { cipherHeaders, customerKey, encryptionHeaders, newObjectCipher } from './encryption-headers.ts';
 import { encoder } from './listing-handlers.ts';
 import { storedBodyHeaders } from './object-handlers.ts';
-import { storageClass, storedHeaders, versionHeader } from './object-headers.ts';
+import { abortHeaders, expirationHeader, storageClass, storedHeaders, versionHeader } from './object-headers.ts';
 import type { S3Request } from './s3-request.ts';
 import { UploadBody } from './upload-body.ts';
 import { malformed, parseXml, type XmlElement, type XmlNode } from './xml.ts';
@@ -35,11 +35,12 @@ const COMPLETE_BYTES_MAX = 4 * 2 ** 20;
 
 export async function beginUpload(request: S3Request, permit: Permit, bucket: Bucket): Promise<void> {
   const headers = await storedHeaders(request, permit, bucket);
+  const precondition = parsePrecondition(request);
   const algorithm = parseAlgorithm(request.header('x-amz-checksum-algorithm'));
   const type = checksumType(parseChecksumType(request), algorithm);
   const cipher = await newObjectCipher(request, permit, bucket);
   const encryption = cipher === null ? null : JSON.stringify(cipher.encryption);
-  const { id } = await request.store.uploads.begin({
+  const upload = await request.store.uploads.begin({
     bucket: bucket.name,
     bucketMs: bucket.createdMs,
     key: permit.key ?? '',
@@ -49,6 +50,7 @@ export async function beginUpload(request: S3Request, permit: Permit, bucket: Bu
     storageClass: storageClass(request),
     conditionHeaders: conditionHeadersOf(request),
     checksum: algorithm === null ? null : { algorithm, type },
+    ...(precondition !== null && { precondition }),
   });
   const chosen = algorithm === null ? [] : ['x-amz-checksum-algorithm', algorithm, 'x-amz-checksum-type', type];
   request.answerXml(
@@ -57,10 +59,10 @@ export async function beginUpload(request: S3Request, permit: Permit, bucket: Bu
       [
         ['Bucket', bucket.name],
         ['Key', permit.key ?? ''],
-        ['UploadId', id],
+        ['UploadId', upload.id],
       ],
     ],
-    [...chosen, ...cipherHeaders(cipher)],
+    [...chosen, ...cipherHeaders(cipher), ...abortHeaders(request, bucket, upload)],
   );
 }
 
@@ -110,7 +112,8 @@ export async function copyPart(request: S3Request, permit: Permit): Promise<void
   const number = partNumber(request);
   const { uploads } = request.store;
   const upload = await uploads.get(permit, uploadId(request));
-  const { found, versionId } = await copySource(request);
+  const source = await copySource(request);
+  const { found } = source;
   const range = copyRange(request.header('x-amz-copy-source-range'), found.size);
   const cipher = await partCipher(request, permit, upload);
   const headers = { contentType: '', meta: [] };
@@ -139,7 +142,7 @@ export async function copyPart(request: S3Request, permit: Permit): Promise<void
         sum === null ? null : [`Checksum${sum.algorithm}`, sum.value],
       ],
     ],
-    [...(versionId === null ? [] : ['x-amz-copy-source-version-id', versionId]), ...cipherHeaders(cipher)],
+    [...sourceVersionHeader(source), ...cipherHeaders(cipher)],
   );
 }
 
@@ -159,7 +162,7 @@ function copyRange(header: string | null, size: number): { offset: number; lengt
   return { offset: Number(first), length: Number(last) - Number(first) + 1 };
 }
 
-export async function completeUpload(request: S3Request, permit: Permit): Promise<void> {
+export async function completeUpload(request: S3Request, permit: Permit, settings: Bucket): Promise<void> {
   const document = await request.body(COMPLETE_BYTES_MAX, trailingChecksum(request));
   const wanted = wantedParts(parseXml(document, 'CompleteMultipartUpload'));
   const expected = {
@@ -168,8 +171,9 @@ export async function completeUpload(request: S3Request, permit: Permit): Promis
     checksumType: parseChecksumType(request),
     customerKey: customerKey(request),
   };
+  const upload = await request.store.uploads.find(permit, uploadId(request));
   const completed = await request.store.uploads.complete(permit, uploadId(request), wanted, {
-    ...writeCondition(request),
+    ...writeCondition(request, upload?.precondition),
     ...expected,
     isAwaited: request.exchange.isAwaited,
   });
@@ -187,6 +191,7 @@ export async function completeUpload(request: S3Request, permit: Permit): Promis
     ],
     [
       ...versionHeader(completed.versionId),
+      ...expirationHeader(request, settings, completed, Number(attributeOf(completed, 'size'))),
       ...(lacksCustomerKey(request, completed) ? [] : encryptionHeaders(completed)),
     ],
   );
@@ -243,7 +248,7 @@ export async function abortUpload(request: S3Request, permit: Permit): Promise<v
   request.answer(204);
 }
 
-export async function listParts(request: S3Request, permit: Permit): Promise<void> {
+export async function listParts(request: S3Request, permit: Permit, settings: Bucket): Promise<void> {
   const { store, bucket, key } = request;
   const upload = await store.uploads.get(permit, uploadId(request));
   const marker = request.number('part-number-marker', 0, 0, 2 ** 31 - 1);
@@ -253,36 +258,39 @@ export async function listParts(request: S3Request, permit: Permit): Promise<voi
   const hidesChecksums = lacksCustomerKey(request, upload);
   if (!hidesChecksums) verifyCustomerKey(upload, customerKey(request));
   const next = parts.at(-1)?.number;
-  request.answerXml([
-    'ListPartsResult',
+  request.answerXml(
     [
-      ['Bucket', bucket],
-      ['Key', key],
-      ['UploadId', upload.id],
-      ownerNode(upload.owner ?? '', 'Initiator'),
-      ownerNode(upload.owner ?? ''),
-      ['StorageClass', upload.storageClass ?? 'STANDARD'],
-      ['PartNumberMarker', marker],
-      // The SDK's paginator ignores IsTruncated and follows this marker until it is absent.
-      next === undefined ? null : ['NextPartNumberMarker', next],
-      ['MaxParts', limit],
-      ['IsTruncated', isCut],
-      upload.checksum === null ? null : ['ChecksumAlgorithm', upload.checksum.algorithm],
-      upload.checksum === null ? null : ['ChecksumType', upload.checksum.type],
-      ...parts.map((part): XmlNode => [
-        'Part',
-        [
-          ['PartNumber', part.number],
-          ['LastModified', isoDate(part.modifiedMs)],
-          ['ETag', `"${part.etag}"`],
-          ['Size', part.size],
-          part.checksum === null || part.algorithm === null || upload.checksum === null || hidesChecksums
-            ? null
-            : [`Checksum${part.algorithm}`, part.checksum],
-        ],
-      ]),
+      'ListPartsResult',
+      [
+        ['Bucket', bucket],
+        ['Key', key],
+        ['UploadId', upload.id],
+        ownerNode(upload.owner ?? '', 'Initiator'),
+        ownerNode(upload.owner ?? ''),
+        ['StorageClass', upload.storageClass ?? 'STANDARD'],
+        ['PartNumberMarker', marker],
+        // The SDK's paginator ignores IsTruncated and follows this marker until it is absent.
+        next === undefined ? null : ['NextPartNumberMarker', next],
+        ['MaxParts', limit],
+        ['IsTruncated', isCut],
+        upload.checksum === null ? null : ['ChecksumAlgorithm', upload.checksum.algorithm],
+        upload.checksum === null ? null : ['ChecksumType', upload.checksum.type],
+        ...parts.map((part): XmlNode => [
+          'Part',
+          [
+            ['PartNumber', part.number],
+            ['LastModified', isoDate(part.modifiedMs)],
+            ['ETag', `"${part.etag}"`],
+            ['Size', part.size],
+            part.checksum === null || part.algorithm === null || upload.checksum === null || hidesChecksums
+              ? null
+              : [`Checksum${part.algorithm}`, part.checksum],
+          ],
+        ]),
+      ],
     ],
-  ]);
+    abortHeaders(request, settings, upload),
+  );
 }
 
 /** Lists in-progress multipart uploads, ordered by key and initiation time. */

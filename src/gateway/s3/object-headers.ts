@@ -20,7 +20,7 @@ import {
 } from '../../s3/attributes.ts';
 import type { Bucket, RetentionMode } from '../../s3/bucket.ts';
 import { parseChecksum } from '../../s3/checksums.ts';
-import { expiryOf } from '../../s3/lifecycle-rules.ts';
+import { expiryOf, findUploadAbort, type LifecycleUpload } from '../../s3/lifecycle-rules.ts';
 import { retentionOf } from '../../s3/object-lock.ts';
 import { S3Error } from '../../s3/s3-error.ts';
 import { versionIdOf } from '../../s3/versions.ts';
@@ -234,6 +234,18 @@ export function expirationHeader(
   if (expiry === null || expiry.atMs >= HTTP_DATE_END_MS) return [];
   const rule = encodeURIComponent(expiry.rule.toWellFormed());
   return ['x-amz-expiration', `expiry-date="${httpDate(expiry.atMs)}", rule-id="${rule}"`];
+}
+
+/** Returns the x-amz-abort-* headers if a lifecycle rule will abort the multipart upload. */
+export function abortHeaders({ store }: S3Request, { lifecycle }: Bucket, upload: LifecycleUpload): string[] {
+  const abort = findUploadAbort(lifecycle, upload, store.lifecycle.dayMs);
+  if (abort === null || abort.atMs >= HTTP_DATE_END_MS) return [];
+  return [
+    'x-amz-abort-date',
+    httpDate(abort.atMs),
+    'x-amz-abort-rule-id',
+    encodeURIComponent(abort.rule.toWellFormed()),
+  ];
 }
 
 /** Only where the bucket keeps versions. */

@@ -343,6 +343,7 @@ export const OPERATIONS: readonly Operation[] = [
   // Multipart uploads.
   define('CreateMultipartUpload', 'POST /BUCKET/KEY?uploads', requires('s3:PutObject', multipart.beginUpload), [
     ...NEW_OBJECT,
+    ...WRITE_CONDITIONS,
     'x-amz-checksum-algorithm',
     'x-amz-checksum-type',
   ]),

@@ -1,0 +1,320 @@
+/** Inputs that change the meaning of an S3 request are honored or rejected, and unrelated ones are ignored. */
+import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
+import { S3Gateway, type S3Response } from '../support/s3-gateway.ts';
+
+type Headers = Readonly<Record<string, string>>;
+
+let gateway: S3Gateway;
+let bucketCount = 0;
+
+beforeAll(async () => {
+  gateway = await S3Gateway.start();
+});
+afterAll(() => gateway.stop());
+
+async function ok(method: string, target: string, body = '', headers: Headers = {}): Promise<S3Response> {
+  const response = await gateway.send(method, target, { body, headers });
+  expect([response.code, response.status < 300]).toEqual([null, true]);
+  return response;
+}
+
+/** Returns the path of a new bucket that has the object "a". */
+async function createBucket(headers: Headers = {}): Promise<string> {
+  const bucket = `/bucket-${++bucketCount}`;
+  await ok('PUT', bucket, '', headers);
+  await ok('PUT', `${bucket}/a`, '0123456789');
+  return bucket;
+}
+
+/** Asserts that the request fails with this code and leaves every record as it was. */
+async function expectRejected(
+  code: string,
+  method: string,
+  target: string,
+  body = '',
+  headers: Headers = {},
+): Promise<void> {
+  const snapshot = (): string[] =>
+    [...gateway.registers.registers]
+      .filter(([name]) => !name.startsWith('\0key/'))
+      .map(([name, { record }]) => `${name} ${record.version.hlc}`);
+  const before = snapshot();
+  expect((await gateway.send(method, target, { body, headers })).code).toBe(code);
+  expect(snapshot()).toEqual(before);
+}
+
+const findAll = (xml: string, name: string): string[] =>
+  [...xml.matchAll(new RegExp(`<${name}>([^<]*)<`, 'g'))].map(([, text = '']) => text);
+const TAGGING = '<Tagging><TagSet/></Tagging>';
+const PAST = 'Mon, 01 Jan 2001 00:00:00 GMT';
+const CUSTOMER_KEY = {
+  'x-amz-server-side-encryption-customer-algorithm': 'AES256',
+  'x-amz-server-side-encryption-customer-key': 'AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=',
+  'x-amz-server-side-encryption-customer-key-md5': 'cLyPS3KoaSFGi/joRB3OUQ==',
+};
+
+describe('writes', () => {
+  test.each<[string, string, Headers, string, string]>([
+    ['PUT', '/a', { 'x-amz-write-offset-bytes': '10' }, 'NotImplemented', 'tail'],
+    ['PUT', '/a', { 'content-range': 'bytes 10-13/14' }, 'InvalidArgument', 'tail'],
+    ['PUT', '/a', { 'if-unmodified-since': PAST }, 'NotImplemented', 'tail'],
+    ['PUT', '/a', { 'x-amz-if-match-size': '1' }, 'NotImplemented', 'tail'],
+    ['PUT', '/a', { 'x-amz-copy-source-range': 'bytes=0-1' }, 'InvalidArgument', 'tail'],
+    ['PUT', '/a', { 'x-amz-rename-source': 'b' }, 'NotImplemented', 'tail'],
+    ['PUT', '/a', { 'x-amz-meta-!ending': 'yes' }, 'InvalidArgument', 'tail'],
+    ['PUT', '/a?partNumber=2', {}, 'InvalidArgument', 'tail'],
+    ['PUT', '/a?versionId=null', {}, 'InvalidArgument', 'tail'],
+    ['PUT', '/a?tagging', { 'if-match': '"other"' }, 'NotImplemented', TAGGING],
+    ['DELETE', '/a', { 'if-unmodified-since': PAST }, 'NotImplemented', ''],
+    ['DELETE', '/a', { 'if-none-match': '*' }, 'NotImplemented', ''],
+    ['DELETE', '/a', { 'x-amz-if-match-size': '1e1' }, 'InvalidArgument', ''],
+    ['DELETE', '/a', { 'x-amz-if-match-last-modified-time': 'yesterday' }, 'InvalidArgument', ''],
+    ['DELETE', '/a?partNumber=1', {}, 'InvalidArgument', ''],
+    ['DELETE', '/a?versionId=00000000000001&versionId=null', {}, 'InvalidArgument', ''],
+    ['DELETE', '/a?versionId=null', { 'x-amz-bypass-governance-retention': 'maybe' }, 'InvalidArgument', ''],
+    ['POST', '?delete', { 'if-match': '"other"' }, 'NotImplemented', '<Delete><Object><Key>a</Key></Object></Delete>'],
+    ['POST', '?delete', {}, 'MalformedXML', '<Delete><Object><Key>a</Key><VersionID>1</VersionID></Object></Delete>'],
+    ['POST', '?delete', {}, 'MalformedXML', '<Delete><Object><Key/></Object></Delete>'],
+    ['PUT', '-2', { 'x-amz-bucket-object-lock-enabled': 'Enabled' }, 'InvalidArgument', ''],
+    ['PUT', '', { 'x-amz-object-ownership': 'BucketOwnerEnforced' }, 'BucketAlreadyOwnedByYou', ''],
+  ])('%s %s with %j is %s', async (method, target, headers, code, body) => {
+    await expectRejected(code, method, (await createBucket()) + target, body, headers);
+  });
+
+  test.each<[Headers, string, string]>([
+    [{ 'x-amz-copy-source-range': 'bytes=0-1' }, '', 'InvalidArgument'],
+    [{ 'x-amz-copy-source-if-unmodified-since': 'last week' }, '', 'InvalidArgument'],
+    [{ 'x-amz-source-expected-bucket-owner': 'other' }, '', 'AccessDenied'],
+    [{}, 'a body', 'UnexpectedContent'],
+  ])('CopyObject with %j and body %j is %s', async (headers, body, code) => {
+    const bucket = await createBucket();
+    await expectRejected(code, 'PUT', `${bucket}/b`, body, { 'x-amz-copy-source': `${bucket}/a`, ...headers });
+  });
+
+  test('a part with an SSE-C key is not stored in plaintext by an unencrypted upload', async () => {
+    const bucket = await createBucket();
+    const [id] = findAll((await ok('POST', `${bucket}/b?uploads`)).text, 'UploadId');
+    await expectRejected('InvalidRequest', 'PUT', `${bucket}/b?partNumber=1&uploadId=${id}`, 'secret', CUSTOMER_KEY);
+  });
+
+  test('a precondition on CreateMultipartUpload is checked when the upload completes', async () => {
+    const bucket = await createBucket();
+    const [id] = findAll((await ok('POST', `${bucket}/b?uploads`, '', { 'if-none-match': '*' })).text, 'UploadId');
+    const { headers } = await ok('PUT', `${bucket}/b?partNumber=1&uploadId=${id}`, 'late');
+    await ok('PUT', `${bucket}/b`, 'early');
+    const body = `<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>${headers.etag}</ETag></Part></CompleteMultipartUpload>`;
+    await expectRejected('PreconditionFailed', 'POST', `${bucket}/b?uploadId=${id}`, body);
+  });
+
+  test('headers and parameters with no defined meaning are ignored', async () => {
+    const bucket = await createBucket();
+    const headers = { 'x-amz-future': '1', 'x-trace-id': '1', 'x-amz-request-payer': 'requester', via: 'proxy' };
+    await ok('PUT', `${bucket}/a?x-id=PutObject&_=1&_=2`, 'new', headers);
+    expect((await ok('GET', `${bucket}/a?nocache&utm_source=x`, '', headers)).text).toBe('new');
+  });
+
+  test('a version whose metadata is at the size limit can still be deleted', async () => {
+    const bucket = await createBucket({ 'x-amz-bucket-object-lock-enabled': 'true' });
+    const tag = (i: number): string => `<Tag><Key>${i}</Key><Value>${'😀'.repeat(256)}</Value></Tag>`;
+    const tagging = `<Tagging><TagSet>${Array.from({ length: 10 }, (_, i) => tag(i)).join('')}</TagSet></Tagging>`;
+    let [fits, exceeds] = [10_000, 15_000];
+    while (exceeds - fits > 1) {
+      const length = Math.floor((fits + exceeds) / 2);
+      const { headers } = await ok('PUT', `${bucket}/b`, '', { 'cache-control': 'a'.repeat(length) });
+      if ((await gateway.send('PUT', `${bucket}/b?tagging`, { body: tagging })).code === null) fits = length;
+      else exceeds = length;
+      await ok('DELETE', `${bucket}/b?versionId=${String(headers['x-amz-version-id'])}`);
+    }
+    expect(exceeds).toBeLessThan(15_000);
+  });
+
+  test('DeleteObjects does not trim keys', async () => {
+    const bucket = await createBucket();
+    await ok('POST', `${bucket}?delete`, '<Delete><Object><Key> a </Key></Object></Delete>');
+    await ok('HEAD', `${bucket}/a`);
+  });
+});
+
+describe('reads', () => {
+  test('If-Range returns a range only of the version that it names', async () => {
+    const bucket = await createBucket();
+    const { etag = '', 'last-modified': modified = '' } = (await ok('HEAD', `${bucket}/a`)).headers;
+    const resume = async (validator: string): Promise<string> =>
+      (await ok('GET', `${bucket}/a`, '', { range: 'bytes=8-', 'if-range': validator })).text;
+    expect(await resume(etag)).toBe('89');
+    for (const validator of ['"other"', `W/${etag}`, '*', modified]) expect(await resume(validator)).toBe('0123456789');
+  });
+
+  test('only a signed request can override response headers', async () => {
+    const bucket = await createBucket();
+    await ok('PUT', `${bucket}/a?acl`, '', { 'x-amz-acl': 'public-read' });
+    const target = `${bucket}/a?response-content-type=text%2Fhtml`;
+    expect((await ok('GET', target)).headers['content-type']).toBe('text/html');
+    expect((await gateway.ask('HEAD', `${bucket}/a`)).status).toBe(200);
+    for (const method of ['GET', 'HEAD']) expect((await gateway.ask(method, target)).status).toBe(400);
+  });
+
+  test.each<[string, Headers, string]>([
+    ['/a?partNumber=1', { range: 'bytes=0-1' }, 'InvalidRequest'],
+    ['/a?partNumber=0x1', {}, 'InvalidArgument'],
+    ['/a', CUSTOMER_KEY, 'InvalidRequest'],
+    ['?list-type=3', {}, 'InvalidArgument'],
+    ['?prefix=a&prefix=b', {}, 'InvalidArgument'],
+    ['?versions&key-marker=a&version-id-marker=x', {}, 'InvalidArgument'],
+  ])('GET %s with %j is %s', async (target, headers, code) => {
+    await expectRejected(code, 'GET', (await createBucket()) + target, '', headers);
+  });
+
+  test('304 carries the caching headers', async () => {
+    const bucket = await createBucket();
+    await ok('PUT', `${bucket}/a`, '', { 'cache-control': 'max-age=60' });
+    const { status, headers } = await gateway.send('GET', `${bucket}/a`, { headers: { 'if-none-match': '*' } });
+    expect([status, headers['cache-control'], headers['content-type']]).toEqual([304, 'max-age=60', undefined]);
+  });
+
+  test('reading a delete marker reports it', async () => {
+    const bucket = await createBucket({ 'x-amz-bucket-object-lock-enabled': 'true' });
+    await ok('DELETE', `${bucket}/a`);
+    for (const [method, query] of [
+      ['GET', ''],
+      ['HEAD', ''],
+      ['GET', '?attributes'],
+    ] as const) {
+      const { status, headers } = await gateway.send(method, `${bucket}/a${query}`, {
+        headers: { 'x-amz-object-attributes': 'ETag' },
+      });
+      expect([status, headers['x-amz-delete-marker']]).toEqual([404, 'true']);
+    }
+  });
+
+  test.each(['marker', 'list-type=2&start-after', 'versions&key-marker'])(
+    '?%s resumes exactly after the marker',
+    async (parameter) => {
+      const bucket = await createBucket();
+      for (const key of ['d/', 'd/1', 'd/2', 'e/1']) await ok('PUT', `${bucket}/${key}`);
+      const list = async (marker: string, prefix: string): Promise<string[]> => {
+        const { text } = await ok('GET', `${bucket}?${parameter}=${marker}&delimiter=%2F&prefix=${prefix}`);
+        return [...findAll(text, 'Key'), ...findAll(text, 'Prefix').slice(1)];
+      };
+      expect(await list('d%2F1', '')).toEqual(['e/']);
+      expect(await list('d%2F', 'd%2F')).toEqual(['d/1', 'd/2']);
+    },
+  );
+});
+
+describe('lifecycle rules', () => {
+  const EXPIRE = '<Expiration><Days>1</Days></Expiration>';
+  const TAG = '<Tag><Key>k</Key><Value>v</Value></Tag>';
+  const SIZE = '<ObjectSizeGreaterThan>1</ObjectSizeGreaterThan>';
+  const ABORT =
+    '<AbortIncompleteMultipartUpload><DaysAfterInitiation>1</DaysAfterInitiation></AbortIncompleteMultipartUpload>';
+  const configuration = (rule: string): string =>
+    `<LifecycleConfiguration><Rule><Status>Enabled</Status>${rule}</Rule></LifecycleConfiguration>`;
+
+  test.each([
+    '<Prefix>tmp/</Prefix><Filter/>',
+    '<Prefix>tmp/</Prefix><Filter><Prefix/></Filter>',
+    `<Filter><Prefix>tmp/</Prefix><And>${SIZE}</And></Filter>`,
+    '<Filter><Prefix>tmp/</Prefix><And><Prefix>tmp</Prefix></And></Filter>',
+    `<Filter>${TAG}<And>${SIZE}</And></Filter>`,
+    '<Filter><ObjectSizeLessThan>5</ObjectSizeLessThan><And><ObjectSizeLessThan>99</ObjectSizeLessThan></And></Filter>',
+  ])('%s keeps every condition', async (filter) => {
+    const bucket = await createBucket();
+    await ok('PUT', `${bucket}?lifecycle`, configuration(filter + EXPIRE));
+    const expires = async (key: string, body: string, headers: Headers = {}): Promise<boolean> =>
+      'x-amz-expiration' in (await ok('PUT', `${bucket}/${key}`, body, headers)).headers;
+    expect([await expires('tmp/a', '123', { 'x-amz-tagging': 'k=v' }), await expires('tmpx', '123456')]).toEqual([
+      true,
+      false,
+    ]);
+  });
+
+  test('a prefix of whitespace is not the empty prefix', async () => {
+    const bucket = await createBucket();
+    await ok('PUT', `${bucket}?lifecycle`, configuration(`<Filter><Prefix> </Prefix></Filter>${EXPIRE}`));
+    expect((await ok('HEAD', `${bucket}/a`)).headers).not.toHaveProperty('x-amz-expiration');
+  });
+
+  test.each([
+    [EXPIRE, 'MalformedXML'],
+    [`<Filter><And/></Filter>${EXPIRE}`, 'MalformedXML'],
+    [`<Filter>tmp/</Filter>${EXPIRE}`, 'MalformedXML'],
+    [`<Filter><prefix>tmp/</prefix></Filter>${EXPIRE}`, 'MalformedXML'],
+    [`<Filter/>${TAG}${EXPIRE}`, 'MalformedXML'],
+    [`<Prefix>a</Prefix><Filter><Prefix>b</Prefix></Filter>${EXPIRE}`, 'InvalidRequest'],
+    [`<Filter>${TAG}</Filter>${ABORT}`, 'InvalidRequest'],
+    [`<Filter>${SIZE}</Filter>${ABORT}`, 'InvalidRequest'],
+    [
+      `<Filter>${TAG}</Filter><Expiration><ExpiredObjectDeleteMarker>true</ExpiredObjectDeleteMarker></Expiration>`,
+      'InvalidRequest',
+    ],
+    ['<Filter/><AbortIncompleteMultipartUpload/>', 'MalformedXML'],
+    ['<Filter/><NoncurrentVersionExpiration/>', 'MalformedXML'],
+    ['<Filter/><Expiration><Days>0</Days></Expiration>', 'InvalidArgument'],
+    ['<Filter/><Expiration><Date>1</Date></Expiration>', 'MalformedXML'],
+    ['<Filter/><Expiration><Date>2090-02-31T00:00:00Z</Date></Expiration>', 'MalformedXML'],
+    ['<Filter/><Expiration><Date>0001-01-01T00:00:00Z</Date></Expiration>', 'InvalidArgument'],
+    ['<Filter/><Expiration><Days>1</Days><Date>2090-01-01T00:00:00Z</Date></Expiration>', 'MalformedXML'],
+  ])('%s is %s', async (rule, code) => {
+    await expectRejected(code, 'PUT', `${await createBucket()}?lifecycle`, configuration(rule));
+  });
+
+  test.each([
+    `${EXPIRE}<ID>r</ID><Filter></Filter>`,
+    `${EXPIRE}<ID>r</ID><Filter><Prefix></Prefix></Filter>`,
+    `${EXPIRE}<ID>r</ID><Filter><And><Prefix></Prefix>${TAG}</And></Filter>`,
+    '<Expiration><ExpiredObjectDeleteMarker>false</ExpiredObjectDeleteMarker></Expiration><ID>r</ID><Prefix>a</Prefix>',
+  ])('%s is read back as written, which Terraform waits for', async (rule) => {
+    const bucket = await createBucket();
+    await ok('PUT', `${bucket}?lifecycle`, configuration(rule));
+    const { text, headers } = await ok('GET', `${bucket}?lifecycle`);
+    expect(text).toContain(`<Rule>${rule}<Status>Enabled</Status></Rule>`);
+    expect(headers['x-amz-transition-default-minimum-object-size']).toBe('all_storage_classes_128K');
+  });
+
+  test('an expiration beyond the year 9999 is not announced', async () => {
+    const bucket = await createBucket();
+    await ok('PUT', `${bucket}?lifecycle`, configuration('<Filter/><Expiration><Days>2147483647</Days></Expiration>'));
+    expect((await ok('HEAD', `${bucket}/a`)).headers).not.toHaveProperty('x-amz-expiration');
+  });
+});
+
+describe('settings that would be misread, or would make later requests fail', () => {
+  const lock = (period: string): string =>
+    `<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule><DefaultRetention><Mode>COMPLIANCE</Mode>${period}</DefaultRetention></Rule></ObjectLockConfiguration>`;
+  const encryption = (algorithm: string, keyId: string): string =>
+    `<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>${algorithm}</SSEAlgorithm><KMSMasterKeyID>${keyId}</KMSMasterKeyID></ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>`;
+  const cors = (more: string): string =>
+    `<CORSConfiguration><CORSRule><AllowedMethod>GET</AllowedMethod><AllowedOrigin>*</AllowedOrigin>${more}</CORSRule></CORSConfiguration>`;
+  const retention = (date: string): string =>
+    `<Retention><Mode>COMPLIANCE</Mode><RetainUntilDate>${date}</RetainUntilDate></Retention>`;
+
+  test.each([
+    ['?object-lock', 'InvalidRetentionPeriod', lock('<Years>1000000</Years>')],
+    ['?object-lock', 'MalformedXML', lock('<Days>1e3</Days>')],
+    ['?encryption', 'InvalidArgument', encryption('aws:kms', 'a&#10;b')],
+    ['?encryption', 'InvalidArgument', encryption('AES256', 'key')],
+    ['?cors', 'InvalidRequest', cors('<ExposeHeader>a&#10;b</ExposeHeader>')],
+    ['?cors', 'InvalidRequest', cors('<AllowedOrigin>https://*.*.example.org</AllowedOrigin>')],
+    ['?cors', 'MaxMessageLengthExceeded', cors(`<AllowedHeader>${'a'.repeat(100_000)}</AllowedHeader>`)],
+    [
+      '?publicAccessBlock',
+      'MalformedXML',
+      '<PublicAccessBlockConfiguration><BlockPublicAcls>yes</BlockPublicAcls></PublicAccessBlockConfiguration>',
+    ],
+    [
+      '?versioning',
+      'NotImplemented',
+      '<VersioningConfiguration><Status>Enabled</Status><MFADelete>Enabled</MFADelete></VersioningConfiguration>',
+    ],
+    ['/a?retention', 'InvalidArgument', retention('3000')],
+    ['/a?tagging', 'InvalidTag', '<Tagging><TagSet><Tag><Key>a</Key><Value>\x01</Value></Tag></TagSet></Tagging>'],
+  ])('PUT %s is %s (%#)', async (target, code, body) => {
+    await expectRejected(
+      code,
+      'PUT',
+      (await createBucket({ 'x-amz-bucket-object-lock-enabled': 'true' })) + target,
+      body,
+    );
+  });
+});
