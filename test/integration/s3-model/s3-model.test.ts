@@ -1,0 +1,133 @@
+/**
+ * Walks AWS's S3 model. Each input member of each implemented operation is sent to the gateway, and must change the
+ * response or what can be read afterwards, unless exemptions.ts says why it need not. Each output member must appear
+ * in some response, with the same proviso. Upgrading the SDK therefore reveals what AWS has added.
+ */
+import { S3ServiceException } from '@aws-sdk/client-s3';
+import { afterAll, beforeAll, expect, test } from '@jest/globals';
+import { OPERATIONS } from '../../../src/gateway/s3/s3-operations.ts';
+import { S3Gateway } from '../../support/s3-gateway.ts';
+import { invoke, listPaths, MODEL_OPERATIONS, withMember, type Shape } from './api-model.ts';
+import { IGNORED_INPUTS, OMITTED_OUTPUTS, type Exemption } from './exemptions.ts';
+import { createFixture, followUp, samplesOf, scenariosOf, type Invoke } from './requests.ts';
+
+const IMPLEMENTED = MODEL_OPERATIONS.filter(({ name }) => OPERATIONS.some((operation) => operation.name === name));
+
+let gateway: S3Gateway;
+let s3: Invoke;
+let versionId: unknown;
+let restoreFixture: () => Promise<void>;
+const seenOutputs = new Set<string>();
+
+/** test/integration covers each algorithm in a matrix, so here one of them stands for all. */
+const outputName = (operation: string, path: string): string =>
+  `${operation}.${path.replace(/Checksum(?:CRC|SHA|MD5|XXHASH)\w*$/, 'Checksum<algorithm>')}`;
+const isExempt = (exemptions: readonly Exemption[], name: string): boolean =>
+  exemptions.some(([members]) => members.test(name));
+
+beforeAll(async () => {
+  gateway = await S3Gateway.start();
+  const client = gateway.client(undefined, {
+    requestChecksumCalculation: 'WHEN_REQUIRED',
+    responseChecksumValidation: 'WHEN_REQUIRED',
+  });
+  // The SDK computes the checksum that ChecksumAlgorithm selects, and only a wrong one shows that it is verified.
+  client.middlewareStack.add(
+    (next) => (context) => {
+      const { headers } = context.request as { headers: Record<string, string> };
+      if ('x-amz-checksum-sha1' in headers) headers['x-amz-checksum-sha1'] = Buffer.alloc(20).toString('base64');
+      return next(context);
+    },
+    { step: 'finalizeRequest', priority: 'high' },
+  );
+  s3 = async (operation, input) => {
+    const output = await invoke(client, operation, input);
+    for (const path of listPaths(output)) seenOutputs.add(outputName(operation, path));
+    return output;
+  };
+  versionId = await createFixture(s3);
+  const { registers } = gateway.registers;
+  const stored = [...registers];
+  restoreFixture = async () => {
+    registers.clear();
+    for (const [name, value] of stored) registers.set(name, value);
+    for (const name of ['bucket', 'empty', 'new']) await gateway.store.buckets.findNow(name);
+  };
+});
+afterAll(() => gateway.stop());
+
+/** Returns the output, or the error of a request that the gateway rejected. */
+async function attempt(operation: string, input: Shape): Promise<Shape> {
+  try {
+    return await s3(operation, input);
+  } catch (error) {
+    const status = (error as Partial<S3ServiceException>).$metadata?.httpStatusCode;
+    if (status === undefined || status === 500)
+      throw new Error(`${operation} ${JSON.stringify(input)}`, { cause: error });
+    return { error: (error as Error).name, status };
+  }
+}
+
+type Prepare = ReturnType<typeof scenariosOf>[number];
+
+/** Runs a scenario on the fixture. Returns everything observable, without IDs and times that differ between runs. */
+async function observe(operation: string, prepare: Prepare, change = (input: Shape): Shape => input): Promise<string> {
+  await restoreFixture();
+  const { input: original, readBack = [] } = await prepare(s3, versionId);
+  const input = change(original);
+  const output = await attempt(operation, input);
+  if ('error' in output) return JSON.stringify(output);
+  await followUp(attempt, operation, input, output);
+  const observed = [output];
+  for (const [read, readInput] of readBack) observed.push(await attempt(read, readInput));
+  const isVolatile = /VersionId$|UploadId|^LastModified$|^Initiated$|^CreationDate$|^AbortDate$/;
+  return JSON.stringify(observed, (name, value: unknown) =>
+    isVolatile.test(name) && value !== versionId ? '' : name === 'Expiration' && typeof value === 'string' ? '' : value,
+  );
+}
+
+test('the model is read completely', () => {
+  expect(OPERATIONS.length - IMPLEMENTED.length).toBe(['PostObject', 'PreflightRequest'].length);
+  expect(IMPLEMENTED.find(({ name }) => name === 'DeleteObjects')?.inputs).toContain('Delete.Objects[].VersionId');
+});
+
+test.each(IMPLEMENTED.map((operation) => [operation.name, operation] as const))(
+  '%s honors or rejects every input member',
+  async (operation, { inputs }) => {
+    const baselines: { prepare: Prepare; paths: readonly string[]; observed: string }[] = [];
+    for (const prepare of scenariosOf(operation)) {
+      const observed = await observe(operation, prepare);
+      // A baseline that fails or varies would make every member look honored.
+      expect(observed).not.toMatch(/^\{"error"/);
+      expect(await observe(operation, prepare)).toBe(observed);
+      baselines.push({ prepare, observed, paths: listPaths((await prepare(s3, versionId)).input) });
+    }
+    const hasEffect = async (path: string): Promise<boolean> => {
+      // Without its required siblings, a nested member would be rejected for the wrong reason.
+      const withParent = baselines.filter(({ paths }) => paths.includes(path.replace(/\.?\w+$/, '')));
+      for (const { prepare, observed } of withParent.length > 0 ? withParent : baselines)
+        for (const value of samplesOf(path, versionId))
+          if ((await observe(operation, prepare, (input) => withMember(input, path, value))) !== observed) return true;
+      return false;
+    };
+    const ignored: string[] = [];
+    for (const path of baselines.length === 0 ? [] : inputs)
+      if (!isExempt(IGNORED_INPUTS, `${operation}.${path}`) && !(await hasEffect(path))) ignored.push(path);
+    expect(ignored).toEqual([]);
+  },
+  120_000,
+);
+
+test('the requests above returned every output member', () => {
+  const names = IMPLEMENTED.flatMap(({ name, outputs }) => outputs.map((path) => outputName(name, path)));
+  expect([...new Set(names)].filter((name) => !seenOutputs.has(name) && !isExempt(OMITTED_OUTPUTS, name))).toEqual([]);
+});
+
+test('every exemption applies to a member of the model', () => {
+  const findUnused = (exemptions: readonly Exemption[], side: 'inputs' | 'outputs'): readonly Exemption[] =>
+    exemptions.filter(
+      ([members]) =>
+        !IMPLEMENTED.some((operation) => operation[side].some((path) => members.test(`${operation.name}.${path}`))),
+    );
+  expect([...findUnused(IGNORED_INPUTS, 'inputs'), ...findUnused(OMITTED_OUTPUTS, 'outputs')]).toEqual([]);
+});
