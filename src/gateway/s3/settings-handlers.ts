@@ -37,19 +37,21 @@ async function document(request: S3Request, name: XmlDocumentName): Promise<XmlE
 
 async function update(
   request: S3Request,
+  bucket: Bucket,
   change: (bucket: Bucket) => Partial<BucketSettings>,
   status = 200,
 ): Promise<void> {
-  await request.store.buckets.update(request.bucket, change);
+  await request.store.buckets.update(bucket, change);
   request.answer(status);
 }
 
 /** The same for what every write has to follow that begins after the answer, at any node. */
 async function updateEverywhere(
   request: S3Request,
+  bucket: Bucket,
   change: (bucket: Bucket) => Partial<BucketSettings>,
 ): Promise<void> {
-  await request.store.buckets.updateEverywhere(request.bucket, change);
+  await request.store.buckets.updateEverywhere(bucket, change);
   request.answer(200);
 }
 
@@ -67,8 +69,8 @@ const shows =
 
 const removes =
   (settings: Partial<BucketSettings>): BucketHandler =>
-  (request) =>
-    update(request, () => settings, 204);
+  (request, _permit, bucket) =>
+    update(request, bucket, () => settings, 204);
 
 // ------------------------------------------------------------------------------------------------- versions and locks
 
@@ -77,13 +79,13 @@ export const getVersioning = shows(({ versioning }) => [
   [versioning === 'off' ? null : ['Status', versioning === 'enabled' ? 'Enabled' : 'Suspended']],
 ]);
 
-export const putVersioning: BucketHandler = async (request) => {
+export const putVersioning: BucketHandler = async (request, _permit, bucket) => {
   const root = await document(request, 'VersioningConfiguration');
   const status = root.oneOf('Status', ['Enabled', 'Suspended']);
   for (const name of ['MfaDelete', 'MFADelete'])
     if (root.child(name) !== null && root.oneOf(name, ['Enabled', 'Disabled']) === 'Enabled')
       throw new S3Error('NotImplemented', 'MFA Delete is not supported.');
-  await updateEverywhere(request, ({ objectLock }) => {
+  await updateEverywhere(request, bucket, ({ objectLock }) => {
     if (objectLock !== null && status === 'Suspended')
       throw new S3Error(
         'InvalidBucketState',
@@ -117,12 +119,12 @@ export const getObjectLock = shows(
   ['ObjectLockConfigurationNotFoundError', 'Object Lock configuration does not exist for this bucket'],
 );
 
-export const putObjectLock: BucketHandler = async (request) => {
+export const putObjectLock: BucketHandler = async (request, _permit, bucket) => {
   const root = await document(request, 'ObjectLockConfiguration');
   root.oneOf('ObjectLockEnabled', ['Enabled']);
   const rule = root.child('Rule')?.need('DefaultRetention') ?? null;
   const objectLock: ObjectLock = { default: rule === null ? null : parseRetentionRule(rule) };
-  await updateEverywhere(request, ({ versioning }) => {
+  await updateEverywhere(request, bucket, ({ versioning }) => {
     if (versioning !== 'enabled')
       throw new S3Error('InvalidBucketState', 'Versioning must be enabled on the bucket to apply Object Lock.');
     return { objectLock };
@@ -200,12 +202,12 @@ export const getPublicAccessBlock = shows(
   ['NoSuchPublicAccessBlockConfiguration', 'The public access block configuration was not found'],
 );
 
-export const putPublicAccessBlock: BucketHandler = async (request) => {
+export const putPublicAccessBlock: BucketHandler = async (request, _permit, bucket) => {
   const root = await document(request, 'PublicAccessBlockConfiguration');
   const [blockPublicAcls = false, ignorePublicAcls = false, blockPublicPolicy = false, restrictPublicBuckets = false] =
     BLOCKS.map(([name]) => root.textOf(name)?.toLowerCase() === 'true');
   const publicAccessBlock = { blockPublicAcls, ignorePublicAcls, blockPublicPolicy, restrictPublicBuckets };
-  await update(request, () => ({ publicAccessBlock }));
+  await update(request, bucket, () => ({ publicAccessBlock }));
 };
 
 export const deletePublicAccessBlock = removes({ publicAccessBlock: null });
@@ -215,10 +217,10 @@ export const getOwnership = shows(
   ['OwnershipControlsNotFoundError', 'The bucket ownership controls were not found'],
 );
 
-export const putOwnership: BucketHandler = async (request) => {
+export const putOwnership: BucketHandler = async (request, _permit, bucket) => {
   const root = await document(request, 'OwnershipControls');
   const ownership = root.need('Rule').oneOf('ObjectOwnership', OBJECT_OWNERSHIPS);
-  await update(request, ({ acl, owner }) => {
+  await update(request, bucket, ({ acl, owner }) => {
     checkOwnership(ownership, acl, owner);
     return { ownership };
   });
@@ -246,9 +248,9 @@ export const getCors = shows(
   ['NoSuchCORSConfiguration', 'The CORS configuration does not exist'],
 );
 
-export const putCors: BucketHandler = async (request) => {
+export const putCors: BucketHandler = async (request, _permit, bucket) => {
   const cors = parseCors(await document(request, 'CORSConfiguration'));
-  await update(request, withinSizeLimit({ cors }));
+  await update(request, bucket, withinSizeLimit({ cors }));
 };
 
 export const deleteCors = removes({ cors: [] });
@@ -263,14 +265,14 @@ export const getLifecycle: BucketHandler = (request, _permit, { lifecycle, trans
   return Promise.resolve();
 };
 
-export const putLifecycle: BucketHandler = async (request) => {
+export const putLifecycle: BucketHandler = async (request, _permit, bucket) => {
   const given = request.header(TRANSITION_SIZE_HEADER) || TRANSITION_SIZES[0];
   if (!TRANSITION_SIZES.some((size) => size === given))
     throw invalidArgument(TRANSITION_SIZE_HEADER, given, `The value must be ${TRANSITION_SIZES.join(' or ')}.`);
   const root = await document(request, 'LifecycleConfiguration');
   let count = 0;
   const lifecycle = parseLifecycle(root, () => `${request.exchange.requestId}-${++count}`);
-  await request.store.buckets.update(request.bucket, withinSizeLimit({ lifecycle, transitionMinimumSize: given }));
+  await request.store.buckets.update(bucket, withinSizeLimit({ lifecycle, transitionMinimumSize: given }));
   request.answer(200, [TRANSITION_SIZE_HEADER, given]);
 };
 
@@ -281,10 +283,10 @@ export const getBucketTagging = shows(
   ['NoSuchTagSet', 'The TagSet does not exist'],
 );
 
-export const putBucketTagging: BucketHandler = async (request) => {
+export const putBucketTagging: BucketHandler = async (request, _permit, bucket) => {
   const tags = parseTagging(await document(request, 'Tagging'));
   checkTags(tags, BUCKET_TAGS_MAX);
-  await update(request, withinSizeLimit({ tags }));
+  await update(request, bucket, withinSizeLimit({ tags }));
 };
 
 export const deleteBucketTagging = removes({ tags: [] });
@@ -323,7 +325,7 @@ export const getEncryption = shows(
   ['ServerSideEncryptionConfigurationNotFoundError', 'The server side encryption configuration was not found'],
 );
 
-export const putEncryption: BucketHandler = async (request, permit) => {
+export const putEncryption: BucketHandler = async (request, permit, bucket) => {
   const rule = (await document(request, 'ServerSideEncryptionConfiguration')).need('Rule');
   if (rule.child('BlockedEncryptionTypes')?.children.some(({ text }) => text !== 'NONE') === true)
     throw new S3Error('NotImplemented', 'BlockedEncryptionTypes is not supported. Use a bucket policy instead.');
@@ -338,7 +340,7 @@ export const putEncryption: BucketHandler = async (request, permit) => {
   };
   // Fails without a cluster secret, as every later PutObject would.
   await request.store.objects.newCipher(permit, encryption);
-  await updateEverywhere(request, () => ({ encryption }));
+  await updateEverywhere(request, bucket, () => ({ encryption }));
 };
 
 export const deleteEncryption = removes({ encryption: null });

@@ -1,0 +1,212 @@
+/** Object Lock and other protections through the S3 API. Source: S3 User Guide, "Locking objects with Object Lock". */
+import { afterAll, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
+import { createHash } from 'node:crypto';
+import { BUCKET_PREFIX } from '../../src/documents/reserved-names.ts';
+import type { Credential } from '../../src/identity/identities.ts';
+import { attributeOf, type Attributes } from '../../src/s3/attributes.ts';
+import { DAY_MS } from '../../src/s3/lifecycle-rules.ts';
+import { ownersPermit } from '../support/memory-store.ts';
+import { ROOT_KEY, S3Gateway, type S3Response, type SignedRequestInit } from '../support/s3-gateway.ts';
+
+const NOW = Date.now();
+const BYPASS = { 'x-amz-bypass-governance-retention': 'true' };
+const HOLD = { 'x-amz-object-lock-legal-hold': 'ON' };
+const dateIn = (days: number): string => new Date(NOW + days * DAY_MS).toISOString();
+const retained = (mode: string) => ({
+  'x-amz-object-lock-mode': mode,
+  'x-amz-object-lock-retain-until-date': dateIn(2),
+});
+const retentionXml = (mode: string, days: number): string =>
+  `<Retention><Mode>${mode}</Mode><RetainUntilDate>${dateIn(days)}</RetainUntilDate></Retention>`;
+const lockXml = (rule = ''): string =>
+  `<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>${rule}</ObjectLockConfiguration>`;
+
+let gateway: S3Gateway;
+/** May delete versions and set retention, but may not bypass governance mode. */
+let user: Credential;
+let bucket: string;
+let bucketCount = 0;
+
+function send(method: string, target: string, { body = '', ...init }: SignedRequestInit = {}): Promise<S3Response> {
+  const digest = body === '' ? {} : { 'content-md5': createHash('md5').update(body).digest('base64') };
+  return gateway.send(method, `/${bucket}${target}`, { ...init, body, headers: { ...digest, ...init.headers } });
+}
+
+async function succeed(method: string, target: string, init: SignedRequestInit = {}): Promise<S3Response> {
+  const response = await send(method, target, init);
+  expect([response.code, response.status < 300]).toEqual([null, true]);
+  return response;
+}
+
+async function put(headers: Record<string, string> = {}): Promise<string> {
+  return String((await succeed('PUT', '/a', { headers, body: 'data' })).headers['x-amz-version-id']);
+}
+
+async function exists(versionId: string): Promise<boolean> {
+  return (await send('HEAD', `/a?versionId=${versionId}`)).status === 200;
+}
+
+async function setAttributes(attributes: Attributes): Promise<void> {
+  await gateway.store.objects.amend(ownersPermit(bucket, 'a'), null, () => attributes);
+}
+
+beforeAll(async () => {
+  gateway = await S3Gateway.start();
+  user = await gateway.addUser('anna');
+});
+afterAll(() => gateway.stop());
+beforeEach(async () => {
+  bucket = `locked-${++bucketCount}`;
+  await succeed('PUT', '', { headers: { 'x-amz-bucket-object-lock-enabled': 'true' } });
+  const statement = {
+    Effect: 'Allow',
+    Principal: { AWS: 'arn:aws:iam:::user/anna' },
+    Action: ['s3:DeleteObjectVersion', 's3:PutObjectRetention', 's3:PutObject'],
+    Resource: `arn:aws:s3:::${bucket}/*`,
+  };
+  await succeed('PUT', '?policy', { body: JSON.stringify({ Version: '2012-10-17', Statement: [statement] }) });
+});
+
+describe.each<readonly [string, (versionId: string, init: SignedRequestInit) => Promise<S3Response>]>([
+  ['DeleteObject', (versionId, init) => send('DELETE', `/a?versionId=${versionId}`, init)],
+  [
+    'DeleteObjects',
+    (versionId, init) => {
+      const body = `<Delete><Object><Key>a</Key><VersionId>${versionId}</VersionId></Object></Delete>`;
+      return send('POST', '?delete', { ...init, body });
+    },
+  ],
+])('%s', (_operation, deleteVersion) => {
+  test.each<readonly [string, Record<string, string>, Record<string, string>, 'root' | 'user', boolean]>([
+    ['deletes an unlocked version', {}, {}, 'user', true],
+    ['keeps COMPLIANCE despite a bypass', retained('COMPLIANCE'), BYPASS, 'root', false],
+    ['keeps a legal hold despite a bypass', HOLD, BYPASS, 'root', false],
+    ['keeps GOVERNANCE without a bypass', retained('GOVERNANCE'), {}, 'root', false],
+    [
+      'keeps GOVERNANCE if the bypass is "false"',
+      retained('GOVERNANCE'),
+      { 'x-amz-bypass-governance-retention': 'false' },
+      'root',
+      false,
+    ],
+    ['keeps GOVERNANCE if the bypass is not permitted', retained('GOVERNANCE'), BYPASS, 'user', false],
+    ['deletes GOVERNANCE with a bypass', retained('GOVERNANCE'), BYPASS, 'root', true],
+  ])('%s', async (_name, lock, headers, caller, isDeleted) => {
+    const credential = caller === 'root' ? ROOT_KEY : user;
+    for (const versionId of [await put(lock), await put(lock)]) {
+      const { text } = await deleteVersion(versionId, { headers, credential });
+      expect([text.includes('<Code>AccessDenied<'), await exists(versionId)]).toEqual([!isDeleted, !isDeleted]);
+    }
+  });
+});
+
+test('DELETE and PUT through /v1 keep a locked version', async () => {
+  const versionId = await put(HOLD);
+  const key = `${ROOT_KEY.id}:${ROOT_KEY.secret}`;
+  expect((await gateway.ask('PUT', `/v1/objects/${bucket}/a`, { key, body: 'new' })).ok).toBe(true);
+  expect((await gateway.ask('DELETE', `/v1/objects/${bucket}/a`, { key })).ok).toBe(true);
+  expect(await exists(versionId)).toBe(true);
+});
+
+describe('PutObjectRetention', () => {
+  test.each<readonly [string, string, string, Record<string, string>, string | null]>([
+    ['extends', 'COMPLIANCE', retentionXml('COMPLIANCE', 3), {}, null],
+    ['cannot shorten', 'COMPLIANCE', retentionXml('COMPLIANCE', 1), BYPASS, 'AccessDenied'],
+    ['cannot weaken', 'COMPLIANCE', retentionXml('GOVERNANCE', 3), BYPASS, 'AccessDenied'],
+    ['cannot remove', 'COMPLIANCE', '<Retention/>', BYPASS, 'AccessDenied'],
+    ['needs a bypass to shorten', 'GOVERNANCE', retentionXml('GOVERNANCE', 1), {}, 'AccessDenied'],
+    ['needs a bypass to remove', 'GOVERNANCE', '<Retention/>', {}, 'AccessDenied'],
+    ['with a bypass removes', 'GOVERNANCE', '<Retention/>', BYPASS, null],
+  ])('%s %s', async (_name, mode, body, headers, code) => {
+    await put(retained(mode));
+    expect((await send('PUT', '/a?retention', { body, headers })).code).toBe(code);
+    expect((await send('GET', '/a?retention')).text.includes(dateIn(2))).toBe(code !== null);
+  });
+
+  test('rejects a bypass without the permission', async () => {
+    await put(retained('GOVERNANCE'));
+    const shorten = { body: retentionXml('GOVERNANCE', 1), headers: BYPASS, credential: user };
+    expect((await send('PUT', '/a?retention', shorten)).code).toBe('AccessDenied');
+    await succeed('PUT', '/a?retention', { body: retentionXml('GOVERNANCE', 3), credential: user });
+  });
+
+  test('replaces a retention that has expired', async () => {
+    await put();
+    await setAttributes({ 'retention-mode': 'COMPLIANCE', 'retain-until': String(NOW - 1) });
+    await succeed('PUT', '/a?retention', { body: retentionXml('GOVERNANCE', 1) });
+  });
+});
+
+test('PutObjectLegalHold protects the version that it names until the hold is removed', async () => {
+  const [versionId] = [await put(), await put()];
+  for (const [status, code] of [
+    ['ON', 'AccessDenied'],
+    ['OFF', null],
+  ] as const) {
+    const body = `<LegalHold><Status>${status}</Status></LegalHold>`;
+    await succeed('PUT', `/a?legal-hold&versionId=${versionId}`, { body });
+    expect((await send('DELETE', `/a?versionId=${versionId}`)).code).toBe(code);
+  }
+});
+
+describe('the bucket configuration', () => {
+  test('applies the default retention to versions without their own, but not to delete markers', async () => {
+    const rule = '<Rule><DefaultRetention><Mode>GOVERNANCE</Mode><Days>1</Days></DefaultRetention></Rule>';
+    await succeed('PUT', '?object-lock', { body: lockXml(rule) });
+    expect((await send('DELETE', `/a?versionId=${await put()}`)).code).toBe('AccessDenied');
+    await put(retained('COMPLIANCE'));
+    expect((await send('GET', '/a?retention')).text).toContain(`<Mode>COMPLIANCE</Mode><RetainUntilDate>${dateIn(2)}`);
+    const marker = String((await succeed('DELETE', '/a')).headers['x-amz-version-id']);
+    await succeed('DELETE', `/a?versionId=${marker}`);
+  });
+
+  test('cannot suspend versioning', async () => {
+    const body = '<VersioningConfiguration><Status>Suspended</Status></VersioningConfiguration>';
+    expect((await send('PUT', '?versioning', { body })).code).toBe('InvalidBucketState');
+  });
+
+  test('must enable versioning and Object Lock before a version can be locked', async () => {
+    bucket += '-unversioned';
+    await succeed('PUT', '');
+    await put();
+    const responses = [
+      await send('PUT', '?object-lock', { body: lockXml() }),
+      await send('PUT', '/a', { headers: HOLD, body: 'data' }),
+      await send('PUT', '/a?retention', { body: retentionXml('COMPLIANCE', 1) }),
+      await send('PUT', '/a?legal-hold', { body: '<LegalHold><Status>ON</Status></LegalHold>' }),
+    ];
+    expect(responses.map(({ code }) => code)).toEqual([
+      'InvalidBucketState',
+      ...Array<string>(3).fill('InvalidRequest'),
+    ]);
+  });
+});
+
+test('CopyObject inherits content headers and user metadata, but no lock or internal state', async () => {
+  const inherited = { 'cache-control': 'no-store', 'content-language': 'de', 'x-amz-meta-color': 'red' };
+  await put({ ...inherited, ...retained('COMPLIANCE'), ...HOLD });
+  await setAttributes({ ending: 'yes' });
+  await succeed('PUT', '/copy', { headers: { 'x-amz-copy-source': `${bucket}/a`, 'cache-control': 'ignored' } });
+  expect((await succeed('HEAD', '/copy')).headers).toMatchObject(inherited);
+  const copy = await gateway.store.objects.find(ownersPermit(bucket, 'copy'), null);
+  const names = ['ending', 'modified', 'version', 'legal-hold', 'retain-until'] as const;
+  expect(copy.kind === 'found' && names.filter((name) => attributeOf(copy.record, name) !== null)).toEqual([]);
+});
+
+test.each([
+  ['DELETE', '', ''],
+  ['PUT', '?tagging', '<Tagging><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagging>'],
+  ['PUT', '?object-lock', lockXml()],
+])('%s /bucket%s does not apply to a bucket that is re-created after authorization', async (method, query, body) => {
+  const { registers, store } = gateway;
+  let reads = 0;
+  registers.before = async (operation, name) => {
+    // The first read is for authorization.
+    if (operation !== 'get' || name !== BUCKET_PREFIX + bucket || ++reads !== 2) return;
+    await store.buckets.delete(bucket);
+    registers.nowMs += 1;
+    await store.buckets.create(bucket, { owner: 'anna', versioning: 'enabled' }, false);
+  };
+  expect((await send(method, query, { body })).code).toBe('NoSuchBucket');
+  expect(await store.buckets.findNow(bucket)).toMatchObject({ owner: 'anna', tags: [], objectLock: null });
+});
