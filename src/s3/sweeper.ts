@@ -47,6 +47,12 @@ export const SWEEPER_OPTIONS: SweeperOptions = { graceMs: 600_000, walkMs: 3600_
 /** Milliseconds after which a part that belongs to no upload was left by a crash. */
 const FORGOTTEN_MS = 24 * 3600_000;
 
+/**
+ * A scan skips younger manifests. Between writing the manifest and the object, a PutObject may have to copy a large
+ * current version to make it noncurrent, which can take longer than the grace period.
+ */
+const MANIFEST_AGE_MS_MIN = 3600_000;
+
 export class Sweeper {
   readonly #deps: SweeperDeps;
   readonly #options: SweeperOptions;
@@ -116,6 +122,10 @@ export class Sweeper {
   }
 
   async #scheduleIfUnused(id: string): Promise<void> {
+    const { parts, clock, rules } = this.#deps;
+    const manifest = await parts.read(id);
+    if (manifest === null) return;
+    if (rules.partsLookedAtTwice && clock.wallNow() - manifest.decidedMs < MANIFEST_AGE_MS_MIN) return;
     if (await this.#isUnused(id)) this.unused(id);
   }
 

@@ -3,6 +3,7 @@
  * are lost, writes that take effect late, and nodes that die at any step. When all that is over, every key has to be as
  * some order of the operations leaves it, and after some hours nothing may be left that no object needs.
  */
+import { cursorText } from '../../../src/domain/list-cursor.ts';
 import type { Rules } from '../../../src/domain/rules.ts';
 import type { ObjectService, PutOutcome, DeleteOutcome } from '../../../src/domain/object-operation.ts';
 import { ObjectStore } from '../../../src/s3/object-store.ts';
@@ -185,7 +186,11 @@ export class S3Run {
     const unavailable = { kind: 'unavailable', ...NO_QUORUM } as const;
     return {
       get: (request) => read(() => registers.get(request), unavailable),
-      list: (request) => read(() => registers.list(request), { kind: 'failed', ...NO_QUORUM }),
+      list: (request) => {
+        const isFirstPage = request.cursor === null && (request.from ?? null) === null;
+        const page = isFirstPage && chance(random, 0.2) ? TIMED_OUT_PAGE : null;
+        return read(async () => page ?? (await registers.list(request)), { kind: 'failed', ...NO_QUORUM });
+      },
       put: (request) => write<PutOutcome>(request.name, () => registers.put(request)),
       putStream: async (request) => {
         const { source } = request;
@@ -217,6 +222,13 @@ export function explain(history: S3Entries): string | null {
   );
 }
 
+/** A listing that reached its deadline among tombstones. The cursor precedes every name. */
+const TIMED_OUT_PAGE = {
+  kind: 'page',
+  objects: [],
+  commonPrefixes: [],
+  cursor: cursorText({ kind: 'name', text: '\0' }),
+} as const;
 const NO_QUORUM = { code: 'DHT_ERR_NO_QUORUM', detail: 'replicas are down' } as const;
 const REFUSED = { kind: 'not-applied', ...NO_QUORUM } as const;
 const UNKNOWN = { kind: 'unknown', code: 'DHT_ERR_OUTCOME_UNKNOWN', detail: 'replicas are down' } as const;

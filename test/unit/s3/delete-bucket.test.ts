@@ -71,6 +71,25 @@ describe('DeleteBucket', () => {
   });
 });
 
+test('a write is rolled back if the bucket is deleted just before the write would reopen it', async () => {
+  const fixture = await StoreFixture.create({ state: 'closing' });
+  const name = BUCKET_PREFIX + BUCKET;
+  fixture.before(
+    (operation, actual) => operation === 'put' && actual === name,
+    () => fixture.registers.delete({ ...UNCONDITIONAL, name }),
+  );
+  expect(await fixture.run(fixture.node.objects.put(PERMIT, LATE))).toMatchObject({ code: 'DHT_ERR_NOT_FOUND' });
+  expect(fixture.registers.names()).toEqual([]);
+});
+
+test('only one of two requests re-creates a bucket', async () => {
+  const fixture = await StoreFixture.create();
+  await fixture.peer.buckets.delete(BUCKET);
+  const creates = ['anna', 'bob'].map((owner) => fixture.node.buckets.create(BUCKET, { owner }, false));
+  const results = await fixture.run(Promise.allSettled(creates));
+  expect(results.map(({ status }) => status)).toEqual(['fulfilled', 'rejected']);
+});
+
 test('CreateBucket finds objects without a bucket behind an empty page', async () => {
   const fixture = await StoreFixture.create();
   await fixture.registers.put({ ...LATE, name: 'other/a' });

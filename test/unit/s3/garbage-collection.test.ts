@@ -10,7 +10,7 @@ import { ALL_RULES } from '../../../src/domain/rules.ts';
 import { DAY_MS } from '../../../src/s3/lifecycle-rules.ts';
 import { partName } from '../../../src/s3/parts.ts';
 import { Sweeper, SWEEPER_OPTIONS } from '../../../src/s3/sweeper.ts';
-import type { Upload } from '../../../src/s3/uploads.ts';
+import { uploadName, type Upload } from '../../../src/s3/uploads.ts';
 import { ownersPermit } from '../../support/memory-store.ts';
 import { silentLog } from '../../support/silent-log.ts';
 import { BUCKET, forEachInterleaving, StoreFixture, streamOf } from '../../support/store-fixture.ts';
@@ -99,6 +99,14 @@ describe('referenced parts are kept', () => {
     });
   });
 
+  test('of an upload that does not record when its bucket was created', async () => {
+    const fixture = await StoreFixture.create();
+    const { bucketMs: _bucketMs, ...upload } = await fixture.startUpload('data');
+    await fixture.node.documents.write(uploadName(upload), upload, { kind: 'none' });
+    await collect(fixture);
+    expect(count(fixture)).toBe(1);
+  });
+
   test('of an old upload that is completed during the scan', () =>
     forEachInterleaving(async () => {
       const fixture = await StoreFixture.create();
@@ -133,14 +141,8 @@ describe('referenced parts are kept', () => {
       return {
         fixture,
         work: () => fixture.peer.objects.putStream(PERMIT, streamOf('data')),
-        concurrent: () =>
-          collectorOf(fixture)
-            .walk()
-            .then(() => fixture.advance(1)),
-        check: async () => {
-          await fixture.advance(graceMs + 1);
-          expect(await fixture.read()).toBe('data');
-        },
+        concurrent: () => collect(fixture),
+        check: async () => expect(await fixture.read()).toBe('data'),
       };
     }));
 });
@@ -154,6 +156,27 @@ describe('unreferenced parts are deleted', () => {
     expect(count(fixture)).toBe(1);
     await fixture.advance(2);
     expect([count(fixture), count(fixture, PARTS_PREFIX)]).toEqual([0, 0]);
+  });
+
+  test('a full grace period after the overwrite, even if a scan ran just before it', async () => {
+    const fixture = await StoreFixture.create();
+    await fixture.complete(await fixture.startUpload('data'));
+    await fixture.advance(DAY_MS);
+    await collectorOf(fixture).walk();
+    await fixture.advance(graceMs - 1);
+    await fixture.put('new');
+    await fixture.advance(graceMs - 1);
+    expect(count(fixture)).toBe(1);
+  });
+
+  test('by a scan when the node that replaced their object has stopped', async () => {
+    const fixture = await StoreFixture.create();
+    await fixture.complete(await fixture.startUpload('data'));
+    await fixture.put('new');
+    fixture.peer.stop();
+    await fixture.advance(DAY_MS);
+    await collect(fixture);
+    expect(count(fixture)).toBe(0);
   });
 
   test('after a day when a crash left them without a manifest', async () => {
@@ -213,13 +236,21 @@ describe('AbortMultipartUpload', () => {
     expect(await fixture.read()).toBe('data');
   });
 
+  test('keeps the parts of a completed object when the manifest is unavailable', async () => {
+    const fixture = await StoreFixture.create();
+    const upload = await interruptedUpload(fixture, 'delete', UPLOAD_PREFIX);
+    fixture.failReads((name) => name.startsWith(PARTS_PREFIX));
+    await expect(fixture.node.uploads.abort(PERMIT, upload.id)).rejects.toMatchObject({ code: 'DHT_ERR_NO_QUORUM' });
+    expect(count(fixture)).toBe(1);
+  });
+
   test('keeps the parts for a day in case a delayed completion still writes the object', async () => {
     const fixture = await StoreFixture.create();
     const upload = await fixture.startUpload('data');
     fixture.before(
       (operation, name) => operation === 'put' && name === PERMIT.name,
       async () => {
-        await fixture.advance(graceMs);
+        await fixture.advance(DAY_MS / 2);
         await fixture.node.uploads.abort(PERMIT, upload.id);
         await collect(fixture);
       },

@@ -127,7 +127,7 @@ test('an unknown outcome is not reported as "not applied" when a later round mee
 
 test('a locked version that is left over from a deleted bucket is not overwritten', async () => {
   const fixture = await StoreFixture.create();
-  await fixture.put('data', { ...LEGAL_HOLD, versioned: 'yes' });
+  await fixture.put('data', { 'retention-mode': 'GOVERNANCE', 'retain-until': String(2 ** 50), versioned: 'yes' });
   expect(await fixture.node.objects.put(PERMIT, LATE)).toMatchObject({ code: 'DHT_ERR_FORBIDDEN' });
 });
 
@@ -173,6 +173,50 @@ describe('a slow unversioned upload fails', () => {
   });
 });
 
+/**
+ * Just before the next read of a noncurrent version, removes the delete marker above it. A write then refreshes the
+ * noncurrent copy and crashes, so that the copy no longer shows that the version is current.
+ */
+function restoreBeforeRead(fixture: StoreFixture, marker: string, then: () => Promise<unknown>): void {
+  fixture.before(
+    (operation, name) => operation === 'get' && name.startsWith(VERSION_PREFIX),
+    async () => {
+      await fixture.deleteVersion(marker);
+      fixture.before(
+        (operation, name) => operation === 'put' && name === PERMIT.name,
+        () => Promise.reject(new Error('crash')),
+      );
+      await expect(fixture.put('interrupted')).rejects.toThrow('crash');
+      await then();
+    },
+  );
+}
+
+describe('a legal hold stays in effect', () => {
+  const isHeld = async ({ node }: StoreFixture, versionId: string): Promise<boolean> =>
+    (await node.objects.deleteVersion(PERMIT, versionId, (record) => !hasLegalHold(record))).kind === 'locked';
+
+  test('if its version becomes current while it is set', async () => {
+    const fixture = await StoreFixture.create(LOCK_ENABLED);
+    const versionId = await fixture.put('data');
+    restoreBeforeRead(fixture, await fixture.delete(), () => Promise.resolve());
+    await fixture.node.objects.amend(PERMIT, versionId, () => LEGAL_HOLD);
+    expect(await isHeld(fixture, versionId)).toBe(true);
+  });
+
+  test('if a write has read its version before it was set', () =>
+    forEachInterleaving(async () => {
+      const fixture = await StoreFixture.create(LOCK_ENABLED);
+      const versionId = await fixture.put('data');
+      return {
+        fixture,
+        work: () => fixture.node.objects.put(PERMIT, LATE),
+        concurrent: () => fixture.update(versionId, LEGAL_HOLD).then(() => fixture.put('newer')),
+        check: async () => expect(await isHeld(fixture, versionId)).toBe(true),
+      };
+    }));
+});
+
 describe('DeleteObjectVersion', () => {
   test.each(['current', 'noncurrent'])('keeps a %s version that is locked concurrently', (position) =>
     forEachInterleaving(async () => {
@@ -206,22 +250,10 @@ describe('DeleteObjectVersion', () => {
     }),
   );
 
-  test('keeps a version that is restored, locked and partly overwritten between two of its reads', async () => {
+  test('keeps a version that becomes current and is locked between two of its reads', async () => {
     const fixture = await StoreFixture.create(LOCK_ENABLED);
     const versionId = await fixture.put('data');
-    const marker = await fixture.delete();
-    fixture.before(
-      (operation, name) => operation === 'get' && name.startsWith(VERSION_PREFIX),
-      async () => {
-        await fixture.deleteVersion(marker);
-        fixture.before(
-          (operation, name) => operation === 'put' && name === PERMIT.name,
-          () => Promise.reject(new Error('crash')),
-        );
-        await expect(fixture.put('interrupted')).rejects.toThrow('crash');
-        await fixture.update(versionId, LEGAL_HOLD);
-      },
-    );
+    restoreBeforeRead(fixture, await fixture.delete(), () => fixture.update(versionId, LEGAL_HOLD));
     await fixture.node.objects.deleteVersion(PERMIT, versionId, (record) => !hasLegalHold(record));
     await fixture.put('next');
     expect(await fixture.versions()).toEqual(['next', 'data']);
