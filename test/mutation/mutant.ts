@@ -23,3 +23,12 @@ export function applyMutant(source: string, { file, from, to }: Pick<Mutant, 'fi
   if (count !== 1) throw new Error(`Expected 1 match in ${file}, found ${count}: ${from}`);
   return source.replace(pattern, () => to);
 }
+
+/** Expands mutants that share a source file and tests. */
+export function mutantsOf(
+  file: string,
+  tests: readonly string[],
+  edits: readonly (readonly [name: string, from: string, to: string])[],
+): Mutant[] {
+  return edits.map(([name, from, to]) => ({ name, file, from, to, tests }));
+}
