@@ -320,7 +320,10 @@ function refusals(): Row {
           'overload: more at once than the limits allow, add nodes or slow the clients down. not_ready: the node ' +
           "was starting or leaving. too_large, unauthorized: the client's mistake. cross_site: web pages of " +
           'other sites, or clients that call the nodes by a name that --allowed-hosts lacks.',
-        queries: [query(`sum by (reason) (${rate('dht_gateway_rejected_requests_total')})`, '{{reason}}')],
+        queries: [
+          query(`sum by (reason) (${rate('dht_gateway_rejected_requests_total')})`, '{{reason}}'),
+          query(`sum by (mechanism) (${rate('dht_gateway_sign_in_failures_total')})`, 'failed sign-in: {{mechanism}}'),
+        ],
       }),
       lines({
         title: 'Rounds begun again',

@@ -3,6 +3,7 @@
  * background while it still counts, so that requests don't wait; one that is too old is waited for. What this node
  * changes itself it forgets at once; a change elsewhere counts here after `oldMs` at the latest.
  */
+import { DhtError } from '../domain/error-catalogue.ts';
 import { elapsedMs, type MonotonicMs } from '../domain/instant.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Document, Documents } from './documents.ts';
@@ -22,6 +23,9 @@ export interface DocumentCacheOptions {
 
 /** A change counts everywhere within five seconds. */
 export const SETTINGS_CACHE: DocumentCacheOptions = { freshMs: 2_000, oldMs: 5_000, countMax: 10_000 };
+
+/** A client that disconnects leaves its lookup queued, so the connection limit does not bound the queue. */
+const WAITING_READS_MAX = 1024;
 
 interface Entry<T> {
   readonly value: T;
@@ -108,6 +112,8 @@ export class DocumentCache<T> {
   async #readInTurn(name: string): Promise<Document | null> {
     const { strangersMax = Infinity } = this.#options;
     if (this.#strangers < strangersMax) this.#strangers++;
+    else if (this.#waiting.length >= WAITING_READS_MAX)
+      throw new DhtError('DHT_ERR_OVERLOADED', 'Too many lookups are queued.');
     else
       await new Promise<void>((resolve) => {
         this.#waiting.push(resolve);

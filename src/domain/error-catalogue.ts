@@ -175,6 +175,12 @@ export const ERRORS = {
     title: 'The node is not serving yet',
     remedy: 'Retry; /readyz tells what it waits for.',
   },
+  DHT_ERR_TOO_MANY_ATTEMPTS: {
+    status: 429,
+    retryable: true,
+    title: 'Too many failed sign-ins',
+    remedy: 'Check the credentials, stop any client at this address that uses wrong ones, and retry in a few seconds.',
+  },
   DHT_ERR_OVERLOADED: {
     status: 503,
     retryable: true,

@@ -48,7 +48,8 @@ export function createGatewayApp(deps: GatewayDeps, options: GatewayOptions): Re
   fallThrough(app, deps);
   const listener: RequestListener = (req, res) => {
     try {
-      if (hasTwoHosts(req) || (!objects.tryHandle(req, res) && !s3.tryHandle(req, res))) app(req, res);
+      // S3 comes first: on a virtual host the whole path is the key, even if it starts with /v1.
+      if (hasTwoHosts(req) || (!s3.tryHandle(req, res) && !objects.tryHandle(req, res))) app(req, res);
     } catch (error) {
       answerError(req, res, error, deps);
     }

@@ -99,7 +99,10 @@ const OBJECT = answer(
 const RECEIPT = json(schema('Receipt'));
 const PARTS = json({ type: 'array', items: { anyOf: [schema('Receipt'), schema('Problem')] } });
 
-const CROSS_SITE = { 403: problem('Without a token: the request may come from a web page of another site.') };
+const CROSS_SITE = {
+  403: problem('Without a token: the request may come from a web page of another site.'),
+  429: problem('Too many failed sign-ins from this address.'),
+};
 const EARLIER_TRY = { 409: problem('Not applied now, but an earlier try of this write may have been.') };
 
 const OPEN_API: Operation = {

@@ -16,6 +16,7 @@ import type { ClosedRing } from '../identity/closed-ring.ts';
 import { rawProblem } from '../gateway/http/problem.ts';
 import { applyForwardedHeaders } from '../gateway/http/remote-client.ts';
 import { RequestIds } from '../gateway/http/request-ids.ts';
+import { SignInThrottle } from '../gateway/http/sign-in-throttle.ts';
 import type { PromMeter } from '../metrics/prom-meter.ts';
 import type { DhtNode } from '../node/dht-node.ts';
 import { NODE_TUNING } from '../node/node-tuning.ts';
@@ -98,10 +99,13 @@ export interface Servers {
 
 export async function openServers(settings: NodeSettings, deps: ServersDeps, state: ServedState): Promise<Servers> {
   const { clock, log, meter, connections, version, objects } = deps;
-  const gatewayHostBucket = bucketOfHost(settings.s3Domain);
+  const parseHostBucket = bucketOfHost(settings.s3Domain);
+  let consolePort: number | null = null;
   // The console sends path-style requests, even if its own host name is under the S3 domain.
-  const hostBucket: typeof gatewayHostBucket = (req) =>
-    req.socket.localPort === gateway.port ? gatewayHostBucket(req) : '';
+  const hostBucket: typeof parseHostBucket = (req) =>
+    req.socket.localPort === consolePort ? '' : parseHostBucket(req);
+  const throttle = new SignInThrottle(clock, meter);
+  const service = { ...objects, throttle };
   const bind = interfaces(settings);
   const requestIds = new RequestIds(deps.random);
   const servers: HttpServer[] = [];
@@ -116,6 +120,7 @@ export async function openServers(settings: NodeSettings, deps: ServersDeps, sta
     key: (id) => objects.accessKey(id),
     wallNow: () => clock.wallNow(),
     hostBucket,
+    throttle,
     operatorToken: () => state.operatorToken,
     isAdminExposed: !isLoopback(bind.adminListen),
     audit: auditLog(settings, { clock, log }),
@@ -149,7 +154,7 @@ export async function openServers(settings: NodeSettings, deps: ServersDeps, sta
       clock,
       meter,
       hostBucket,
-      service: () => (state.node === null ? null : objects),
+      service: () => (state.node === null ? null : service),
       identities: () => (state.node === null ? null : objects.identities),
       clientOf: ({ socket }) => gateway.clientOf(socket) || consoleServer.clientOf(socket),
     },
@@ -217,6 +222,7 @@ export async function openServers(settings: NodeSettings, deps: ServersDeps, sta
       : startConsole(settings.consolePort),
   );
   servers.push(consoleServer);
+  consolePort = consoleServer.port;
 
   const { probePort } = settings;
   const atProbes = { host: bind.listen, port: probePort ?? 0, connectionsMax: connections.probes };

@@ -15,6 +15,7 @@ const CODES: Readonly<Partial<Record<ErrorCode, S3Code>>> = {
   DHT_ERR_CONFLICT: 'OperationAborted',
   DHT_ERR_SECRET_NEEDED: 'NotImplemented',
   DHT_ERR_OVERLOADED: 'SlowDown',
+  DHT_ERR_TOO_MANY_ATTEMPTS: 'SlowDown',
   DHT_ERR_NOT_READY: 'ServiceUnavailable',
   DHT_ERR_NO_QUORUM: 'ServiceUnavailable',
   DHT_ERR_OUTCOME_UNKNOWN: 'ServiceUnavailable',

@@ -3,6 +3,7 @@ import { createHmac } from 'node:crypto';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
 import type { Right } from '../../src/access/actions.ts';
 import { ROOT_KEY, S3Gateway, type Asking } from '../support/s3-gateway.ts';
+import { signedQuery } from '../support/sign-request.ts';
 
 const ROOT = `${ROOT_KEY.id}:${ROOT_KEY.secret}`;
 const SECRET = 'secret-for-tests';
@@ -123,8 +124,11 @@ test('a policy sees headers that the client put into the query', async () => {
   const Condition = { StringEquals: { 's3:x-amz-storage-class': 'GLACIER' } };
   const deny = allow('s3:PutObject', 'photos', { Effect: 'Deny', Condition });
   // Written so, it is no signature.
-  const query = 'X%2DAmz%2DSignature=0&x-amz-storage-class=GLACIER';
-  const put = (): Promise<number> => status('PUT', `/photos/b.txt?${query}`, { key: WRITER, body: 'x' });
+  const [id = '', secret = ''] = WRITER.split(':');
+  const target = { method: 'PUT', host: gateway.host, path: '/photos/b.txt' };
+  const query = signedQuery({ id, secret }, target, { 'x-amz-storage-class': 'GLACIER' });
+  const put = (): Promise<number> => status('PUT', `/photos/b.txt?${query}`, { body: 'x' });
+  expect(await put()).toBe(200);
   expect(await withPolicy(deny, put)).toBe(403);
 });
 
@@ -182,7 +186,7 @@ function signedForm(fields: Readonly<Record<string, string>>): FormData {
 
 test('whoever has a form can add nothing to it in the address', async () => {
   const grantee = encodeURIComponent('uri="http://acs.amazonaws.com/groups/global/AllUsers"');
-  const target = `/photos?X%2DAmz%2DSignature=0&x-amz-grant-read=${grantee}`;
+  const target = `/photos?x-amz-grant-read=${grantee}`;
   expect(await status('POST', target, { body: signedForm({ key: 'form.txt' }) })).toBe(204);
   expect(await status('GET', '/photos/form.txt')).toBe(403);
 });

@@ -21,6 +21,7 @@ const LABELS = new Set([
   'code',
   'direction',
   'kind',
+  'mechanism',
   'method',
   'node_id',
   'node_version',

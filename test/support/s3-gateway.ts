@@ -7,6 +7,7 @@ import { createGatewayApp } from '../../src/gateway/gateway-app.ts';
 import { Access } from '../../src/gateway/http/access.ts';
 import { rawProblem } from '../../src/gateway/http/problem.ts';
 import { RequestIds } from '../../src/gateway/http/request-ids.ts';
+import { bucketOfHost } from '../../src/gateway/s3/host-bucket.ts';
 import { Identities, type Credential } from '../../src/identity/identities.ts';
 import { Vault } from '../../src/identity/vault.ts';
 import { HttpServer } from '../../src/runtime/http-server.ts';
@@ -21,6 +22,9 @@ import { signedHeaders } from './sign-request.ts';
 import { silentLog } from './silent-log.ts';
 
 export const ROOT_KEY: Credential = { id: 'root-key', secret: 'secret-of-the-root-key' };
+
+/** Requests with the host BUCKET.s3.test are virtual-hosted-style. */
+const hostBucket = bucketOfHost('s3.test');
 
 export interface Asking extends Omit<RequestInit, 'headers'> {
   /** ID:SECRET; left out: nothing is shown. */
@@ -87,6 +91,7 @@ export class S3Gateway {
       operatorToken: () => null,
       key,
       wallNow: () => clock.wallNow(),
+      hostBucket,
       isAdminExposed: false,
     });
     const requestIds = new RequestIds(random);
@@ -99,7 +104,7 @@ export class S3Gateway {
         requestIds,
         access,
         meter: new RecordingMeter(),
-        hostBucket: () => '',
+        hostBucket,
         service: () => service,
         identities: () => identities,
         clientOf: () => '',

@@ -9,7 +9,7 @@ import type { NodeService } from '../../status/node-service.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Log } from '../../ports/log.ts';
 import type { Access, Right } from '../http/access.ts';
-import { collectBody } from '../http/body-collector.ts';
+import { collectSignedBody } from '../http/signed-body.ts';
 import type { SignInLinks } from '../console/sign-in-links.ts';
 import { EventStreams } from './event-stream.ts';
 import { removeMember, showPreview, type Hosting } from './ring-changes.ts';
@@ -168,7 +168,7 @@ async function showNode(
 }
 
 async function join(node: NodeService, req: IncomingMessage, res: ServerResponse, requestId: string): Promise<void> {
-  const body = await collectBody(req, res, JSON_BYTES_MAX);
+  const body = await collectSignedBody(req, res, JSON_BYTES_MAX);
   if (body.kind === 'broken') return;
   if (body.kind === 'too-large')
     return answerProblem(req, res, 'DHT_ERR_TOO_LARGE', `The body is longer than ${JSON_BYTES_MAX} bytes.`, requestId);
@@ -180,7 +180,7 @@ async function join(node: NodeService, req: IncomingMessage, res: ServerResponse
 }
 
 async function leave(node: NodeService, req: IncomingMessage, res: ServerResponse, requestId: string): Promise<void> {
-  const body = await collectBody(req, res, JSON_BYTES_MAX);
+  const body = await collectSignedBody(req, res, JSON_BYTES_MAX);
   if (body.kind === 'broken') return;
   const outcome = await node.leave();
   if (outcome.kind === 'failed') return answerProblem(req, res, outcome.code, outcome.detail, requestId);
@@ -188,7 +188,7 @@ async function leave(node: NodeService, req: IncomingMessage, res: ServerRespons
 }
 
 async function recover(node: NodeService, req: IncomingMessage, res: ServerResponse, requestId: string): Promise<void> {
-  const body = await collectBody(req, res, JSON_BYTES_MAX);
+  const body = await collectSignedBody(req, res, JSON_BYTES_MAX);
   if (body.kind === 'broken') return;
   const acceptDataLoss = body.kind === 'too-large' ? null : parseAcceptance(body.bytes);
   if (acceptDataLoss === null)

@@ -4,7 +4,7 @@
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { ChangePreview, NodeService, WantedChange } from '../../status/node-service.ts';
-import { collectBody } from '../http/body-collector.ts';
+import { collectSignedBody } from '../http/signed-body.ts';
 import { answerJson, answerProblem } from '../http/plain-app.ts';
 import { rawQueryValue, requestTarget } from '../http/request-target.ts';
 import { parseQueryText } from '../objects/object-name.ts';
@@ -65,7 +65,7 @@ export async function removeMember(
   res: ServerResponse,
   requestId: string,
 ): Promise<void> {
-  const body = await collectBody(req, res, TEXT_BYTES_MAX);
+  const body = await collectSignedBody(req, res, TEXT_BYTES_MAX);
   if (body.kind === 'broken') return;
   const member = body.kind === 'too-large' ? null : memberIn(body.bytes);
   if (member === null)

@@ -70,7 +70,7 @@ const NOT_BUILT = '<!doctype html><title>dht</title><p>The console is not built 
 
 export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): RequestListener {
   const { access, requestIds, clock, random, documents, log } = deps;
-  const sessions = new Sessions({ clock, random, documents, key: (id) => access.key(id) });
+  const sessions = new Sessions({ clock, random, documents, key: (id) => access.key(id), throttle: access.throttle });
   const app = plainApp(requestIds);
   const page = options.page ?? NOT_BUILT;
   const pageHeaders = { 'content-security-policy': policyOf(page), 'referrer-policy': 'no-referrer' };
@@ -125,7 +125,7 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
   route('post', '/session', async (req, res, requestId) => {
     const { accessKey, secretKey, link: token } = await bodyOf(req, res);
     const isByLink = typeof token === 'string';
-    const key = isByLink ? await keyOfLink(token) : await sessions.check(String(accessKey), String(secretKey));
+    const key = isByLink ? await keyOfLink(token) : await sessions.check(req, String(accessKey), String(secretKey));
     access.follow(req, res, requestId, key?.user.name ?? null);
     if (key === null) {
       const detail = isByLink

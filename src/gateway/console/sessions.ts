@@ -16,6 +16,7 @@ import type { Clock } from '../../ports/clock.ts';
 import type { Random } from '../../ports/random.ts';
 import { isSameToken } from '../http/bearer-tokens.ts';
 import { remoteClient } from '../http/remote-client.ts';
+import type { SignInThrottle } from '../http/sign-in-throttle.ts';
 
 export interface SessionsDeps {
   readonly clock: Clock;
@@ -23,6 +24,7 @@ export interface SessionsDeps {
   readonly documents: Documents;
   /** Resolves to null for an unknown or expired key. Rejects with a DhtError if the lookup fails. */
   readonly key: (id: string) => Promise<KnownKey | null>;
+  readonly throttle?: SignInThrottle | undefined;
 }
 
 interface Session {
@@ -63,10 +65,16 @@ export class Sessions {
     return document !== null && isRevoked(document.value as RevocationList, verified.session) ? null : verified.key;
   }
 
-  /** The key, when this is its secret. */
-  async check(id: string, secret: string): Promise<KnownKey | null> {
+  /**
+   * Returns the access key if the secret is correct, and null otherwise.
+   *
+   * @throws DhtError DHT_ERR_TOO_MANY_ATTEMPTS
+   */
+  async check(req: IncomingMessage, id: string, secret: string): Promise<KnownKey | null> {
     const key = await this.#deps.key(id);
-    return key !== null && isSameToken(secret, key.secret) ? key : null;
+    const isValid = key !== null && isSameToken(secret, key.secret);
+    await this.#deps.throttle?.check(req, { mechanism: 'console', keyId: key?.id ?? '', isValid });
+    return isValid ? key : null;
   }
 
   /**
@@ -119,7 +127,8 @@ export class Sessions {
     return [Buffer.from(key.id).toString('base64url'), session.expiresMs, session.id, sign(key, session)].join('.');
   }
 
-  async #verifyCookie({ headers }: IncomingMessage): Promise<{ key: KnownKey; session: Session } | null> {
+  async #verifyCookie(req: IncomingMessage): Promise<{ key: KnownKey; session: Session } | null> {
+    const { headers } = req;
     const prefix = `${cookieName(headers)}=`;
     const cookie = headers.cookie?.split(/; */).find((one) => one.startsWith(prefix)) ?? '';
     const [, keyId = '', expires = '', id = '', signature = ''] = COOKIE_VALUE.exec(cookie.slice(prefix.length)) ?? [];
@@ -128,7 +137,11 @@ export class Sessions {
     // The holder of a key can sign any expiry. A distant one would push `revokedThroughMs` past all new sessions.
     if (remainingMs <= 0 || remainingMs > SESSION_SECONDS * 1000 + CLOCK_SKEW_MS_MAX) return null;
     const key = await this.#deps.key(Buffer.from(keyId, 'base64url').toString());
-    return key !== null && isSameToken(signature, sign(key, session)) ? { key, session } : null;
+    if (key === null) return null;
+    const isValid = isSameToken(signature, sign(key, session));
+    // A forged cookie tests a guess at the secret just as a sign-in does.
+    await this.#deps.throttle?.check(req, { mechanism: 'cookie', keyId: key.id, isValid });
+    return isValid ? { key, session } : null;
   }
 }
 

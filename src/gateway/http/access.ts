@@ -9,15 +9,18 @@
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { ANONYMOUS, hasRole, nameOf, owner, type Principal, type User } from '../../access/principal.ts';
-import type { ErrorCode } from '../../domain/error-catalogue.ts';
+import { DhtError, type ErrorCode } from '../../domain/error-catalogue.ts';
 import type { KnownKey } from '../../identity/identities.ts';
 import type { Log } from '../../ports/log.ts';
 import { S3Error, type S3Code } from '../../s3/s3-error.ts';
 import type { AuditLog } from './audit-log.ts';
 import { isSameToken, ownerOf, shownToken, tokenUser, type BearerToken, type ShownToken } from './bearer-tokens.ts';
 import { crossSiteReason, type HostNames } from './cross-site.ts';
+import { joinRepeatedHeaders } from './header-values.ts';
 import { remoteClient } from './remote-client.ts';
-import { isApiPath, requestTarget } from './request-target.ts';
+import { isApiPath, requestHost, requestTarget } from './request-target.ts';
+import type { SignInThrottle } from './sign-in-throttle.ts';
+import { expectPayload } from './signed-body.ts';
 import { maybeSigned, signatureOf, type Payload, type Signature } from './signature.ts';
 
 /**
@@ -43,6 +46,8 @@ export interface AccessOptions {
   readonly hostBucket?: (req: IncomingMessage) => string;
   /** Whether other machines reach the admin port; then only who has the right to run the node may, open or not. */
   readonly isAdminExposed: boolean;
+  /** Limits failed sign-ins. Omitted: no limit. */
+  readonly throttle?: SignInThrottle;
   /** Null: nobody keeps one. */
   readonly audit?: AuditLog | null;
   /** The request has shown that it is this user's. */
@@ -51,7 +56,7 @@ export interface AccessOptions {
 
 export interface Refusal {
   readonly kind: 'refused';
-  readonly code: ErrorCode & ('DHT_ERR_UNAUTHORIZED' | 'DHT_ERR_CROSS_SITE');
+  readonly code: ErrorCode & ('DHT_ERR_UNAUTHORIZED' | 'DHT_ERR_CROSS_SITE' | 'DHT_ERR_TOO_MANY_ATTEMPTS');
   readonly detail: string;
   /** The same for a client that speaks S3. */
   readonly s3: S3Error;
@@ -92,6 +97,10 @@ export class Access {
     return this.#options.isOpen();
   }
 
+  get throttle(): SignInThrottle | undefined {
+    return this.#options.throttle;
+  }
+
   /** Whoever calls has made sure that the request is this user's: nothing more is asked of it. */
   vouch(req: IncomingMessage, user: User): void {
     this.#vouched.set(req, user);
@@ -114,7 +123,7 @@ export class Access {
   }
 
   async #identified(req: IncomingMessage, requestId: string): Promise<Identity | Refusal> {
-    const found = await this.#identify(req);
+    const found = await this.#identify(req).catch(refuseIfThrottled);
     const name = found.kind === 'known' ? nameOf(found.principal) : null;
     if (found.kind === 'refused') {
       this.#log.debug('A request was refused', {
@@ -133,6 +142,9 @@ export class Access {
   /** For the routes that have nothing to do with buckets and objects. */
   async decide(req: IncomingMessage, right: Right, requestId: string): Promise<Decision> {
     const { isOpen, isAdminExposed, hosts } = this.#options;
+    // A URL presigned for the key "v1/node/leave" on a virtual host would otherwise be valid on the admin port.
+    if (right !== 'open' && maybeSigned(req) && this.#hostBucket(req) !== '')
+      return refused('DHT_ERR_UNAUTHORIZED', new S3Error('AccessDenied', 'The request is signed for a bucket.'));
     // Health and status are told before the ring can be read.
     const found = await (right === 'own' ? this.identify(req, requestId) : this.#identified(req, requestId));
     const principal = found.kind === 'known' ? found.principal : ANONYMOUS;
@@ -147,15 +159,16 @@ export class Access {
   }
 
   async #identify(req: IncomingMessage): Promise<Identity | Refusal> {
-    // For a page that uses a bucket, the browser asks so before it sends the request, without what that will show.
-    if (req.method === 'OPTIONS' && !isApiPath(requestTarget(req.url ?? '').path)) return known(ANONYMOUS);
+    // A CORS preflight request has no credentials, but repeats the query of a presigned URL.
+    if (req.method === 'OPTIONS' && (this.#hostBucket(req) !== '' || !isApiPath(requestTarget(req.url ?? '').path)))
+      return known(ANONYMOUS);
     const vouched = this.#vouched.get(req);
     if (vouched !== undefined) return known(vouched);
     const signature = this.#signature(req);
     if (signature instanceof S3Error) return refused('DHT_ERR_UNAUTHORIZED', signature);
     if (signature !== null) return await this.#signer(req, signature);
     const shown = shownToken(req);
-    const user = shown === null ? null : await this.#userOf(shown);
+    const user = shown === null ? null : await this.#authenticateToken(req, shown);
     if (user !== null) {
       const detail = shown?.isSentByBrowsers === true ? crossSiteReason(req, this.#options.hosts) : null;
       return detail === null ? known(user) : crossSite(detail);
@@ -165,12 +178,17 @@ export class Access {
     return detail === null ? known(EVERYBODY) : crossSite(detail);
   }
 
+  #hostBucket(req: IncomingMessage): string {
+    return this.#options.hostBucket?.(req) ?? '';
+  }
+
   #signature(req: IncomingMessage): Signature | S3Error | null {
-    const { headers, method = '' } = req;
     if (!maybeSigned(req)) return null;
-    const hostBucket = this.#options.hostBucket?.(req) ?? '';
+    const { method = '', url = '' } = req;
+    const received = joinRepeatedHeaders(req);
+    const headers = url.startsWith('/') ? received : { ...received, host: requestHost(req) };
     try {
-      const request = { ...requestTarget(req.url ?? ''), headers, method, hostBucket };
+      const request = { ...requestTarget(url), headers, method, hostBucket: this.#hostBucket(req) };
       return signatureOf(request, this.#options.wallNow());
     } catch (error) {
       if (error instanceof S3Error) return error;
@@ -191,9 +209,17 @@ export class Access {
           }),
         );
       const detail = crossSiteReason(req, this.#options.hosts);
-      return detail === null ? { ...known(EVERYBODY), payload: unchecked } : crossSite(detail);
+      if (detail !== null) return crossSite(detail);
+      applySignature(req, signature, unchecked);
+      return { ...known(EVERYBODY), payload: unchecked };
     }
     const payload = signature.verify(key.secret);
+    await this.throttle?.check(req, {
+      mechanism: 'signature',
+      keyId,
+      isValid: payload !== null,
+      isDelegated: isPresigned,
+    });
     if (payload === null)
       return refused(
         'DHT_ERR_UNAUTHORIZED',
@@ -203,23 +229,45 @@ export class Access {
           { details: { AWSAccessKeyId: keyId } },
         ),
       );
+    applySignature(req, signature, payload);
     return { kind: 'known', principal: key.user, payload, isPresigned };
   }
 
-  /** Null: nobody's. */
-  async #userOf({ token, name }: ShownToken): Promise<User | null> {
+  /** Returns the user of a bearer token or Basic password, or null if it is wrong. */
+  async #authenticateToken(req: IncomingMessage, shown: ShownToken): Promise<User | null> {
+    const { user, keyId } = await this.#findTokenUser(shown);
+    // Any Basic user name is accepted with a token of the file, so the name must not select the throttling bucket.
+    const attempt = { mechanism: 'token', keyId: shown.name === null ? keyId : '', isValid: user !== null } as const;
+    if (!this.#options.isOpen()) await this.throttle?.check(req, attempt);
+    return user;
+  }
+
+  /** `keyId` is the existing access key that the token names, even if its secret is wrong, or "". */
+  async #findTokenUser({ token, name }: ShownToken): Promise<{ readonly user: User | null; readonly keyId: string }> {
     const { operatorToken, gatewayTokens, key } = this.#options;
     const operators = operatorToken();
-    if (operators !== null && isSameToken(token, operators)) return owner(OPERATOR);
-    // A token of the file may have its name before it, an access key always has.
+    if (operators !== null && isSameToken(token, operators)) return { user: owner(OPERATOR), keyId: '' };
+    // "ID:" is required before the secret of an access key, and optional before a token of the file.
     const at = name === null ? token.indexOf(':') : -1;
     const id = name ?? token.slice(0, Math.max(at, 0));
     const secret = token.slice(at + 1);
     const ofFile = ownerOf(secret, gatewayTokens());
-    if (ofFile !== null && (at < 0 || ofFile === id)) return tokenUser(ofFile);
+    if (ofFile !== null && (at < 0 || ofFile === id)) return { user: tokenUser(ofFile), keyId: at < 0 ? '' : id };
     const found = id === '' ? null : await key(id);
-    return found !== null && isSameToken(secret, found.secret) ? found.user : null;
+    if (found === null) return { user: null, keyId: '' };
+    return { user: isSameToken(secret, found.secret) ? found.user : null, keyId: id };
   }
+}
+
+/** Replaces the request's headers, so that no later code can act on a value other than the signed one. */
+function applySignature(req: IncomingMessage, signature: Signature, payload: Payload): void {
+  req.headers = signature.headers;
+  expectPayload(req, payload);
+}
+
+function refuseIfThrottled(error: unknown): Refusal {
+  if (!(error instanceof DhtError) || error.code !== 'DHT_ERR_TOO_MANY_ATTEMPTS') throw error;
+  return refused(error.code, new S3Error('SlowDown', error.message));
 }
 
 function known(principal: Principal): Identity {

@@ -78,7 +78,7 @@ export class Admission {
     const identity = await access.identify(req, requestId);
     access.follow(req, res, requestId, identity.kind === 'known' ? nameOf(identity.principal) : null);
     if (identity.kind !== 'known') {
-      exchange.metrics.rejected(identity.code === 'DHT_ERR_UNAUTHORIZED' ? 'unauthorized' : 'cross_site');
+      exchange.metrics.rejected(identity.code === 'DHT_ERR_CROSS_SITE' ? 'cross_site' : 'unauthorized');
       return admitted.refuse(exchange, identity);
     }
     const client = clientOf(req);

@@ -6,6 +6,7 @@
  * so that a client which sends first and listens later still gets the answer, and then cut.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
+import { ChunkQueue } from './chunk-queue.ts';
 
 export type BodyOutcome =
   | { readonly kind: 'body'; readonly bytes: Buffer }
@@ -51,15 +52,16 @@ export function collectBody(req: IncomingMessage, res: ServerResponse, bytesMax:
   if (hasArrived)
     return Promise.resolve({ kind: 'body', bytes: (req.read(req.readableLength) as Buffer | null) ?? EMPTY });
   return new Promise((resolve) => {
-    const chunks: Buffer[] = [];
+    const queue = new ChunkQueue();
     let byteCount = 0;
     const onData = (chunk: Buffer): void => {
       byteCount += chunk.length;
       if (byteCount > bytesMax) settle({ kind: 'too-large' });
-      else chunks.push(chunk);
+      else queue.push(chunk);
     };
     const onEnd = (): void => {
       if (!req.complete) return settle({ kind: 'broken' });
+      const chunks = queue.drain();
       const [first] = chunks;
       settle({
         kind: 'body',

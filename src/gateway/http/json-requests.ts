@@ -2,7 +2,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { DhtError } from '../../domain/error-catalogue.ts';
 import { S3Error } from '../../s3/s3-error.ts';
-import { collectBody } from './body-collector.ts';
+import { collectSignedBody } from './signed-body.ts';
 import { answerJson, answerProblem } from './plain-app.ts';
 
 export type Body = Readonly<Record<string, unknown>>;
@@ -16,7 +16,7 @@ export async function serveJson(
   requestId: string,
   handler: (body: Body) => Promise<unknown>,
 ): Promise<void> {
-  const collected = await collectBody(req, res, JSON_BYTES_MAX);
+  const collected = await collectSignedBody(req, res, JSON_BYTES_MAX);
   if (collected.kind === 'broken') return;
   if (collected.kind === 'too-large')
     return answerProblem(req, res, 'DHT_ERR_TOO_LARGE', `The body is longer than ${JSON_BYTES_MAX} bytes.`, requestId);

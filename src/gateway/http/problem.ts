@@ -57,7 +57,7 @@ export function problemHeaders(problem: Problem, bodyBytes: number): OutgoingHtt
     'x-request-id': problem.requestId,
     ...BROWSER_HEADERS,
   };
-  if (ERRORS[problem.code].status === 503) headers['retry-after'] = String(RETRY_AFTER_SECONDS);
+  if ([429, 503].includes(ERRORS[problem.code].status)) headers['retry-after'] = String(RETRY_AFTER_SECONDS);
   if (problem.code === 'DHT_ERR_UNAUTHORIZED') headers['www-authenticate'] = 'Bearer';
   return headers;
 }

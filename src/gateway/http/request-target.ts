@@ -1,5 +1,7 @@
 /** The raw request target, cut into path and query without decoding anything. */
-const ABSOLUTE_FORM = /^https?:\/\/[^/?#]*/i;
+import type { IncomingMessage } from 'node:http';
+
+const ABSOLUTE_FORM = /^https?:\/\/([^/?#]*)/i;
 /** Characters of a strange parameter that an answer shows. */
 const SHOWN_MAX = 100;
 
@@ -14,6 +16,11 @@ export function requestTarget(url: string): RequestTarget {
   const origin = url.startsWith('/') ? url : url.replace(ABSOLUTE_FORM, '');
   const at = origin.indexOf('?');
   return at < 0 ? { path: origin, query: '' } : { path: origin.slice(0, at), query: origin.slice(at + 1) };
+}
+
+/** Returns the host and port of a request. An absolute-form target overrides Host ([RFC 9112] "Request Target"). */
+export function requestHost({ url = '', headers }: Pick<IncomingMessage, 'url' | 'headers'>): string {
+  return ABSOLUTE_FORM.exec(url)?.[1] ?? headers.host ?? '';
 }
 
 /** Whether the path is part of the API below /v1; all others are buckets, none of which has so short a name. */

@@ -1,35 +1,39 @@
 /**
- * Signatures of S3 clients, version 4 and the older version 2, in headers and in presigned URLs. Pure: the secret is
- * looked up by who calls, and the body is checked where it is read (aws-chunked.ts).
+ * Verifies AWS Signature Version 4 and Version 2 in headers, presigned URLs and POST forms. The caller looks up the
+ * secret, and the body is verified where it is read.
  *
- * The path counts as it was sent. Some clients sign another spelling of it than they send, so one that doesn't match is
- * tried once more as RFC 3986 would write it.
+ * Invariants: the work is linear in the size of the request head, and no x-amz-* header or subresource takes effect
+ * unless the signature covers it.
  * Source: [S3] "Authenticating Requests (AWS Signature Version 4)", "Signing and authenticating REST requests".
  */
 import { createHmac, hash, timingSafeEqual } from 'node:crypto';
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
+import { CHECKSUM_ALGORITHMS, startChecksum } from '../../s3/checksums.ts';
 import { S3Error } from '../../s3/s3-error.ts';
+import { asHeaders } from './header-values.ts';
 import { parseHttpDate } from './http-date.ts';
+import { isApiPath } from './request-target.ts';
 
 export interface SignedRequest {
   readonly method: string;
   /** As on the request line, without the query. */
   readonly path: string;
-  /** Without "?". */
+  /** As on the request line, without "?". */
   readonly query: string;
+  /** Trimmed, with repeated headers joined by ",". */
   readonly headers: IncomingHttpHeaders;
-  /** Of a bucket that is part of the host name; "" otherwise. Version 2 signs it in the path. */
+  /** The bucket of a virtual-hosted-style request, or "". */
   readonly hostBucket: string;
 }
 
-/** What the signature says of the body. */
+/** How the signature covers the body. */
 export type Payload =
   | { readonly kind: 'unsigned' }
   | { readonly kind: 'hashed'; readonly sha256: string }
-  /** In pieces with heads of their own, each signed or not; checksums may follow them. */
+  /** aws-chunked encoding. `chain` is null if the chunks are unsigned. */
   | { readonly kind: 'chunked'; readonly chain: ChunkChain | null };
 
-/** Signs one chunk after the other, beginning with the signature of the head. */
+/** Inputs for verifying chunk signatures. `signature` is the seed signature. */
 export interface ChunkChain {
   readonly key: Buffer;
   readonly timestamp: string;
@@ -40,17 +44,25 @@ export interface ChunkChain {
 export interface Signature {
   readonly keyId: string;
   readonly isPresigned: boolean;
-  /** What it says of the body, for who doesn't check signatures. */
+  /** The payload to assume when authentication is disabled. */
   readonly unchecked: Payload;
-  /** What it says of the body, when the secret is the right one; null: it isn't. */
+  /** The headers to act on once the signature is verified, including those sent as signed query parameters. */
+  readonly headers: IncomingHttpHeaders;
+  /** Returns null if the signature does not match. */
   verify(secret: string): Payload | null;
 }
 
-/**
- * Headers are signed as the bytes that come, which are characters here; some clients sign those characters as UTF-8.
- */
-type HeaderEncoding = 'latin1' | 'utf8';
+interface Parameter {
+  /** Percent-decoded. */
+  readonly name: string;
+  readonly value: string;
+  /** As on the request line. */
+  readonly rawName: string;
+  readonly rawValue: string;
+}
 
+/** Most clients sign the header bytes they send. Some send Latin-1 but sign the same text as UTF-8. */
+const HEADER_ENCODINGS = ['latin1', 'utf8'] as const;
 const ALGORITHM = 'AWS4-HMAC-SHA256';
 const UNSIGNED = 'UNSIGNED-PAYLOAD';
 const STREAMING = /^STREAMING-(?:AWS4-HMAC-SHA256-PAYLOAD|UNSIGNED-PAYLOAD)(?:-TRAILER)?$/;
@@ -58,111 +70,138 @@ const SKEW_MS_MAX = 15 * 60_000;
 const PRESIGNED_SECONDS_MAX = 7 * 24 * 3600;
 const TIMESTAMP = /^(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z$/;
 const SHA256 = /^[0-9a-f]{64}$/;
-/** Headers that every signature covers, whether it names them or not. */
-const ALWAYS_SIGNED: readonly string[] = ['x-amz-content-sha256', 'x-amz-date'];
-/** Signing keys of a day, by secret and scope. */
-const KEYS_MAX = 1024;
+const EMPTY_SHA256 = hash('sha256', '', 'hex');
+const REGION_LENGTH_MAX = 64;
+const SIGNING_KEYS_MAX = 1024;
 const signingKeys = new Map<string, Buffer>();
 
-/** False: the request certainly isn't signed. Most aren't, and need no closer look. */
+/** A cheap filter: false means that the request is certainly unsigned. */
 export function maybeSigned({ headers, url = '' }: Pick<IncomingMessage, 'headers' | 'url'>): boolean {
-  return headers.authorization !== undefined || url.includes('Signature=');
+  return headers.authorization?.startsWith('AWS') === true || url.includes('Signature=');
 }
 
-/** Null: the request isn't signed. Throws an S3Error for one that can't be right, whatever the secret is. */
+/**
+ * Parses the signature of a request.
+ *
+ * @returns Null if the request is unsigned.
+ * @throws S3Error if the request is invalid whatever the secret is: malformed, expired, or with unsigned inputs.
+ */
 export function signatureOf(request: SignedRequest, nowMs: number): Signature | null {
   const { authorization = '' } = request.headers;
-  if (authorization.startsWith(ALGORITHM)) return signedHeader(request, authorization, nowMs);
-  if (authorization.startsWith('AWS ')) return version2Header(request, authorization, nowMs);
-  if (!request.query.includes('Signature=')) return null;
-  const parameters = new Map(parametersOf(request.query));
-  if (parameters.has('X-Amz-Signature')) return presigned(request, parameters, nowMs);
-  return parameters.has('AWSAccessKeyId') ? version2Query(request, parameters, nowMs) : null;
+  const parameters = parseParameters(request.query);
+  const has = (wanted: string): boolean => parameters.some(({ name }) => name === wanted);
+  const isPresignedV4 = has('X-Amz-Signature');
+  const isPresignedV2 = has('AWSAccessKeyId') && has('Signature');
+  if ([authorization !== '', isPresignedV4, isPresignedV2].filter(Boolean).length > 1)
+    throw new S3Error('InvalidArgument', 'Only one auth mechanism allowed: a query signature or Authorization.');
+  if (isPresignedV4) return parseV4Query(request, parameters, nowMs);
+  if (isPresignedV2) return parseV2Query(request, parameters, nowMs);
+  if (authorization.startsWith(ALGORITHM)) return parseV4Header(request, parameters, authorization, nowMs);
+  if (authorization.startsWith('AWS ')) return parseV2Header(request, parameters, authorization, nowMs);
+  if (authorization.startsWith('AWS')) throw new S3Error('InvalidArgument', 'Unsupported authorization type.');
+  return null;
 }
+
+// ---------------------------------------------------------------------------------------------------------- version 4
 
 interface Scope {
   readonly keyId: string;
   readonly date: string;
   readonly region: string;
-  readonly service: string;
 }
 
-interface Version4 {
+interface V4Fields {
   readonly scope: Scope;
   readonly timestamp: string;
   readonly signedHeaders: readonly string[];
   readonly signature: string;
   readonly payloadHash: string;
+  readonly isPresigned: boolean;
 }
 
-function signedHeader(request: SignedRequest, authorization: string, nowMs: number): Signature {
-  const fields = new Map(
-    authorization
-      .slice(ALGORITHM.length)
-      .split(',')
-      .map((field) => {
-        const at = field.indexOf('=');
-        return [field.slice(0, at).trim(), field.slice(at + 1).trim()] as const;
-      }),
-  );
-  const scope = scopeOf(fields.get('Credential') ?? '');
+const V4_QUERY_FIELDS = /^x-amz-(?:algorithm|credential|date|expires|signedheaders|signature|content-sha256)$/;
+
+function parseV4Header(
+  request: SignedRequest,
+  parameters: readonly Parameter[],
+  authorization: string,
+  nowMs: number,
+): Signature {
+  const entries = authorization
+    .slice(ALGORITHM.length)
+    .split(',')
+    .filter((field) => field.includes('='))
+    .map((field) => {
+      const at = field.indexOf('=');
+      return [field.slice(0, at).trim(), field.slice(at + 1).trim()] as const;
+    });
+  const fields = new Map(entries);
+  const scope = parseScope(fields.get('Credential') ?? '');
   const signature = fields.get('Signature') ?? '';
-  const signedHeaders = (fields.get('SignedHeaders') ?? '').toLowerCase().split(';');
-  if (scope === null || !SHA256.test(signature) || !signedHeaders.includes('host'))
-    throw new S3Error('AuthorizationHeaderMalformed', 'The Authorization header is not a signature of version 4.');
+  const signedHeaders = parseSignedHeaders(fields.get('SignedHeaders') ?? '');
+  if (scope === null || !SHA256.test(signature) || signedHeaders === null || fields.size !== entries.length)
+    throw new S3Error(
+      'AuthorizationHeaderMalformed',
+      'The Authorization header needs Credential=KEY/DATE/REGION/s3/aws4_request, SignedHeaders with host and ' +
+        'without duplicates, and Signature.',
+    );
   const { headers } = request;
-  const timestamp = timestampOf(headers);
+  const timestamp = requestTimestamp(headers);
   const atMs = parseTimestamp(timestamp);
-  if (atMs === null)
-    throw new S3Error('AccessDenied', 'The request needs a valid Date or x-amz-date header to be signed.');
+  if (atMs === null) throw new S3Error('AccessDenied', 'Authentication requires a valid Date or x-amz-date header.');
   checkSkew(atMs, nowMs);
-  checkDay(scope, timestamp);
-  const payloadHash = headerText(headers, 'x-amz-content-sha256');
+  checkScopeDate(scope, timestamp);
+  const hasBody = headers['transfer-encoding'] !== undefined || (headers['content-length'] ?? '0') !== '0';
+  const payloadHash = headerText(headers, 'x-amz-content-sha256') ?? (hasBody ? null : EMPTY_SHA256);
   if (payloadHash === null)
-    throw new S3Error('InvalidRequest', 'The x-amz-content-sha256 header is missing: signatures of S3 need it.');
-  return version4(request, request.query, { scope, timestamp, signedHeaders, signature, payloadHash }, false);
+    throw new S3Error('InvalidRequest', 'Missing required header for this request: x-amz-content-sha256.');
+  const parsed = { scope, timestamp, signedHeaders, signature, payloadHash, isPresigned: false };
+  return createV4Signature(request, parameters, parsed);
 }
 
-function presigned(request: SignedRequest, parameters: ReadonlyMap<string, string>, nowMs: number): Signature {
-  const text = (name: string): string => decode(parameters.get(name) ?? '');
-  const wrong = (detail: string): never => {
-    throw new S3Error('AuthorizationQueryParametersError', detail);
-  };
-  const scope = scopeOf(text('X-Amz-Credential'));
-  const timestamp = text('X-Amz-Date');
+function parseV4Query(request: SignedRequest, parameters: readonly Parameter[], nowMs: number): Signature {
+  const fields = selectParameters(parameters, (name) => V4_QUERY_FIELDS.test(name));
+  const field = (name: string): string => fields.get(name) ?? '';
+  const invalid = (detail: string): S3Error => new S3Error('AuthorizationQueryParametersError', detail);
+  const scope = parseScope(field('x-amz-credential'));
+  const timestamp = field('x-amz-date');
   const atMs = parseTimestamp(timestamp);
-  const seconds = /^\d{1,9}$/.test(text('X-Amz-Expires')) ? Number(text('X-Amz-Expires')) : NaN;
-  if (text('X-Amz-Algorithm') !== ALGORITHM) return wrong(`X-Amz-Algorithm only supports "${ALGORITHM}".`);
-  if (scope === null) return wrong('X-Amz-Credential is not KEY/DATE/REGION/s3/aws4_request.');
-  if (atMs === null) return wrong('X-Amz-Date is not a time such as 20261231T235959Z.');
+  const seconds = /^\d{1,9}$/.test(field('x-amz-expires')) ? Number(field('x-amz-expires')) : NaN;
+  if (field('x-amz-algorithm') !== ALGORITHM) throw invalid(`X-Amz-Algorithm only supports "${ALGORITHM}".`);
+  if (scope === null) throw invalid('X-Amz-Credential must be KEY/DATE/REGION/s3/aws4_request.');
+  if (atMs === null) throw invalid('X-Amz-Date must be a timestamp such as 20261231T235959Z.');
   if (!(seconds > 0 && seconds <= PRESIGNED_SECONDS_MAX))
-    throw new S3Error('AccessDenied', 'X-Amz-Expires has to be between 1 and 604800 seconds, which is a week.');
+    throw new S3Error('AccessDenied', `X-Amz-Expires must be between 1 and ${PRESIGNED_SECONDS_MAX} seconds.`);
   if (atMs - nowMs > SKEW_MS_MAX) throw new S3Error('AccessDenied', 'The request is not valid yet.');
   if (atMs + seconds * 1000 < nowMs) throw new S3Error('AccessDenied', 'The request has expired.');
-  checkDay(scope, timestamp);
-  const signedHeaders = text('X-Amz-SignedHeaders').toLowerCase().split(';');
-  if (!signedHeaders.includes('host')) return wrong('X-Amz-SignedHeaders has to name the host.');
-  const query = request.query
-    .split('&')
-    .filter((parameter) => !parameter.startsWith('X-Amz-Signature='))
-    .join('&');
-  const payloadHash = text('X-Amz-Content-Sha256') || (headerText(request.headers, 'x-amz-content-sha256') ?? UNSIGNED);
-  const parsed = { scope, timestamp, signedHeaders, signature: text('X-Amz-Signature'), payloadHash };
-  return version4(request, query, parsed, true);
+  checkScopeDate(scope, timestamp);
+  const signedHeaders = parseSignedHeaders(field('x-amz-signedheaders'));
+  if (signedHeaders === null) throw invalid('X-Amz-SignedHeaders must include host and have no duplicates.');
+  const { headers } = request;
+  const headerHash = headerText(headers, 'x-amz-content-sha256');
+  // If the hash is in both places, a signed header is the stricter one, and an unsigned header must not count.
+  const signedHeaderHash = signedHeaders.includes('x-amz-content-sha256') ? headerHash : null;
+  const payloadHash = field('x-amz-content-sha256') || (headerHash ?? UNSIGNED);
+  if (signedHeaderHash !== null && signedHeaderHash !== payloadHash) throw conflictingValues('x-amz-content-sha256');
+  const signature = createV4Signature(
+    request,
+    parameters.filter(({ name }) => name !== 'X-Amz-Signature'),
+    { scope, timestamp, signedHeaders, signature: field('x-amz-signature'), payloadHash, isPresigned: true },
+  );
+  // These two headers may be unsigned, so policy conditions must see the signed values instead.
+  const signedValues = { 'x-amz-content-sha256': payloadHash, 'x-amz-date': timestamp };
+  return { ...signature, headers: { ...signature.headers, ...signedValues } };
 }
 
-function version4(request: SignedRequest, query: string, signed: Version4, isPresigned: boolean): Signature {
-  const { scope, timestamp, signedHeaders, signature, payloadHash } = signed;
-  checkHeaders(request.headers, signedHeaders);
+function createV4Signature(request: SignedRequest, parameters: readonly Parameter[], fields: V4Fields): Signature {
+  const { scope, timestamp, signedHeaders, signature, payloadHash, isPresigned } = fields;
+  const queryHeaders = asHeaders([
+    ...selectParameters(parameters, (name) => name.startsWith('x-amz-') && !V4_QUERY_FIELDS.test(name)),
+  ]);
+  rejectUnsignedHeaders(request, new Set(signedHeaders), queryHeaders);
   if (payloadHash !== UNSIGNED && !SHA256.test(payloadHash) && !STREAMING.test(payloadHash))
-    throw new S3Error('InvalidArgument', `x-amz-content-sha256 is no SHA-256 in hex, ${UNSIGNED} or STREAMING-...`);
-  const { date, region, service } = scope;
-  const scopeText = `${date}/${region}/${service}/aws4_request`;
-  const signatureFor = (key: Buffer, path: string, sortedQuery: string, encoding: HeaderEncoding): string => {
-    const lines = signedHeaders.map((name) => `${name}:${canonicalHeader(request.headers, name)}\n`).join('');
-    const canonical = [request.method, path, sortedQuery, lines, signedHeaders.join(';'), payloadHash].join('\n');
-    return signed4(key, Buffer.from(canonical, encoding), timestamp, scopeText);
-  };
+    throw new S3Error('InvalidArgument', `x-amz-content-sha256 must be a hex SHA-256, ${UNSIGNED} or STREAMING-...`);
+  const scopeText = formatScope(scope);
   const payloadOf = (chain: ChunkChain | null): Payload => {
     if (SHA256.test(payloadHash)) return { kind: 'hashed', sha256: payloadHash };
     return STREAMING.test(payloadHash) ? { kind: 'chunked', chain } : { kind: 'unsigned' };
@@ -171,20 +210,120 @@ function version4(request: SignedRequest, query: string, signed: Version4, isPre
     keyId: scope.keyId,
     isPresigned,
     unchecked: payloadOf(null),
+    headers: addQueryHeaders(request.headers, queryHeaders),
     verify: (secret) => {
       const key = signingKey(secret, scope);
-      const sorted = sortedQuery(query, (text) => text);
-      const isRight =
-        isSame(signatureFor(key, request.path, sorted, 'latin1'), signature) ||
-        isSame(signatureFor(key, request.path, sorted, 'utf8'), signature) ||
-        isSame(signatureFor(key, canonicalPath(request.path), sortedQuery(query, respelt), 'latin1'), signature);
-      const isChainSigned = payloadHash.includes('HMAC');
-      return isRight ? payloadOf(isChainSigned ? { key, timestamp, scope: scopeText, signature } : null) : null;
+      for (const canonical of canonicalRequests(request, parameters, fields))
+        if (isSame(signV4(key, canonical, timestamp, scopeText), signature))
+          return payloadOf(payloadHash.includes('HMAC') ? { key, timestamp, scope: scopeText, signature } : null);
+      return null;
     },
   };
 }
 
-function signed4(key: Buffer, canonical: Buffer, timestamp: string, scopeText: string): string {
+/**
+ * Yields the canonical requests that clients compute for this request, the most common first. Some sign the target as
+ * they send it and others as RFC 3986 encodes it; some collapse tabs as well as spaces.
+ */
+function* canonicalRequests(
+  { method, path, headers }: SignedRequest,
+  parameters: readonly Parameter[],
+  { signedHeaders, payloadHash }: V4Fields,
+): Generator<Buffer> {
+  const headerLines = signedHeaders.map((name) => `${name}:${headerText(headers, name) ?? ''}\n`).join('');
+  const tail = `${headerLines.replace(/ {2,}/g, ' ')}\n${signedHeaders.join(';')}\n${payloadHash}`;
+  const tails = tail.includes('\t') ? [tail, tail.replace(/[ \t]+/g, ' ')] : [tail];
+  const encodings = /[\x80-\xff]/.test(tail) ? HEADER_ENCODINGS : HEADER_ENCODINGS.slice(0, 1);
+  const targets = [
+    () => `${path}\n${canonicalQuery(parameters, (text) => text)}`,
+    () => {
+      const query = canonicalQuery(parameters, (text) => normalizeEncoding(text.replaceAll('+', '%20')));
+      return `${path.split('/').map(normalizeEncoding).join('/')}\n${query}`;
+    },
+  ];
+  for (const target of targets) {
+    const head = `${method}\n${target()}\n`;
+    for (const text of tails) for (const encoding of encodings) yield Buffer.from(head + text, encoding);
+  }
+}
+
+function canonicalQuery(parameters: readonly Parameter[], encode: (text: string) => string): string {
+  return parameters
+    .map(({ rawName, rawValue }) => [encode(rawName), encode(rawValue)] as const)
+    .sort(([a, x], [b, y]) => (a < b ? -1 : a > b ? 1 : x < y ? -1 : x > y ? 1 : 0))
+    .map(([name, value]) => `${name}=${value}`)
+    .join('&');
+}
+
+/** Re-encodes byte by byte as RFC 3986 does, so that two different byte strings never get the same encoding. */
+function normalizeEncoding(encoded: string): string {
+  return encoded.replace(/%[\da-f]{2}|[^\w.~%-]/gi, (match) => {
+    const byte = match.length === 1 ? match.charCodeAt(0) : parseInt(match.slice(1), 16);
+    const character = String.fromCharCode(byte);
+    return /[\w.~-]/.test(character) ? character : `%${byte.toString(16).toUpperCase().padStart(2, '0')}`;
+  });
+}
+
+/** Otherwise the holder of a presigned URL could add a copy source or an ACL. */
+function rejectUnsignedHeaders(
+  { headers, path, hostBucket }: SignedRequest,
+  signedHeaders: ReadonlySet<string>,
+  queryHeaders: IncomingHttpHeaders,
+): void {
+  const mustBeSigned = hostBucket === '' && isApiPath(path) ? /^x-(?:amz|dht)-/ : /^x-amz-/;
+  // These two are part of the string to sign in their own right.
+  const isImplicit = (name: string): boolean => name === 'x-amz-content-sha256' || name === 'x-amz-date';
+  const differing = Object.keys(headers).filter(
+    (name) => mustBeSigned.test(name) && !isImplicit(name) && headers[name] !== queryHeaders[name],
+  );
+  const unsigned = differing.filter((name) => !signedHeaders.has(name));
+  if (unsigned.length > 0)
+    throw new S3Error('AccessDenied', 'There were headers present in the request which were not signed', {
+      details: { HeadersNotSigned: unsigned.join(', ') },
+    });
+  const conflicting = differing.find((name) => queryHeaders[name] !== undefined);
+  if (conflicting !== undefined) throw conflictingValues(conflicting);
+}
+
+/** Returns null without "host", or with a duplicate, which would make the canonical request quadratic in size. */
+function parseSignedHeaders(text: string): readonly string[] | null {
+  const names = text.toLowerCase().split(';');
+  const unique = new Set(names);
+  return unique.has('host') && unique.size === names.length ? names : null;
+}
+
+/** Any region is accepted. The service must be s3, so that a signature made for another service cannot be replayed. */
+function parseScope(credential: string): Scope | null {
+  const parts = credential.split('/');
+  // Only the access key ID may contain "/".
+  const [date = '', region = '', service, terminator] = parts.slice(-4);
+  const keyId = parts.slice(0, -4).join('/');
+  const isValid = keyId !== '' && /^\d{8}$/.test(date) && region.length <= REGION_LENGTH_MAX;
+  return isValid && service === 's3' && terminator === 'aws4_request' ? { keyId, date, region } : null;
+}
+
+function formatScope({ date, region }: Scope): string {
+  return `${date}/${region}/s3/aws4_request`;
+}
+
+function checkScopeDate({ date }: Scope, timestamp: string): void {
+  if (!timestamp.startsWith(date))
+    throw new S3Error('AuthorizationHeaderMalformed', 'The credential date does not match the request date.');
+}
+
+function signingKey(secret: string, { date, region }: Scope): Buffer {
+  const name = `${date}/${region}/${secret}`;
+  let key = signingKeys.get(name);
+  if (key === undefined) {
+    key = Buffer.from(`AWS4${secret}`);
+    for (const part of [date, region, 's3', 'aws4_request']) key = createHmac('sha256', key).update(part).digest();
+    if (signingKeys.size >= SIGNING_KEYS_MAX) signingKeys.clear();
+    signingKeys.set(name, key);
+  }
+  return key;
+}
+
+function signV4(key: Buffer, canonical: Buffer, timestamp: string, scopeText: string): string {
   const text = [ALGORITHM, timestamp, scopeText, hash('sha256', canonical, 'hex')].join('\n');
   return createHmac('sha256', key).update(text).digest('hex');
 }
@@ -199,14 +338,14 @@ export interface LinkRequest {
   readonly nowMs: number;
 }
 
-/** The query with which anybody may GET the path until its time is up. */
+/** Returns the query string of a presigned GET URL. */
 export function presignedQuery(
   { id, secret }: { readonly id: string; readonly secret: string },
   { path, host, region, seconds, nowMs }: LinkRequest,
 ): string {
-  const timestamp = new Date(nowMs).toISOString().replace(/[-:]|\.\d{3}/g, '');
-  const scope: Scope = { keyId: id, date: timestamp.slice(0, 8), region, service: 's3' };
-  const scopeText = `${scope.date}/${region}/s3/aws4_request`;
+  const timestamp = formatTimestamp(nowMs);
+  const scope: Scope = { keyId: id, date: timestamp.slice(0, 8), region };
+  const scopeText = formatScope(scope);
   const query = [
     `X-Amz-Algorithm=${ALGORITHM}`,
     `X-Amz-Credential=${encodeURIComponent(`${id}/${scopeText}`)}`,
@@ -215,33 +354,227 @@ export function presignedQuery(
     'X-Amz-SignedHeaders=host',
   ].join('&');
   const canonical = Buffer.from(['GET', path, query, `host:${host}\n`, 'host', UNSIGNED].join('\n'));
-  return `${query}&X-Amz-Signature=${signed4(signingKey(secret, scope), canonical, timestamp, scopeText)}`;
+  return `${query}&X-Amz-Signature=${signV4(signingKey(secret, scope), canonical, timestamp, scopeText)}`;
 }
 
-function scopeOf(credential: string): Scope | null {
-  const parts = credential.split('/');
-  // A key may have a "/" in it, the rest can't.
-  const [date = '', region = '', service = '', end] = parts.slice(-4);
-  const keyId = parts.slice(0, -4).join('/');
-  return end === 'aws4_request' && keyId !== '' && /^\d{8}$/.test(date) ? { keyId, date, region, service } : null;
+// ---------------------------------------------------------------------------------------------------------- version 2
+
+/**
+ * The query parameters that version 2 must sign: every parameter that selects an operation or its target, or overrides
+ * a response header. Old SDKs do not sign the newer ones, and need version 4 for those operations.
+ */
+const V2_SUBRESOURCES: ReadonlySet<string> = new Set(
+  (
+    'abac accelerate acl analytics annotation annotationName attributes cors delete encryption intelligent-tiering ' +
+    'inventory legal-hold lifecycle location logging metadataConfiguration metadataInventoryTable ' +
+    'metadataJournalTable metadataTable metrics notification object-lock ownershipControls partNumber policy ' +
+    'policyStatus publicAccessBlock renameObject replication requestPayment response-cache-control ' +
+    'response-content-disposition response-content-encoding response-content-language response-content-type ' +
+    'response-expires restore retention select select-type session tagging torrent uploadId uploads versionId ' +
+    'versioning versions website'
+  ).split(' '),
+);
+
+interface V2Fields {
+  readonly keyId: string;
+  readonly signature: string;
+  /** The Date or Expires line of the string to sign. */
+  readonly date: string;
+  readonly isPresigned: boolean;
 }
 
-function signingKey(secret: string, { date, region, service }: Scope): Buffer {
-  const name = `${date}/${region}/${service}/${secret}`;
-  let key = signingKeys.get(name);
-  if (key === undefined) {
-    key = Buffer.from(`AWS4${secret}`);
-    for (const part of [date, region, service, 'aws4_request']) key = createHmac('sha256', key).update(part).digest();
-    if (signingKeys.size >= KEYS_MAX) signingKeys.clear();
-    signingKeys.set(name, key);
+function parseV2Header(
+  request: SignedRequest,
+  parameters: readonly Parameter[],
+  authorization: string,
+  nowMs: number,
+): Signature {
+  const [keyId = '', signature, extra] = authorization.slice('AWS '.length).split(':');
+  if (signature === undefined || extra !== undefined)
+    throw new S3Error('InvalidArgument', 'The Authorization header must be "AWS AccessKeyId:Signature".');
+  const { date = '' } = request.headers;
+  const amzDate = headerText(request.headers, 'x-amz-date');
+  // Some clients write GMT as an offset.
+  const effectiveDate = (amzDate ?? date).replace(/ [+-]0000$/, ' GMT');
+  const atMs = parseHttpDate(effectiveDate) ?? parseTimestamp(effectiveDate);
+  if (atMs === null) throw new S3Error('AccessDenied', 'Authentication requires a valid Date or x-amz-date header.');
+  checkSkew(atMs, nowMs);
+  const fields = { keyId, signature, date: amzDate === null ? date : '', isPresigned: false };
+  return createV2Signature(request, parameters, fields);
+}
+
+function parseV2Query(request: SignedRequest, parameters: readonly Parameter[], nowMs: number): Signature {
+  const field = (wanted: string): string => {
+    const [first, second] = parameters.filter(({ name }) => name === wanted);
+    if (second !== undefined) throw conflictingValues(wanted);
+    // Some clients do not escape the "+" of base64.
+    return decode((first?.rawValue ?? '').replaceAll('+', '%2B'));
+  };
+  const expires = field('Expires');
+  if (!/^\d{1,12}$/.test(expires) || Number(expires) * 1000 < nowMs)
+    throw new S3Error('AccessDenied', 'The request has expired.');
+  const fields = { keyId: field('AWSAccessKeyId'), signature: field('Signature'), date: expires, isPresigned: true };
+  return createV2Signature(request, parameters, fields);
+}
+
+function createV2Signature(request: SignedRequest, parameters: readonly Parameter[], fields: V2Fields): Signature {
+  const { method, path, hostBucket } = request;
+  if (hostBucket === '' && isApiPath(path))
+    throw new S3Error('AccessDenied', 'Signature Version 2 does not cover the inputs of /v1. Use Version 4.');
+  // boto3 copies the headers that it signs into the query of a presigned URL. They are verified like real headers.
+  const isHeader = (name: string): boolean => /^(?:x-amz-|content-(?:type|md5)$)/.test(name);
+  const queryHeaders = asHeaders([...selectParameters(parameters, isHeader)]);
+  const headers = { ...queryHeaders, ...request.headers };
+  const amzHeaders = Object.keys(headers)
+    .filter((name) => name.startsWith('x-amz-'))
+    .sort()
+    .map((name) => `${name}:${headerText(headers, name) ?? ''}\n`);
+  const standardLines = [method, headerText(headers, 'content-md5') ?? '', headers['content-type'] ?? '', fields.date];
+  const head = `${standardLines.join('\n')}\n${amzHeaders.join('')}`;
+  const subresources = canonicalSubresources(parameters);
+  // Some clients sign "/bucket/" but send "/bucket".
+  const paths = hostBucket !== '' ? [`/${hostBucket}${path}`] : path.includes('/', 1) ? [path] : [path, `${path}/`];
+  const sha256 = headerText(headers, 'x-amz-content-sha256') ?? '';
+  const payload: Payload = SHA256.test(sha256) ? { kind: 'hashed', sha256 } : { kind: 'unsigned' };
+  const matches = (secret: string, resource: string): boolean =>
+    HEADER_ENCODINGS.some((encoding) =>
+      isSame(createHmac('sha1', secret).update(head, encoding).update(resource).digest('base64'), fields.signature),
+    );
+  return {
+    keyId: fields.keyId,
+    isPresigned: fields.isPresigned,
+    unchecked: payload,
+    headers: addQueryHeaders(request.headers, queryHeaders),
+    verify: (secret) => (paths.some((signedPath) => matches(secret, signedPath + subresources)) ? payload : null),
+  };
+}
+
+function canonicalSubresources(parameters: readonly Parameter[]): string {
+  const subresources = parameters
+    .filter(({ name }) => V2_SUBRESOURCES.has(name))
+    .sort((a, b) => (a.name < b.name ? -1 : a.name > b.name ? 1 : 0));
+  for (const [i, { name, value }] of subresources.entries()) {
+    if (name === subresources[i - 1]?.name && value !== subresources[i - 1]?.value) throw conflictingValues(name);
+    // Values are signed decoded, so "partNumber=1%26uploadId=x" would reuse the signature of two parameters.
+    const embedded = value.split('&').slice(1);
+    if (embedded.some((part) => V2_SUBRESOURCES.has(part.split('=', 1)[0] ?? '')))
+      throw new S3Error('AccessDenied', `The value of ${name} is ambiguous in Signature Version 2. Use Version 4.`);
   }
-  return key;
+  const text = subresources.map(({ name, value }) => (value === '' ? name : `${name}=${value}`)).join('&');
+  return text === '' ? '' : `?${text}`;
 }
 
-function timestampOf(headers: IncomingHttpHeaders): string {
+// -------------------------------------------------------------------------------------------------------------- forms
+
+/**
+ * Parses the signature over the policy of a POST Object form.
+ *
+ * @param field - Returns a form field by its lower-case name, or null.
+ * @returns Null if the form is unsigned.
+ * @throws S3Error InvalidArgument if the signature fields are incomplete or mix both versions.
+ */
+export function formSignature(field: (name: string) => string | null): Pick<Signature, 'keyId' | 'verify'> | null {
+  const policy = field('policy') ?? '';
+  const payloadIf = (isValid: boolean): Payload | null => (isValid ? { kind: 'unsigned' } : null);
+  const isV2 = field('awsaccesskeyid') !== null || field('signature') !== null;
+  const isV4 = field('x-amz-credential') !== null || field('x-amz-signature') !== null;
+  if (isV2 && isV4) throw new S3Error('InvalidArgument', 'Only one auth mechanism allowed in a form.');
+  if (!isV2 && !isV4) return null;
+  const signature = field(isV2 ? 'signature' : 'x-amz-signature');
+  if (signature === null) throw new S3Error('InvalidArgument', 'The form has an access key but no signature.');
+  if (isV2) {
+    const keyId = field('awsaccesskeyid');
+    if (keyId === null) throw new S3Error('InvalidArgument', 'The form has a signature but no AWSAccessKeyId.');
+    const sign = (secret: string): string => createHmac('sha1', secret).update(policy).digest('base64');
+    return { keyId, verify: (secret) => payloadIf(isSame(sign(secret), signature)) };
+  }
+  const scope = parseScope(field('x-amz-credential') ?? '');
+  if (scope === null || field('x-amz-algorithm') !== ALGORITHM)
+    throw new S3Error('InvalidArgument', 'Invalid x-amz-credential or x-amz-algorithm.');
+  const sign = (secret: string): string => createHmac('sha256', signingKey(secret, scope)).update(policy).digest('hex');
+  return { keyId: scope.keyId, verify: (secret) => payloadIf(isSame(sign(secret), signature)) };
+}
+
+// ------------------------------------------------------------------------------------------------------------- shared
+
+/** Compares in constant time. */
+export function isSame(one: string, other: string): boolean {
+  const a = Buffer.from(one);
+  const b = Buffer.from(other);
+  return a.length === b.length && timingSafeEqual(a, b);
+}
+
+const EMPTY_BODY_CHECKSUMS = new Map(
+  CHECKSUM_ALGORITHMS.map((algorithm) => [
+    `x-amz-checksum-${algorithm.toLowerCase()}`,
+    startChecksum(algorithm).digest().toString('base64'),
+  ]),
+);
+
+/**
+ * Adds the headers that were sent as signed query parameters. The AWS SDK for JavaScript presigns uploads with the
+ * checksum of an empty body, because it has not seen the real one. That placeholder is left out.
+ */
+function addQueryHeaders(headers: IncomingHttpHeaders, queryHeaders: IncomingHttpHeaders): IncomingHttpHeaders {
+  const isPlaceholder = (name: string, value: string): boolean =>
+    name === 'x-amz-sdk-checksum-algorithm' || EMPTY_BODY_CHECKSUMS.get(name) === value;
+  const added = Object.entries(queryHeaders).filter(([name, value]) => !isPlaceholder(name, String(value)));
+  return added.length === 0 ? headers : { ...Object.fromEntries(added), ...headers };
+}
+
+function parseParameters(query: string): readonly Parameter[] {
+  return query
+    .split('&')
+    .filter((parameter) => parameter !== '')
+    .map((parameter) => {
+      const at = parameter.indexOf('=');
+      const rawName = at < 0 ? parameter : parameter.slice(0, at);
+      const rawValue = at < 0 ? '' : parameter.slice(at + 1);
+      return { name: decode(rawName), value: decode(rawValue), rawName, rawValue };
+    });
+}
+
+/** Returns the selected parameters by lower-case name. Their order is not signed, so duplicates must agree. */
+function selectParameters(
+  parameters: readonly Parameter[],
+  isSelected: (lowerCaseName: string) => boolean,
+): ReadonlyMap<string, string> {
+  const selected = new Map<string, string>();
+  for (const parameter of parameters) {
+    const name = parameter.name.toLowerCase();
+    if (!isSelected(name)) continue;
+    if ((selected.get(name) ?? parameter.value) !== parameter.value) throw conflictingValues(name);
+    selected.set(name, parameter.value);
+  }
+  return selected;
+}
+
+function conflictingValues(name: string): S3Error {
+  return new S3Error('InvalidArgument', 'The request has conflicting values for one parameter.', {
+    details: { ArgumentName: name },
+  });
+}
+
+/** Invalid escapes become U+FFFD or stay as they are. The route rejects such a query later. */
+function decode(text: string): string {
+  return text
+    .replaceAll('+', ' ')
+    .replace(/(?:%[\da-f]{2})+/gi, (escapes) => Buffer.from(escapes.replaceAll('%', ''), 'hex').toString());
+}
+
+function headerText(headers: IncomingHttpHeaders, name: string): string | null {
+  const value = Object.hasOwn(headers, name) ? headers[name] : undefined;
+  return value === undefined ? null : Array.isArray(value) ? value.join(',') : value;
+}
+
+function requestTimestamp(headers: IncomingHttpHeaders): string {
   const given = headerText(headers, 'x-amz-date') ?? headers.date ?? '';
   const atMs = TIMESTAMP.test(given) ? null : parseHttpDate(given);
-  return atMs === null ? given : new Date(atMs).toISOString().replace(/[-:]|\.\d{3}/g, '');
+  return atMs === null ? given : formatTimestamp(atMs);
+}
+
+function formatTimestamp(ms: number): string {
+  return new Date(ms).toISOString().replace(/[-:]|\.\d{3}/g, '');
 }
 
 function parseTimestamp(text: string): number | null {
@@ -261,197 +594,4 @@ function checkSkew(atMs: number, nowMs: number): void {
       details: { RequestTime: new Date(atMs).toISOString(), ServerTime: new Date(nowMs).toISOString() },
     },
   );
-}
-
-function checkDay({ date }: Scope, timestamp: string): void {
-  if (!timestamp.startsWith(date))
-    throw new S3Error('AuthorizationHeaderMalformed', 'The date in the credential is not the day of the request.');
-}
-
-/** Whoever got a presigned URL could add what S3 obeys: another source to copy from, another access list. */
-function checkHeaders(headers: IncomingHttpHeaders, signed: readonly string[]): void {
-  const isCovered = (name: string): boolean =>
-    !name.startsWith('x-amz-') || signed.includes(name) || ALWAYS_SIGNED.includes(name);
-  const added = Object.keys(headers).filter((name) => !isCovered(name));
-  if (added.length > 0)
-    throw new S3Error('AccessDenied', 'There were headers present in the request which were not signed', {
-      details: { HeadersNotSigned: added.join(', ') },
-    });
-}
-
-function canonicalHeader(headers: IncomingHttpHeaders, name: string): string {
-  return (headerText(headers, name) ?? '').trim().replace(/ +/g, ' ');
-}
-
-function headerText(headers: IncomingHttpHeaders, name: string): string | null {
-  const value = headers[name];
-  return value === undefined ? null : Array.isArray(value) ? value.join(',') : value;
-}
-
-function parametersOf(query: string): readonly (readonly [name: string, value: string])[] {
-  return query
-    .split('&')
-    .filter((parameter) => parameter !== '')
-    .map((parameter) => {
-      const at = parameter.indexOf('=');
-      return at < 0 ? ([parameter, ''] as const) : ([parameter.slice(0, at), parameter.slice(at + 1)] as const);
-    });
-}
-
-function sortedQuery(query: string, spell: (text: string) => string): string {
-  return parametersOf(query)
-    .map(([name, value]) => [spell(name), spell(value)] as const)
-    .sort(([a, x], [b, y]) => (a < b ? -1 : a > b ? 1 : x < y ? -1 : x > y ? 1 : 0))
-    .map(([name, value]) => `${name}=${value}`)
-    .join('&');
-}
-
-function decode(text: string): string {
-  try {
-    return decodeURIComponent(text.replaceAll('+', '%20'));
-  } catch {
-    return text;
-  }
-}
-
-/** Percent-encoded as RFC 3986 has it. */
-function respelt(text: string): string {
-  return encodeURIComponent(decode(text)).replace(/[!'()*]/g, (character) => `%${hexOf(character)}`);
-}
-
-function hexOf(character: string): string {
-  return character.charCodeAt(0).toString(16).toUpperCase();
-}
-
-function canonicalPath(path: string): string {
-  return path
-    .split('/')
-    .map((segment) => respelt(segment.replaceAll('+', '%2B')))
-    .join('/');
-}
-
-/** Takes as long for a wrong text as for the right one. */
-export function isSame(one: string, other: string): boolean {
-  const a = Buffer.from(one);
-  const b = Buffer.from(other);
-  return a.length === b.length && timingSafeEqual(a, b);
-}
-
-/** Of a browser's form: its policy is signed, in version 4 or 2. Null: it isn't. */
-export function formSignature(field: (name: string) => string | null): Omit<Signature, 'unchecked'> | null {
-  const policy = field('policy') ?? '';
-  const payload: Payload = { kind: 'unsigned' };
-  const version2Key = field('awsaccesskeyid');
-  if (version2Key !== null) {
-    const signature = field('signature');
-    if (signature === null) throw new S3Error('InvalidArgument', 'The form has an access key and no signature.');
-    const isRight = (secret: string): boolean =>
-      isSame(createHmac('sha1', secret).update(policy).digest('base64'), signature);
-    return { keyId: version2Key, isPresigned: true, verify: (secret) => (isRight(secret) ? payload : null) };
-  }
-  const signature = field('x-amz-signature');
-  if (signature === null) return null;
-  const scope = scopeOf(field('x-amz-credential') ?? '');
-  if (scope === null || field('x-amz-algorithm') !== ALGORITHM)
-    throw new S3Error('InvalidArgument', 'x-amz-credential and x-amz-algorithm are no signature of version 4.');
-  const isRight = (secret: string): boolean =>
-    isSame(createHmac('sha256', signingKey(secret, scope)).update(policy).digest('hex'), signature);
-  return { keyId: scope.keyId, isPresigned: true, verify: (secret) => (isRight(secret) ? payload : null) };
-}
-
-// ---------------------------------------------------------------------------------------------------------- version 2
-
-/** Parameters that are part of what version 2 signs. */
-const SIGNED_PARAMETERS: ReadonlySet<string> = new Set([
-  'accelerate',
-  'acl',
-  'cors',
-  'delete',
-  'lifecycle',
-  'location',
-  'logging',
-  'notification',
-  'object-lock',
-  'partNumber',
-  'policy',
-  'requestPayment',
-  'response-cache-control',
-  'response-content-disposition',
-  'response-content-encoding',
-  'response-content-language',
-  'response-content-type',
-  'response-expires',
-  'restore',
-  'tagging',
-  'torrent',
-  'uploadId',
-  'uploads',
-  'versionId',
-  'versioning',
-  'versions',
-  'website',
-]);
-
-/** Parameters that it doesn't sign, and that only choose what a listing shows. */
-const FREE_PARAMETERS =
-  /^(?:x-.*|prefix|delimiter|encoding-type|list-type|fetch-owner|continuation-token|start-after|max-.*|.*marker)$/;
-const OWN_PARAMETERS: readonly string[] = ['AWSAccessKeyId', 'Signature', 'Expires'];
-
-function version2Header(request: SignedRequest, authorization: string, nowMs: number): Signature {
-  const [keyId = '', signature = ''] = authorization.slice('AWS '.length).split(':');
-  const amzDate = headerText(request.headers, 'x-amz-date');
-  // Some clients write GMT as an offset.
-  const date = (amzDate ?? request.headers.date ?? '').replace(/ [+-]0000$/, ' GMT');
-  const atMs = parseHttpDate(date) ?? parseTimestamp(date);
-  if (atMs === null) throw new S3Error('AccessDenied', 'The request needs a valid Date or x-amz-date header.');
-  checkSkew(atMs, nowMs);
-  return version2(request, keyId, signature, amzDate === null ? (request.headers.date ?? '') : '', false);
-}
-
-function version2Query(request: SignedRequest, parameters: ReadonlyMap<string, string>, nowMs: number): Signature {
-  const expires = parameters.get('Expires') ?? '';
-  if (!/^\d{1,12}$/.test(expires) || Number(expires) * 1000 < nowMs)
-    throw new S3Error('AccessDenied', 'The request has expired.');
-  const isCovered = (name: string): boolean =>
-    SIGNED_PARAMETERS.has(name) || FREE_PARAMETERS.test(name) || OWN_PARAMETERS.includes(name);
-  const added = [...parameters.keys()].find((name) => !isCovered(name));
-  if (added !== undefined) throw new S3Error('AccessDenied', `The parameter ${added} is not signed.`);
-  const text = (name: string): string => decode((parameters.get(name) ?? '').replaceAll('+', '%2B'));
-  return version2(request, text('AWSAccessKeyId'), text('Signature'), expires, true);
-}
-
-function version2(
-  request: SignedRequest,
-  keyId: string,
-  signature: string,
-  date: string,
-  isPresigned: boolean,
-): Signature {
-  const { method, headers, path, query, hostBucket } = request;
-  const amzHeaders = Object.keys(headers)
-    .filter((name) => name.startsWith('x-amz-'))
-    .sort()
-    .map((name) => `${name}:${canonicalHeader(headers, name)}\n`)
-    .join('');
-  const signed = parametersOf(query)
-    .filter(([name]) => SIGNED_PARAMETERS.has(name))
-    .sort(([a], [b]) => (a < b ? -1 : 1))
-    .map(([name, value]) => (value === '' ? name : `${name}=${decode(value)}`))
-    .join('&');
-  const resourceAt = (place: string): string =>
-    `${hostBucket === '' ? '' : `/${hostBucket}`}${place}${signed === '' ? '' : `?${signed}`}`;
-  const md5 = headerText(headers, 'content-md5') ?? '';
-  const type = headers['content-type'] ?? '';
-  // Some clients put a slash behind the name of a bucket that they don't send.
-  const places = path.indexOf('/', 1) < 0 ? [path, `${path}/`] : [path];
-  const isRight = (secret: string, place: string): boolean => {
-    const text = [method, md5, type, date, amzHeaders + resourceAt(place)].join('\n');
-    return isSame(createHmac('sha1', secret).update(text).digest('base64'), signature);
-  };
-  return {
-    keyId,
-    isPresigned,
-    unchecked: { kind: 'unsigned' },
-    verify: (secret) => (places.some((place) => isRight(secret, place)) ? { kind: 'unsigned' } : null),
-  };
 }

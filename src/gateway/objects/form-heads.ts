@@ -8,13 +8,16 @@
  * Source: [RFC 7578] "Multipart/Form-Data"; [HTML] "Multipart form data".
  */
 import { DhtError } from '../../domain/error-catalogue.ts';
+import { trimHeaderValue } from '../http/header-values.ts';
 
 const HEAD_BYTES_MAX = 16 * 1024;
+/** busboy creates a stream for each part, and one read of the socket can hold thousands of empty parts. */
+const PENDING_HEADS_MAX = 16;
 const HEAD_END = '\r\n\r\n';
 const PLAIN_HEAD = Buffer.from(`\r\nContent-Disposition: form-data; filename="part"${HEAD_END}`);
 
 /** Browsers encode line breaks in the name of a file, and no other control character. */
-const HEADER = /^([\w!#$%&'*+.^`|~-]+):[ \t]*([^\r\n]*)$/;
+const HEADER = /^([\w!#$%&'*+.^`|~-]+):([^\r\n]*)$/;
 /**
  * A quote behind a backslash belongs to the value, unless the value ends there: then it is a backslash at the end of a
  * name.
@@ -43,6 +46,7 @@ export class FormHeads {
   /** The empty line behind a head is still held: a boundary may follow at once, and then the line belongs to it. */
   #isAtStart = false;
   #isOver = false;
+  #hasBacklog = false;
   #boundaryCount = 0;
   readonly #heads: string[] = [];
 
@@ -65,15 +69,22 @@ export class FormHeads {
     return this.#heads.length > 0;
   }
 
+  /** Whether `replaceIn` stopped early and can make progress without new bytes. */
+  get hasBacklog(): boolean {
+    return this.#hasBacklog;
+  }
+
   /** The form's next bytes, with the heads replaced, as far as they can be told from a boundary. */
   replaceIn(bytes: Buffer): Buffer {
-    let rest = Buffer.concat([this.#held, bytes]);
+    let rest = bytes.length === 0 ? this.#held : Buffer.concat([this.#held, bytes]);
     const replaced: Buffer[] = [];
     const pass = (length: number): void => {
       replaced.push(rest.subarray(0, length));
       rest = rest.subarray(length);
     };
     while (!this.#isOver) {
+      this.#hasBacklog = this.#heads.length >= PENDING_HEADS_MAX;
+      if (this.#hasBacklog) break;
       if (!this.#isInHead) {
         if (this.#isAtStart && rest.length < this.#delimiter.length) break;
         const at = rest.indexOf(this.#delimiter);
@@ -128,7 +139,7 @@ function headersOf(head: string): ReadonlyMap<string, string> {
     const [, name = '', value = ''] = HEADER.exec(line) ?? [];
     if (name === '') throw wrongForm('the head of a part has a line that is no header');
     if (headers.has(name.toLowerCase())) throw wrongForm(`a part has two headers ${name}`);
-    headers.set(name.toLowerCase(), value.trim());
+    headers.set(name.toLowerCase(), trimHeaderValue(value));
   }
   return headers;
 }

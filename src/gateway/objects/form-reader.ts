@@ -120,7 +120,7 @@ export class FormReader {
     const head = this.#heads.next();
     this.#current = new FormPart(head, this.#fileBytesMax, async () => {
       const piece = await this.#take(number);
-      if (head.fileName !== null) this.#overheadBytes -= piece?.length ?? 0;
+      if (head.fileName !== null || head.field === 'file') this.#overheadBytes -= piece?.length ?? 0;
       return piece;
     });
     return this.#current;
@@ -144,7 +144,8 @@ export class FormReader {
   async #read(): Promise<boolean> {
     const pieces: Buffer[] = [];
     let byteCount = 0;
-    while (byteCount < FILL_BYTES) {
+    const { hasBacklog } = this.#heads;
+    while (!hasBacklog && byteCount < FILL_BYTES) {
       const piece = await this.#body.next();
       if (piece === null) break;
       pieces.push(piece);
@@ -155,6 +156,6 @@ export class FormReader {
       throw tooLarge(`${FORM_OVERHEAD_BYTES_MAX} bytes beside its files`);
     const bytes = this.#heads.replaceIn(Buffer.concat(pieces));
     if (bytes.length > 0) this.#splitter.write(bytes);
-    return byteCount > 0;
+    return hasBacklog || byteCount > 0;
   }
 }

@@ -124,6 +124,9 @@ export class ObjectRoutes {
     if (store === null) return;
     if (method === 'POST') {
       if (identity.principal.kind === 'anonymous') return refuseStranger(exchange);
+      // Each file is stored as it arrives, before a hash of the whole body could be verified.
+      if (identity.payload?.kind === 'hashed')
+        return exchange.refuse('DHT_ERR_REQUEST_INVALID', 'Sign a form with x-amz-content-sha256: UNSIGNED-PAYLOAD.');
       const permit = (name: string): Promise<Permit | null> =>
         store.gatekeeper.permitName({ ...asked(exchange, identity), action: 's3:PutObject' }, name);
       return await uploadForm(exchange, store, permit, query, this.#options.objectBytesMax);

@@ -13,6 +13,7 @@ import { CHUNK_BYTES } from '../../domain/limits.ts';
 import type { BodySource } from '../../domain/object-operation.ts';
 import { freeBuffer } from '../../domain/body-memory.ts';
 import { announcesBody, askForBody } from '../http/body-collector.ts';
+import { ChunkQueue } from '../http/chunk-queue.ts';
 
 const READ_AHEAD_BYTES = CHUNK_BYTES;
 
@@ -37,7 +38,7 @@ export class RequestBody implements BodySource {
   #state: 'unasked' | 'flowing' | 'ended' | 'failed' = 'unasked';
   #failure: BodyFailure | null = null;
   #waiting: Waiting | null = null;
-  readonly #pieces: Buffer[] = [];
+  readonly #chunks = new ChunkQueue();
   #heldBytes = 0;
   #byteCount = 0;
 
@@ -56,12 +57,8 @@ export class RequestBody implements BodySource {
     assert(this.#waiting === null, 'one piece of a body is asked for at a time');
     if (this.#state === 'unasked') this.#ask();
     if (this.#state === 'failed') return Promise.reject(this.#error());
-    const piece = this.#pieces.shift();
-    if (piece !== undefined) {
-      this.#heldBytes -= piece.length;
-      if (this.#pieces.length === 0 && this.#state === 'flowing') this.#req.resume();
-      return Promise.resolve(piece);
-    }
+    const chunk = this.#dequeue();
+    if (chunk !== null) return Promise.resolve(chunk);
     if (this.#state === 'ended') return Promise.resolve(null);
     return new Promise((resolve, reject) => {
       this.#waiting = { resolve, reject };
@@ -75,7 +72,15 @@ export class RequestBody implements BodySource {
   /** Lets go of the request: what is unread is the caller's to discard. */
   release(): void {
     this.#req.off('data', this.#onData).off('end', this.#onEnd).off('close', this.#onBroken);
-    this.#pieces.length = 0;
+    this.#chunks.drain();
+  }
+
+  #dequeue(): Buffer | null {
+    const chunk = this.#chunks.shift();
+    if (chunk === undefined) return null;
+    this.#heldBytes -= chunk.length;
+    if (this.#chunks.isEmpty && this.#state === 'flowing') this.#req.resume();
+    return chunk;
   }
 
   #ask(): void {
@@ -91,9 +96,9 @@ export class RequestBody implements BodySource {
     this.#byteCount += bytes.length;
     if (this.#byteCount > this.#options.bytesMax) return this.#fail('too-large');
     this.#options.onBytes(bytes);
-    if (this.#waiting !== null) return this.#settle((waiting) => waiting.resolve(bytes));
-    this.#pieces.push(bytes);
+    this.#chunks.push(bytes);
     this.#heldBytes += bytes.length;
+    if (!this.#chunks.isEmpty) this.#settle((waiting) => waiting.resolve(this.#dequeue()));
     if (this.#heldBytes >= READ_AHEAD_BYTES) this.#req.pause();
   };
 
@@ -101,7 +106,8 @@ export class RequestBody implements BodySource {
     if (!this.#req.complete) return this.#fail('broken');
     if (this.#state !== 'flowing') return;
     this.#state = 'ended';
-    this.#settle((waiting) => waiting.resolve(null));
+    this.#chunks.flush();
+    this.#settle((waiting) => waiting.resolve(this.#dequeue()));
   };
 
   readonly #onBroken = (): void => this.#fail('broken');
@@ -110,7 +116,7 @@ export class RequestBody implements BodySource {
     if (this.#state !== 'flowing') return;
     this.#state = 'failed';
     this.#failure = failure;
-    this.#pieces.length = 0;
+    this.#chunks.drain();
     this.#settle((waiting) => waiting.reject(this.#error()));
   }
 

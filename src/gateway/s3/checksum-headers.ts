@@ -6,7 +6,6 @@
 import {
   CHECKSUM_ALGORITHMS,
   isChecksum,
-  startChecksum,
   type ChecksumAlgorithm,
   type ChecksumType,
   type ChecksumValue,
@@ -32,9 +31,6 @@ const UNSUPPORTED_ALGORITHMS = ['XXHASH64', 'XXHASH3', 'XXHASH128'];
 const ALL_ALGORITHMS = [...CHECKSUM_ALGORITHMS, ...UNSUPPORTED_ALGORITHMS];
 /** AWS SDKs send the first; POST forms and minio-go send the second. */
 const ALGORITHM_HEADERS = ['x-amz-sdk-checksum-algorithm', 'x-amz-checksum-algorithm'];
-const EMPTY_BODY_CHECKSUMS = new Map(
-  CHECKSUM_ALGORITHMS.map((algorithm) => [headerOf(algorithm), startChecksum(algorithm).digest().toString('base64')]),
-);
 
 export function headerOf(algorithm: string): string {
   return PREFIX + algorithm.toLowerCase();
@@ -111,14 +107,6 @@ export function expectedChecksum(
   if (header !== null && !isChecksum(algorithm, header.value))
     throw new S3Error('BadDigest', `Value for ${headerOf(algorithm)} header is invalid.`);
   return { algorithm, value: header?.value ?? null, isTrailing: trailer !== null };
-}
-
-/**
- * Whether a query parameter of a presigned URL is a checksum to enforce. The AWS SDK for JavaScript presigns without
- * seeing the body and adds the checksum of an empty one, so that value says nothing about the upload.
- */
-export function isPresignedChecksum(name: string, value: string): boolean {
-  return name.startsWith(PREFIX) && EMPTY_BODY_CHECKSUMS.get(name) !== value;
 }
 
 function multipleChecksums(): S3Error {

@@ -7,6 +7,8 @@ import { S3Error } from '../../s3/s3-error.ts';
 import type { S3Request } from './s3-request.ts';
 import type { XmlElement, XmlNode } from './xml.ts';
 
+/** Each is compared with every AllowedHeader, without authentication. */
+const PREFLIGHT_HEADERS_MAX = 100;
 const METHODS = ['GET', 'PUT', 'POST', 'DELETE', 'HEAD'];
 
 /** @throws S3Error InvalidRequest. */
@@ -71,6 +73,8 @@ export function answerPreflight(request: S3Request, bucket: Bucket): void {
     .split(',')
     .map((name) => name.trim().toLowerCase())
     .filter((name) => name !== '');
+  if (wanted.length > PREFLIGHT_HEADERS_MAX)
+    throw new S3Error('BadRequest', `A preflight request may name at most ${PREFLIGHT_HEADERS_MAX} headers.`);
   const rule = bucket.cors.find(
     (one) =>
       isOriginOf(one, origin) &&

@@ -1,10 +1,13 @@
 import type { IncomingMessage } from 'node:http';
+import { requestHost } from '../http/request-target.ts';
 
-/** The bucket in the name of the host; "" when it is in the path. */
+/** Returns a function that gives the bucket of a virtual-hosted-style request, or "" for a path-style one. */
 export function bucketOfHost(domain: string | null): (req: IncomingMessage) => string {
-  const end = domain === null ? null : `.${domain.toLowerCase()}`;
-  return ({ headers }) => {
-    const host = (headers.host ?? '').toLowerCase().replace(/:\d+$/, '');
-    return end !== null && host.endsWith(end) ? host.slice(0, -end.length) : '';
+  if (domain === null) return () => '';
+  const normalize = (host: string): string => host.toLowerCase().replace(/\.?(?::\d*)?$/, '');
+  const suffix = `.${domain.toLowerCase().replace(/\.$/, '')}`;
+  return (req) => {
+    const host = normalize(requestHost(req));
+    return host.endsWith(suffix) ? host.slice(0, -suffix.length) : '';
   };
 }

@@ -26,6 +26,7 @@ import { cipherHeaders, customerKey, encryptionHeaders, newObjectCipher } from '
 import { encoder } from './listing-handlers.ts';
 import { storedBodyHeaders } from './object-handlers.ts';
 import { abortHeaders, expirationHeader, storageClass, storedHeaders, versionHeader } from './object-headers.ts';
+import { objectUrl } from './object-url.ts';
 import type { S3Request } from './s3-request.ts';
 import { UploadBody } from './upload-body.ts';
 import { malformed, parseXml, type XmlElement, type XmlNode } from './xml.ts';
@@ -182,7 +183,7 @@ export async function completeUpload(request: S3Request, permit: Permit, setting
     [
       'CompleteMultipartUploadResult',
       [
-        ['Location', `http://${request.header('host') ?? ''}/${bucket}/${encodeURI(key)}`],
+        ['Location', objectUrl(request, key)],
         ['Bucket', bucket],
         ['Key', key],
         ['ETag', `"${completed.etag}"`],

@@ -28,7 +28,8 @@ import { httpDate } from '../http/http-date.ts';
 import { authorizeNewObject, mayAlso } from './authorization.ts';
 import { parseIsoDate } from './dates.ts';
 import { encryptionHeaders } from './encryption-headers.ts';
-import { HEADER_VALUE, invalidArgument, type S3Request } from './s3-request.ts';
+import { HEADER_VALUE } from '../http/header-values.ts';
+import { invalidArgument, type S3Request } from './s3-request.ts';
 import { checkTags, parseTagQuery, TAGS_HEADER } from './tag-document.ts';
 import { headerOf } from './checksum-headers.ts';
 

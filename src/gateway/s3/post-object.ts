@@ -1,215 +1,233 @@
-/** POST of a browser's form into a bucket: its fields say under which key the file is stored, and who allowed it. */
+/**
+ * POST Object: a browser uploads a file with an HTML form whose fields carry the key, the metadata and the signature.
+ *
+ * @see S3 API Reference, "POST Object"
+ */
 import { createHash } from 'node:crypto';
-import type { BodySource } from '../../domain/object-operation.ts';
+import type { IncomingHttpHeaders } from 'node:http';
 import { DhtError } from '../../domain/error-catalogue.ts';
+import type { BodySource } from '../../domain/object-operation.ts';
 import { attributesMeta } from '../../s3/attributes.ts';
 import type { Bucket } from '../../s3/bucket.ts';
 import { checksumText, startChecksum, type RunningChecksum } from '../../s3/checksums.ts';
 import { failedWrite, s3ErrorOf } from '../../s3/failures.ts';
 import { S3Error } from '../../s3/s3-error.ts';
-import { formSignature } from '../http/signature.ts';
 import type { Identity } from '../http/access.ts';
-import { FormReader, type FormPart } from '../objects/form-reader.ts';
+import { asHeaders } from '../http/header-values.ts';
+import { formSignature } from '../http/signature.ts';
+import type { FormPart } from '../objects/form-reader.ts';
 import { RequestBody } from '../objects/request-body.ts';
-import { newObjectCipher } from './encryption-headers.ts';
+import { expectedChecksum, headerOf, type ExpectedChecksum } from './checksum-headers.ts';
+import { cipherHeaders, newObjectCipher } from './encryption-headers.ts';
 import { PUT_BYTES_MAX } from './object-handlers.ts';
 import { storedHeaders, versionHeader } from './object-headers.ts';
+import { objectUrl } from './object-url.ts';
+import { selectInputs, type InputSet } from './operation-inputs.ts';
+import { conflictingField, readPostForm, type PostForm } from './post-form.ts';
 import { checkPostPolicy, lengthRange, parsePostPolicy } from './post-policy.ts';
-import { asHeaders, parseKey, S3Request } from './s3-request.ts';
+import { invalidArgument, parseKey, S3Request } from './s3-request.ts';
 import { checkTags, parseTagging, tagQuery, TAGS_HEADER } from './tag-document.ts';
-import { expectedChecksum, type ExpectedChecksum } from './checksum-headers.ts';
+import { md5Header } from './upload-body.ts';
 import { parseXml, xmlText, XML_TYPE } from './xml.ts';
 
-const FIELD_BYTES_MAX = 64 * 1024;
-/** Fields that stand for headers of a PUT; its access list has a name of its own. */
-const AS_HEADER = /^(?:x-amz-(?!acl$)|content-|cache-control$|expires$)/;
+type Fields = PostForm['fields'];
 
-export async function postObject(request: S3Request, bucket: Bucket): Promise<void> {
-  const { exchange, req } = request;
+const HEADER_FIELD = /^(?:x-amz-|content-|if-|cache-control$|expires$)/;
+
+/** @param inputs - The form fields that are honored as headers. */
+export async function postObject(request: S3Request, bucket: Bucket, inputs: InputSet): Promise<void> {
+  const { exchange, req, identity } = request;
+  if (identity.payload?.kind === 'chunked')
+    throw new S3Error('InvalidRequest', 'POST Object does not support aws-chunked bodies.');
+  const signedHash = identity.payload?.kind === 'hashed' ? identity.payload.sha256 : null;
+  const sha256 = signedHash === null ? null : createHash('sha256');
   const body = new RequestBody(req, exchange.res, {
-    bytesMax: Number.MAX_SAFE_INTEGER,
-    onBytes: (bytes) => exchange.received(bytes.length),
+    bytesMax: 2 * PUT_BYTES_MAX,
+    onBytes: (bytes) => {
+      sha256?.update(bytes);
+      exchange.received(bytes.length);
+    },
   });
-  const form = FormReader.create(req.headers, body, PUT_BYTES_MAX);
-  if (form === null) throw new S3Error('MalformedPOSTRequest', 'The body is not a form (multipart/form-data).');
+  const matchesSignedHash = async (): Promise<boolean> => {
+    if (sha256 === null) return true;
+    while ((await body.next()) !== null);
+    return sha256.copy().digest('hex') === signedHash;
+  };
   try {
-    const fields = new Map<string, string>([['bucket', bucket.name]]);
-    for (let part = await form.next(); part !== null; part = await form.next()) {
-      const name = part.head.field.toLowerCase();
-      if (name === 'file') return await storeFile(request, bucket, fields, part);
-      fields.set(name, await textOf(part));
-    }
-    throw new S3Error('InvalidArgument', 'POST requires exactly one file upload per request.', {
-      details: { ArgumentName: 'file', ArgumentValue: '0' },
-    });
+    const form = await readPostForm(req.headers, body, PUT_BYTES_MAX);
+    await storeFile(request, bucket, inputs, form, matchesSignedHash);
   } catch (error) {
-    if (body.failure !== null) return exchange.metrics.aborted('upload');
+    if (body.failure === 'broken') return exchange.metrics.aborted('upload');
     throw error instanceof DhtError ? s3ErrorOf(error.code, error.message) : error;
   } finally {
     body.release();
   }
 }
 
-async function textOf(part: FormPart): Promise<string> {
-  const pieces: Buffer[] = [];
-  for (let piece = await part.next(); piece !== null; piece = await part.next()) {
-    pieces.push(piece);
-    if (part.byteCount > FIELD_BYTES_MAX)
-      throw new S3Error('MaxMessageLengthExceeded', `A field has more than ${FIELD_BYTES_MAX} bytes.`);
-  }
-  return Buffer.concat(pieces).toString('utf8');
-}
-
 async function storeFile(
   request: S3Request,
   bucket: Bucket,
-  fields: ReadonlyMap<string, string>,
-  file: FormPart,
+  inputs: InputSet,
+  { fields, file }: PostForm,
+  matchesSignedHash: () => Promise<boolean>,
 ): Promise<void> {
   const { exchange, service, store } = request;
-  const text = (name: string): string | null => fields.get(name) ?? null;
-  if (!text('key'))
-    throw new S3Error('InvalidArgument', 'Bucket POST must contain a field named "key".', {
-      details: { ArgumentName: 'key', ArgumentValue: '' },
-    });
-  const identity = await identify(request, text);
-  const fileName = file.head.fileName?.replace(/^.*[/\\]/s, '') ?? '';
-  const key = parseKey((text('key') ?? '').replaceAll('${filename}', fileName));
-  const policy = text('policy') === null ? null : parsePostPolicy(text('policy') ?? '');
-  if (policy !== null)
-    checkPostPolicy(policy, new Map([...fields, ['key', key], ['bucket', bucket.name]]), exchange.wallNow());
-  const acl = text('acl');
-  const tagging = text('tagging');
-  const tags = tagging === null ? null : parseTagging(parseXml(Buffer.from(tagging), 'Tagging'));
-  if (tags !== null) checkTags(tags);
-  const headers = asHeaders([
-    ...[...fields].filter(([name]) => AS_HEADER.test(name)),
-    ...(acl === null ? [] : [['x-amz-acl', acl] as const]),
-    ...(tags === null ? [] : [[TAGS_HEADER, tagQuery(tags)] as const]),
-  ]);
-  // The policy says nothing of the address, so nothing there counts.
-  const asForm = new S3Request(exchange, identity, { bucket: bucket.name, key }, new Map(), service, headers);
-  const permit = await asForm.need('s3:PutObject', bucket, key);
-  const stored = await storedHeaders(asForm, permit, bucket);
-  const { min, max } = policy === null ? { min: 0, max: Infinity } : lengthRange(policy);
-  const cipher = await newObjectCipher(asForm, permit, bucket);
-  const source = new SummedFile(file, max, expectedChecksum(asForm, null));
+  if (!fields.get('key')) throw invalidArgument('key', '', 'Bucket POST must contain a field named "key".');
+  const identity = await authenticate(request, fields);
+  const key = parseKey(fields.get('key') ?? '');
+  const policy = fields.has('policy') ? parsePostPolicy(fields.get('policy') ?? '') : null;
+  if (policy !== null) checkPostPolicy(policy, new Map([...fields, ['bucket', bucket.name]]), exchange.wallNow());
+  if ((fields.get('bucket') ?? bucket.name) !== bucket.name) throw conflictingField('bucket');
+  // The policy covers neither the query nor the request headers, so only the fields count.
+  const given = { headers: fieldsAsHeaders(fields), query: new Map<string, string>() };
+  const { headers, query } = selectInputs({ name: 'PostObject', isWrite: true, inputs }, given);
+  const upload = new S3Request(exchange, identity, { bucket: bucket.name, key }, query, service, headers);
+  upload.checkExpectedOwner('x-amz-expected-bucket-owner', bucket);
+  const permit = await upload.need('s3:PutObject', bucket, key);
+  const stored = await storedHeaders(upload, permit, bucket);
+  const sizes = policy === null ? { min: 0, max: Infinity } : lengthRange(policy);
+  const cipher = await newObjectCipher(upload, permit, bucket);
+  const source = new VerifiedFile(file, {
+    ...sizes,
+    md5: md5Header(upload),
+    checksum: expectedChecksum(upload, null),
+    matchesSignedHash,
+  });
   const outcome = await store.objects.putStream(permit, {
     ...stored,
     source,
     cipher,
     expectedSize: null,
-    verify: () => {
-      if (file.byteCount < min)
-        return { code: 'DHT_ERR_REQUEST_INVALID', detail: 'the file is smaller than the policy allows' };
-      return source.isAsExpected()
-        ? null
-        : { code: 'DHT_ERR_DIGEST_MISMATCH', detail: 'the file is not the one of the checksum in the form' };
-    },
-    metaOfBody: () => attributesMeta({ etag: source.etag(), checksum: source.checksum() }),
+    verify: () => (source.error === null ? null : { code: 'DHT_ERR_DIGEST_MISMATCH', detail: source.error.message }),
+    metaOfBody: () => attributesMeta({ etag: source.etag, checksum: source.storedChecksum() }),
     condition: { kind: 'none' },
     opId: null,
     isAwaited: exchange.isAwaited,
   });
-  if (outcome.kind !== 'stored') throw sizeError(file.byteCount, min, max) ?? failedWrite(outcome);
-  answerForm(asForm, text, source.etag(), outcome.versionId);
+  if (outcome.kind !== 'stored') throw source.error ?? failedWrite(outcome);
+  const responseHeaders = [...versionHeader(outcome.versionId), ...cipherHeaders(cipher), ...source.checksumHeaders()];
+  respond(request, fields, key, `"${source.etag}"`, responseHeaders);
 }
 
-function sizeError(size: number, min: number, max: number): S3Error | null {
-  if (size > Math.min(max, PUT_BYTES_MAX))
-    return new S3Error('EntityTooLarge', 'Your proposed upload exceeds the maximum allowed size');
-  return size < min
-    ? new S3Error('EntityTooSmall', 'Your proposed upload is smaller than the minimum allowed size')
-    : null;
+function fieldsAsHeaders(fields: Fields): IncomingHttpHeaders {
+  const headers = new Map([...fields].filter(([name]) => HEADER_FIELD.test(name)));
+  const add = (name: string, value: string): void => {
+    if ((headers.get(name) ?? value) !== value) throw conflictingField(name);
+    headers.set(name, value);
+  };
+  const acl = fields.get('acl');
+  if (acl !== undefined) add('x-amz-acl', acl);
+  const tagging = fields.get('tagging');
+  if (tagging !== undefined) {
+    const tags = parseTagging(parseXml(Buffer.from(tagging), 'Tagging'));
+    checkTags(tags);
+    add(TAGS_HEADER, tagQuery(tags));
+  }
+  return asHeaders([...headers]);
 }
 
-/** Who signed the policy, or nobody. */
-async function identify(request: S3Request, text: (name: string) => string | null): Promise<Identity> {
-  const signature = formSignature(text);
-  if (signature === null) return request.identity;
-  if (text('policy') === null) throw new S3Error('InvalidArgument', 'The form has a signature and no policy.');
-  const key = await request.service.accessKey(signature.keyId);
-  // In a ring without keys every key is good.
-  if (key === null && request.principal.kind === 'user') return request.identity;
-  if (key === null) throw new S3Error('InvalidAccessKeyId', 'The access key is not known here.');
-  if (signature.verify(key.secret) === null)
-    throw new S3Error('SignatureDoesNotMatch', 'The signature of the policy does not match.');
+/** Returns the signer of the form's policy, or the request's own identity if the form is unsigned. */
+async function authenticate({ identity, service, req }: S3Request, fields: Fields): Promise<Identity> {
+  const signature = formSignature((name) => fields.get(name) ?? null);
+  if (signature === null) return identity;
+  if (!fields.has('policy')) throw new S3Error('InvalidArgument', 'The form has a signature but no policy.');
+  if (identity.payload !== null)
+    throw new S3Error('InvalidArgument', 'Only one auth mechanism allowed: sign either the form or the request.');
+  const { keyId } = signature;
+  const key = await service.accessKey(keyId);
+  // With authentication disabled, every request already has a user and any key is accepted.
+  if (key === null && identity.principal.kind === 'user') return identity;
+  if (key === null) throw new S3Error('InvalidAccessKeyId', 'The access key ID does not exist.');
+  const isValid = signature.verify(key.secret) !== null;
+  await service.throttle?.check(req, { mechanism: 'signature', keyId, isValid, isDelegated: true });
+  if (!isValid) throw new S3Error('SignatureDoesNotMatch', 'The signature of the policy does not match.');
   return { kind: 'known', principal: key.user, payload: null, isPresigned: true };
 }
 
-/** Where the form wants to go on, or the status that it asks for. */
-function answerForm(
-  request: S3Request,
-  text: (name: string) => string | null,
-  etag: string,
-  versionId: string | undefined,
-): void {
-  const { bucket, key } = request;
-  const common = ['etag', `"${etag}"`, ...versionHeader(versionId)];
-  const redirect = text('success_action_redirect') ?? text('redirect');
-  if (redirect !== null && URL.canParse(redirect) && /^https?:/i.test(redirect)) {
+function respond(request: S3Request, fields: Fields, key: string, etag: string, headers: readonly string[]): void {
+  const { bucket } = request;
+  const redirect = fields.get('success_action_redirect') ?? fields.get('redirect') ?? '';
+  if (URL.canParse(redirect) && /^https?:/i.test(redirect)) {
     const url = new URL(redirect);
-    const query = new URLSearchParams({ bucket, key, etag: `"${etag}"` }).toString();
+    const query = new URLSearchParams({ bucket, key, etag }).toString();
     url.search = url.search === '' ? query : `${url.search.slice(1)}&${query}`;
-    return request.answer(303, ['location', url.href, ...common]);
+    return request.answer(303, ['location', url.href, 'etag', etag, ...headers]);
   }
-  const location = `http://${request.req.headers.host ?? ''}/${bucket}/${encodeURI(key)}`;
-  const status = text('success_action_status');
-  if (status !== '201') return request.answer(status === '200' ? 200 : 204, ['location', location, ...common]);
-  const root = [
-    'PostResponse',
-    [
-      ['Location', location],
-      ['Bucket', bucket],
-      ['Key', key],
-      ['ETag', `"${etag}"`],
-    ],
-  ] as const;
-  request.answer(201, ['content-type', XML_TYPE, 'location', location, ...common], xmlText(root));
+  const location = objectUrl(request, key);
+  const all = ['location', location, 'etag', etag, ...headers];
+  const status = fields.get('success_action_status');
+  if (status !== '201') return request.answer(status === '200' ? 200 : 204, all);
+  const elements = Object.entries({ Location: location, Bucket: bucket, Key: key, ETag: etag });
+  request.answer(201, ['content-type', XML_TYPE, ...all], xmlText(['PostResponse', elements]));
 }
 
-/** A file with its MD5 and the checksum that the form names. */
-class SummedFile implements BodySource {
-  readonly #file: FormPart;
-  readonly #bytesMax: number;
-  readonly #md5 = createHash('md5');
-  readonly #expected: ExpectedChecksum | null;
-  readonly #running: RunningChecksum | null;
-  #etag: string | null = null;
-  #sum: string | null = null;
+interface Expectations {
+  /** Bytes. */
+  readonly min: number;
+  readonly max: number;
+  /** Base64. */
+  readonly md5: string | null;
+  readonly checksum: ExpectedChecksum | null;
+  /** Reads the rest of the request and compares it with x-amz-content-sha256. */
+  readonly matchesSignedHash: () => Promise<boolean>;
+}
 
-  constructor(file: FormPart, bytesMax: number, expected: ExpectedChecksum | null) {
-    this.#expected = expected;
-    this.#running = expected === null ? null : startChecksum(expected.algorithm);
+/** The file of a form. `error`, `etag` and the checksum are final once `next` has returned null. */
+class VerifiedFile implements BodySource {
+  readonly #file: FormPart;
+  readonly #expected: Expectations;
+  readonly #md5 = createHash('md5');
+  readonly #running: RunningChecksum | null;
+  #checksum = '';
+  etag = '';
+  error: S3Error | null = null;
+
+  constructor(file: FormPart, expected: Expectations) {
     this.#file = file;
-    this.#bytesMax = bytesMax;
+    this.#expected = expected;
+    this.#running = expected.checksum === null ? null : startChecksum(expected.checksum.algorithm);
   }
 
   async next(): Promise<Buffer | null> {
-    const piece = await this.#file.next();
-    if (this.#file.byteCount > this.#bytesMax)
-      throw new DhtError('DHT_ERR_TOO_LARGE', 'The file is larger than the policy allows.');
-    if (piece !== null) {
-      this.#md5.update(piece);
-      this.#running?.update(piece);
+    const chunk = await this.#file.next();
+    if (this.#file.byteCount > this.#expected.max) {
+      this.error = new S3Error('EntityTooLarge', 'Your proposed upload exceeds the maximum allowed size');
+      throw new DhtError('DHT_ERR_TOO_LARGE', this.error.message);
     }
-    return piece;
+    if (chunk !== null) {
+      this.#md5.update(chunk);
+      this.#running?.update(chunk);
+    } else if (this.etag === '') {
+      this.error = await this.#verify();
+    }
+    return chunk;
   }
 
-  /** After the last byte, as what follows. */
-  isAsExpected(): boolean {
-    this.#sum = this.#running?.digest().toString('base64') ?? null;
-    const value = this.#expected?.value ?? null;
-    return value === null || value === this.#sum;
+  storedChecksum(): string | null {
+    const { checksum } = this.#expected;
+    return checksum && checksumText({ algorithm: checksum.algorithm, type: 'FULL_OBJECT', value: this.#checksum });
   }
 
-  checksum(): string | null {
-    if (this.#expected === null || this.#sum === null) return null;
-    return checksumText({ algorithm: this.#expected.algorithm, type: 'FULL_OBJECT', value: this.#sum });
+  checksumHeaders(): readonly string[] {
+    const { checksum } = this.#expected;
+    return checksum === null
+      ? []
+      : [headerOf(checksum.algorithm), this.#checksum, 'x-amz-checksum-type', 'FULL_OBJECT'];
   }
 
-  etag(): string {
-    this.#etag ??= this.#md5.digest('hex');
-    return this.#etag;
+  async #verify(): Promise<S3Error | null> {
+    const { min, md5, checksum, matchesSignedHash } = this.#expected;
+    const digest = this.#md5.digest();
+    this.etag = digest.toString('hex');
+    this.#checksum = this.#running?.digest().toString('base64') ?? '';
+    if (!(await matchesSignedHash()))
+      return new S3Error('XAmzContentSHA256Mismatch', 'The body does not match x-amz-content-sha256.');
+    if (this.#file.byteCount < min)
+      return new S3Error('EntityTooSmall', 'Your proposed upload is smaller than the minimum allowed size');
+    if (md5 !== null && md5 !== digest.toString('base64'))
+      return new S3Error('BadDigest', 'The Content-MD5 you specified did not match what we received.');
+    return (checksum?.value ?? this.#checksum) === this.#checksum
+      ? null
+      : new S3Error('BadDigest', 'The checksum you specified did not match the calculated checksum.');
   }
 }

@@ -15,6 +15,7 @@ type Condition =
   | { readonly kind: 'length'; readonly min: number; readonly max: number };
 
 const DATE = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?Z$/;
+const CONTENT_TYPES_MAX = 16;
 /** Fields that need no condition. */
 const FREE: readonly string[] = ['policy', 'x-amz-signature', 'signature', 'awsaccesskeyid', 'file', 'submit'];
 
@@ -45,10 +46,10 @@ export function parsePostPolicy(text: string): PostPolicy {
 function parseCondition(condition: unknown): readonly Condition[] | null {
   if (Array.isArray(condition)) {
     const [operator, first, second] = condition as readonly unknown[];
-    const kind = String(operator).toLowerCase();
+    const kind = typeof operator === 'string' ? operator.toLowerCase() : '';
     if (condition.length !== 3) return null;
     if (kind === 'content-length-range') {
-      const [min, max] = [Number(first), Number(second)];
+      const [min, max] = [parseLength(first), parseLength(second)];
       return min >= 0 && max >= min ? [{ kind: 'length', min, max }] : null;
     }
     if ((kind !== 'eq' && kind !== 'starts-with') || typeof first !== 'string' || typeof second !== 'string')
@@ -61,7 +62,18 @@ function parseCondition(condition: unknown): readonly Condition[] | null {
   return entries.map(([field, value]) => ({ kind: 'eq', field: field.toLowerCase(), value: String(value) }));
 }
 
-/** AccessDenied where the form isn't as the policy has it. */
+function parseLength(value: unknown): number {
+  return typeof value === 'number' || (typeof value === 'string' && /^\d+$/.test(value)) ? Number(value) : NaN;
+}
+
+/** Browsers use the last type of a list, so "image/png,text/html" must not satisfy a condition on "image/". */
+function startsWith(field: string, given: string, prefix: string): boolean {
+  if (field !== 'content-type' || prefix === '' || prefix.includes(',')) return given.startsWith(prefix);
+  const types = given.split(',', CONTENT_TYPES_MAX + 1);
+  return types.length <= CONTENT_TYPES_MAX && types.every((type) => type.trimStart().startsWith(prefix));
+}
+
+/** @throws S3Error AccessDenied if the policy has expired, a condition fails, or a field has no condition. */
 export function checkPostPolicy(
   { expiresMs, conditions }: PostPolicy,
   fields: ReadonlyMap<string, string>,
@@ -76,7 +88,7 @@ export function checkPostPolicy(
     if (condition.kind === 'length') continue;
     const { kind, field, value } = condition;
     const given = fields.get(field) ?? '';
-    if (kind === 'eq' ? given !== value : !given.startsWith(value))
+    if (kind === 'eq' ? given !== value : !startsWith(field, given, value))
       deny(`Policy Condition failed: ["${kind}", "$${field}", "${value}"]`);
     covered.add(field);
   }

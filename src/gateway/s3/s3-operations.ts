@@ -80,6 +80,15 @@ const COPY_SOURCE = [
   ...READ_CONDITIONS.map((name) => `x-amz-copy-source-${name}`),
 ];
 
+/** The form fields of POST Object that stand for headers of PutObject. */
+const POST_FIELDS = new InputSet([
+  ...NEW_OBJECT,
+  'content-md5',
+  'x-amz-checksum-*',
+  'x-amz-sdk-checksum-algorithm',
+  'x-amz-expected-bucket-owner',
+]);
+
 const requires = (action: Action, handle: buckets.BucketHandler): Handler => ({ scope: 'resource', action, handle });
 const onService = (action: Action, handle: (request: S3Request) => Promise<void>): Handler => ({
   scope: 'service',
@@ -286,7 +295,12 @@ export const OPERATIONS: readonly Operation[] = [
     'x-amz-if-match-size',
   ]),
   define('DeleteObjects', 'POST /BUCKET?delete', selfAuthorized(deleteObjects), [...BODY, BYPASS]),
-  define('PostObject', 'POST /BUCKET', selfAuthorized(postObject), ['content-type']),
+  define(
+    'PostObject',
+    'POST /BUCKET',
+    selfAuthorized((request, bucket) => postObject(request, bucket, POST_FIELDS)),
+    ['content-type'],
+  ),
   define('PreflightRequest', 'OPTIONS /BUCKET/KEY', selfAuthorized(answerPreflight), ['access-control-request-*']),
 
   // Object subresources.

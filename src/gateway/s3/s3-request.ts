@@ -15,9 +15,10 @@ import type { Identity } from '../http/access.ts';
 import { announcesBody, discardBody } from '../http/body-collector.ts';
 import type { Exchange } from '../http/exchange.ts';
 import { present, requestValues } from '../http/request-values.ts';
+import type { SignInThrottle } from '../http/sign-in-throttle.ts';
 import { percentDecode } from '../objects/object-name.ts';
 import { selectInputs } from './operation-inputs.ts';
-import { expectedChecksum, isPresignedChecksum } from './checksum-headers.ts';
+import { expectedChecksum } from './checksum-headers.ts';
 import { readDocument } from './upload-body.ts';
 import { xmlText, XML_TYPE, type XmlNode } from './xml.ts';
 
@@ -36,13 +37,10 @@ export interface S3Service {
   readonly findUser: (name: string) => Promise<User | null>;
   /** Null: there is no such key. */
   readonly accessKey: (id: string) => Promise<KnownKey | null>;
+  /** Limits failed POST Object signatures. Omitted: no limit. */
+  readonly throttle?: SignInThrottle;
 }
 
-/** Not the sums: a client that signs a link without the body gives that of an empty one. */
-const IN_LINKS = /^x-amz-(?!checksum-|sdk-|content-|decoded-|date$|trailer$|security-)/;
-const HEADER_NAME = /^[\w!#$%&'*+.^`|~-]+$/;
-/** Each character one byte. */
-export const HEADER_VALUE = /^[\t\x20-\x7e\x80-\xff]*$/;
 /** Bytes of a key in UTF-8. */
 const KEY_BYTES_MAX = 1024;
 const UTF8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
@@ -69,7 +67,7 @@ export class S3Request {
     headers: IncomingHttpHeaders = exchange.req.headers,
   ) {
     this.exchange = exchange;
-    this.headers = query.has('X-Amz-Signature') ? { ...headersOf(query), ...headers } : headers;
+    this.headers = headers;
     this.service = service;
     this.store = service.store;
     this.identity = identity;
@@ -190,28 +188,6 @@ export class S3Request {
   common(): string[] {
     return ['x-amz-request-id', this.exchange.requestId];
   }
-}
-
-/** Some clients put headers into the query of a signed link, which then signs them too. */
-function headersOf(query: Query): IncomingHttpHeaders {
-  return asHeaders([...query].filter(([name, value]) => IN_LINKS.test(name) || isPresignedChecksum(name, value)));
-}
-
-/**
- * Headers that came as text elsewhere, as they would have come in a head: an object that was stored with others could
- * never be answered. InvalidArgument.
- */
-export function asHeaders(texts: readonly (readonly [name: string, value: string])[]): IncomingHttpHeaders {
-  return Object.fromEntries(
-    texts.map(([name, text]) => {
-      const value = Buffer.from(text).toString('latin1');
-      if (!HEADER_NAME.test(name) || !HEADER_VALUE.test(value))
-        throw new S3Error('InvalidArgument', 'A name or value can not be that of a header.', {
-          details: { ArgumentName: name },
-        });
-      return [name, value.trim()];
-    }),
-  );
 }
 
 /**

@@ -252,7 +252,7 @@ function decodedLength(request: BodyRequest): number | null {
   return Number(text);
 }
 
-function md5Header(request: BodyRequest): string | null {
+export function md5Header(request: BodyRequest): string | null {
   const text = request.header('content-md5');
   if (text === null) return null;
   if (Buffer.from(text, 'base64').length !== 16) throw new S3Error('InvalidDigest', 'The Content-MD5 is not valid.');

@@ -2,6 +2,7 @@ import { createHmac } from 'node:crypto';
 import type { IncomingHttpHeaders } from 'node:http';
 import { describe, expect, test } from '@jest/globals';
 import { formSignature, signatureOf, type SignedRequest } from '../../../src/gateway/http/signature.ts';
+import { OPERATIONS } from '../../../src/gateway/s3/s3-operations.ts';
 
 const ID = 'AKIAIOSFODNN7EXAMPLE';
 const SECRET = 'wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY';
@@ -78,14 +79,21 @@ describe('version 4', () => {
     ['another host', changed({ host: 'example.org' }), 'no match'],
     ['another body', changed({ 'x-amz-content-sha256': 'a'.repeat(64) }), 'no match'],
     ['another region', authorization('us-east-1', 'eu-west-1'), 'no match'],
-    ['another service', authorization('/s3/', '/sts/'), 'no match'],
+    ['another service', authorization('/s3/', '/sts/'), 'AuthorizationHeaderMalformed'],
+    ['a duplicate in SignedHeaders', authorization('range;', 'range;Range;'), 'AuthorizationHeaderMalformed'],
+    ['a signed header named like a property of Object', authorization('range;', 'constructor;'), 'no match'],
+    ['a second signature in the query', { ...GET, query: 'X-Amz-Signature=0' }, 'InvalidArgument'],
     ['one byte of the signature wrong', authorization(/.$/, '0'), 'no match'],
     ['an unsigned header that S3 would obey', changed({ 'x-amz-copy-source': '/other/secret' }), 'AccessDenied'],
     ['a host that is not signed', authorization('host;', ''), 'AuthorizationHeaderMalformed'],
     ['a day that is not the one of the key', authorization('20130524', '20130523'), 'AuthorizationHeaderMalformed'],
     ['no signature', authorization(/Signature=.*/, ''), 'AuthorizationHeaderMalformed'],
     ['no key', authorization(ID, ''), 'AuthorizationHeaderMalformed'],
-    ['no digest of the body', changed({ 'x-amz-content-sha256': undefined }), 'InvalidRequest'],
+    [
+      'a body without a payload hash',
+      changed({ 'x-amz-content-sha256': undefined, 'content-length': '1' }),
+      'InvalidRequest',
+    ],
     ['a digest in capitals', changed({ 'x-amz-content-sha256': EMPTY.toUpperCase() }), 'InvalidArgument'],
     ['an unknown coding', changed({ 'x-amz-content-sha256': 'STREAMING-SOMETHING' }), 'InvalidArgument'],
     ['a date that is none', changed({ 'x-amz-date': 'yesterday' }), 'AccessDenied'],
@@ -184,6 +192,18 @@ describe('version 2', () => {
       expect(codeOf(presigned(`${URL}&${parameter}`), 0)).not.toBe('match');
     },
   );
+});
+
+test('version 2 signs every parameter that selects an operation or its target', () => {
+  const signed = (query: string): SignedRequest => {
+    const signature = createHmac('sha1', SECRET).update('GET\n\n\n1\n/bucket/key').digest('base64');
+    return request(`/bucket/key?AWSAccessKeyId=${ID}&Expires=1&Signature=${signature}&${query}`, {});
+  };
+  expect(codeOf(signed('unrelated=1'), 0)).toBe('match');
+  const subresources = OPERATIONS.flatMap(({ route }) => /^\S+ \S+\?(\S+)/.exec(route)?.[1] ?? []);
+  expect(subresources).toContain('retention');
+  for (const name of [...subresources, 'versionId', 'partNumber', 'response-content-type', 'X-Amz-Acl'])
+    expect([name, codeOf(signed(`${name}=1`), 0)]).toEqual([name, 'no match']);
 });
 
 test('a request without a signature has none', () => {

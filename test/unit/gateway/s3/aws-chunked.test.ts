@@ -79,6 +79,11 @@ describe('signed pieces', () => {
   test.each([
     ['the published body', SIGNED, []],
     ['the published body with a trailer', WITH_TRAILER, [['x-amz-checksum-crc32c', 'sOO8/Q==']]],
+    [
+      'a trailer that ends in LF CRLF, as minio-go sends it,',
+      { ...WITH_TRAILER, text: WITH_TRAILER.text.replace('Q==\r\n', 'Q==\n\r\n') },
+      [['x-amz-checksum-crc32c', 'sOO8/Q==']],
+    ],
   ])('%s is taken', (_what, { chain, text }, trailers) => {
     const found = decoded(text, chain(), [1, 70, 65_700, 65_720]);
     expect(found.isOver).toBe(true);
@@ -117,6 +122,16 @@ describe('unsigned pieces', () => {
     );
   });
 
+  test.each(['\r\n\r\n', '\n\r\n\r\n', '\n\r\n', '\n\n'])('may have a trailer that ends in %j', (end) => {
+    const found = decoded(`${encode(['abc'])}a:b${end}`, null);
+    expect([found.isOver, [...found.trailers]]).toEqual([true, [['a', 'b']]]);
+  });
+
+  test('of one byte are merged', () => {
+    const chunks = new AwsChunkedDecoder(null).push(Buffer.from('1\r\nx\r\n'.repeat(10_000)));
+    expect(chunks.map(({ length }) => length)).toEqual([4096, 4096, 1808]);
+  });
+
   test('are not over before their end', () => {
     const text = `${encode(['abc', 'def'])}\r\n`;
     expect(codeOf(text, null)).toBe('over');
@@ -133,6 +148,8 @@ describe('unsigned pieces', () => {
     ['a plain body', 'hello\r\n'],
     ['a trailer that is none', '0\r\nhello\r\n\r\n'],
     ['trailers without an end', `0\r\n${Array.from({ length: 17 }, (_, i) => `a${i}:b\r\n`).join('')}`],
+    ['a repeated trailer', '0\r\na:b\r\nA:c\r\n\r\n'],
+    ['endless blank lines', `0${'\r\n'.repeat(100)}`],
     ['bytes behind the end', '0\r\n\r\nx'],
   ])('%s is refused', (_what, text) => {
     expect(codeOf(text, null)).toBe('IncompleteBody');

@@ -1,0 +1,49 @@
+const SMALL_CHUNK_BYTES = 4096;
+/** A Buffer object costs about 200 bytes, however short it is. */
+const SMALL_CHUNKS_MAX = 64;
+
+/**
+ * A FIFO queue of body chunks that merges small ones. The client chooses the chunk sizes, and without merging a body of
+ * one-byte chunks would cost a Buffer, a promise and a hash call per byte. Large chunks pass through without a copy.
+ */
+export class ChunkQueue {
+  readonly #ready: Buffer[] = [];
+  #small: Buffer[] = [];
+  #smallBytes = 0;
+
+  push(chunk: Buffer): void {
+    if (chunk.length >= SMALL_CHUNK_BYTES) {
+      this.flush();
+      this.#ready.push(chunk);
+      return;
+    }
+    this.#small.push(chunk);
+    this.#smallBytes += chunk.length;
+    if (this.#smallBytes >= SMALL_CHUNK_BYTES) this.flush();
+    else if (this.#small.length >= SMALL_CHUNKS_MAX) this.#small = [Buffer.concat(this.#small)];
+  }
+
+  /** Whether `shift` would return nothing. Less than 4 KiB may still be waiting for more bytes or for `flush`. */
+  get isEmpty(): boolean {
+    return this.#ready.length === 0;
+  }
+
+  shift(): Buffer | undefined {
+    return this.#ready.shift();
+  }
+
+  /** Makes the bytes that are waiting to be merged available to `shift`. */
+  flush(): void {
+    const [first] = this.#small;
+    if (first === undefined) return;
+    this.#ready.push(this.#small.length === 1 ? first : Buffer.concat(this.#small));
+    this.#small = [];
+    this.#smallBytes = 0;
+  }
+
+  /** Removes and returns everything. */
+  drain(): Buffer[] {
+    this.flush();
+    return this.#ready.splice(0);
+  }
+}
