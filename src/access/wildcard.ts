@@ -112,8 +112,8 @@ function matchAt(segment: readonly Token[], text: string, start: number, budget:
 /** Returns the end of the leftmost match at or after `from`, or -1. */
 function search(segment: readonly Token[], text: string, from: number, budget: Budget): number {
   const [first] = segment;
-  // Kept short because indexOf is quadratic for long needles.
-  const needle = typeof first === 'string' ? first.slice(0, 4) : '';
+  // With more than one character, the cost of indexOf depends on the text and could not be charged.
+  const needle = typeof first === 'string' ? first.charAt(0) : '';
   for (let at = from; at <= text.length && budget.steps >= 0; at += characterLength(text, at)) {
     const candidate = text.indexOf(needle, at);
     budget.steps -= CALL_STEPS + (candidate < 0 ? text.length : candidate) - at;

@@ -368,7 +368,7 @@ const SEEN_PATHS: OpenApiDocument['paths'] = {
         query(
           'files',
           { type: 'boolean' },
-          'With files[] (this node is the owner) and backUpFiles[] (it holds another copy).',
+          'With files[] (this node is the owner) and backUpFiles[] (it holds another copy). Requires the role own.',
         ),
         query('limit', { type: 'integer', minimum: 1, maximum: FILES_PAGE_MAX }, 'Names in a page.'),
         query('cursor', text, 'Where the page before ended.'),
@@ -406,7 +406,7 @@ const SEEN_PATHS: OpenApiDocument['paths'] = {
   },
   '/v1/ring/lookup': {
     get: {
-      summary: 'Explain where an object is',
+      summary: 'Explain where an object is (requires the role own)',
       parameters: [query('name', text, "The object's name.", true)],
       responses: {
         200: answer('Hash, position, arc, preference list, what each replica holds.', json(schema('Explanation'))),

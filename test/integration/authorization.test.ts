@@ -96,7 +96,8 @@ async function createUpload(client: Client, key: string, headers: Headers = {}):
 /** Uploads one part and returns the body of CompleteMultipartUpload. */
 async function uploadPart(client: Client, upload: string): Promise<string> {
   const { etag = '' } = (await ok(client('PUT', `${upload}&partNumber=1`, {}, 'x'))).headers;
-  return `<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>${etag}</ETag></Part></CompleteMultipartUpload>`;
+  const part = `<Part><PartNumber>1</PartNumber><ETag>${etag}</ETag></Part>`;
+  return `<CompleteMultipartUpload>${part}</CompleteMultipartUpload>`;
 }
 
 async function postForm(fields: Headers, user?: string): Promise<number> {

@@ -18,7 +18,7 @@ import { tagQuery, TAGS_HEADER } from './tag-document.ts';
 const NEW_OBJECT_KEYS = /^s3:(?:RequestObjectTag|object-lock-|x-amz-(?:acl|grant-|server-side-|storage-|website-))/;
 /** The headers behind those keys. The SSE-C key is not among them and must never be stored. */
 const NEW_OBJECT_HEADERS =
-  /^x-amz-(?:tagging$|object-lock-|acl$|grant-|storage-|website-|server-side-encryption(?:$|-aws-|-customer-algorithm))/;
+  /^x-amz-(?:tagging$|object-lock-|acl$|grant-|storage-|website-|server-side-encryption(?!-customer-key))/;
 
 /** Condition keys whose values come from the body or the copy source. The handler authorizes again with them. */
 const DEFERRED_KEYS: ReadonlyMap<string, RegExp> = new Map([

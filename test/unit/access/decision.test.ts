@@ -69,6 +69,7 @@ test.each<readonly [string, Partial<AccessRequest>, boolean]>([
   ['another bucket', { bucket: 'photos2' }, false],
   ['another right', { action: 's3:PutObject' }, false],
   ['the bucket', { action: 's3:GetBucketVersioning', key: null }, false],
+  ['the bucket with a prefix', { action: 's3:GetBucketVersioning', key: null, valuesOf: () => ['2026/'] }, false],
   ['a listing below', { action: 's3:ListBucket', key: null, valuesOf: () => ['2026/'] }, true],
   ['a listing beside', { action: 's3:ListBucket', key: null, valuesOf: () => ['2025/'] }, false],
   ['a listing of all', { action: 's3:ListBucket', key: null }, false],
@@ -77,6 +78,13 @@ test.each<readonly [string, Partial<AccessRequest>, boolean]>([
 ])('a grant for photos/2026/ and %s', (_what, more, isGranted) => {
   const reader = user('bert', [{ resource: 'photos/2026/', rights: ['read', 'list'] }]);
   expect(kind(reader, more)).toBe(isGranted ? 'granted' : 'denied');
+});
+
+test('listing buckets requires a user, and creating one requires the permission', () => {
+  const service = { bucket: null, key: null, settings: null };
+  expect(kind(ANONYMOUS, { ...service, action: 's3:ListAllMyBuckets' })).toBe('denied');
+  expect(kind(BERT, { ...service, action: 's3:ListAllMyBuckets' })).toBe('granted');
+  expect(kind(BERT, { ...service, action: 's3:CreateBucket' })).toBe('denied');
 });
 
 describe('a policy', () => {

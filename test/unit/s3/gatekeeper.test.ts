@@ -48,12 +48,16 @@ test('a policy sees the tags of the object', async () => {
     policy('Allow', 's3:GetObject', { StringEquals: { 's3:ExistingObjectTag/colour': colour } });
   expect(await may(ANONYMOUS, 's3:GetObject', 'a', tagged('red'))).toBe(true);
   expect(await may(ANONYMOUS, 's3:GetObject', 'a', tagged('blue'))).toBe(false);
+  const otherKey = policy('Allow', 's3:GetObject', { StringEquals: { 's3:ExistingObjectTag/size': 'red' } });
+  expect(await may(ANONYMOUS, 's3:GetObject', 'a', otherKey)).toBe(false);
 });
 
 test('who may list the bucket may know that an object is not there, and others may not', async () => {
   expect(await may(BERT, 's3:GetObject', 'none', {})).toBe(true);
   expect(await may(BERT, 's3:GetObject', 'a', {})).toBe(false);
   expect(await may(ANONYMOUS, 's3:GetObject', 'none', {})).toBe(false);
+  const ifTagged = policy('Allow', 's3:DeleteObject', { StringEquals: { 's3:ExistingObjectTag/colour': 'red' } });
+  expect(await may(BERT, 's3:DeleteObject', 'none', ifTagged)).toBe(false);
 });
 
 test('a policy that denies a new object without a tag is not forgotten because nothing is there', async () => {
