@@ -34,7 +34,13 @@ export async function deleteObjects(request: S3Request, bucket: Bucket): Promise
   const queue = [...byKey.entries()].sort(([a], [b]) => compareNames(a, b));
   const worker = async (): Promise<void> => {
     for (let next = queue.shift(); next !== undefined; next = queue.shift())
-      for (const object of next[1]) results.push(await result(request, bucket, object));
+      for (const object of next[1]) {
+        const node = await result(request, bucket, object);
+        results.push(node);
+        // A denied key involves no I/O, so without this a thousand policy evaluations would block the event loop.
+        if (node?.[0] === 'Error' && bucket.policy !== null)
+          await new Promise<void>((resolve) => request.exchange.clock.after(0, resolve));
+      }
   };
   await Promise.all(Array.from({ length: DELETES_MAX }, worker));
   request.answerXml(['DeleteResult', results.filter((node) => !isQuiet || node?.[0] === 'Error')]);
