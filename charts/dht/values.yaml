@@ -88,8 +88,10 @@ gateway:
   # -- IP addresses or CIDR ranges of the ingress controller or load balancer. Their X-Forwarded-For and X-Forwarded-Proto
   # headers give the client address and scheme for bucket policies, sign-in throttling and the audit log.
   trustedProxies: []
-  # -- Writes a JSON line to the standard output for each write, each change of users, keys and the ring, and each refusal.
+  # -- Writes a JSON line to standard output for every write, denied request, console sign-in and lifecycle deletion.
   auditLog: false
+  # -- Also writes permitted reads and listings to the audit log.
+  auditReads: false
   # -- Buckets that are made where they are not there yet.
   buckets: []
   # -- Name below which each bucket is a host of its own, as photos.s3.example.org is of s3.example.org.

@@ -86,5 +86,6 @@ export interface NodeSettings {
   readonly logLevel: LogLevel;
   /** Null: none; "-": the standard output. */
   readonly auditLog: string | null;
+  readonly auditReads: boolean;
   readonly logFormat: LogFormat;
 }

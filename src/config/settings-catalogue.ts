@@ -714,9 +714,17 @@ export const SETTINGS: SettingsCatalogue = {
     defaultText: 'none',
     unit: 'path',
     help:
-      'A file that gets a JSON line for each write, each change of users, keys and the ring, and each refusal: who, ' +
-      'from where, what, and how it ended; "-" is the standard output.',
+      'Writes a JSON line to this file for every write, denied request, console sign-in and lifecycle deletion; "-" ' +
+      'is standard output. The format is in docs/audit-log.md.',
     ...nonEmpty('a path, or "-"'),
+  },
+  auditReads: {
+    ...onOff,
+    flag: 'audit-reads',
+    environment: 'DHT_AUDIT_READS',
+    default: false,
+    defaultText: 'false',
+    help: 'Also writes permitted reads and listings to the audit log. Has no effect without --audit-log.',
   },
   logFormat: {
     flag: 'log-format',

@@ -37,6 +37,7 @@ import { registerLoopDelayMetrics } from './loop-delay-metrics.ts';
 import { warnWhenAlone } from './missing-members.ts';
 import { nodeOptions } from './node-options.ts';
 import { objectService, type StoredObjects } from './object-service.ts';
+import { openAudit, type Audit } from './audit.ts';
 import { isOpen, listening, openServers, type ServedState, type Servers } from './servers.ts';
 import type { SettingFiles } from '../runtime/setting-files.ts';
 import { makeFirstUsers, parseFirstUsers, type FirstUser } from './first-users.ts';
@@ -74,6 +75,7 @@ export async function serve(given: NodeSettings, log: Log): Promise<void> {
   });
   const state: ServedState = { ...NOT_SERVED, tokens };
   let secret: ClusterSecret | null = null;
+  const audit = openAudit(settings, clock, log);
   const objects = objectService(settings, {
     tokens: () => tokens.now ?? [],
     node: () => state.node,
@@ -82,7 +84,11 @@ export async function serve(given: NodeSettings, log: Log): Promise<void> {
     random,
     log,
   });
-  const servers = await openServers(settings, { clock, random, log, meter, connections, version, tls, objects }, state);
+  const servers = await openServers(
+    settings,
+    { clock, random, log, meter, connections, version, tls, objects, audit: audit?.log ?? null },
+    state,
+  );
   const { gateway, ports } = servers;
   renewTls = (identity) => {
     gateway.renewTls(identity);
@@ -127,7 +133,7 @@ export async function serve(given: NodeSettings, log: Log): Promise<void> {
     state.drains = 'draining: the node was told to stop';
     stopping.begin(signal);
   };
-  await untilEnded(node, { installation, stopping, servers, log });
+  await untilEnded(node, { installation, stopping, servers, audit, log });
 }
 
 async function usersOfFile({ usersFile }: NodeSettings, files: SettingFiles): Promise<readonly FirstUser[]> {
@@ -187,16 +193,18 @@ interface EndDeps {
   readonly installation: Installation | null;
   readonly stopping: Stopping;
   readonly servers: Servers;
+  readonly audit: Audit | null;
   readonly log: Log;
 }
 
 /** Ends the process when the node is no more. */
-async function untilEnded(node: DhtNode, { installation, stopping, servers, log }: EndDeps): Promise<void> {
+async function untilEnded(node: DhtNode, { installation, stopping, servers, audit, log }: EndDeps): Promise<void> {
   const end = await node.ended;
   installation?.stop();
   // A disk that failed may never answer again; nothing of it is waited for.
   if (end.kind !== 'failed') await stopping.stop();
   await servers.close();
+  await audit?.flush();
   logEnd(end, log);
   endProcess(end.kind === 'stopped' || end.kind === 'left' ? EXIT.OK : EXIT.ERROR);
 }

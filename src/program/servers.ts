@@ -11,7 +11,8 @@ import { createGatewayApp } from '../gateway/gateway-app.ts';
 import { bucketOfHost } from '../gateway/s3/host-bucket.ts';
 import { Access } from '../gateway/http/access.ts';
 import { OWNER_TOKEN } from '../gateway/http/bearer-tokens.ts';
-import { AuditLog } from '../gateway/http/audit-log.ts';
+import type { AuditLog } from '../gateway/http/audit-log.ts';
+import { isConsoleRequest } from '../gateway/http/console-request.ts';
 import type { ClosedRing } from '../identity/closed-ring.ts';
 import { rawProblem } from '../gateway/http/problem.ts';
 import { applyForwardedHeaders } from '../gateway/http/remote-client.ts';
@@ -27,7 +28,6 @@ import { requestsWithin, type ConnectionLimits } from '../runtime/connection-lim
 import { consolePage } from '../runtime/console-page.ts';
 import { codeOf } from '../runtime/error-code.ts';
 import { HttpServer } from '../runtime/http-server.ts';
-import { auditOutput } from '../runtime/log-output.ts';
 import type { TlsIdentity } from '../runtime/tls-identity.ts';
 import type { GatewayTokens } from './credentials.ts';
 import { program } from './commands.ts';
@@ -61,17 +61,6 @@ export function isOpen(
   return tokens.now === null && rootAccessKey === null && (anonymous || isClosed !== true);
 }
 
-function auditLog(
-  { auditLog: file }: NodeSettings,
-  { clock, log }: { readonly clock: Clock; readonly log: Log },
-): AuditLog | null {
-  if (file === null) return null;
-  const write = auditOutput(file, (count) => {
-    log.error('Lines of the audit log were lost: they could not be written', { file, count });
-  });
-  return new AuditLog({ write, wallNow: () => clock.wallNow() });
-}
-
 export interface ServersDeps {
   readonly clock: Clock;
   readonly random: Random;
@@ -82,6 +71,8 @@ export interface ServersDeps {
   /** Null: the gateway speaks plain HTTP. */
   readonly tls: TlsIdentity | null;
   readonly objects: StoredObjects;
+  /** Null if auditing is off. */
+  readonly audit: AuditLog | null;
 }
 
 export interface Servers {
@@ -100,10 +91,9 @@ export interface Servers {
 export async function openServers(settings: NodeSettings, deps: ServersDeps, state: ServedState): Promise<Servers> {
   const { clock, log, meter, connections, version, objects } = deps;
   const parseHostBucket = bucketOfHost(settings.s3Domain);
-  let consolePort: number | null = null;
   // The console sends path-style requests, even if its own host name is under the S3 domain.
   const hostBucket: typeof parseHostBucket = (req) =>
-    req.socket.localPort === consolePort ? '' : parseHostBucket(req);
+    isConsoleRequest(req) ? '' : parseHostBucket(req);
   const throttle = new SignInThrottle(clock, meter);
   const service = { ...objects, throttle };
   const bind = interfaces(settings);
@@ -123,7 +113,7 @@ export async function openServers(settings: NodeSettings, deps: ServersDeps, sta
     throttle,
     operatorToken: () => state.operatorToken,
     isAdminExposed: !isLoopback(bind.adminListen),
-    audit: auditLog(settings, { clock, log }),
+    audit: deps.audit,
     onUser: ({ socket }, user) => {
       for (const server of servers) server.belongsTo(socket, user);
     },
@@ -222,7 +212,6 @@ export async function openServers(settings: NodeSettings, deps: ServersDeps, sta
       : startConsole(settings.consolePort),
   );
   servers.push(consoleServer);
-  consolePort = consoleServer.port;
 
   const { probePort } = settings;
   const atProbes = { host: bind.listen, port: probePort ?? 0, connectionsMax: connections.probes };

@@ -40,13 +40,8 @@ export function logOutput(onLost: (count: number) => void, fd = STDERR): (line: 
   });
 }
 
-/** Appends to the file, or writes to the standard output for "-". Throws when the file can't be opened. */
-export function auditOutput(file: string, onLost: (count: number) => void): (line: string) => void {
-  return logOutput(onLost, file === '-' ? STDOUT : openSync(file, 'a', 0o600));
-}
-
 /** The same output once more, for writes that fail instead of waiting; null where the system can't do that. */
-function openWithoutBlocking(fd: number): number | null {
+export function openWithoutBlocking(fd: number): number | null {
   try {
     return process.platform === 'linux'
       ? openSync(`/proc/self/fd/${fd}`, constants.O_WRONLY | constants.O_NONBLOCK | constants.O_NOCTTY)

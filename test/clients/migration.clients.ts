@@ -91,7 +91,7 @@ async function readText(client: S3, Bucket: string, Key: string): Promise<string
 async function fillSource(Bucket: string, extra: Partial<Omit<PutObjectRequest, 'Body'>> = {}): Promise<void> {
   await source.putObject({ Bucket, Key: 'style', Body: COMPRESSED, Tagging: 'team=web', ...HEADERS, ...extra });
   for (const Key of [ODD_KEY, 'changed', 'deleted']) await source.putObject({ Bucket, Key, Body: 'old' });
-  await source.putObject({ Bucket, Key: 'empty/', Body: '' });
+  await source.putObject({ Bucket, Key: 'empty/', Body: Buffer.alloc(0), ContentLength: 0 });
 }
 
 async function changeSource(Bucket: string): Promise<void> {

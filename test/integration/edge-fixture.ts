@@ -14,6 +14,7 @@ import { openApiDocument, type Port } from '../../src/gateway/openapi-document.t
 import { rawProblem } from '../../src/gateway/http/problem.ts';
 import { RequestIds } from '../../src/gateway/http/request-ids.ts';
 import { isApiPath, requestTarget } from '../../src/gateway/http/request-target.ts';
+import { bucketOfHost } from '../../src/gateway/s3/host-bucket.ts';
 import { PromMeter } from '../../src/metrics/prom-meter.ts';
 import type { ObjectService } from '../../src/domain/object-operation.ts';
 import { Documents } from '../../src/documents/documents.ts';
@@ -48,6 +49,7 @@ interface EdgeOptions {
   readonly service?: NodeService | null;
   readonly rootKey?: Credential | null;
   readonly isConsoleExposed?: boolean;
+  readonly auditReads?: boolean;
 }
 
 /** Of an express router. */
@@ -104,6 +106,7 @@ export class EdgeFixture {
     service = null,
     rootKey = null,
     isConsoleExposed = false,
+    auditReads = false,
   }: EdgeOptions = {}): Promise<EdgeFixture> {
     const servers: HttpServer[] = [];
     const fixture = new EdgeFixture(servers);
@@ -151,7 +154,10 @@ export class EdgeFixture {
       wallNow: () => clock.wallNow(),
       operatorToken: () => adminToken,
       isAdminExposed: adminToken !== null,
-      audit: new AuditLog({ write: (line) => fixture.auditLines.push(line), wallNow: () => clock.wallNow() }),
+      audit: new AuditLog(
+        { write: (line) => fixture.auditLines.push(line), wallNow: () => clock.wallNow() },
+        { includesReads: auditReads },
+      ),
       onUser: ({ socket }, user) => {
         for (const server of servers) server.belongsTo(socket, user);
       },
@@ -161,7 +167,7 @@ export class EdgeFixture {
       {
         ...deps,
         meter,
-        hostBucket: () => '',
+        hostBucket: bucketOfHost('s3.test'),
         service: () => (fixture.isStarted ? objects : null),
         identities: () => (fixture.isStarted ? identities : null),
         clientOf: ({ socket }) => servers[0]?.clientOf(socket) ?? '',

@@ -12,6 +12,7 @@ gateway:
   ingress: { enabled: true, className: nginx, hosts: [files.example.org], annotations: { nginx.ingress.kubernetes.io/proxy-body-size: "0" } }
   httpRoute: { enabled: true, parentRefs: [{ name: public }], hostnames: [files.example.org] }
   auditLog: true
+  auditReads: true
   buckets: [photos, logs]
   s3Domain: s3.example.org
   trustedProxies: [10.0.0.0/8]

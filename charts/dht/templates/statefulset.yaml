@@ -149,6 +149,10 @@ spec:
             - name: DHT_AUDIT_LOG
               value: "-"
             {{- end }}
+            {{- if .Values.gateway.auditReads }}
+            - name: DHT_AUDIT_READS
+              value: "true"
+            {{- end }}
             {{- with .Values.gateway.buckets }}
             - name: DHT_BUCKETS
               value: {{ join "," . | quote }}

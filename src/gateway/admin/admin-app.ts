@@ -9,6 +9,7 @@ import type { NodeService } from '../../status/node-service.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Log } from '../../ports/log.ts';
 import type { Access, Right } from '../http/access.ts';
+import { auditOf, disconnected } from '../http/audit-log.ts';
 import { collectSignedBody } from '../http/signed-body.ts';
 import type { SignInLinks } from '../console/sign-in-links.ts';
 import { EventStreams } from './event-stream.ts';
@@ -59,7 +60,11 @@ export function createAdminApp(deps: AdminDeps, { version }: { readonly version:
     };
   const route = (method: 'get' | 'post', path: string, right: Right | null, handler: Handler): void => {
     if (right !== null) app.all(path, requireRight(right, deps));
-    app[method](path, (req, res) => handler(req, res, deps.requestIds.next()));
+    app[method](path, async (req, res) => {
+      const requestId = deps.requestIds.next();
+      await handler(req, res, requestId);
+      auditOf(req)?.finish(disconnected(requestId));
+    });
     const allow = method === 'get' ? 'GET, HEAD' : 'POST';
     app.all(path, (req, res) =>
       answerProblem(
@@ -125,6 +130,7 @@ export function createAdminApp(deps: AdminDeps, { version }: { readonly version:
     if (deps.access.isOpen) return answerJson(res, 200, { path: '/' }, requestId);
     if (key === null)
       return answerProblem(req, res, 'DHT_ERR_CONFLICT', 'This node was not told the key of the owner.', requestId);
+    auditOf(req)?.set({ targetAccessKeyId: key });
     answerJson(res, 200, { path: deps.signInLinks.make(key) }, requestId);
   });
   app.use(requireRight('see', deps));

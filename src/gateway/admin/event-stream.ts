@@ -8,6 +8,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { NodeService, RingEvent } from '../../status/node-service.ts';
 import type { Clock, Timer } from '../../ports/clock.ts';
+import { auditOf } from '../http/audit-log.ts';
 import { BROWSER_HEADERS } from '../http/browser-headers.ts';
 import { answerProblem } from '../http/plain-app.ts';
 
@@ -38,6 +39,7 @@ export class EventStreams {
         `${CLIENTS_MAX} clients follow the events already.`,
         requestId,
       );
+    auditOf(req)?.finish({ requestId, status: 200 });
     res.writeHead(200, {
       'content-type': 'text/event-stream; charset=utf-8',
       'cache-control': 'no-store',

@@ -4,6 +4,7 @@
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { ChangePreview, NodeService, WantedChange } from '../../status/node-service.ts';
+import { auditOf } from '../http/audit-log.ts';
 import { collectSignedBody } from '../http/signed-body.ts';
 import { answerJson, answerProblem } from '../http/plain-app.ts';
 import { rawQueryValue, requestTarget } from '../http/request-target.ts';
@@ -76,6 +77,7 @@ export async function removeMember(
       'The body has to be { "member": "host:port" }.',
       requestId,
     );
+  auditOf(req)?.set({ member });
   const other = hosting.removal(
     member,
     node.ring().members.map(({ name }) => name),

@@ -2,7 +2,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Express } from 'express';
 import { rightFor, type Action } from '../../access/actions.ts';
-import { ANONYMOUS, nameOf } from '../../access/principal.ts';
+import { ANONYMOUS } from '../../access/principal.ts';
 import { DhtError } from '../../domain/error-catalogue.ts';
 import { OBJECT_NAME_BYTES_MAX } from '../../domain/limits.ts';
 import type { Clock } from '../../ports/clock.ts';
@@ -10,6 +10,7 @@ import type { Bucket, Quota, QuotaLimits } from '../../s3/bucket.ts';
 import type { Asked } from '../../s3/gatekeeper.ts';
 import type { ObjectStore } from '../../s3/object-store.ts';
 import { needsCredentials, type Access } from '../http/access.ts';
+import type { RequestAudit } from '../http/audit-log.ts';
 import { invalid, serveJson, type Body } from '../http/json-requests.ts';
 import { answerProblem } from '../http/plain-app.ts';
 import type { RequestIds } from '../http/request-ids.ts';
@@ -32,6 +33,7 @@ interface Request {
   readonly name: string;
   readonly query: string;
   readonly body: Body;
+  readonly audit: RequestAudit | undefined;
 }
 
 type Handler = (request: Request) => Promise<unknown>;
@@ -111,9 +113,9 @@ async function serve(
   handler: Handler,
 ): Promise<void> {
   const requestId = requestIds.next();
+  const audit = access.beginAudit(req);
   const identity = await access.identify(req, requestId);
   const principal = identity.kind === 'known' ? identity.principal : ANONYMOUS;
-  access.follow(req, res, requestId, nameOf(principal));
   const refusal = identity.kind === 'refused' ? identity : principal === ANONYMOUS ? needsCredentials() : null;
   if (refusal !== null) return answerProblem(req, res, refusal.code, refusal.detail, requestId);
   const valuesOf = requestValues({ req, wallNow: () => clock.wallNow() }, () => undefined);
@@ -121,15 +123,16 @@ async function serve(
   await serveJson(req, res, requestId, (body) => {
     const known = store();
     if (known === null) throw new DhtError('DHT_ERR_NOT_READY', 'The node is starting.');
-    return handler({ store: known, asked: { principal, valuesOf }, name, query, body });
+    return handler({ store: known, asked: { principal, valuesOf }, name, query, body, audit });
   });
 }
 
 /** DHT_ERR_FORBIDDEN, DHT_ERR_NOT_FOUND. */
-async function permitted({ store, asked, name }: Request, action: Action): Promise<Bucket> {
+async function permitted({ store, asked, name, audit }: Request, action: Action): Promise<Bucket> {
   const bucket = await store.buckets.findNow(name);
-  if ((await store.gatekeeper.permit({ ...asked, action }, bucket, null)) === null)
-    throw new DhtError('DHT_ERR_FORBIDDEN', `You have no right to ${rightFor(action)} this bucket.`);
+  const permit = await store.gatekeeper.permit({ ...asked, action }, bucket, null);
+  audit?.recordDecision(permit !== null, action);
+  if (permit === null) throw new DhtError('DHT_ERR_FORBIDDEN', `You have no right to ${rightFor(action)} this bucket.`);
   if (bucket === null) throw new DhtError('DHT_ERR_NOT_FOUND', 'There is no such bucket.');
   return bucket;
 }

@@ -21,7 +21,9 @@ import type { Log } from '../../ports/log.ts';
 import type { Random } from '../../ports/random.ts';
 import { isBucketName, splitName } from '../../s3/bucket.ts';
 import type { Access } from '../http/access.ts';
+import { auditOf } from '../http/audit-log.ts';
 import { collectBody } from '../http/body-collector.ts';
+import { markConsoleRequest } from '../http/console-request.ts';
 import { answerJson, answerProblem, answerText, fallThrough, plainApp } from '../http/plain-app.ts';
 import type { RequestIds } from '../http/request-ids.ts';
 import { requestTarget } from '../http/request-target.ts';
@@ -82,6 +84,8 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
     answerText(res, 200, 'text/html; charset=utf-8', isZipped ? zipped : page, requestIds.next(), headers);
   });
   app.use((req, res, next) => {
+    markConsoleRequest(req);
+    access.beginAudit(req);
     const detail = strangerReason(req);
     if (detail === null) return next();
     answerProblem(req, res, 'DHT_ERR_CROSS_SITE', detail, requestIds.next());
@@ -111,6 +115,7 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
   /** From here on the request counts as that of the key's user. */
   const introduce = (req: IncomingMessage, key: KnownKey | null): void => {
     if (key !== null) access.vouch(req, key.user);
+    auditKey(req, key);
     if (options.isExposed) access.expose(req);
   };
   route(
@@ -123,10 +128,15 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
     return id === null ? null : await access.key(id);
   };
   route('post', '/session', async (req, res, requestId) => {
+    auditOf(req)?.set({ operation: 'ConsoleSignIn' });
     const { accessKey, secretKey, link: token } = await bodyOf(req, res);
     const isByLink = typeof token === 'string';
+    auditOf(req)?.set(
+      isByLink
+        ? { operation: 'ConsoleSignInByLink' }
+        : { accessKeyId: typeof accessKey === 'string' ? accessKey : null },
+    );
     const key = isByLink ? await keyOfLink(token) : await sessions.check(req, String(accessKey), String(secretKey));
-    access.follow(req, res, requestId, key?.user.name ?? null);
     if (key === null) {
       const detail = isByLink
         ? 'The link was used already, or is older than 10 minutes.'
@@ -138,7 +148,9 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
   route('delete', '/session', async (req, res, requestId) => {
     // The browser drops the cookie even if the revocation fails.
     res.setHeader('set-cookie', sessions.cookie(null, req));
-    await sessions.revoke(req);
+    auditOf(req)?.set({ operation: 'ConsoleSignOut' });
+    auditKey(req, await sessions.revoke(req));
+    auditOf(req)?.finish({ requestId, status: 200 });
     await show(req, res, null, requestId);
     deleteExpiredSessions();
   });
@@ -152,14 +164,18 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
     });
   };
   route('post', '/links', async (req, res, requestId) => {
+    auditOf(req)?.set({ operation: 'CreateShareLink' });
     const key = await sessions.authenticate(req);
+    auditKey(req, key);
     if (key === null && !access.isOpen)
       return answerProblem(req, res, 'DHT_ERR_UNAUTHORIZED', 'The session has ended: sign in again.', requestId);
-    answerJson(res, 200, link(await bodyOf(req, res), key, gatewayUrl(req, options)), requestId);
+    const { path, seconds } = await bodyOf(req, res);
+    const object = parseSharedObject(path);
+    auditOf(req)?.set(object);
+    const encodedPath = `/${object.bucket}/${encodeKeyPath(object.key)}`;
+    answerJson(res, 200, link(encodedPath, seconds, key, gatewayUrl(req, options)), requestId);
   });
-  const link = (body: Body, key: KnownKey | null, origin: string): { readonly url: string } => {
-    const { seconds } = body;
-    const path = parseSharePath(body['path']);
+  const link = (path: string, seconds: unknown, key: KnownKey | null, origin: string): { readonly url: string } => {
     if (typeof seconds !== 'number' || !(seconds >= 1 && seconds <= LINK_SECONDS_MAX))
       throw invalid(`seconds is a number from 1 to ${LINK_SECONDS_MAX}, which is a week.`);
     // In an open ring everybody may read, so there is nothing to sign.
@@ -227,14 +243,18 @@ function toS3Target(url: string): string {
   return `/${bucket}/${encodeKeyPath(key)}${query === '' ? '' : `?${query}`}`;
 }
 
-/** Re-encodes a percent-encoded `/BUCKET/KEY` so that the recipient's browser requests exactly that object. */
-function parseSharePath(path: unknown): string {
+function auditKey(req: IncomingMessage, key: KnownKey | null): void {
+  if (key !== null) auditOf(req)?.set({ user: key.user.name, accessKeyId: key.id });
+}
+
+/** Parses a percent-encoded `/BUCKET/KEY`. */
+function parseSharedObject(path: unknown): { readonly bucket: string; readonly key: string } {
   const isPath = typeof path === 'string' && /^\/[^?#\s]+$/.test(path);
   const object = isPath ? splitName(parseQueryText(path.slice(1), BODY_BYTES_MAX) ?? '') : null;
   if (object === null) throw invalid('path must be /BUCKET/KEY, percent-encoded.');
   if (object.key === '.' || object.key === '..')
     throw invalid(`The key "${object.key}" cannot be part of a URL. Rename the object to share it.`);
-  return `/${object.bucket}/${encodeKeyPath(object.key)}`;
+  return object;
 }
 
 /** Nothing is loaded from elsewhere, and nothing else may run. Pictures and films are the files that are shown. */

@@ -7,13 +7,13 @@
  * may do everything, and a page of another site may not (cross-site.ts), nor may it with a password that a browser adds
  * by itself. Whoever shows something that isn't valid is refused, except in an open ring: a page can make one up.
  */
-import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { IncomingMessage } from 'node:http';
 import { ANONYMOUS, hasRole, nameOf, owner, type Principal, type User } from '../../access/principal.ts';
 import { DhtError, type ErrorCode } from '../../domain/error-catalogue.ts';
 import type { KnownKey } from '../../identity/identities.ts';
 import type { Log } from '../../ports/log.ts';
 import { S3Error, type S3Code } from '../../s3/s3-error.ts';
-import type { AuditLog } from './audit-log.ts';
+import { auditOf, type AuditLog, type RequestAudit } from './audit-log.ts';
 import { isSameToken, ownerOf, shownToken, tokenUser, type BearerToken, type ShownToken } from './bearer-tokens.ts';
 import { crossSiteReason, type HostNames } from './cross-site.ts';
 import { joinRepeatedHeaders } from './header-values.ts';
@@ -87,9 +87,9 @@ export class Access {
     this.#options = options;
   }
 
-  /** Keeps an account of the request, if it changes anything or is refused. */
-  follow(req: IncomingMessage, res: ServerResponse, requestId: string, user: string | null): void {
-    this.#options.audit?.follow(req, res, { requestId, user });
+  /** Starts the request's audit, if it has none yet. Returns undefined if auditing is off. */
+  beginAudit(req: IncomingMessage): RequestAudit | undefined {
+    return this.#options.audit?.begin(req);
   }
 
   /** Nobody needs to show anything. */
@@ -125,7 +125,9 @@ export class Access {
   async #identified(req: IncomingMessage, requestId: string): Promise<Identity | Refusal> {
     const found = await this.#identify(req).catch(refuseIfThrottled);
     const name = found.kind === 'known' ? nameOf(found.principal) : null;
+    auditOf(req)?.set({ user: name });
     if (found.kind === 'refused') {
+      auditOf(req)?.recordAuthenticationFailure();
       this.#log.debug('A request was refused', {
         requestId,
         method: req.method,
@@ -198,6 +200,7 @@ export class Access {
 
   async #signer(req: IncomingMessage, signature: Signature): Promise<Identity | Refusal> {
     const { keyId, isPresigned, unchecked } = signature;
+    auditOf(req)?.set({ accessKeyId: keyId });
     const key = await this.#options.key(keyId);
     if (key === null) {
       // Clients of S3 always sign, with whatever key they have.
@@ -235,7 +238,7 @@ export class Access {
 
   /** Returns the user of a bearer token or Basic password, or null if it is wrong. */
   async #authenticateToken(req: IncomingMessage, shown: ShownToken): Promise<User | null> {
-    const { user, keyId } = await this.#findTokenUser(shown);
+    const { user, keyId } = await this.#findTokenUser(req, shown);
     // Any Basic user name is accepted with a token of the file, so the name must not select the throttling bucket.
     const attempt = { mechanism: 'token', keyId: shown.name === null ? keyId : '', isValid: user !== null } as const;
     if (!this.#options.isOpen()) await this.throttle?.check(req, attempt);
@@ -243,7 +246,7 @@ export class Access {
   }
 
   /** `keyId` is the existing access key that the token names, even if its secret is wrong, or "". */
-  async #findTokenUser({ token, name }: ShownToken): Promise<{ readonly user: User | null; readonly keyId: string }> {
+  async #findTokenUser(req: IncomingMessage, { token, name }: ShownToken): Promise<{ readonly user: User | null; readonly keyId: string }> {
     const { operatorToken, gatewayTokens, key } = this.#options;
     const operators = operatorToken();
     if (operators !== null && isSameToken(token, operators)) return { user: owner(OPERATOR), keyId: '' };
@@ -253,6 +256,7 @@ export class Access {
     const secret = token.slice(at + 1);
     const ofFile = ownerOf(secret, gatewayTokens());
     if (ofFile !== null && (at < 0 || ofFile === id)) return { user: tokenUser(ofFile), keyId: at < 0 ? '' : id };
+    if (id !== '') auditOf(req)?.set({ accessKeyId: id });
     const found = id === '' ? null : await key(id);
     if (found === null) return { user: null, keyId: '' };
     return { user: isSameToken(secret, found.secret) ? found.user : null, keyId: id };

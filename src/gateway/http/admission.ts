@@ -4,13 +4,13 @@
  *
  * Invariant: a request over the bound is refused before its body is read.
  */
-import { nameOf } from '../../access/principal.ts';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { INLINE_BODY_BYTES_MAX } from '../../domain/limits.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Log } from '../../ports/log.ts';
 import type { Meter } from '../../ports/meter.ts';
 import type { Access, Identity, Refusal } from './access.ts';
+import { disconnected, type AuditFields } from './audit-log.ts';
 import { announcedLength, announcesBody } from './body-collector.ts';
 import { Exchange, type ExchangeDeps } from './exchange.ts';
 import { GatewayMetrics, type Route } from './gateway-metrics.ts';
@@ -41,6 +41,8 @@ export interface AdmissionOptions {
 /** What an interface does with a request. `refuse` and `serve` end the exchange. */
 export interface Admitted {
   readonly route: Route;
+  /** For the audit log. Called before authentication, so that rejected requests are described too. */
+  describe?(): AuditFields;
   refuse(exchange: Exchange, refusal: Refusal | 'overload'): void;
   serve(exchange: Exchange, identity: Identity): Promise<void>;
   failed(exchange: Exchange, error: unknown): void;
@@ -68,15 +70,18 @@ export class Admission {
 
   begin(req: IncomingMessage, res: ServerResponse, admitted: Admitted): void {
     const requestId = this.#deps.requestIds.next();
+    const audit = this.#deps.access.beginAudit(req);
+    audit?.set(admitted.describe?.() ?? {});
     const exchange = new Exchange(this.#exchangeDeps, { req, res, requestId, route: admitted.route });
-    this.#admit(exchange, admitted).catch((error: unknown) => admitted.failed(exchange, error));
+    const handled = this.#admit(exchange, admitted).catch((error: unknown) => admitted.failed(exchange, error));
+    // Any response has finished the audit by then.
+    if (audit !== undefined) void handled.then(() => audit.finish(disconnected(requestId)));
   }
 
   async #admit(exchange: Exchange, admitted: Admitted): Promise<void> {
     const { access, clientOf } = this.#deps;
-    const { req, res, requestId } = exchange;
+    const { req, requestId } = exchange;
     const identity = await access.identify(req, requestId);
-    access.follow(req, res, requestId, identity.kind === 'known' ? nameOf(identity.principal) : null);
     if (identity.kind !== 'known') {
       exchange.metrics.rejected(identity.code === 'DHT_ERR_CROSS_SITE' ? 'cross_site' : 'unauthorized');
       return admitted.refuse(exchange, identity);

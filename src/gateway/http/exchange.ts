@@ -9,6 +9,7 @@ import { elapsedMs, type MonotonicMs, type WallMs } from '../../domain/instant.t
 import type { WriteFailure } from '../../domain/object-operation.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Log } from '../../ports/log.ts';
+import { auditOf, type RequestAudit } from './audit-log.ts';
 import { announcesBody, discardBody } from './body-collector.ts';
 import { BROWSER_HEADER_LIST } from './browser-headers.ts';
 import { entityTag, mismatchDetail } from './entity-tag.ts';
@@ -43,6 +44,8 @@ export class Exchange implements PlacedRequest {
   readonly req: IncomingMessage;
   readonly res: ServerResponse;
   readonly requestId: string;
+  /** Undefined if auditing is off. */
+  readonly audit: RequestAudit | undefined;
   /** The name behind the bearer token that the request showed; null where none is asked for. */
   user: string | null = null;
   /** What the answer tells browsers, as names and values in turn. */
@@ -63,6 +66,7 @@ export class Exchange implements PlacedRequest {
     this.req = request.req;
     this.res = request.res;
     this.requestId = request.requestId;
+    this.audit = auditOf(request.req);
     this.#route = request.route;
     this.#startedAt = deps.clock.monotonicNow();
     this.begunAt = this.#startedAt;
@@ -86,14 +90,18 @@ export class Exchange implements PlacedRequest {
 
   /** The head of an answer whose body is written piece by piece. `headers`: names and values in turn. */
   begin(status: number, headers: string[]): void {
+    this.audit?.recordResponseHeaders(headers);
+    this.audit?.finish({ requestId: this.requestId, status });
     headers.push(...this.browserHeaders);
     this.res.writeHead(status, headers);
   }
 
   /** The whole answer. `headers` null: they are set on the response already. */
   answer(status: number, headers: string[] | null, body: Buffer | null): void {
-    if (headers === null) this.res.writeHead(status);
-    else this.begin(status, headers);
+    if (headers === null) {
+      this.audit?.finish({ requestId: this.requestId, status });
+      this.res.writeHead(status);
+    } else this.begin(status, headers);
     if (body === null) this.res.end();
     else this.res.end(body);
     this.ended(status);
@@ -190,6 +198,7 @@ export class Exchange implements PlacedRequest {
     const problem = { code, detail, requestId, ...members };
     if (code === 'DHT_ERR_NO_QUORUM' || code === 'DHT_ERR_OUTCOME_UNKNOWN')
       this.metrics.quorumFailed(this.#route, req.method ?? '');
+    this.audit?.finish({ requestId, status: ERRORS[code].status, error: code, outcome: members.outcome });
     const body = problemBody(problem);
     const isUnread = !req.complete && announcesBody(req);
     if (endsConnection(req, code)) res.setHeader('connection', 'close');

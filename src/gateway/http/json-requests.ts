@@ -2,6 +2,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { DhtError } from '../../domain/error-catalogue.ts';
 import { S3Error } from '../../s3/s3-error.ts';
+import { auditOf, disconnected } from './audit-log.ts';
 import { collectSignedBody } from './signed-body.ts';
 import { answerJson, answerProblem } from './plain-app.ts';
 
@@ -17,12 +18,13 @@ export async function serveJson(
   handler: (body: Body) => Promise<unknown>,
 ): Promise<void> {
   const collected = await collectSignedBody(req, res, JSON_BYTES_MAX);
-  if (collected.kind === 'broken') return;
+  if (collected.kind === 'broken') return auditOf(req)?.finish(disconnected(requestId));
   if (collected.kind === 'too-large')
     return answerProblem(req, res, 'DHT_ERR_TOO_LARGE', `The body is longer than ${JSON_BYTES_MAX} bytes.`, requestId);
   try {
     const answer = await handler(parseBody(collected.bytes));
     if (answer !== undefined) return answerJson(res, 200, answer, requestId);
+    auditOf(req)?.finish({ requestId, status: 204 });
     res.writeHead(204, { 'x-request-id': requestId }).end();
   } catch (error) {
     if (error instanceof S3Error) return answerProblem(req, res, 'DHT_ERR_REQUEST_INVALID', error.message, requestId);

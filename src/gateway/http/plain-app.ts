@@ -4,6 +4,7 @@ import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:
 import { DhtError, ERRORS, type ErrorCode } from '../../domain/error-catalogue.ts';
 import type { Log } from '../../ports/log.ts';
 import type { Access, Right } from './access.ts';
+import { auditOf } from './audit-log.ts';
 import { announcesBody, discardBody } from './body-collector.ts';
 import { BROWSER_HEADERS } from './browser-headers.ts';
 import { endsConnection, problemBody, problemHeaders } from './problem.ts';
@@ -45,8 +46,9 @@ export function requireRight(
 ): Middleware {
   return (req, res, next) => {
     const requestId = requestIds.next();
+    const audit = access.beginAudit(req);
     access.decide(req, right, requestId).then((decision) => {
-      access.follow(req, res, requestId, decision.kind === 'admitted' ? decision.user : null);
+      audit?.recordDecision(decision.kind === 'admitted');
       if (decision.kind === 'admitted') return next();
       // A browser then asks for a name and a password, and takes the token as the password.
       const challenge =
@@ -68,6 +70,7 @@ export function answerText(
   headers: OutgoingHttpHeaders = {},
 ): void {
   const body = typeof text === 'string' ? Buffer.from(text) : text;
+  auditOf(res.req)?.finish({ requestId, status });
   res.writeHead(status, {
     'content-type': contentType,
     'content-length': body.length,
@@ -96,6 +99,7 @@ export function answerProblem(
   headers: OutgoingHttpHeaders = {},
 ): void {
   const problem = { code, detail, requestId };
+  auditOf(req)?.finish({ requestId, status: ERRORS[code].status, error: code });
   const body = problemBody(problem);
   if (endsConnection(req, code)) res.setHeader('connection', 'close');
   res.writeHead(ERRORS[code].status, { ...problemHeaders(problem, body.length), ...headers });

@@ -7,11 +7,12 @@
  * stored. Memory: bounded for each form, whatever its size.
  */
 import type { IncomingHttpHeaders } from 'node:http';
-import { DhtError } from '../../domain/error-catalogue.ts';
+import { DhtError, ERRORS } from '../../domain/error-catalogue.ts';
 import { CONTENT_TYPE_BYTES_MAX, OBJECT_NAME_BYTES_MAX } from '../../domain/limits.ts';
 import type { Receipt } from '../../domain/object-operation.ts';
 import type { Permit } from '../../access/decision.ts';
 import type { ObjectStore } from '../../s3/object-store.ts';
+import { describeName } from '../http/api-operations.ts';
 import { announcesBody } from '../http/body-collector.ts';
 import { writeProblem, type Exchange } from '../http/exchange.ts';
 import { FormReader, type FormPart } from './form-reader.ts';
@@ -37,8 +38,14 @@ const HEADERS_OF_ONE = [
   'idempotency-key',
 ];
 /** What became of a part that is not stored. */
-type PartProblem = { readonly name: string | null } & Pick<Problem, 'code' | 'detail'>;
+type PartProblem = { readonly name: string | null } & Pick<Problem, 'code' | 'detail' | 'outcome'>;
 type PartResult = Receipt | PartProblem;
+
+/** What the audit log needs to know about a file, beyond its result. */
+interface FileProgress {
+  isAuthorized: boolean;
+  createdVersionId?: string | undefined;
+}
 
 const PLAIN_ENCODINGS = ['7bit', '8bit', 'binary'];
 /** What a header may have. */
@@ -83,12 +90,14 @@ export async function uploadForm(
   try {
     for (let part = await form.next(); part !== null; part = await form.next()) {
       const { fileName } = part.head;
+      const progress: FileProgress = { isAuthorized: false };
       const result =
         fileName === null
           ? await skipField(exchange, part)
           : names.has(fileName)
             ? problemOf(exchange, prefix + fileName, DOUBLED)
-            : await storeFile(exchange, store, permitFor, part, prefix + fileName);
+            : await storeFile(exchange, store, permitFor, part, prefix + fileName, progress);
+      if (fileName !== null && result !== null) auditFile(exchange, prefix + fileName, progress, result);
       if (fileName !== null) names.add(fileName);
       if (result !== null) results.push(result);
       // What a refused file has left.
@@ -115,6 +124,16 @@ export async function uploadForm(
       : `Only ${storedCount} of ${storedCount + 1 + otherFiles.length} files were stored, as parts tells. The first ` +
         'that was not: ';
   exchange.problem(firstFile.code, start + firstFile.detail, { parts: results });
+}
+
+function auditFile({ audit, requestId }: Exchange, name: string, progress: FileProgress, result: PartResult): void {
+  audit?.finishItem(
+    { ...describeName(name), action: 's3:PutObject', createdVersionId: progress.createdVersionId },
+    progress.isAuthorized,
+    'code' in result
+      ? { requestId, status: ERRORS[result.code].status, error: result.code, outcome: result.outcome }
+      : { requestId, status: 200 },
+  );
 }
 
 const problemOf = (
@@ -145,6 +164,7 @@ async function storeFile(
   permitFor: PermitFor,
   file: FormPart,
   fullName: string,
+  progress: FileProgress,
 ): Promise<PartResult> {
   const problem = (members: Parameters<typeof problemOf>[2]): PartProblem => problemOf(exchange, fullName, members);
   const name = objectName(fullName);
@@ -165,6 +185,7 @@ async function storeFile(
   try {
     const permit = await permitFor(name.name);
     if (permit === null) return problem({ code: 'DHT_ERR_FORBIDDEN', detail: 'You have no right to write this.' });
+    progress.isAuthorized = true;
     const outcome = await store.objects.putStream(permit, {
       source: file,
       expectedSize: null,
@@ -175,7 +196,10 @@ async function storeFile(
       opId: null,
       isAwaited: exchange.isAwaited,
     });
-    if (outcome.kind === 'stored') return outcome.receipt;
+    if (outcome.kind === 'stored') {
+      progress.createdVersionId = outcome.versionId;
+      return outcome.receipt;
+    }
     return problem(file.isTooLarge ? TOO_LARGE : writeProblem(outcome));
   } catch (error) {
     if (file.isTooLarge) return problem(TOO_LARGE);

@@ -12,6 +12,7 @@ import type { ObjectStore } from '../../s3/object-store.ts';
 import { S3Error } from '../../s3/s3-error.ts';
 import { needsCredentials, type Identity, type Refusal } from '../http/access.ts';
 import type { Admission, Admitted } from '../http/admission.ts';
+import { describeName } from '../http/api-operations.ts';
 import { announcesBody, discardBody } from '../http/body-collector.ts';
 import type { Exchange } from '../http/exchange.ts';
 import { uploadForm } from './form-upload.ts';
@@ -106,6 +107,7 @@ export class ObjectRoutes {
     if (store === null) return;
     const { principal, valuesOf } = asked(exchange, identity);
     const permit = await store.gatekeeper.permitName({ principal, valuesOf, action }, name.name);
+    exchange.audit?.recordDecision(permit !== null, action);
     if (permit === null) return refusePermit(exchange, identity, action);
     if (method === 'PUT')
       return await putObject(exchange, store, permit, identity.payload, this.#options.objectBytesMax);
@@ -139,6 +141,8 @@ export class ObjectRoutes {
       's3:max-keys': String(request.limit),
     });
     const permit = await store.gatekeeper.permitListing(asking, request.prefix);
+    exchange.audit?.set(describeName(request.prefix));
+    exchange.audit?.recordDecision(permit !== null, 's3:ListBucket');
     if (permit === null) refusePermit(exchange, identity, 's3:ListBucket');
     else await listObjects(exchange, store, asking, request);
   }

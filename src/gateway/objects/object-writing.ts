@@ -6,9 +6,9 @@
  * hasn't its announced digest never becomes visible; every failed write says whether it may be there.
  */
 import { INLINE_BODY_BYTES_MAX } from '../../domain/limits.ts';
-import type { PutOutcome } from '../../domain/object-operation.ts';
 import type { Permit } from '../../access/decision.ts';
 import type { ObjectStore } from '../../s3/object-store.ts';
+import type { ObjectPutOutcome } from '../../s3/objects.ts';
 import type { Payload } from '../http/signature.ts';
 import { announcedLength, collectBody } from '../http/body-collector.ts';
 import { DigestCheck, digestMismatch } from './body-digest.ts';
@@ -45,6 +45,7 @@ export async function deleteObject(exchange: Exchange, store: ObjectStore, permi
     isAwaited: exchange.isAwaited,
   });
   if (outcome.kind !== 'deleted') return exchange.writeFailed(outcome);
+  if (outcome.marker !== undefined) exchange.audit?.set({ createdVersionId: outcome.marker, deleteMarker: true });
   exchange.answer(204, ['x-request-id', exchange.requestId], null);
 }
 
@@ -94,7 +95,7 @@ async function putStreamed(
     const detail = check.mismatch();
     return detail === null ? null : { code: 'DHT_ERR_DIGEST_MISMATCH', detail };
   };
-  let outcome: PutOutcome | null = null;
+  let outcome: ObjectPutOutcome | null = null;
   try {
     outcome = await store.objects.putStream(permit, {
       source,
@@ -117,9 +118,10 @@ async function putStreamed(
   answerPut(exchange, outcome);
 }
 
-function answerPut(exchange: Exchange, outcome: PutOutcome): void {
+function answerPut(exchange: Exchange, outcome: ObjectPutOutcome): void {
   if (outcome.kind !== 'stored') return exchange.writeFailed(outcome);
   const { receipt } = outcome;
+  exchange.audit?.set({ createdVersionId: outcome.versionId });
   const answer = Buffer.from(`${JSON.stringify(receipt)}\n`);
   exchange.answer(
     outcome.isCreated ? 201 : 200,

@@ -47,19 +47,28 @@ export interface CopySource {
   readonly versionId: string | null;
 }
 
-/** Reads x-amz-copy-source: /bucket/key?versionId=.... NoSuchBucket, NoSuchKey, AccessDenied, PreconditionFailed. */
-export async function copySource(request: S3Request): Promise<CopySource> {
-  // An aws-chunked body has framing even when it is empty.
-  if (Number(request.req.headers['x-amz-decoded-content-length'] ?? request.req.headers['content-length'] ?? 0) > 0)
-    throw new S3Error('UnexpectedContent', 'A copy request must not have a body.');
-  const { path, versionId } = splitCopySource(request.header('x-amz-copy-source') ?? '');
+/**
+ * Parses x-amz-copy-source, `[/]BUCKET/KEY[?versionId=ID]`. `name` is the bucket's.
+ *
+ * @throws S3Error if it is malformed.
+ */
+export function parseCopySource(header: string): { name: string; key: string; versionId: string | null } {
+  const { path, versionId } = splitCopySource(header);
   const slash = path.indexOf('/');
   const name = path.slice(0, Math.max(slash, 0));
   if (slash < 0 || slash === path.length - 1 || !isBucketName(name))
     throw new S3Error('InvalidArgument', 'Copy Source must mention the source bucket and key: sourcebucket/sourcekey');
   if (versionId !== null && !isVersionId(versionId))
     throw new S3Error('InvalidArgument', 'Invalid version id specified');
-  const key = parseKey(path.slice(slash + 1));
+  return { name, key: parseKey(path.slice(slash + 1)), versionId };
+}
+
+/** Reads x-amz-copy-source: /bucket/key?versionId=.... NoSuchBucket, NoSuchKey, AccessDenied, PreconditionFailed. */
+export async function copySource(request: S3Request): Promise<CopySource> {
+  // An aws-chunked body has framing even when it is empty.
+  if (Number(request.req.headers['x-amz-decoded-content-length'] ?? request.req.headers['content-length'] ?? 0) > 0)
+    throw new S3Error('UnexpectedContent', 'A copy request must not have a body.');
+  const { name, key, versionId } = parseCopySource(request.header('x-amz-copy-source') ?? '');
   const bucket = await request.store.buckets.find(name);
   if (bucket === null) throw noSuchBucket(name);
   request.checkExpectedOwner('x-amz-source-expected-bucket-owner', bucket);

@@ -50,15 +50,21 @@ async function result(request: S3Request, bucket: Bucket, object: XmlElement): P
   const key = object.need('Key').text;
   const versionId = object.textOf('VersionId');
   const version: XmlNode = versionId === null ? null : ['VersionId', versionId];
+  const action = versionId === null ? 's3:DeleteObject' : 's3:DeleteObjectVersion';
+  const { audit, requestId } = request.exchange;
+  let isAuthorized = false;
   try {
     if (versionId !== null && !isVersionId(versionId))
       throw new S3Error('NoSuchVersion', 'Invalid version id specified');
     const { store, principal, valuesOf } = request;
-    const action = versionId === null ? 's3:DeleteObject' : 's3:DeleteObjectVersion';
     const permit = await store.gatekeeper.permit({ principal, action, valuesOf, versionId }, bucket, parseKey(key));
     if (permit === null) throw accessDenied();
+    isAuthorized = true;
     const condition = deleteCondition((header) => object.textOf(CONDITIONS[header] ?? ''));
     const deleted = await deleteOne(request, permit, bucket, { versionId, condition });
+    const createdVersionId = deleted.isMarker && versionId === null ? deleted.versionId : null;
+    const fields = { action, key, versionId, createdVersionId, deleteMarker: deleted.isMarker || undefined };
+    audit?.finishItem(fields, true, { requestId, status: 200 });
     const marker: readonly XmlNode[] = deleted.isMarker
       ? [
           ['DeleteMarker', true],
@@ -68,6 +74,8 @@ async function result(request: S3Request, bucket: Bucket, object: XmlElement): P
     return ['Deleted', [['Key', key], version, ...marker]];
   } catch (error) {
     const failure = error instanceof DhtError ? s3ErrorOf(error.code, error.message) : error;
+    const { status, code } = failure instanceof S3Error ? failure : { status: 500, code: 'InternalError' };
+    audit?.finishItem({ action, key, versionId }, isAuthorized, { requestId, status, error: code });
     if (!(failure instanceof S3Error)) throw error;
     return ['Error', [['Key', key], version, ['Code', failure.code], ['Message', failure.message]]];
   }

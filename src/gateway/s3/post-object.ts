@@ -5,6 +5,7 @@
  */
 import { createHash } from 'node:crypto';
 import type { IncomingHttpHeaders } from 'node:http';
+import { nameOf } from '../../access/principal.ts';
 import { DhtError } from '../../domain/error-catalogue.ts';
 import type { BodySource } from '../../domain/object-operation.ts';
 import { attributesMeta } from '../../s3/attributes.ts';
@@ -73,7 +74,9 @@ async function storeFile(
 ): Promise<void> {
   const { exchange, service, store } = request;
   if (!fields.get('key')) throw invalidArgument('key', '', 'Bucket POST must contain a field named "key".');
+  exchange.audit?.set({ key: fields.get('key') });
   const identity = await authenticate(request, fields);
+  exchange.audit?.set({ user: nameOf(identity.principal) });
   const key = parseKey(fields.get('key') ?? '');
   const policy = fields.has('policy') ? parsePostPolicy(fields.get('policy') ?? '') : null;
   if (policy !== null) checkPostPolicy(policy, new Map([...fields, ['bucket', bucket.name]]), exchange.wallNow());
@@ -127,13 +130,14 @@ function fieldsAsHeaders(fields: Fields): IncomingHttpHeaders {
 }
 
 /** Returns the signer of the form's policy, or the request's own identity if the form is unsigned. */
-async function authenticate({ identity, service, req }: S3Request, fields: Fields): Promise<Identity> {
+async function authenticate({ identity, service, req, exchange }: S3Request, fields: Fields): Promise<Identity> {
   const signature = formSignature((name) => fields.get(name) ?? null);
   if (signature === null) return identity;
   if (!fields.has('policy')) throw new S3Error('InvalidArgument', 'The form has a signature but no policy.');
   if (identity.payload !== null)
     throw new S3Error('InvalidArgument', 'Only one auth mechanism allowed: sign either the form or the request.');
   const { keyId } = signature;
+  exchange.audit?.set({ user: null, accessKeyId: keyId });
   const key = await service.accessKey(keyId);
   // With authentication disabled, every request already has a user and any key is accepted.
   if (key === null && identity.principal.kind === 'user') return identity;

@@ -147,6 +147,7 @@ export class S3Request {
   ): Promise<Permit> {
     const { principal, store, valuesOf } = this;
     const permit = await store.gatekeeper.permit({ principal, action, valuesOf, versionId, ...options }, bucket, key);
+    this.exchange.audit?.recordDecision(permit !== null, action);
     if (permit === null) throw accessDenied();
     return permit;
   }

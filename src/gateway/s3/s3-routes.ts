@@ -14,6 +14,7 @@ import { announcesBody, discardBody } from '../http/body-collector.ts';
 import type { Exchange } from '../http/exchange.ts';
 import { S3_BUCKET_ROUTE, S3_OBJECT_ROUTE } from '../http/gateway-metrics.ts';
 import { isApiPath, requestTarget } from '../http/request-target.ts';
+import { describeS3Request } from './audit-fields.ts';
 import { allowOrigin } from './cors.ts';
 import { authorizeOperation } from './authorization.ts';
 import { findOperation } from './s3-operations.ts';
@@ -43,6 +44,12 @@ export class S3Routes {
     const isOfObject = hostBucket === '' ? path.indexOf('/', 1) > 0 && !/^\/[^/]*\/$/.test(path) : path !== '/';
     this.#deps.admission.begin(req, res, {
       route: isOfObject ? S3_OBJECT_ROUTE : S3_BUCKET_ROUTE,
+      describe: () =>
+        describeS3Request(
+          req.method ?? '',
+          () => parseAddress(path, hostBucket),
+          () => ({ headers: req.headers, query: parseQuery(query) }),
+        ),
       refuse,
       failed: answerError,
       serve: async (exchange, identity) => {
@@ -68,6 +75,14 @@ export class S3Routes {
     if (service === null) throw new S3Error('ServiceUnavailable', 'The node is starting.');
     const address = parseAddress(path, hostBucket);
     const received = new S3Request(exchange, identity, address, parseQuery(encodedQuery), service);
+    // A presigned URL can carry headers in its query, which the first description lacks.
+    exchange.audit?.set(
+      describeS3Request(
+        exchange.req.method ?? '',
+        () => address,
+        () => received,
+      ),
+    );
     const operation = findOperation(exchange.req.method ?? '', address, received);
     const { handler } = operation;
     if (handler.scope === 'service') {
@@ -88,8 +103,10 @@ export class S3Routes {
   }
 }
 
-async function permitService({ store, principal, valuesOf }: S3Request, action: Action): Promise<void> {
-  if ((await store.gatekeeper.permit({ principal, action, valuesOf }, null, null)) === null) throw accessDenied();
+async function permitService({ exchange, store, principal, valuesOf }: S3Request, action: Action): Promise<void> {
+  const permit = await store.gatekeeper.permit({ principal, action, valuesOf }, null, null);
+  exchange.audit?.recordDecision(permit !== null, action);
+  if (permit === null) throw accessDenied();
 }
 
 function refuse(exchange: Exchange, refusal: Refusal | 'overload'): void {
@@ -116,6 +133,7 @@ function answerError(exchange: Exchange, error: unknown): void {
   const failure =
     known instanceof S3Error ? known : new S3Error('InternalError', 'The log of the node has the details.');
   const { code, message, details, status } = failure;
+  exchange.audit?.finish({ requestId, status, error: code });
   const body = xmlText([
     'Error',
     [

@@ -8,6 +8,7 @@ import { RIGHTS, type Right } from '../../access/actions.ts';
 import { ROLES, type Grant, type Role, type User } from '../../access/principal.ts';
 import type { Identities, KeyView } from '../../identity/identities.ts';
 import type { Access } from '../http/access.ts';
+import { auditOf, type RequestAudit } from '../http/audit-log.ts';
 import { invalid, serveJson, type Body } from '../http/json-requests.ts';
 import { answerProblem, requireRight } from '../http/plain-app.ts';
 import type { RequestIds } from '../http/request-ids.ts';
@@ -22,7 +23,7 @@ export interface UserRoutesDeps {
 const GRANTS_MAX = 1000;
 
 /** The last part of the path, or ""; and the body of a PUT or POST. Undefined: answered without a body. */
-type Handler = (identities: Identities, name: string, body: Body) => Promise<unknown>;
+type Handler = (identities: Identities, name: string, body: Body, audit: RequestAudit | undefined) => Promise<unknown>;
 
 export const USERS_PATH = '/v1/users';
 export const KEYS_PATH = '/v1/keys';
@@ -42,13 +43,14 @@ export function addUserRoutes(app: Express, deps: UserRoutesDeps): void {
   });
   route('delete', `${USERS_PATH}/:name`, (identities, name) => identities.deleteUser(name));
   route('get', KEYS_PATH, async (identities) => ({ keys: (await identities.keysOf(null)).map(keyView) }));
-  route('post', `${USERS_PATH}/:name/keys`, async (identities, name, body) => {
+  route('post', `${USERS_PATH}/:name/keys`, async (identities, name, body, audit) => {
     const { accessKey, secretKey } = body;
     if ((accessKey === undefined) !== (secretKey === undefined))
       throw invalid('accessKey and secretKey belong together; without both, random ones are made.');
     const credential =
       accessKey === undefined ? null : { id: textOf(body, 'accessKey'), secret: textOf(body, 'secretKey') };
     const { id, secret } = await identities.createKey(name, { credential, expiresMs: expiryOf(body) });
+    audit?.set({ targetAccessKeyId: id });
     return { user: name, accessKey: id, secretKey: secret };
   });
   route('delete', `${KEYS_PATH}/:name`, (identities, id) => identities.deleteKey(id));
@@ -64,7 +66,7 @@ async function serve(
   const requestId = requestIds.next();
   const known = identities();
   if (known === null) return answerProblem(req, res, 'DHT_ERR_NOT_READY', 'The node is starting.', requestId);
-  await serveJson(req, res, requestId, (body) => handler(known, name, body));
+  await serveJson(req, res, requestId, (body) => handler(known, name, body, auditOf(req)));
 }
 
 /** DHT_ERR_REQUEST_INVALID. */

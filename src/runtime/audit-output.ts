@@ -1,0 +1,118 @@
+/**
+ * The audit log's output. Each entry is written synchronously, without fsync, so it survives a crash of the process.
+ * An output that is full or slow never blocks the node: entries wait in memory, and are dropped beyond a limit.
+ */
+import { closeSync, fstatSync, openSync, statSync, writeSync } from 'node:fs';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { codeOf } from './error-code.ts';
+import { openWithoutBlocking } from './log-output.ts';
+
+export interface AuditOutputEvents {
+  /** A write failed or the buffer is full. Called once per outage. */
+  readonly onFailure: (detail: string) => void;
+  /** Called when the output has caught up, or at shutdown. */
+  readonly onLost: (count: number) => void;
+}
+
+export interface AuditOutput {
+  /** Takes a line, including its newline. Never throws. */
+  readonly write: (line: string) => void;
+  /** Waits up to FLUSH_MS for the buffered entries, and reports the rest as lost. */
+  readonly flush: () => Promise<void>;
+}
+
+const STDOUT = 1;
+/** Some 30,000 typical entries. */
+const BUFFER_BYTES_MAX = 16 * 2 ** 20;
+const RETRY_MS = 50;
+const FLUSH_MS = 2_000;
+const ROTATION_CHECK_MS = 1_000;
+
+/**
+ * Appends to a file, or writes to standard output for "-".
+ *
+ * @throws Error if the file cannot be opened.
+ */
+export function auditOutput(file: string, events: AuditOutputEvents): AuditOutput {
+  const fd = file === '-' ? STDOUT : openSync(file, 'a', 0o600);
+  const isFile = fstatSync(fd).isFile();
+  if (isFile && file !== '-') return bufferedOutput(rotatingWriter(file, fd), events);
+  const target = (isFile ? null : openWithoutBlocking(fd)) ?? (file === '-' ? process.stdout.fd : fd);
+  return bufferedOutput((bytes) => writeSync(target, bytes), events);
+}
+
+/** @param write - Returns the number of bytes written, or throws. Whatever it did not take is retried. */
+export function bufferedOutput(
+  write: (bytes: Buffer) => number,
+  { onFailure, onLost }: AuditOutputEvents,
+  bufferBytesMax = BUFFER_BYTES_MAX,
+): AuditOutput {
+  const pending: Buffer[] = [];
+  let pendingBytes = 0;
+  let lostCount = 0;
+  let isFailing = false;
+
+  const reportFailure = (detail: string): void => {
+    if (!isFailing) onFailure(detail);
+    isFailing = true;
+  };
+  const reportLoss = (): void => {
+    if (lostCount > 0) onLost(lostCount);
+    lostCount = 0;
+    isFailing = false;
+  };
+  const drain = (): void => {
+    let doneCount = 0;
+    try {
+      for (const bytes of pending) {
+        const written = write(bytes);
+        pendingBytes -= written;
+        pending[doneCount] = bytes.subarray(written);
+        if (written < bytes.length) break;
+        doneCount++;
+      }
+    } catch (error) {
+      if (codeOf(error) !== 'EAGAIN') reportFailure(String(error));
+    }
+    pending.splice(0, doneCount);
+    if (pending.length > 0) setTimeout(drain, RETRY_MS).unref();
+    else reportLoss();
+  };
+  return {
+    write: (line) => {
+      const bytes = Buffer.from(line);
+      if (pendingBytes + bytes.length > bufferBytesMax) {
+        lostCount++;
+        return reportFailure('the output is too slow');
+      }
+      pendingBytes += bytes.length;
+      if (pending.push(bytes) === 1) drain();
+    },
+    flush: async () => {
+      for (let waitedMs = 0; pending.length > 0 && waitedMs < FLUSH_MS; waitedMs += RETRY_MS) await sleep(RETRY_MS);
+      lostCount += pending.length;
+      reportLoss();
+    },
+  };
+}
+
+/** Reopens the file after it was renamed or deleted, so that log rotation needs no signal. */
+function rotatingWriter(file: string, initialFd: number): (bytes: Buffer) => number {
+  let fd = initialFd;
+  let checkedAt = -Infinity;
+  return (bytes) => {
+    if (performance.now() - checkedAt >= ROTATION_CHECK_MS) {
+      checkedAt = performance.now();
+      try {
+        if (statSync(file, { throwIfNoEntry: false })?.ino !== fstatSync(fd).ino) {
+          const previous = fd;
+          fd = openSync(file, 'a', 0o600);
+          closeSync(previous);
+        }
+      } catch {
+        // Keep writing to the old file rather than lose entries.
+      }
+    }
+    return writeSync(fd, bytes);
+  };
+}

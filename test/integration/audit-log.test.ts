@@ -1,0 +1,249 @@
+/** What the audit log records for requests on every port. */
+import { createHmac } from 'node:crypto';
+import * as net from 'node:net';
+import { S3 } from '@aws-sdk/client-s3';
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, jest, test } from '@jest/globals';
+import { parseBearerTokens } from '../../src/gateway/http/bearer-tokens.ts';
+import { MemoryObjects } from '../support/memory-objects.ts';
+import { until } from '../support/real-ring.ts';
+import { EdgeFixture } from './edge-fixture.ts';
+import { FakeNode } from './fake-node.ts';
+
+const ROOT = { id: 'root-key', secret: 'secret-of-root' };
+const ANNA = { id: 'anna-key', secret: 'secret-of-anna' };
+const AS_ANNA = { user: 'anna', accessKeyId: ANNA.id };
+const ALLOWED = { decision: 'allow', outcome: 'success' };
+const DENIED = { decision: 'deny', outcome: 'error' };
+const Bucket = 'files';
+
+const registers = new MemoryObjects();
+let edge: EdgeFixture;
+let anna: S3;
+
+function start(auditReads: boolean): Promise<EdgeFixture> {
+  const service = Object.assign(new FakeNode(), { objects: registers });
+  return EdgeFixture.start({ service, rootKey: ROOT, tokens: parseBearerTokens('ci:qXv7Rk2mZp9LwT4c'), auditReads });
+}
+
+function connect({ id, secret }: typeof ROOT): S3 {
+  const credentials = { accessKeyId: id, secretAccessKey: secret };
+  const endpoint = `http://127.0.0.1:${edge.port}`;
+  return new S3({ endpoint, credentials, region: 'us-east-1', forcePathStyle: true, maxAttempts: 1 });
+}
+
+const bearer = ({ id, secret }: typeof ROOT): string => `Bearer ${id}:${secret}`;
+
+function send(key: typeof ROOT | null, method: string, path: string, body?: string | FormData): Promise<Response> {
+  const headers = key === null ? {} : { authorization: bearer(key) };
+  return fetch(`http://127.0.0.1:${edge.port}${path}`, { method, headers, body: body ?? null });
+}
+
+/** Returns the entries since the last call. There is no need to wait: they are written before the response. */
+function takeEntries(): Record<string, unknown>[] {
+  const lines = edge.auditLines.splice(0);
+  expect(lines.join()).not.toContain('secret-of');
+  return lines.map((line) => JSON.parse(line) as Record<string, unknown>);
+}
+
+beforeAll(async () => {
+  edge = await start(false);
+  const root = connect(ROOT);
+  await root.createBucket({ Bucket });
+  await root.putBucketVersioning({ Bucket, VersioningConfiguration: { Status: 'Enabled' } });
+  await root.putObject({ Bucket, Key: 'private', Body: 'x' });
+  const grants = [{ resource: 'files/own/', rights: ['read', 'write', 'delete'] }];
+  await send(ROOT, 'PUT', '/v1/users/anna', JSON.stringify({ grants }));
+  await send(ROOT, 'POST', '/v1/users/anna/keys', JSON.stringify({ accessKey: ANNA.id, secretKey: ANNA.secret }));
+  anna = connect(ANNA);
+});
+
+beforeEach(() => void takeEntries());
+afterEach(() => void jest.restoreAllMocks());
+afterAll(() => edge.stop());
+
+describe('S3', () => {
+  test('names the principal, resource, versions and copy source, and omits permitted reads', async () => {
+    const { VersionId, $metadata } = await anna.putObject({ Bucket, Key: 'own/a', Body: 'x' });
+    await anna.headObject({ Bucket, Key: 'own/a' });
+    const copy = await anna.copyObject({ Bucket, Key: 'own/b', CopySource: `files/own/a?versionId=${VersionId}` });
+    const marker = await anna.deleteObject({ Bucket, Key: 'own/a' });
+    await anna.deleteObject({ Bucket, Key: 'own/a', VersionId });
+    const common = { ...AS_ANNA, ...ALLOWED, bucket: Bucket, key: 'own/a', remote: '127.0.0.1' };
+    const source = { sourceBucket: Bucket, sourceKey: 'own/a', sourceVersionId: VersionId };
+    const entries = takeEntries();
+    expect(entries).toMatchObject([
+      { ...common, operation: 'PutObject', createdVersionId: VersionId, requestId: $metadata.requestId },
+      { ...common, ...source, operation: 'CopyObject', key: 'own/b', createdVersionId: copy.VersionId },
+      { ...common, action: 's3:DeleteObject', createdVersionId: marker.VersionId, deleteMarker: true },
+      { ...common, action: 's3:DeleteObjectVersion', versionId: VersionId },
+    ]);
+    expect(entries[3]).not.toHaveProperty('createdVersionId');
+  });
+
+  test('names the action that was denied', async () => {
+    await expect(anna.copyObject({ Bucket, Key: 'own/c', CopySource: 'files/private' })).rejects.toThrow();
+    await expect(anna.getObject({ Bucket, Key: 'private' })).rejects.toThrow();
+    const common = { ...AS_ANNA, ...DENIED, action: 's3:GetObject', error: 'AccessDenied' };
+    expect(takeEntries()).toMatchObject([
+      { ...common, key: 'own/c', sourceKey: 'private' },
+      { ...common, key: 'private' },
+    ]);
+  });
+
+  test('DeleteObjects has one entry per key', async () => {
+    await anna.deleteObjects({ Bucket, Delete: { Quiet: true, Objects: [{ Key: 'own/b' }, { Key: 'private' }] } });
+    const common = { ...AS_ANNA, operation: 'DeleteObjects', bucket: Bucket };
+    expect(takeEntries().toSorted((a, b) => String(a['key']).localeCompare(String(b['key'])))).toMatchObject([
+      { ...common, ...ALLOWED, key: 'own/b', deleteMarker: true, createdVersionId: expect.any(String) },
+      { ...common, ...DENIED, key: 'private', error: 'AccessDenied' },
+    ]);
+  });
+
+  test("POST Object names the form's signer only if the signature is valid", async () => {
+    const conditions = [{ bucket: Bucket }, { key: 'own/form' }];
+    const policy = btoa(JSON.stringify({ expiration: '2099-01-01T00:00:00Z', conditions }));
+    for (const secret of [ANNA.secret, 'wrong']) {
+      const form = new FormData();
+      const signature = createHmac('sha1', secret).update(policy).digest('base64');
+      for (const field of Object.entries({ key: 'own/form', AWSAccessKeyId: ANNA.id, policy, signature }))
+        form.set(...field);
+      form.set('file', new Blob(['x']), 'a');
+      await send(null, 'POST', '/files', form);
+    }
+    const common = { operation: 'PostObject', bucket: Bucket, key: 'own/form', accessKeyId: ANNA.id };
+    expect(takeEntries()).toMatchObject([
+      { ...common, ...ALLOWED, user: 'anna' },
+      { ...common, ...DENIED, user: null },
+    ]);
+  });
+
+  test('a virtual-hosted-style request names its bucket', async () => {
+    const head = `Host: files.s3.test\r\nAuthorization: ${bearer(ANNA)}\r\nConnection: close\r\nContent-Length: 0`;
+    await edge.raw(`PUT /own/hosted HTTP/1.1\r\n${head}\r\n\r\n`);
+    expect(takeEntries()).toMatchObject([{ ...ALLOWED, bucket: Bucket, key: 'own/hosted' }]);
+  });
+
+  test('failed authentication names the claimed key, and no signature', async () => {
+    await expect(connect({ id: ANNA.id, secret: 'wrong' }).deleteObject({ Bucket, Key: 'own/a' })).rejects.toThrow();
+    await send(null, 'GET', `/files/own/a?AWSAccessKeyId=${ANNA.id}&Expires=1&Signature=secret-of-the-url`);
+    await send({ id: ANNA.id, secret: 'secret-of-nobody' }, 'GET', '/v1/objects/files/own/a');
+    const common = { ...DENIED, user: null, accessKeyId: ANNA.id, bucket: Bucket, key: 'own/a' };
+    expect(takeEntries()).toMatchObject([{ ...common, error: 'SignatureDoesNotMatch' }, common, common]);
+  });
+
+  test('tells a write that may have been applied from one that was never authorized', async () => {
+    const failure = { kind: 'unknown', code: 'DHT_ERR_OUTCOME_UNKNOWN', detail: 'timed out' } as const;
+    await connect(ROOT).createBucket({ Bucket: 'plain' });
+    takeEntries();
+    jest.spyOn(registers, 'put').mockResolvedValue(failure);
+    for (const path of ['/plain/a', '/v1/objects/plain/a', '/missing/a']) await send(ROOT, 'PUT', path, 'x');
+    expect(takeEntries()).toMatchObject([
+      { decision: 'allow', outcome: 'unknown' },
+      { decision: 'allow', outcome: 'unknown' },
+      { outcome: 'error', error: 'NoSuchBucket' },
+    ]);
+  });
+});
+
+describe('a client that disconnects', () => {
+  const head = (line: string): string => `${line} HTTP/1.1\r\nHost: x\r\nAuthorization: ${bearer(ROOT)}\r\n`;
+
+  test.each([
+    ['/unversioned/a', 'DeleteObject'],
+    ['/v1/objects/unversioned/a', 'DeleteObject'],
+    ['/v1/users/nobody', 'DeleteUser'],
+  ])('during DELETE %s is audited with the outcome', async (path, operation) => {
+    await send(ROOT, 'PUT', '/unversioned');
+    await send(ROOT, 'PUT', '/unversioned/a', 'x');
+    takeEntries();
+    const socket = net.connect(edge.port, '127.0.0.1');
+    const remove = registers.delete.bind(registers);
+    jest.spyOn(registers, 'delete').mockImplementationOnce(async (request) => {
+      const outcome = await remove(request);
+      socket.resetAndDestroy();
+      // A round trip, during which the server sees the reset.
+      await edge.admin('/readyz');
+      return outcome;
+    });
+    socket.write(`${head(`DELETE ${path}`)}\r\n`);
+    await until(() => Promise.resolve(edge.auditLines.length > 0), 5_000, 'an entry');
+    expect(takeEntries()).toMatchObject([{ ...ALLOWED, operation, user: 'root', remote: '127.0.0.1', status: 204 }]);
+  });
+
+  test.each(['/files/cut', '/v1/objects/files/cut', '/v1/users/cut'])('during PUT %s is audited', async (path) => {
+    await edge.raw(`${head(`PUT ${path}`)}Content-Length: 10\r\n\r\n{`, { end: true });
+    await until(() => Promise.resolve(edge.auditLines.length > 0), 5_000, 'an entry');
+    expect(takeEntries()).toMatchObject([{ user: 'root', outcome: 'error' }]);
+  });
+});
+
+test('a /v1 form has one entry per file', async () => {
+  const form = new FormData();
+  for (const name of ['own/one', 'two']) form.append('file', new Blob(['x']), name);
+  await send(ANNA, 'POST', '/v1/objects?prefix=files/', form);
+  expect(takeEntries()).toMatchObject([
+    { ...AS_ANNA, ...ALLOWED, bucket: Bucket, key: 'own/one', createdVersionId: expect.any(String) },
+    { ...AS_ANNA, ...DENIED, bucket: Bucket, key: 'two' },
+  ]);
+});
+
+test('administrative operations name their subject', async () => {
+  await send(ROOT, 'POST', '/v1/users/anna/keys', JSON.stringify({ accessKey: 'second', secretKey: 'secret-of-it' }));
+  await send(ANNA, 'DELETE', '/v1/keys/second');
+  await send(ROOT, 'PUT', '/v1/buckets/files/quota', '{"objects":1000}');
+  const init = { method: 'POST', headers: { authorization: bearer(ROOT) }, body: '{"member":"localhost:7401"}' };
+  await edge.admin('/v1/ring/remove', init);
+  expect(takeEntries()).toMatchObject([
+    { ...ALLOWED, user: 'root', operation: 'CreateAccessKey', targetUser: 'anna', targetAccessKeyId: 'second' },
+    { ...DENIED, ...AS_ANNA, operation: 'DeleteAccessKey', targetAccessKeyId: 'second' },
+    { ...ALLOWED, operation: 'PutBucketQuota', bucket: Bucket },
+    { ...ALLOWED, operation: 'RemoveMember', member: 'localhost:7401' },
+  ]);
+});
+
+test('a console session is audited from sign-in to sign-out', async () => {
+  let cookie = '';
+  const call = (method: string, path: string, body: object = {}): Promise<Response> =>
+    fetch(`http://127.0.0.1:${edge.consolePort}${path}`, {
+      method,
+      headers: { 'x-console': '1', cookie },
+      body: method === 'DELETE' ? null : JSON.stringify(body),
+    });
+  await call('POST', '/session', { accessKey: ANNA.id, secretKey: 'secret-of-nobody' });
+  const { headers } = await call('POST', '/session', { accessKey: ANNA.id, secretKey: ANNA.secret });
+  cookie = headers.get('set-cookie')?.split(';')[0] ?? '';
+  await call('PUT', `/object/files/${Buffer.from('own/c').toString('base64url')}`);
+  await call('POST', '/links', { path: '/files/own/c', seconds: 60 });
+  await call('DELETE', '/session');
+  await call('DELETE', '/gateway/files/own/c');
+  const common = { ...AS_ANNA, ...ALLOWED, via: 'console' };
+  expect(takeEntries()).toMatchObject([
+    { ...common, ...DENIED, operation: 'ConsoleSignIn', user: null },
+    { ...common, operation: 'ConsoleSignIn' },
+    { ...common, operation: 'PutObject', key: 'own/c' },
+    { ...common, operation: 'CreateShareLink', bucket: Bucket, key: 'own/c' },
+    { ...common, operation: 'ConsoleSignOut' },
+    { ...DENIED, user: null, via: 'console' },
+  ]);
+});
+
+test('an entry is one line of bounded size', async () => {
+  const key = 'a\n{"user":"root"}\u2028\u009b\u001b';
+  await send(null, 'DELETE', `/files/${encodeURIComponent(key)}`);
+  await send(null, 'DELETE', `/${'b'.repeat(7000)}/k?${'p&'.repeat(3000)}`);
+  for (const line of edge.auditLines) expect(line).toMatch(/^[ -~…]{1,3000}\n$/);
+  expect(takeEntries()).toMatchObject([{ key, user: null }, { key: 'k' }]);
+});
+
+test('--audit-reads adds permitted reads', async () => {
+  const reading = await start(true);
+  await (await reading.admin('/metrics')).text();
+  await (await reading.object('files/private', { headers: { authorization: bearer(ROOT) } })).text();
+  await fetch(`http://127.0.0.1:${reading.port}/files/private`, { headers: { authorization: bearer(ROOT) } });
+  await reading.stop();
+  const common = { ...ALLOWED, operation: 'GetObject', key: 'private' };
+  expect(reading.auditLines.map((line): unknown => JSON.parse(line))).toMatchObject([
+    { ...common, sequence: 1 },
+    { ...common, sequence: 2, versionId: expect.any(String) },
+  ]);
+});
