@@ -3,6 +3,7 @@ import type { NodeSettings } from '../config/node-settings.ts';
 import { Documents } from '../documents/documents.ts';
 import type { ErrorCode } from '../domain/error-catalogue.ts';
 import type { ObjectService } from '../domain/object-operation.ts';
+import type { AuditLog } from '../gateway/http/audit-log.ts';
 import { tokenKey, type BearerToken } from '../gateway/http/bearer-tokens.ts';
 import type { S3Service } from '../gateway/s3/s3-request.ts';
 import { ClosedRing } from '../identity/closed-ring.ts';
@@ -27,6 +28,8 @@ export interface ObjectServiceDeps {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
+  /** Null if auditing is off. */
+  readonly audit: AuditLog | null;
 }
 
 const HOUR_MS = 3600_000;
@@ -39,7 +42,7 @@ export interface StoredObjects extends S3Service {
 
 export function objectService(
   settings: NodeSettings,
-  { node, clusterSecret, tokens, clock, random, log }: ObjectServiceDeps,
+  { node, clusterSecret, tokens, clock, random, log, audit }: ObjectServiceDeps,
 ): StoredObjects {
   const registers = whenStarted(node);
   const lifecycleDayMs = settings.lifecycleDay * 1000;
@@ -55,7 +58,16 @@ export function objectService(
   const owns = (name: string): boolean => node()?.owns(name) ?? false;
   const isAlone = (): boolean => node()?.isAlone ?? false;
   const store = new ObjectStore(
-    { registers, clock, random: random.fork('objects'), log, owns, isAlone, sealer: vault },
+    {
+      registers,
+      clock,
+      random: random.fork('objects'),
+      log,
+      owns,
+      isAlone,
+      sealer: vault,
+      onLifecycleAction: (action) => audit?.recordLifecycleAction(action),
+    },
     {
       sweeper: SWEEPER_OPTIONS,
       lifecycle: { dayMs: lifecycleDayMs, walkMs: Math.min(HOUR_MS, lifecycleDayMs * (HOUR_MS / DAY_MS) * 6) },

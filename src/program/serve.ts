@@ -77,6 +77,7 @@ export async function serve(given: NodeSettings, log: Log): Promise<void> {
   let secret: ClusterSecret | null = null;
   const audit = openAudit(settings, clock, log);
   const objects = objectService(settings, {
+    audit: audit?.log ?? null,
     tokens: () => tokens.now ?? [],
     node: () => state.node,
     clusterSecret: () => secret,

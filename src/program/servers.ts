@@ -92,8 +92,7 @@ export async function openServers(settings: NodeSettings, deps: ServersDeps, sta
   const { clock, log, meter, connections, version, objects } = deps;
   const parseHostBucket = bucketOfHost(settings.s3Domain);
   // The console sends path-style requests, even if its own host name is under the S3 domain.
-  const hostBucket: typeof parseHostBucket = (req) =>
-    isConsoleRequest(req) ? '' : parseHostBucket(req);
+  const hostBucket: typeof parseHostBucket = (req) => (isConsoleRequest(req) ? '' : parseHostBucket(req));
   const throttle = new SignInThrottle(clock, meter);
   const service = { ...objects, throttle };
   const bind = interfaces(settings);

@@ -37,6 +37,19 @@ export interface LifecycleWorkerDeps {
   readonly owns: (name: string) => boolean;
   readonly clock: Clock;
   readonly log: Log;
+  readonly onAction?: ((action: LifecycleAction) => void) | undefined;
+}
+
+/** A deletion or abort that a rule caused, or may have caused if `outcome` is "unknown". */
+export interface LifecycleAction {
+  readonly operation: 'DeleteObject' | 'AbortMultipartUpload';
+  readonly bucket: string | null;
+  readonly key: string | null;
+  readonly versionId?: string;
+  readonly createdVersionId?: string;
+  readonly deleteMarker?: boolean;
+  readonly uploadId?: string;
+  readonly outcome: 'success' | 'unknown';
 }
 
 export interface LifecycleOptions {
@@ -162,8 +175,16 @@ export class LifecycleWorker {
     if (!isDue(await this.#currentRules(bucket))) return false;
     // Changing an object's tags also changes its record version.
     const condition = { kind: 'version', versions: [record.version] } as const;
-    const outcome = await objects.delete(servicePermit('s3:DeleteObject', bucket, key), { condition, opId: null });
-    if (outcome.kind === 'not-applied' || outcome.kind === 'unknown') throw new DhtError(outcome.code, outcome.detail);
+    const action = { operation: 'DeleteObject', bucket: bucket.name, key } as const;
+    const outcome = await objects
+      .delete(servicePermit('s3:DeleteObject', bucket, key), { condition, opId: null })
+      .catch((error: unknown) => this.#reportUnknown(action, error));
+    if (outcome.kind === 'unknown') this.#reportUnknown(action, new DhtError(outcome.code, outcome.detail));
+    if (outcome.kind === 'deleted') {
+      const marker = outcome.marker === undefined ? {} : { createdVersionId: outcome.marker, deleteMarker: true };
+      this.#deps.onAction?.({ ...action, ...marker, outcome: 'success' });
+    }
+    if (outcome.kind === 'not-applied') throw new DhtError(outcome.code, outcome.detail);
     return outcome.kind === 'deleted';
   }
 
@@ -195,12 +216,25 @@ export class LifecycleWorker {
   /** Deletes the listed version if `mayDelete` agrees. Returns false if it was kept or no longer exists. */
   async #deleteVersion(permit: Permit, listed: ListedVersion, mayDelete: MayDelete): Promise<boolean> {
     let isApproved = false;
-    const outcome = await this.#deps.objects.deleteVersion(permit, listed.versionId, async (record, isCurrent) => {
+    const deletion = this.#deps.objects.deleteVersion(permit, listed.versionId, async (record, isCurrent) => {
       // The ID "null" may belong to a newer version by now.
       isApproved = clockOf(record) === clockOf(listed.record) && (await mayDelete(record, isCurrent));
       return isApproved;
     });
-    return outcome.kind === 'deleted' && isApproved;
+    const { key, versionId, isMarker: deleteMarker } = listed;
+    const action = { operation: 'DeleteObject', bucket: permit.bucket, key, versionId, deleteMarker } as const;
+    const outcome = await deletion.catch((error: unknown) => {
+      if (isApproved) this.#reportUnknown(action, error);
+      throw error;
+    });
+    const isDeleted = outcome.kind === 'deleted' && isApproved;
+    if (isDeleted) this.#deps.onAction?.({ ...action, outcome: 'success' });
+    return isDeleted;
+  }
+
+  #reportUnknown(action: Omit<LifecycleAction, 'outcome'>, error: unknown): never {
+    this.#deps.onAction?.({ ...action, outcome: 'unknown' });
+    throw error;
   }
 
   /** Whether at least `count` noncurrent versions are newer than `record`. */
@@ -238,7 +272,10 @@ export class LifecycleWorker {
   async #abortUpload(bucket: Bucket, upload: Upload): Promise<boolean> {
     if (!isUploadDue(bucket.lifecycle, upload, this.#time())) return false;
     if (!isUploadDue(await this.#currentRules(bucket), upload, this.#time())) return false;
-    await this.#deps.uploads.discard(upload);
+    const { key, id: uploadId } = upload;
+    const action = { operation: 'AbortMultipartUpload', bucket: bucket.name, key, uploadId } as const;
+    await this.#deps.uploads.discard(upload).catch((error: unknown) => this.#reportUnknown(action, error));
+    this.#deps.onAction?.({ ...action, outcome: 'success' });
     return true;
   }
 

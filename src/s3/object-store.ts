@@ -8,7 +8,7 @@ import type { Random } from '../ports/random.ts';
 import { Buckets } from './buckets.ts';
 import type { Sealer } from './encryption.ts';
 import { Gatekeeper } from './gatekeeper.ts';
-import { LifecycleWorker, type LifecycleOptions } from './lifecycle-worker.ts';
+import { LifecycleWorker, type LifecycleAction, type LifecycleOptions } from './lifecycle-worker.ts';
 import { Objects } from './objects.ts';
 import { PartsLists } from './parts.ts';
 import { Quotas } from './quotas.ts';
@@ -29,6 +29,7 @@ export interface ObjectStoreDeps {
   readonly sealer: Sealer;
   /** All of them, when left out. */
   readonly rules?: Rules;
+  readonly onLifecycleAction?: (action: LifecycleAction) => void;
 }
 
 export interface ObjectStoreOptions {
@@ -68,7 +69,10 @@ export class ObjectStore {
     this.uploads = uploads;
     this.parts = parts;
     this.gatekeeper = new Gatekeeper({ buckets, registers });
-    this.lifecycle = new LifecycleWorker({ registers, buckets, objects, uploads, owns, clock, log }, options.lifecycle);
+    this.lifecycle = new LifecycleWorker(
+      { registers, buckets, objects, uploads, owns, clock, log, onAction: deps.onLifecycleAction },
+      options.lifecycle,
+    );
     this.usage = new UsageCounter({ registers, buckets, owns, clock, log }, options.usage ?? USAGE_OPTIONS);
     this.#sweeper = new Sweeper({ registers, parts, uploads, owns, clock, log, rules }, options.sweeper);
   }

@@ -154,7 +154,7 @@ describe('a gateway with tokens', () => {
     expect(lines).toMatchObject([
       { user: null, method: 'GET', path: '/v1/objects/x', parameters: ['X-Amz-Signature'], status: 401 },
       { user: 'anna', method: 'PUT', path: '/v1/objects/x', status: 201, bytes: 5, remote: expect.any(String) },
-      { user: null, method: 'PUT', path: '/v1/users/eve', status: 401 },
+      { user: 'bert', method: 'PUT', path: '/v1/users/eve', status: 401 },
     ]);
     for (const secret of [ANNA, BERT, 'guess', 'secret']) expect(edge.auditLines.join()).not.toContain(secret);
   });

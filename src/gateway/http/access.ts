@@ -246,7 +246,10 @@ export class Access {
   }
 
   /** `keyId` is the existing access key that the token names, even if its secret is wrong, or "". */
-  async #findTokenUser(req: IncomingMessage, { token, name }: ShownToken): Promise<{ readonly user: User | null; readonly keyId: string }> {
+  async #findTokenUser(
+    req: IncomingMessage,
+    { token, name }: ShownToken,
+  ): Promise<{ readonly user: User | null; readonly keyId: string }> {
     const { operatorToken, gatewayTokens, key } = this.#options;
     const operators = operatorToken();
     if (operators !== null && isSameToken(token, operators)) return { user: owner(OPERATOR), keyId: '' };

@@ -9,6 +9,7 @@
 import type { IncomingMessage } from 'node:http';
 import type { Action } from '../../access/actions.ts';
 import type { WallMs } from '../../domain/instant.ts';
+import type { LifecycleAction } from '../../s3/lifecycle-worker.ts';
 import { describeApiRequest } from './api-operations.ts';
 import { isConsoleRequest } from './console-request.ts';
 import { remoteClient } from './remote-client.ts';
@@ -55,7 +56,6 @@ const TEXT_FIELDS = [
   'targetUser',
   'targetAccessKeyId',
   'member',
-  'rule',
 ] as const;
 
 const CREATING_OPERATIONS = ['PutObject', 'PostObject', 'CopyObject', 'CompleteMultipartUpload', 'DeleteObject'];
@@ -93,6 +93,10 @@ export class AuditLog {
     const audit = audits.get(req) ?? new RequestAudit(this, req);
     audits.set(req, audit);
     return audit;
+  }
+
+  recordLifecycleAction(action: LifecycleAction): void {
+    this.write({ user: null, via: 'lifecycle', decision: 'allow', ...action });
   }
 
   write(entry: AuditEntry & Readonly<Record<string, unknown>>): void {
