@@ -42,8 +42,13 @@ const ACTIONS = {
   's3:PutBucketOwnershipControls': 'administer',
   's3:GetEncryptionConfiguration': 'administer',
   's3:PutEncryptionConfiguration': 'administer',
-  /** Settings that this service doesn't have: their reads answer what a new bucket has. */
-  's3:GetBucketSettings': 'list',
+  // Configuration that cannot be set. Clients read it at startup and get the defaults.
+  's3:GetAccelerateConfiguration': 'list',
+  's3:GetBucketLogging': 'list',
+  's3:GetBucketNotification': 'list',
+  's3:GetReplicationConfiguration': 'list',
+  's3:GetBucketRequestPayment': 'list',
+  's3:GetBucketWebsite': 'list',
   's3:GetObject': 'read',
   's3:GetObjectVersion': 'read',
   's3:GetObjectTagging': 'read',
@@ -79,13 +84,12 @@ export function rightFor(action: Action): Right {
 /** What S3 has and this service never does: a policy may speak of it. */
 const OTHERS =
   'CreateBucketMetadataTableConfiguration DeleteBucketMetadataTableConfiguration DeleteBucketWebsite ' +
-  'GetAccelerateConfiguration GetAnalyticsConfiguration GetBucketLogging GetBucketMetadataTableConfiguration ' +
-  'GetBucketNotification GetBucketRequestPayment GetBucketWebsite GetIntelligentTieringConfiguration ' +
+  'GetAnalyticsConfiguration GetBucketMetadataTableConfiguration GetIntelligentTieringConfiguration ' +
   'GetInventoryConfiguration GetMetricsConfiguration GetObjectTorrent GetObjectVersionForReplication ' +
-  'GetObjectVersionTorrent GetReplicationConfiguration InitiateReplication ObjectOwnerOverrideToBucketOwner ' +
-  'PutAccelerateConfiguration PutAnalyticsConfiguration PutBucketLogging PutBucketNotification ' +
-  'PutBucketRequestPayment PutBucketWebsite PutIntelligentTieringConfiguration PutInventoryConfiguration ' +
-  'PutMetricsConfiguration PutReplicationConfiguration ReplicateDelete ReplicateObject ReplicateTags RestoreObject';
+  'GetObjectVersionTorrent InitiateReplication ObjectOwnerOverrideToBucketOwner PutAccelerateConfiguration ' +
+  'PutAnalyticsConfiguration PutBucketLogging PutBucketNotification PutBucketRequestPayment PutBucketWebsite ' +
+  'PutIntelligentTieringConfiguration PutInventoryConfiguration PutMetricsConfiguration PutReplicationConfiguration ' +
+  'ReplicateDelete ReplicateObject ReplicateTags RestoreObject';
 
 export const KNOWN_ACTIONS: readonly string[] = [
   ...Object.keys(ACTIONS),

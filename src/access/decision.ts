@@ -147,7 +147,9 @@ function granted(request: AccessRequest, source: PermitSource): Decision {
 function verdictOf(request: AccessRequest): Verdict {
   const { settings, bucket } = request;
   const policy = settings?.policy ?? null;
-  return policy === null || bucket === null ? 'none' : evaluatePolicy(policy, { ...request, bucket });
+  if (policy === null || bucket === null) return 'none';
+  const isPartOfUpload = request.mode !== undefined && request.action.startsWith('s3:PutObject');
+  return evaluatePolicy(policy, { ...request, bucket, ...(isPartOfUpload && { partOf: 's3:PutObject' }) });
 }
 
 function isPolicyRestricted({ policy, publicAccessBlock }: BucketAccess): boolean {

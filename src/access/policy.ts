@@ -19,6 +19,8 @@ export type Verdict = 'allow' | 'deny' | 'none' | 'unknown';
 export interface PolicyRequest {
   readonly principal: Principal;
   readonly action: Action;
+  /** The request's main action, if `action` only accompanies it. Its condition keys apply. */
+  readonly partOf?: Action;
   readonly bucket: string;
   readonly key: string | null;
   readonly valuesOf: ConditionValues;
@@ -94,12 +96,13 @@ class Evaluation implements MatchContext {
 }
 
 /** A key that does not apply to the action has no value, so an ignored header or parameter cannot satisfy it. */
-function requestValues({ principal, action, valuesOf }: PolicyRequest, key: string): readonly string[] | undefined {
+function requestValues(request: PolicyRequest, key: string): readonly string[] | undefined {
+  const { principal, action, partOf, valuesOf } = request;
   const name = nameOf(principal);
   if (key === 'aws:username') return name === null ? [] : [name];
   if (key === 'aws:userid') return [canonicalIdOf(principal) ?? 'anonymous'];
   if (key === 'aws:PrincipalType') return [name === null ? 'Anonymous' : 'User'];
-  return appliesTo(key, action) ? valuesOf(key) : [];
+  return appliesTo(key, partOf ?? action) ? valuesOf(key) : [];
 }
 
 /** A policy is public unless every Allow is limited to fixed users or to narrow IP ranges. */

@@ -1,7 +1,9 @@
 /** Authorization through the S3 API: ownership, ACLs, policy conditions, Block Public Access and backup clients. */
 import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
 import type { Right } from '../../src/access/actions.ts';
+import { Documents } from '../../src/documents/documents.ts';
 import { BUCKET_PREFIX } from '../../src/documents/reserved-names.ts';
+import { Identities, type IdentitiesDeps } from '../../src/identity/identities.ts';
 import { attributesMeta, type Attributes } from '../../src/s3/attributes.ts';
 import { ROOT_KEY, S3Gateway, type S3Response } from '../support/s3-gateway.ts';
 
@@ -245,6 +247,13 @@ describe('grantees and principals', () => {
     await expect(grant(name)).rejects.toThrow('built-in');
   });
 
+  test('no user can take the name of a gateway token', async () => {
+    const deps = { documents: new Documents(gateway.registers), isTokenName: (name: string) => name === 'ci' };
+    const identities = new Identities(deps as unknown as IdentitiesDeps);
+    const user = { name: 'ci', grants: [], mayCreateBuckets: false, roles: [] };
+    await expect(identities.saveUser(user, 'create')).rejects.toThrow('gateway token');
+  });
+
   test("a new user inherits nothing from a deleted user's name", async () => {
     await ok(putPolicy(allow('s3:GetObject')));
     await ok(olga('PUT', '/files/a?acl', { 'x-amz-grant-read': 'id=anna' }));
@@ -336,6 +345,11 @@ describe('upload options', () => {
     await denied(ben('POST', '/files/b?uploads', headers));
     await ok(putPolicy(allow(['s3:PutObject', action])));
     await ok(ben('PUT', '/files/b', headers));
+  });
+
+  test('see the condition values of the upload', async () => {
+    await ok(putPolicy(allow('s3:Put*'), deny('s3:Put*', when('Null', 's3:x-amz-server-side-encryption', true))));
+    await ok(ben('PUT', '/files/b', { ...PUBLIC, ...TAGGED, 'x-amz-server-side-encryption': 'AES256' }));
   });
 
   test('a grant to write cannot share an object, even with the writer', async () => {
@@ -489,6 +503,12 @@ describe('reads', () => {
     await denied(olga('GET', '/files/a?attributes', attributes));
     await denied(olga('PUT', '/files/b', COPY));
     await denied(olga('PUT', `${upload}&partNumber=1`, COPY));
+  });
+
+  test('configuration that cannot be set has its AWS action', async () => {
+    await ok(putPolicy(deny('s3:GetBucketLogging', { Resource: '*' })));
+    await denied(olga('GET', '/files?logging'));
+    await ok(olga('GET', '/files?notification'));
   });
 
   test('a version requires the version action', async () => {

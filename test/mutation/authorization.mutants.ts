@@ -18,7 +18,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['policy: any action matches', '=== isNotAction) return false;', '=== null) return false;'],
     ['policy: any resource matches', '!== isNotResource,', '!== null,'],
     ['policy: an unknown value counts as absent', 'if (values === undefined) this.#unknownReads++;', ''],
-    ['policy: keys apply to every action', 'appliesTo(key, action) ?', 'true ?'],
+    ['policy: keys apply to every action', 'appliesTo(key, partOf ?? action) ?', 'true ?'],
     ['public: negated conditions limit', '!one.isNegated &&', ''],
     ['public: IfExists limits', '!one.isIfExists &&', ''],
     ['public: ForAllValues limits', "one.setOperator !== 'ForAllValues'", 'true'],
@@ -188,7 +188,6 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...mutantsOf('src/gateway/s3/s3-request.ts', API, [
     ['s3: the copy source is not normalized', 'splitCopySource(value).path', 'value'],
-    ['s3: a form spoofs copy conditions', "(isCopyOnly && req.method !== 'PUT')", 'false'],
   ]),
   ...mutantsOf('src/identity/identities.ts', API, [
     ['users: a name is reused with its ID', 'canonicalId(name, await this.#deletionsOf(name))', 'name'],

@@ -59,7 +59,7 @@ async function conditionOptions(request: S3Request, operation: string): Promise<
   if (upload === null) return deferring(request, NEW_OBJECT_KEYS);
   const { conditionHeaders, begunMs } = upload;
   if (conditionHeaders === undefined) return {};
-  const created = { req: request.req, query: new Map(), header: (name: string) => conditionHeaders[name] ?? null };
+  const created = { query: new Map(), header: (name: string) => conditionHeaders[name] ?? null };
   return {
     valuesOf: (key) => (NEW_OBJECT_KEYS.test(key) ? s3ConditionValues(created, key, begunMs) : request.valuesOf(key)),
   };

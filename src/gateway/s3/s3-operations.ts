@@ -251,25 +251,25 @@ export const OPERATIONS: readonly Operation[] = [
   define(
     'GetBucketAccelerateConfiguration',
     'GET /BUCKET?accelerate',
-    requires('s3:GetBucketSettings', settings.UNSET.accelerate),
+    requires('s3:GetAccelerateConfiguration', settings.UNSET.accelerate),
   ),
-  define('GetBucketLogging', 'GET /BUCKET?logging', requires('s3:GetBucketSettings', settings.UNSET.logging)),
+  define('GetBucketLogging', 'GET /BUCKET?logging', requires('s3:GetBucketLogging', settings.UNSET.logging)),
   define(
     'GetBucketNotificationConfiguration',
     'GET /BUCKET?notification',
-    requires('s3:GetBucketSettings', settings.UNSET.notification),
+    requires('s3:GetBucketNotification', settings.UNSET.notification),
   ),
   define(
     'GetBucketReplication',
     'GET /BUCKET?replication',
-    requires('s3:GetBucketSettings', settings.UNSET.replication),
+    requires('s3:GetReplicationConfiguration', settings.UNSET.replication),
   ),
   define(
     'GetBucketRequestPayment',
     'GET /BUCKET?requestPayment',
-    requires('s3:GetBucketSettings', settings.UNSET.requestPayment),
+    requires('s3:GetBucketRequestPayment', settings.UNSET.requestPayment),
   ),
-  define('GetBucketWebsite', 'GET /BUCKET?website', requires('s3:GetBucketSettings', settings.UNSET.website)),
+  define('GetBucketWebsite', 'GET /BUCKET?website', requires('s3:GetBucketWebsite', settings.UNSET.website)),
 
   // Objects.
   define('GetObject', 'GET /BUCKET/KEY', requires('s3:GetObject', getObject), READ),

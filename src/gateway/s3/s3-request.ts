@@ -17,6 +17,7 @@ import type { Exchange } from '../http/exchange.ts';
 import { present, requestValues } from '../http/request-values.ts';
 import type { SignInThrottle } from '../http/sign-in-throttle.ts';
 import { percentDecode } from '../objects/object-name.ts';
+import { isoDate, parseIsoDate } from './dates.ts';
 import { selectInputs } from './operation-inputs.ts';
 import { expectedChecksum } from './checksum-headers.ts';
 import { readDocument } from './upload-body.ts';
@@ -214,7 +215,7 @@ export function invalidArgument(input: string, value: string, message: string): 
  * @param nowMs - The time from which the remaining retention is measured.
  */
 export function s3ConditionValues(
-  { header, query, req }: Pick<S3Request, 'header' | 'query' | 'req'>,
+  { header, query }: Pick<S3Request, 'header' | 'query'>,
   key: string,
   nowMs: number,
 ): readonly string[] {
@@ -224,14 +225,12 @@ export function s3ConditionValues(
   if (key.startsWith(REQUEST_TAG))
     return present(parseQuery(header('x-amz-tagging') ?? '').get(key.slice(REQUEST_TAG.length)));
   if (name.startsWith('object-lock-ret') || name === 'object-lock-remaining-retention-days') {
-    const until = new Date(header('x-amz-object-lock-retain-until-date') ?? NaN);
-    if (Number.isNaN(until.getTime())) return [];
-    return [name.endsWith('days') ? String(Math.ceil((until.getTime() - nowMs) / DAY_MS)) : until.toISOString()];
+    const untilMs = parseIsoDate(header('x-amz-object-lock-retain-until-date') ?? '');
+    if (untilMs === null) return [];
+    return [name.endsWith('days') ? String(Math.ceil((untilMs - nowMs) / DAY_MS)) : isoDate(untilMs)];
   }
   const value = header(name.startsWith('object-lock-') ? `x-amz-${name}` : name) ?? '';
-  // A POST Object form can have any field, but it never copies.
-  const isCopyOnly = name === 'x-amz-copy-source' || name === 'x-amz-metadata-directive';
-  if (value === '' || (isCopyOnly && req.method !== 'PUT')) return [];
+  if (value === '') return [];
   return [name === 'x-amz-copy-source' ? splitCopySource(value).path : value];
 }
 
