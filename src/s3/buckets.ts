@@ -236,7 +236,7 @@ function nameOf(target: BucketTarget): string {
 }
 
 export function noSuchBucket(name: string): S3Error {
-  return new S3Error('NoSuchBucket', 'There is no such bucket.', { details: { BucketName: name } });
+  return new S3Error('NoSuchBucket', 'The specified bucket does not exist', { details: { BucketName: name } });
 }
 
 function changedMeanwhile(): S3Error {

@@ -230,7 +230,9 @@ function* canonicalRequests(
   parameters: readonly Parameter[],
   { signedHeaders, payloadHash }: V4Fields,
 ): Generator<Buffer> {
-  const headerLines = signedHeaders.map((name) => `${name}:${headerText(headers, name) ?? ''}\n`).join('');
+  // Proxies respond to Expect themselves and remove it, but some clients sign it. It has only one defined value.
+  const valueOf = (name: string): string => headerText(headers, name) ?? (name === 'expect' ? '100-continue' : '');
+  const headerLines = signedHeaders.map((name) => `${name}:${valueOf(name)}\n`).join('');
   const tail = `${headerLines.replace(/ {2,}/g, ' ')}\n${signedHeaders.join(';')}\n${payloadHash}`;
   const tails = tail.includes('\t') ? [tail, tail.replace(/[ \t]+/g, ' ')] : [tail];
   const encodings = /[\x80-\xff]/.test(tail) ? HEADER_ENCODINGS : HEADER_ENCODINGS.slice(0, 1);

@@ -82,9 +82,9 @@ export async function createBucket(request: S3Request): Promise<void> {
       isOwner(principal),
     );
   } catch (error) {
-    // As in the first region of S3: whoever has the bucket may make it again, which scripts rely on.
+    // As on AWS, re-creating one's own bucket succeeds only in us-east-1.
     const isAgain = error instanceof S3Error && error.code === 'BucketAlreadyOwnedByYou';
-    if (!isAgain || hasLock) throw error;
+    if (!isAgain || hasLock || !['', 'us-east-1'].includes(location ?? '')) throw error;
     const existing = await store.buckets.get(bucket);
     // Success would claim that these settings were applied.
     if (tags.length > 0 || (ownership ?? existing.ownership) !== existing.ownership) throw error;

@@ -81,8 +81,14 @@ export async function copySource(request: S3Request): Promise<CopySource> {
   } as const;
   const found = await request.store.objects.get(permit, want, versionId);
   if (found.kind === 'unavailable') throw s3ErrorOf(found.code, found.detail);
-  if (found.kind === 'absent')
-    throw new S3Error('NoSuchKey', 'The specified key does not exist.', { details: { Key: key } });
+  if (found.kind === 'absent') {
+    if (versionId === null)
+      throw new S3Error('NoSuchKey', 'The specified key does not exist.', { details: { Key: key } });
+    if (found.marker !== null) throw new S3Error('InvalidRequest', 'The copy source cannot be a delete marker.');
+    throw new S3Error('NoSuchVersion', 'The specified version does not exist.', {
+      details: { Key: key, VersionId: versionId },
+    });
+  }
   if (readVerdict(request, found.record, 'x-amz-copy-source-') !== 'go-on')
     throw new S3Error('PreconditionFailed', 'At least one of the pre-conditions you specified did not hold');
   return { found, bucket, key, versionId };
@@ -113,10 +119,11 @@ export async function copyObject(request: S3Request, permit: Permit, bucket: Buc
     );
   const headers = copiedHeaders(request, await storedHeaders(request, permit, bucket, tags), found, directive);
   const cipher = await newObjectCipher(request, permit, bucket);
+  // As on AWS, a copy always has a checksum.
   const algorithm =
     parseAlgorithm(request.header('x-amz-checksum-algorithm')) ??
     parseChecksum(attributeOf(found.record, 'checksum'))?.algorithm ??
-    null;
+    'CRC64NVME';
   const { outcome, etag, checksum } = await storeCopy(found, algorithm, headers, (body) =>
     body.kind === 'bytes'
       ? request.store.objects.put(permit, { ...body.write, condition, cipher, body: body.bytes, opId: null })
@@ -144,6 +151,7 @@ const CHANGES = [
   'x-amz-checksum-algorithm',
   'x-amz-server-side-encryption',
   'x-amz-server-side-encryption-customer-algorithm',
+  'x-amz-copy-source-server-side-encryption-customer-algorithm',
   'x-amz-storage-class',
   'x-amz-website-redirect-location',
   'x-amz-tagging-directive',

@@ -63,6 +63,11 @@ export function allowOrigin(request: Pick<S3Request, 'header' | 'exchange' | 're
   for (const [name, value] of corsHeaders(rule, origin)) res.setHeader(name, value);
 }
 
+/** AWS's message, including its typo, because client test suites match it. */
+const PREFLIGHT_DENIED =
+  'CORSResponse: This CORS request is not allowed. This is usually because the evalution of Origin, request method / ' +
+  "Access-Control-Request-Method or Access-Control-Request-Headers are not whitelisted by the resource's CORS spec.";
+
 /** Answers a browser that asks before it sends the request. AccessForbidden. */
 export function answerPreflight(request: S3Request, bucket: Bucket): void {
   const origin = request.header('origin');
@@ -82,7 +87,7 @@ export function answerPreflight(request: S3Request, bucket: Bucket): void {
       wanted.every((name) => one.headers.some((pattern) => isLike(name, pattern.toLowerCase()))),
   );
   if (rule === undefined)
-    throw new S3Error('AccessForbidden', 'CORSResponse: This CORS request is not allowed.', {
+    throw new S3Error('AccessForbidden', PREFLIGHT_DENIED, {
       details: { Method: method, ResourceType: 'BUCKET' },
     });
   const headers = corsHeaders(rule, origin).flat();

@@ -42,7 +42,11 @@ async function amend(
 ): Promise<void> {
   const versionId = versionParameter(request);
   const record = await request.store.objects.amend(permit, versionId, change);
-  if (record === null) throw absent(request, null, versionId);
+  if (record === null) {
+    // Throws the error that tells a delete marker from a missing version.
+    await find(request, permit);
+    throw absent(request, null, versionId);
+  }
   request.answer(status, versionHeader(bucket.versioning === 'off' ? null : versionIdOf(record)));
 }
 

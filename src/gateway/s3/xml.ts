@@ -197,7 +197,11 @@ function write(parts: string[], node: XmlNode, attributes = ''): void {
     parts.push(`<${name}${attributes}>`);
     for (const child of content) write(parts, child);
     parts.push(`</${tag}>`);
-  } else parts.push(`<${name}${attributes}>${escape(String(content))}</${tag}>`);
+    return;
+  }
+  const text = escape(String(content));
+  // As on AWS, quotes are escaped in ETags but not in error messages, which some clients match without parsing.
+  parts.push(`<${name}${attributes}>${name === 'Message' ? text.replaceAll('&quot;', '"') : text}</${tag}>`);
 }
 
 /** A control character becomes a reference: no XML 1.0 has it, and every parser of S3 clients reads it. */

@@ -1,0 +1,73 @@
+/** AWS behavior that minio-go's functional tests and the differential test against MinIO depend on. */
+import { hash } from 'node:crypto';
+import { afterEach, beforeEach, expect, test } from '@jest/globals';
+import { ROOT_KEY, S3Gateway } from '../support/s3-gateway.ts';
+import { signedHeaders } from '../support/sign-request.ts';
+
+let gateway: S3Gateway;
+
+beforeEach(async () => {
+  gateway = await S3Gateway.start();
+  await gateway.send('PUT', '/data', { headers: { 'x-amz-bucket-object-lock-enabled': 'true' } });
+});
+afterEach(() => gateway.stop());
+
+async function versionAfter(method: string, path: string): Promise<string> {
+  return String((await gateway.send(method, path)).headers['x-amz-version-id']);
+}
+
+test('a copy of an object without a checksum gets a CRC64NVME', async () => {
+  await gateway.send('PUT', '/data/a', { body: '123456789' });
+  const { text } = await gateway.send('PUT', '/data/b', { headers: { 'x-amz-copy-source': '/data/a' } });
+  expect(text).toContain('<ChecksumCRC64NVME>rosUhgp5mIg=<');
+});
+
+test('copying an object onto itself can change its checksum algorithm or remove SSE-C', async () => {
+  const key = 'k'.repeat(32);
+  const customerKey = (prefix: string): Record<string, string> => ({
+    [`${prefix}server-side-encryption-customer-algorithm`]: 'AES256',
+    [`${prefix}server-side-encryption-customer-key`]: btoa(key),
+    [`${prefix}server-side-encryption-customer-key-md5`]: hash('md5', key, 'base64'),
+  });
+  await gateway.send('PUT', '/data/a', { body: 'text', headers: customerKey('x-amz-') });
+  for (const change of [customerKey('x-amz-copy-source-'), { 'x-amz-checksum-algorithm': 'SHA1' }]) {
+    const headers = { ...change, 'x-amz-copy-source': '/data/a' };
+    expect((await gateway.send('PUT', '/data/a', { headers })).code).toBeNull();
+  }
+  expect((await gateway.send('GET', '/data/a')).text).toBe('text');
+});
+
+test('errors distinguish a delete marker from a missing version', async () => {
+  const missing = await versionAfter('PUT', '/data/a');
+  const marker = await versionAfter('DELETE', '/data/a');
+  await gateway.send('DELETE', `/data/a?versionId=${missing}`);
+  const codes = async (versionId: string): Promise<unknown[]> => {
+    const headers = { 'x-amz-copy-source': `/data/a?versionId=${versionId}` };
+    return [
+      (await gateway.send('PUT', '/data/b', { headers })).code,
+      (await gateway.send('DELETE', `/data/a?tagging&versionId=${versionId}`)).code,
+    ];
+  };
+  expect(await codes(missing)).toEqual(['NoSuchVersion', 'NoSuchVersion']);
+  expect(await codes(marker)).toEqual(['InvalidRequest', 'MethodNotAllowed']);
+});
+
+test('a legal hold that is OFF is reported, and does not prevent deletion', async () => {
+  const { headers } = await gateway.send('PUT', '/data/a', { headers: { 'x-amz-object-lock-legal-hold': 'OFF' } });
+  expect((await gateway.send('HEAD', '/data/a')).headers['x-amz-object-lock-legal-hold']).toBe('OFF');
+  expect((await gateway.send('DELETE', `/data/a?versionId=${String(headers['x-amz-version-id'])}`)).status).toBe(204);
+});
+
+test("re-creating one's own bucket succeeds only in us-east-1", async () => {
+  const body =
+    '<CreateBucketConfiguration><LocationConstraint>eu-west-1</LocationConstraint></CreateBucketConfiguration>';
+  await gateway.send('PUT', '/again');
+  expect((await gateway.send('PUT', '/again')).status).toBe(200);
+  expect((await gateway.send('PUT', '/again', { body })).code).toBe('BucketAlreadyOwnedByYou');
+});
+
+test('a signed Expect header may be removed by a proxy', async () => {
+  const request = { method: 'PUT', host: gateway.host, path: '/data/a', headers: { expect: '100-continue' } };
+  const headers = Object.entries(signedHeaders(ROOT_KEY, request)).filter(([name]) => name !== 'expect');
+  expect((await gateway.ask('PUT', '/data/a', { headers: Object.fromEntries(headers) })).status).toBe(200);
+});
