@@ -3,6 +3,7 @@ import { mkdirSync } from 'node:fs';
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import os from 'node:os';
 import path from 'node:path';
+import type { Credential } from '../../src/identity/identities.ts';
 import { CERTIFICATE, CERTIFICATE_KEY } from '../support/gateway-certificate.ts';
 import { RealRing, type RealNode } from '../support/real-ring.ts';
 import { run } from './installed.ts';
@@ -23,14 +24,14 @@ export class S3Ring {
     this.#ring = ring;
   }
 
-  static async start(scheme: 'http' | 'https'): Promise<S3Ring> {
+  static async start(scheme: 'http' | 'https', extraFlags: readonly string[] = []): Promise<S3Ring> {
     const directory = await mkdtemp(path.join(os.tmpdir(), 'dht-clients-'));
     const file = async (name: string, text: string): Promise<string> => {
       await writeFile(path.join(directory, name), text, { mode: 0o600 });
       return path.join(directory, name);
     };
     const certificate = await file('certificate.pem', CERTIFICATE);
-    const flags = ['--root-key-file', await file('root-key', ROOT_KEY), '--s3-domain', 's3.localhost'];
+    const flags = ['--root-key-file', await file('root-key', ROOT_KEY), '--s3-domain', 's3.localhost', ...extraFlags];
     if (scheme === 'https')
       flags.push('--tls-cert-file', certificate, '--tls-key-file', await file('certificate-key.pem', CERTIFICATE_KEY));
     const ring = await RealRing.create({ directory, flags });
@@ -59,6 +60,11 @@ export class S3Ring {
   /** The URL of a node's gateway. */
   endpoint(index: 0 | 1 | 2): string {
     return `${this.scheme}://localhost:${this.#node(index).httpPort}`;
+  }
+
+  /** The access key of the user that clients run as. */
+  get credential(): Credential {
+    return { id: this.#key.accessKey, secret: this.#key.secretKey };
   }
 
   /** A directory for the files of a client. */

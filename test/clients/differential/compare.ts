@@ -1,0 +1,34 @@
+import type { Comparison } from './differences.ts';
+import type { Endpoint, Result } from './endpoint.ts';
+import type { Workload } from './workload.ts';
+
+/** Sends each request of the workload to both servers and yields the two results, with IDs replaced by aliases. */
+export async function* compare(
+  workload: Workload,
+  count: number,
+  ourServer: Endpoint,
+  minioServer: Endpoint,
+): AsyncGenerator<Comparison> {
+  for (const request of workload.requests(count)) {
+    const [ourResult, minioResult] = await Promise.all([ourServer.execute(request), minioServer.execute(request)]);
+    const minioIds = newIds(minioServer.withAliases(minioResult));
+    for (const [i, id] of newIds(ourServer.withAliases(ourResult)).entries()) {
+      const minioId = minioIds[i];
+      if (minioId === undefined) break;
+      const alias = `{id-${ourServer.ids.size}}`;
+      ourServer.ids.set(alias, id);
+      minioServer.ids.set(alias, minioId);
+    }
+    const [ours, minio] = [ourServer.withAliases(ourResult), minioServer.withAliases(minioResult)];
+    workload.observe(request, ours);
+    yield { request, ours, minio, isVersioned: workload.isVersioned };
+  }
+}
+
+/** Returns the version and upload IDs in a result that have no alias yet. */
+function newIds(result: Result): string[] {
+  const markers = [...(result['Deleted'] ?? '').matchAll(/DeleteMarkerVersionId=([^,)]+)/g)].map((match) => match[1]);
+  return [result['x-amz-version-id'], result['UploadId'], ...markers].filter(
+    (id): id is string => id !== undefined && id !== 'null' && !id.startsWith('{'),
+  );
+}

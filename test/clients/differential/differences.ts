@@ -1,0 +1,182 @@
+/** The reviewed differences between our responses and MinIO's. In each of them we follow AWS. */
+import type { Request, Result } from './endpoint.ts';
+
+export interface Comparison {
+  readonly request: Request;
+  readonly ours: Result;
+  readonly minio: Result;
+  /** Whether the bucket can contain delete markers. */
+  readonly isVersioned: boolean;
+}
+
+/** A request that the two servers reject differently, or that only one rejects. Outcomes are "STATUS CODE". */
+interface OutcomeDifference {
+  readonly operations: RegExp;
+  readonly ours: RegExp;
+  readonly minio: RegExp;
+  readonly when?: (comparison: Comparison) => boolean;
+  readonly reason: string;
+}
+
+/** A field of a successful response. */
+interface FieldDifference {
+  readonly operations: RegExp;
+  readonly field: RegExp;
+  /** Whether this difference accounts for the two values. A missing field is "". */
+  readonly explains: (ours: string, minio: string, comparison: Comparison) => boolean;
+  readonly reason: string;
+}
+
+const onlyOurs = (_ours: string, minio: string): boolean => minio === '';
+const onlyMinio = (ours: string): boolean => ours === '';
+const equalWithout =
+  (pattern: RegExp) =>
+  (ours: string, minio: string): boolean =>
+    ours.replace(pattern, '') === minio.replace(pattern, '');
+
+const OUTCOMES: readonly OutcomeDifference[] = [
+  {
+    operations: /^PutObject$/,
+    ours: /^400 BadDigest/,
+    minio: /^400 XAmzContentChecksumMismatch/,
+    reason: 'A checksum mismatch is BadDigest (S3 API Reference, "Error responses").',
+  },
+  {
+    operations: /^(?:DeleteObject|PutObjectRetention)$/,
+    ours: /^403 AccessDenied/,
+    minio: /^400 InvalidRequest/,
+    reason: 'Object Lock denies with 403 (S3 User Guide, "How deletes work with S3 Object Lock").',
+  },
+  {
+    operations: /^GetObject(?:Retention|LegalHold)$/,
+    ours: /^404 NoSuchObjectLockConfiguration/,
+    minio: /^400 NoSuchObjectLockConfiguration/,
+    reason: 'NoSuchObjectLockConfiguration is 404 (S3 API Reference, "Error responses").',
+  },
+  {
+    operations: /Copy/,
+    ours: /^400 InvalidRequest/,
+    minio: /^405 MethodNotAllowed/,
+    reason: 'Copying a delete marker by version ID is 400 (S3 API Reference, CopyObject).',
+  },
+  {
+    operations: /Tagging|Retention|LegalHold|Copy/,
+    ours: /^404 NoSuchKey/,
+    minio: /^405 MethodNotAllowed/,
+    reason: 'A key whose current version is a delete marker is 404 (S3 User Guide, "Working with delete markers").',
+  },
+  {
+    operations: /^(?:Get|Head)Object$/,
+    ours: /^404/,
+    minio: /^(?:304|412)/,
+    reason: 'Preconditions are ignored if the response would be 404 without them (RFC 9110, 13.2.1).',
+  },
+  {
+    operations: /^(?:(?:Get|Head)Object|UploadPartCopy)$/,
+    ours: /^(?:304|412)/,
+    minio: /^416/,
+    reason: 'Preconditions are evaluated before the range (RFC 9110, 13.2.2).',
+  },
+  {
+    operations: /^(?:Get|Head)Object$/,
+    ours: /^200/,
+    minio: /^206/,
+    when: ({ ours, minio }) => ours['content-length'] === '0' && minio['content-length'] === '0',
+    reason: 'A suffix range of an empty object has no valid Content-Range (RFC 9110, 14.4).',
+  },
+];
+
+const FIELDS: readonly FieldDifference[] = [
+  {
+    operations: /^(?:CopyObject|CompleteMultipartUpload)$/,
+    field: /^(?:etag|x-amz-checksum-.*)$/,
+    explains: onlyMinio,
+    reason: 'These operations return the ETag and checksum in the body only (S3 API Reference, response syntax).',
+  },
+  {
+    operations: /^(?:PutObject|CopyObject|UploadPart)$/,
+    field: /^(?:x-amz-checksum-type|Checksum.*)$/,
+    explains: onlyOurs,
+    reason: 'MinIO omits checksum members of the response (S3 API Reference, PutObject and CopyObjectResult).',
+  },
+  {
+    operations: /^ListObject/,
+    field: /^(?:Contents|Version)$/,
+    explains: equalWithout(/Checksum(?:Algorithm|Type)=\w+, /g),
+    reason: 'MinIO omits ChecksumAlgorithm and ChecksumType (S3 API Reference, Object and ObjectVersion).',
+  },
+  {
+    operations: /^ListObjectVersions$/,
+    field: /^DeleteMarker$/,
+    explains: equalWithout(/Size=0, StorageClass=STANDARD, /g),
+    reason: 'A delete marker has no size or storage class (S3 API Reference, DeleteMarkerEntry).',
+  },
+  {
+    operations: /^ListObjects/,
+    field: /^(?:CommonPrefixes|KeyCount|IsTruncated)$/,
+    explains: (_ours, _minio, { ours, minio, isVersioned }) => {
+      const [few = [], many = []] = [ours, minio].map((result) => result['CommonPrefixes']?.split('\n') ?? []);
+      return isVersioned && few.length < many.length && few.every((prefix) => many.includes(prefix));
+    },
+    reason: 'MinIO lists a prefix whose keys are all deleted (S3 API Reference, ListObjectsV2).',
+  },
+  {
+    operations: /^DeleteObject$/,
+    field: /^x-amz-(?:delete-marker|version-id)$/,
+    explains: (_ours, minio, { request, ours }) =>
+      minio === '' && ours['x-amz-version-id'] === (request.query?.['versionId'] ?? 'null'),
+    reason: 'MinIO does not report a null delete marker or echo a missing version (S3 API Reference, DeleteObject).',
+  },
+  {
+    operations: /^ListParts$/,
+    field: /^MaxParts$/,
+    explains: (ours, minio) => ours === '1000' && minio === '10000',
+    reason: 'The default is 1,000 parts (S3 API Reference, ListParts).',
+  },
+  {
+    operations: /^DeleteObjects$/,
+    field: /^Error$/,
+    explains: (ours, minio) => ours === minio.replaceAll('Code=InvalidRequest', 'Code=AccessDenied'),
+    reason: 'Object Lock denies with AccessDenied (S3 User Guide, "How deletes work with S3 Object Lock").',
+  },
+  {
+    operations: /Tagging|Retention|LegalHold/,
+    field: /^x-amz-version-id$/,
+    explains: onlyOurs,
+    reason: 'MinIO does not always identify the version (S3 API Reference, GetObjectTagging).',
+  },
+  {
+    operations: /./,
+    field: /^x-amz-(?:copy-source-)?version-id$/,
+    explains: (ours, minio) => ours === 'null' && minio === '',
+    reason: 'The null version has the ID "null" (S3 User Guide, "Adding objects to versioning-suspended buckets").',
+  },
+  {
+    operations: /Copy/,
+    field: /^x-amz-copy-source-version-id$/,
+    explains: onlyOurs,
+    reason: 'MinIO does not always identify the source version (S3 API Reference, UploadPartCopy).',
+  },
+];
+
+/** Returns the fields that differ for no listed reason. */
+export function unexplainedFields(comparison: Comparison): string[] {
+  const { request, ours, minio } = comparison;
+  const outcome = (result: Result): string => `${result['status'] ?? ''} ${result['code'] ?? ''}`;
+  if (outcome(ours) !== outcome(minio)) {
+    const isIntended = OUTCOMES.some(
+      (rule) =>
+        rule.operations.test(request.operation) &&
+        rule.ours.test(outcome(ours)) &&
+        rule.minio.test(outcome(minio)) &&
+        (rule.when?.(comparison) ?? true),
+    );
+    return isIntended ? [] : ['status'];
+  }
+  const rules = FIELDS.filter(({ operations }) => operations.test(request.operation));
+  return Object.keys({ ...ours, ...minio }).filter(
+    (field) =>
+      ours[field] !== minio[field] &&
+      !rules.some((rule) => rule.field.test(field) && rule.explains(ours[field] ?? '', minio[field] ?? '', comparison)),
+  );
+}

@@ -1,0 +1,320 @@
+/**
+ * Generates a reproducible sequence of S3 requests for one bucket. It avoids requests after which
+ * the two servers would intentionally hold different data, and keys that MinIO cannot store ("a//b", "..", both "a"
+ * and "a/b").
+ */
+import { hash } from 'node:crypto';
+import { crc32 } from 'node:zlib';
+import { encodeKey, type Fields, type Request, type Result } from './endpoint.ts';
+
+const KEYS = [
+  ...['a', 'a.txt', 'dir/a', 'dir/b c', 'dir/sub/x', 'dir-1', 'dir0/y', 'Dir/z', ' padded ', 'ü+&=?#%2F'],
+  ...[`<"'>`, '~!*(),;:@$', '日本/😀', '日本/￠'],
+];
+const PREFIXES = ['', '', '', 'a', 'dir', 'dir/', 'dir/s', '日本/', 'ü+', 'missing/'];
+const MODES = ['unversioned', 'versioned', 'switching', 'locked'] as const;
+const SIZES = [0, 1, 10, 10, 1000, 1000, 140_000];
+const FULL_PART_BYTES = 5 * 2 ** 20;
+const RANGES = ['0-0', '0-', '2-5', '-3', '-5000', '9-9', '10-', '5-2000', '999-', '200000-'];
+const RETAIN_UNTIL = ['2090-01-01T00:00:00Z', '2091-01-01T00:00:00Z'];
+const PAST = 'Sat, 01 Jan 2000 00:00:00 GMT';
+const WRONG_ETAG = `"${'0'.repeat(32)}"`;
+
+interface Upload {
+  readonly key: string;
+  readonly id: string;
+  readonly parts: Map<number, string>;
+}
+
+const escapeXml = (text: string): string => text.replaceAll('&', '&amp;').replaceAll('<', '&lt;');
+const tag = (name: string, content: string | number): string => `<${name}>${content}</${name}>`;
+
+export class Workload {
+  readonly #seed: number;
+  readonly #bucket: string;
+  readonly #mode: (typeof MODES)[number];
+  readonly #keys: readonly string[];
+  readonly #etags = new Map<string, string>();
+  readonly #versions: { readonly key: string; readonly id: string }[] = [];
+  #uploads: Upload[] = [];
+  #draws = 0;
+  #lastStatus = '';
+  #versioning = 'Off';
+
+  constructor(seed: number, bucket: string) {
+    this.#bucket = bucket;
+    this.#seed = seed;
+    this.#mode = MODES[seed % MODES.length] ?? 'unversioned';
+    this.#keys = Array.from({ length: 7 }, () => this.#pick(KEYS));
+  }
+
+  /** Whether versioning has ever been enabled. */
+  get isVersioned(): boolean {
+    return this.#versioning !== 'Off';
+  }
+
+  *requests(count: number): Generator<Request> {
+    const isLocked = this.#mode === 'locked';
+    const headers = isLocked ? { 'x-amz-bucket-object-lock-enabled': 'true' } : {};
+    yield { operation: 'CreateBucket', method: 'PUT', headers };
+    if (isLocked) this.#versioning = 'Enabled';
+    if (this.#mode === 'versioned') yield this.#putVersioning('Enabled');
+    const generators = [
+      ...[this.#put, this.#put, this.#put, this.#get, this.#get, this.#get, this.#copy, this.#delete],
+      ...[
+        this.#deleteObjects,
+        this.#tagging,
+        this.#list,
+        this.#list,
+        this.#multipart,
+        this.#multipart,
+        this.#multipart,
+      ],
+      ...(isLocked ? [this.#lock, this.#lock, this.#delete] : []),
+    ];
+    for (let i = 1; i <= count; i++) {
+      if (this.#mode === 'switching' && i % Math.ceil(count / 3.5) === 0)
+        yield this.#putVersioning(this.#versioning === 'Enabled' ? 'Suspended' : 'Enabled');
+      const request = this.#pick(generators)();
+      if (yield* this.#deletesOnlyExistingKeys(request)) yield request;
+    }
+    yield { operation: 'ListObjectVersions', method: 'GET', query: { versions: '' } };
+    for (const key of this.#keys) yield { operation: 'GetObject', method: 'GET', key };
+  }
+
+  /** Records the ETags and IDs in a response, so that later requests can refer to them. */
+  observe({ operation, method, key = '', query = {} }: Request, result: Result): void {
+    this.#lastStatus = result['status'] ?? '';
+    if (Number(result['status']) >= 300 || method === 'GET' || method === 'HEAD') return;
+    const etag = result['etag'] ?? result['ETag'];
+    const versionId = result['x-amz-version-id'];
+    if (operation === 'CreateMultipartUpload')
+      this.#uploads.push({ key, id: result['UploadId'] ?? '', parts: new Map() });
+    else if (operation.startsWith('UploadPart'))
+      this.#uploads.find(({ id }) => id === query['uploadId'])?.parts.set(Number(query['partNumber']), etag ?? '');
+    else this.#uploads = this.#uploads.filter(({ id }) => id !== query['uploadId']);
+    if (etag !== undefined && !operation.startsWith('UploadPart')) this.#etags.set(key, etag);
+    if (versionId !== undefined) this.#versions.push({ key, id: versionId });
+  }
+
+  /** Avoids deleting a missing key in a versioned bucket: AWS adds a delete marker, MinIO does not. */
+  *#deletesOnlyExistingKeys({ deletedKeys = [] }: Request): Generator<Request, boolean> {
+    for (const key of this.isVersioned ? deletedKeys : []) {
+      yield { operation: 'HeadObject', method: 'HEAD', key };
+      if (this.#lastStatus !== '200') return false;
+    }
+    return true;
+  }
+
+  #below(limit: number): number {
+    return hash('sha256', `${this.#seed} ${this.#draws++}`, 'buffer').readUInt32BE() % limit;
+  }
+
+  #pick<T>(choices: readonly T[]): T {
+    return choices[this.#below(choices.length)] as T;
+  }
+
+  /** Returns the fields once in `oneIn` calls, otherwise none. */
+  #sometimes(oneIn: number, fields: Fields): Fields {
+    return this.#below(oneIn) === 0 ? fields : {};
+  }
+
+  #data(size = this.#pick(SIZES)): Buffer {
+    return Buffer.alloc(size, hash('sha256', String(this.#below(1e9))).slice(1));
+  }
+
+  /** A key and, half of the time, one of its past or present versions. */
+  #target(): { readonly key: string; readonly query: Fields } {
+    if (this.#versions.length === 0 || this.#below(2) === 0) return { key: this.#pick(this.#keys), query: {} };
+    const { key, id } = this.#pick(this.#versions.slice(-12));
+    return { key, query: { versionId: this.#mode === 'switching' && this.#below(4) === 0 ? 'null' : id } };
+  }
+
+  #etag(key: string): string {
+    return this.#pick([this.#etags.get(key) ?? WRONG_ETAG, WRONG_ETAG]);
+  }
+
+  #readConditions(key: string, prefix = ''): Fields {
+    const name = this.#pick(['if-match', 'if-none-match', 'if-modified-since', 'if-unmodified-since']);
+    return this.#sometimes(4, { [prefix + name]: name.endsWith('match') ? this.#etag(key) : PAST });
+  }
+
+  #metadata(): Fields {
+    return {
+      'content-type': this.#pick(['text/plain', 'image/png; a=b']),
+      ...this.#sometimes(2, { 'x-amz-meta-a_b': `value ${this.#below(100)}` }),
+      ...this.#sometimes(4, { 'cache-control': 'max-age=60', 'content-language': 'de' }),
+      ...this.#sometimes(3, { 'x-amz-tagging': this.#pick(['a=1', 'a=&b=x%20y']) }),
+    };
+  }
+
+  #copySource(): Fields {
+    const { key, query } = this.#target();
+    const version = query['versionId'] === undefined ? '' : `?versionId=${query['versionId']}`;
+    return {
+      'x-amz-copy-source': `/${this.#bucket}/${encodeKey(key)}${version}`,
+      ...this.#readConditions(key, 'x-amz-copy-source-'),
+    };
+  }
+
+  #putVersioning(status: string): Request {
+    this.#versioning = status;
+    // AWS applies the versioning state at completion, MinIO the one at creation.
+    this.#uploads = [];
+    const body = tag('VersioningConfiguration', tag('Status', status));
+    return { operation: 'PutBucketVersioning', method: 'PUT', query: { versioning: '' }, body };
+  }
+
+  readonly #put = (): Request => {
+    const key = this.#pick(this.#keys);
+    const body = this.#data();
+    const checksum = Buffer.alloc(4);
+    checksum.writeUInt32BE(this.#below(4) === 0 ? 1 : crc32(body));
+    const retention = {
+      'x-amz-object-lock-mode': this.#pick(['GOVERNANCE', 'COMPLIANCE']),
+      'x-amz-object-lock-retain-until-date': this.#pick(RETAIN_UNTIL),
+    };
+    const headers = {
+      ...this.#metadata(),
+      ...this.#pick<Fields>([
+        {},
+        {},
+        {},
+        {},
+        { 'if-none-match': '*' },
+        { 'x-amz-checksum-crc32': checksum.toString('base64') },
+      ]),
+      ...(this.#mode === 'locked' && body.length > 0 && this.#sometimes(3, retention)),
+    };
+    return { operation: 'PutObject', method: 'PUT', key, headers, body };
+  };
+
+  readonly #get = (): Request => {
+    const { key, query } = this.#target();
+    const headers = { ...this.#readConditions(key), ...this.#sometimes(3, { range: `bytes=${this.#pick(RANGES)}` }) };
+    const isHead = this.#below(3) === 0;
+    return { operation: isHead ? 'HeadObject' : 'GetObject', method: isHead ? 'HEAD' : 'GET', key, query, headers };
+  };
+
+  readonly #copy = (): Request => {
+    const headers = {
+      ...this.#copySource(),
+      ...this.#sometimes(2, {
+        'x-amz-metadata-directive': 'REPLACE',
+        'content-type': 'text/html',
+        'x-amz-meta-c': 'd',
+      }),
+      ...this.#sometimes(4, { 'x-amz-tagging-directive': 'REPLACE', 'x-amz-tagging': 'copied=yes' }),
+    };
+    const key = this.#pick(this.#keys);
+    return { operation: 'CopyObject', method: 'PUT', key, headers };
+  };
+
+  readonly #delete = (): Request => {
+    const headers = this.#mode === 'locked' ? this.#sometimes(2, { 'x-amz-bypass-governance-retention': 'true' }) : {};
+    const { key, query } = this.#target();
+    const deletedKeys = query['versionId'] === undefined ? [key] : [];
+    return { operation: 'DeleteObject', method: 'DELETE', key, query, headers, deletedKeys };
+  };
+
+  readonly #deleteObjects = (): Request => {
+    const targets = new Map([this.#target(), this.#target()].map(({ key, query }) => [key, query['versionId']]));
+    const objects = [...targets].map(([key, id]) =>
+      tag('Object', tag('Key', escapeXml(key)) + (id === undefined ? '' : tag('VersionId', id))),
+    );
+    const deletedKeys = [...targets.keys()].filter((key) => targets.get(key) === undefined);
+    const body = tag('Delete', objects.join(''));
+    return { operation: 'DeleteObjects', method: 'POST', query: { delete: '' }, body, deletedKeys };
+  };
+
+  readonly #tagging = (): Request => {
+    const { key, query } = this.#target();
+    const tags = tag('Tag', tag('Key', this.#pick(['k', 'a b'])) + tag('Value', this.#pick(['', 'v+/='])));
+    const request = this.#pick<Request>([
+      { operation: 'GetObjectTagging', method: 'GET' },
+      { operation: 'GetObjectTagging', method: 'GET' },
+      { operation: 'PutObjectTagging', method: 'PUT', body: tag('Tagging', tag('TagSet', tags)) },
+      { operation: 'DeleteObjectTagging', method: 'DELETE' },
+    ]);
+    return { ...request, key, query: { ...query, tagging: '' } };
+  };
+
+  readonly #list = (): Request => {
+    const after = this.#pick(KEYS);
+    const prefix = this.#pick(PREFIXES);
+    const from = (name: string): Fields => (prefix === '' ? this.#sometimes(3, { [name]: after }) : {});
+    const [operation, query] = this.#pick<[string, Fields]>([
+      ['ListObjects', from('marker')],
+      ['ListObjectsV2', { 'list-type': '2', ...from('start-after') }],
+      ['ListObjectVersions', { versions: '' }],
+    ]);
+    const maxKeys = this.#sometimes(2, { 'max-keys': String(1 + this.#below(3)) });
+    // MinIO cannot paginate with a delimiter other than "/": it repeats pages forever.
+    const options = this.#pick([
+      maxKeys,
+      maxKeys,
+      { ...maxKeys, delimiter: '/' },
+      { ...maxKeys, delimiter: '/' },
+      { delimiter: 'i' },
+    ]);
+    return { operation, method: 'GET', query: { ...query, ...options, prefix } };
+  };
+
+  readonly #multipart = (): Request => {
+    if (this.#uploads.length === 0 || (this.#uploads.length < 3 && this.#below(8) === 0)) {
+      const key = this.#pick(this.#keys);
+      return {
+        operation: 'CreateMultipartUpload',
+        method: 'POST',
+        key,
+        query: { uploads: '' },
+        headers: this.#metadata(),
+      };
+    }
+    const { key, id: uploadId, parts } = this.#pick(this.#uploads);
+    const choice = this.#below(parts.size === 0 ? 6 : 12);
+    const partQuery = { uploadId, partNumber: String(this.#pick([1, 1, 2, 5])) };
+    if (choice < 4) {
+      const body = partQuery.partNumber === '1' && choice === 0 ? this.#data(FULL_PART_BYTES) : this.#data();
+      return { operation: 'UploadPart', method: 'PUT', key, query: partQuery, body };
+    }
+    if (choice === 4) {
+      const headers = { ...this.#copySource(), ...this.#sometimes(2, { 'x-amz-copy-source-range': 'bytes=2-9' }) };
+      return { operation: 'UploadPartCopy', method: 'PUT', key, query: partQuery, headers };
+    }
+    if (choice < 7)
+      return {
+        operation: 'ListParts',
+        method: 'GET',
+        key,
+        query: { uploadId, ...this.#sometimes(2, { 'max-parts': '1' }) },
+      };
+    if (choice === 7) return { operation: 'AbortMultipartUpload', method: 'DELETE', key, query: { uploadId } };
+    const sorted = [...parts].toSorted(([a], [b]) => a - b);
+    const listed = this.#pick([sorted, sorted, sorted.slice(-1), sorted.toReversed(), [[1, WRONG_ETAG] as const]]);
+    const elements = listed.map(([number, etag]) => tag('Part', tag('PartNumber', number) + tag('ETag', etag)));
+    const body = tag('CompleteMultipartUpload', elements.join(''));
+    return { operation: 'CompleteMultipartUpload', method: 'POST', key, query: { uploadId }, body };
+  };
+
+  readonly #lock = (): Request => {
+    const { key, query } = this.#target();
+    const retention =
+      tag('Mode', this.#pick(['GOVERNANCE', 'COMPLIANCE'])) + tag('RetainUntilDate', this.#pick(RETAIN_UNTIL));
+    const legalHold = tag('LegalHold', tag('Status', this.#pick(['ON', 'OFF'])));
+    const headers = this.#sometimes(2, { 'x-amz-bypass-governance-retention': 'true' });
+    const request = this.#pick<Request>([
+      {
+        operation: 'PutObjectRetention',
+        method: 'PUT',
+        query: { retention: '' },
+        headers,
+        body: tag('Retention', retention),
+      },
+      { operation: 'GetObjectRetention', method: 'GET', query: { retention: '' } },
+      { operation: 'PutObjectLegalHold', method: 'PUT', query: { 'legal-hold': '' }, body: legalHold },
+      { operation: 'GetObjectLegalHold', method: 'GET', query: { 'legal-hold': '' } },
+    ]);
+    return { ...request, key, query: { ...query, ...request.query } };
+  };
+}
