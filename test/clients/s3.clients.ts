@@ -141,21 +141,57 @@ describe.each(['http', 'https'] as const)('over %s', (scheme) => {
     await ring.restart(2);
   });
 
-  test("mc, MinIO's client", async () => {
-    const file = requireProgram('mc');
-    const files = tree('mc');
-    const back = ring.directory('mc-back');
-    const { AWS_ACCESS_KEY_ID: key = '', AWS_SECRET_ACCESS_KEY: secret = '' } = ring.environment;
-    const mcRun = (...args: readonly string[]): Promise<string> =>
-      run(file, args, { env: { ...ring.environment, MC_CONFIG_DIR: ring.directory('mc-config') } });
-    mkdirSync(path.join(ring.directory('mc-config'), 'certs/CAs'), { recursive: true });
-    writeFileSync(path.join(ring.directory('mc-config'), 'certs/CAs/ring.pem'), readFileSync(ring.certificate));
-    await mcRun('alias', 'set', 'one', ring.endpoint(0), key, secret);
-    await mcRun('alias', 'set', 'other', ring.endpoint(1), key, secret);
-    await mcRun('mb', 'one/mc');
-    await mcRun('mirror', files, 'one/mc/files');
-    await mcRun('mirror', 'other/mc/files', back);
-    await expectSame(files, back);
-    await mcRun('rb', '--force', 'one/mc');
+  describe('mc', () => {
+    function mc(args: readonly string[], input: Buffer | string = ''): Promise<string> {
+      const { AWS_ACCESS_KEY_ID: key = '', AWS_SECRET_ACCESS_KEY: secret = '' } = ring.environment;
+      const alias = (index: 0 | 1): string => ring.endpoint(index).replace('//', `//${key}:${secret}@`);
+      const env = { ...ring.environment, MC_HOST_one: alias(0), MC_HOST_other: alias(1) };
+      return run(requireProgram('mc'), ['--quiet', ...args], { env, input });
+    }
+
+    test('mirror', async () => {
+      const files = tree('mc');
+      const back = ring.directory('mc-back');
+      await mc(['mb', 'one/mc-mirror']);
+      await mc(['mirror', files, 'one/mc-mirror/files']);
+      await mc(['mirror', 'other/mc-mirror/files', back]);
+      await expectSame(files, back);
+      await mc(['rb', '--force', 'one/mc-mirror']);
+    });
+
+    test('pipe', async () => {
+      const text = randomBytes(3 * 2 ** 20).toString('hex');
+      await mc(['mb', 'one/mc-pipe']);
+      for (const input of ['short', text]) {
+        await mc(['pipe', '--part-size', '5MiB', 'one/mc-pipe/object'], input);
+        expect((await mc(['cat', 'other/mc-pipe/object'])) === input).toBe(true);
+      }
+    });
+
+    test.each(['CRC32', 'CRC32-FO', 'CRC32C', 'CRC32C-FO', 'CRC64NVME', 'SHA1', 'SHA256'])(
+      'cp --checksum %s, single-part and multipart',
+      async (algorithm) => {
+        const directory = ring.directory('mc-checksum');
+        await mc(['mb', '--ignore-existing', 'one/mc-checksum']);
+        for (const size of [1000, 17 * 2 ** 20]) {
+          const [source, copy] = [path.join(directory, 'source'), path.join(directory, 'copy')];
+          writeFileSync(source, randomBytes(size));
+          await mc(['cp', '--checksum', algorithm, source, 'one/mc-checksum/object']);
+          expect(await mc(['stat', 'other/mc-checksum/object'])).toContain(`${algorithm.replace('-FO', '')}:`);
+          await mc(['cp', 'other/mc-checksum/object', copy]);
+          await expectSame(source, copy);
+        }
+      },
+    );
+
+    test('versions and undo', async () => {
+      await mc(['mb', '--with-versioning', 'one/mc-versions']);
+      for (const text of ['first', 'second']) await mc(['pipe', '--part-size', '5MiB', 'one/mc-versions/object'], text);
+      await mc(['rm', 'one/mc-versions/object']);
+      expect(await mc(['ls', '--versions', 'other/mc-versions'])).toMatch(/v3 DEL.*\n.*v2 PUT.*\n.*v1 PUT/);
+      await mc(['undo', '--last', '2', 'other/mc-versions/object']);
+      expect(await mc(['cat', 'one/mc-versions/object'])).toBe('first');
+      await mc(['rb', '--force', 'one/mc-versions']);
+    });
   });
 });
