@@ -81,8 +81,10 @@ async function sendSignedChunks(
     return (signature = hmac(key, text).toString('hex'));
   };
   let encoded = '';
-  for (const chunk of [body.subarray(0, 8192), body.subarray(8192)].filter(({ length }) => length > 0))
-    encoded += `${chunk.length.toString(16)};chunk-signature=${sign('PAYLOAD', '', chunk)}\r\n${chunk.toString('latin1')}\r\n`;
+  for (const chunk of [body.subarray(0, 8192), body.subarray(8192)].filter(({ length }) => length > 0)) {
+    encoded += `${chunk.length.toString(16)};chunk-signature=${sign('PAYLOAD', '', chunk)}\r\n`;
+    encoded += `${chunk.toString('latin1')}\r\n`;
+  }
   encoded += `0;chunk-signature=${sign('PAYLOAD', '', '')}\r\n`;
   if (trailer !== null) encoded += `${trailer}\r\nx-amz-trailer-signature:${sign('TRAILER', `${trailer}\n`)}\r\n`;
   return codeOf(await gateway.ask(method, target, { headers, body: Buffer.from(`${encoded}\r\n`, 'latin1') }));

@@ -128,6 +128,18 @@ const FIELDS: readonly FieldDifference[] = [
     reason: 'MinIO does not report a null delete marker or echo a missing version (S3 API Reference, DeleteObject).',
   },
   {
+    operations: /^DeleteObjects$/,
+    field: /^Deleted$/,
+    explains: equalWithout(/DeleteMarkerVersionId=null, /g),
+    reason: 'MinIO omits the ID of a null delete marker (S3 API Reference, DeletedObject).',
+  },
+  {
+    operations: /^ListMultipartUploads$/,
+    field: /^(?:Upload|MaxUploads)$/,
+    explains: equalWithout(/StorageClass=STANDARD, |^10000?$/g),
+    reason: 'MinIO omits StorageClass and defaults to 10,000 uploads (S3 API Reference, ListMultipartUploads).',
+  },
+  {
     operations: /^ListParts$/,
     field: /^MaxParts$/,
     explains: (ours, minio) => ours === '1000' && minio === '10000',

@@ -14,8 +14,8 @@ export interface Request {
   readonly query?: Fields;
   readonly headers?: Fields;
   readonly body?: string | Buffer;
-  /** The keys that it deletes without a version ID. */
-  readonly deletedKeys?: readonly string[];
+  /** The request is sent only if these keys exist. */
+  readonly requiredKeys?: readonly string[];
 }
 
 /** Values by field: "status", "code", "body", a header name, or the name of a top-level XML element. */
@@ -27,8 +27,10 @@ interface Element {
   readonly children: Element[];
 }
 
-const COMPARED_HEADERS =
-  /^(?:etag|content-(?:range|disposition|language)|cache-control|x-amz-(?:meta-|object-lock-|checksum-|version-id|delete-marker|tagging-count|mp-parts-count|copy-source-version-id))/;
+const COMPARED_HEADERS = [
+  /^(?:etag|content-(?:range|disposition|language)|cache-control)$/,
+  /^x-amz-(?:meta-|object-lock-|checksum-|(?:copy-source-)?version-id|delete-marker|tagging-count|mp-parts-count)/,
+];
 const OBJECT_HEADERS = ['content-type', 'content-length'];
 /** Elements whose values depend on the server's clock, accounts or address, or are opaque. */
 const VOLATILE =
@@ -110,7 +112,10 @@ export class Endpoint {
     }
     const isObject = /^(?:Get|Head)Object$/.test(request.operation);
     for (const [name, value] of Object.entries(response.headers))
-      if (COMPARED_HEADERS.test(name) || (isObject && status < 300 && OBJECT_HEADERS.includes(name)))
+      if (
+        COMPARED_HEADERS.some((pattern) => pattern.test(name)) ||
+        (isObject && status < 300 && OBJECT_HEADERS.includes(name))
+      )
         result[name] = String(value);
     if (isObject) result['body'] = hash('md5', bytes);
     return { result, elements: isObject ? [] : parse(bytes) };

@@ -36,6 +36,7 @@ export class Workload {
   readonly #keys: readonly string[];
   readonly #etags = new Map<string, string>();
   readonly #versions: { readonly key: string; readonly id: string }[] = [];
+  readonly #multipartKeys = new Set<string>();
   #uploads: Upload[] = [];
   #draws = 0;
   #lastStatus = '';
@@ -76,7 +77,7 @@ export class Workload {
       if (this.#mode === 'switching' && i % Math.ceil(count / 3.5) === 0)
         yield this.#putVersioning(this.#versioning === 'Enabled' ? 'Suspended' : 'Enabled');
       const request = this.#pick(generators)();
-      if (yield* this.#deletesOnlyExistingKeys(request)) yield request;
+      if (yield* this.#hasRequiredKeys(request)) yield request;
     }
     yield { operation: 'ListObjectVersions', method: 'GET', query: { versions: '' } };
     for (const key of this.#keys) yield { operation: 'GetObject', method: 'GET', key };
@@ -93,13 +94,14 @@ export class Workload {
     else if (operation.startsWith('UploadPart'))
       this.#uploads.find(({ id }) => id === query['uploadId'])?.parts.set(Number(query['partNumber']), etag ?? '');
     else this.#uploads = this.#uploads.filter(({ id }) => id !== query['uploadId']);
+    if (operation === 'CompleteMultipartUpload') this.#multipartKeys.add(key);
     if (etag !== undefined && !operation.startsWith('UploadPart')) this.#etags.set(key, etag);
     if (versionId !== undefined) this.#versions.push({ key, id: versionId });
   }
 
-  /** Avoids deleting a missing key in a versioned bucket: AWS adds a delete marker, MinIO does not. */
-  *#deletesOnlyExistingKeys({ deletedKeys = [] }: Request): Generator<Request, boolean> {
-    for (const key of this.isVersioned ? deletedKeys : []) {
+  /** For a missing key, MinIO adds no delete marker and ignores If-Match on PutObject. AWS does the opposite. */
+  *#hasRequiredKeys({ requiredKeys = [] }: Request): Generator<Request, boolean> {
+    for (const key of requiredKeys) {
       yield { operation: 'HeadObject', method: 'HEAD', key };
       if (this.#lastStatus !== '200') return false;
     }
@@ -148,8 +150,7 @@ export class Workload {
     };
   }
 
-  #copySource(): Fields {
-    const { key, query } = this.#target();
+  #copySource({ key, query } = this.#target()): Fields {
     const version = query['versionId'] === undefined ? '' : `?versionId=${query['versionId']}`;
     return {
       'x-amz-copy-source': `/${this.#bucket}/${encodeKey(key)}${version}`,
@@ -182,11 +183,19 @@ export class Workload {
         {},
         {},
         { 'if-none-match': '*' },
+        { 'if-match': this.#etag(key) },
         { 'x-amz-checksum-crc32': checksum.toString('base64') },
       ]),
       ...(this.#mode === 'locked' && body.length > 0 && this.#sometimes(3, retention)),
     };
-    return { operation: 'PutObject', method: 'PUT', key, headers, body };
+    return {
+      operation: 'PutObject',
+      method: 'PUT',
+      key,
+      headers,
+      body,
+      requiredKeys: 'if-match' in headers ? [key] : [],
+    };
   };
 
   readonly #get = (): Request => {
@@ -197,8 +206,9 @@ export class Workload {
   };
 
   readonly #copy = (): Request => {
+    const source = this.#target();
     const headers = {
-      ...this.#copySource(),
+      ...this.#copySource(source),
       ...this.#sometimes(2, {
         'x-amz-metadata-directive': 'REPLACE',
         'content-type': 'text/html',
@@ -207,14 +217,16 @@ export class Workload {
       ...this.#sometimes(4, { 'x-amz-tagging-directive': 'REPLACE', 'x-amz-tagging': 'copied=yes' }),
     };
     const key = this.#pick(this.#keys);
+    // Copying a multipart object onto itself gives it a new ETag on AWS, but not on MinIO.
+    if (key === source.key && this.#multipartKeys.has(key)) return this.#get();
     return { operation: 'CopyObject', method: 'PUT', key, headers };
   };
 
   readonly #delete = (): Request => {
     const headers = this.#mode === 'locked' ? this.#sometimes(2, { 'x-amz-bypass-governance-retention': 'true' }) : {};
     const { key, query } = this.#target();
-    const deletedKeys = query['versionId'] === undefined ? [key] : [];
-    return { operation: 'DeleteObject', method: 'DELETE', key, query, headers, deletedKeys };
+    const requiredKeys = this.isVersioned && query['versionId'] === undefined ? [key] : [];
+    return { operation: 'DeleteObject', method: 'DELETE', key, query, headers, requiredKeys };
   };
 
   readonly #deleteObjects = (): Request => {
@@ -222,9 +234,9 @@ export class Workload {
     const objects = [...targets].map(([key, id]) =>
       tag('Object', tag('Key', escapeXml(key)) + (id === undefined ? '' : tag('VersionId', id))),
     );
-    const deletedKeys = [...targets.keys()].filter((key) => targets.get(key) === undefined);
+    const requiredKeys = [...targets.keys()].filter((key) => this.isVersioned && targets.get(key) === undefined);
     const body = tag('Delete', objects.join(''));
-    return { operation: 'DeleteObjects', method: 'POST', query: { delete: '' }, body, deletedKeys };
+    return { operation: 'DeleteObjects', method: 'POST', query: { delete: '' }, body, requiredKeys };
   };
 
   readonly #tagging = (): Request => {
@@ -282,6 +294,9 @@ export class Workload {
       const headers = { ...this.#copySource(), ...this.#sometimes(2, { 'x-amz-copy-source-range': 'bytes=2-9' }) };
       return { operation: 'UploadPartCopy', method: 'PUT', key, query: partQuery, headers };
     }
+    // MinIO lists uploads only for a prefix that is a whole key.
+    if (choice === 5 && !this.#keys.some((other) => other !== key && other.startsWith(key)))
+      return { operation: 'ListMultipartUploads', method: 'GET', query: { uploads: '', prefix: key } };
     if (choice < 7)
       return {
         operation: 'ListParts',
