@@ -189,9 +189,9 @@ persistence:
   # -- Data source of the claims.
   dataSource: {}
   retentionPolicy:
-    # -- What happens to a volume when its node is scaled away.
+    # -- Retain or Delete a volume on scale-down. Delete does not wait for the handoff, and scaling to zero deletes all data.
     whenScaled: Retain
-    # -- What happens to the volumes when the release is uninstalled.
+    # -- Retain or Delete the volumes on uninstall. The cluster Secret is kept either way.
     whenDeleted: Retain
 
 # -- Only Parallel: with OrderedReady the second pod waits for the first, and the first for the second.

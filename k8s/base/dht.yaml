@@ -36,8 +36,8 @@ automountServiceAccountToken: false
 
 ---
 # Source: dht/templates/secret-cluster.yaml
-# Rendered empty and filled by the first pod (secret, tokens, clusterId): no render has a random value, and no upgrade empties it,
-# because it names no key. It goes with the release: nodes on old volumes fill a new one with their own ring.
+# Rendered empty and filled by the first pod, so renders are reproducible and upgrades leave the data alone.
+# Like the volumes, it outlives the release: encrypted objects and access keys cannot be read without it.
 apiVersion: v1
 kind: Secret
 metadata:
@@ -49,6 +49,10 @@ metadata:
     app.kubernetes.io/instance: dht
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+  annotations:
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+    helm.sh/resource-policy: keep
+    kustomize.toolkit.fluxcd.io/prune: disabled
 type: Opaque
 
 ---
@@ -70,11 +74,15 @@ rules:
     resources: ["statefulsets"]
     resourceNames: ["dht"]
     verbs: ["get"]
-  # The cluster's secret and identity, filled in once by the nodes.
+  # The cluster secret and cluster ID, written by the nodes.
   - apiGroups: [""]
     resources: ["secrets"]
     resourceNames: ["dht-cluster"]
     verbs: ["get", "update"]
+  # After a reinstall, a new cluster is bootstrapped only if no claim of the previous one remains.
+  - apiGroups: [""]
+    resources: ["persistentvolumeclaims"]
+    verbs: ["list"]
 
 ---
 # Source: dht/templates/rolebinding.yaml

@@ -1,20 +1,21 @@
 /**
- * Agreement through the installation's Secret: which secret the nodes share, which ring is theirs, and who may use it.
- * The entries are empty when the chart renders them and are filled once, by an update that fails if somebody else was
- * first; the loser reads what the winner wrote.
+ * Agreement through the installation's Secret. The chart renders it empty and keeps it on uninstall. Nodes write it
+ * with compare-and-swap updates; the loser of a race reads the winner's value.
  *
- * - *secret*: whoever finds it empty fills it with 32 random bytes. Nobody speaks to peers before it has the secret.
- * - *clusterId*: the founder writes it just before it founds. A recorded id forbids founding to everyone else, so that
- *   a node with a lost disk waits for its ring instead of making a second one. A node whose disk holds a ring fills an
- *   empty entry with it (a reinstall on old volumes), and refuses to start when the entry names another ring.
- * - *tokens*: every node fills them before it founds a ring. So where there is a ring but no entry, a version founded
- *   it that let everybody in, and its users have no token.
+ * - *secret*: the first node generates 32 random bytes. No node contacts a peer before it has the secret.
+ * - *clusterId*: the bootstrap node writes it just before bootstrapping. While it is set no other node may bootstrap,
+ *   so a node that lost its disk waits for its cluster instead of creating a second one. A member fills an empty entry
+ *   with its own cluster's ID and refuses to run if the entry names another cluster.
+ * - *statefulSetUid*: the StatefulSet in which that cluster last started. It distinguishes a reinstall from the loss
+ *   of volumes under a running installation; see `claimBootstrap`.
+ * - *tokens*: every node fills this before bootstrapping. A cluster ID without tokens therefore means that the cluster
+ *   predates authentication and that its clients have no token.
  *
- * Waits as long as it takes: no answer means "not yet", never "go on without".
+ * Reads and writes of the Secret are retried indefinitely.
  * Source: protocol#founding, I2.
  */
 import type { Clock } from '../ports/clock.ts';
-import { EVERYBODY, type ClusterInfo, type ClusterRecord } from '../ports/cluster-info.ts';
+import { EVERYBODY, type ClusterInfo, type ClusterRecord, type FoundingPermit } from '../ports/cluster-info.ts';
 import type { Log } from '../ports/log.ts';
 import type { Random } from '../ports/random.ts';
 
@@ -24,6 +25,8 @@ export interface ClusterAgreementDeps {
   readonly random: Random;
   readonly log: Log;
 }
+
+type Changes = Partial<ClusterRecord> | null;
 
 /** Milliseconds before the first repeated read, and at most. */
 const RETRY_MIN_MS = 250;
@@ -44,9 +47,48 @@ export class ClusterAgreement {
     return record.secret ?? '';
   }
 
-  /** The ring of the installation: `own` when nobody recorded one before. */
-  async clusterId(own: string): Promise<string> {
-    const record = await this.#agreed('clusterId', () => own);
+  /**
+   * Records `clusterId` as the installation's cluster so that the caller may bootstrap it.
+   *
+   * A different recorded cluster is replaced only after a reinstall on new volumes: it last ran in another StatefulSet,
+   * and no data volume claim predates the current one. If either fact is unknown, the request is refused.
+   *
+   * @param statefulSetUid - The caller's StatefulSet, or null if it could not be read.
+   */
+  async claimBootstrap(clusterId: string, statefulSetUid: string | null): Promise<FoundingPermit> {
+    let refusal = '';
+    const record = await this.#update('clusterId', async (current) => {
+      if (current.clusterId === clusterId) return null;
+      if (current.clusterId === null) return { clusterId, statefulSetUid: statefulSetUid ?? '' };
+      const claims = await this.#deps.info.retainedClaims();
+      if (claims.kind === 'unknown') refusal = `its volumes could not be checked: ${claims.detail}`;
+      else if (claims.names.length > 0) refusal = `these claims may hold its data: ${claims.names.join(', ')}`;
+      else if (current.statefulSetUid === null || current.statefulSetUid === claims.statefulSetUid)
+        refusal = 'it may have run in this StatefulSet';
+      else return { clusterId, statefulSetUid: claims.statefulSetUid };
+      return null;
+    });
+    if (record.clusterId === clusterId) return { kind: 'permitted' };
+    return {
+      kind: 'refused',
+      detail:
+        `the installation's Secret records cluster ${record.clusterId ?? ''}, and ${refusal}; waiting for a member ` +
+        'of it (if all its volumes are permanently lost, remove the clusterId entry)',
+    };
+  }
+
+  /**
+   * Records that cluster `clusterId` runs in the given StatefulSet, unless the Secret names another cluster.
+   *
+   * @returns The recorded cluster ID.
+   */
+  async recordMember(clusterId: string, statefulSetUid: string | null): Promise<string> {
+    const record = await this.#update('clusterId', (current) => {
+      if (current.clusterId !== null && current.clusterId !== clusterId) return null;
+      if (current.clusterId === clusterId && current.statefulSetUid === statefulSetUid) return null;
+      // Clear the entry if the UID is unknown: a stale one would later look like a reinstall.
+      return { clusterId, statefulSetUid: statefulSetUid ?? '' };
+    });
     return record.clusterId ?? '';
   }
 
@@ -62,16 +104,24 @@ export class ClusterAgreement {
     return record.tokens ?? '';
   }
 
-  async #agreed(entry: keyof ClusterRecord, fresh: (record: ClusterRecord) => string): Promise<ClusterRecord> {
+  #agreed(entry: keyof ClusterRecord, fresh: (record: ClusterRecord) => string): Promise<ClusterRecord> {
+    return this.#update(entry, (record) => (record[entry] === null ? { [entry]: fresh(record) } : null));
+  }
+
+  /** Read-modify-write. `change` returns the entries to write, or null to leave the record as it is. */
+  async #update(
+    entry: keyof ClusterRecord,
+    change: (record: ClusterRecord) => Changes | Promise<Changes>,
+  ): Promise<ClusterRecord> {
     for (let retryMs = RETRY_MIN_MS; ; retryMs = Math.min(RETRY_MAX_MS, retryMs * 2)) {
       const found = await this.#deps.info.record();
       if (found.kind === 'record') {
-        if (found.record[entry] !== null) return found.record;
-        const value = fresh(found.record);
-        const filled = await this.#deps.info.fill({ [entry]: value }, found.version);
+        const changes = await change(found.record);
+        if (changes === null) return found.record;
+        const filled = await this.#deps.info.fill(changes, found.version);
         if (filled.kind === 'filled') {
           this.#deps.log.info("Filled an entry of the installation's Secret", { entry });
-          return { ...found.record, [entry]: value };
+          return { ...found.record, ...changes };
         }
         if (filled.kind === 'conflict') continue;
         this.#deps.log.warn("The installation's Secret can not be written", { entry, detail: filled.detail });

@@ -70,23 +70,14 @@ export class Installation {
     return Math.max(1, Math.min(FOUNDERS_MAX, desired.replicas));
   }
 
-  /**
-   * Records this node's ring as that of the installation, unless another one is recorded. A ring has its founder's id.
-   */
-  async mayFound(nodeId: string): Promise<FoundingPermit> {
-    const recorded = await this.#agreement.clusterId(nodeId);
-    if (recorded === nodeId) return { kind: 'permitted' };
-    return {
-      kind: 'refused',
-      detail:
-        `the installation's Secret records the ring ${recorded}; this node waits for a member of it (if all its ` +
-        'disks are gone for good, remove the entry clusterId)',
-    };
+  /** Asks for permission to bootstrap a cluster, whose ID is that of the bootstrap node. */
+  mayFound(nodeId: string): Promise<FoundingPermit> {
+    return this.#agreement.claimBootstrap(nodeId, this.#uidAtStart);
   }
 
-  /** Null: the ring on this node's disk is the installation's. Else what is wrong. */
+  /** Returns null if the cluster on this node's disk is the installation's, and otherwise describes the mismatch. */
   async foreignRing(clusterId: string): Promise<string | null> {
-    const recorded = await this.#agreement.clusterId(clusterId);
+    const recorded = await this.#agreement.recordMember(clusterId, this.#uidAtStart);
     return recorded === clusterId
       ? null
       : `the data on this volume belongs to the ring ${clusterId}, the installation's Secret records ${recorded}: ` +

@@ -1,22 +1,24 @@
 /**
- * The ClusterInfo port on the Kubernetes API: fresh reads of two named objects (a StatefulSet and a Secret) and one
- * guarded update. No watch and no cache: a node needs the wanted number only at SIGTERM and once a minute for
- * orphans, a stale answer would be worse than none, and watches die silently.
+ * The ClusterInfo port on the Kubernetes API: reads of one StatefulSet and one Secret, a conditional update of the
+ * Secret, and a list of volume claims before a re-bootstrap. There is no watch or cache: the replica count is needed
+ * only at SIGTERM and once a minute for orphans, a stale value is worse than none, and watches can fail silently.
  *
  * Invariants: every call ends within `callTimeoutMs` (the library has no limit of its own); nothing rejects; what can't
  * be told from the answer is "unknown". The library takes 60 MB on disk and is loaded only here, and only when it is
  * wanted.
  */
-import type { ApiException, AppsV1Api, CoreV1Api, KubeConfig, V1Secret } from '@kubernetes/client-node';
+import type { ApiException, AppsV1Api, CoreV1Api, KubeConfig, V1Secret, V1StatefulSet } from '@kubernetes/client-node';
 import type {
   ClusterInfo,
   ClusterRecord,
   ClusterRecordOutcome,
   DesiredNodes,
   FillOutcome,
+  RetainedClaims,
 } from '../ports/cluster-info.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Counter, Gauge, Meter } from '../ports/meter.ts';
+import { ordinalOf } from './ordinal.ts';
 
 export interface KubernetesClusterInfoDeps {
   readonly clock: Clock;
@@ -31,9 +33,13 @@ export interface KubernetesClusterInfoOptions {
   readonly callTimeoutMs: number;
 }
 
+/** Resources that every node reads. Claims are listed too rarely for a last-sync time to be meaningful. */
 const RESOURCES = ['statefulsets', 'secrets'] as const;
-type Resource = (typeof RESOURCES)[number];
-type Verb = 'get' | 'update';
+type Resource = (typeof RESOURCES)[number] | 'persistentvolumeclaims';
+type Verb = 'get' | 'list' | 'update';
+
+/** Name of the chart's volume claim template. */
+const DATA_CLAIM_TEMPLATE = 'data';
 
 type Answer<T> =
   | { readonly kind: 'answer'; readonly body: T }
@@ -45,6 +51,7 @@ const CALLS: readonly (readonly [Resource, Verb])[] = [
   ['statefulsets', 'get'],
   ['secrets', 'get'],
   ['secrets', 'update'],
+  ['persistentvolumeclaims', 'list'],
 ];
 const CONFLICT = 409;
 const NOT_FOUND = 404;
@@ -100,10 +107,7 @@ export class KubernetesClusterInfo implements ClusterInfo {
   }
 
   async desired(): Promise<DesiredNodes> {
-    const { namespace, statefulSet } = this.#options;
-    const answer = await this.#call('statefulsets', 'get', () =>
-      this.#apps.readNamespacedStatefulSet({ namespace, name: statefulSet }),
-    );
+    const answer = await this.#readStatefulSet();
     if (answer.kind === 'refused' && answer.code === NOT_FOUND) return { kind: 'gone' };
     if (answer.kind !== 'answer') return { kind: 'unknown', detail: answer.detail };
     const { metadata, spec } = answer.body;
@@ -118,6 +122,30 @@ export class KubernetesClusterInfo implements ClusterInfo {
     };
   }
 
+  async retainedClaims(): Promise<RetainedClaims> {
+    const { namespace, statefulSet } = this.#options;
+    const set = await this.#readStatefulSet();
+    if (set.kind !== 'answer') return { kind: 'unknown', detail: set.detail };
+    const { uid, creationTimestamp: createdAt } = set.body.metadata ?? {};
+    if (uid === undefined || createdAt === undefined)
+      return { kind: 'unknown', detail: 'the StatefulSet has no uid or creationTimestamp' };
+    // Match by name, as the StatefulSet controller does: claims created by hand or restored may have no labels.
+    const claims = await this.#call('persistentvolumeclaims', 'list', () =>
+      this.#core.listNamespacedPersistentVolumeClaim({ namespace }),
+    );
+    if (claims.kind !== 'answer') return { kind: 'unknown', detail: claims.detail };
+    // Include the chart's template even if this StatefulSet has none: persistence may have been enabled before.
+    const templates = [
+      DATA_CLAIM_TEMPLATE,
+      ...(set.body.spec?.volumeClaimTemplates ?? []).map((t) => t.metadata?.name),
+    ];
+    const names = claims.body.items
+      .filter(({ metadata }) => metadata?.creationTimestamp === undefined || metadata.creationTimestamp < createdAt)
+      .map(({ metadata }) => metadata?.name ?? '')
+      .filter((name) => templates.some((template) => ordinalOf(name, `${template ?? ''}-${statefulSet}`) !== null));
+    return { kind: 'known', statefulSetUid: uid, names };
+  }
+
   async record(): Promise<ClusterRecordOutcome> {
     const found = await this.#readSecret();
     if (found.kind !== 'answer') return { kind: 'unknown', detail: found.detail };
@@ -127,6 +155,7 @@ export class KubernetesClusterInfo implements ClusterInfo {
     const record = {
       secret: decoded(data?.['secret']),
       clusterId: decoded(data?.['clusterId']),
+      statefulSetUid: decoded(data?.['statefulSetUid']),
       tokens: decoded(data?.['tokens']),
     };
     return { kind: 'record', record, version };
@@ -147,6 +176,11 @@ export class KubernetesClusterInfo implements ClusterInfo {
     return answer.kind === 'refused' && answer.code === CONFLICT
       ? { kind: 'conflict' }
       : { kind: 'unknown', detail: answer.detail };
+  }
+
+  #readStatefulSet(): Promise<Answer<V1StatefulSet>> {
+    const { namespace, statefulSet: name } = this.#options;
+    return this.#call('statefulsets', 'get', () => this.#apps.readNamespacedStatefulSet({ namespace, name }));
   }
 
   #readSecret(): Promise<Answer<V1Secret>> {
@@ -177,7 +211,8 @@ export class KubernetesClusterInfo implements ClusterInfo {
             ? 'timeout'
             : 'error';
     this.#requests.add(1, { resource, verb, code: CODES.includes(code) ? code : '500' });
-    if (answer.kind === 'answer' || (answer.kind === 'refused' && answer.code === NOT_FOUND))
+    const isSynced = answer.kind === 'answer' || (answer.kind === 'refused' && answer.code === NOT_FOUND);
+    if (isSynced && resource !== 'persistentvolumeclaims')
       this.#lastSync.set(this.#clock.wallNow() / 1000, { resource });
     return answer;
   }

@@ -21,10 +21,12 @@ export type DesiredNodes =
   /** No answer, no right to ask, or an answer that makes no sense. */
   | { readonly kind: 'unknown'; readonly detail: string };
 
-/** What the nodes of one installation share; each entry is filled once and never changed by a node. */
+/** State shared by the nodes of one installation. It outlives an uninstall. Null: the entry is empty. */
 export interface ClusterRecord {
   readonly secret: string | null;
   readonly clusterId: string | null;
+  /** UID of the StatefulSet in which cluster `clusterId` last started. */
+  readonly statefulSetUid: string | null;
   /** Who may use the gateway: lines of `name:token`, or EVERYBODY. */
   readonly tokens: string | null;
 }
@@ -42,12 +44,18 @@ export type FillOutcome =
   | { readonly kind: 'conflict' }
   | { readonly kind: 'unknown'; readonly detail: string };
 
+/** Data volume claims that predate the current StatefulSet and may therefore hold an earlier installation's data. */
+export type RetainedClaims =
+  | { readonly kind: 'known'; readonly statefulSetUid: string; readonly names: readonly string[] }
+  | { readonly kind: 'unknown'; readonly detail: string };
+
 /** Whether a node may found the ring of its installation. */
 export type FoundingPermit = { readonly kind: 'permitted' } | { readonly kind: 'refused'; readonly detail: string };
 
 /** Never rejects, and answers within a bounded time. */
 export interface ClusterInfo {
   desired(): Promise<DesiredNodes>;
+  retainedClaims(): Promise<RetainedClaims>;
   record(): Promise<ClusterRecordOutcome>;
   /** Writes these entries if the record still has the version. */
   fill(entries: Partial<ClusterRecord>, version: string): Promise<FillOutcome>;

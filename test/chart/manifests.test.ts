@@ -65,7 +65,7 @@ interface Role extends Manifest {
   readonly rules: readonly {
     readonly resources: readonly string[];
     readonly verbs: readonly string[];
-    readonly resourceNames: readonly string[];
+    readonly resourceNames?: readonly string[];
   }[];
 }
 
@@ -209,7 +209,16 @@ test('the role allows exactly the calls that the program makes', () => {
     ([, resource, verb]) => `${resource ?? ''} ${verb ?? ''}`,
   );
   expect([...new Set(called)].sort()).toEqual(allowed);
-  for (const { resourceNames } of rules) expect(resourceNames.length).toBe(1);
+  expect(rules.filter(({ resourceNames }) => resourceNames?.length !== 1)).toMatchObject([
+    { resources: ['persistentvolumeclaims'], verbs: ['list'] },
+  ]);
+});
+
+test('an uninstall deletes neither the volumes nor the Secret needed to read them', () => {
+  expect(only('Secret', 'dht-cluster').metadata.annotations).toMatchObject({ 'helm.sh/resource-policy': 'keep' });
+  expect(set.spec).toMatchObject({
+    persistentVolumeClaimRetentionPolicy: { whenDeleted: 'Retain', whenScaled: 'Retain' },
+  });
 });
 
 test('nothing needs more rights than the restricted pod security standard gives', () => {

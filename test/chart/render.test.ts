@@ -37,6 +37,16 @@ withHelm('rendering', () => {
     for (const manifest of all) expect(typeErrors(manifest)).toEqual([]);
   });
 
+  test.each(ciValues())('with %s every Secret survives an uninstall and has no data to overwrite', (file) => {
+    const override = ['--set', 'commonAnnotations.helm\\.sh/resource-policy=delete,cluster.existingSecret='];
+    const all = manifests(
+      rendered(['--values', path.join(CHART, file), ...override, '--set', 'kubernetes.enabled=true']),
+    );
+    const secrets = all.filter(({ kind }) => kind === 'Secret');
+    expect(secrets.map(({ metadata }) => metadata.annotations?.['helm.sh/resource-policy'])).toEqual(['keep']);
+    expect(secrets[0]).not.toHaveProperty('data');
+  });
+
   test('two releases in one namespace share no name and no selector', () => {
     const names = (release: string): readonly string[] =>
       manifests(rendered([], release)).map(({ kind, metadata }) => `${kind} ${metadata.name}`);

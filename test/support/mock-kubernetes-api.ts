@@ -11,6 +11,8 @@ export class MockApi {
   readonly #server: Server;
   statefulSet: object | null = { metadata: { name: 'dht', uid: 'u1' }, spec: { replicas: 3 } };
   secret: StoredSecret = { metadata: { name: 'dht-cluster', resourceVersion: '1' } };
+  /** Volume claims in the namespace. Null: listing them is forbidden. */
+  claims: readonly object[] | null = [];
   /** Answers with this status; 'silent': not at all. */
   fault: number | 'silent' | null = null;
   /** Runs before the next update of the Secret is looked at. */
@@ -65,6 +67,8 @@ export class MockApi {
     if (url === '/apis/apps/v1/namespaces/store/statefulsets/dht' && method === 'GET') {
       return this.statefulSet === null ? [404, { kind: 'Status', code: 404 }] : [200, this.statefulSet];
     }
+    if (url === '/api/v1/namespaces/store/persistentvolumeclaims' && this.claims !== null)
+      return [200, { items: this.claims }];
     if (url !== '/api/v1/namespaces/store/secrets/dht-cluster') return [403, { kind: 'Status', code: 403 }];
     if (method === 'GET') return [200, this.secret];
     const before = this.beforeUpdate;

@@ -55,6 +55,13 @@ annotations:
 {{- end }}
 {{- end -}}
 
+{{/* Stops Helm, Argo CD and Flux from deleting a resource. */}}
+{{- define "dht.keepAnnotations" -}}
+helm.sh/resource-policy: keep
+argocd.argoproj.io/sync-options: Prune=false,Delete=false
+kustomize.toolkit.fluxcd.io/prune: disabled
+{{- end -}}
+
 {{- define "dht.headlessName" -}}
 {{- printf "%s-headless" (include "dht.fullname" .) -}}
 {{- end -}}
@@ -83,11 +90,11 @@ annotations:
 {{- end -}}
 
 {{/*
-Not empty: an upgrade of a ring that was founded before nodes made a first token, and that stays open. The nodes find that out by
-themselves; this is for the notes alone, which nothing depends on. Empty too where no cluster can be asked.
+Non-empty if an upgrade or reinstall finds the Secret of a cluster that predates tokens and so stays unauthenticated.
+Used only by the notes; the nodes detect this themselves. Empty if there is no API server to query.
 */}}
 {{- define "dht.isOpenAsBefore" -}}
-{{- if and .Release.IsUpgrade (not .Values.cluster.existingSecret) (eq (include "dht.tokensSecretName" .) (include "dht.secretName" .)) -}}
+{{- if and (not .Values.cluster.existingSecret) (eq (include "dht.tokensSecretName" .) (include "dht.secretName" .)) -}}
 {{- $data := get (lookup "v1" "Secret" .Release.Namespace (include "dht.secretName" .)) "data" | default dict -}}
 {{- if and (get $data "clusterId") (has (get $data "tokens" | b64dec) (list "" "anonymous")) -}}
 true

@@ -9,9 +9,13 @@ rules:
     resources: ["statefulsets"]
     resourceNames: [{{ include "dht.fullname" . | quote }}]
     verbs: ["get"]
-  # The cluster's secret and identity, filled in once by the nodes.
+  # The cluster secret and cluster ID, written by the nodes.
   - apiGroups: [""]
     resources: ["secrets"]
     resourceNames: [{{ include "dht.secretName" . | quote }}]
     verbs: ["get", "update"]
+  # After a reinstall, a new cluster is bootstrapped only if no claim of the previous one remains.
+  - apiGroups: [""]
+    resources: ["persistentvolumeclaims"]
+    verbs: ["list"]
 {{- end }}

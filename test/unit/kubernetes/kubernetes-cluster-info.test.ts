@@ -100,7 +100,7 @@ describe('agreement through the Secret', () => {
     api.beforeUpdate = () => {
       api.write({ clusterId: 'first' });
     };
-    expect(await agreement().clusterId('second')).toBe('first');
+    expect(await agreement().recordMember('second', 'u1')).toBe('first');
     expect(await agreement().secret()).toBe('the one that an operator chose, long');
   });
 
@@ -108,7 +108,7 @@ describe('agreement through the Secret', () => {
     const [a, b] = await Promise.all([agreement().tokens(true), agreement().tokens(true)]);
     expect(a).toMatch(/^first:[0-9a-f]{48}$/);
     expect(b).toBe(a);
-    await agreement().clusterId('founded');
+    await agreement().recordMember('founded', 'u1');
     expect(await agreement().tokens(true)).toBe(a);
   });
 
@@ -135,5 +135,59 @@ describe('agreement through the Secret', () => {
     api.fault = null;
     api.write({ secret: 'there at last, after some failures' });
     expect(await asked).toBe('there at last, after some failures');
+  });
+});
+
+describe('bootstrapping when the Secret records another cluster', () => {
+  const agreement = (): ClusterAgreement =>
+    new ClusterAgreement({ info, clock: new NodeClock(), random: new NodeRandom(), log: silentLog });
+  const entry = (name: string): string => Buffer.from(api.secret.data?.[name] ?? '', 'base64').toString();
+  const INSTALLED_AT = '2026-02-01T00:00:00Z';
+  const newClaim = (name: string): object => ({ metadata: { name, creationTimestamp: INSTALLED_AT } });
+  const oldClaim = (name: string): object => ({ metadata: { name, creationTimestamp: '2026-01-31T23:59:59Z' } });
+
+  beforeEach(() => {
+    api.write({ secret: 'kept', tokens: 'first:kept', clusterId: 'old', statefulSetUid: 'u1' });
+    api.statefulSet = { metadata: { uid: 'u2', creationTimestamp: INSTALLED_AT }, spec: { replicas: 3 } };
+    api.claims = [newClaim('data-dht-0'), oldClaim('data-other-dht-0'), oldClaim('data-dht-backup-0')];
+  });
+
+  test('is permitted once after a reinstall on new volumes, and keeps the secret and tokens', async () => {
+    expect(await agreement().claimBootstrap('new', 'u2')).toEqual({ kind: 'permitted' });
+    expect(await agreement().claimBootstrap('new', 'u2')).toEqual({ kind: 'permitted' });
+    expect((await agreement().claimBootstrap('third', 'u2')).kind).toBe('refused');
+    expect(['clusterId', 'secret', 'tokens'].map(entry)).toEqual(['new', 'kept', 'first:kept']);
+  });
+
+  test.each<[string, string, () => unknown]>([
+    [
+      'an old claim remains, even beyond the replica count',
+      'data-dht-7',
+      () => (api.claims = [oldClaim('data-dht-7')]),
+    ],
+    ['claims cannot be listed', '403', () => (api.claims = null)],
+    ['the StatefulSet cannot be read', '404', () => (api.statefulSet = null)],
+    ['a member started in this StatefulSet', 'this StatefulSet', () => agreement().recordMember('old', 'u2')],
+    ['a member started in an unknown StatefulSet', 'this StatefulSet', () => agreement().recordMember('old', null)],
+    [
+      'a member starts during the check',
+      'this StatefulSet',
+      () =>
+        (api.beforeUpdate = (): void => {
+          api.write({ statefulSetUid: 'u2' });
+        }),
+    ],
+  ])('is refused if %s', async (_when, detail, arrange) => {
+    await arrange();
+    expect(await agreement().claimBootstrap('new', 'u2')).toEqual({
+      kind: 'refused',
+      detail: expect.stringContaining(detail),
+    });
+    expect(entry('clusterId')).toBe('old');
+  });
+
+  test('a member of another cluster leaves the record unchanged', async () => {
+    expect(await agreement().recordMember('foreign', 'u2')).toBe('old');
+    expect(['clusterId', 'statefulSetUid'].map(entry)).toEqual(['old', 'u1']);
   });
 });

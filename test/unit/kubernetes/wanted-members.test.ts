@@ -11,6 +11,7 @@ test('how many members are wanted is what the last read told, and unknown when i
   let desired: DesiredNodes = THREE;
   const info: ClusterInfo = {
     desired: () => Promise.resolve(desired),
+    retainedClaims: () => Promise.resolve({ kind: 'unknown', detail: 'not asked for' }),
     record: () => Promise.resolve({ kind: 'unknown', detail: 'not asked for' }),
     fill: () => Promise.resolve({ kind: 'unknown', detail: 'not asked for' }),
   };
