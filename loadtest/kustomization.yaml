@@ -31,7 +31,9 @@ configMapGenerator:
       - k6/measures.ts
       - k6/mixed-load.ts
       - k6/observer.ts
+      - k6/requests.ts
       - k6/run.ts
+      - k6/sigv4.ts
       - k6/store.ts
   - name: dht-loadtest-scenarios
     files:

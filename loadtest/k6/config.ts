@@ -1,14 +1,17 @@
 /**
- * What a run is told through the environment, read once when k6 loads the script.
+ * Settings of a run, read from the environment when k6 loads the script.
  *
- * BASE_URL: the gateways, comma separated. ADMIN_URL: the admin ports likewise, for memory and event loop. TOKEN: the
- * gateway's bearer token, or lines of name:token, of which the first counts. PROFILE, SEED, DURATION (seconds), RATE (a
- * second). SUMMARY_FILE: where the report goes. KEYS_FILE: for verify. ACKED_LOG: `1` to print each acknowledged write.
- * ENVIRONMENT: what the starter knows of the target.
+ * - BASE_URL, ADMIN_URL: comma-separated gateways, and admin ports to scrape for memory and event loop delay.
+ * - API: `s3` (default) or `v1`. BUCKET: the S3 bucket, created with versioning enabled if necessary.
+ * - TOKEN: `name:token`, used as access key and secret key; only the first line counts. Unset: anonymous requests.
+ * - PROFILE, SEED, DURATION (seconds), RATE (per second).
+ * - SUMMARY_FILE: path of the JSON report. KEYS_FILE: input of `verify`. ACKED_LOG=1: log each acknowledged write.
+ * - ENVIRONMENT: JSON description of the target, for the report.
  */
 import { KeySpace } from '../lib/keys.ts';
 import { scenarioProfile, type Profile, type ScenarioName, type ScenarioProfiles } from '../lib/profile.ts';
 import type { Environment } from '../lib/report.ts';
+import type { Credentials } from './sigv4.ts';
 
 const BASE_URL_DEFAULT = 'http://localhost:8080';
 const PROFILE_DEFAULT = 'ci';
@@ -18,7 +21,9 @@ export const profileName = __ENV['PROFILE'] ?? PROFILE_DEFAULT;
 export const profile = JSON.parse(open(import.meta.resolve(`../profiles/${profileName}.json`))) as Profile;
 export const baseUrls: readonly string[] = urls('BASE_URL', BASE_URL_DEFAULT);
 export const adminUrls: readonly string[] = urls('ADMIN_URL', '');
-export const token = /^(?:[\w.-]+:)?\s*(\S*)/.exec(__ENV['TOKEN'] ?? '')?.[1] ?? '';
+export const api = parseApi(__ENV['API'] ?? 's3');
+export const bucket = __ENV['BUCKET'] ?? 'loadtest';
+export const credentials = parseToken(__ENV['TOKEN'] ?? '');
 export const summaryFile = __ENV['SUMMARY_FILE'] ?? '';
 export const isAckedLogged = __ENV['ACKED_LOG'] === '1';
 
@@ -37,6 +42,17 @@ export function scenarioOf<N extends ScenarioName>(
 /** What the starter found out; the rest is asked of the target. */
 export function toldEnvironment(): Partial<Environment> {
   return JSON.parse(__ENV['ENVIRONMENT'] ?? '{}') as Partial<Environment>;
+}
+
+function parseApi(text: string): 's3' | 'v1' {
+  if (text === 's3' || text === 'v1') return text;
+  throw new Error(`Invalid API "${text}": expected s3 or v1`);
+}
+
+/** "anonymous" is what the chart's Secret holds when authentication is disabled. */
+function parseToken(text: string): Credentials | null {
+  const [, accessKey = 'first', secretKey = ''] = /^(?:([\w.-]+):)?\s*(\S*)/.exec(text) ?? [];
+  return secretKey === '' || secretKey === 'anonymous' ? null : { accessKey, secretKey };
 }
 
 function urls(name: string, fallback: string): readonly string[] {

@@ -13,6 +13,9 @@ const staleReads = new Counter('stale_reads');
 const readYourWriteMs = new Trend('read_your_write_ms', true);
 
 export const ackedPuts = new Counter('acked_puts');
+export const multipartUploads = new Counter('multipart_uploads');
+/** Reads by version ID that were verified. */
+export const versionReads = new Counter('version_reads');
 /** Writes whose answer left open whether they happened. */
 export const unknownWrites = new Counter('unknown_writes');
 /** 503 or no answer, first attempts only. */

@@ -10,7 +10,7 @@ import { SeededRandom, type KeySpace } from '../lib/keys.ts';
 import { KeyWatch, type Verdict } from '../lib/key-watch.ts';
 import { operationKey } from '../lib/operation-key.ts';
 import { payload } from '../lib/payload.ts';
-import { profile, seed } from './config.ts';
+import { api, profile, seed } from './config.ts';
 import { findings, refusedMs } from './measures.ts';
 import { expectedDigest, GatewayStore } from './store.ts';
 
@@ -23,15 +23,20 @@ const WATCHES_MAX = 500;
 /** Of a user's reads, those of an object among the last that it touched. */
 const AGAIN_SHARE = 0.5;
 const LAST_TOUCHED = 8;
+/** Share of acknowledged writes that are followed by a read by version ID, or by pruning. */
+const FOLLOW_UP_SHARE = 0.25;
 
 export class MixedLoad {
   readonly store = new GatewayStore();
   readonly #keys: KeySpace;
+  readonly #noncurrent: 'verify' | 'prune';
   readonly #watches = new Map<number, KeyWatch>();
   readonly #touched: number[] = [];
   #random: SeededRandom | null = null;
 
-  constructor(keys: KeySpace) {
+  /** @param noncurrent - Whether noncurrent S3 versions accumulate and are verified, or are deleted. */
+  constructor(keys: KeySpace, noncurrent: 'verify' | 'prune' = 'verify') {
+    this.#noncurrent = noncurrent;
     this.#keys = keys;
   }
 
@@ -53,7 +58,7 @@ export class MixedLoad {
     const index = this.#choose(isRead);
     const generation = exec.scenario.iterationInTest + 1;
     const begin = Date.now();
-    const headers = { 'idempotency-key': operationKey(begin, this.random) };
+    const headers = api === 'v1' ? { 'idempotency-key': operationKey(begin, this.random) } : {};
     while (!(isRead ? await this.#read(index) : await this.#write(index, generation, headers))) {
       this.store.isRetrying = true;
       if (Date.now() - begin > RETRY_MS_MAX) break;
@@ -88,7 +93,12 @@ export class MixedLoad {
     const body = payload(watch.key, generation, profile.bodyBytes);
     const answer = await this.store.put(watch.key, generation, body, headers);
     watch.wrote(generation, answer);
-    return answer.kind === 'acknowledged';
+    if (answer.kind !== 'acknowledged') return false;
+    if (this.random.next() < FOLLOW_UP_SHARE) {
+      if (this.#noncurrent === 'prune') this.store.pruneNoncurrent(watch.key);
+      else this.store.verifyOldestVersion();
+    }
+    return true;
   }
 
   #watch(index: number): KeyWatch {

@@ -5,7 +5,7 @@
 import { sleep } from 'k6';
 import http from 'k6/http';
 import type { Options, Scenario } from 'k6/options';
-import { GENERATION_HEADER } from '../lib/answers.ts';
+import { describe, versionOf, type HttpAnswer } from '../lib/answers.ts';
 import { SeededRandom, type KeySpace } from '../lib/keys.ts';
 import { allLimits, type Limits } from '../lib/limits.ts';
 import { payload } from '../lib/payload.ts';
@@ -16,15 +16,16 @@ import { makeReport, type Environment, type Measured, type ReportOptions } from 
 import { reportText } from '../lib/report-text.ts';
 import {
   adminUrls,
+  api,
   baseUrls,
   isAckedLogged,
   profile,
   profileName,
   seed,
   summaryFile,
-  token,
   toldEnvironment,
 } from './config.ts';
+import { bearerHeader, buildRequest, generationHeader, type ApiRequest } from './requests.ts';
 import { httpAnswer, logAcked } from './store.ts';
 
 const READY_SECONDS_MAX = 60;
@@ -85,8 +86,9 @@ export function warmup(rate: number, execName = 'request'): Record<string, Scena
 
 /** Waits for each gateway, stores `keys.shared(0..count - 1)` as generation 0, and says what it found. */
 export function prepare(keys: KeySpace, count: number, size: number = profile.bodyBytes): Prepared {
-  const versions = baseUrls.map(untilReady);
-  const replicationFactor = probe(`${keys.prefix}probe`);
+  for (const url of baseUrls) waitUntilReady(url);
+  const versions = baseUrls.map(fetchVersion).filter((version) => version !== null);
+  const replicationFactor = api === 'v1' ? fetchReplicationFactor(`${keys.prefix}probe`) : null;
   for (let first = 0; first < count; first += SEEDED_AT_ONCE) {
     seedKeys(
       Array.from({ length: Math.min(SEEDED_AT_ONCE, count - first) }, (_, i) => keys.shared(first + i)),
@@ -97,7 +99,7 @@ export function prepare(keys: KeySpace, count: number, size: number = profile.bo
   if (isAckedLogged) console.log(PREPARED_LINE);
   const environment: Environment = {
     target: baseUrls.join(', '),
-    version: [...new Set(versions)].join(' and '),
+    version: versions.length === 0 ? null : [...new Set(versions)].join(' and '),
     nodeVersion: null,
     replicas: null,
     chartVersion: null,
@@ -116,39 +118,58 @@ export function summarize(
   const measured = data as Measured;
   const prepared = measured.setup_data as Prepared | undefined;
   if (prepared === undefined) return { stdout: `\n${name}: not prepared, see above\n` };
-  const report = makeReport(measured, { scenario: name, profile: profileName, seed, ...prepared, ...more });
+  const report = makeReport(measured, {
+    scenario: name,
+    profile: profileName,
+    seed,
+    ...prepared,
+    ...more,
+    notes: [`API: ${api}`, ...(more.notes ?? [])],
+  });
   return {
     stdout: reportText(report),
     ...(summaryFile !== '' && { [summaryFile]: `${JSON.stringify(report, null, 2)}\n` }),
   };
 }
 
-function headers(more: Record<string, string> = {}): Record<string, string> {
-  return token === '' ? more : { ...more, authorization: `Bearer ${token}` };
-}
-
 const TAGS = { op: 'prepare', name: 'prepare' };
 
-/** The version of the program there. */
-function untilReady(url: string): string {
-  for (let second = 0; second < READY_SECONDS_MAX; second++) {
-    const description = http.get(`${url}/v1/openapi.json`, { headers: headers(), timeout: '5s', tags: TAGS });
-    const listing = http.get(`${url}/v1/objects?limit=1`, { headers: headers(), timeout: '5s', tags: TAGS });
-    if (listing.status === 401) throw new Error(`${url} wants a token: set TOKEN`);
-    if (description.status === 200 && listing.status === 200) return description.json('info.version') as string;
-    sleep(1);
-  }
-  throw new Error(`${url} did not become ready in ${READY_SECONDS_MAX} s`);
+function call(origin: string, request: ApiRequest): HttpAnswer {
+  const { url, headers } = buildRequest(origin, request);
+  return httpAnswer(http.request(request.method, url, request.body ?? null, { headers, timeout: '30s', tags: TAGS }));
 }
 
-/** Copies that the ring keeps of an object. */
-function probe(name: string): number | null {
-  const response = http.put(`${baseUrls[0] ?? ''}/v1/objects/${name}`, payload(name, 0, 16), {
-    headers: headers({ [GENERATION_HEADER]: '0' }),
-    timeout: '10s',
-    tags: TAGS,
-  });
-  return response.status === 200 || response.status === 201 ? Number(response.json('replicationFactor')) : null;
+function waitUntilReady(url: string): void {
+  const deadline = Date.now() + 1000 * READY_SECONDS_MAX;
+  for (;;) {
+    const answer = api === 's3' ? ensureBucket(url) : call(url, { method: 'GET', key: '', query: { limit: '1' } });
+    if (answer.status === 200) return;
+    if (answer.status === 401 || answer.status === 403)
+      throw new Error(`${url} denied access; set TOKEN to name:token. ${describe(answer)}`);
+    if (Date.now() > deadline) throw new Error(`${url} not ready after ${READY_SECONDS_MAX} s: ${describe(answer)}`);
+    sleep(1);
+  }
+}
+
+/** Creates the bucket and enables versioning as needed. Returns the last response, which is 200 on success. */
+function ensureBucket(url: string): HttpAnswer {
+  const versioning = { key: '', query: { versioning: '' } };
+  let answer = call(url, { method: 'GET', ...versioning });
+  if (answer.status === 404) answer = call(url, { method: 'PUT', key: '' });
+  if (answer.status !== 200 || answer.text().includes('<Status>Enabled</Status>')) return answer;
+  const body = '<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>';
+  return call(url, { method: 'PUT', ...versioning, body });
+}
+
+function fetchVersion(url: string): string | null {
+  const response = http.get(`${url}/v1/openapi.json`, { headers: { ...bearerHeader() }, timeout: '5s', tags: TAGS });
+  return response.status === 200 ? (response.json('info.version') as string) : null;
+}
+
+function fetchReplicationFactor(key: string): number | null {
+  const request = { method: 'PUT', key, body: payload(key, 0, 16), headers: generationHeader(0) } as const;
+  const match = /"replicationFactor":\s*(\d+)/.exec(call(baseUrls[0] ?? '', request).text());
+  return match === null ? null : Number(match[1]);
 }
 
 function seedKeys(names: readonly string[], size: number): void {
@@ -161,15 +182,17 @@ function seedKeys(names: readonly string[], size: number): void {
     if (attempt > 1) sleep(0.2);
     const responses = http.batch(
       left.map((name, i) => {
-        const url = `${baseUrls[i % baseUrls.length] ?? ''}/v1/objects/${name}`;
-        const own = { [GENERATION_HEADER]: '0', 'idempotency-key': operations.get(name) ?? '' };
-        return ['PUT', url, payload(name, 0, size), { headers: headers(own), timeout: '10s', tags: TAGS }] as const;
+        const body = payload(name, 0, size);
+        const own = { ...generationHeader(0), ...(api === 'v1' && { 'idempotency-key': operations.get(name) ?? '' }) };
+        const origin = baseUrls[i % baseUrls.length] ?? '';
+        const { url, headers } = buildRequest(origin, { method: 'PUT', key: name, headers: own, body });
+        return ['PUT', url, body, { headers, timeout: '10s', tags: TAGS }] as const;
       }),
     );
     left = left.filter((name, i) => {
       const response = responses[i];
       if (response === undefined || (response.status !== 200 && response.status !== 201)) return true;
-      logAcked(name, 0, httpAnswer(response).header('x-dht-version'));
+      logAcked(name, 0, versionOf(httpAnswer(response)));
       return false;
     });
   }

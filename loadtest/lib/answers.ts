@@ -32,12 +32,14 @@ export type ReadAnswer =
   | { readonly kind: 'absent' }
   | { readonly kind: 'unavailable'; readonly detail: string };
 
-/** The generation of a body, see payload.ts; kept as metadata beside it. */
-export const GENERATION_HEADER = 'x-dht-meta-generation';
+/** The S3 version ID, or the /v1 version. */
+export function versionOf(answer: HttpAnswer): string | null {
+  return answer.header('x-amz-version-id') ?? answer.header('x-dht-version');
+}
 
 export function writeAnswer(answer: HttpAnswer): WriteAnswer {
   const { status } = answer;
-  if (status >= 200 && status < 300) return { kind: 'acknowledged', version: answer.header('x-dht-version') };
+  if (status >= 200 && status < 300) return { kind: 'acknowledged', version: versionOf(answer) };
   const detail = describe(answer);
   if (!answer.mayHaveArrived) return { kind: 'not-applied', detail };
   if (status >= 400 && status < 500) return { kind: 'not-applied', detail };
@@ -53,8 +55,8 @@ export function readAnswer(
   if (answer.status !== 200) return { kind: 'unavailable', detail: describe(answer) };
   return {
     kind: 'found',
-    version: answer.header('x-dht-version') ?? '',
-    generation: Number(answer.header(GENERATION_HEADER) ?? NaN),
+    version: versionOf(answer) ?? '',
+    generation: Number(answer.header('x-amz-meta-generation') ?? answer.header('x-dht-meta-generation') ?? NaN),
     ...body(),
   };
 }
@@ -76,12 +78,12 @@ export function describe(answer: HttpAnswer): string {
 }
 
 /**
- * Orders what x-dht-version says (epoch, clock, node, in hex): negative when `a` is older. The version of a key never
- * goes back, whoever writes and whatever else happens, so a client that has seen one must not be shown an older one.
+ * Compares two /v1 versions (`epoch-clock-node` in hex) or two S3 version IDs (the clock in hex); negative if `a` is
+ * older. AWS treats version IDs as opaque, but ours increase for each key, which is how stale reads are detected.
  */
 export function compareVersions(a: string, b: string): number {
-  const [aEpoch = '', aClock = '', aNode = ''] = a.split('-');
-  const [bEpoch = '', bClock = '', bNode = ''] = b.split('-');
+  const [aEpoch = '', aClock = '0', aNode = ''] = a.split('-');
+  const [bEpoch = '', bClock = '0', bNode = ''] = b.split('-');
   const byNumber = parseInt(aEpoch, 16) - parseInt(bEpoch, 16) || parseInt(aClock, 16) - parseInt(bClock, 16);
   return byNumber !== 0 ? byNumber : aNode < bNode ? -1 : aNode > bNode ? 1 : 0;
 }

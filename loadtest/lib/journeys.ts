@@ -1,6 +1,4 @@
-/**
- * What a client does in the scenarios that exist twice, for k6 and for plain Node: the client comes in as a value.
- */
+/** Request sequences of the smoke and read-your-writes scenarios. */
 import type { ReadAnswer, WriteAnswer } from './answers.ts';
 import { KeyWatch, type ExpectedDigest, type Verdict } from './key-watch.ts';
 import { payload } from './payload.ts';
@@ -9,6 +7,8 @@ export interface StoreClient {
   put(name: string, generation: number, body: ArrayBuffer): Promise<WriteAnswer>;
   get(name: string): Promise<ReadAnswer>;
   remove(name: string): Promise<WriteAnswer>;
+  /** Verifies and then deletes the noncurrent versions of a key that only this client writes. */
+  retireNoncurrent(name: string): void;
 }
 
 /** Where verdicts go. */
@@ -32,6 +32,7 @@ export async function smokeJourney(
   findings.verdict(watch.judge(await client.get(key)));
   watch.wrote('absent', await client.remove(key));
   findings.verdict(watch.judge(await client.get(key)));
+  client.retireNoncurrent(key);
 }
 
 /** Put, get, overwrite, get, delete, get of a key that is this client's own; `round` is its how manieth time. */
@@ -49,6 +50,7 @@ export async function readYourWritesJourney(
   }
   watch.wrote('absent', await client.remove(key));
   await readBack(client, findings, watch);
+  client.retireNoncurrent(key);
 }
 
 async function readBack(client: StoreClient, findings: Findings, watch: KeyWatch): Promise<void> {

@@ -25,6 +25,23 @@ type Possible = number | 'absent';
 
 const RIGHT: Verdict = { kind: 'right' };
 
+/** An acknowledged write to a versioned bucket. */
+export interface WrittenVersion {
+  readonly key: string;
+  readonly generation: number;
+  readonly version: string;
+}
+
+/** Judges a read by version ID, which must return exactly what was written, whatever was written since. */
+export function judgeVersion(written: WrittenVersion, answer: ReadAnswer, digest: ExpectedDigest): Verdict {
+  const { key, generation, version } = written;
+  if (answer.kind === 'unavailable') return answer;
+  if (answer.kind === 'absent') return { kind: 'lost', detail: `${key}: 404 for acknowledged version ${version}` };
+  return answer.version === version && answer.sha256 === digest(key, generation, answer.size)
+    ? RIGHT
+    : { kind: 'corrupt', detail: `${key}: version ${version} is not generation ${generation}` };
+}
+
 export class KeyWatch {
   readonly key: string;
   readonly #isOwn: boolean;
@@ -83,6 +100,8 @@ export class KeyWatch {
 
   #judgeFound({ version, generation, size, sha256 }: Extract<ReadAnswer, { kind: 'found' }>): Verdict {
     if (!Number.isSafeInteger(generation)) return { kind: 'corrupt', detail: `${this.key}: its generation is gone` };
+    // Without an ordered version, the staleness check below would pass vacuously.
+    if (!/^[0-9a-f]/.test(version)) return { kind: 'corrupt', detail: `${this.key}: invalid version "${version}"` };
     if (this.#digest(this.key, generation, size) !== sha256)
       return { kind: 'corrupt', detail: `${this.key}: ${size} bytes that are not generation ${generation}` };
     if (this.#floor !== null && compareVersions(version, this.#floor) < 0)

@@ -31,7 +31,7 @@ export class Refusals {
     const match = /^refused (\S+) (.*)$/.exec(line);
     if (match === null) return false;
     const [, operation = '', why = ''] = match;
-    const code = /"code":\s*"(\w+)"/.exec(why)?.[1];
+    const code = /(?:"code":\s*"|<Code>)(\w+)/.exec(why)?.[1];
     const outcome = /"outcome":\s*"([\w-]+)"/.exec(why)?.[1];
     const kind = `${operation}: ${code ?? why}${outcome === undefined ? '' : `, ${outcome}`}`;
     this.#counts.set(kind, (this.#counts.get(kind) ?? 0) + 1);

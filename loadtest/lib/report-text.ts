@@ -9,6 +9,8 @@ const SHOWN: readonly (readonly [prefix: string, unit: 'ms' | 'count' | 'share' 
   ['http_req_waiting{', 'ms'],
   ['dropped_iterations', 'count'],
   ['acked_puts', 'count'],
+  ['multipart_uploads', 'count'],
+  ['version_reads', 'count'],
   ['unknown_writes', 'count'],
   ['unavailable', 'share'],
   ['failures_without_retry_after', 'count'],

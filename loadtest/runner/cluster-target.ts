@@ -31,7 +31,8 @@ export async function clusterTarget(release: string, namespace: string, mayMakeF
     machine: machine(),
     ...(adminUrls[0] !== undefined && (await buildOf(adminUrls[0]))),
   };
-  const token = await client.token(release);
+  const credentials = await client.credentials(release);
+  const token = credentials === null ? '' : `${credentials.accessKeyId}:${credentials.secretAccessKey}`;
   const faults = mayMakeFaults ? clusterFaults(client, release, replicas) : null;
   if (isReachable)
     return { baseUrls: [serviceUrl], adminUrls, token, environment, faults, stop: () => Promise.resolve() };

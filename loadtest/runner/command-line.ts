@@ -11,6 +11,7 @@ export const USAGE = `npm run loadtest -- SCENARIO [options]
   SCENARIO                 ${SCENARIOS.slice(0, 6).join(', ')},
                            ${SCENARIOS.slice(6).join(', ')}
   --profile NAME           ${profileNames().join(', ')} (default ci)
+  --api s3|v1              signed S3 with multipart upload and versioning (default), or /v1
   --nodes COUNT            of the ring that is started here (default 3)
   --url URL                gateways that exist, repeated or comma separated: no ring is started
   --admin-url URL          their admin ports, for memory and event loop
@@ -22,12 +23,14 @@ export const USAGE = `npm run loadtest -- SCENARIO [options]
   --keys-file FILE         for verify: the acknowledged.json of an earlier run's folder
   --no-verify              don't read every acknowledged object again at the end
 
-Needs k6 on the PATH or in K6. TOKEN: the gateway's bearer token; that of a release is found.
+Needs k6 on the PATH or in K6. TOKEN=name:token is the S3 access key and secret key; --release reads it from the
+cluster Secret. BUCKET names the S3 bucket (default loadtest).
 Reports: loadtest/reports/.`;
 
 export interface CommandLine {
   readonly scenario: ScenarioName;
   readonly profile: string;
+  readonly api: 's3' | 'v1';
   readonly nodes: number;
   readonly urls: readonly string[];
   readonly adminUrls: readonly string[];
@@ -48,6 +51,7 @@ export function parseCommandLine(args: readonly string[], defaultSeed: number): 
       allowPositionals: true,
       options: {
         profile: { type: 'string', default: 'ci' },
+        api: { type: 'string', default: 's3' },
         nodes: { type: 'string', default: '3' },
         url: { type: 'string', multiple: true, default: [] },
         'admin-url': { type: 'string', multiple: true, default: [] },
@@ -69,6 +73,7 @@ export function parseCommandLine(args: readonly string[], defaultSeed: number): 
   if (scenario === undefined || positionals.length !== 1)
     return positionals[0] === undefined ? 'Which scenario?' : `There is no scenario "${positionals.join(' ')}".`;
   if (!profileNames().includes(values.profile)) return `There is no profile "${values.profile}".`;
+  if (values.api !== 's3' && values.api !== 'v1') return `Invalid --api "${values.api}": expected s3 or v1.`;
   const numbers = { nodes: values.nodes, rate: values.rate, seconds: values.seconds, seed: values.seed };
   for (const [name, text] of Object.entries(numbers))
     if (text !== undefined && !(Number(text) > 0)) return `--${name} is "${text}": a number above 0 is needed.`;
@@ -79,6 +84,7 @@ export function parseCommandLine(args: readonly string[], defaultSeed: number): 
   return {
     scenario,
     profile: values.profile,
+    api: values.api,
     nodes: Number(values.nodes),
     urls: split(values.url),
     adminUrls: split(values['admin-url']),

@@ -10,7 +10,7 @@ export const HOW_TO_GET_K6 = [
   '  a release of https://github.com/grafana/k6/releases          (unpack, and put it on the PATH)',
   '  https://grafana.com/docs/k6/latest/set-up/install-k6/        (Debian, Fedora, Windows, containers)',
   '  go install go.k6.io/k6/v2@v2.2.0                             (with Go; in ~/go/bin then)',
-  'Set K6=/path/to/k6 if it is not on the PATH. Without k6: npm run loadtest:node -- smoke, or read-your-writes.',
+  'Set K6=/path/to/k6 if it is not on the PATH.',
 ].join('\n');
 
 export type FoundK6 =

@@ -1,5 +1,8 @@
 /** A ring of real processes on this machine, made for one run. */
-import { RealRing, until } from '../../test/support/real-ring.ts';
+import { randomBytes } from 'node:crypto';
+import { writeFile } from 'node:fs/promises';
+import path from 'node:path';
+import { RealRing, until, type RealNode } from '../../test/support/real-ring.ts';
 import { buildOf, machine, type Target } from './target.ts';
 
 const STABLE_MS_MAX = 60_000;
@@ -9,8 +12,19 @@ const ADDED = 2;
 export async function localTarget(size: number): Promise<Target> {
   const ring = await RealRing.create();
   try {
-    const founder = await ring.startNew([]);
-    for (let i = 1; i < size; i++) await ring.startNew([founder]);
+    // The same kind of credential as the chart generates.
+    const secretKey = randomBytes(24).toString('hex');
+    const token = `first:${secretKey}`;
+    const tokensFile = path.join(ring.directory, 'tokens');
+    await writeFile(tokensFile, token, { mode: 0o600 });
+    const start = async (node: RealNode, seed: RealNode | null): Promise<RealNode> => {
+      node.authorization = `Bearer ${secretKey}`;
+      ring.start(node, ['--gateway-tokens-file', tokensFile, ...(seed === null ? [] : ['--join', seed.name])]);
+      await ring.untilReady(node);
+      return node;
+    };
+    const founder = await start(await ring.add(), null);
+    for (let i = 1; i < size; i++) await start(await ring.add(), founder);
     await until(
       async () =>
         (await Promise.all(ring.nodes.map((node) => node.ring()))).every(
@@ -25,7 +39,7 @@ export async function localTarget(size: number): Promise<Target> {
     return {
       baseUrls: ring.nodes.map(({ url }) => url),
       adminUrls: ring.nodes.map(({ adminUrl }) => adminUrl),
-      token: '',
+      token,
       environment: {
         target: `a ring of ${size} processes on this machine`,
         replicas: size,
@@ -39,12 +53,11 @@ export async function localTarget(size: number): Promise<Target> {
           return `${victim.name} was killed`;
         },
         async bringBack() {
-          ring.start(victim, ['--join', founder.name]);
-          await ring.untilReady(victim);
+          await start(victim, founder);
           return `${victim.name} is back`;
         },
         async grow() {
-          for (let i = 0; i < ADDED; i++) await ring.startNew([founder]);
+          for (let i = 0; i < ADDED; i++) await start(await ring.add(), founder);
           return `${ADDED} nodes joined`;
         },
       },

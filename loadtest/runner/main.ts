@@ -96,6 +96,7 @@ async function runScenario(
       BASE_URL: target.baseUrls.join(','),
       ADMIN_URL: target.adminUrls.join(','),
       TOKEN: process.env['TOKEN'] ?? target.token,
+      API: options.api,
       PROFILE: options.profile,
       SEED: String(options.seed),
       SUMMARY_FILE: summaryFile,

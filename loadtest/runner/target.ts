@@ -5,7 +5,7 @@ import type { Environment } from '../lib/report.ts';
 export interface Target {
   readonly baseUrls: readonly string[];
   readonly adminUrls: readonly string[];
-  /** What TOKEN is when nobody set it. */
+  /** Default for TOKEN: `name:token`, or empty if authentication is disabled. */
   readonly token: string;
   readonly environment: Partial<Environment>;
   /** null: whoever runs the ring has to make them. Each says in words what it did. */

@@ -55,6 +55,7 @@ export async function transfer(): Promise<void> {
     findings.verdict(watch.judge(answer));
     return answer.kind === 'found';
   });
+  store.retireNoncurrent(key);
 }
 
 /** From the time on the wire alone: making a body and hashing it is the client's own business. */

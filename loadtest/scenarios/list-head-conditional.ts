@@ -2,12 +2,12 @@
 import { check } from 'k6';
 import exec from 'k6/execution';
 import type { RefinedResponse, ResponseType } from 'k6/http';
-import { GENERATION_HEADER } from '../lib/answers.ts';
 import { shown, shownOperations } from '../lib/limits.ts';
 import { payload } from '../lib/payload.ts';
-import { profile, scenarioOf } from '../k6/config.ts';
+import { api, profile, scenarioOf } from '../k6/config.ts';
+import { generationHeader } from '../k6/requests.ts';
 import { prepare, runOptions, summarize, type Prepared } from '../k6/run.ts';
-import { expectedDigest, GatewayStore, httpAnswer, sha256 } from '../k6/store.ts';
+import { expectedDigest, GatewayStore, httpAnswer, sha256, xmlValues } from '../k6/store.ts';
 
 const { own, keys } = scenarioOf('list-head-conditional');
 const store = new GatewayStore();
@@ -38,7 +38,7 @@ export function journey(): void {
   const put = (generation: number, headers: Record<string, string>): RefinedResponse<ResponseType> =>
     store.send('put', 'PUT', key, payload(key, generation, size), {
       ...headers,
-      [GENERATION_HEADER]: String(generation),
+      ...generationHeader(generation),
     });
   const get = (headers: Record<string, string> = {}): RefinedResponse<ResponseType> =>
     store.send('get', 'GET', key, null, headers, { responseType: 'binary' });
@@ -48,7 +48,7 @@ export function journey(): void {
 
   const created = put(1, { 'if-none-match': '*' });
   const etag = httpAnswer(created).header('etag') ?? '';
-  has('If-None-Match: * creates', created.status === 201 && etag !== '');
+  has('If-None-Match: * creates', created.status === (api === 's3' ? 200 : 201) && etag !== '');
   has('If-None-Match: * never replaces', put(2, { 'if-none-match': '*' }).status === 412);
 
   const head = store.send('head', 'HEAD', key, null);
@@ -77,26 +77,36 @@ export function journey(): void {
       sha256(part.body as ArrayBuffer) === sha256(first.slice(FIRST, LAST + 1)),
   );
   has('a range beyond the end answers 416', get({ range: `bytes=${size}-` }).status === 416);
-  has('If-Range of the ETag gives the part', get({ range: 'bytes=0-9', 'if-range': etag }).status === 206);
+  // If-Range is not part of the S3 API.
+  if (api === 'v1')
+    has('If-Range of the ETag gives the part', get({ range: 'bytes=0-9', 'if-range': etag }).status === 206);
 
   const replaced = put(3, { 'if-match': etag });
   has('If-Match of the ETag replaces', replaced.status === 200);
   has('If-Match of the old ETag does not', put(4, { 'if-match': etag }).status === 412);
-  has('If-Range of the old ETag gives the whole', get({ range: 'bytes=0-9', 'if-range': etag }).status === 200);
+  if (api === 'v1')
+    has('If-Range of the old ETag gives the whole', get({ range: 'bytes=0-9', 'if-range': etag }).status === 200);
 
-  const listing = store.send('list', 'GET', '', null, {}, { query: `?prefix=${encodeURIComponent(key)}&limit=1` });
-  has(
-    'the listing shows it, with its ETag',
-    listing.status === 200 &&
-      listing.json('objects.0.name') === key &&
-      listing.json('objects.0.etag') === httpAnswer(replaced).header('etag'),
-  );
+  const replacedEtag = (httpAnswer(replaced).header('etag') ?? '').replaceAll('"', '');
+  has('the listing shows it, with its ETag', listFirst(key) === `${key} ${replacedEtag}`);
 
   has('DELETE removes', store.send('delete', 'DELETE', key, null).status === 204);
   has('then GET answers 404', get().status === 404);
   has('then HEAD answers 404', store.send('head', 'HEAD', key, null).status === 404);
-  const empty = store.send('list', 'GET', '', null, {}, { query: `?prefix=${encodeURIComponent(key)}` });
-  has('then the listing is empty', empty.status === 200 && empty.json('objects.#') === 0);
+  has('then the listing is empty', listFirst(key) === '');
+}
+
+/** Returns "key etag" of the first object with this prefix, "" if there is none, or null if the request failed. */
+function listFirst(prefix: string): string | null {
+  const query = api === 's3' ? { prefix, 'list-type': '2', 'max-keys': '1' } : { prefix, limit: '1' };
+  const response = store.send('list', 'GET', '', null, {}, { query });
+  if (response.status !== 200) return null;
+  const text = httpAnswer(response).text();
+  const fields =
+    api === 's3'
+      ? [...xmlValues(text, 'Key'), ...xmlValues(text, 'ETag')]
+      : (JSON.parse(text) as { objects: { name: string; etag: string }[] }).objects.flatMap((o) => [o.name, o.etag]);
+  return fields.join(' ').replace(/"|&quot;|&#34;/g, '');
 }
 
 export { observe } from '../k6/observer.ts';

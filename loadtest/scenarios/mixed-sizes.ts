@@ -54,6 +54,7 @@ export async function journey(): Promise<void> {
   exec.vu.metrics.tags['size'] = sizeClass(size);
   watch.wrote(generation, await store.put(key, generation, payload(key, generation, size)));
   findings.verdict(watch.judge(await store.get(key)));
+  store.retireNoncurrent(key);
 }
 
 export { observe } from '../k6/observer.ts';

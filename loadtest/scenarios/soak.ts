@@ -5,7 +5,8 @@ import { MixedLoad } from '../k6/mixed-load.ts';
 import { afterWarmup, arrivals, prepare, runOptions, summarize, warmup, type Prepared } from '../k6/run.ts';
 
 const { own, keys } = scenarioOf('soak');
-const load = new MixedLoad(keys);
+// Accumulating versions would look like a memory leak.
+const load = new MixedLoad(keys, 'prune');
 
 const ofNodes: Limits =
   adminUrls.length === 0

@@ -107,6 +107,13 @@ export class KubeClient {
     return /^(?:[\w.-]+:)?(\S*)/.exec(tokens ?? '')?.[1] ?? '';
   }
 
+  /** The release's first token as an S3 key pair. Null if the cluster Secret has none or authentication is disabled. */
+  async credentials(release: string): Promise<{ accessKeyId: string; secretAccessKey: string } | null> {
+    const tokens = await this.secretEntry(`${fullname(release)}-cluster`, 'tokens').catch(() => null);
+    const [, accessKeyId, secretAccessKey] = /^([\w.-]+):(\S+)/.exec(tokens ?? '') ?? [];
+    return accessKeyId === undefined || secretAccessKey === undefined ? null : { accessKeyId, secretAccessKey };
+  }
+
   async deletePod(name: string, gracePeriodSeconds: number): Promise<void> {
     await this.core.deleteNamespacedPod({ namespace: this.namespace, name, gracePeriodSeconds });
   }

@@ -20,6 +20,19 @@ const digest = (_key: string, generation: number): string => `${generation}`;
 const own = (): KeyWatch => new KeyWatch('k', digest, { isOwn: true, initial: 'absent' });
 const shared = (): KeyWatch => new KeyWatch('k', digest, { isOwn: false, initial: 0 });
 
+test('S3 version IDs order reads, and a read without one is corrupt', () => {
+  const watch = shared();
+  const read = (id: string): string => watch.judge({ ...found(1, 0), version: id } as ReadAnswer).kind;
+  expect(['0000000000001f', '00000000000020', '00000000000020', '0000000000001f', 'null', ''].map(read)).toEqual([
+    'right',
+    'right',
+    'right',
+    'stale',
+    'corrupt',
+    'corrupt',
+  ]);
+});
+
 describe('a key that only this client writes', () => {
   test('an acknowledged put that is not there is lost', () => {
     const watch = own();

@@ -1,0 +1,43 @@
+/** Builds authenticated requests for the API under test: S3 (the default) or /v1. */
+import { api, bucket, credentials } from './config.ts';
+import { canonicalQuery, signRequest, uriEncode } from './sigv4.ts';
+
+export type Method = 'PUT' | 'GET' | 'DELETE' | 'HEAD' | 'POST';
+export type Fields = Readonly<Record<string, string>>;
+
+export interface ApiRequest {
+  readonly method: Method;
+  /** The empty key addresses the bucket (S3) or the collection (/v1). */
+  readonly key: string;
+  readonly query?: Fields;
+  readonly headers?: Fields;
+  readonly body?: ArrayBuffer | string | null;
+}
+
+const COLLECTION = api === 's3' ? `/${bucket}` : '/v1/objects';
+
+/** The metadata header that stores a body's generation; see lib/payload.ts. */
+export function generationHeader(generation: number): Fields {
+  return { [api === 's3' ? 'x-amz-meta-generation' : 'x-dht-meta-generation']: String(generation) };
+}
+
+/** The value of k6's `name` tag. It omits the key so that all keys share one time series. */
+export function routeName(key: string): string {
+  return key === '' ? COLLECTION : `${COLLECTION}/{key}`;
+}
+
+export function buildRequest(
+  origin: string,
+  { method, key, query: parameters = {}, headers = {}, body = null }: ApiRequest,
+): { readonly url: string; readonly headers: Record<string, string> } {
+  const path = key === '' ? COLLECTION : `${COLLECTION}/${key.split('/').map(uriEncode).join('/')}`;
+  const query = canonicalQuery(parameters);
+  const url = `${origin}${path}${query === '' ? '' : `?${query}`}`;
+  if (credentials === null) return { url, headers: { ...headers } };
+  if (api === 'v1') return { url, headers: { ...headers, ...bearerHeader() } };
+  return { url, headers: signRequest({ method, origin, path, query, headers, body }, credentials) };
+}
+
+export function bearerHeader(): Fields {
+  return credentials === null ? {} : { authorization: `Bearer ${credentials.secretKey}` };
+}
