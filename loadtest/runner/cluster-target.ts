@@ -31,8 +31,7 @@ export async function clusterTarget(release: string, namespace: string, mayMakeF
     machine: machine(),
     ...(adminUrls[0] !== undefined && (await buildOf(adminUrls[0]))),
   };
-  const credentials = await client.credentials(release);
-  const token = credentials === null ? '' : `${credentials.accessKeyId}:${credentials.secretAccessKey}`;
+  const token = await client.namedToken(release);
   const faults = mayMakeFaults ? clusterFaults(client, release, replicas) : null;
   if (isReachable)
     return { baseUrls: [serviceUrl], adminUrls, token, environment, faults, stop: () => Promise.resolve() };

@@ -3,7 +3,7 @@
  * are named by their ordinals, as pods of a StatefulSet are.
  *
  * Every action ends by itself, within the time that its driver allows; what a driver can't do is missing among its
- * capabilities, and a scenario that needs it is skipped with that reason. An action without a capability of its own is
+ * capabilities, and a scenario that needs it fails with that reason. An action without a capability of its own is
  * one that every driver has.
  */
 import type { NodeView, RingView } from '../../src/status/node-service.ts';

@@ -86,13 +86,7 @@ export class ClusterNemesis extends FaultLanes {
 
   async #podFault(random: SimRandom): Promise<void> {
     const draw = random.float();
-    const kinds = [
-      'delete with grace 0',
-      'delete with grace 0',
-      'delete',
-      'evict',
-      ...(isCommandSet('DHT_TEST_CONTAINER_KILL') ? ['SIGKILL', 'SIGKILL'] : []),
-    ];
+    const kinds = ['delete with grace 0', 'delete with grace 0', 'delete', 'evict', 'SIGKILL', 'SIGKILL'];
     const kind = pick(random, kinds);
     // One alone gets SIGKILL: Kubernetes waits longer before each restart of a container, and all would be away for
     // minutes.

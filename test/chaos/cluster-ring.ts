@@ -1,16 +1,10 @@
 /**
- * A release of the chart on a real cluster, and what may be done to it: everything that people and machines do to pods,
- * volumes, networks and nodes. Beside Kubernetes' own API it takes three commands by the environment, since no API cuts
- * a cable or kills a process without the pod:
+ * A release of the chart on a real cluster, and the faults that can be injected into its pods, volumes and network.
+ * Faults of whole machines need the DHT_TEST_NODE_* hooks described in README.md; the rest needs only the API.
  *
- *   DHT_TEST_NODE_CUT, DHT_TEST_NODE_HEAL   cut a node's network, connect it again; argument: the node's number or name
- *   DHT_TEST_NODE_KILL, DHT_TEST_NODE_START  power a node off, and on; likewise
- *   DHT_TEST_CONTAINER_KILL                  SIGKILL to a container; arguments: node, container id
- *
- * Members are pods: their addresses are asked for again several times a second, because a pod gets a new one at each
- * start.
+ * Pods are polled several times a second, because a replaced pod has a new address.
  */
-import { NetworkingV1Api, KubeConfig } from '@kubernetes/client-node';
+import { NetworkingV1Api } from '@kubernetes/client-node';
 import type { ExplainView, NodeView, RingView } from '../../src/status/node-service.ts';
 import { CHART } from '../chart/chart-files.ts';
 import {
@@ -19,42 +13,49 @@ import {
   helm,
   imageSets,
   install,
-  isCommandSet,
-  KubeClient,
+  nodeArgument,
   uninstall,
   until,
+  type KubeClient,
   type PodState,
 } from '../kube/kube-client.ts';
-import { adminJson, metric } from '../kube/ring-watch.ts';
+import { forwardPort } from '../kube/port-forward.ts';
+import { adminUrl, fetchJson, metric } from '../kube/ring-watch.ts';
+import { http } from '../support/persistent-load.ts';
 import { ringLack, untilWhole } from '../support/ring-lack.ts';
 import type { Capability, ChaosNode, ChaosRing } from './chaos-ring.ts';
+import { killPod, type Kill, type KillMethod } from './cluster-kill.ts';
 import type { PodWatch } from './pod-watch.ts';
 
 const REFRESH_MS = 250;
 const GATEWAY_PORT = 8080;
 const ADMIN_PORT = 9464;
 const PEER_PORT = 7400;
+const ROUTABLE_TIMEOUT_MS = 8_000;
 const ENDED_MS_MAX = 120_000;
 /** Nobody listens there: a pod without an address is one that can't be reached. */
 const NOWHERE = 'http://127.0.0.1:1';
 
 export const CLUSTER_CAPABILITIES: ReadonlySet<Capability> = new Set(['evict']);
 
+interface PodUrls {
+  readonly gateway: string;
+  readonly admin: string;
+}
+
 class PodNode implements ChaosNode {
   readonly ordinal: number;
   readonly isReady: boolean;
   readonly name: string;
-  readonly ip: string;
+  readonly url: string;
+  readonly #adminUrl: string;
 
-  constructor(ordinal: number, podName: string, pod: PodState | null) {
+  constructor(ordinal: number, podName: string, pod: PodState | null, urls: PodUrls) {
     this.ordinal = ordinal;
     this.name = `${podName}:${PEER_PORT}`;
     this.isReady = pod?.isReady === true && !pod.isEnding;
-    this.ip = pod?.ip ?? '';
-  }
-
-  get url(): string {
-    return this.ip === '' ? NOWHERE : `http://${this.ip}:${GATEWAY_PORT}`;
+    this.url = urls.gateway;
+    this.#adminUrl = urls.admin;
   }
 
   objectUrl(key: string): string {
@@ -62,19 +63,19 @@ class PodNode implements ChaosNode {
   }
 
   explain(key: string): Promise<ExplainView> {
-    return adminJson(this.ip, `/v1/ring/lookup?name=${encodeURIComponent(key)}`);
+    return fetchJson(`${this.#adminUrl}/v1/ring/lookup?name=${encodeURIComponent(key)}`);
   }
 
   ring(): Promise<RingView> {
-    return adminJson(this.ip, '/v1/ring');
+    return fetchJson(`${this.#adminUrl}/v1/ring`);
   }
 
   view(): Promise<NodeView> {
-    return adminJson(this.ip, '/v1/node');
+    return fetchJson(`${this.#adminUrl}/v1/node`);
   }
 
   metric(name: string, labels = ''): Promise<number | null> {
-    return metric(this.ip, name, labels);
+    return metric(this.#adminUrl, name, labels);
   }
 }
 
@@ -82,12 +83,17 @@ export class ClusterRing implements ChaosRing {
   readonly client: KubeClient;
   readonly release: string;
   readonly capabilities = CLUSTER_CAPABILITIES;
+  /** The methods used so far, for the report. */
+  readonly killMethods = new Set<KillMethod>();
   readonly #sets: readonly string[];
   readonly #networking: NetworkingV1Api;
   #replicas: number;
   #pods: readonly PodState[] = [];
   #isWatching = false;
   #serviceUrl = '';
+  #usesPortForward: boolean;
+  /** Local listeners, by pod name. */
+  readonly #forwarded = new Map<string, PodUrls>();
   #watch: PodWatch | null = null;
   /**
    * Processes that were ended, by pod: until another one runs, the pod counts as not ready whatever Kubernetes still
@@ -98,14 +104,20 @@ export class ClusterRing implements ChaosRing {
   readonly #deadNodes = new Set<string>();
   readonly #policies = new Set<string>();
 
-  constructor(client: KubeClient, release: string, replicas: number, sets: readonly string[]) {
-    const config = new KubeConfig();
-    config.loadFromDefault();
+  /** @param forcePortForward - Connect through the API server even if pod addresses are routable. */
+  constructor(
+    client: KubeClient,
+    release: string,
+    replicas: number,
+    sets: readonly string[],
+    forcePortForward = false,
+  ) {
+    this.#usesPortForward = forcePortForward;
     this.client = client;
     this.release = release;
     this.#replicas = replicas;
     this.#sets = sets;
-    this.#networking = config.makeApiClient(NetworkingV1Api);
+    this.#networking = client.config.makeApiClient(NetworkingV1Api);
   }
 
   whyNot(): string {
@@ -118,6 +130,10 @@ export class ClusterRing implements ChaosRing {
 
   get serviceUrl(): string {
     return this.#serviceUrl;
+  }
+
+  get usesPortForward(): boolean {
+    return this.#usesPortForward;
   }
 
   /** As last seen; those that are ending too. */
@@ -136,7 +152,8 @@ export class ClusterRing implements ChaosRing {
       const pod = this.#pods.find(({ name }) => name === this.podName(ordinal)) ?? null;
       const ended = this.#ended.get(this.podName(ordinal));
       const isSame = pod !== null && ended !== undefined && pod.uid === ended.uid && pod.restarts === ended.restarts;
-      return new PodNode(ordinal, this.podName(ordinal), pod !== null && isSame ? { ...pod, isReady: false } : pod);
+      const state = pod !== null && isSame ? { ...pod, isReady: false } : pod;
+      return new PodNode(ordinal, this.podName(ordinal), state, this.#urlsOf(pod));
     });
   }
 
@@ -160,15 +177,18 @@ export class ClusterRing implements ChaosRing {
     await this.watch();
   }
 
-  /** Begins to follow the pods. */
+  /** Starts polling the pods. The first call decides between direct connections and port forwarding. */
   async watch(): Promise<void> {
-    this.#pods = await this.client.pods(this.release);
-    this.#serviceUrl = await this.client.serviceUrl(this.release);
+    const clusterIpUrl = await this.client.serviceUrl(this.release);
+    if (!this.#isWatching) this.#usesPortForward ||= !(await this.#isRoutable(clusterIpUrl));
+    this.#pods = await this.#listPods();
+    if (!this.#usesPortForward) this.#serviceUrl = clusterIpUrl;
+    else if (this.#serviceUrl === '') this.#serviceUrl = await this.#forwardService();
     if (this.#isWatching) return;
     this.#isWatching = true;
     void (async () => {
       while (this.#isWatching) {
-        this.#pods = await this.client.pods(this.release).catch(() => this.#pods);
+        this.#pods = await this.#listPods().catch(() => this.#pods);
         await pause(REFRESH_MS);
       }
     })();
@@ -189,8 +209,9 @@ export class ClusterRing implements ChaosRing {
 
   async openFiles(): Promise<ReadonlyMap<string, number>> {
     const files = new Map<string, number>();
-    for (const { name, uid, restarts, ip, isReady } of this.#pods) {
-      const count = isReady ? await metric(ip, 'process_open_fds') : null;
+    for (const pod of this.#pods) {
+      const { name, uid, restarts, isReady } = pod;
+      const count = isReady ? await metric(this.#urlsOf(pod).admin, 'process_open_fds') : null;
       if (count !== null) files.set(`${name} (${uid.slice(0, 8)}, start ${restarts + 1})`, count);
     }
     return files;
@@ -202,13 +223,8 @@ export class ClusterRing implements ChaosRing {
     return `namespace ${this.client.namespace}`;
   }
 
-  /** SIGKILL where the environment has a command for it, deletion with grace 0 elsewhere. */
   async kill(ordinals: readonly number[]): Promise<void> {
-    await Promise.all(
-      ordinals.map((ordinal) =>
-        isCommandSet('DHT_TEST_CONTAINER_KILL') ? this.killContainer(ordinal) : this.deletePod(ordinal, 0),
-      ),
-    );
+    await Promise.all(ordinals.map((ordinal) => this.killContainer(ordinal)));
   }
 
   async restart(ordinal: number): Promise<void> {
@@ -235,18 +251,18 @@ export class ClusterRing implements ChaosRing {
     );
   }
 
-  /** SIGKILL to the process, by the command of the environment; the pod stays and its container starts again. */
+  /** Kills the pod's process and waits until Kubernetes confirms its death. */
   async killContainer(ordinal: number): Promise<void> {
-    const { items } = await this.client.core.listNamespacedPod({
-      namespace: this.client.namespace,
-      labelSelector: `app.kubernetes.io/instance=${this.release}`,
-    });
-    const pod = items.find(({ metadata }) => metadata?.name === this.podName(ordinal));
-    const id = pod?.status?.containerStatuses?.find(({ name }) => name === 'dht')?.containerID?.replace(/^.*:\/\//, '');
-    if (id === undefined || pod?.spec?.nodeName === undefined)
-      throw new Error(`${this.podName(ordinal)} has no container`);
-    this.#noteEnd(ordinal);
-    await this.#byEnvironment('DHT_TEST_CONTAINER_KILL', nodeNumber(pod.spec.nodeName), id);
+    await (await this.sendKill(ordinal)).confirm();
+  }
+
+  /** Kills the pod's process. The caller must confirm the kill. */
+  async sendKill(ordinal: number): Promise<Kill> {
+    const { name, uid, restarts } = this.pod(ordinal);
+    const kill = await killPod(this.client, name);
+    this.#ended.set(name, { uid, restarts });
+    this.killMethods.add(kill.method);
+    return kill;
   }
 
   /** Whether the disruption budget allowed it; doesn't wait for the end. */
@@ -356,7 +372,7 @@ export class ClusterRing implements ChaosRing {
   async cutNodeOf(ordinal: number): Promise<string> {
     const { node } = this.pod(ordinal);
     this.#cutNodes.add(node);
-    await this.#byEnvironment('DHT_TEST_NODE_CUT', nodeNumber(node));
+    await this.#byEnvironment('DHT_TEST_NODE_CUT', nodeArgument(node));
     return node;
   }
 
@@ -364,14 +380,14 @@ export class ClusterRing implements ChaosRing {
   async killNodeOf(ordinal: number): Promise<string> {
     const { node } = this.pod(ordinal);
     this.#deadNodes.add(node);
-    await this.#byEnvironment('DHT_TEST_NODE_KILL', nodeNumber(node));
+    await this.#byEnvironment('DHT_TEST_NODE_KILL', nodeArgument(node));
     return node;
   }
 
   async healNodes(): Promise<void> {
-    for (const node of this.#cutNodes) await this.#byEnvironment('DHT_TEST_NODE_HEAL', nodeNumber(node));
+    for (const node of this.#cutNodes) await this.#byEnvironment('DHT_TEST_NODE_HEAL', nodeArgument(node));
     this.#cutNodes.clear();
-    for (const node of this.#deadNodes) await this.#byEnvironment('DHT_TEST_NODE_START', nodeNumber(node));
+    for (const node of this.#deadNodes) await this.#byEnvironment('DHT_TEST_NODE_START', nodeArgument(node));
     this.#deadNodes.clear();
   }
 
@@ -459,12 +475,12 @@ export class ClusterRing implements ChaosRing {
   /** What is missing until all wanted pods serve and all copies are where they belong; null: nothing. */
   async lack(): Promise<string | null> {
     try {
-      const pods = await this.client.pods(this.release);
+      const pods = await this.#listPods();
       if (pods.length !== this.#replicas) return `${pods.length} pods, ${this.#replicas} are wanted`;
       const unready = pods.filter(({ isReady, isEnding }) => !isReady || isEnding);
       if (unready.length > 0)
         return `${unready.map(({ name, isEnding }) => `${name} is ${isEnding ? 'ending' : 'not ready'}`).join(', ')}`;
-      const nodes = pods.map((pod, i) => new PodNode(i, pod.name, pod));
+      const nodes = pods.map((pod, i) => new PodNode(i, pod.name, pod, this.#urlsOf(pod)));
       return await ringLack(nodes, this.#replicas);
     } catch (error) {
       return error instanceof Error ? error.message : String(error);
@@ -473,6 +489,43 @@ export class ClusterRing implements ChaosRing {
 
   untilWhole(deadlineMs: number): Promise<number> {
     return untilWhole(() => this.lack(), deadlineMs);
+  }
+
+  async #isRoutable(serviceUrl: string): Promise<boolean> {
+    const pod = (await this.client.pods(this.release)).find(({ isReady }) => isReady);
+    const urls = [serviceUrl, `${adminUrl(pod?.ip ?? '')}/livez`];
+    const responds = (): Promise<boolean> => Promise.all(urls.map((url) => http('GET', url))).then(Boolean);
+    // Retried because the Service's routes lag behind pod readiness.
+    return await until(responds, ROUTABLE_TIMEOUT_MS, 'the pods respond').then(
+      () => true,
+      () => false,
+    );
+  }
+
+  /** Lists the pods and, with port forwarding, opens listeners for new ones. */
+  async #listPods(): Promise<readonly PodState[]> {
+    const pods = await this.client.pods(this.release);
+    for (const { name } of this.#usesPortForward ? pods : []) {
+      if (this.#forwarded.has(name)) continue;
+      const forward = (port: number): Promise<string> =>
+        forwardPort(this.client.config, this.client.namespace, port, () => name);
+      this.#forwarded.set(name, { gateway: await forward(GATEWAY_PORT), admin: await forward(ADMIN_PORT) });
+    }
+    return pods;
+  }
+
+  /** Emulates the Service: each connection goes to the next ready pod. */
+  #forwardService(): Promise<string> {
+    let turn = 0;
+    return forwardPort(this.client.config, this.client.namespace, GATEWAY_PORT, () => {
+      const ready = this.#pods.filter(({ isReady, isEnding }) => isReady && !isEnding);
+      return ready[turn++ % ready.length]?.name ?? null;
+    });
+  }
+
+  #urlsOf(pod: PodState | null): PodUrls {
+    if (pod === null || pod.ip === '') return { gateway: NOWHERE, admin: NOWHERE };
+    return this.#forwarded.get(pod.name) ?? { gateway: `http://${pod.ip}:${GATEWAY_PORT}`, admin: adminUrl(pod.ip) };
   }
 
   #impossible(): Promise<never> {
@@ -518,7 +571,6 @@ export class ClusterRing implements ChaosRing {
   }
 }
 
-const nodeNumber = (node: string): string => node.replace(/^n(?=\d+$)/, '');
 const pause = (ms: number): Promise<void> =>
   new Promise((resolve) => {
     setTimeout(resolve, ms);

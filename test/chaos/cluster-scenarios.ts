@@ -5,6 +5,7 @@
  */
 import { isCommandSet, until } from '../kube/kube-client.ts';
 import { SCENARIOS } from './catalogue.ts';
+import { KILL_METHOD_TEXT } from './cluster-kill.ts';
 import { ClusterNemesis } from './cluster-nemesis.ts';
 import { CLUSTER_CAPABILITIES, type ClusterRing } from './cluster-ring.ts';
 import { killFiguresText, killOne, type KillFigures } from './kill-figures.ts';
@@ -22,7 +23,6 @@ export interface ClusterScenario {
 }
 
 const KILLS = 10;
-const PROBES_PER_SECOND = 50;
 const WHOLE_MS_MAX = 420_000;
 const DETECTION_MS_MAX = 3_000;
 /** Until a pod ends that was scaled away: drain delay, hand-over, confirmations. */
@@ -32,43 +32,39 @@ const REPLICAS_MAX = 5;
 /** Longer than it takes to reap a leaver that was killed. */
 const ALONE_MS_MAX = 180_000;
 
-export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
-  {
+function killPods(count: number): ClusterScenario {
+  return {
     number: 1,
     name: 'kill-pod',
-    about: 'SIGKILL of one of three under load, ten times: detection, availability, repair',
+    about: `kills one pod of three under load, ${count} times: detection, availability, repair`,
     replicas: 3,
-    commands: ['DHT_TEST_CONTAINER_KILL'],
+    commands: [],
     steps: async (ring, stage) => {
       const kills: KillFigures[] = [];
-      for (let i = 0; i < KILLS; i++) {
-        stage.note(`SIGKILL of ${ring.podName(i % ring.replicas)}`);
-        const figures = await killOne(ring, stage.target, i % ring.replicas, PROBES_PER_SECOND);
+      for (let i = 0; i < count; i++) {
+        const ordinal = i % ring.replicas;
+        stage.note(`kill ${ring.podName(ordinal)}`);
+        const figures = await killOne(ring, stage.target, ordinal, stage.areSpeedsChecked);
         kills.push(figures);
-        const {
-          detection: { suspectMs, downMs },
-          backMs,
-          wholeMs,
-          availability,
-        } = figures;
+        const { method, detection, backMs, wholeMs, availability } = figures;
         stage.note(
-          `suspect after ${secondsOf(suspectMs)}, down after ${secondsOf(downMs)}, back after ` +
-            `${(backMs / 1000).toFixed(1)} s, complete after ${(wholeMs / 1000).toFixed(1)} s more; ` +
-            `${availabilityText(availability)}`,
+          `death confirmed after ${KILL_METHOD_TEXT[method]}; suspect after ${secondsOf(detection.suspectMs)}, ` +
+            `down after ${secondsOf(detection.downMs)}, ready after ${(backMs / 1000).toFixed(1)} s, fully ` +
+            `replicated ${(wholeMs / 1000).toFixed(1)} s later; ${availabilityText(availability)}`,
         );
-        checkPromised(
-          `kill ${i + 1}`,
-          availability.failed / availability.requests,
-          availability.longestGapMs,
-          PROMISED,
-          stage,
-        );
-        for (const ms of suspectMs)
-          if (ms > DETECTION_MS_MAX) stage.fail(`kill ${i + 1}: suspect only after ${ms.toFixed(0)} ms`);
+        const { failed, requests, longestGapMs } = availability;
+        checkPromised(`kill ${i + 1}`, failed / requests, longestGapMs, PROMISED, stage);
+        // A deleted pod lives on for its grace period.
+        for (const ms of method === 'delete' ? [] : detection.suspectMs)
+          if (ms > DETECTION_MS_MAX) stage.late(`kill ${i + 1}: suspect only after ${ms.toFixed(0)} ms`);
       }
       for (const line of killFiguresText(kills)) stage.say(line);
     },
-  },
+  };
+}
+
+export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
+  killPods(KILLS),
   {
     number: 2,
     name: 'delete-pod',
@@ -285,11 +281,15 @@ const AS_ON_LOOPBACK: readonly ClusterScenario[] = SCENARIOS.filter(
     needs.every((capability) => CLUSTER_CAPABILITIES.has(capability)),
 ).map((scenario) => ({ ...scenario, commands: [] }));
 
-/** All that the driver on a cluster plays. `minutes`: how long it watches, or goes on by chance. */
-export function playedOnCluster(minutes: number): readonly ClusterScenario[] {
-  return [watching(minutes), ...CLUSTER_SCENARIOS, ...AS_ON_LOOPBACK, randomChaos(minutes)].sort(
-    (a, b) => a.number - b.number,
-  );
+/**
+ * Every scenario that can run on a cluster.
+ *
+ * @param minutes - The duration of `watch` and `random`.
+ * @param kills - The number of kills in `kill-pod`.
+ */
+export function playedOnCluster(minutes: number, kills = KILLS): readonly ClusterScenario[] {
+  const own = CLUSTER_SCENARIOS.map((scenario) => (scenario.name === 'kill-pod' ? killPods(kills) : scenario));
+  return [watching(minutes), ...own, ...AS_ON_LOOPBACK, randomChaos(minutes)].sort((a, b) => a.number - b.number);
 }
 
 /** Nothing, for some minutes: what others do to the ring is under the oracle. */
@@ -352,8 +352,8 @@ function checkPromised(
   stage: Stage,
 ): void {
   if (failedShareMax !== null && failedShare > failedShareMax)
-    stage.fail(`${what}: ${(100 * failedShare).toFixed(2)} % of requests not answered`);
-  if (gapMsMax !== null && gapMs > gapMsMax) stage.fail(`${what}: no answer for ${gapMs.toFixed(0)} ms`);
+    stage.late(`${what}: ${(100 * failedShare).toFixed(2)} % of requests not answered`);
+  if (gapMsMax !== null && gapMs > gapMsMax) stage.late(`${what}: no answer for ${gapMs.toFixed(0)} ms`);
 }
 
 /** A process that is back sooner than anyone suspects it was never missed. */

@@ -4,6 +4,7 @@
  * until no object lacks a copy.
  */
 import { until } from '../kube/kube-client.ts';
+import type { KillMethod } from './cluster-kill.ts';
 import type { ClusterRing } from './cluster-ring.ts';
 import { detectionOf, type Detection } from './detection.ts';
 import type { Target } from '../histories/target.ts';
@@ -16,11 +17,14 @@ const BACK_MS_MAX = 300_000;
  * What is refused is counted over at least this long after a kill: one in a minute is more often than any ring is hit.
  */
 const OBSERVED_MS = 60_000;
+const PROBES_PER_SECOND = 50;
+const LIGHT_PROBES_PER_SECOND = 10;
 const AFTER_MS = 5_000;
 const WHOLE_MS_MAX = 60_000;
 
 export interface KillFigures {
   readonly victim: string;
+  readonly method: KillMethod;
   readonly detection: Detection;
   readonly availability: Availability;
   /** From the kill until the pod was ready again, and from then until nothing lacked a copy. */
@@ -29,21 +33,22 @@ export interface KillFigures {
   readonly underReplicatedMax: number;
 }
 
-/** Kills the process of a pod and waits until all is intact again. */
+/**
+ * Kills a pod's process, confirms its death and waits for full replication.
+ *
+ * @param isMeasured - False if no limit applies to the figures: probes at a lower rate and returns sooner.
+ */
 export async function killOne(
   ring: ClusterRing,
   target: Target,
   ordinal: number,
-  perSecond: number,
+  isMeasured: boolean,
 ): Promise<KillFigures> {
   const detection = detectionOf(ring, ordinal, BACK_MS_MAX);
-  const probe = await Probe.begin(ring.serviceUrl, target, perSecond);
+  const probe = await Probe.begin(ring.serviceUrl, target, isMeasured ? PROBES_PER_SECOND : LIGHT_PROBES_PER_SECOND);
+  const startedAt = performance.now();
   let isOver = false;
   let underReplicatedMax = 0;
-  await pause(1_000);
-  await ring.killContainer(ordinal);
-  detection.begin();
-  const killedAt = performance.now();
   const counts = (async () => {
     while (!isOver) {
       for (const node of ring.nodes)
@@ -52,24 +57,24 @@ export async function killOne(
       await pause(500);
     }
   })();
-  const backMs = await ring.untilReady([ordinal], BACK_MS_MAX);
-  const wholeMs = await until(
-    async () => (await isComplete(ring)) && (await ring.lack()) === null,
-    WHOLE_MS_MAX,
-    'no object lacks a copy',
-  );
-  isOver = true;
-  await counts;
-  const found = await detection.end();
-  await pause(Math.max(AFTER_MS, OBSERVED_MS - (performance.now() - killedAt)));
-  return {
-    victim: ring.podName(ordinal),
-    detection: found,
-    availability: await probe.end(),
-    backMs,
-    wholeMs,
-    underReplicatedMax,
-  };
+  let recovery: Pick<KillFigures, 'method' | 'backMs' | 'wholeMs'>;
+  let observed: [Detection, Availability, unknown];
+  try {
+    await pause(1_000);
+    const kill = await ring.sendKill(ordinal);
+    detection.begin();
+    const [backMs] = await Promise.all([ring.untilReady([ordinal], BACK_MS_MAX), kill.confirm()]);
+    const isRepaired = async (): Promise<boolean> => (await isComplete(ring)) && (await ring.lack()) === null;
+    const wholeMs = await until(isRepaired, isMeasured ? WHOLE_MS_MAX : BACK_MS_MAX, 'no object lacks a copy');
+    recovery = { method: kill.method, backMs, wholeMs };
+    await detection.end();
+    await pause(Math.max(AFTER_MS, isMeasured ? OBSERVED_MS - (performance.now() - startedAt) : 0));
+  } finally {
+    isOver = true;
+    observed = await Promise.all([detection.end(), probe.end(), counts]);
+  }
+  const [found, availability] = observed;
+  return { victim: ring.podName(ordinal), ...recovery, detection: found, availability, underReplicatedMax };
 }
 
 async function isComplete(ring: ClusterRing): Promise<boolean> {

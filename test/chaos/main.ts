@@ -8,7 +8,7 @@
  * --busy: the machine does much else, so that what is late is told and not wrong. Exit code 1 when anything isn't as
  * promised: then the data and logs of the nodes stay, and the report says where.
  */
-import { mkdtemp, writeFile } from 'node:fs/promises';
+import { mkdir, mkdtemp, writeFile } from 'node:fs/promises';
 import os from 'node:os';
 import path from 'node:path';
 import { playedLocally, SCENARIOS, scenarioOf } from './catalogue.ts';
@@ -16,7 +16,7 @@ import { CLUSTER_SCENARIOS } from './cluster-scenarios.ts';
 import { endWithUsage, toolArguments } from '../support/tool-arguments.ts';
 import { APIS } from '../histories/target.ts';
 import { runLocally } from './local-run.ts';
-import { report, type ScenarioResult } from './report.ts';
+import { conclude, report, type ScenarioResult } from './report.ts';
 import type { Scenario } from './scenario.ts';
 
 const WHOLE_MS_MAX = 180_000;
@@ -25,8 +25,8 @@ const BUSY_WHOLE_MS_MAX = 600_000;
 const USAGE = `Usage: npm run chaos -- --scenario NAME [OPTION...]
        npm run chaos -- --all | --short | --list
 
-Does what can go wrong to a ring on this machine, and checks every call and every copy. Exit code 1: anything isn't as
-promised.
+Does what can go wrong to a ring on this machine, and checks every call and every copy. Exit code 1: a check failed, or a
+requested scenario could not run.
 
   --scenario NAME   or its number; repeat it for several
   --all, --short    all scenarios, or twelve of them
@@ -83,9 +83,9 @@ if (chosen.length === 0) {
 }
 
 const directory = values.directory ?? (await mkdtemp(path.join(os.tmpdir(), 'dht-chaos-')));
+await mkdir(directory, { recursive: true });
 const startedAt = new Date().toISOString();
 const results: ScenarioResult[] = [];
-let wrong = 0;
 for (let round = 0; round < Number(values.times); round++) {
   const seed = Number(values.seed) + round;
   for (const scenario of chosen) {
@@ -102,10 +102,9 @@ for (let round = 0; round < Number(values.times); round++) {
       areSpeedsChecked: !values.busy,
     });
     results.push(result);
-    if (result.kind === 'skipped') console.log(`  skipped: ${result.why}`);
+    if (result.kind === 'skipped') console.log(`  did not run: ${result.why}`);
     else {
       for (const line of result.verdict.summary) console.log(`  ${line}`);
-      wrong += result.verdict.wrong.length;
       console.log(
         result.verdict.wrong.length === 0
           ? '  as promised'
@@ -127,5 +126,6 @@ await writeFile(
   ),
 );
 console.log(`\nthe report is ${file}`);
-console.log(wrong === 0 ? 'Nothing lost, nothing corrupt, nothing back from the dead.' : `${wrong} violations`);
-process.exit(wrong === 0 ? 0 : 1);
+const { text, exitCode } = conclude(results);
+console.log(text);
+process.exit(exitCode);

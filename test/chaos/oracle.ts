@@ -229,6 +229,7 @@ function stageOf(
     say,
     fail,
     late,
+    areSpeedsChecked,
     pause,
     observe: async (what, act, limits = LOOSE) => {
       const probe = await Probe.begin(ring.serviceUrl, target, PROBES_PER_SECOND);

@@ -11,6 +11,21 @@ export type ScenarioResult =
   | { readonly kind: 'ran'; readonly verdict: Verdict; readonly keptAt: string | null }
   | { readonly kind: 'skipped'; readonly scenario: string; readonly why: string };
 
+/** The last line of a run and its exit code. A run passes only if every requested scenario ran without a violation. */
+export function conclude(results: readonly ScenarioResult[]): { readonly text: string; readonly exitCode: 0 | 1 } {
+  const violations = results.flatMap((result) => (result.kind === 'ran' ? result.verdict.wrong : [])).length;
+  const failures = [
+    ...(results.length === 0 ? ['no scenario ran'] : []),
+    ...(violations > 0 ? [`${violations} violations`] : []),
+    ...results.flatMap((result) =>
+      result.kind === 'skipped' ? [`${result.scenario} did not run: ${result.why}`] : [],
+    ),
+  ];
+  return failures.length === 0
+    ? { text: 'Nothing lost, nothing corrupt, nothing back from the dead.', exitCode: 0 }
+    : { text: `FAILED: ${failures.join('; ')}`, exitCode: 1 };
+}
+
 export function report(head: ReportHead, results: readonly ScenarioResult[]): string {
   const lines = [
     '# Chaos',
@@ -23,7 +38,7 @@ export function report(head: ReportHead, results: readonly ScenarioResult[]): st
     '|---|---|---|---|',
     ...results.map((result) =>
       result.kind === 'skipped'
-        ? `| ${result.scenario} | | | skipped: ${result.why} |`
+        ? `| ${result.scenario} | | | **did not run**: ${result.why} |`
         : `| ${result.verdict.scenario} | ${result.verdict.seed} | ${result.verdict.seconds.toFixed(0)} | ` +
           `${result.verdict.wrong.length === 0 ? 'as promised' : `**${result.verdict.wrong.length} wrong**`} |`,
     ),

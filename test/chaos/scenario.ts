@@ -11,6 +11,8 @@ export interface Stage {
   /** The API and credentials of this run. */
   readonly target: Target;
   readonly random: SimRandom;
+  /** Whether `late` fails the run. */
+  readonly areSpeedsChecked: boolean;
   /** An action, for the timeline. */
   note(what: string): void;
   /** A figure, for the report. */

@@ -1,22 +1,25 @@
 /**
- * The cluster that the tests run on: reached through KUBECONFIG, with Helm on the PATH and the image named by
- * DHT_TEST_IMAGE (`dht:0.2.0`, `registry.example.org/dht:0.2.0`) there already. The machine has to reach pods and
- * Services, as every node of a cluster does. DHT_TEST_NODE_CUT and DHT_TEST_NODE_HEAL: commands that cut a node's
- * network and connect it again, given its name (the number of a node called n<number>).
+ * The cluster that the tests run on, reached through the kubeconfig. Installing the chart needs Helm on the PATH and
+ * the image in the cluster. See test/chaos/README.md for the DHT_TEST_* variables.
  */
 import { spawn } from 'node:child_process';
 import * as k8s from '@kubernetes/client-node';
 import { CHART, HELM } from '../chart/chart-files.ts';
 
+/** Empty: the chart's default image. */
 export const IMAGE = process.env['DHT_TEST_IMAGE'] ?? '';
 const IMAGE_NAME = /^(.+):([^:/]+)$/;
 
-/** Why the tests can't run here; null: they can. */
+/** Returns why the chart cannot be installed from this machine, or null if it can. */
 export function whyNot(): string | null {
-  if ((process.env['KUBECONFIG'] ?? '') === '') return 'KUBECONFIG is not set';
-  if (HELM === null) return 'there is no helm on the PATH';
-  if (!IMAGE_NAME.test(IMAGE)) return 'DHT_TEST_IMAGE is no name with a tag, like dht:0.2.0';
+  if (HELM === null) return 'helm is not on the PATH';
+  if (IMAGE !== '' && !IMAGE_NAME.test(IMAGE)) return 'DHT_TEST_IMAGE must be a name with a tag, such as dht:0.2.0';
   return null;
+}
+
+/** Identifies a Kubernetes node to a DHT_TEST_* hook: by name, or by number if it is called n<number>. */
+export function nodeArgument(node: string): string {
+  return node.replace(/^n(?=\d+$)/, '');
 }
 
 export interface PodState {
@@ -31,11 +34,12 @@ export interface PodState {
 
 export class KubeClient {
   readonly namespace: string;
+  readonly config = new k8s.KubeConfig();
   readonly core: k8s.CoreV1Api;
   readonly apps: k8s.AppsV1Api;
 
   constructor(namespace: string) {
-    const config = new k8s.KubeConfig();
+    const { config } = this;
     config.loadFromDefault();
     this.namespace = namespace;
     this.core = config.makeApiClient(k8s.CoreV1Api);
@@ -107,11 +111,10 @@ export class KubeClient {
     return /^(?:[\w.-]+:)?(\S*)/.exec(tokens ?? '')?.[1] ?? '';
   }
 
-  /** The release's first token as an S3 key pair. Null if the cluster Secret has none or authentication is disabled. */
-  async credentials(release: string): Promise<{ accessKeyId: string; secretAccessKey: string } | null> {
+  /** The first `name:token` line of the cluster Secret, which is also an S3 key pair. Empty if there is none. */
+  async namedToken(release: string): Promise<string> {
     const tokens = await this.secretEntry(`${fullname(release)}-cluster`, 'tokens').catch(() => null);
-    const [, accessKeyId, secretAccessKey] = /^([\w.-]+):(\S+)/.exec(tokens ?? '') ?? [];
-    return accessKeyId === undefined || secretAccessKey === undefined ? null : { accessKeyId, secretAccessKey };
+    return /^[\w.-]+:\S+/.exec(tokens ?? '')?.[0] ?? '';
   }
 
   async deletePod(name: string, gracePeriodSeconds: number): Promise<void> {
@@ -156,6 +159,7 @@ export async function uninstall(client: KubeClient, release: string): Promise<vo
 
 /** The image that is tested, as arguments of Helm. */
 export function imageSets(): readonly string[] {
+  if (IMAGE === '') return [];
   const [, repository = '', tag = ''] = IMAGE_NAME.exec(IMAGE) ?? [];
   return ['--set', `image.registry=,image.repository=${repository},image.tag=${tag}`];
 }

@@ -5,15 +5,21 @@ import { http } from '../support/persistent-load.ts';
 
 const ADMIN_PORT = 9464;
 
-export async function adminJson<T>(ip: string, route: string): Promise<T> {
-  const { status, body } = await http('GET', `http://${ip}:${ADMIN_PORT}${route}`);
-  if (status !== 200) throw new Error(`${route} at ${ip}: ${status} ${body.toString()}`);
+export const adminUrl = (ip: string): string => `http://${ip}:${ADMIN_PORT}`;
+
+export function adminJson<T>(ip: string, route: string): Promise<T> {
+  return fetchJson(`${adminUrl(ip)}${route}`);
+}
+
+export async function fetchJson<T>(url: string): Promise<T> {
+  const { status, body } = await http('GET', url);
+  if (status !== 200) throw new Error(`${url}: ${status} ${body.toString()}`);
   return JSON.parse(body.toString()) as T;
 }
 
-/** The sum over the label sets that contain all of these labels; null: the pod doesn't answer. */
-export async function metric(ip: string, name: string, labels = ''): Promise<number | null> {
-  const answer = await http('GET', `http://${ip}:${ADMIN_PORT}/metrics`).catch(() => null);
+/** Sums the series whose labels contain `labels`. Returns null if the admin port at `url` does not respond. */
+export async function metric(url: string, name: string, labels = ''): Promise<number | null> {
+  const answer = await http('GET', `${url}/metrics`).catch(() => null);
   if (answer?.status !== 200) return null;
   let sum = 0;
   for (const line of answer.body.toString().split('\n')) {
@@ -80,8 +86,8 @@ export class RingWatch {
     const pods = (await this.#client.pods(this.#release)).filter(({ ip, isReady }) => ip !== '' && isReady);
     let unavailable = 0;
     for (const { ip, uid } of pods) {
-      unavailable += (await metric(ip, 'dht_ring_ranges', 'status="unavailable"')) ?? 0;
-      const moved = await metric(ip, 'dht_rebalance_transferred_bytes_total', 'direction="in"');
+      unavailable += (await metric(adminUrl(ip), 'dht_ring_ranges', 'status="unavailable"')) ?? 0;
+      const moved = await metric(adminUrl(ip), 'dht_rebalance_transferred_bytes_total', 'direction="in"');
       if (moved !== null) this.#movedNow.set(uid, moved);
     }
     this.#unavailable.push(unavailable);

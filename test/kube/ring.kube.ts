@@ -4,12 +4,25 @@
  * after each step.
  */
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
+import { CreateBucketCommand, GetObjectCommand, PutObjectCommand, S3Client } from '@aws-sdk/client-s3';
 import { randomBytes } from 'node:crypto';
 import type { NodeView, RingView } from '../../src/status/node-service.ts';
 import { lackedBytesAtMost, type Sized } from '../support/lacked-bytes.ts';
-import { KubeClient, command, helm, install, isCommandSet, uninstall, until, whyNot } from './kube-client.ts';
+import {
+  KubeClient,
+  command,
+  helm,
+  imageSets,
+  install,
+  isCommandSet,
+  nodeArgument,
+  uninstall,
+  until,
+  whyNot,
+} from './kube-client.ts';
 import { digestOf, http, Load, persist, showToken } from '../support/persistent-load.ts';
-import { adminJson, RingWatch } from './ring-watch.ts';
+import { CHART } from '../chart/chart-files.ts';
+import { adminJson, adminUrl, RingWatch } from './ring-watch.ts';
 
 const RELEASE = 'dht';
 const READY_MS = 120_000;
@@ -25,15 +38,9 @@ const MOVED_RATIO_MAX = 1.5;
 const OBJECTS = 120;
 
 const reason = whyNot();
-const onCluster = reason === null ? describe : describe.skip;
-if (reason !== null) {
-  console.warn(`skipped, because ${reason}`);
-  test('the tests of the chart on a cluster are skipped', () => {
-    expect(reason).not.toBeNull();
-  });
-}
+if (reason !== null) throw new Error(reason);
 
-onCluster('a ring on Kubernetes', () => {
+describe('a ring on Kubernetes', () => {
   const client = new KubeClient(`dht-test-${randomBytes(3).toString('hex')}`);
   const objects = new Map<string, string>();
   const sizes: Sized[] = [];
@@ -255,19 +262,39 @@ onCluster('a ring on Kubernetes', () => {
     expect(await lost(url)).toEqual([]);
   });
 
-  test('comes back on its old volumes after an uninstall, as the same ring', async () => {
+  test('a reinstall on the old volumes keeps the cluster, its encrypted objects and its access keys', async () => {
     const [pod] = await client.pods(RELEASE);
     const { clusterId } = await adminJson<NodeView>(pod?.ip ?? '', '/v1/node');
+    const headers = { authorization: `Bearer ${await client.token(RELEASE)}`, 'content-type': 'application/json' };
+    await fetch(`${url}/v1/users/anna`, { method: 'PUT', headers, body: '{"mayCreateBuckets":true}' });
+    const created = await fetch(`${url}/v1/users/anna/keys`, { method: 'POST', headers, body: '{}' });
+    const { accessKey, secretKey } = (await created.json()) as { accessKey: string; secretKey: string };
+    const credentials = { accessKeyId: accessKey, secretAccessKey: secretKey };
+    const s3 = (): S3Client => new S3Client({ endpoint: url, region: 'us-east-1', forcePathStyle: true, credentials });
+    const object = { Bucket: 'encrypted', Key: 'a' };
+    // A new key or bucket takes a few seconds to reach every node's cache.
+    await until(
+      () =>
+        s3()
+          .send(new CreateBucketCommand({ Bucket: object.Bucket }))
+          .then(Boolean),
+      READY_MS,
+      'bucket',
+    );
+    const put = new PutObjectCommand({ ...object, Body: 'plaintext', ServerSideEncryption: 'AES256' });
+    await until(() => s3().send(put).then(Boolean), READY_MS, 'the encrypted object is stored');
+
     await uninstall(client, RELEASE);
     await until(async () => (await client.pods(RELEASE)).length === 0, END_MS, 'no pod is left');
     await install(client, RELEASE);
     await client.untilReady(RELEASE, 3, READY_MS);
     url = await client.serviceUrl(RELEASE);
-    showToken(await client.token(RELEASE));
     await settled(3);
     expect(await lost(url)).toEqual([]);
     for (const { ip } of await client.pods(RELEASE))
       expect((await adminJson<NodeView>(ip, '/v1/node')).clusterId).toBe(clusterId);
+    const { Body, ServerSideEncryption } = await s3().send(new GetObjectCommand(object));
+    expect([await Body?.transformToString(), ServerSideEncryption]).toEqual(['plaintext', 'AES256']);
   });
 
   test('removes a node that was killed before it could leave', async () => {
@@ -305,6 +332,40 @@ onCluster('a ring on Kubernetes', () => {
     for (const { zone } of members) expect(zone).toBe('zone-x');
     expect(await helm('test', 'other', '--namespace', client.namespace)).toContain('Succeeded');
     await settled(3);
+    await uninstall(client, 'other');
+  });
+
+  test('a reinstall bootstraps a new cluster only when every old volume is gone', async () => {
+    const recordedId = (): Promise<string | null> => client.secretEntry('other-dht-cluster', 'clusterId');
+    const deleteClaim = async (name: string): Promise<void> => {
+      const claim = { namespace: client.namespace, name };
+      await client.core.deleteNamespacedPersistentVolumeClaim(claim);
+      const isGone = (): Promise<boolean> =>
+        client.core.readNamespacedPersistentVolumeClaim(claim).then(
+          () => false,
+          () => true,
+        );
+      await until(isGone, END_MS, `${name} is deleted`);
+    };
+    // The previous test left the Secret and two volumes of the release "other".
+    const oldId = await recordedId();
+    expect(oldId).not.toBeNull();
+    await deleteClaim('data-other-dht-0');
+    const sets = ['--set', 'replicaCount=1,shutdown.drainDelaySeconds=0'];
+    await helm('install', 'other', CHART, '--namespace', client.namespace, ...imageSets(), ...sets);
+    await until(
+      async () => {
+        const [pod] = await client.pods('other');
+        return (await http('GET', `${adminUrl(pod?.ip ?? '')}/readyz`)).body.includes('data-other-dht-1');
+      },
+      READY_MS,
+      'the empty pod reports the remaining claim',
+    );
+    expect(await recordedId()).toBe(oldId);
+
+    await deleteClaim('data-other-dht-1');
+    await client.untilReady('other', 1, READY_MS);
+    expect([null, oldId]).not.toContain(await recordedId());
     await uninstall(client, 'other');
   });
 
@@ -360,7 +421,7 @@ onCluster('a ring on Kubernetes', () => {
     const victim = pods[1];
     const survivor = pods[0];
     expect(victim?.node).not.toBe(survivor?.node);
-    const node = victim?.node.replace(/^n(?=\d+$)/, '') ?? '';
+    const node = nodeArgument(victim?.node ?? '');
     await command(process.env['DHT_TEST_NODE_CUT'] ?? '', [node]);
     const late = new Map<string, string>();
     try {

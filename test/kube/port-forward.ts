@@ -1,0 +1,39 @@
+/** Reaches pods through the API server, for machines that have no route to pod or Service addresses. */
+import { once } from 'node:events';
+import { createServer, type AddressInfo, type Socket } from 'node:net';
+import { PassThrough } from 'node:stream';
+import { PortForward, type KubeConfig } from '@kubernetes/client-node';
+
+/**
+ * Listens on loopback for the life of the process and opens a new port-forward for each connection. Unlike
+ * `kubectl port-forward`, it therefore survives the restart or replacement of a pod.
+ *
+ * @param choosePod - Returns the pod for the next connection, or null to reset the connection.
+ * @returns The listener's HTTP origin.
+ */
+export async function forwardPort(
+  config: KubeConfig,
+  namespace: string,
+  port: number,
+  choosePod: () => string | null,
+): Promise<string> {
+  const forward = new PortForward(config);
+  const connect = async (socket: Socket, pod: string): Promise<void> => {
+    const errors = new PassThrough().on('data', () => socket.end());
+    const tunnel = await forward.portForward(namespace, pod, [port], socket, errors, socket);
+    if (typeof tunnel === 'function') return;
+    tunnel.on('close', () => socket.end());
+    if (socket.destroyed) tunnel.terminate();
+    socket.on('close', () => {
+      tunnel.terminate();
+    });
+  };
+  const server = createServer((socket) => {
+    socket.on('error', () => undefined);
+    const pod = choosePod();
+    if (pod === null) socket.resetAndDestroy();
+    else connect(socket, pod).catch(() => socket.destroy());
+  });
+  await once(server.listen(0, '127.0.0.1').unref(), 'listening');
+  return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+}
