@@ -18,4 +18,10 @@ jobs:
         with:
           node-version-file: .nvmrc
           cache: npm
-      - run: .ci/run
+      - uses: mamba-org/setup-micromamba@v2
+      - uses: grafana/setup-k6-action@v1
+      # Root is needed to install packages and for the tests of disk errors.
+      - run: sudo --preserve-env env "PATH=$PATH" .ci/run
+        env:
+          # Hosted runners have no cluster tooling.
+          CI_SKIP: cluster cluster-chaos
