@@ -88,7 +88,11 @@ export const MUTANTS: readonly Mutant[] = [
         'buckets.findNow(name)',
         'buckets.findNow(name).catch(() => arguments[0])',
       ],
-      ['the rules of a re-created bucket are used', 'bucket?.createdMs === createdMs', 'bucket !== null'],
+      [
+        'the rules of a deleted bucket stay in effect',
+        'bucket.lifecycle : []',
+        'bucket.lifecycle : arguments[0].lifecycle',
+      ],
       ['a delete marker that hides a version is removed', 'clockOf(other) < clockOf(record);', 'false;'],
       ['a noncurrent delete marker counts as expired', 'isCurrent && isDue(', 'isDue('],
       ['a newer null version is deleted', 'clockOf(record) === clockOf(listed.record) &&', ''],

@@ -107,6 +107,13 @@ describe('referenced parts are kept', () => {
     expect(count(fixture)).toBe(1);
   });
 
+  test('of an incomplete upload that is scheduled for collection by mistake', async () => {
+    const fixture = await StoreFixture.create();
+    collectorOf(fixture).unused((await fixture.startUpload('data')).id);
+    await fixture.advance(graceMs + 1);
+    expect(count(fixture)).toBe(1);
+  });
+
   test('of an old upload that is completed during the scan', () =>
     forEachInterleaving(async () => {
       const fixture = await StoreFixture.create();

@@ -24,6 +24,7 @@ test.each<readonly [boolean, Partial<LifecycleRule>]>([
   [false, { prefix: 'log/' }],
   [true, { tags: [['a', 'b']] }],
   [false, { tags: [['a', 'c']] }],
+  [false, { tags: [['c', 'b']] }],
   [
     false,
     {
@@ -51,5 +52,6 @@ test('the first rule that is due counts', () => {
   const rules = [rule({ id: 'days' }), rule({ id: 'date', expiration: date }), rule({ id: 'off', isEnabled: false })];
   expect(expiryOf(rules, OBJECT, DAY_MS)).toEqual({ atMs: date.atMs, rule: 'date' });
   expect(expiryOf(rules.slice(0, 1), OBJECT, DAY_MS)).toEqual({ atMs: Date.UTC(2026, 0, 3), rule: 'days' });
+  expect(expiryOf([rule({ prefix: 'other/' })], OBJECT, DAY_MS)).toBeNull();
   expect(expiryOf([rule({ expiration: { markers: true } }), rule({ expiration: null })], OBJECT, DAY_MS)).toBeNull();
 });

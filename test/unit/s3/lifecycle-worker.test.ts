@@ -256,6 +256,20 @@ describe('AbortIncompleteMultipartUpload', () => {
     expect(uploadCount(fixture)).toBe(1);
   });
 
+  test('keeps an upload if the bucket is re-created without the rule during the scan', async () => {
+    const fixture = await setUp(ABORT);
+    fixture.before(
+      (operation, name) => operation === 'list' && name.startsWith(UPLOAD_PREFIX),
+      async () => {
+        await fixture.recreateBucket();
+        await fixture.startUpload('data');
+        await fixture.advance(2 * DAY_MS);
+      },
+    );
+    await scanAfter(fixture, 0);
+    expect(uploadCount(fixture)).toBe(1);
+  });
+
   test('keeps an upload if the rule is removed during the scan', async () => {
     const fixture = await setUp(ABORT);
     await fixture.startUpload('data');
@@ -299,9 +313,10 @@ describe('a scan', () => {
   });
 
   test('deletes nothing when the rules cannot be read again', async () => {
-    const fixture = await setUp({ ...EXPIRE, ...NONCURRENT });
-    for (const body of ['old', 'new']) await fixture.put(body);
-    fixture.before(isListing, () => Promise.resolve(fixture.failReads((name) => name === BUCKET_PREFIX + BUCKET)));
-    expect(await scanAfter(fixture, 2)).toEqual(['new', 'old']);
+    const fixture = await setUp(EXPIRE);
+    await fixture.put('data');
+    let reads = 0;
+    fixture.failReads((name) => name === BUCKET_PREFIX + BUCKET && ++reads === 2);
+    expect(await scanAfter(fixture, 2)).toEqual(['data']);
   });
 });
