@@ -15,7 +15,7 @@ const QUIET: Scenario = {
   replicas: 3,
   needs: [],
   steps: async (_ring, stage) => {
-    await stage.observe('nothing', () => stage.pause(1_500), PROMISED);
+    await stage.observe('nothing', () => stage.pause(100), PROMISED);
   },
 };
 const TEST_MS_MAX = 60_000;
@@ -35,7 +35,7 @@ async function judge(api: Api, lie: Lie | null): Promise<Verdict> {
       api,
       token: ring.token,
       seed: 3,
-      clients: 6,
+      clients: 12,
       directory,
       print: () => undefined,
       wholeMsMax: 5_000,

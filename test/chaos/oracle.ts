@@ -65,6 +65,7 @@ const PROGRESS_MS = 10_000;
 const PROBES_PER_SECOND = 20;
 const THINK_MS_MAX = 120;
 const SET_PAUSE_MS = 400;
+const WARM_UP_OPERATIONS_PER_CLIENT = 20;
 /** Longer than a node's own deadline for a small operation. */
 const SILENCE_MS = 12_000;
 /** Milliseconds that the client without patience asks before and after. */
@@ -142,6 +143,7 @@ export async function runScenario(ring: ChaosRing, scenario: Scenario, options: 
       SET_PAUSE_MS,
       options.keyPrefix,
     ).then(() => null, textOf);
+    await answered.waitForSuccesses(options.clients * WARM_UP_OPERATIONS_PER_CLIENT);
     const acted = scenario.steps(ring, stage).then(() => null, textOf);
     // Told at once: a long scenario plays on to its end.
     void worked.then((error) => {

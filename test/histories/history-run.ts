@@ -39,9 +39,7 @@ export interface HistoryRunResult {
 const PROGRESS_MS = 5_000;
 const WHOLE_MS_MAX = 120_000;
 const S3_IDLE_TIMEOUT_MS = 5_000;
-/** Operations before the first fault, so that faults hit keys that already have versions. */
 const WARM_UP_OPERATIONS = 200;
-const WARM_UP_MS_MAX = 60_000;
 
 export async function runHistory(options: HistoryRunOptions): Promise<HistoryRunResult> {
   const random = new SimRandom(`histories ${options.seed}`);
@@ -87,9 +85,7 @@ export async function runHistory(options: HistoryRunOptions): Promise<HistoryRun
     );
     const beganAt = performance.now();
     const work = workload(options.clients, deps, random, keys, () => isOver);
-    const warmUpEndsAt = performance.now() + WARM_UP_MS_MAX;
-    while (availability.counts.ok < WARM_UP_OPERATIONS && performance.now() < warmUpEndsAt)
-      await Promise.race([pause(100), work]);
+    await Promise.race([availability.waitForSuccesses(WARM_UP_OPERATIONS), work]);
     const progress = setInterval(() => {
       const { ok, fail, unknown } = availability.counts;
       options.print(

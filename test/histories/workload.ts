@@ -13,12 +13,22 @@ const SLOTS = 12;
 const OPERATIONS_PER_KEY = 150;
 const THINK_MS_MAX = 60;
 const SET_PAUSE_MS = 150;
+const WARM_UP_MS_MAX = 60_000;
 
 /** For how long keys got no answer: from the first refusal after an answer to the next answer. */
 export class Availability {
   longestMs = 0;
   readonly counts = { ok: 0, fail: 0, unknown: 0 };
   readonly #refusedSince = new Map<string, number>();
+
+  /**
+   * Resolves after `count` operations have succeeded, so that the first fault hits keys that already have versions.
+   * Gives up after a minute; the run then shows why.
+   */
+  async waitForSuccesses(count: number): Promise<void> {
+    const deadline = performance.now() + WARM_UP_MS_MAX;
+    while (this.counts.ok < count && performance.now() < deadline) await pause(20);
+  }
 
   answered(what: 'ok' | 'fail' | 'unknown', key: string): void {
     this.counts[what] += 1;
