@@ -100,23 +100,25 @@ export async function auditListings(
 /** What each replica has on its disk, by its own word: a majority has to hold the value read at rest, durably. */
 export async function auditReplicas(
   nodes: readonly AuditedNode[],
-  { target, history: { lines } }: ClientDeps,
+  deps: ClientDeps,
   keys: readonly string[],
   random: SimRandom,
   waitMsMax = AUDIT_MS_MAX,
 ): Promise<{ lacking: number; lost: string[]; waitedMs: number }> {
-  const valueAtRest = new Map(
-    entriesOf(lines).flatMap(({ client, key, op, result }) =>
-      client === AUDITOR && op.f === 'get' && result?.kind === 'value' ? [[key, result.value] as const] : [],
-    ),
-  );
-  const sizeOf = writtenLengths(lines);
+  const { target, history } = deps;
+  const sizeOf = writtenLengths(history.lines);
   const beganAt = performance.now();
   const lost: string[] = [];
   let lacking: readonly string[] = keys;
   for (;;) {
     const isLast = performance.now() - beganAt > waitMsMax;
+    const valueAtRest = new Map(
+      entriesOf(history.lines).flatMap(({ client, key, op, result }) =>
+        client === AUDITOR && op.f === 'get' && result?.kind === 'value' ? [[key, result.value] as const] : [],
+      ),
+    );
     const still: string[] = [];
+    const changed: string[] = [];
     await each(lacking, async (key) => {
       const value = valueAtRest.get(key) ?? null;
       const body = value === null ? null : bodyOf(value, sizeOf.get(value) ?? 0);
@@ -126,6 +128,7 @@ export async function auditReplicas(
       const holders = findHolders(preferenceList, body, target);
       if (holders.length === preferenceList.length) return;
       still.push(key);
+      if (holders.length === 0) changed.push(key);
       if (isLast && 2 * holders.length <= preferenceList.length) {
         lost.push(
           `"${key}" should be ${value ?? 'nothing'}, its replicas hold: ` +
@@ -135,6 +138,9 @@ export async function auditReplicas(
     });
     lacking = still;
     if (lacking.length === 0 || isLast) return { lacking: lacking.length, lost, waitedMs: performance.now() - beganAt };
+    // An S3 write takes several rounds and can apply after its client gave up and the key was audited. Audit the key
+    // again; the history check decides whether the change was legal.
+    if (target.api === 's3' && changed.length > 0) await auditReads(nodes, deps, changed, random);
     await pause(500);
   }
 }

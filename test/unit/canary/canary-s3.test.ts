@@ -96,6 +96,38 @@ test('signs its requests, uses multipart uploads and keeps few versions', async 
   expect(await meter.text()).not.toMatch(/result="(error|conflict|unknown|unavailable)"} [1-9]/);
 });
 
+test('removes a version from its saved state before deleting it', async () => {
+  const stillSaved: string[] = [];
+  intercept = (request) => {
+    const id = new URL(request.url).searchParams.get('versionId');
+    const state = gateway.registers.registers.get('canary/state')?.body.toString() ?? '';
+    if (request.method === 'DELETE' && id !== null && state.includes(`["${id}",`)) stillSaved.push(id);
+    return sendRequest(request);
+  };
+  start({ objects: 1 });
+  await untilVersionsDeleted(5);
+  expect(stillSaved).toEqual([]);
+});
+
+test('does not abort an upload that is in flight', async () => {
+  const { promise: isPartSent, resolve } = Promise.withResolvers<void>();
+  const isListed = Promise.withResolvers<void>();
+  intercept = async (request) => {
+    if (request.url.includes('?uploads') && request.method === 'GET') {
+      await isPartSent;
+      return await sendRequest(request).finally(() => setTimeout(isListed.resolve, 100));
+    }
+    if (request.url.includes('partNumber=')) {
+      resolve();
+      await isListed.promise;
+    }
+    return await sendRequest(request);
+  };
+  start({ objects: 1 });
+  await until(() => count('POST', /uploadId=/) + count('DELETE', /uploadId=/) > 0);
+  expect(count('DELETE', /uploadId=/)).toBe(0);
+});
+
 test('reports nothing when requests fail, lose their response or apply late, across restarts', async () => {
   const late: Promise<unknown>[] = [];
   let sent = 0;
