@@ -1,4 +1,5 @@
 /** Removes a canary's set: all names below its prefix, the memory first, so that a canary that still runs ends. */
+import { hasDotSegment } from '../domain/url-path.ts';
 import type { CanaryRequests } from './canary-requests.ts';
 import { slotIndexOf, stateName } from './canary-state.ts';
 import type { S3Client } from './s3-client.ts';
@@ -33,6 +34,8 @@ export async function cleanUpBucket(client: S3Client, prefix: string): Promise<C
 export async function cleanUp(requests: CanaryRequests, prefix: string): Promise<CleanUp> {
   let removed = 0;
   const remove = async (name: string): Promise<string | null> => {
+    // Another client can store such a name, and a proxy may resolve it to an object outside the prefix.
+    if (hasDotSegment(name)) return 'a name has a "." or ".." segment';
     const answer = await requests.remove(name, { kind: 'none' });
     if (answer.kind === 'ok') removed += 1;
     return answer.kind === 'ok' ? null : answer.kind === 'conflict' ? 'conflict' : answer.reason;

@@ -1,0 +1,14 @@
+import { expect, test } from '@jest/globals';
+import type { CanaryRequests } from '../../../src/canary/canary-requests.ts';
+import { cleanUp } from '../../../src/canary/clean-up.ts';
+
+test('sends no DELETE for a listed name that a proxy could resolve to another', async () => {
+  const planted = 'canary/../payroll/a';
+  const removed: string[] = [];
+  const requests = {
+    names: () => Promise.resolve(removed.includes(planted) ? [] : [planted]),
+    remove: (name: string) => Promise.resolve({ kind: 'ok', count: removed.push(name) }),
+  };
+  expect(await cleanUp(requests as unknown as CanaryRequests, 'canary/')).toMatchObject({ kind: 'incomplete' });
+  expect(removed).not.toContain(planted);
+});
