@@ -195,13 +195,17 @@ const TARGETS: Readonly<Record<string, () => fc.Arbitrary<Probe>>> = {
     ),
 };
 
+function repeatNumbered(count: number, template: string): string {
+  return Array.from({ length: count }, (_, i) => template.replace('#', String(i))).join('');
+}
+
 /** Inputs that are quadratic or worse in a naive implementation, and that random edits rarely assemble. */
 function knownAttacks(): Readonly<Record<string, Probe>> {
   const signed = signRequest('GET', '/');
   const authorization = String(signed.headers['authorization']).replace('Headers=', `Headers=${'a;'.repeat(2000)}`);
   const data = 'x'.repeat(300_000);
   const deleteMany = `<Delete>${'<Object><Key>k</Key></Object>'.repeat(1000)}</Delete>`;
-  const headerNames = Array.from({ length: 2500 }, (_, i) => `x${i}`).join();
+  const headerNames = repeatNumbered(2500, 'x#,');
   return {
     'a header signed 2,000 times': { ...signed, headers: { ...signed.headers, authorization, a: 'x '.repeat(2000) } },
     'replacement patterns in a file name': postForm(
@@ -221,6 +225,15 @@ function knownAttacks(): Readonly<Record<string, Probe>> {
     'one-byte HTTP chunks on S3': { ...withBody('PUT', '/files/tiny', data.slice(0, 100_000)), chunkBytes: 1 },
     'one-byte HTTP chunks on /v1': { ...withBody('PUT', '/v1/objects/tiny', data.slice(0, 100_000)), chunkBytes: 1 },
     'one-byte HTTP chunks of XML': { ...unsigned('POST', '/files?delete', {}, data.slice(0, 100_000)), chunkBytes: 1 },
+    'many XML attributes': unsigned('POST', '/files?delete', {}, `<Delete ${repeatNumbered(20_000, 'a#="" ')}/>`),
+    'many signed query parameters': signRequest('GET', `/files/a?${repeatNumbered(1100, 'x-amz-#=&')}z=`),
+    'a long Referer against a long wildcard pattern': unsigned('GET', '/wildcards/a', { referer: 'a'.repeat(15_000) }),
+    'the same for each of 1,000 keys': unsigned(
+      'POST',
+      '/wildcards?delete',
+      { referer: 'a'.repeat(15_000) },
+      deleteMany,
+    ),
     'an anonymous DeleteObjects of 1,000 keys': unsigned('POST', '/files?delete', {}, deleteMany),
     'a preflight request for 2,500 headers': unsigned('OPTIONS', '/files/a', {
       origin: 'a',
@@ -250,9 +263,19 @@ async function measure({ program, ports }: SecuredNode, probe: Probe): Promise<s
 }
 
 async function prepare({ send }: SecuredNode): Promise<void> {
-  const patterns = Array.from({ length: 999 }, (_, i) => `<AllowedHeader>y${i}*</AllowedHeader>`).join('');
+  const patterns = repeatNumbered(999, '<AllowedHeader>y#*</AllowedHeader>');
+  const Condition = { StringLike: { 'aws:Referer': [`*${'a'.repeat(900)}b*`, `*${'a?'.repeat(450)}b*`] } };
+  const Statement = {
+    Effect: 'Allow',
+    Principal: '*',
+    Action: 's3:*',
+    Resource: 'arn:aws:s3:::wildcards/*',
+    Condition,
+  };
   const requests: readonly Parameters<typeof send>[] = [
     ['PUT', '/policies'],
+    ['PUT', '/wildcards'],
+    ['PUT', '/wildcards?policy', JSON.stringify({ Version: '2012-10-17', Statement })],
     ['PUT', '/files/a', 'abc'],
     ['PUT', '/policies?policy', BUCKET_POLICY],
     ['PUT', '/files?cors', XML_BODIES[2][2].replace('<AllowedHeader>', `${patterns}<AllowedHeader>`)],
