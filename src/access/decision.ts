@@ -7,7 +7,14 @@
  */
 import { aclAllows, BUCKET_PERMISSIONS, OBJECT_PERMISSIONS, type Acl } from './acl.ts';
 import { rightFor, type Action, type Right } from './actions.ts';
-import { evaluatePolicy, isPublicPolicy, type ConditionValues, type Policy, type Verdict } from './policy.ts';
+import {
+  evaluatePolicy,
+  isPublicPolicy,
+  type ConditionValues,
+  type Policy,
+  type PolicyRequest,
+  type Verdict,
+} from './policy.ts';
 import { canonicalIdOf, isOwner, type Principal } from './principal.ts';
 
 /** What keeps strangers out whatever lists and policies say. */
@@ -56,6 +63,7 @@ export interface AccessRequest {
   /** What the object said of access to it, as one text; null: there was none. Undefined: nobody has looked. */
   readonly seen?: string | null;
   readonly valuesOf: ConditionValues;
+  readonly sharedBudget?: PolicyRequest['sharedBudget'];
   /** Unknown condition values count in the client's favor. The caller must authorize again once it knows them. */
   readonly isProvisional?: boolean;
   /**

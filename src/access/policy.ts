@@ -8,7 +8,7 @@ import { IPV4_BITS, parseRange, type IpRange } from './ip-range.ts';
 import { isMet, type Condition, type MatchContext } from './policy-condition.ts';
 import { ARN_PREFIX, type Policy, type Statement } from './policy-parser.ts';
 import { canonicalIdOf, nameOf, type Principal } from './principal.ts';
-import { matches, type Variable } from './wildcard.ts';
+import { matches, type Budget, type Variable } from './wildcard.ts';
 
 export type { ConditionValues } from './condition-keys.ts';
 export { parsePolicy, storedPolicy, type Policy, type PrincipalIds } from './policy-parser.ts';
@@ -26,6 +26,8 @@ export interface PolicyRequest {
   readonly valuesOf: ConditionValues;
   /** Resolves unknown values in the client's favor. The caller must authorize again once it knows them. */
   readonly isProvisional?: boolean;
+  /** Limits the total cost of the evaluations that share it, in addition to the limit on each. */
+  readonly sharedBudget?: Budget | undefined;
 }
 
 /** About a millisecond. Typical policies take a few hundred steps, and 20 KB of prefix patterns under 100,000. */
@@ -38,7 +40,15 @@ const IPV4_ADDRESSES_MAX = 2 ** 28;
 
 /** An evaluation that exceeds its CPU budget denies. */
 export function evaluatePolicy(policy: Policy, request: PolicyRequest): Verdict {
-  const evaluation = new Evaluation(request);
+  const { sharedBudget = { steps: Infinity } } = request;
+  const steps = Math.min(EVALUATION_STEPS_MAX, sharedBudget.steps);
+  const evaluation = new Evaluation(request, { steps });
+  const verdict = evaluateStatements(policy, request, evaluation);
+  sharedBudget.steps -= steps - evaluation.budget.steps;
+  return verdict;
+}
+
+function evaluateStatements(policy: Policy, request: PolicyRequest, evaluation: Evaluation): Verdict {
   let verdict: Verdict = 'none';
   for (const statement of policy) {
     const applies = evaluation.applies(statement) ?? (request.isProvisional === true ? !statement.isDeny : undefined);
@@ -51,14 +61,15 @@ export function evaluatePolicy(policy: Policy, request: PolicyRequest): Verdict 
 }
 
 class Evaluation implements MatchContext {
-  readonly budget = { steps: EVALUATION_STEPS_MAX };
+  readonly budget: Budget;
   readonly #request: PolicyRequest;
   readonly #action: string;
   readonly #resource: string;
   readonly #values = new Map<string, readonly string[] | undefined>();
   #unknownReads = 0;
 
-  constructor(request: PolicyRequest) {
+  constructor(request: PolicyRequest, budget: Budget) {
+    this.budget = budget;
     this.#request = request;
     this.#action = request.action.toLowerCase();
     this.#resource = `${ARN_PREFIX}${request.bucket}${request.key === null ? '' : `/${request.key}`}`;

@@ -17,7 +17,7 @@ export interface GatekeeperDeps {
   readonly registers: Pick<ObjectService, 'get' | 'list'>;
 }
 
-export interface Asked extends Pick<AccessRequest, 'isProvisional' | 'mode'> {
+export interface Asked extends Pick<AccessRequest, 'isProvisional' | 'mode' | 'sharedBudget'> {
   readonly principal: Principal;
   readonly action: Action;
   readonly valuesOf: ConditionValues;

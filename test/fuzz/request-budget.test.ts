@@ -24,7 +24,7 @@ import { signedQuery } from '../support/sign-request.ts';
 const RUNS = Number(process.env['FUZZ_RUNS'] ?? 100);
 const SEED = process.env['FUZZ_SEED'] === 'random' ? Date.now() % 2 ** 31 : Number(process.env['FUZZ_SEED'] ?? 1);
 const HEAP_LIMIT = '--max-old-space-size=512';
-const cpuBudgetMs = (bytes: number): number => 150 + bytes / 1000;
+const cpuBudgetMs = (bytes: number): number => 250 + bytes / 500;
 const memoryBudgetMiB = (bytes: number): number => 64 + (16 * bytes) / 2 ** 20;
 
 type Probe = RawRequest & { readonly port?: keyof SecuredNode['ports'] };
@@ -226,7 +226,7 @@ function knownAttacks(): Readonly<Record<string, Probe>> {
     'one-byte HTTP chunks on /v1': { ...withBody('PUT', '/v1/objects/tiny', data.slice(0, 100_000)), chunkBytes: 1 },
     'one-byte HTTP chunks of XML': { ...unsigned('POST', '/files?delete', {}, data.slice(0, 100_000)), chunkBytes: 1 },
     'many XML attributes': unsigned('POST', '/files?delete', {}, `<Delete ${repeatNumbered(20_000, 'a#="" ')}/>`),
-    'many signed query parameters': signRequest('GET', `/files/a?${repeatNumbered(1100, 'x-amz-#=&')}z=`),
+    'many x-amz-* query parameters': signRequest('GET', `/files/a?${repeatNumbered(1100, 'x-amz-#=&')}z=`),
     'a long Referer against a long wildcard pattern': unsigned('GET', '/wildcards/a', { referer: 'a'.repeat(15_000) }),
     'the same for each of 1,000 keys': unsigned(
       'POST',

@@ -1,4 +1,5 @@
 /** DeleteObjects: up to a thousand keys or versions in one request, each decided on its own. */
+import type { Budget } from '../../access/wildcard.ts';
 import { compareNames } from '../../domain/name-order.ts';
 import type { Bucket } from '../../s3/bucket.ts';
 import { S3Error } from '../../s3/s3-error.ts';
@@ -13,6 +14,8 @@ import { malformed, parseXml, type XmlElement, type XmlNode } from './xml.ts';
 const DOCUMENT_BYTES_MAX = 4 * 2 ** 20;
 /** It is read before anything is known of the rights, and a long one takes a second. */
 const STRANGERS_BYTES_MAX = 256 * 1024;
+/** About 50 ms of policy evaluation for all keys of an anonymous request. Keys beyond it are denied. */
+const ANONYMOUS_POLICY_STEPS_MAX = 20_000_000;
 /** Objects deleted side by side. */
 const DELETES_MAX = 16;
 /** The elements beside a key that make a condition, as the headers of a single DELETE. */
@@ -29,13 +32,14 @@ export async function deleteObjects(request: S3Request, bucket: Bucket): Promise
   if (objects.some((object) => object.textOf('Key') === '')) throw malformed('Key must not be empty');
   const isQuiet = root.textOf('Quiet') === 'true';
   const results: XmlNode[] = [];
+  const budget = { steps: request.principal.kind === 'anonymous' ? ANONYMOUS_POLICY_STEPS_MAX : Infinity };
   // Versions of one key have to go one after the other.
   const byKey = Map.groupBy(objects, (object) => object.need('Key').text);
   const queue = [...byKey.entries()].sort(([a], [b]) => compareNames(a, b));
   const worker = async (): Promise<void> => {
     for (let next = queue.shift(); next !== undefined; next = queue.shift())
       for (const object of next[1]) {
-        const node = await result(request, bucket, object);
+        const node = await result(request, bucket, object, budget);
         results.push(node);
         // A denied key involves no I/O, so without this a thousand policy evaluations would block the event loop.
         if (node?.[0] === 'Error' && bucket.policy !== null)
@@ -46,7 +50,7 @@ export async function deleteObjects(request: S3Request, bucket: Bucket): Promise
   request.answerXml(['DeleteResult', results.filter((node) => !isQuiet || node?.[0] === 'Error')]);
 }
 
-async function result(request: S3Request, bucket: Bucket, object: XmlElement): Promise<XmlNode> {
+async function result(request: S3Request, bucket: Bucket, object: XmlElement, sharedBudget: Budget): Promise<XmlNode> {
   const key = object.need('Key').text;
   const versionId = object.textOf('VersionId');
   const version: XmlNode = versionId === null ? null : ['VersionId', versionId];
@@ -57,7 +61,11 @@ async function result(request: S3Request, bucket: Bucket, object: XmlElement): P
     if (versionId !== null && !isVersionId(versionId))
       throw new S3Error('NoSuchVersion', 'Invalid version id specified');
     const { store, principal, valuesOf } = request;
-    const permit = await store.gatekeeper.permit({ principal, action, valuesOf, versionId }, bucket, parseKey(key));
+    const permit = await store.gatekeeper.permit(
+      { principal, action, valuesOf, versionId, sharedBudget },
+      bucket,
+      parseKey(key),
+    );
     if (permit === null) throw accessDenied();
     isAuthorized = true;
     const condition = deleteCondition((header) => object.textOf(CONDITIONS[header] ?? ''));
