@@ -251,6 +251,10 @@ describe.each(CHECKSUM_ALGORITHMS)('%s', (algorithm) => {
     expect(await storedChecksum(path, algorithm)).toBe(404);
     expect(await send('POST', upload, document, { [name]: value, 'x-amz-checksum-type': type })).toBe('OK');
     expect(await storedChecksum(path, algorithm)).toBe(stored);
+    const attributes = await gateway.send('GET', `${path}?attributes`, {
+      headers: { 'x-amz-object-attributes': 'Checksum' },
+    });
+    expect(element(attributes.text, tag)).toBe(value);
     // A retry is verified like the first attempt.
     await expectRejections();
     expect(await send('POST', upload, document, { [name]: stored })).toBe('OK');

@@ -102,7 +102,8 @@ function report(results: readonly Result[]): number {
       console.log(`expected ${name}: ${expected?.reason ?? ''}`);
     } else if (skipped !== undefined) {
       counts.skipped++;
-      console.log(`skipped  ${name}: ${skipped.alert ?? ''}`);
+      const extent = ofTest.some(({ status }) => status === 'PASS') ? ' (some cases; the others passed)' : '';
+      console.log(`skipped  ${name}: ${skipped.alert ?? ''}${extent}`);
     } else counts.passed++;
   }
   const { passed, expected, unexpected, skipped } = counts;

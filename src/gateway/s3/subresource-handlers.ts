@@ -179,7 +179,8 @@ export async function getObjectAttributes(request: S3Request, permit: Permit, bu
           ? [
               'Checksum',
               [
-                [`Checksum${checksum.algorithm}`, checksum.value],
+                // Unlike HeadObject, AWS omits the "-N" suffix here; ObjectParts has the count.
+                [`Checksum${checksum.algorithm}`, checksum.value.replace(/-\d+$/, '')],
                 ['ChecksumType', checksum.type],
               ],
             ]
