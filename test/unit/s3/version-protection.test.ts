@@ -290,7 +290,7 @@ test('concurrent writes each keep their version', () =>
       fixture,
       work: () => fixture.node.objects.put(PERMIT, LATE),
       concurrent: () => fixture.put('other'),
-      check: async () => expect((await fixture.versions()).toSorted()).toEqual(['first', 'late', 'other']),
+      check: async () => expect((await fixture.versions()).map(String).toSorted()).toEqual(['first', 'late', 'other']),
     };
   }));
 
