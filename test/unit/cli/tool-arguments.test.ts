@@ -18,6 +18,7 @@ const TOOLS = [
   'chaos:cluster',
   'histories',
   'histories:check',
+  'test:release',
 ];
 
 test.each(TOOLS)(
