@@ -127,7 +127,8 @@ export class LifecycleWorker {
     let successor: ListedVersion | null = null;
     let newerNoncurrent = 0;
     for await (const version of this.#versions(bucket)) {
-      if (successor?.key !== version.key) [successor, newerNoncurrent] = [null, 0];
+      // A listing repeats a key from its current version if the previous page ended with a deleted null version.
+      if (successor?.key !== version.key || version.isLatest) [successor, newerNoncurrent] = [null, 0];
       const expiry: Promise<boolean> =
         successor === null
           ? this.#expireCurrent(bucket, version)

@@ -8,7 +8,7 @@ import { behindPrefix, compareNames } from '../domain/name-order.ts';
 import type { ListedObject, ListOutcome, ListRequest, ObjectService } from '../domain/object-operation.ts';
 import type { LiveRecord } from '../domain/stored-object.ts';
 import { KEY_END, VERSION_PREFIX } from '../documents/reserved-names.ts';
-import { clockOf, isMarker, NULL_VERSION, versionIdOf } from './versions.ts';
+import { clockOf, idOf, isMarker, NULL_VERSION, versionIdOf } from './versions.ts';
 
 export interface ListedKey {
   readonly key: string;
@@ -153,6 +153,11 @@ export async function listVersions(
     const ofFiled = await filed.head();
     const isFiledNext = ofFiled !== null && (ofLatest === null || compareNames(ofFiled.key, ofLatest.key) < 0);
     const item = isFiledNext ? ofFiled : ofLatest;
+    // A deleted null version has left no position. Like MinIO, list the key again rather than omit its older versions.
+    if (!isResumed && resumed?.versionId === NULL_VERSION && item?.key !== resumed.key) {
+      const keyStart = { key: resumed.key, versionId: idOf(Number.MAX_SAFE_INTEGER) };
+      return await listVersions(registers, { bucket, prefix, delimiter, limit, after: keyStart });
+    }
     if (item === null) return none;
     const { key, record } = item;
     const at = delimiter === null ? -1 : key.indexOf(delimiter, prefix.length);
@@ -186,9 +191,8 @@ export async function listVersions(
     if (!isResumed && resumed?.key === key) {
       const { versionId: lastShown } = resumed;
       isResumed = versionId === lastShown;
-      // The newest version has the highest id. The last one that was shown may be gone.
-      if (isResumed || lastShown === NULL_VERSION || versionId === NULL_VERSION || versionId > (lastShown ?? ''))
-        continue;
+      // The marker's version may have been deleted, but its ID is its clock.
+      if (isResumed || lastShown === NULL_VERSION || idOf(clockOf(record)) > (lastShown ?? '')) continue;
     }
     versions.push({ key, versionId, isLatest: isFirst, isMarker: isMarker(record), record });
     last = { key, versionId };

@@ -84,6 +84,26 @@ describe('NoncurrentVersionExpiration', () => {
     expect(await scanAfter(fixture, 0.1)).toEqual(['third']);
   });
 
+  test('does not take an older version for the successor when the listing repeats a key', async () => {
+    const fixture = await setUp(NONCURRENT, 'off');
+    // The first page of 500 ends with the null version of "a". Deleting it makes the next page repeat the key.
+    for (let i = 0; i < 497; i++) await fixture.put('other', {}, String(i));
+    await fixture.put('null');
+    await fixture.configure({ versioning: 'enabled' });
+    await fixture.put('locked', LEGAL_HOLD);
+    const current = await fixture.put('current');
+    await fixture.put('other', {}, 'b');
+    let [isNullDeleted, isRelisted] = [false, false];
+    const isReadAfterRelisting = (operation: string, name: string): boolean => {
+      isNullDeleted ||= operation === 'delete';
+      isRelisted ||= isNullDeleted && operation === 'list' && name === `${BUCKET}/`;
+      return isRelisted && isObjectRead(operation, name);
+    };
+    fixture.before(isReadAfterRelisting, () => fixture.put('new'));
+    await scanAfter(fixture, 2);
+    expect([await fixture.read('null'), await fixture.read(current)]).toEqual([null, 'current']);
+  });
+
   test('deletes all due versions in one scan, and keeps NewerNoncurrentVersions for each key', async () => {
     const fixture = await setUp({ noncurrent: { days: 1, kept: 2 } });
     for (const key of ['a', 'b']) for (const n of [1, 2, 3, 4, 5]) await fixture.put(key + String(n), {}, key);

@@ -1,7 +1,7 @@
 /** ListObjectVersions reads current and noncurrent versions separately, and writes can happen between the reads. */
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
 import type { ListOutcome, ListRequest } from '../../../src/domain/object-operation.ts';
-import { listVersions } from '../../../src/s3/listing.ts';
+import { listVersions, type VersionsPage } from '../../../src/s3/listing.ts';
 import { S3Gateway } from '../../support/s3-gateway.ts';
 
 const KEYS = ['a', 'b', 'c', 'd'];
@@ -47,3 +47,31 @@ test.each([
     expect(ids).toEqual(ids.toSorted().toReversed());
   }
 });
+
+test.each([0, 1, 2, 3].flatMap((nullAt) => [1, 2, 3].map((limit) => [nullAt, limit])))(
+  'deleting each page before requesting the next omits nothing (null version at %d, pages of %d)',
+  async (nullAt, limit) => {
+    for (let i = 0; i < 4; i++) {
+      const status = i === nullAt ? 'Suspended' : 'Enabled';
+      const body = `<VersioningConfiguration><Status>${status}</Status></VersioningConfiguration>`;
+      await gateway.send('PUT', '/photos?versioning', { body });
+      for (const key of ['a', 'b']) await gateway.send('PUT', `/photos/${key}`);
+    }
+    const listAll = async (deletes: boolean): Promise<readonly string[]> => {
+      const listed: string[] = [];
+      let after: VersionsPage['next'] = null;
+      do {
+        const request = { bucket: 'photos', prefix: '', delimiter: null, limit };
+        const page: VersionsPage = await listVersions(gateway.registers, { ...request, after });
+        const targets = page.versions.map(({ key, versionId }) => `/photos/${key}?versionId=${versionId}`);
+        if (deletes) for (const target of targets) await gateway.send('DELETE', target);
+        listed.push(...targets);
+        after = page.next;
+      } while (after !== null);
+      return listed;
+    };
+    const all = await listAll(false);
+    expect(all).toHaveLength(8);
+    expect(await listAll(true)).toEqual(all);
+  },
+);
