@@ -839,6 +839,11 @@ export class Objects {
   }
 }
 
+/** Returns a condition that only this record meets, or null if the record does not meet `requested`. */
+export function ifUnchanged(record: LiveRecord, requested: WriteCondition): WriteCondition | null {
+  return isConditionMet(requested, record) ? { kind: 'version', versions: [record.version] } : null;
+}
+
 /** Whether the permit still counts: what it hangs on is as it was. */
 function isAsDecided({ seen }: Permit, record: LiveRecord): boolean {
   return seen === undefined || isMarker(record) || accessText(record) === seen;

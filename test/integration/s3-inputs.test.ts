@@ -1,4 +1,5 @@
 /** Inputs that change the meaning of an S3 request are honored or rejected, and unrelated ones are ignored. */
+import { hash } from 'node:crypto';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { S3Gateway, type S3Response } from '../support/s3-gateway.ts';
 
@@ -317,4 +318,41 @@ describe('settings that would be misread, or would make later requests fail', ()
       body,
     );
   });
+});
+
+describe.each(['false', 'true'])('copying an object onto itself (versioning: %s)', (isVersioned) => {
+  /** Returns the copy's error code and the resulting body, if `method` is sent after the copy has read its source. */
+  async function race(method: string, conditions: Headers = {}): Promise<readonly (string | null)[]> {
+    const path = `${await createBucket({ 'x-amz-bucket-object-lock-enabled': isVersioned })}/a`;
+    gateway.registers.before = async (operation, name) => {
+      if (operation !== 'put' || name !== path.slice(1)) return;
+      gateway.registers.before = () => Promise.resolve();
+      await ok(method, path, method === 'PUT' ? 'newer' : '');
+    };
+    const headers = { 'x-amz-copy-source': path, 'x-amz-metadata-directive': 'REPLACE', ...conditions };
+    const { code } = await gateway.send('PUT', path, { headers });
+    const result = await gateway.send('GET', path);
+    return [code, result.code ?? result.text];
+  }
+
+  test('does not undo a concurrent write', async () => {
+    expect(await race('PUT')).toEqual([null, 'newer']);
+  });
+
+  test('does not undo a concurrent delete', async () => {
+    expect(await race('DELETE')).toEqual(['NoSuchKey', 'NoSuchKey']);
+  });
+
+  test.each(['x-amz-copy-source-if-match', 'if-match'])('checks %s atomically', async (name) => {
+    expect(await race('PUT', { [name]: hash('md5', '0123456789') })).toEqual(['PreconditionFailed', 'newer']);
+  });
+});
+
+test('POST Object rejects a key that is not UTF-8, which could collide with another key', async () => {
+  const bucket = await createBucket();
+  const field = (name: string, value: string): string =>
+    `--b\r\nContent-Disposition: form-data; name="${name}"\r\n\r\n${value}\r\n`;
+  const body = Buffer.from(`${field('key', 'caf\xe9')}${field('file', 'text')}--b--\r\n`, 'latin1');
+  const headers = { 'content-type': 'multipart/form-data; boundary=b' };
+  expect((await gateway.send('POST', bucket, { body, headers })).code).toBe('InvalidArgument');
 });

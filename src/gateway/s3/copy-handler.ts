@@ -16,7 +16,7 @@ import {
 import { isBucketName, type Bucket } from '../../s3/bucket.ts';
 import { parseChecksum, startChecksum, checksumText, type ChecksumAlgorithm } from '../../s3/checksums.ts';
 import { failedWrite, s3ErrorOf } from '../../s3/failures.ts';
-import type { FoundObject, ObjectPutOutcome } from '../../s3/objects.ts';
+import { ifUnchanged, type FoundObject, type ObjectPutOutcome } from '../../s3/objects.ts';
 import { collect } from '../../s3/parts.ts';
 import { S3Error } from '../../s3/s3-error.ts';
 import { isVersionId, versionIdOf } from '../../s3/versions.ts';
@@ -39,6 +39,8 @@ const COPIED_ATTRIBUTES: readonly AttributeName[] = [
   'content-language',
   'expires',
 ];
+
+const SELF_COPY_ATTEMPTS_MAX = 3;
 
 export interface CopySource {
   readonly found: FoundObject;
@@ -95,7 +97,13 @@ export async function copySource(request: S3Request): Promise<CopySource> {
 }
 
 export async function copyObject(request: S3Request, permit: Permit, bucket: Bucket): Promise<void> {
-  const { condition, isMatchWanted } = writeCondition(request);
+  for (let i = 0; i < SELF_COPY_ATTEMPTS_MAX; i++) if (await tryCopy(request, permit, bucket)) return;
+  throw new S3Error('SlowDown', 'The object keeps changing while it is copied onto itself.');
+}
+
+/** Returns false, without responding, if the object changed while it was being copied onto itself. */
+async function tryCopy(request: S3Request, permit: Permit, bucket: Bucket): Promise<boolean> {
+  const { condition: requested, isMatchWanted } = writeCondition(request);
   const source = await copySource(request);
   const { found, bucket: sourceBucket, key, versionId } = source;
   const directive = request.header('x-amz-metadata-directive') ?? 'COPY';
@@ -124,11 +132,15 @@ export async function copyObject(request: S3Request, permit: Permit, bucket: Buc
     parseAlgorithm(request.header('x-amz-checksum-algorithm')) ??
     parseChecksum(attributeOf(found.record, 'checksum'))?.algorithm ??
     'CRC64NVME';
+  // Clients copy in place to change metadata. That must not bring back a body that was replaced or deleted meanwhile.
+  const condition = isSame ? ifUnchanged(found.record, requested) : requested;
+  if (condition === null) throw failedWrite({ kind: 'precondition-failed', current: found.record.version });
   const { outcome, etag, checksum } = await storeCopy(found, algorithm, headers, (body) =>
     body.kind === 'bytes'
       ? request.store.objects.put(permit, { ...body.write, condition, cipher, body: body.bytes, opId: null })
       : request.store.objects.putStream(permit, { ...body.write, condition, cipher, opId: null }),
   );
+  if (isSame && outcome.kind === 'precondition-failed') return false;
   if (outcome.kind !== 'stored') throw failedWrite(outcome, isMatchWanted);
   const root: XmlNode = [
     'CopyObjectResult',
@@ -140,6 +152,7 @@ export async function copyObject(request: S3Request, permit: Permit, bucket: Buc
     ...cipherHeaders(cipher),
     ...expirationHeader(request, bucket, headers, found.size),
   ]);
+  return true;
 }
 
 export function sourceVersionHeader({ bucket, found }: CopySource): string[] {

@@ -3,6 +3,7 @@
  *
  * @see S3 API Reference, "Creating an HTML Form"
  */
+import { isUtf8 } from 'node:buffer';
 import type { IncomingHttpHeaders } from 'node:http';
 import type { BodySource } from '../../domain/object-operation.ts';
 import { S3Error } from '../../s3/s3-error.ts';
@@ -65,7 +66,11 @@ async function readText(part: FormPart, bytesMax: number): Promise<string> {
     if (part.byteCount > bytesMax) throw tooLarge();
     chunks.push(chunk);
   }
-  return Buffer.concat(chunks).toString('utf8');
+  const bytes = Buffer.concat(chunks);
+  // Lenient decoding would map different keys to the same object.
+  if (part.head.field.toLowerCase() === 'key' && !isUtf8(bytes))
+    throw new S3Error('InvalidArgument', 'The key must be UTF-8.', { details: { ArgumentName: 'key' } });
+  return bytes.toString('utf8');
 }
 
 function addField(fields: Map<string, string>, name: string, value: string): void {
