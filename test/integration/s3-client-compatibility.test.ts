@@ -2,7 +2,7 @@
 import { hash } from 'node:crypto';
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
 import { ROOT_KEY, S3Gateway } from '../support/s3-gateway.ts';
-import { signedHeaders } from '../support/sign-request.ts';
+import { signedHeaders, signedQuery } from '../support/sign-request.ts';
 
 let gateway: S3Gateway;
 
@@ -70,4 +70,33 @@ test('a signed Expect header may be removed by a proxy', async () => {
   const request = { method: 'PUT', host: gateway.host, path: '/data/a', headers: { expect: '100-continue' } };
   const headers = Object.entries(signedHeaders(ROOT_KEY, request)).filter(([name]) => name !== 'expect');
   expect((await gateway.ask('PUT', '/data/a', { headers: Object.fromEntries(headers) })).status).toBe(200);
+});
+
+function putPresigned(query: Record<string, string>, headers: Record<string, string> = {}): Promise<Response> {
+  const signed = signedQuery(ROOT_KEY, { method: 'PUT', host: gateway.host, path: '/data/a' }, query);
+  return gateway.ask('PUT', `/data/a?${signed}`, { body: Buffer.from('text'), headers });
+}
+
+test.each(['x-amz-meta-note', 'X-Amz-Security-Token', 'x-amz-tagging', 'Content-Type', 'utm_source', '1700000000'])(
+  'the empty parameter %s of a presigned URL is not taken for a subresource',
+  async (name) => {
+    expect((await putPresigned({ [name]: '' })).status).toBe(200);
+  },
+);
+
+test('a presigned URL can carry standard object headers in its query', async () => {
+  const query = { 'Content-Type': 'image/png', 'Cache-Control': 'no-store', 'Content-Disposition': 'inline' };
+  await putPresigned(query, { 'content-disposition': 'attachment' });
+  expect((await gateway.send('HEAD', '/data/a')).headers).toMatchObject({
+    'content-type': 'image/png',
+    'cache-control': 'no-store',
+    'content-disposition': 'attachment',
+  });
+});
+
+test('Content-MD5 in the query of a presigned URL is verified, whatever the header says', async () => {
+  const [right, wrong] = [hash('md5', 'text', 'base64'), hash('md5', 'other', 'base64')];
+  expect((await putPresigned({ 'Content-MD5': wrong })).status).toBe(400);
+  expect((await putPresigned({ 'Content-MD5': wrong }, { 'content-md5': right })).status).toBe(400);
+  expect((await putPresigned({ 'Content-MD5': right })).status).toBe(200);
 });

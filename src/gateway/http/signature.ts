@@ -119,6 +119,7 @@ interface V4Fields {
   readonly isPresigned: boolean;
 }
 
+const OBJECT_HEADERS = /^(?:cache-control|content-(?:disposition|encoding|language|type))$/;
 const V4_QUERY_FIELDS = /^x-amz-(?:algorithm|credential|date|expires|signedheaders|signature|content-sha256)$/;
 
 function parseV4Header(
@@ -190,7 +191,10 @@ function parseV4Query(request: SignedRequest, parameters: readonly Parameter[], 
   );
   // These two headers may be unsigned, so policy conditions must see the signed values instead.
   const signedValues = { 'x-amz-content-sha256': payloadHash, 'x-amz-date': timestamp };
-  return { ...signature, headers: { ...signature.headers, ...signedValues } };
+  // The SDK for JavaScript v2 moves these into the query. As on MinIO, a real header overrides all but the digest.
+  const defaults = asHeaders([...selectParameters(parameters, (name) => OBJECT_HEADERS.test(name))]);
+  const digest = asHeaders([...selectParameters(parameters, (name) => name === 'content-md5')]);
+  return { ...signature, headers: { ...defaults, ...signature.headers, ...digest, ...signedValues } };
 }
 
 function createV4Signature(request: SignedRequest, parameters: readonly Parameter[], fields: V4Fields): Signature {

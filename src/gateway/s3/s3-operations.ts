@@ -417,6 +417,8 @@ const SUBRESOURCE_PATHS = new Set([
   ...OPERATIONS.flatMap(({ route }) => /\/\S+\?\S+/.exec(route) ?? []),
 ]);
 const SUBRESOURCES = new Set([...SUBRESOURCE_PATHS].map((path) => path.slice(path.indexOf('?') + 1)));
+/** The form of a subresource's name. Presigned URLs also carry headers, which may be empty, as parameters. */
+const SUBRESOURCE_NAME = /^(?!x-|content-|cache-control$|versionId$)[a-z][a-z-]*$/i;
 
 /**
  * Returns the operation that a request invokes. A request that names a subresource never falls back to the operation
@@ -451,6 +453,6 @@ function findSubresources(method: string, path: string, query: RequestInputs['qu
   );
   if (known.length > 0 || method === 'GET') return known.map(([name]) => name);
   // Subresources have no value. One that S3 adds later must not overwrite or delete the resource itself.
-  const unknown = parameters.find(([name, value]) => value === '' && name !== 'versionId');
+  const unknown = parameters.find(([name, value]) => value === '' && SUBRESOURCE_NAME.test(name));
   return unknown === undefined ? [] : [unknown[0]];
 }
