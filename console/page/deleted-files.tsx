@@ -6,7 +6,7 @@ import { filesHash, Path } from './files.tsx';
 import { countText, nameOf } from './formats.ts';
 import { useListing } from './listing.ts';
 import { tell, tellFailure } from './notes.tsx';
-import { deleteObjects, listDeleted, rightsIn, type DeletedEntry, type Version } from './objects.ts';
+import { deleteObjects, listDeleted, rightsIn, targetVersion, type DeletedEntry, type Version } from './objects.ts';
 import { ActionForm, Dialog, Trouble, useAnswer } from './widgets.tsx';
 
 export function DeletedFiles({ bucket, folder }: { readonly bucket: string; readonly folder: string }): JSX.Element {
@@ -24,10 +24,7 @@ export function DeletedFiles({ bucket, folder }: { readonly bucket: string; read
     setSelected(next);
   };
   const drop = async (versions: readonly Version[]): Promise<void> => {
-    await deleteObjects(
-      bucket,
-      versions.map(({ key, id }) => ({ key, versionId: id })),
-    );
+    await deleteObjects(bucket, versions.map(targetVersion));
   };
   const finish = async (done: readonly DeletedEntry[], action: Promise<void>, text: string): Promise<void> => {
     try {

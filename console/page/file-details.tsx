@@ -41,8 +41,8 @@ export function FileDetails({ bucket, entry, may, keepsVersions, onClose, onChan
     const name = textOf(fields, 'name');
     const to = key.slice(0, key.length - nameOf(key).length) + name;
     if (name === '' || to === key) return;
-    await copyObject(bucket, key, to);
-    await deleteObjects(bucket, [{ key }]);
+    const etag = await copyObject(bucket, key, to);
+    await deleteObjects(bucket, [{ key, conditions: { ETag: etag } }]);
     tell(`Renamed to “${name}”.`);
     onClose();
     onChange();

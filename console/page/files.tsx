@@ -87,7 +87,10 @@ export function Files({
     const objects = keys.map((key) => ({ key }));
     try {
       const deleted = await deleteObjects(bucket, objects);
-      const markers = deleted.flatMap(({ key, marker }) => (marker === null ? [] : [{ key, versionId: marker }]));
+      // By the time of an undo, the ID "null" may belong to a new object.
+      const markers = deleted.flatMap(({ key, marker }) =>
+        marker === null || marker === 'null' ? [] : [{ key, versionId: marker }],
+      );
       const undo = async (): Promise<void> => {
         await deleteObjects(bucket, markers);
         listing.reload();

@@ -141,16 +141,28 @@ export interface Deleted {
   readonly marker: string | null;
 }
 
+export interface DeleteTarget {
+  readonly key: string;
+  readonly versionId?: string | null;
+  /** Preconditions, by the name of their DeleteObjects element. */
+  readonly conditions?: { readonly ETag?: string; readonly LastModifiedTime?: string; readonly Size?: string };
+}
+
+/** Targets exactly the listed version. The ID "null" passes to each new object while versioning is suspended. */
+export function targetVersion({ key, id, modified, size }: Version): DeleteTarget {
+  // A conditional delete matches a delete marker only with the ETag "*".
+  const conditions = id === 'null' ? { ETag: '*', LastModifiedTime: modified, Size: String(size) } : {};
+  return { key, versionId: id, conditions };
+}
+
 /** Deletes files, or versions of them. Throws what the first that could not be deleted says. */
-export async function deleteObjects(
-  bucket: string,
-  objects: readonly { readonly key: string; readonly versionId?: string | null }[],
-): Promise<readonly Deleted[]> {
+export async function deleteObjects(bucket: string, objects: readonly DeleteTarget[]): Promise<readonly Deleted[]> {
   const deleted: Deleted[] = [];
   for (let at = 0; at < objects.length; at += DELETES_MAX) {
-    const nodes = objects.slice(at, at + DELETES_MAX).map(({ key, versionId = null }) => {
+    const nodes = objects.slice(at, at + DELETES_MAX).map(({ key, versionId = null, conditions = {} }) => {
       const version = versionId === null ? '' : `<VersionId>${versionId}</VersionId>`;
-      return `<Object><Key>${escapeXml(key)}</Key>${version}</Object>`;
+      const checks = Object.entries(conditions).map(([name, value]) => `<${name}>${escapeXml(value)}</${name}>`);
+      return `<Object><Key>${escapeXml(key)}</Key>${version}${checks.join('')}</Object>`;
     });
     const body = `<Delete>${nodes.join('')}</Delete>`;
     const answer = await askXml(`${bucketPath(bucket)}?delete`, { method: 'POST', body, headers: XML });
@@ -162,13 +174,26 @@ export async function deleteObjects(
   return deleted;
 }
 
-export async function copyObject(bucket: string, from: string, to: string, versionId = ''): Promise<void> {
+/** CopyObject does not take these from its source. */
+const REPEATED_HEADERS = [
+  'x-amz-server-side-encryption',
+  'x-amz-server-side-encryption-aws-kms-key-id',
+  'x-amz-storage-class',
+  'x-amz-website-redirect-location',
+];
+
+/** Copies an object within its bucket, and returns the ETag of the source that was copied. */
+export async function copyObject(bucket: string, from: string, to: string, versionId = ''): Promise<string> {
   const version = versionId === '' ? '' : `?versionId=${encodeURIComponent(versionId)}`;
   const source = resourcePath(bucket, from) + version;
-  // A new name that is taken already would replace that file.
-  const headers = new Headers({ 'x-amz-copy-source': source });
+  const stored = (await ask(objectPath(bucket, from) + version, { method: 'HEAD' })).headers;
+  const etag = stored.get('etag') ?? '';
+  const headers = new Headers({ 'x-amz-copy-source': source, 'x-amz-copy-source-if-match': etag });
+  for (const [name, value] of stored) if (REPEATED_HEADERS.includes(name)) headers.set(name, value);
+  // A rename must not overwrite another object.
   if (from !== to) headers.set('if-none-match', '*');
   await ask(objectPath(bucket, to), { method: 'PUT', headers });
+  return etag;
 }
 
 export type Versioning = 'Enabled' | 'Suspended' | '';

@@ -110,6 +110,52 @@ withBrowser('the settings of a bucket', () => {
     await page.getByText('Bucket “kept” deleted.').waitFor();
   });
 
+  test('restoring a file does not delete the null version that has replaced its delete marker', async () => {
+    await ask('/suspended', { method: 'PUT' });
+    const setVersioning = (status: string): Promise<string> =>
+      setting(
+        'suspended',
+        'versioning',
+        `<VersioningConfiguration><Status>${status}</Status></VersioningConfiguration>`,
+      );
+    await setVersioning('Enabled');
+    await ask('/suspended/a.txt', { method: 'PUT', body: 'old' });
+    await setVersioning('Suspended');
+    await ask('/suspended/a.txt', { method: 'DELETE' });
+    await page.goto(`${fixture.url}#/deleted/suspended/`);
+    await page.getByRole('grid').getByText('a.txt').click();
+    await ask('/suspended/a.txt', { method: 'PUT', body: 'new' });
+    const deletion = page.waitForResponse(/\?delete$/);
+    await page.getByRole('button', { name: 'Restore' }).click();
+    await deletion;
+    expect(await ask('/suspended/a.txt')).toBe('new');
+  });
+
+  test('renaming keeps the encryption, and a write that arrives after the copy', async () => {
+    await ask('/renames', { method: 'PUT' });
+    const authorization = `Bearer ${ROOT.id}:${ROOT.secret}`;
+    const headers = { authorization, 'x-amz-server-side-encryption': 'AES256' };
+    await ask('/renames/a.txt', { method: 'PUT', body: 'old', headers });
+    await page.goto(`${fixture.url}#/files/renames/`);
+    await page.getByRole('grid').getByText('a.txt').click();
+    await page.locator('summary', { hasText: 'Rename' }).click();
+    await page.getByLabel('New name').fill('b.txt');
+    await page.route(
+      /\?delete$/,
+      async (route) => {
+        await ask('/renames/a.txt', { method: 'PUT', body: 'new' });
+        await route.continue();
+      },
+      { times: 1 },
+    );
+    const deletion = page.waitForResponse(/\?delete$/);
+    await page.getByRole('button', { name: 'Rename' }).click();
+    await deletion;
+    expect(await ask('/renames/a.txt')).toBe('new');
+    const copy = await fetch(`${fixture.ring.nodes[0]?.url ?? ''}/renames/b.txt`, { headers: { authorization } });
+    expect([await copy.text(), copy.headers.get('x-amz-server-side-encryption')]).toEqual(['old', 'AES256']);
+  });
+
   test('a quota is set, shows what is used, and refuses what does not fit', async () => {
     await home();
     await createBucket(page, 'small');
