@@ -130,8 +130,10 @@ const FIELDS: readonly FieldDifference[] = [
   {
     operations: /^DeleteObjects$/,
     field: /^Deleted$/,
-    explains: equalWithout(/DeleteMarkerVersionId=null, /g),
-    reason: 'MinIO omits the ID of a null delete marker (S3 API Reference, DeletedObject).',
+    explains: equalWithout(
+      /DeleteMarker=true, (?=.*, VersionId=)|DeleteMarkerVersionId=(?:null, |\S+ (?=.*, VersionId=))/g,
+    ),
+    reason: 'MinIO does not always report null or removed delete markers (S3 API Reference, DeletedObject).',
   },
   {
     operations: /^ListMultipartUploads$/,
