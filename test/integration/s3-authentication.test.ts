@@ -65,8 +65,8 @@ describe('Signature Version 4', () => {
   test('query parameters do not act as headers for a bearer token', async () => {
     const headers = { authorization: `Bearer ${ROOT_KEY.id}:${ROOT_KEY.secret}` };
     expect((await send('PUT', '/files/b?X-Amz-Signature=0', { headers })).code).toBe('InvalidArgument');
-    await send('PUT', '/files/b?X-Amz-%53ignature=0&x-amz-copy-source=payroll/a', { headers, body: 'own' });
-    expect((await gateway.send('GET', '/files/b')).text).toBe('own');
+    const copy = await send('PUT', '/files/b?X-Amz-%53ignature=0&x-amz-copy-source=payroll/a', { headers });
+    expect([copy.code, (await gateway.send('GET', '/files/b')).code]).toEqual(['InvalidArgument', 'NoSuchKey']);
   });
 
   test('one signature never covers two meanings of a target', async () => {

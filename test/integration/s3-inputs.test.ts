@@ -1,7 +1,7 @@
 /** Inputs that change the meaning of an S3 request are honored or rejected, and unrelated ones are ignored. */
 import { hash } from 'node:crypto';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
-import { S3Gateway, type S3Response } from '../support/s3-gateway.ts';
+import { ROOT_KEY, S3Gateway, type S3Response } from '../support/s3-gateway.ts';
 
 type Headers = Readonly<Record<string, string>>;
 
@@ -355,4 +355,35 @@ test('POST Object rejects a key that is not UTF-8, which could collide with anot
   const body = Buffer.from(`${field('key', 'caf\xe9')}${field('file', 'text')}--b--\r\n`, 'latin1');
   const headers = { 'content-type': 'multipart/form-data; boundary=b' };
   expect((await gateway.send('POST', bucket, { body, headers })).code).toBe('InvalidArgument');
+});
+
+test.each([
+  ['POST', '?delete', '<Delete><Object VersionId="00000000000001"><Key>a</Key></Object></Delete>'],
+  [
+    'PUT',
+    '?lifecycle',
+    '<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter Prefix="tmp/"/>' +
+      '<Expiration><Days>1</Days></Expiration></Rule></LifecycleConfiguration>',
+  ],
+])('%s %s rejects a condition given as an XML attribute', async (method, target, body) => {
+  await expectRejected('MalformedXML', method, (await createBucket()) + target, body);
+});
+
+test('a retention date after the year 9999, which clients could not parse in a response, is rejected', async () => {
+  const bucket = await createBucket({ 'x-amz-bucket-object-lock-enabled': 'true' });
+  const headers = {
+    'x-amz-object-lock-mode': 'COMPLIANCE',
+    'x-amz-object-lock-retain-until-date': '9999-12-31T23:59:59-05:00',
+  };
+  await expectRejected('InvalidArgument', 'PUT', `${bucket}/a`, '', headers);
+});
+
+test.each([
+  ['x-amz-copy-source=other%2Fa', 400],
+  ['X-Amz-Write-Offset-Bytes=10', 400],
+  ['x-amz-server-side-encryption=AES256', 400],
+  ['x-amz-future=1', 200],
+])('an unsigned write with the parameter %s returns %d', async (parameter, status) => {
+  const key = `${ROOT_KEY.id}:${ROOT_KEY.secret}`;
+  expect((await gateway.ask('PUT', `${await createBucket()}/a?${parameter}`, { key })).status).toBe(status);
 });

@@ -150,3 +150,15 @@ test.each([1, 2, 3])('ListMultipartUploads returns every entry once with %i per 
   }
   expect(entries.toSorted()).toEqual(['a/', 'b', 'b', 'c%20d/', 'e']);
 });
+
+test('an empty last part is returned without a Content-Range, which cannot express it', async () => {
+  const target = await upload();
+  const parts: string[] = [];
+  for (const [i, body] of [Buffer.alloc(5 * 2 ** 20), ''].entries()) {
+    const { headers } = await gateway.send('PUT', `${target}&partNumber=${i + 1}`, { body });
+    parts.push(`<Part><PartNumber>${i + 1}</PartNumber><ETag>${headers.etag ?? ''}</ETag></Part>`);
+  }
+  await complete(target, {}, parts.join(''));
+  const { status, headers, text } = await gateway.send('GET', '/data/key?partNumber=2');
+  expect([status, headers['content-range'], text]).toEqual([200, undefined, '']);
+});

@@ -122,7 +122,7 @@ export async function getObject(request: S3Request, permit: Permit, bucket: Buck
       headers: ['content-range', `bytes */${size}`],
     });
   const range = choice.kind === 'part' ? choice.range : { offset: 0, length: size };
-  const isPart = choice.kind === 'part' && size > 0;
+  const isPart = choice.kind === 'part' && range.length > 0;
   const headers = [
     ...request.common(),
     ...answeredHeaders(request, bucket, record),

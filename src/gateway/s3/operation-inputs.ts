@@ -79,6 +79,21 @@ export function selectInputs(
   return { headers, query };
 }
 
+/**
+ * Only a signature turns x-amz-* query parameters into headers. Call this for a request without one.
+ *
+ * @throws S3Error InvalidArgument if such a parameter would have changed a write.
+ */
+export function rejectQueryHeaders(operation: Parameters<typeof selectInputs>[0], { query }: RequestInputs): void {
+  if (!operation.isWrite) return;
+  const sets = [operation.inputs, UNSUPPORTED_INPUTS, PRECONDITIONS, SELECTORS];
+  for (const name of query.keys().map((parameter) => parameter.toLowerCase()))
+    if (name.startsWith('x-amz-') && sets.some((inputs) => inputs.has(name)))
+      throw new S3Error('InvalidArgument', 'An unsigned request must send x-amz-* inputs as headers.', {
+        details: { ArgumentName: name },
+      });
+}
+
 function rejectIfSignificant(operation: string, input: string): void {
   if (UNSUPPORTED_INPUTS.has(input) || PRECONDITIONS.has(input)) throw unsupported(operation, input);
   if (!SELECTORS.has(input)) return;

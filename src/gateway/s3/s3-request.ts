@@ -18,7 +18,7 @@ import { present, requestValues } from '../http/request-values.ts';
 import type { SignInThrottle } from '../http/sign-in-throttle.ts';
 import { percentDecode } from '../objects/object-name.ts';
 import { isoDate, parseIsoDate } from './dates.ts';
-import { selectInputs } from './operation-inputs.ts';
+import { rejectQueryHeaders, selectInputs } from './operation-inputs.ts';
 import { expectedChecksum } from './checksum-headers.ts';
 import { readDocument } from './upload-body.ts';
 import { xmlText, XML_TYPE, type XmlNode } from './xml.ts';
@@ -105,6 +105,7 @@ export class S3Request {
    */
   restrictTo(operation: Parameters<typeof selectInputs>[0], encodedQuery: string): S3Request {
     const { exchange, identity, bucket, key, service } = this;
+    if (identity.payload === null) rejectQueryHeaders(operation, this);
     const { headers, query } = selectInputs(operation, this);
     if (query.size > 0)
       for (const [name, value] of parseParameters(encodedQuery))

@@ -104,6 +104,7 @@ function buildTree(text: string, document: XmlDocumentName): XmlElement {
   let cdataCount = 0;
   parser.onopentag = ({ name, attributes }) => {
     const element = new XmlElement(name.slice(name.lastIndexOf(':') + 1), attributes as Record<string, string>);
+    rejectAttributes(element);
     const parent = open.at(-1);
     if (
       parent === undefined &&
@@ -135,6 +136,13 @@ function buildTree(text: string, document: XmlDocumentName): XmlElement {
   parser.write(text).close();
   if (roots[0] === undefined) throw malformed(`expected a single ${document} element`);
   return roots[0];
+}
+
+/** Only Grantee has attributes of its own. Ignoring `<Filter Prefix="tmp/"/>` would expire the whole bucket. */
+function rejectAttributes({ name, attributes }: XmlElement): void {
+  const unknown = Object.keys(attributes).find((attribute) => !/^xmlns$|^(?:xmlns|xml|xsi):/.test(attribute));
+  if (unknown !== undefined && name !== 'Grantee')
+    throw malformed(`unexpected attribute ${unknown.slice(0, QUOTED_MAX)}`);
 }
 
 /** Returns the content model of the child. */
