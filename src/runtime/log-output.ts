@@ -18,7 +18,6 @@ export interface LineWriterDeps {
   readonly onLost: (count: number) => void;
 }
 
-const STDOUT = 1;
 const STDERR = 2;
 const WAITING_BYTES_MAX = 1024 * 1024;
 /** Milliseconds until a reader that stands still is tried again. */

@@ -148,7 +148,7 @@ test.each([1, 2, 3])('ListMultipartUploads returns every entry once with %i per 
     const next = { KeyMarker: decodeURIComponent(NextKeyMarker), UploadIdMarker: NextUploadIdMarker };
     marker = page.IsTruncated === true ? next : null;
   }
-  expect(entries.toSorted()).toEqual(['a/', 'b', 'b', 'c%20d/', 'e']);
+  expect(entries.map(String).toSorted()).toEqual(['a/', 'b', 'b', 'c%20d/', 'e']);
 });
 
 test('an empty last part is returned without a Content-Range, which cannot express it', async () => {

@@ -4,6 +4,12 @@ import { createServer, type AddressInfo, type Socket } from 'node:net';
 import { PassThrough } from 'node:stream';
 import { PortForward, type KubeConfig } from '@kubernetes/client-node';
 
+/** The part of the client's WebSocket that is used here. Its own type needs declarations that are not installed. */
+interface Tunnel {
+  on(event: 'close', listener: () => void): void;
+  terminate(): void;
+}
+
 /**
  * Listens on loopback for the life of the process and opens a new port-forward for each connection. Unlike
  * `kubectl port-forward`, it therefore survives the restart or replacement of a pod.
@@ -20,8 +26,7 @@ export async function forwardPort(
   const forward = new PortForward(config);
   const connect = async (socket: Socket, pod: string): Promise<void> => {
     const errors = new PassThrough().on('data', () => socket.end());
-    const tunnel = await forward.portForward(namespace, pod, [port], socket, errors, socket);
-    if (typeof tunnel === 'function') return;
+    const tunnel = (await forward.portForward(namespace, pod, [port], socket, errors, socket)) as Tunnel;
     tunnel.on('close', () => socket.end());
     if (socket.destroyed) tunnel.terminate();
     socket.on('close', () => {

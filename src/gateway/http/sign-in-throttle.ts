@@ -79,7 +79,10 @@ export class SignInThrottle {
     if (delayMs > delayMsMax)
       throw new DhtError('DHT_ERR_TOO_MANY_ATTEMPTS', 'Too many failed sign-ins from this address. Try again shortly.');
     if (!isValid) this.#charge(bucket, fullAt + intervalMs);
-    if (delayMs > 0) await new Promise<void>((resolve) => void this.#clock.after(delayMs, resolve));
+    if (delayMs > 0)
+      await new Promise<void>((resolve) => {
+        this.#clock.after(delayMs, resolve);
+      });
     if (isValid && !isDelegated) this.#exemptions.set(req.socket, bucket);
   }
 

@@ -43,7 +43,9 @@ export async function deleteObjects(request: S3Request, bucket: Bucket): Promise
         results.push(node);
         // A denied key involves no I/O, so without this a thousand policy evaluations would block the event loop.
         if (node?.[0] === 'Error' && bucket.policy !== null)
-          await new Promise<void>((resolve) => request.exchange.clock.after(0, resolve));
+          await new Promise<void>((resolve) => {
+            request.exchange.clock.after(0, resolve);
+          });
       }
   };
   await Promise.all(Array.from({ length: DELETES_MAX }, worker));

@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { matches, parsePattern } from '../../../src/access/wildcard.ts';
+import { fc } from '../../support/property-testing.ts';
 
 const textOf = (...characters: readonly string[]): fc.Arbitrary<string> =>
   fc.string({ unit: fc.constantFrom(...characters), maxLength: 7 });
