@@ -66,6 +66,8 @@ export async function user(context: CommandContext): Promise<ExitCode> {
           `there is no bucket ${place}: the rights count once there is one. ` +
             `If it is misspelt: dht user revoke ${name} ${bucket}`,
         );
+      else if (place !== '' && given.includes('backup') && !(await isVersioned(client, place)))
+        noteLine(context.deps.terminal, `backup is read-only until you enable versioning on bucket ${place}`);
       return code;
     }
     case 'revoke': {
@@ -168,11 +170,10 @@ function showKey(
   { args, deps }: CommandContext,
   made: { readonly user: string; readonly accessKey: string; readonly secretKey: string },
 ): Promise<ExitCode> {
-  deps.terminal.print(
-    args.isJson
-      ? `${JSON.stringify(made)}\n`
-      : `access key  ${made.accessKey}\nsecret key  ${made.secretKey}\nThe secret is not shown again.\n`,
-  );
+  // An imported secret is already in use, and this output often ends up in a deployment log.
+  const secret =
+    args.value('key-file') === null ? `secret key  ${made.secretKey}\nThe secret is not shown again.\n` : '';
+  deps.terminal.print(args.isJson ? `${JSON.stringify(made)}\n` : `access key  ${made.accessKey}\n${secret}`);
   return Promise.resolve(EXIT.OK);
 }
 
@@ -180,6 +181,11 @@ export async function bucketsOf(client: NodeClient): Promise<readonly string[]> 
   const { body } = await client.manage('GET', '/');
   // Names of buckets have no character that XML would write in another way.
   return [...body.toString('utf8').matchAll(/<Name>([^<]*)<\/Name>/g)].map(([, found = '']) => found);
+}
+
+async function isVersioned(client: NodeClient, bucket: string): Promise<boolean> {
+  const { body } = await client.manage('GET', `/${bucket}?versioning`);
+  return body.includes('<Status>Enabled</Status>');
 }
 
 export function parse<T>({ body }: { readonly body: Buffer }): T {

@@ -8,7 +8,7 @@ import { EXIT } from '../../../src/cli/exit-code.ts';
 import { HELP } from '../../../src/cli/help-text.ts';
 import { encodeName } from '../../../src/cli/node-client.ts';
 import { bytesText, durationText, printable, progressLine } from '../../../src/cli/progress-bar.ts';
-import { NoAnswer } from '../../../src/ports/http-client.ts';
+import { NoAnswer, type HttpResponse } from '../../../src/ports/http-client.ts';
 import { FakeAdapters, jsonResponse } from './fake-adapters.ts';
 
 let adapters: FakeAdapters;
@@ -717,6 +717,13 @@ describe('dht completion', () => {
   );
 });
 
+test('dht key add does not print an imported secret', async () => {
+  adapters.stored.set('anna.key', Buffer.from('anna:imported-secret\n'));
+  adapters.answer = () => jsonResponse(200, { user: 'anna', accessKey: 'anna', secretKey: 'imported-secret' });
+  expect(await run(['key', 'add', 'anna', '--key-file', 'anna.key'])).toBe(EXIT.OK);
+  expect(adapters.printed).toBe('access key  anna\n');
+});
+
 describe('dht user', () => {
   const anna = {
     name: 'anna',
@@ -739,6 +746,21 @@ describe('dht user', () => {
     expect(adapters.noted).toBe('');
     expect(await run(['user', 'grant', 'anna', 'photso', 'read'])).toBe(EXIT.OK);
     expect(adapters.noted).toMatch(/there is no bucket photso.*dht user revoke anna photso/);
+  });
+
+  test.each([
+    ['', true],
+    ['<Status>Suspended</Status>', true],
+    ['<Status>Enabled</Status>', false],
+  ])('grant of backup with versioning "%s" warns: %s', async (status, warns) => {
+    const xml = (text: string): HttpResponse => ({ status: 200, headers: new Map(), body: Buffer.from(text) });
+    adapters.answer = ({ url }) => {
+      if (url.endsWith('/photos?versioning'))
+        return xml(`<VersioningConfiguration>${status}</VersioningConfiguration>`);
+      return url.endsWith('/') ? xml('<Name>photos</Name>') : jsonResponse(200, { users: [anna] });
+    };
+    expect(await run(['user', 'grant', 'anna', 'photos/2026/', 'backup'])).toBe(EXIT.OK);
+    expect(adapters.noted.includes('read-only until you enable versioning')).toBe(warns);
   });
 
   test('revoke says when there is nothing to take back', async () => {
