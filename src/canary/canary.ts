@@ -224,7 +224,8 @@ export class Canary {
 
   #loadLater(reason: string): void {
     if (this.#isStopping) return;
-    this.#deps.note(`waits for the ring: ${reason}`);
+    const hint = reason === 'DHT_ERR_UNAUTHORIZED' ? '; check DHT_TOKEN, DHT_TOKEN_FILE or --token-file' : '';
+    this.#deps.note(`waits for the ring: ${reason}${hint}`);
     this.#timer = this.#deps.clock.after(LOAD_RETRY_MS, () => void this.#load());
   }
 

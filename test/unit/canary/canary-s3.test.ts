@@ -279,6 +279,12 @@ test('falls back to /v1 with a warning if it may not create the bucket, unless S
   expect(notes[0]).toMatch(/^waits for the ring: .*AccessDenied/);
 });
 
+test('names the settings to check when its credential is rejected', async () => {
+  start({ token: `${ROOT_KEY.id}:wrong-secret` });
+  await until(() => notes.length > 0);
+  expect(notes[0]).toMatch(/DHT_ERR_UNAUTHORIZED.*DHT_TOKEN/);
+});
+
 test('sends a token without a name as a bearer token, and says so', async () => {
   const authorization = `Bearer ${ROOT_KEY.id}:${ROOT_KEY.secret}`;
   intercept = (request) => sendRequest({ ...request, headers: { ...request.headers, authorization } });
