@@ -203,7 +203,13 @@ describe('dht get', () => {
     expect([...adapters.saved.keys()]).toEqual(['etc/passwd']);
   });
 
-  test.each(['/etc/passwd', 'etc//passwd', './etc', 'etc/../passwd'])(
+  test.each(['./etc', 'etc/../passwd'])('rejects the dot segment in %j without a request', async (name) => {
+    expect(await run(['get', name])).toBe(EXIT.ERROR);
+    expect(await run(['get', name, '-o', 'x'])).toBe(EXIT.USAGE);
+    expect([adapters.saved.size, adapters.requests.length]).toEqual([0, 0]);
+  });
+
+  test.each(['/etc/passwd', 'etc//passwd'])(
     'saves %j only where -o says: its file may be that of another object',
     async (name) => {
       adapters.answers = [found('hello')];
