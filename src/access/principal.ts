@@ -39,6 +39,21 @@ export function isOwner(principal: Principal): boolean {
   return hasRole(principal, 'own');
 }
 
+/** Whether `current` is the same user as `previous` and has lost no role or permission. */
+export function retainsPermissions(previous: User, current: User | null | undefined): boolean {
+  if (current === null || current === undefined || canonicalIdOf(current) !== canonicalIdOf(previous)) return false;
+  if (isOwner(current)) return true;
+  const isKept = ({ resource, rights }: Grant): boolean => {
+    const covering = current.grants.filter((grant) => resource.startsWith(grant.resource));
+    return rights.every((right) => covering.some((grant) => grant.rights.includes(right)));
+  };
+  return (
+    (current.mayCreateBuckets || !previous.mayCreateBuckets) &&
+    previous.roles.every((role) => current.roles.includes(role)) &&
+    (JSON.stringify(previous.grants) === JSON.stringify(current.grants) || previous.grants.every(isKept))
+  );
+}
+
 /** Null: nobody. */
 export function nameOf(principal: Principal): string | null {
   return principal.kind === 'user' ? principal.name : null;

@@ -6,6 +6,7 @@
 import type { IncomingMessage, RequestListener } from 'node:http';
 import { addBucketRoutes } from './buckets/bucket-routes.ts';
 import { Admission, type AdmissionDeps, type AdmissionOptions } from './http/admission.ts';
+import { announcesBody } from './http/body-collector.ts';
 import {
   answerError,
   answerJson,
@@ -15,6 +16,7 @@ import {
   plainApp,
   requireRight,
 } from './http/plain-app.ts';
+import { closeOnRevocation } from './http/revocation.ts';
 import { ObjectRoutes, type ObjectRoutesOptions } from './objects/object-routes.ts';
 import { openApiDocument } from './openapi-document.ts';
 import type { S3Service } from './s3/s3-request.ts';
@@ -48,6 +50,7 @@ export function createGatewayApp(deps: GatewayDeps, options: GatewayOptions): Re
   fallThrough(app, deps);
   const listener: RequestListener = (req, res) => {
     try {
+      if (announcesBody(req)) closeOnRevocation(deps.clock, req, res);
       // S3 comes first: on a virtual host the whole path is the key, even if it starts with /v1.
       if (hasTwoHosts(req) || (!s3.tryHandle(req, res) && !objects.tryHandle(req, res))) app(req, res);
     } catch (error) {

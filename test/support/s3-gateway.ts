@@ -109,7 +109,7 @@ export class S3Gateway {
         identities: () => identities,
         clientOf: () => '',
       },
-      { requestsMax: 16, uploadsMax: 16, objectBytesMax: 2 ** 30, version: '0' },
+      { requestsMax: 64, uploadsMax: 16, objectBytesMax: 2 ** 30, version: '0' },
     );
     const { stack } = (app as unknown as { readonly router: { readonly stack: readonly Layer[] } }).router;
     const routes = stack.flatMap(({ route }) =>

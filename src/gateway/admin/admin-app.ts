@@ -10,6 +10,8 @@ import type { Clock } from '../../ports/clock.ts';
 import type { Log } from '../../ports/log.ts';
 import type { Access, Right } from '../http/access.ts';
 import { auditOf, disconnected } from '../http/audit-log.ts';
+import { announcesBody } from '../http/body-collector.ts';
+import { closeOnRevocation } from '../http/revocation.ts';
 import { collectSignedBody } from '../http/signed-body.ts';
 import type { SignInLinks } from '../console/sign-in-links.ts';
 import { EventStreams } from './event-stream.ts';
@@ -50,6 +52,11 @@ export function createAdminApp(deps: AdminDeps, { version }: { readonly version:
   const app = plainApp(deps.requestIds);
   const document = openApiDocument('admin', version);
   const streams = new EventStreams(deps.clock);
+  app.use((req, res, next) => {
+    if (req.path === '/v1/events') closeOnRevocation(deps.clock, req, res, () => true);
+    else if (announcesBody(req)) closeOnRevocation(deps.clock, req, res);
+    next();
+  });
 
   const withNode =
     (handler: NodeHandler): Handler =>

@@ -11,12 +11,11 @@
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
 import { gzipSync } from 'node:zlib';
 import { hash } from 'node:crypto';
-import { hasRole } from '../../access/principal.ts';
 import type { Documents } from '../../documents/documents.ts';
 import { DhtError } from '../../domain/error-catalogue.ts';
 import { encodeKeyPath } from '../../domain/url-path.ts';
 import type { KnownKey } from '../../identity/identities.ts';
-import type { Clock, Timer } from '../../ports/clock.ts';
+import type { Clock } from '../../ports/clock.ts';
 import type { Log } from '../../ports/log.ts';
 import type { Random } from '../../ports/random.ts';
 import { isBucketName, splitName } from '../../s3/bucket.ts';
@@ -66,7 +65,6 @@ const BODY_BYTES_MAX = 16 * 1024;
 /** A page of another site can't send it without asking first, and nobody answers that. */
 const OWN_HEADER = 'x-console';
 const LINK_SECONDS_MAX = 7 * 24 * 3600;
-const SESSION_RECHECK_MS = 2_000;
 const SESSION_CLEANUP_INTERVAL_MS = 3600_000;
 const NOT_BUILT = '<!doctype html><title>dht</title><p>The console is not built yet: run "npm run build".</p>\n';
 
@@ -114,7 +112,7 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
   };
   /** From here on the request counts as that of the key's user. */
   const introduce = (req: IncomingMessage, key: KnownKey | null): void => {
-    if (key !== null) access.vouch(req, key.user);
+    if (key !== null) access.vouch(req, key.user, async () => (await sessions.authenticate(req))?.user);
     auditKey(req, key);
     if (options.isExposed) access.expose(req);
   };
@@ -196,26 +194,8 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
       delete req.headers.origin;
       // An object's own Cache-Control must not let a shared cache serve it to other users.
       res.setHeader('vary', 'cookie');
-      if (target === deps.admin) closeWhenUnauthorized(req, res);
     }
     target(req, res);
-  };
-  /** Authorization happens once per request, but an event stream stays open indefinitely. */
-  const closeWhenUnauthorized = (req: IncomingMessage, res: ServerResponse): void => {
-    if (res.closed) return;
-    let timer: Timer;
-    const recheck = async (): Promise<void> => {
-      if (res.headersSent) {
-        const key = await sessions.authenticate(req).catch(() => null);
-        if (key === null || !hasRole(key.user, 'see')) return void res.destroy();
-      }
-      if (!res.closed) schedule();
-    };
-    const schedule = (): void => {
-      timer = clock.after(SESSION_RECHECK_MS, () => void recheck());
-    };
-    schedule();
-    res.once('close', () => timer.cancel());
   };
   app.use('/gateway', (req, res) => forward(req, res, deps.gateway));
   app.use('/object', (req, res) => {

@@ -8,7 +8,15 @@
  * by itself. Whoever shows something that isn't valid is refused, except in an open ring: a page can make one up.
  */
 import type { IncomingMessage } from 'node:http';
-import { ANONYMOUS, hasRole, nameOf, owner, type Principal, type User } from '../../access/principal.ts';
+import {
+  ANONYMOUS,
+  hasRole,
+  nameOf,
+  owner,
+  retainsPermissions,
+  type Principal,
+  type User,
+} from '../../access/principal.ts';
 import { DhtError, type ErrorCode } from '../../domain/error-catalogue.ts';
 import type { KnownKey } from '../../identity/identities.ts';
 import type { Log } from '../../ports/log.ts';
@@ -19,6 +27,7 @@ import { crossSiteReason, type HostNames } from './cross-site.ts';
 import { joinRepeatedHeaders } from './header-values.ts';
 import { remoteClient } from './remote-client.ts';
 import { isApiPath, requestHost, requestTarget } from './request-target.ts';
+import { recheckInFlight } from './revocation.ts';
 import type { SignInThrottle } from './sign-in-throttle.ts';
 import { expectPayload } from './signed-body.ts';
 import { maybeSigned, signatureOf, type Payload, type Signature } from './signature.ts';
@@ -73,13 +82,16 @@ export interface Identity {
 
 export type Decision = Refusal | { readonly kind: 'admitted'; readonly user: string | null };
 
+/** Resolves to the current user of a credential, or to nothing if it is no longer valid. */
+type LoadUser = () => Promise<User | null | undefined>;
+
 const OPERATOR = 'operator';
 const EVERYBODY = owner('anonymous');
 
 export class Access {
   readonly #log: Log;
   readonly #options: AccessOptions;
-  readonly #vouched = new WeakMap<IncomingMessage, User>();
+  readonly #vouched = new WeakMap<IncomingMessage, { readonly user: User; readonly reload: LoadUser }>();
   readonly #exposed = new WeakSet<IncomingMessage>();
 
   constructor(log: Log, options: AccessOptions) {
@@ -102,8 +114,8 @@ export class Access {
   }
 
   /** Whoever calls has made sure that the request is this user's: nothing more is asked of it. */
-  vouch(req: IncomingMessage, user: User): void {
-    this.#vouched.set(req, user);
+  vouch(req: IncomingMessage, user: User, reload: LoadUser): void {
+    this.#vouched.set(req, { user, reload });
   }
 
   /** The request came by another port, which other machines reach: counts like an exposed admin port. */
@@ -165,7 +177,10 @@ export class Access {
     if (req.method === 'OPTIONS' && (this.#hostBucket(req) !== '' || !isApiPath(requestTarget(req.url ?? '').path)))
       return known(ANONYMOUS);
     const vouched = this.#vouched.get(req);
-    if (vouched !== undefined) return known(vouched);
+    if (vouched !== undefined) {
+      recheckUser(req, vouched.user, vouched.reload);
+      return known(vouched.user);
+    }
     const signature = this.#signature(req);
     if (signature instanceof S3Error) return refused('DHT_ERR_UNAUTHORIZED', signature);
     if (signature !== null) return await this.#signer(req, signature);
@@ -233,6 +248,7 @@ export class Access {
         ),
       );
     applySignature(req, signature, payload);
+    recheckKey(req, key, this.#options.key);
     return { kind: 'known', principal: key.user, payload, isPresigned };
   }
 
@@ -242,6 +258,7 @@ export class Access {
     // Any Basic user name is accepted with a token of the file, so the name must not select the throttling bucket.
     const attempt = { mechanism: 'token', keyId: shown.name === null ? keyId : '', isValid: user !== null } as const;
     if (!this.#options.isOpen()) await this.throttle?.check(req, attempt);
+    if (user !== null) recheckUser(req, user, async () => (await this.#findTokenUser(req, shown)).user);
     return user;
   }
 
@@ -264,6 +281,18 @@ export class Access {
     if (found === null) return { user: null, keyId: '' };
     return { user: isSameToken(secret, found.secret) ? found.user : null, keyId: id };
   }
+}
+
+/** Closes the request if its access key is deleted or the key's user loses a permission while it is in flight. */
+export function recheckKey(req: IncomingMessage, { id, secret, user }: KnownKey, findKey: AccessOptions['key']): void {
+  recheckUser(req, user, async () => {
+    const current = await findKey(id);
+    return current?.secret === secret ? current.user : null;
+  });
+}
+
+function recheckUser(req: IncomingMessage, user: User, reload: LoadUser): void {
+  recheckInFlight(req, 'credential', async () => retainsPermissions(user, await reload()));
 }
 
 /** Replaces the request's headers, so that no later code can act on a value other than the signed one. */

@@ -120,6 +120,7 @@ export class RequestAudit {
   #isAuthorized = false;
   #deniedAction: Action | undefined;
   #hasFailedAuthentication = false;
+  #isRevoked = false;
   #hasItems = false;
   #isFinished = false;
 
@@ -136,6 +137,11 @@ export class RequestAudit {
   /** Makes any error response a denial, including that of a throttled attempt. */
   recordAuthenticationFailure(): void {
     this.#hasFailedAuthentication = true;
+  }
+
+  /** Makes the entry a denial: the node closes the connection because access was revoked during the request. */
+  recordRevocation(): void {
+    this.#isRevoked = true;
   }
 
   /** Records an authorization decision. The entry names the first action, or the one that got the request denied. */
@@ -168,10 +174,11 @@ export class RequestAudit {
   #write(fields: AuditFields, isAuthorized: boolean, result: AuditResult): void {
     const { method = '', url = '', headers } = this.#req;
     const { path, query } = requestTarget(url);
-    const { requestId, status, error } = result;
+    const { requestId, status } = result;
     const isRead = READ_METHODS.includes(method);
     const isSuccess = status !== null && status < 400;
-    const isDenied = isDenial(result) || (this.#hasFailedAuthentication && !isSuccess);
+    const error = this.#isRevoked && !isSuccess ? 'AccessRevoked' : result.error;
+    const isDenied = isDenial(result) || ((this.#hasFailedAuthentication || this.#isRevoked) && !isSuccess);
     const isScrape = path === '/metrics' && fields.operation === undefined;
     if (isRead && !isDenied && (!this.#log.includesReads || isScrape)) return;
 

@@ -22,6 +22,7 @@ import { parseObjectName } from './object-name.ts';
 import { readObject } from './object-reading.ts';
 import { deleteObject, putObject } from './object-writing.ts';
 import { requestTarget } from '../http/request-target.ts';
+import { recheckInFlight } from '../http/revocation.ts';
 import { requestValues } from '../http/request-values.ts';
 
 export const OBJECTS_PATH = '/v1/objects';
@@ -105,8 +106,7 @@ export class ObjectRoutes {
       );
     const store = this.#readyStore(exchange);
     if (store === null) return;
-    const { principal, valuesOf } = asked(exchange, identity);
-    const permit = await store.gatekeeper.permitName({ principal, valuesOf, action }, name.name);
+    const permit = await authorize(exchange, store, { ...asked(exchange, identity), action }, name.name);
     exchange.audit?.recordDecision(permit !== null, action);
     if (permit === null) return refusePermit(exchange, identity, action);
     if (method === 'PUT')
@@ -130,7 +130,7 @@ export class ObjectRoutes {
       if (identity.payload?.kind === 'hashed')
         return exchange.refuse('DHT_ERR_REQUEST_INVALID', 'Sign a form with x-amz-content-sha256: UNSIGNED-PAYLOAD.');
       const permit = (name: string): Promise<Permit | null> =>
-        store.gatekeeper.permitName({ ...asked(exchange, identity), action: 's3:PutObject' }, name);
+        authorize(exchange, store, { ...asked(exchange, identity), action: 's3:PutObject' }, name);
       return await uploadForm(exchange, store, permit, query, this.#options.objectBytesMax);
     }
     if (announcesBody(exchange.req)) discardBody(exchange.req);
@@ -171,6 +171,14 @@ function asked(
 ): Omit<Asked, 'action'> {
   const moreOf = (key: string): readonly string[] => (more[key] === undefined ? [] : [more[key]]);
   return { principal, valuesOf: requestValues(exchange, moreOf) };
+}
+
+function authorize({ req }: Exchange, store: ObjectStore, request: Asked, name: string): Promise<Permit | null> {
+  return store.gatekeeper.permitName(request, name).then((permit) => {
+    const isAllowed = async (): Promise<boolean> => (await store.gatekeeper.permitName(request, name)) !== null;
+    if (permit !== null) recheckInFlight(req, request.action, isAllowed);
+    return permit;
+  });
 }
 
 function refusePermit(exchange: Exchange, { principal }: Identity, action: Action): void {

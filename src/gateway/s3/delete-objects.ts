@@ -25,9 +25,11 @@ const CONDITIONS: Readonly<Record<string, string>> = {
   'x-amz-if-match-size': 'Size',
 };
 
-export async function deleteObjects(request: S3Request, bucket: Bucket): Promise<void> {
+export async function deleteObjects(request: S3Request, addressed: Bucket): Promise<void> {
   const bytesMax = request.principal.kind === 'anonymous' ? STRANGERS_BYTES_MAX : DOCUMENT_BYTES_MAX;
   const root = parseXml(await request.body(bytesMax), 'Delete');
+  // The policy or ACL may have changed while the body arrived.
+  const bucket = await request.reload(addressed);
   const objects = root.all('Object');
   if (objects.some((object) => object.textOf('Key') === '')) throw malformed('Key must not be empty');
   const isQuiet = root.textOf('Quiet') === 'true';

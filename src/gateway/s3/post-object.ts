@@ -13,7 +13,7 @@ import type { Bucket } from '../../s3/bucket.ts';
 import { checksumText, startChecksum, type RunningChecksum } from '../../s3/checksums.ts';
 import { failedWrite, s3ErrorOf } from '../../s3/failures.ts';
 import { S3Error } from '../../s3/s3-error.ts';
-import type { Identity } from '../http/access.ts';
+import { recheckKey, type Identity } from '../http/access.ts';
 import { asHeaders } from '../http/header-values.ts';
 import { formSignature } from '../http/signature.ts';
 import type { FormPart } from '../objects/form-reader.ts';
@@ -56,7 +56,8 @@ export async function postObject(request: S3Request, bucket: Bucket, inputs: Inp
   };
   try {
     const form = await readPostForm(req.headers, body, PUT_BYTES_MAX);
-    await storeFile(request, bucket, inputs, form, matchesSignedHash);
+    // The policy or ACL may have changed while the fields arrived.
+    await storeFile(request, await request.reload(bucket), inputs, form, matchesSignedHash);
   } catch (error) {
     if (body.failure === 'broken') return exchange.metrics.aborted('upload');
     throw error instanceof DhtError ? s3ErrorOf(error.code, error.message) : error;
@@ -145,6 +146,7 @@ async function authenticate({ identity, service, req, exchange }: S3Request, fie
   const isValid = signature.verify(key.secret) !== null;
   await service.throttle?.check(req, { mechanism: 'signature', keyId, isValid, isDelegated: true });
   if (!isValid) throw new S3Error('SignatureDoesNotMatch', 'The signature of the policy does not match.');
+  recheckKey(req, key, service.accessKey);
   return { kind: 'known', principal: key.user, payload: null, isPresigned: true };
 }
 

@@ -15,6 +15,7 @@ import type { Identity } from '../http/access.ts';
 import { announcesBody, discardBody } from '../http/body-collector.ts';
 import type { Exchange } from '../http/exchange.ts';
 import { present, requestValues } from '../http/request-values.ts';
+import { recheckInFlight } from '../http/revocation.ts';
 import type { SignInThrottle } from '../http/sign-in-throttle.ts';
 import { percentDecode } from '../objects/object-name.ts';
 import { isoDate, parseIsoDate } from './dates.ts';
@@ -148,10 +149,20 @@ export class S3Request {
     options: Partial<Asked> = {},
   ): Promise<Permit> {
     const { principal, store, valuesOf } = this;
-    const permit = await store.gatekeeper.permit({ principal, action, valuesOf, versionId, ...options }, bucket, key);
+    const asked = { principal, action, valuesOf, versionId, ...options };
+    const permit = await store.gatekeeper.permit(asked, bucket, key);
     this.exchange.audit?.recordDecision(permit !== null, action);
     if (permit === null) throw accessDenied();
+    const isAllowed = async (): Promise<boolean> =>
+      (await store.gatekeeper.permit(asked, await this.reload(bucket), key)) !== null;
+    recheckInFlight(this.req, action, isAllowed);
     return permit;
+  }
+
+  /** Returns the bucket's current settings. If it was deleted, returns `bucket`, whose permits are then void. */
+  async reload(bucket: Bucket): Promise<Bucket> {
+    const current = await this.store.buckets.find(bucket.name);
+    return current?.createdMs === bucket.createdMs ? current : bucket;
   }
 
   /** The request's values for policy condition keys. */

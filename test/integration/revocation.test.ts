@@ -1,0 +1,103 @@
+/** Access that is revoked while a client holds back the end of its request body. */
+import { createHmac } from 'node:crypto';
+import { request } from 'node:http';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { afterAll, beforeAll, expect, test } from '@jest/globals';
+import type { Right } from '../../src/access/actions.ts';
+import type { Role } from '../../src/access/principal.ts';
+import { S3Gateway } from '../support/s3-gateway.ts';
+import { signedHeaders } from '../support/sign-request.ts';
+
+type Request = readonly [method: string, target: string, body: string];
+type Revocation = 'key' | 'grant' | 'role' | 'policy' | 'nothing';
+
+let gateway: S3Gateway;
+beforeAll(async () => {
+  gateway = await S3Gateway.start();
+});
+afterAll(() => gateway.stop());
+
+const form = (fields: Readonly<Record<string, string>>, filename: string): string =>
+  Object.entries(fields)
+    .map(([name, value]) => `--b\r\nContent-Disposition: form-data; name="${name}"\r\n\r\n${value}\r\n`)
+    .join('') +
+  `--b\r\nContent-Disposition: form-data; name="file"; filename="${filename}"\r\n\r\n${'x'.repeat(99)}\r\n--b--`;
+
+function signedForm(name: string): string {
+  const conditions = [{ bucket: name }, { key: 'a' }];
+  const policy = btoa(JSON.stringify({ expiration: '2099-01-01T00:00:00Z', conditions }));
+  const signature = createHmac('sha1', `secret-of-the-${name}-key`).update(policy).digest('base64');
+  return form({ key: 'a', AWSAccessKeyId: `${name}-key`, policy, signature }, 'a');
+}
+
+/** The argument names both the bucket and the user. */
+const REQUESTS = {
+  PutObject: (name) => ['PUT', `/${name}/a`, 'replaced'],
+  PutBucketPolicy: (name) => ['PUT', `/${name}?policy=`, policyFor('*', name)],
+  DeleteObjects: (name) => ['POST', `/${name}?delete=`, '<Delete><Object><Key>a</Key></Object></Delete>'],
+  PostObject: (name) => ['POST', `/${name}`, signedForm(name)],
+  'a /v1 PUT': (name) => ['PUT', `/v1/objects/${name}/a`, 'replaced'],
+  'a /v1 form': (name) => ['POST', '/v1/objects', form({}, `${name}/a`)],
+  PutUser: (name) => ['PUT', `/v1/users/${name}`, '{"roles":["own"]}'],
+} satisfies Record<string, (name: string) => Request>;
+
+function policyFor(Principal: string, bucket: string): string {
+  const Resource = [`arn:aws:s3:::${bucket}`, `arn:aws:s3:::${bucket}/*`];
+  return JSON.stringify({ Statement: { Effect: 'Allow', Principal, Action: 's3:*', Resource } });
+}
+
+/** Sends all but the last byte, revokes, sends the rest, and returns whether the request succeeded. */
+async function succeeds(name: string, operation: keyof typeof REQUESTS, revoked: Revocation): Promise<boolean> {
+  const saveUser = (rights: readonly Right[], roles: readonly Role[] = []): Promise<void> =>
+    gateway.identities.saveUser(
+      { name, grants: [{ resource: `${name}/`, rights }], mayCreateBuckets: false, roles },
+      'any',
+    );
+  const rights = ['write', 'delete', 'administer'] as const;
+  const credential = await gateway.addUser(name);
+  await gateway.send('PUT', `/${name}`);
+  await gateway.send('PUT', `/${name}/a`, { body: 'original' });
+  if (revoked === 'policy') await gateway.send('PUT', `/${name}?policy`, { body: policyFor(name, name) });
+  else await saveUser(rights, revoked === 'role' ? ['own'] : []);
+
+  const [method, target, body] = REQUESTS[operation](name);
+  const [path = '', query = ''] = target.split('?');
+  const headers = {
+    'content-length': String(body.length),
+    ...(body.startsWith('--b') && { 'content-type': 'multipart/form-data; boundary=b' }),
+    ...(path.startsWith('/v1')
+      ? { authorization: `Bearer ${credential.id}:${credential.secret}` }
+      : operation !== 'PostObject' &&
+        signedHeaders(credential, { method, host: gateway.host, path, query, body, headers: {} })),
+  };
+  const held = request(`http://${gateway.host}${target}`, { method, headers, agent: false });
+  const outcome = new Promise<boolean>((resolve) => {
+    held.on('error', () => resolve(false));
+    held.on('response', (response) => {
+      response.toArray().then(
+        (chunks) => resolve((response.statusCode ?? 500) < 300 && !chunks.join('').includes('<Error>')),
+        () => resolve(false),
+      );
+    });
+  });
+  held.write(body.slice(0, -1));
+  await sleep(500);
+  if (revoked === 'key') await gateway.identities.deleteKey(credential.id);
+  else if (revoked === 'policy') await gateway.send('DELETE', `/${name}?policy`);
+  else await saveUser(revoked === 'grant' ? ['read'] : [...rights, 'read']);
+  await Promise.race([outcome, sleep(5_000)]);
+  held.end(body.slice(-1));
+  return await outcome;
+}
+
+test('a request in flight succeeds only if nothing was revoked', async () => {
+  const operations = (Object.keys(REQUESTS) as (keyof typeof REQUESTS)[]).filter((name) => name !== 'PutUser');
+  const cases = [
+    ...operations.flatMap((operation) =>
+      (['key', 'grant', 'policy', 'nothing'] as const).map((revoked) => [operation, revoked] as const),
+    ),
+    ['PutUser', 'role'] as const,
+  ];
+  const outcomes = await Promise.all(cases.map(([operation, revoked], i) => succeeds(`case${i}`, operation, revoked)));
+  expect(cases.filter((_, i) => outcomes[i])).toEqual(cases.filter(([, revoked]) => revoked === 'nothing'));
+}, 30_000);
