@@ -49,7 +49,7 @@ test('every way to guess a secret is throttled by the forwarded client address',
   expect((await sendRaw(ports.console, from('198.51.100.1', signIn(NODE_KEY.secret)))).status).toBe(200);
   expect((await sendRaw(ports.gateway, from('192.0.2.0', signRequest('GET', '/')))).status).toBe(200);
   const metrics = await sendRaw(ports.admin, get('/metrics', { host: 'localhost' }));
-  expect(metrics.text).toMatch(/^dht_gateway_sign_in_failures_total\{.*mechanism="console".*\} 30$/m);
+  expect(metrics.text).toMatch(/^dht_gateway_sign_in_failures_total\{.*mechanism="console".*\} 10$/m);
 }, 60_000);
 
 test('policies and Location use the forwarded client, and a URL presigned for a bucket is no admin request', async () => {

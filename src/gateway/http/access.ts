@@ -257,7 +257,7 @@ export class Access {
     const { user, keyId } = await this.#findTokenUser(req, shown);
     // Any Basic user name is accepted with a token of the file, so the name must not select the throttling bucket.
     const attempt = { mechanism: 'token', keyId: shown.name === null ? keyId : '', isValid: user !== null } as const;
-    if (!this.#options.isOpen()) await this.throttle?.check(req, attempt);
+    if (!this.#options.isOpen()) await this.throttle?.check(req, { ...attempt, user: user?.name });
     if (user !== null) recheckUser(req, user, async () => (await this.#findTokenUser(req, shown)).user);
     return user;
   }

@@ -31,6 +31,8 @@ export interface Attempt {
   /** An existing access key ID, or "". Made-up IDs must share one bucket, or they could evict the others. */
   readonly keyId: string;
   readonly isValid: boolean;
+  /** The authenticated user, for buckets that several users share. */
+  readonly user?: string | undefined;
   /** Presigned URLs and POST policies are public, so they are not proof that the client knows the secret. */
   readonly isDelegated?: boolean;
 }
@@ -41,7 +43,7 @@ export class SignInThrottle {
   readonly #throttled: Counter;
   /** The monotonic time at which each bucket is full again, least recently charged first. */
   readonly #fullAt = new Map<string, number>();
-  /** The bucket from which a connection is exempt. */
+  /** The bucket and user for which a connection is exempt. */
   readonly #exemptions = new WeakMap<IncomingMessage['socket'], string>();
 
   constructor(clock: Clock, meter: Meter) {
@@ -64,13 +66,15 @@ export class SignInThrottle {
    *
    * @throws DhtError DHT_ERR_TOO_MANY_ATTEMPTS, whether or not the attempt is valid.
    */
-  async check(req: IncomingMessage, { mechanism, keyId, isValid, isDelegated = false }: Attempt): Promise<void> {
+  async check(
+    req: IncomingMessage,
+    { mechanism, keyId, isValid, user = '', isDelegated = false }: Attempt,
+  ): Promise<void> {
     const bucket = `${clientAt(remoteClient(req).address ?? undefined)} ${mechanism} ${keyId}`;
-    if (isValid && this.#exemptions.get(req.socket) === bucket) return;
-    if (!isValid) {
-      this.#exemptions.delete(req.socket);
-      this.#failures.add(1, { mechanism });
-    }
+    // Otherwise a user's own password would buy one unthrottled guess at any other, per connection.
+    const exemption = `${bucket} ${user}`;
+    if (isValid && this.#exemptions.get(req.socket) === exemption) return;
+    if (!isValid) this.#exemptions.delete(req.socket);
     const { burst, intervalMs, delayMsMax } = LIMITS[mechanism];
     const now = this.#clock.monotonicNow();
     const fullAt = Math.max(this.#fullAt.get(bucket) ?? now, now);
@@ -78,12 +82,16 @@ export class SignInThrottle {
     if (delayMs > 0) this.#throttled.add(1, { mechanism });
     if (delayMs > delayMsMax)
       throw new DhtError('DHT_ERR_TOO_MANY_ATTEMPTS', 'Too many failed sign-ins from this address. Try again shortly.');
-    if (!isValid) this.#charge(bucket, fullAt + intervalMs);
+    if (!isValid) {
+      // Rejected attempts are not counted: /metrics needs no credentials and would reveal a correct one.
+      this.#failures.add(1, { mechanism });
+      this.#charge(bucket, fullAt + intervalMs);
+    }
     if (delayMs > 0)
       await new Promise<void>((resolve) => {
         this.#clock.after(delayMs, resolve);
       });
-    if (isValid && !isDelegated) this.#exemptions.set(req.socket, bucket);
+    if (isValid && !isDelegated) this.#exemptions.set(req.socket, exemption);
   }
 
   #charge(bucket: string, fullAt: number): void {

@@ -6,6 +6,7 @@ import { RecordingMeter } from '../../support/recording-meter.ts';
 
 let nowMs: number;
 let delays: number[];
+let meter: RecordingMeter;
 let throttle: SignInThrottle;
 beforeEach(() => {
   nowMs = 0;
@@ -16,7 +17,8 @@ beforeEach(() => {
     return { cancel: () => undefined };
   };
   const clock = { monotonicNow: () => nowMs as MonotonicMs, wallNow: () => 0 as WallMs, after };
-  throttle = new SignInThrottle(clock, new RecordingMeter());
+  meter = new RecordingMeter();
+  throttle = new SignInThrottle(clock, meter);
 });
 
 const connect = (remoteAddress = '192.0.2.1'): IncomingMessage => ({ socket: { remoteAddress } }) as IncomingMessage;
@@ -69,6 +71,21 @@ test('a connection that has proved the secret is exempt until it fails', async (
   expect(await isAnswered({ isValid: true }, presigned)).toBe(false);
   expect(await isAnswered({}, authenticated)).toBe(false);
   expect(await isAnswered({ isValid: true }, authenticated)).toBe(false);
+});
+
+test("a connection that has proved one user's secret is not exempt for another user", async () => {
+  const req = connect();
+  await isAnswered({ isValid: true, user: 'anna' }, req);
+  await exhaust();
+  expect(await isAnswered({ isValid: true, user: 'root' }, req)).toBe(false);
+});
+
+test('the failure metric does not reveal whether a rejected guess was correct', async () => {
+  await exhaust();
+  const failures = (): number => meter.value('dht_gateway_sign_in_failures_total', { mechanism: 'token' });
+  const before = failures();
+  await isAnswered({});
+  expect([before > 0, failures()]).toEqual([true, before]);
 });
 
 test('memory is bounded: the least recently charged of 10,000 buckets is forgotten', async () => {
