@@ -7,7 +7,7 @@ import { isOwner, type Principal } from '../access/principal.ts';
 import { DhtError } from '../domain/error-catalogue.ts';
 import type { ObjectService } from '../domain/object-operation.ts';
 import type { LiveRecord } from '../domain/stored-object.ts';
-import { attributeOf, tagsOf } from './attributes.ts';
+import { attributeOf, tagsOf, type Tags } from './attributes.ts';
 import { splitName, type Bucket } from './bucket.ts';
 import type { Buckets } from './buckets.ts';
 import { findFiled, isMarker, isVersionId, NULL_VERSION, versionIdOf, versionName } from './versions.ts';
@@ -125,10 +125,11 @@ function accessRequest(
   record: LiveRecord | null | undefined,
 ): AccessRequest {
   const { versionId = null } = asked;
+  let tags: Tags | undefined;
   const valuesOf: ConditionValues = (name) => {
     if (name === 's3:VersionId') return versionId === null ? [] : [versionId];
     if (!name.startsWith(EXISTING_TAG)) return asked.valuesOf(name);
-    const tags = record === null ? [] : record && tagsOf(record);
+    tags ??= record === null ? [] : record && tagsOf(record);
     return tags?.flatMap(([tag, value]) => (EXISTING_TAG + tag === name ? [value] : []));
   };
   const request = { ...asked, bucket: bucket?.name ?? null, key, settings: bucket?.access ?? null, valuesOf };
@@ -161,7 +162,7 @@ export function accessText(record: LiveRecord): string {
 }
 
 /** Null: none was given. */
-export function aclOf(record: LiveRecord): Acl | null {
+export function aclOf(record: Pick<LiveRecord, 'meta'>): Acl | null {
   const text = attributeOf(record, 'acl');
   return text === null ? null : (JSON.parse(text) as Acl);
 }

@@ -384,6 +384,33 @@ describe('policy conditions', () => {
     expect(await result(ben('PUT', `${upload}&partNumber=1`, {}, 'x'))).toBe('NoSuchUpload');
   });
 
+  test('completing a multipart upload requires the permissions for its ACL and Object Lock settings', async () => {
+    await ok(olga('PUT', '/locked', { 'x-amz-bucket-object-lock-enabled': 'true' }));
+    const grantAll = (...rights: readonly Right[]): Promise<void> =>
+      gateway.identities.saveUser(
+        { name: 'anna', grants: [{ resource: '', rights }], mayCreateBuckets: false, roles: [] },
+        'any',
+      );
+    for (const headers of [PUBLIC, GOVERNED, { 'x-amz-object-lock-legal-hold': 'ON' }]) {
+      await grantAll('write', 'administer');
+      const { text } = await ok(anna('POST', '/locked/b?uploads', headers));
+      const upload = `/locked/b?uploadId=${/<UploadId>(\w+)/.exec(text)?.[1] ?? ''}`;
+      const parts = await uploadPart(anna, upload);
+      await grantAll('write');
+      await denied(anna('POST', upload, {}, parts));
+      await ok(olga('POST', upload, {}, parts));
+    }
+  });
+
+  test('BlockPublicAcls rejects the completion of an earlier multipart upload with a public ACL', async () => {
+    const upload = await createUpload(olga, 'b', PUBLIC);
+    const parts = await uploadPart(olga, upload);
+    const block = '<BlockPublicAcls>true</BlockPublicAcls>';
+    const body = `<PublicAccessBlockConfiguration>${block}</PublicAccessBlockConfiguration>`;
+    await ok(olga('PUT', '/files?publicAccessBlock', {}, body));
+    await denied(olga('POST', upload, {}, parts));
+  });
+
   test('a multipart upload does not store the SSE-C key', async () => {
     const SSE_C = 'x-amz-server-side-encryption-customer';
     const key = Buffer.alloc(32).toString('base64');

@@ -7,10 +7,11 @@ import { ofVersion, type Action } from '../../access/actions.ts';
 import type { ConditionValues } from '../../access/condition-keys.ts';
 import type { Permit } from '../../access/decision.ts';
 import type { LiveRecord } from '../../domain/stored-object.ts';
-import type { Attributes, Tags } from '../../s3/attributes.ts';
+import { attributeOf, type Attributes, type Tags } from '../../s3/attributes.ts';
 import type { Bucket } from '../../s3/bucket.ts';
-import type { Asked } from '../../s3/gatekeeper.ts';
-import { checkObjectAcl, hasAclHeaders, parseAclHeaders } from './acl-document.ts';
+import { aclOf, type Asked } from '../../s3/gatekeeper.ts';
+import type { Upload } from '../../s3/uploads.ts';
+import { checkBucketAcl, checkObjectAcl, hasAclHeaders, parseAclHeaders } from './acl-document.ts';
 import { s3ConditionValues, type S3Request } from './s3-request.ts';
 import { tagQuery, TAGS_HEADER } from './tag-document.ts';
 
@@ -57,12 +58,14 @@ async function conditionOptions(request: S3Request, operation: string): Promise<
   const upload = await request.store.uploads.find(request, request.query.get('uploadId') ?? '');
   // Nothing can be written without an upload: the handler reports NoSuchUpload or repeats an earlier result.
   if (upload === null) return deferring(request, NEW_OBJECT_KEYS);
-  const { conditionHeaders, begunMs } = upload;
+  return uploadConditions(request, upload);
+}
+
+function uploadConditions(request: S3Request, { conditionHeaders, begunMs }: Upload): Partial<Asked> {
   if (conditionHeaders === undefined) return {};
   const created = { query: new Map(), header: (name: string) => conditionHeaders[name] ?? null };
-  return {
-    valuesOf: (key) => (NEW_OBJECT_KEYS.test(key) ? s3ConditionValues(created, key, begunMs) : request.valuesOf(key)),
-  };
+  const createdValues = s3ConditionValues(created, () => begunMs);
+  return { valuesOf: (key) => (NEW_OBJECT_KEYS.test(key) ? createdValues(key) : request.valuesOf(key)) };
 }
 
 function deferring(request: S3Request, keys: RegExp | undefined): Partial<Asked> {
@@ -109,6 +112,24 @@ export async function authorizeNewObject(
     'writer-owned': owner === bucket.owner ? null : 'yes',
     acl: acl === null || !bucket.access.hasAcls ? null : JSON.stringify(acl),
   };
+}
+
+/**
+ * Authorizes the ACL and Object Lock settings of a multipart upload again, for the client that completes it. That
+ * client chooses the content, and the permissions or Block Public Access may have changed since the upload was created.
+ *
+ * @throws S3Error AccessDenied.
+ */
+export async function authorizeCompletion(request: S3Request, bucket: Bucket, upload: Upload): Promise<void> {
+  const options = { ...uploadConditions(request, upload), mode: 'upload-option' } as const;
+  const need = (action: Action): Promise<Permit> => request.need(action, bucket, request.key, null, options);
+  const acl = bucket.access.hasAcls ? aclOf(upload) : null;
+  if (acl !== null && !isPrivateAcl(acl, upload.owner ?? '', bucket.owner)) {
+    await need('s3:PutObjectAcl');
+    checkBucketAcl(request, bucket, acl);
+  }
+  if (attributeOf(upload, 'retention-mode') !== null) await need('s3:PutObjectRetention');
+  if (attributeOf(upload, 'legal-hold') !== null) await need('s3:PutObjectLegalHold');
 }
 
 /**

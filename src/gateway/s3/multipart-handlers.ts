@@ -18,7 +18,7 @@ import {
   requireAlgorithm,
   trailingChecksum,
 } from './checksum-headers.ts';
-import { conditionHeadersOf } from './authorization.ts';
+import { authorizeCompletion, conditionHeadersOf } from './authorization.ts';
 import { parsePrecondition, writeCondition } from './conditions.ts';
 import { checksumNodes, copySource, sourceVersionHeader, storeCopy } from './copy-handler.ts';
 import { isoDate } from './dates.ts';
@@ -173,6 +173,7 @@ export async function completeUpload(request: S3Request, permit: Permit, setting
     customerKey: customerKey(request),
   };
   const upload = await request.store.uploads.find(permit, uploadId(request));
+  if (upload !== null) await authorizeCompletion(request, await request.reload(settings), upload);
   const completed = await request.store.uploads.complete(permit, uploadId(request), wanted, {
     ...writeCondition(request, upload?.precondition),
     ...expected,

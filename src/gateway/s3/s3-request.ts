@@ -59,6 +59,7 @@ export class S3Request {
   /** Those of the request; of a browser's form its fields. */
   readonly headers: IncomingHttpHeaders;
   readonly service: S3Service;
+  #s3Values: ConditionValues | undefined;
 
   constructor(
     exchange: Exchange,
@@ -166,8 +167,10 @@ export class S3Request {
   }
 
   /** The request's values for policy condition keys. */
-  readonly valuesOf: ConditionValues = (name) =>
-    requestValues(this.exchange, (key) => s3ConditionValues(this, key, this.exchange.wallNow()))(name);
+  readonly valuesOf: ConditionValues = (name) => {
+    this.#s3Values ??= s3ConditionValues(this, () => this.exchange.wallNow());
+    return requestValues(this.exchange, this.#s3Values)(name);
+  };
 
   /**
    * Returns an integer query parameter, or `fallback` if it is absent or empty.
@@ -222,20 +225,27 @@ export function invalidArgument(input: string, value: string, message: string): 
 }
 
 /**
- * Returns a request's values for an s3: condition key, in the form in which the handlers act on them.
+ * Returns a request's values for the s3: condition keys, in the form in which the handlers act on them.
  *
- * @param nowMs - The time from which the remaining retention is measured.
+ * @param nowMs - Returns the time from which the remaining retention is measured.
  */
-export function s3ConditionValues(
+export function s3ConditionValues(request: Pick<S3Request, 'header' | 'query'>, nowMs: () => number): ConditionValues {
+  // Parsed once: a policy can test hundreds of tag keys, and the header can have thousands of entries.
+  let tags: Query | undefined;
+  return (key) => {
+    if (key !== REQUEST_TAG_KEYS && !key.startsWith(REQUEST_TAG)) return inputValues(request, key, nowMs());
+    tags ??= parseQuery(request.header('x-amz-tagging') ?? '');
+    return key === REQUEST_TAG_KEYS ? [...tags.keys()] : present(tags.get(key.slice(REQUEST_TAG.length)));
+  };
+}
+
+function inputValues(
   { header, query }: Pick<S3Request, 'header' | 'query'>,
   key: string,
   nowMs: number,
 ): readonly string[] {
   const name = key.slice('s3:'.length);
   if (['prefix', 'delimiter', 'max-keys'].includes(name)) return present(query.get(name));
-  if (key === REQUEST_TAG_KEYS) return [...parseQuery(header('x-amz-tagging') ?? '').keys()];
-  if (key.startsWith(REQUEST_TAG))
-    return present(parseQuery(header('x-amz-tagging') ?? '').get(key.slice(REQUEST_TAG.length)));
   if (name.startsWith('object-lock-ret') || name === 'object-lock-remaining-retention-days') {
     const untilMs = parseIsoDate(header('x-amz-object-lock-retain-until-date') ?? '');
     if (untilMs === null) return [];
