@@ -3,6 +3,7 @@
  * verifies the length, payload hash, Content-MD5 and checksum. A body that fails verification has no effect.
  */
 import { createHash, hash, type Hash } from 'node:crypto';
+import { canonicalIdOf } from '../../access/principal.ts';
 import { DhtError } from '../../domain/error-catalogue.ts';
 import type { BodySource } from '../../domain/object-operation.ts';
 import { INLINE_BODY_BYTES_MAX } from '../../domain/limits.ts';
@@ -24,6 +25,13 @@ interface BodyRequest extends HeaderSource {
 }
 
 type Refusal = { readonly code: 'DHT_ERR_DIGEST_MISMATCH'; readonly detail: string };
+
+/** Documents are buffered before their keys are authorized, so without a limit any user could exhaust the memory. */
+const USER_DOCUMENT_BYTES_MAX = 32 * 2 ** 20;
+/** Shorter documents are never rejected. The limit on concurrent requests bounds their memory. */
+const SMALL_DOCUMENT_BYTES = 64 * 1024;
+/** By canonical user ID. Anonymous clients share the key null. */
+const bufferedDocumentBytes = new Map<string | null, number>();
 
 export class UploadBody implements BodySource {
   readonly #request: BodyRequest;
@@ -197,7 +205,7 @@ export class UploadBody implements BodySource {
  * Reads and verifies a body that is held in memory, such as an XML document.
  *
  * @param bytesMax - Limit on the decoded length.
- * @throws S3Error MaxMessageLengthExceeded, IncompleteBody, or any verification error.
+ * @throws S3Error MaxMessageLengthExceeded, SlowDown, IncompleteBody, or any verification error.
  */
 export async function readDocument(
   request: BodyRequest,
@@ -208,15 +216,19 @@ export async function readDocument(
   if ((decodedLength(request) ?? 0) > bytesMax) throw tooLong();
   const body = new UploadBody(request, bytesMax, expected);
   const chunks: Buffer[] = [];
+  const user = canonicalIdOf(request.identity.principal);
   let length = 0;
   try {
     for (let chunk = await body.next(); chunk !== null && length <= bytesMax; chunk = await body.next()) {
       chunks.push(chunk);
       length += chunk.length;
+      if (addBufferedBytes(user, chunk.length) > USER_DOCUMENT_BYTES_MAX && length > SMALL_DOCUMENT_BYTES)
+        throw new S3Error('SlowDown', 'Too many large request bodies are in flight for this user.');
     }
   } catch (error) {
     throw error instanceof DhtError && error.code === 'DHT_ERR_TOO_LARGE' ? tooLong() : (body.error ?? error);
   } finally {
+    addBufferedBytes(user, -length);
     body.release();
   }
   if (length > bytesMax) throw tooLong();
@@ -224,6 +236,14 @@ export async function readDocument(
   body.verify(() => hash('sha256', bytes, 'hex'));
   if (body.error !== null) throw body.error;
   return bytes;
+}
+
+/** Returns the user's new total. */
+function addBufferedBytes(user: string | null, byteCount: number): number {
+  const total = (bufferedDocumentBytes.get(user) ?? 0) + byteCount;
+  if (total === 0) bufferedDocumentBytes.delete(user);
+  else bufferedDocumentBytes.set(user, total);
+  return total;
 }
 
 /**

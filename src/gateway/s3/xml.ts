@@ -7,6 +7,9 @@ import { S3Error } from '../../s3/s3-error.ts';
 import { ROOT_ALIASES, XML_SCHEMAS, type Content, type XmlDocumentName } from './xml-schemas.ts';
 
 const CDATA_MAX = 10_000;
+const ELEMENT_ATTRIBUTES_MAX = 100;
+/** sax limits the length of names, comments and other markup to 64 KiB, but checks it only between writes. */
+const WRITE_LENGTH = 16 * 1024;
 /** Characters of client input that an error message quotes. */
 const QUOTED_MAX = 100;
 export const XML_TYPE = 'application/xml';
@@ -102,7 +105,12 @@ function buildTree(text: string, document: XmlDocumentName): XmlElement {
   const open: OpenElement[] = [];
   const roots: XmlElement[] = [];
   let cdataCount = 0;
+  let attributeCount = 0;
+  parser.onattribute = () => {
+    if (++attributeCount > ELEMENT_ATTRIBUTES_MAX) throw malformed('too many attributes');
+  };
   parser.onopentag = ({ name, attributes }) => {
+    attributeCount = 0;
     const element = new XmlElement(name.slice(name.lastIndexOf(':') + 1), attributes as Record<string, string>);
     rejectAttributes(element);
     const parent = open.at(-1);
@@ -133,7 +141,8 @@ function buildTree(text: string, document: XmlDocumentName): XmlElement {
   parser.onerror = (error) => {
     throw error;
   };
-  parser.write(text).close();
+  for (let at = 0; at < text.length; at += WRITE_LENGTH) parser.write(text.slice(at, at + WRITE_LENGTH));
+  parser.close();
   if (roots[0] === undefined) throw malformed(`expected a single ${document} element`);
   return roots[0];
 }

@@ -77,3 +77,16 @@ test('an element that S3 defines but this server does not support is NotImplemen
 test('an invalid ACL is MalformedACLError', () => {
   expect(errorCode('<AccessControlPolicy/>', 'AccessControlPolicy')).toBe('MalformedACLError');
 });
+
+test('long markup and long attribute lists are rejected, while long text is kept intact', () => {
+  const key = '<Key>a</Key>';
+  const attributes = Array.from({ length: 101 }, (_, i) => ` xmlns:a${i}="x"`).join('');
+  expect(errorCode(deleteRequest(key, `<!--${'a'.repeat(200_000)}-->`))).toBe('MalformedXML');
+  expect(errorCode(`<Delete${attributes}><Object>${key}</Object></Delete>`)).toBe('MalformedXML');
+  const text = 'a😀'.repeat(100_000);
+  expect(
+    parseDelete(deleteRequest(`<Key>${text}</Key>`))
+      .need('Object')
+      .textOf('Key') === text,
+  ).toBe(true);
+});
