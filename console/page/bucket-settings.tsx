@@ -22,9 +22,11 @@ export function BucketSettings({
   readonly onChange: () => void;
 }): JSX.Element {
   const versioning = useAnswer(() => getVersioning(bucket), [bucket]);
-  const policy = useAnswer(() => getSetting(bucket, 'policy'), [bucket]);
+  // "" if there is none, because null means that it has not loaded.
+  const policy = useAnswer(async () => (await getSetting(bucket, 'policy')) ?? '', [bucket]);
   const isPublic = policy.value?.includes('"PublicRead"') ?? false;
-  const hasOwnPolicy = policy.value !== null && !isPublic;
+  // The checkbox replaces the whole policy, so it must not touch one that the console did not write.
+  const hasOwnPolicy = Boolean(policy.value) && policy.value !== publicPolicy(bucket);
   const [failure, setFailure] = useState('');
   const [hasOnlyDeleted, setOnlyDeleted] = useState(false);
   const change = (action: Promise<void>, reload: () => void): void => {
@@ -60,7 +62,7 @@ export function BucketSettings({
         <input
           type="checkbox"
           checked={isPublic}
-          disabled={policy.error !== '' || hasOwnPolicy || !may.includes('s3:PutBucketPolicy')}
+          disabled={policy.value === null || hasOwnPolicy || !may.includes('s3:PutBucketPolicy')}
           onChange={(event) =>
             change(
               setSetting(bucket, 'policy', event.currentTarget.checked ? publicPolicy(bucket) : null),

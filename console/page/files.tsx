@@ -106,9 +106,15 @@ export function Files({
   };
   const askOrRemove = (): void => {
     if (chosen.length === 0 || !may.includes('s3:DeleteObject')) return;
-    // What can be undone needs no question.
-    if (keepsVersions) remove().catch(tellFailure);
-    else setAsks('delete');
+    if (!keepsVersions) return setAsks('delete');
+    // Skip the confirmation only if the delete can still be undone: versioning may have been suspended since loading.
+    getVersioning(bucket)
+      .then(async (status) => {
+        if (status === 'Enabled') return await remove();
+        versioning.reload();
+        setAsks('delete');
+      })
+      .catch(tellFailure);
   };
   const download = (): void => {
     for (const { key, isFolder } of chosen) {

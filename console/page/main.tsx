@@ -148,7 +148,7 @@ function Console({
           ) : named === 'deleted' ? (
             <DeletedFiles key={hash} bucket={bucket} folder={folders.join('/')} />
           ) : (
-            <Files bucket={bucket} folder={folders.join('/')} uploads={uploads} />
+            <Files key={bucket} bucket={bucket} folder={folders.join('/')} uploads={uploads} />
           ))}
       </main>
       <UploadTray uploads={uploads} />

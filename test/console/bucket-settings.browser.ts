@@ -132,18 +132,18 @@ withBrowser('the settings of a bucket', () => {
   });
 
   test('renaming keeps the encryption, and a write that arrives after the copy', async () => {
-    await ask('/renames', { method: 'PUT' });
+    await ask('/moves', { method: 'PUT' });
     const authorization = `Bearer ${ROOT.id}:${ROOT.secret}`;
     const headers = { authorization, 'x-amz-server-side-encryption': 'AES256' };
-    await ask('/renames/a.txt', { method: 'PUT', body: 'old', headers });
-    await page.goto(`${fixture.url}#/files/renames/`);
+    await ask('/moves/a.txt', { method: 'PUT', body: 'old', headers });
+    await page.goto(`${fixture.url}#/files/moves/`);
     await page.getByRole('grid').getByText('a.txt').click();
     await page.locator('summary', { hasText: 'Rename' }).click();
     await page.getByLabel('New name').fill('b.txt');
     await page.route(
       /\?delete$/,
       async (route) => {
-        await ask('/renames/a.txt', { method: 'PUT', body: 'new' });
+        await ask('/moves/a.txt', { method: 'PUT', body: 'new' });
         await route.continue();
       },
       { times: 1 },
@@ -151,8 +151,8 @@ withBrowser('the settings of a bucket', () => {
     const deletion = page.waitForResponse(/\?delete$/);
     await page.getByRole('button', { name: 'Rename' }).click();
     await deletion;
-    expect(await ask('/renames/a.txt')).toBe('new');
-    const copy = await fetch(`${fixture.ring.nodes[0]?.url ?? ''}/renames/b.txt`, { headers: { authorization } });
+    expect(await ask('/moves/a.txt')).toBe('new');
+    const copy = await fetch(`${fixture.ring.nodes[0]?.url ?? ''}/moves/b.txt`, { headers: { authorization } });
     expect([await copy.text(), copy.headers.get('x-amz-server-side-encryption')]).toEqual(['old', 'AES256']);
   });
 
@@ -260,5 +260,34 @@ withBrowser('the settings of a bucket', () => {
     await section.getByRole('button', { name: 'Remove' }).first().click();
     await save(section);
     expect(await setting('site', 'cors')).toContain('NoSuchCORSConfiguration');
+  });
+
+  test('the public access checkbox cannot delete a policy that has other statements', async () => {
+    await ask('/guarded', { method: 'PUT' });
+    const common = { Principal: '*', Resource: 'arn:aws:s3:::guarded/*' };
+    const Statement = [
+      { ...common, Sid: 'PublicRead', Effect: 'Allow', Action: 's3:GetObject' },
+      { ...common, Effect: 'Deny', Action: 's3:DeleteObject' },
+    ];
+    await setting('guarded', 'policy', JSON.stringify({ Version: '2012-10-17', Statement }));
+    await opened('guarded', 'Delete this bucket');
+    await page.getByText('This bucket has a policy of its own').waitFor({ timeout: 5000 });
+    expect(await page.getByLabel('Everybody may read').isDisabled()).toBe(true);
+  });
+
+  test('Delete asks for confirmation if versioning was suspended after the page loaded', async () => {
+    const setStatus = (status: string): Promise<string> =>
+      setting('paused', 'versioning', `<VersioningConfiguration><Status>${status}</Status></VersioningConfiguration>`);
+    await ask('/paused', { method: 'PUT' });
+    await ask('/paused/a.txt', { method: 'PUT', body: 'only copy' });
+    await setStatus('Enabled');
+    await home();
+    await page.goto(`${fixture.url}#/files/paused/`);
+    await page.getByRole('link', { name: 'Deleted files' }).waitFor({ timeout: 5000 });
+    await setStatus('Suspended');
+    await page.getByRole('row', { name: 'a.txt' }).getByRole('gridcell').first().click();
+    await page.getByRole('button', { name: 'Delete', exact: true }).click();
+    await page.getByRole('dialog').waitFor({ timeout: 5000 });
+    expect(await ask('/paused/a.txt')).toBe('only copy');
   });
 });
