@@ -162,3 +162,14 @@ test('an empty last part is returned without a Content-Range, which cannot expre
   const { status, headers, text } = await gateway.send('GET', '/data/key?partNumber=2');
   expect([status, headers['content-range'], text]).toEqual([200, undefined, '']);
 });
+
+test('the parts of a completed object are numbered from 1 to the part count', async () => {
+  const target = await upload();
+  await gateway.send('PUT', `${target}&partNumber=7`, { body: 'abc' });
+  await complete(target, {}, part(7));
+  const { text, headers } = await gateway.send('GET', '/data/key?partNumber=1');
+  expect([text, headers['x-amz-mp-parts-count']]).toEqual(['abc', '1']);
+  expect((await gateway.send('GET', '/data/key?partNumber=7')).code).toBe('InvalidPart');
+  const attributes = { headers: { 'x-amz-object-attributes': 'ObjectParts' } };
+  expect((await gateway.send('GET', '/data/key?attributes', attributes)).text).toContain('<PartNumber>1<');
+});

@@ -195,17 +195,14 @@ async function partRange({ query, store }: S3Request, { record, size }: FoundObj
     if (number !== 1) throw missing;
     return { kind: 'part', range: { offset: 0, length: size }, count: 0, checksum: attributeOf(record, 'checksum') };
   }
-  let offset = 0;
-  for (const part of list.parts) {
-    if (part.number === number) {
-      const ofObject = parseChecksum(attributeOf(record, 'checksum'));
-      const checksum =
-        ofObject === null || part.checksum === null ? null : checksumText({ ...ofObject, value: part.checksum });
-      return { kind: 'part', range: { offset, length: part.size }, count: list.parts.length, checksum };
-    }
-    offset += part.size;
-  }
-  throw missing;
+  // Uploaded part numbers may have gaps, but clients download parts 1 to x-amz-mp-parts-count.
+  const part = list.parts[number - 1];
+  if (part === undefined) throw missing;
+  const offset = list.parts.slice(0, number - 1).reduce((bytes, previous) => bytes + previous.size, 0);
+  const ofObject = parseChecksum(attributeOf(record, 'checksum'));
+  const checksum =
+    ofObject === null || part.checksum === null ? null : checksumText({ ...ofObject, value: part.checksum });
+  return { kind: 'part', range: { offset, length: part.size }, count: list.parts.length, checksum };
 }
 
 async function sendBody(

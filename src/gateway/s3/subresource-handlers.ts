@@ -210,7 +210,8 @@ async function partsNode(
   const integerHeader = (name: string): number | null => parseInteger(name, request.header(name) ?? '', 0, 2 ** 31 - 1);
   const marker = integerHeader('x-amz-part-number-marker') ?? 0;
   const limit = Math.min(integerHeader('x-amz-max-parts') ?? 1000, 1000);
-  const behind = list.parts.filter(({ number }) => number > marker);
+  // Numbered by position, like the partNumber of GetObject.
+  const behind = list.parts.map((part, i) => ({ ...part, number: i + 1 })).slice(marker);
   const shown = behind.slice(0, limit);
   return [
     'ObjectParts',
