@@ -322,14 +322,14 @@ describe('settings that would be misread, or would make later requests fail', ()
 
 describe.each(['false', 'true'])('copying an object onto itself (versioning: %s)', (isVersioned) => {
   /** Returns the copy's error code and the resulting body, if `method` is sent after the copy has read its source. */
-  async function race(method: string, conditions: Headers = {}): Promise<readonly (string | null)[]> {
+  async function race(method: string, conditions: Headers = {}, query = ''): Promise<readonly (string | null)[]> {
     const path = `${await createBucket({ 'x-amz-bucket-object-lock-enabled': isVersioned })}/a`;
     gateway.registers.before = async (operation, name) => {
       if (operation !== 'put' || name !== path.slice(1)) return;
       gateway.registers.before = () => Promise.resolve();
       await ok(method, path, method === 'PUT' ? 'newer' : '');
     };
-    const headers = { 'x-amz-copy-source': path, 'x-amz-metadata-directive': 'REPLACE', ...conditions };
+    const headers = { 'x-amz-copy-source': path + query, 'x-amz-metadata-directive': 'REPLACE', ...conditions };
     const { code } = await gateway.send('PUT', path, { headers });
     const result = await gateway.send('GET', path);
     return [code, result.code ?? result.text];
@@ -338,6 +338,11 @@ describe.each(['false', 'true'])('copying an object onto itself (versioning: %s)
   test('does not undo a concurrent write', async () => {
     expect(await race('PUT')).toEqual([null, 'newer']);
   });
+
+  if (isVersioned === 'false')
+    test('does not undo a concurrent write if the source is the null version', async () => {
+      expect(await race('PUT', {}, '?versionId=null')).toEqual([null, 'newer']);
+    });
 
   test('does not undo a concurrent delete', async () => {
     expect(await race('DELETE')).toEqual(['NoSuchKey', 'NoSuchKey']);

@@ -107,9 +107,10 @@ async function tryCopy(request: S3Request, permit: Permit, bucket: Bucket): Prom
   const source = await copySource(request);
   const { found, bucket: sourceBucket, key, versionId } = source;
   const directive = request.header('x-amz-metadata-directive') ?? 'COPY';
-  const isSame = sourceBucket.name === bucket.name && key === request.key && versionId === null;
+  const isCurrent = versionId === null || bucket.versioning === 'off';
+  const isSame = sourceBucket.name === bucket.name && key === request.key && isCurrent;
   const isUnchanged = directive === 'COPY' && CHANGES.every((name) => request.header(name) === null);
-  if (isSame && isUnchanged)
+  if (isSame && isUnchanged && versionId === null)
     throw new S3Error(
       'InvalidRequest',
       "This copy request is illegal because it is trying to copy an object to itself without changing the object's " +
