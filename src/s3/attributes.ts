@@ -115,10 +115,11 @@ export function amendedMeta({ meta }: Pick<LiveRecord, 'meta'>, attributes: Attr
 }
 
 /**
- * Without quotes. An object that came over /v1 has no MD5; what stands for it looks like that of an upload in parts.
+ * Returns the ETag without quotes. An object written through /v1 has no MD5, so it gets a multipart-style ETag. If its
+ * body is stored as a part, the record's own body is empty and only the manifest ID identifies the content.
  */
 export function etagOf(record: LiveRecord): string {
-  return attributeOf(record, 'etag') ?? `${record.body.sha256.slice(0, 32)}-1`;
+  return attributeOf(record, 'etag') ?? `${(attributeOf(record, 'parts') ?? record.body.sha256).slice(0, 32)}-1`;
 }
 
 /** Bytes of the object, also where its body is in parts. */

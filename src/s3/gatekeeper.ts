@@ -68,9 +68,10 @@ export class Gatekeeper {
 
   /** For a name as /v1 has it: in a bucket if there is one that it begins with. */
   async permitName(asked: Asked, name: string): Promise<Permit | null> {
-    // "photos/" has no key: in a bucket it would keep that from being deleted, and S3 couldn't name it.
-    const isKeyless = name.indexOf('/') === name.length - 1 && !isOwner(asked.principal);
-    if (isKeyless && (await this.#deps.buckets.find(name.slice(0, -1))) !== null) return null;
+    // S3 cannot address "photos/", which would block DeleteBucket. An owner may only read or delete an existing one.
+    const isKeyless = name.indexOf('/') === name.length - 1;
+    const isRestricted = asked.action === 's3:PutObject' || !isOwner(asked.principal);
+    if (isKeyless && isRestricted && (await this.#deps.buckets.find(name.slice(0, -1))) !== null) return null;
     const place = splitName(name);
     const bucket = place === null ? null : await this.#deps.buckets.find(place.bucket);
     return bucket === null || place === null

@@ -100,3 +100,49 @@ test('Content-MD5 in the query of a presigned URL is verified, whatever the head
   expect((await putPresigned({ 'Content-MD5': wrong }, { 'content-md5': right })).status).toBe(400);
   expect((await putPresigned({ 'Content-MD5': right })).status).toBe(200);
 });
+
+test('large objects written through /v1 to a versioned bucket have distinct, stable ETags', async () => {
+  const write = async (fill: string): Promise<string> => {
+    const key = `${ROOT_KEY.id}:${ROOT_KEY.secret}`;
+    await gateway.ask('PUT', '/v1/objects/data/a', { key, body: fill.repeat(300_000) });
+    return String((await gateway.send('HEAD', '/data/a')).headers.etag);
+  };
+  const first = await write('1');
+  const versionId = await versionAfter('HEAD', '/data/a');
+  expect(await write('2')).not.toBe(first);
+  expect((await gateway.send('PUT', '/data/a', { headers: { 'if-match': first } })).status).toBe(412);
+  expect((await gateway.send('HEAD', `/data/a?versionId=${versionId}`)).headers.etag).toBe(first);
+});
+
+test('/v1 cannot create an object with an empty key, which S3 could neither address nor delete', async () => {
+  const key = `${ROOT_KEY.id}:${ROOT_KEY.secret}`;
+  expect((await gateway.ask('PUT', '/v1/objects/data/', { key, body: 'x' })).status).toBe(403);
+  expect((await gateway.ask('PUT', '/v1/objects/adopted/', { key, body: 'x' })).status).toBe(201);
+  await gateway.send('PUT', '/adopted');
+  expect((await gateway.ask('DELETE', '/v1/objects/adopted/', { key })).status).toBe(204);
+});
+
+test.each(['&#1;', '&#x1;', '&#x01;', '\x01'])('DeleteObjects accepts %j in a key', async (character) => {
+  await gateway.send('PUT', '/data/a%01');
+  const body = `<Delete><Object><Key>a${character}</Key></Object></Delete>`;
+  expect((await gateway.send('POST', '/data?delete', { body })).code).toBeNull();
+  expect((await gateway.send('HEAD', '/data/a%01')).status).toBe(404);
+});
+
+test.each([
+  [
+    'lifecycle',
+    'LifecycleConfiguration',
+    '<Rule><ID>@</ID><Status>Enabled</Status><Filter/><Expiration><Days>1</Days></Expiration></Rule>',
+  ],
+  [
+    'cors',
+    'CORSConfiguration',
+    '<CORSRule><ID>@</ID><AllowedMethod>GET</AllowedMethod><AllowedOrigin>*</AllowedOrigin></CORSRule>',
+  ],
+])('a %s configuration cannot have a character that clients could not read back', async (name, root, rule) => {
+  const put = async (id: string): Promise<string | null> =>
+    (await gateway.send('PUT', `/data?${name}`, { body: `<${root}>${rule.replace('@', id)}</${root}>` })).code;
+  for (const id of ['\x01', '&#1;', '\uffff']) expect(await put(id)).toBe('MalformedXML');
+  expect(await put('a\tb')).toBeNull();
+});

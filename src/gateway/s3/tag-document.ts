@@ -3,14 +3,12 @@ import { compareNames } from '../../domain/name-order.ts';
 import type { Tags } from '../../s3/attributes.ts';
 import { S3Error } from '../../s3/s3-error.ts';
 import { parseParameters } from './s3-request.ts';
-import type { XmlElement, XmlNode } from './xml.ts';
+import { NOT_IN_XML, type XmlElement, type XmlNode } from './xml.ts';
 
 const OBJECT_TAGS_MAX = 10;
 export const BUCKET_TAGS_MAX = 50;
 const KEY_CHARACTERS_MAX = 128;
 const VALUE_CHARACTERS_MAX = 256;
-/** Clients could not parse a GetObjectTagging response that contained one of these. */
-const NOT_IN_XML = /[\x00-\x08\x0b\x0c\x0e-\x1f\ufffe\uffff]/;
 
 /** Has the tags of a new object as name=value&name=value. */
 export const TAGS_HEADER = 'x-amz-tagging';

@@ -18,6 +18,15 @@ const UTF8 = new TextDecoder('utf-8', { fatal: true });
 /** Without `strictEntities`, which its type declarations lack, sax also expands HTML entities. */
 const PARSER_OPTIONS = { xmlns: false, trim: false, position: false, strictEntities: true } as SAXOptions;
 
+/** Characters that XML 1.0 cannot represent. Clients fail to parse a response that contains one. */
+export const NOT_IN_XML = /[\x00-\x08\x0b\x0c\x0e-\x1f\ufffe\uffff]/;
+/** Keys may contain control characters, and listings write them as references, which XML 1.0 does not allow. */
+const CONTROL_REFERENCES = Object.fromEntries(
+  Array.from({ length: 31 }, (_, i) => i + 1).flatMap((code) =>
+    [`#${code}`, `#x${code.toString(16)}`, `#x0${code.toString(16)}`].map((name) => [name, String.fromCharCode(code)]),
+  ),
+);
+
 /** A parsed element that conforms to its schema. Namespace prefixes are removed from element names. */
 export class XmlElement {
   readonly name: string;
@@ -102,6 +111,7 @@ function decode(bytes: Buffer): string {
 
 function buildTree(text: string, document: XmlDocumentName): XmlElement {
   const parser = sax.parser(true, PARSER_OPTIONS);
+  Object.assign(parser.ENTITIES, CONTROL_REFERENCES);
   const open: OpenElement[] = [];
   const roots: XmlElement[] = [];
   let cdataCount = 0;
@@ -170,6 +180,9 @@ function validateContent({ element, content, counts }: OpenElement): void {
   const { name, text } = element;
   // Character references can produce both. Neither can be stored in a key or sent in a header.
   if (!text.isWellFormed() || text.includes('\0')) throw malformed(`${name} contains an invalid character`);
+  // An object key may contain these, and tags are checked by `checkTags`.
+  if (name !== 'Key' && name !== 'Value' && NOT_IN_XML.test(text))
+    throw malformed(`${name} contains an invalid character`);
   if (content === 'string') return;
   element.text = text.trim();
   if (content === 'integer' && !/^-?\d{1,19}$/.test(element.text)) throw malformed(`${name} must be an integer`);
