@@ -9,6 +9,7 @@ import { isVersionId } from '../../s3/versions.ts';
 import { deleteCondition } from './conditions.ts';
 import { deleteOne } from './object-handlers.ts';
 import { accessDenied, parseKey, type S3Request } from './s3-request.ts';
+import { withDocumentMemory } from './upload-body.ts';
 import { malformed, parseXml, type XmlElement, type XmlNode } from './xml.ts';
 
 const DOCUMENT_BYTES_MAX = 4 * 2 ** 20;
@@ -16,6 +17,7 @@ const DOCUMENT_BYTES_MAX = 4 * 2 ** 20;
 const STRANGERS_BYTES_MAX = 256 * 1024;
 /** About 50 ms of policy evaluation for all keys of an anonymous request. Keys beyond it are denied. */
 const ANONYMOUS_POLICY_STEPS_MAX = 20_000_000;
+const ESCAPED_BYTES: ReadonlySet<number> = new Set(Buffer.from('"&<>'));
 /** Objects deleted side by side. */
 const DELETES_MAX = 16;
 /** The elements beside a key that make a condition, as the headers of a single DELETE. */
@@ -27,7 +29,18 @@ const CONDITIONS: Readonly<Record<string, string>> = {
 
 export async function deleteObjects(request: S3Request, addressed: Bucket): Promise<void> {
   const bytesMax = request.principal.kind === 'anonymous' ? STRANGERS_BYTES_MAX : DOCUMENT_BYTES_MAX;
-  const root = parseXml(await request.body(bytesMax), 'Delete');
+  const body = await request.body(bytesMax);
+  await withDocumentMemory(request, responseBytes(body), () => deleteListed(request, addressed, body));
+}
+
+/** Estimates the size of the response, which repeats the keys and escapes some characters with up to six bytes. */
+function responseBytes(body: Buffer): number {
+  // The "<" and ">" of markup are counted too, which covers the elements that the response adds.
+  return body.reduce((sum, byte) => sum + (byte < 0x20 || ESCAPED_BYTES.has(byte) ? 6 : 1), 0);
+}
+
+async function deleteListed(request: S3Request, addressed: Bucket, body: Buffer): Promise<void> {
+  const root = parseXml(body, 'Delete');
   // The policy or ACL may have changed while the body arrived.
   const bucket = await request.reload(addressed);
   const objects = root.all('Object');

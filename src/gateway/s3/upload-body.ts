@@ -222,8 +222,7 @@ export async function readDocument(
     for (let chunk = await body.next(); chunk !== null && length <= bytesMax; chunk = await body.next()) {
       chunks.push(chunk);
       length += chunk.length;
-      if (addBufferedBytes(user, chunk.length) > USER_DOCUMENT_BYTES_MAX && length > SMALL_DOCUMENT_BYTES)
-        throw new S3Error('SlowDown', 'Too many large request bodies are in flight for this user.');
+      checkBufferedBytes(addBufferedBytes(user, chunk.length), length);
     }
   } catch (error) {
     throw error instanceof DhtError && error.code === 'DHT_ERR_TOO_LARGE' ? tooLong() : (body.error ?? error);
@@ -236,6 +235,33 @@ export async function readDocument(
   body.verify(() => hash('sha256', bytes, 'hex'));
   if (body.error !== null) throw body.error;
   return bytes;
+}
+
+/**
+ * Counts memory against the user's limit on buffered documents until `work` has settled and the response has been sent
+ * or abandoned. A client that does not read a large response keeps it in memory.
+ *
+ * @throws S3Error SlowDown, without starting `work`.
+ */
+export async function withDocumentMemory(
+  { identity, exchange: { res } }: BodyRequest,
+  byteCount: number,
+  work: () => Promise<void>,
+): Promise<void> {
+  const user = canonicalIdOf(identity.principal);
+  const release = (): void => void addBufferedBytes(user, -byteCount);
+  try {
+    checkBufferedBytes(addBufferedBytes(user, byteCount), byteCount);
+    await work();
+  } finally {
+    if (res.writableEnded && !res.closed) res.once('close', release);
+    else release();
+  }
+}
+
+function checkBufferedBytes(userBytes: number, requestBytes: number): void {
+  if (userBytes > USER_DOCUMENT_BYTES_MAX && requestBytes > SMALL_DOCUMENT_BYTES)
+    throw new S3Error('SlowDown', 'Too many large request bodies are in flight for this user.');
 }
 
 /** Returns the user's new total. */
