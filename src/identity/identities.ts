@@ -8,6 +8,7 @@
 import { RIGHTS } from '../access/actions.ts';
 import {
   canonicalId,
+  canonicalIdOf,
   owner,
   RESERVED_USER_NAMES,
   ROLES,
@@ -69,6 +70,8 @@ export interface IdentitiesDeps {
 interface StoredKey {
   readonly id: string;
   readonly user: string;
+  /** The user's canonical ID, if it differs from the name. */
+  readonly userId?: string;
   /** Sealed. */
   readonly secret: string;
   readonly createdMs: number;
@@ -108,7 +111,8 @@ export class Identities {
     const now = this.#deps.clock.wallNow();
     if (key === null || (key.expiresMs !== null && key.expiresMs <= now)) return null;
     const user = key.user === ROOT ? owner(ROOT) : await this.#users.get(USER_PREFIX + key.user);
-    if (user === null) return null;
+    // A key can outlive its user if the deletion failed midway. It must not pass to a new user of that name.
+    if (user === null || canonicalIdOf(user) !== (key.userId ?? key.user)) return null;
     const opened = await this.#secretOf(key);
     if (now - (key.lastUsedMs ?? 0) >= NOTE_USE_MS) this.#noteUse(id, now);
     // Nodes that have the root key in their settings do not know when it was stored.
@@ -195,12 +199,16 @@ export class Identities {
     if (!KEY_ID.test(id)) throw invalid('An access key has 3 to 128 letters, digits and _ . -.');
     if (secret.length < SECRET_CHARACTERS_MIN || secret.length > SECRET_CHARACTERS_MAX || /[^\x21-\x7e]/.test(secret))
       throw invalid(`A secret key has ${SECRET_CHARACTERS_MIN} to ${SECRET_CHARACTERS_MAX} characters of ASCII.`);
-    if ((await this.user(user)) === null) throw new DhtError('DHT_ERR_NOT_FOUND', `There is no user ${user}.`);
+    // A cached user could be a deleted one of the same name.
+    this.#users.forget(USER_PREFIX + user);
+    const holder = await this.user(user);
+    if (holder === null) throw new DhtError('DHT_ERR_NOT_FOUND', `There is no user ${user}.`);
     if ((await this.keysOf(user)).length >= KEYS_OF_USER_MAX)
       throw new DhtError('DHT_ERR_CONFLICT', `The user has ${KEYS_OF_USER_MAX} keys; delete some first.`);
     const stored: StoredKey = {
       id,
       user,
+      ...(holder.id !== undefined && { userId: holder.id }),
       secret: await vault.seal(secret, KEY_PREFIX + id),
       createdMs: clock.wallNow(),
       expiresMs,

@@ -1,4 +1,4 @@
-import { beforeEach, describe, expect, test } from '@jest/globals';
+import { beforeEach, describe, expect, jest, test } from '@jest/globals';
 import { Documents } from '../../../src/documents/documents.ts';
 import { Identities } from '../../../src/identity/identities.ts';
 import { Vault } from '../../../src/identity/vault.ts';
@@ -46,6 +46,16 @@ describe('an access key', () => {
     expect(stored()).toContain('anna-key');
     expect(stored()).not.toContain(CREDENTIAL.secret);
     expect(JSON.stringify(await identities.keysOf('anna'))).not.toContain('secret');
+  });
+
+  test('that outlives a failed user deletion is not valid for a new user of that name', async () => {
+    await identities.createKey('anna', { credential: CREDENTIAL, expiresMs: null });
+    jest.spyOn(identities, 'deleteKey').mockRejectedValueOnce(new Error('unavailable'));
+    await expect(identities.deleteUser('anna')).rejects.toThrow('unavailable');
+    await identities.saveUser(ANNA, 'create');
+    const { id } = await identities.createKey('anna', { credential: null, expiresMs: null });
+    expect(await others().key(CREDENTIAL.id)).toBeNull();
+    expect(await others().key(id)).toMatchObject({ user: { id: 'anna~2' } });
   });
 
   test('that is made up costs no more than a few reads at a time, and holds up none that is known', async () => {
