@@ -80,6 +80,26 @@ describe('S3', () => {
     expect(entries[3]).not.toHaveProperty('createdVersionId');
   });
 
+  test('does not log a secret that was sent in place of the access key ID', async () => {
+    const swapped = { id: ANNA.secret, secret: ANNA.id };
+    await expect(connect(swapped).putObject({ Bucket, Key: 'own/a', Body: 'x' })).rejects.toThrow();
+    await send(swapped, 'PUT', '/files/own/a');
+    await send({ id: 'DHT0A1B2C3D4E5F60718', secret: 'x' }, 'PUT', '/files/own/a');
+    const ids = takeEntries().map(({ accessKeyId }) => accessKeyId);
+    expect(ids).toEqual(['secr…', 'secr…', 'DHT0A1B2C3D4E5F60718']);
+  });
+
+  test('an authenticated form cannot attribute its upload to another access key', async () => {
+    const conditions = [{ bucket: Bucket }, { key: 'own/form' }];
+    const policy = btoa(JSON.stringify({ expiration: '2999-01-01T00:00:00Z', conditions }));
+    const form = new FormData();
+    for (const [name, value] of Object.entries({ key: 'own/form', AWSAccessKeyId: 'other', signature: 'x', policy }))
+      form.append(name, value);
+    form.append('file', new Blob(['x']));
+    await send(ANNA, 'POST', '/files', form);
+    expect(takeEntries()).toMatchObject([AS_ANNA]);
+  });
+
   test('names the action that was denied', async () => {
     await expect(anna.copyObject({ Bucket, Key: 'own/c', CopySource: 'files/private' })).rejects.toThrow();
     await expect(anna.getObject({ Bucket, Key: 'private' })).rejects.toThrow();

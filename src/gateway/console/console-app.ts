@@ -129,11 +129,7 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
     auditOf(req)?.set({ operation: 'ConsoleSignIn' });
     const { accessKey, secretKey, link: token } = await bodyOf(req, res);
     const isByLink = typeof token === 'string';
-    auditOf(req)?.set(
-      isByLink
-        ? { operation: 'ConsoleSignInByLink' }
-        : { accessKeyId: typeof accessKey === 'string' ? accessKey : null },
-    );
+    if (isByLink) auditOf(req)?.set({ operation: 'ConsoleSignInByLink' });
     const key = isByLink ? await keyOfLink(token) : await sessions.check(req, String(accessKey), String(secretKey));
     if (key === null) {
       const detail = isByLink

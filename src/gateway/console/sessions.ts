@@ -14,6 +14,7 @@ import { REVOKED_SESSIONS_PREFIX } from '../../documents/reserved-names.ts';
 import type { KnownKey } from '../../identity/identities.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Random } from '../../ports/random.ts';
+import { findAndAuditKey } from '../http/access.ts';
 import { isSameToken } from '../http/bearer-tokens.ts';
 import { remoteClient } from '../http/remote-client.ts';
 import type { SignInThrottle } from '../http/sign-in-throttle.ts';
@@ -71,7 +72,7 @@ export class Sessions {
    * @throws DhtError DHT_ERR_TOO_MANY_ATTEMPTS
    */
   async check(req: IncomingMessage, id: string, secret: string): Promise<KnownKey | null> {
-    const key = await this.#deps.key(id);
+    const key = await findAndAuditKey(req, id, this.#deps.key);
     const isValid = key !== null && isSameToken(secret, key.secret);
     await this.#deps.throttle?.check(req, { mechanism: 'console', keyId: key?.id ?? '', isValid });
     return isValid ? key : null;

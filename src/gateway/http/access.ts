@@ -21,7 +21,7 @@ import { DhtError, type ErrorCode } from '../../domain/error-catalogue.ts';
 import type { KnownKey } from '../../identity/identities.ts';
 import type { Log } from '../../ports/log.ts';
 import { S3Error, type S3Code } from '../../s3/s3-error.ts';
-import { auditOf, type AuditLog, type RequestAudit } from './audit-log.ts';
+import { auditOf, redactKeyId, type AuditLog, type RequestAudit } from './audit-log.ts';
 import { isSameToken, ownerOf, shownToken, tokenUser, type BearerToken, type ShownToken } from './bearer-tokens.ts';
 import { crossSiteReason, type HostNames } from './cross-site.ts';
 import { joinRepeatedHeaders } from './header-values.ts';
@@ -215,8 +215,7 @@ export class Access {
 
   async #signer(req: IncomingMessage, signature: Signature): Promise<Identity | Refusal> {
     const { keyId, isPresigned, unchecked } = signature;
-    auditOf(req)?.set({ accessKeyId: keyId });
-    const key = await this.#options.key(keyId);
+    const key = await findAndAuditKey(req, keyId, this.#options.key);
     if (key === null) {
       // Clients of S3 always sign, with whatever key they have.
       if (!this.#options.isOpen())
@@ -254,20 +253,20 @@ export class Access {
 
   /** Returns the user of a bearer token or Basic password, or null if it is wrong. */
   async #authenticateToken(req: IncomingMessage, shown: ShownToken): Promise<User | null> {
-    const { user, keyId } = await this.#findTokenUser(req, shown);
+    const { user, keyId } = await this.#findTokenUser(shown, (id) => findAndAuditKey(req, id, this.#options.key));
     // Any Basic user name is accepted with a token of the file, so the name must not select the throttling bucket.
     const attempt = { mechanism: 'token', keyId: shown.name === null ? keyId : '', isValid: user !== null } as const;
     if (!this.#options.isOpen()) await this.throttle?.check(req, { ...attempt, user: user?.name });
-    if (user !== null) recheckUser(req, user, async () => (await this.#findTokenUser(req, shown)).user);
+    if (user !== null) recheckUser(req, user, async () => (await this.#findTokenUser(shown, this.#options.key)).user);
     return user;
   }
 
   /** `keyId` is the existing access key that the token names, even if its secret is wrong, or "". */
   async #findTokenUser(
-    req: IncomingMessage,
     { token, name }: ShownToken,
+    findKey: AccessOptions['key'],
   ): Promise<{ readonly user: User | null; readonly keyId: string }> {
-    const { operatorToken, gatewayTokens, key } = this.#options;
+    const { operatorToken, gatewayTokens } = this.#options;
     const operators = operatorToken();
     if (operators !== null && isSameToken(token, operators)) return { user: owner(OPERATOR), keyId: '' };
     // "ID:" is required before the secret of an access key, and optional before a token of the file.
@@ -276,11 +275,23 @@ export class Access {
     const secret = token.slice(at + 1);
     const ofFile = ownerOf(secret, gatewayTokens());
     if (ofFile !== null && (at < 0 || ofFile === id)) return { user: tokenUser(ofFile), keyId: at < 0 ? '' : id };
-    if (id !== '') auditOf(req)?.set({ accessKeyId: id });
-    const found = id === '' ? null : await key(id);
+    const found = id === '' ? null : await findKey(id);
     if (found === null) return { user: null, keyId: '' };
     return { user: isSameToken(secret, found.secret) ? found.user : null, keyId: id };
   }
+}
+
+/** Looks up the access key that a client names, and records its ID in the request's audit. */
+export async function findAndAuditKey(
+  req: IncomingMessage,
+  id: string,
+  findKey: AccessOptions['key'],
+): Promise<KnownKey | null> {
+  const audit = auditOf(req);
+  audit?.set({ accessKeyId: redactKeyId(id) });
+  const key = await findKey(id);
+  if (key !== null) audit?.set({ accessKeyId: id });
+  return key;
 }
 
 /** Closes the request if its access key is deleted or the key's user loses a permission while it is in flight. */

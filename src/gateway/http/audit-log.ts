@@ -227,6 +227,14 @@ function mayHaveApplied({ status, outcome }: AuditResult): boolean {
   return outcome === undefined ? status === 500 || status === 503 || status === 504 : outcome === 'unknown';
 }
 
+/**
+ * Returns what may be logged of an access key ID that is not known to exist. It could be a secret typed into the wrong
+ * field, so it is cut unless it has the form of a generated ID or is too short to be a secret.
+ */
+export function redactKeyId(id: string): string {
+  return /^(?:[A-Z\d]{20}|.{0,7})$/.test(id) ? id : `${id.slice(0, 4).toWellFormed()}…`;
+}
+
 function claimedKeyId({ headers: { authorization = '' }, url = '' }: IncomingMessage): string | null {
   const text = authorization.startsWith('AWS') ? authorization : requestTarget(url).query;
   return SIGNATURE_KEY_ID.exec(text)?.[1] ?? null;

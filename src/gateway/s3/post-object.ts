@@ -14,6 +14,7 @@ import { checksumText, startChecksum, type RunningChecksum } from '../../s3/chec
 import { failedWrite, s3ErrorOf } from '../../s3/failures.ts';
 import { S3Error } from '../../s3/s3-error.ts';
 import { recheckKey, type Identity } from '../http/access.ts';
+import { redactKeyId } from '../http/audit-log.ts';
 import { asHeaders } from '../http/header-values.ts';
 import { formSignature } from '../http/signature.ts';
 import type { FormPart } from '../objects/form-reader.ts';
@@ -138,10 +139,10 @@ async function authenticate({ identity, service, req, exchange }: S3Request, fie
   if (identity.payload !== null)
     throw new S3Error('InvalidArgument', 'Only one auth mechanism allowed: sign either the form or the request.');
   const { keyId } = signature;
-  exchange.audit?.set({ user: null, accessKeyId: keyId });
   const key = await service.accessKey(keyId);
   // With authentication disabled, every request already has a user and any key is accepted.
   if (key === null && identity.principal.kind === 'user') return identity;
+  exchange.audit?.set({ user: null, accessKeyId: key?.id ?? redactKeyId(keyId) });
   if (key === null) throw new S3Error('InvalidAccessKeyId', 'The access key ID does not exist.');
   const isValid = signature.verify(key.secret) !== null;
   await service.throttle?.check(req, { mechanism: 'signature', keyId, isValid, isDelegated: true });
