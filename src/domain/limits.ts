@@ -4,8 +4,10 @@
  */
 import { assert } from './assert.ts';
 
+/** Bytes of an S3 object key in UTF-8. */
+export const OBJECT_KEY_BYTES_MAX = 1024;
 /** Bytes of an object's name in UTF-8, as a client gives it: a bucket of S3, a slash and a key of 1,024 bytes. */
-export const OBJECT_NAME_BYTES_MAX = 63 + 1 + 1024;
+export const OBJECT_NAME_BYTES_MAX = 63 + 1 + OBJECT_KEY_BYTES_MAX;
 /** Bytes of any name: what the service keeps beside an object lies under the object's name and a little more. */
 export const NAME_BYTES_MAX = 1280;
 /** Bytes of a body that travels in a frame and lives in the log (protocol#large-bodies). */

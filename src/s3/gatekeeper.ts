@@ -5,6 +5,7 @@ import type { Action } from '../access/actions.ts';
 import { EXISTING_TAG, type ConditionValues } from '../access/condition-keys.ts';
 import { isOwner, type Principal } from '../access/principal.ts';
 import { DhtError } from '../domain/error-catalogue.ts';
+import { OBJECT_KEY_BYTES_MAX } from '../domain/limits.ts';
 import type { ObjectService } from '../domain/object-operation.ts';
 import type { LiveRecord } from '../domain/stored-object.ts';
 import { attributeOf, tagsOf, type Tags } from './attributes.ts';
@@ -66,7 +67,11 @@ export class Gatekeeper {
     return actions.filter((action) => decide({ ...request, action }).kind !== 'denied');
   }
 
-  /** For a name as /v1 has it: in a bucket if there is one that it begins with. */
+  /**
+   * Like `permit`, for a /v1 name. The name is in a bucket if its first segment names one.
+   *
+   * @throws DhtError DHT_ERR_REQUEST_INVALID for a write to a bucket with a key that is too long for S3.
+   */
   async permitName(asked: Asked, name: string): Promise<Permit | null> {
     // S3 cannot address "photos/", which would block DeleteBucket. An owner may only read or delete an existing one.
     const isKeyless = name.indexOf('/') === name.length - 1;
@@ -74,9 +79,11 @@ export class Gatekeeper {
     if (isKeyless && isRestricted && (await this.#deps.buckets.find(name.slice(0, -1))) !== null) return null;
     const place = splitName(name);
     const bucket = place === null ? null : await this.#deps.buckets.find(place.bucket);
-    return bucket === null || place === null
-      ? await this.permit(asked, null, name)
-      : await this.permit(asked, bucket, place.key);
+    if (bucket === null || place === null) return await this.permit(asked, null, name);
+    const permit = await this.permit(asked, bucket, place.key);
+    if (permit !== null && asked.action === 's3:PutObject' && Buffer.byteLength(place.key) > OBJECT_KEY_BYTES_MAX)
+      throw new DhtError('DHT_ERR_REQUEST_INVALID', `A key in a bucket has at most ${OBJECT_KEY_BYTES_MAX} bytes.`);
+    return permit;
   }
 
   /** For a listing of all names that begin so, in a bucket if they are all in one. */

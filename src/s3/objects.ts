@@ -145,6 +145,7 @@ const CHANGED = { code: 'DHT_ERR_OVERLOADED', detail: 'access to the object was 
 const NO_BUCKET = notApplied('DHT_ERR_NOT_FOUND', 'there is no such bucket');
 const BUCKET_CREATED = notApplied('DHT_ERR_OVERLOADED', 'the bucket was created during the request');
 const VERSIONING_CHANGED = notApplied('DHT_ERR_OVERLOADED', 'versioning was enabled during the request');
+const ENCRYPTION_ENABLED = notApplied('DHT_ERR_OVERLOADED', 'default encryption was enabled during the request');
 const LOCKED = notApplied('DHT_ERR_FORBIDDEN', 'the object is protected by Object Lock');
 
 export class Objects {
@@ -235,6 +236,8 @@ export class Objects {
     if (bucket === 'gone') return NO_BUCKET;
     const byDefault = plain.cipher === undefined ? (bucket?.encryption ?? null) : null;
     if (byDefault !== null) return await this.#putEncrypted(permit, byDefault, plain);
+    // A multipart upload keeps the encryption that it was created with.
+    if (attributeOf(plain, 'parts') === null && lacksDefaultEncryption(plain, bucket)) return ENCRYPTION_ENABLED;
     const quota = bucket?.quota ?? null;
     if (bucket === null || quota === null) return await this.#put(permit, bucket, request);
     const amount = { bytes: request.body.length, objects: 1 };
@@ -269,13 +272,13 @@ export class Objects {
     return (await rejection(outcome)) ?? (await this.#confirmed(permit, bucket, outcome, release));
   }
 
-  /** A body can take hours to arrive. Rejects an unversioned write if its bucket was replaced or versioned since. */
+  /** A body can take hours to arrive. Rejects an unversioned write if its bucket's settings no longer allow it. */
   #recheckBucketAfterBody(permit: Permit, request: StreamObject): StreamObject {
     const { source, verify } = request;
     let refusal: ReturnType<StreamObject['verify']> = null;
     const next = async (): Promise<Buffer | null> => {
       const chunk = await source.next();
-      if (chunk === null) refusal = await this.#checkStillUnversioned(permit).catch(unavailable);
+      if (chunk === null) refusal = await this.#recheckBucket(permit, request).catch(unavailable);
       return chunk;
     };
     return {
@@ -285,11 +288,12 @@ export class Objects {
     };
   }
 
-  async #checkStillUnversioned(permit: Permit): Promise<ReturnType<StreamObject['verify']>> {
+  async #recheckBucket(permit: Permit, request: StreamObject): Promise<ReturnType<StreamObject['verify']>> {
     if (permit.bucket === null)
       return (await this.#deps.buckets.find(splitName(permit.name)?.bucket ?? '')) === null ? null : BUCKET_CREATED;
     const bucket = await this.#bucketOf(permit);
     if (bucket === 'gone') return NO_BUCKET;
+    if (lacksDefaultEncryption(request, bucket)) return ENCRYPTION_ENABLED;
     return bucket?.versioning === 'off' ? null : VERSIONING_CHANGED;
   }
 
@@ -632,7 +636,9 @@ export class Objects {
     const outcome =
       now === 'gone'
         ? NO_BUCKET
-        : await this.#putVersion(permit, now, { ...request, meta, body: NOTHING, fingerprint });
+        : lacksDefaultEncryption(request, now)
+          ? ENCRYPTION_ENABLED
+          : await this.#putVersion(permit, now, { ...request, meta, body: NOTHING, fingerprint });
     if (outcome.kind === 'stored') return { ...outcome, receipt: { ...outcome.receipt, size, sha256 } };
     if (outcome.kind !== 'unknown') onPartsUnused(id);
     return outcome;
@@ -839,9 +845,12 @@ export class Objects {
   }
 }
 
-/** Returns a condition that only this record meets, or null if the record does not meet `requested`. */
+/** Returns a condition that only this version or delete marker meets, or null if it does not meet `requested`. */
 export function ifUnchanged(record: LiveRecord, requested: WriteCondition): WriteCondition | null {
-  return isConditionMet(requested, record) ? { kind: 'version', versions: [record.version] } : null;
+  if (!isConditionMet(requested, isMarker(record) ? null : record)) return null;
+  // Unlike a "version" condition, a judged one also sees delete markers.
+  const same: WriteCondition = { kind: 'version', versions: [record.version] };
+  return { kind: 'judged', id: `unchanged ${record.version.hlc}`, holds: (current) => isConditionMet(same, current) };
 }
 
 /** Whether the permit still counts: what it hangs on is as it was. */
@@ -852,6 +861,11 @@ function isAsDecided({ seen }: Permit, record: LiveRecord): boolean {
 /** A write that a policy authorized by the current object's tags may replace only an object with those tags. */
 function mayReplace({ seen }: Permit, current: LiveRecord | null): boolean {
   return seen === undefined || seen === (current === null || isMarker(current) ? null : accessText(current));
+}
+
+/** Whether the body is plaintext although the bucket encrypts by default, which was enabled after the request began. */
+function lacksDefaultEncryption({ cipher = null }: Pick<WriteObject, 'cipher'>, bucket: Bucket | null): boolean {
+  return cipher === null && bucket !== null && bucket.encryption !== null;
 }
 
 function encryptionText(cipher: BodyCipher | null | undefined): string | null {

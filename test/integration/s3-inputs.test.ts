@@ -353,6 +353,89 @@ describe.each(['false', 'true'])('copying an object onto itself (versioning: %s)
   });
 });
 
+test.each(['current', 'noncurrent', 'behind a delete marker'])(
+  'with versioning suspended, a self-copy of a null version that is %s does not undo a concurrent write',
+  async (position) => {
+    const bucket = await createBucket();
+    const path = `${bucket}/a`;
+    const setVersioning = (status: string): Promise<S3Response> =>
+      ok(
+        'PUT',
+        `${bucket}?versioning`,
+        `<VersioningConfiguration><Status>${status}</Status></VersioningConfiguration>`,
+      );
+    await setVersioning('Enabled');
+    if (position !== 'current') await ok(position === 'noncurrent' ? 'PUT' : 'DELETE', path);
+    await setVersioning('Suspended');
+    const headers = { 'x-amz-copy-source': `${path}?versionId=null`, 'x-amz-metadata-directive': 'REPLACE' };
+    await expectRejected(position.endsWith('marker') ? 'NoSuchKey' : 'PreconditionFailed', 'PUT', path, '', {
+      ...headers,
+      'if-match': 'other',
+    });
+    gateway.registers.before = async (operation, name) => {
+      if (operation !== 'put' || name !== path.slice(1)) return;
+      gateway.registers.before = () => Promise.resolve();
+      await ok('PUT', path, 'newer');
+    };
+    await ok('PUT', path, '', headers);
+    expect((await ok('GET', path)).text).toBe('newer');
+  },
+);
+
+test.each(['', 'DELETE'])('a self-copy restores the null version after %j', async (method) => {
+  const bucket = await createBucket();
+  await ok(
+    'PUT',
+    `${bucket}?versioning`,
+    '<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>',
+  );
+  await ok(method || 'PUT', `${bucket}/a`);
+  await ok('PUT', `${bucket}/a`, '', { 'x-amz-copy-source': `${bucket}/a?versionId=null` });
+  expect((await ok('GET', `${bucket}/a`)).text).toBe('0123456789');
+});
+
+describe.each(['CopyObject', 'UploadPartCopy'])('%s', (operation) => {
+  async function prepare(): Promise<{ target: string; source: Headers }> {
+    const bucket = await createBucket();
+    const source = { 'x-amz-copy-source': `${bucket}/a` };
+    if (operation === 'CopyObject') return { target: `${bucket}/b`, source };
+    const id = /<UploadId>(\w+)</.exec((await ok('POST', `${bucket}/b?uploads`)).text)?.[1] ?? '';
+    return { target: `${bucket}/b?partNumber=1&uploadId=${id}`, source };
+  }
+
+  test('rejects a checksum value, but accepts the other checksum headers', async () => {
+    const { target, source } = await prepare();
+    await expectRejected('InvalidRequest', 'PUT', target, '', { ...source, 'x-amz-checksum-crc32': 'AAAAAA==' });
+    await ok('PUT', target, '', {
+      ...source,
+      'x-amz-checksum-algorithm': 'CRC32',
+      'x-amz-checksum-type': 'FULL_OBJECT',
+      'x-amz-checksum-mode': 'ENABLED',
+    });
+  });
+
+  test('rejects a chunked body unless it is empty', async () => {
+    const { target, source } = await prepare();
+    const headers = { ...source, 'transfer-encoding': 'chunked' };
+    await expectRejected('UnexpectedContent', 'PUT', target, 'data', headers);
+    await ok('PUT', target, '', headers);
+  });
+});
+
+test('/v1 cannot write a key that is too long for S3, and DeleteObjects removes an existing one', async () => {
+  const put = async (length: number): Promise<number> => {
+    const init = { key: `${ROOT_KEY.id}:${ROOT_KEY.secret}`, body: 'x' };
+    return (await gateway.ask('PUT', `/v1/objects/long/${'k'.repeat(length)}`, init)).status;
+  };
+  expect(await put(1025)).toBe(201);
+  await ok('PUT', '/long');
+  expect([await put(1024), await put(1026)]).toEqual([201, 400]);
+  await ok('DELETE', `/long/${'k'.repeat(1024)}`);
+  const object = `<Object><Key>${'k'.repeat(1025)}</Key><VersionId>null</VersionId></Object>`;
+  await ok('POST', '/long?delete', `<Delete>${object}</Delete>`);
+  await ok('DELETE', '/long');
+});
+
 test('POST Object rejects a key that is not UTF-8, which could collide with another key', async () => {
   const bucket = await createBucket();
   const field = (name: string, value: string): string =>

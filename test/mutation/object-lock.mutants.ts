@@ -82,8 +82,8 @@ export const MUTANTS: readonly Mutant[] = [
       ['a slow upload ignores a new bucket', '? null : BUCKET_CREATED', '? null : null'],
       [
         'a slow upload ignores an unavailable bucket',
-        'this.#checkStillUnversioned(permit).catch(unavailable)',
-        'this.#checkStillUnversioned(permit).catch(() => null)',
+        'this.#recheckBucket(permit, request).catch(unavailable)',
+        'this.#recheckBucket(permit, request).catch(() => null)',
       ],
       ['suspended versioning destroys a locked current version', '&& this.#isLocked(present.record)', '&& false'],
       [

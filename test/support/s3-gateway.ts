@@ -167,7 +167,7 @@ export class S3Gateway {
       .join('&')
       .replaceAll('\0', '=');
     const signed = signedHeaders(credential, { method, host: this.host, path, query, body, headers });
-    const length = { 'content-length': String(Buffer.byteLength(body)) };
+    const length = 'transfer-encoding' in headers ? {} : { 'content-length': String(Buffer.byteLength(body)) };
     const options = { method, host: '127.0.0.1', port: this.#server.port, path: target, agent: false };
     return new Promise((resolve, reject) => {
       request({ ...options, headers: { ...length, ...signed } }, (response) => {

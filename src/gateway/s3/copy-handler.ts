@@ -3,6 +3,7 @@ import { createHash } from 'node:crypto';
 import type { Permit } from '../../access/decision.ts';
 import { INLINE_BODY_BYTES_MAX } from '../../domain/limits.ts';
 import type { ByteRange, Meta } from '../../domain/object-operation.ts';
+import type { LiveRecord } from '../../domain/stored-object.ts';
 import {
   amendedMeta,
   attributeOf,
@@ -19,14 +20,14 @@ import { failedWrite, s3ErrorOf } from '../../s3/failures.ts';
 import { ifUnchanged, type FoundObject, type ObjectPutOutcome } from '../../s3/objects.ts';
 import { collect } from '../../s3/parts.ts';
 import { S3Error } from '../../s3/s3-error.ts';
-import { isVersionId, versionIdOf } from '../../s3/versions.ts';
+import { isMarker, isVersionId, NULL_VERSION, versionIdOf } from '../../s3/versions.ts';
 import { noSuchBucket } from '../../s3/buckets.ts';
 import { readVerdict, writeCondition } from './conditions.ts';
 import { PUT_BYTES_MAX } from './object-handlers.ts';
 import { expirationHeader, storedHeaders, versionHeader, type ObjectHeaders } from './object-headers.ts';
 import { parseKey, splitCopySource, type S3Request } from './s3-request.ts';
 import { parseTagQuery, TAGS_HEADER } from './tag-document.ts';
-import { parseAlgorithm } from './checksum-headers.ts';
+import { headerChecksum, parseAlgorithm } from './checksum-headers.ts';
 import type { XmlNode } from './xml.ts';
 import { isoDate } from './dates.ts';
 import { cipherHeaders, customerKey, newObjectCipher } from './encryption-headers.ts';
@@ -41,6 +42,8 @@ const COPIED_ATTRIBUTES: readonly AttributeName[] = [
 ];
 
 const SELF_COPY_ATTEMPTS_MAX = 3;
+/** Enough for the framing of an empty aws-chunked body. */
+const CHUNKED_BODY_BYTES_MAX = 1024;
 
 export interface CopySource {
   readonly found: FoundObject;
@@ -65,11 +68,25 @@ export function parseCopySource(header: string): { name: string; key: string; ve
   return { name, key: parseKey(path.slice(slash + 1)), versionId };
 }
 
+/**
+ * Rejects a copy request that has a body or a checksum value, neither of which would be used.
+ *
+ * @throws S3Error UnexpectedContent, InvalidRequest, or as `S3Request.body` does for a chunked body.
+ */
+export async function rejectCopyPayload(request: S3Request): Promise<void> {
+  // The copy operations do not declare these headers, so `request.header` lacks them.
+  const { headers } = request.req;
+  if (headerChecksum({ header: (name) => headers[name]?.toString() ?? null }) !== null)
+    throw new S3Error('InvalidRequest', 'A copy request cannot have a checksum value. Use x-amz-checksum-algorithm.');
+  // An aws-chunked body has framing even when it is empty.
+  const declared = headers['x-amz-decoded-content-length'] ?? headers['content-length'];
+  const isChunked = declared === undefined && headers['transfer-encoding'] !== undefined;
+  const length = isChunked ? (await request.body(CHUNKED_BODY_BYTES_MAX, null)).length : Number(declared ?? 0);
+  if (length > 0) throw new S3Error('UnexpectedContent', 'A copy request must not have a body.');
+}
+
 /** Reads x-amz-copy-source: /bucket/key?versionId=.... NoSuchBucket, NoSuchKey, AccessDenied, PreconditionFailed. */
 export async function copySource(request: S3Request): Promise<CopySource> {
-  // An aws-chunked body has framing even when it is empty.
-  if (Number(request.req.headers['x-amz-decoded-content-length'] ?? request.req.headers['content-length'] ?? 0) > 0)
-    throw new S3Error('UnexpectedContent', 'A copy request must not have a body.');
   const { name, key, versionId } = parseCopySource(request.header('x-amz-copy-source') ?? '');
   const bucket = await request.store.buckets.find(name);
   if (bucket === null) throw noSuchBucket(name);
@@ -97,6 +114,7 @@ export async function copySource(request: S3Request): Promise<CopySource> {
 }
 
 export async function copyObject(request: S3Request, permit: Permit, bucket: Bucket): Promise<void> {
+  await rejectCopyPayload(request);
   for (let i = 0; i < SELF_COPY_ATTEMPTS_MAX; i++) if (await tryCopy(request, permit, bucket)) return;
   throw new S3Error('SlowDown', 'The object keeps changing while it is copied onto itself.');
 }
@@ -104,11 +122,12 @@ export async function copyObject(request: S3Request, permit: Permit, bucket: Buc
 /** Returns false, without responding, if the object changed while it was being copied onto itself. */
 async function tryCopy(request: S3Request, permit: Permit, bucket: Bucket): Promise<boolean> {
   const { condition: requested, isMatchWanted } = writeCondition(request);
+  const current = await findCurrentIfSourceIsNull(request, permit);
   const source = await copySource(request);
   const { found, bucket: sourceBucket, key, versionId } = source;
   const directive = request.header('x-amz-metadata-directive') ?? 'COPY';
-  const isCurrent = versionId === null || bucket.versioning === 'off';
-  const isSame = sourceBucket.name === bucket.name && key === request.key && isCurrent;
+  const isReplaceable = versionId === null || versionId === NULL_VERSION;
+  const isSame = sourceBucket.name === bucket.name && key === request.key && isReplaceable;
   const isUnchanged = directive === 'COPY' && CHANGES.every((name) => request.header(name) === null);
   if (isSame && isUnchanged && versionId === null)
     throw new S3Error(
@@ -134,8 +153,13 @@ async function tryCopy(request: S3Request, permit: Permit, bucket: Bucket): Prom
     parseChecksum(attributeOf(found.record, 'checksum'))?.algorithm ??
     'CRC64NVME';
   // Clients copy in place to change metadata. That must not bring back a body that was replaced or deleted meanwhile.
-  const condition = isSame ? ifUnchanged(found.record, requested) : requested;
-  if (condition === null) throw failedWrite({ kind: 'precondition-failed', current: found.record.version });
+  const target = current ?? found.record;
+  const condition = isSame ? ifUnchanged(target, requested) : requested;
+  if (condition === null)
+    throw failedWrite(
+      { kind: 'precondition-failed', current: isMarker(target) ? null : target.version },
+      isMatchWanted,
+    );
   const { outcome, etag, checksum } = await storeCopy(found, algorithm, headers, (body) =>
     body.kind === 'bytes'
       ? request.store.objects.put(permit, { ...body.write, condition, cipher, body: body.bytes, opId: null })
@@ -154,6 +178,18 @@ async function tryCopy(request: S3Request, permit: Permit, bucket: Bucket): Prom
     ...expirationHeader(request, bucket, headers, found.size),
   ]);
   return true;
+}
+
+/**
+ * For a copy of the target's own null version, returns the current version or delete marker; otherwise null. Call it
+ * before reading the source: a write that replaces the null version after that also changes the returned record.
+ */
+async function findCurrentIfSourceIsNull(request: S3Request, permit: Permit): Promise<LiveRecord | null> {
+  const { name, key, versionId } = parseCopySource(request.header('x-amz-copy-source') ?? '');
+  if (name !== request.bucket || key !== request.key || versionId !== NULL_VERSION) return null;
+  const current = await request.store.objects.find(permit, null);
+  if (current.kind === 'unavailable') throw s3ErrorOf(current.code, current.detail);
+  return current.kind === 'found' ? current.record : current.marker;
 }
 
 export function sourceVersionHeader({ bucket, found }: CopySource): string[] {

@@ -1,5 +1,6 @@
 /** DeleteObjects: up to a thousand keys or versions in one request, each decided on its own. */
 import type { Budget } from '../../access/wildcard.ts';
+import { OBJECT_NAME_BYTES_MAX } from '../../domain/limits.ts';
 import { compareNames } from '../../domain/name-order.ts';
 import type { Bucket } from '../../s3/bucket.ts';
 import { S3Error } from '../../s3/s3-error.ts';
@@ -81,7 +82,8 @@ async function result(request: S3Request, bucket: Bucket, object: XmlElement, sh
     const permit = await store.gatekeeper.permit(
       { principal, action, valuesOf, versionId, sharedBudget },
       bucket,
-      parseKey(key),
+      // A bucket can hold longer keys that /v1 wrote before the bucket was created. Their versions must be deletable.
+      versionId === null ? parseKey(key) : parseKey(key, OBJECT_NAME_BYTES_MAX - `${bucket.name}/`.length),
     );
     if (permit === null) throw accessDenied();
     isAuthorized = true;

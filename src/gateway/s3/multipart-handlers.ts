@@ -20,7 +20,7 @@ import {
 } from './checksum-headers.ts';
 import { authorizeCompletion, conditionHeadersOf } from './authorization.ts';
 import { parsePrecondition, writeCondition } from './conditions.ts';
-import { checksumNodes, copySource, sourceVersionHeader, storeCopy } from './copy-handler.ts';
+import { checksumNodes, copySource, rejectCopyPayload, sourceVersionHeader, storeCopy } from './copy-handler.ts';
 import { isoDate } from './dates.ts';
 import { cipherHeaders, customerKey, encryptionHeaders, newObjectCipher } from './encryption-headers.ts';
 import { encoder } from './listing-handlers.ts';
@@ -113,6 +113,7 @@ export async function copyPart(request: S3Request, permit: Permit): Promise<void
   const number = partNumber(request);
   const { uploads } = request.store;
   const upload = await uploads.get(permit, uploadId(request));
+  await rejectCopyPayload(request);
   const source = await copySource(request);
   const { found } = source;
   const range = copyRange(request.header('x-amz-copy-source-range'), found.size);

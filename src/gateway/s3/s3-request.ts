@@ -5,6 +5,7 @@ import { REQUEST_TAG, REQUEST_TAG_KEYS } from '../../access/condition-keys.ts';
 import type { Permit } from '../../access/decision.ts';
 import type { ConditionValues } from '../../access/policy.ts';
 import { canonicalIdOf, type Principal, type User } from '../../access/principal.ts';
+import { OBJECT_KEY_BYTES_MAX } from '../../domain/limits.ts';
 import type { Bucket } from '../../s3/bucket.ts';
 import type { Asked } from '../../s3/gatekeeper.ts';
 import { DAY_MS } from '../../s3/lifecycle-rules.ts';
@@ -43,8 +44,6 @@ export interface S3Service {
   readonly throttle?: SignInThrottle;
 }
 
-/** Bytes of a key in UTF-8. */
-const KEY_BYTES_MAX = 1024;
 const UTF8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
 export class S3Request {
@@ -284,13 +283,13 @@ export function parseAddress(path: string, hostBucket: string): Address {
   return { bucket: bucket === '' ? null : bucket, key: key === '' ? null : parseKey(decodeText(key)) };
 }
 
-export function parseKey(key: string): string {
+export function parseKey(key: string, bytesMax = OBJECT_KEY_BYTES_MAX): string {
   // What follows a NUL would count as part of another object's versions.
   if (key.includes('\0')) throw new S3Error('InvalidArgument', 'A key has no NUL.');
   const byteCount = Buffer.byteLength(key);
-  if (byteCount > KEY_BYTES_MAX)
+  if (byteCount > bytesMax)
     throw new S3Error('KeyTooLongError', 'Your key is too long.', {
-      details: { Size: String(byteCount), MaxSizeAllowed: String(KEY_BYTES_MAX) },
+      details: { Size: String(byteCount), MaxSizeAllowed: String(bytesMax) },
     });
   return key;
 }

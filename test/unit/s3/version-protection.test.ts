@@ -145,6 +145,19 @@ describe('a slow unversioned upload fails', () => {
     expect(await fixture.versions()).toEqual(['data']);
   });
 
+  test.each(['off', 'enabled'] as const)(
+    'if default encryption was enabled while its body arrived (versioning %s)',
+    async (versioning) => {
+      const fixture = await StoreFixture.create({ versioning });
+      await fixture.put('data');
+      const encryption = { keyName: null };
+      const enable = () => fixture.run(fixture.peer.buckets.updateEverywhere(BUCKET, () => ({ encryption })));
+      expect(await fixture.node.objects.putStream(PERMIT, uploadWhile(enable))).toMatchObject(RETRY);
+      expect(await fixture.node.objects.put(PERMIT, { ...LATE, cipher: null })).toMatchObject(RETRY);
+      expect(await fixture.versions()).toEqual(['data']);
+    },
+  );
+
   test('if the bucket cannot be read after its body arrived', async () => {
     const fixture = await StoreFixture.create();
     await fixture.put('data');
