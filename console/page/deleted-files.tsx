@@ -6,7 +6,15 @@ import { filesHash, Path } from './files.tsx';
 import { countText, nameOf } from './formats.ts';
 import { useListing } from './listing.ts';
 import { tell, tellFailure } from './notes.tsx';
-import { deleteObjects, listDeleted, rightsIn, targetVersion, type DeletedEntry, type Version } from './objects.ts';
+import {
+  checkStillDeleted,
+  deleteObjects,
+  listDeleted,
+  rightsIn,
+  targetVersion,
+  type DeletedEntry,
+  type Version,
+} from './objects.ts';
 import { ActionForm, Dialog, Trouble, useAnswer } from './widgets.tsx';
 
 export function DeletedFiles({ bucket, folder }: { readonly bucket: string; readonly folder: string }): JSX.Element {
@@ -42,9 +50,14 @@ export function DeletedFiles({ bucket, folder }: { readonly bucket: string; read
     finish(restorable, drop(markers), 'restored').catch(tellFailure);
   };
   const deleteForGood = async (): Promise<void> => {
-    // The markers last: a file of which a version can't be deleted stays hidden.
-    const all = drop(chosen.flatMap(({ versions }) => versions)).then(() => drop(chosen.flatMap((one) => one.markers)));
-    await finish(chosen, all, 'deleted for good');
+    const deleteAll = async (): Promise<void> => {
+      const keys = chosen.map(({ key }) => key);
+      await checkStillDeleted(bucket, folder, keys);
+      await drop(chosen.flatMap(({ versions }) => versions));
+      // Delete markers go last, so that an object stays hidden if one of its versions cannot be deleted.
+      await drop(chosen.flatMap(({ markers }) => markers));
+    };
+    await finish(chosen, deleteAll(), 'deleted for good');
     setAsking(false);
   };
 

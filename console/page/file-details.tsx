@@ -8,6 +8,7 @@ import {
   copyObject,
   deleteObjects,
   getTags,
+  restoreVersion,
   setTags,
   versionsOf,
   type Entry,
@@ -232,7 +233,8 @@ function Tags({
           </li>
         ))}
       </ul>
-      {mayChange && (
+      {/* Saving replaces all tags, so the existing ones must have loaded. */}
+      {mayChange && value !== null && (
         <ActionForm key={tags.length} action={add} label="Add">
           <div class="pair">
             <Field label="Tag" name="tag" required maxLength={128} />
@@ -278,7 +280,7 @@ function Versions({
         </a>
       )}
       {!isMarker && !isLatest && mayWrite && (
-        <button type="button" onClick={() => act(copyObject(bucket, entryKey, entryKey, id), 'Brought back.')}>
+        <button type="button" onClick={() => act(restoreVersion(bucket, entryKey, id), 'Brought back.')}>
           Bring back
         </button>
       )}

@@ -128,6 +128,16 @@ export async function* listDeleted(
   }
 }
 
+/** Throws unless the current version of each key, all below `prefix`, is still a delete marker. */
+export async function checkStillDeleted(bucket: string, prefix: string, keys: readonly string[]): Promise<void> {
+  const unconfirmed = new Set(keys);
+  for await (const page of listVersions(bucket, prefix)) {
+    for (const { key, isLatest, isMarker } of page) if (isLatest && isMarker) unconfirmed.delete(key);
+    if (unconfirmed.size === 0) return;
+  }
+  throw new Error(`Nothing was deleted: “${[...unconfirmed][0] ?? ''}” has changed since this list was loaded.`);
+}
+
 function deletedEntry(all: readonly Version[]): DeletedEntry {
   const newest = all.findIndex(({ isMarker }) => !isMarker);
   const markers = newest < 0 ? all : all.slice(0, newest);
@@ -194,6 +204,17 @@ export async function copyObject(bucket: string, from: string, to: string, versi
   if (from !== to) headers.set('if-none-match', '*');
   await ask(objectPath(bucket, to), { method: 'PUT', headers });
   return etag;
+}
+
+/** Makes a copy of a version current. Throws if that would permanently replace the null version. */
+export async function restoreVersion(bucket: string, key: string, versionId: string): Promise<void> {
+  if (versionId !== 'null' && (await getVersioning(bucket)) !== 'Enabled')
+    for await (const page of listVersions(bucket, key)) {
+      if (page.some((version) => version.key === key && version.id === 'null' && !version.isMarker))
+        throw new Error('Versioning is suspended, so this would destroy another version. Enable versioning first.');
+      if (page.at(-1)?.key !== key) break;
+    }
+  await copyObject(bucket, key, key, versionId);
 }
 
 export type Versioning = 'Enabled' | 'Suspended' | '';

@@ -290,4 +290,38 @@ withBrowser('the settings of a bucket', () => {
     await page.getByRole('dialog').waitFor({ timeout: 5000 });
     expect(await ask('/paused/a.txt')).toBe('only copy');
   });
+
+  const setVersioningOf = (bucket: string, status: string): Promise<string> =>
+    setting(bucket, 'versioning', `<VersioningConfiguration><Status>${status}</Status></VersioningConfiguration>`);
+
+  test('restoring a version does not replace the null version while versioning is suspended', async () => {
+    await ask('/history', { method: 'PUT' });
+    await setVersioningOf('history', 'Enabled');
+    await ask('/history/a.txt', { method: 'PUT', body: 'old' });
+    await setVersioningOf('history', 'Suspended');
+    await ask('/history/a.txt', { method: 'PUT', body: 'only copy' });
+    await home();
+    await page.goto(`${fixture.url}#/files/history/`);
+    await page.getByRole('grid').getByText('a.txt').click();
+    await page.locator('summary', { hasText: 'Versions' }).click();
+    await page.getByRole('button', { name: 'Bring back' }).click();
+    await page.getByText(/Brought back|Enable versioning first/).waitFor({ state: 'attached' });
+    expect(await ask('/history/a.txt')).toBe('only copy');
+  });
+
+  test('permanent deletion keeps an object that was restored after the page loaded', async () => {
+    await ask('/trash', { method: 'PUT' });
+    await setVersioningOf('trash', 'Enabled');
+    await ask('/trash/a.txt', { method: 'PUT', body: 'restored' });
+    await ask('/trash/a.txt', { method: 'DELETE' });
+    await home();
+    await page.goto(`${fixture.url}#/deleted/trash/`);
+    await page.getByRole('grid').getByText('a.txt').click();
+    await page.getByRole('button', { name: 'Delete for good' }).click();
+    const marker = /<DeleteMarker>.*?<VersionId>(\w+)</.exec(await setting('trash', 'versions'))?.[1] ?? '';
+    await ask(`/trash/a.txt?versionId=${marker}`, { method: 'DELETE' });
+    await page.getByRole('dialog').getByRole('button', { name: 'Delete for good' }).click();
+    await page.getByText(/file deleted for good|Nothing was deleted/).waitFor();
+    expect(await ask('/trash/a.txt')).toBe('restored');
+  });
 });
