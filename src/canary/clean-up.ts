@@ -1,5 +1,4 @@
-/** Removes a canary's set: all names below its prefix, the memory first, so that a canary that still runs ends. */
-import { hasDotSegment } from '../domain/url-path.ts';
+/** Deletes a canary's objects. The state goes first, so that a canary that is still running exits. */
 import type { CanaryRequests } from './canary-requests.ts';
 import { slotIndexOf, stateName } from './canary-state.ts';
 import type { S3Client } from './s3-client.ts';
@@ -34,8 +33,6 @@ export async function cleanUpBucket(client: S3Client, prefix: string): Promise<C
 export async function cleanUp(requests: CanaryRequests, prefix: string): Promise<CleanUp> {
   let removed = 0;
   const remove = async (name: string): Promise<string | null> => {
-    // Another client can store such a name, and a proxy may resolve it to an object outside the prefix.
-    if (hasDotSegment(name)) return 'a name has a "." or ".." segment';
     const answer = await requests.remove(name, { kind: 'none' });
     if (answer.kind === 'ok') removed += 1;
     return answer.kind === 'ok' ? null : answer.kind === 'conflict' ? 'conflict' : answer.reason;
@@ -46,7 +43,11 @@ export async function cleanUp(requests: CanaryRequests, prefix: string): Promise
     const names = await requests.names(prefix);
     if (names === null) return { kind: 'incomplete', removed, reason: 'the names can not be listed' };
     if (names.length === 0) return { kind: 'clean', removed };
-    for (const name of names) {
+    // The prefix may be mistyped, or a bucket may have the same name.
+    const own = names.filter((name) => name === stateName(prefix) || slotIndexOf(name, prefix) !== null);
+    if (own.length === 0)
+      return { kind: 'incomplete', removed, reason: `${prefix} has objects that are not the canary's; they were kept` };
+    for (const name of own) {
       const reason = await remove(name);
       if (reason !== null) return { kind: 'incomplete', removed, reason };
     }

@@ -57,7 +57,7 @@ Watching
       --objects 64 --rate 5 --size-max 262144   how many, turns a second, bytes of the largest
       --prefix canary/ --seed TEXT   names, and what their bytes follow from
       --timeout 10               seconds until an outcome counts as unknown
-      --clean                    remove the objects below the prefix, and end
+      --clean                    delete the canary's objects, and exit
 
   dht completion bash|zsh|fish   a script that completes commands and flags
   dht help, dht version

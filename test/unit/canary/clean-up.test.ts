@@ -12,3 +12,14 @@ test('sends no DELETE for a listed name that a proxy could resolve to another', 
   expect(await cleanUp(requests as unknown as CanaryRequests, 'canary/')).toMatchObject({ kind: 'incomplete' });
   expect(removed).not.toContain(planted);
 });
+
+test('keeps objects below the prefix that a canary would not have written', async () => {
+  const foreign = ['canary/1.jpg', 'canary/other/0', 'canary/release.tar'];
+  const stored = new Set([...foreign, 'canary/0', 'canary/7.2', 'canary/state']);
+  const requests = {
+    names: () => Promise.resolve([...stored]),
+    remove: (name: string) => Promise.resolve({ kind: 'ok', wasPresent: stored.delete(name) }),
+  };
+  expect(await cleanUp(requests as unknown as CanaryRequests, 'canary/')).toMatchObject({ kind: 'incomplete' });
+  expect([...stored]).toEqual(foreign);
+});
