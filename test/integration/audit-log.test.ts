@@ -148,7 +148,15 @@ describe('S3', () => {
     await send(null, 'GET', `/files/own/a?AWSAccessKeyId=${ANNA.id}&Expires=1&Signature=secret-of-the-url`);
     await send({ id: ANNA.id, secret: 'secret-of-nobody' }, 'GET', '/v1/objects/files/own/a');
     const common = { ...DENIED, user: null, accessKeyId: ANNA.id, bucket: Bucket, key: 'own/a' };
-    expect(takeEntries()).toMatchObject([{ ...common, error: 'SignatureDoesNotMatch' }, common, common]);
+    const expired = { ...common, accessKeyId: `${ANNA.id.slice(0, 4)}…` };
+    expect(takeEntries()).toMatchObject([{ ...common, error: 'SignatureDoesNotMatch' }, expired, common]);
+  });
+
+  test('does not log a secret in place of the key ID of an expired or malformed signature', async () => {
+    await send(null, 'GET', `/files/own/a?AWSAccessKeyId=${ANNA.secret}&Expires=1&Signature=x`);
+    await send(null, 'GET', `/files/own/a?X-Amz-Credential=${ANNA.secret}&X-Amz-Signature=x`);
+    await send(null, 'GET', '/files/own/a?AWSAccessKeyId=DHT0A1B2C3D4E5F60718&Expires=1&Signature=x');
+    expect(takeEntries().map(({ accessKeyId }) => accessKeyId)).toEqual(['secr…', 'secr…', 'DHT0A1B2C3D4E5F60718']);
   });
 
   test('tells a write that may have been applied from one that was never authorized', async () => {

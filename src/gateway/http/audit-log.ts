@@ -237,7 +237,8 @@ export function redactKeyId(id: string): string {
 
 function claimedKeyId({ headers: { authorization = '' }, url = '' }: IncomingMessage): string | null {
   const text = authorization.startsWith('AWS') ? authorization : requestTarget(url).query;
-  return SIGNATURE_KEY_ID.exec(text)?.[1] ?? null;
+  const id = SIGNATURE_KEY_ID.exec(text)?.[1];
+  return id === undefined ? null : redactKeyId(id);
 }
 
 /** The result of a request whose client disconnected before its body had arrived, or while it was queued. */
