@@ -9,8 +9,8 @@ import { Admission, type AdmissionDeps, type AdmissionOptions } from './http/adm
 import { announcesBody } from './http/body-collector.ts';
 import {
   answerError,
-  answerJson,
   answerProblem,
+  answerText,
   fallThrough,
   hasTwoHosts,
   plainApp,
@@ -36,12 +36,15 @@ export function createGatewayApp(deps: GatewayDeps, options: GatewayOptions): Re
   const admission = new Admission(deps, options);
   const objects = new ObjectRoutes({ admission, store: () => deps.service()?.store ?? null }, options);
   const s3 = new S3Routes({ ...deps, admission });
-  const document = openApiDocument('gateway', options.version);
+  // Serialized once, so that unread responses share one buffer. The route needs no credentials.
+  const document = Buffer.from(`${JSON.stringify(openApiDocument('gateway', options.version), null, 2)}\n`);
   const app = plainApp(deps.requestIds);
   addUserRoutes(app, deps);
   addBucketRoutes(app, { ...deps, store: () => deps.service()?.store ?? null });
   app.use(requireRight('open', deps));
-  app.get('/v1/openapi.json', (_req, res) => answerJson(res, 200, document, deps.requestIds.next()));
+  app.get('/v1/openapi.json', (_req, res) =>
+    answerText(res, 200, 'application/json', document, deps.requestIds.next()),
+  );
   app.all('/v1/openapi.json', (req, res) =>
     answerProblem(req, res, 'DHT_ERR_METHOD_NOT_ALLOWED', 'GET is allowed.', deps.requestIds.next(), {
       allow: 'GET, HEAD',

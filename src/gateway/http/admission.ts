@@ -16,6 +16,7 @@ import { Exchange, type ExchangeDeps } from './exchange.ts';
 import { GatewayMetrics, type Route } from './gateway-metrics.ts';
 import type { RequestIds } from './request-ids.ts';
 import { RequestPlaces } from './request-places.ts';
+import { ResponseMemory } from './response-memory.ts';
 import { WorkTurns } from './work-turns.ts';
 
 export interface AdmissionDeps {
@@ -61,7 +62,8 @@ export class Admission {
     this.#requests = new RequestPlaces(clock, options.requestsMax);
     this.#uploads = new RequestPlaces(clock, options.uploadsMax);
     this.#turns = new WorkTurns(clock);
-    this.#exchangeDeps = { clock, log, metrics: new GatewayMetrics(deps.meter, () => this.#requests.takenCount) };
+    const metrics = new GatewayMetrics(deps.meter, () => this.#requests.takenCount);
+    this.#exchangeDeps = { clock, log, metrics, responseMemory: new ResponseMemory() };
   }
 
   get requestsInWork(): number {
@@ -87,6 +89,7 @@ export class Admission {
       return admitted.refuse(exchange, identity);
     }
     const client = clientOf(req);
+    exchange.client = client;
     const leave = this.#enter(exchange, client);
     if (leave === null) {
       exchange.metrics.rejected('overload');

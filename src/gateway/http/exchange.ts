@@ -4,7 +4,7 @@
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { assertNever } from '../../domain/assert.ts';
-import { ERRORS, type ErrorCode } from '../../domain/error-catalogue.ts';
+import { DhtError, ERRORS, type ErrorCode } from '../../domain/error-catalogue.ts';
 import { elapsedMs, type MonotonicMs, type WallMs } from '../../domain/instant.ts';
 import type { WriteFailure } from '../../domain/object-operation.ts';
 import type { Clock } from '../../ports/clock.ts';
@@ -16,11 +16,13 @@ import { entityTag, mismatchDetail } from './entity-tag.ts';
 import type { GatewayMetrics, Route } from './gateway-metrics.ts';
 import { endsConnection, problemBody, problemHeaders, type Problem } from './problem.ts';
 import type { PlacedRequest } from './request-places.ts';
+import { SMALL_RESPONSE_BYTES, type ResponseMemory } from './response-memory.ts';
 
 export interface ExchangeDeps {
   readonly clock: Clock;
   readonly log: Log;
   readonly metrics: GatewayMetrics;
+  readonly responseMemory: ResponseMemory;
 }
 
 /**
@@ -41,6 +43,9 @@ export class Exchange implements PlacedRequest {
   readonly #bytes = { received: 0, sent: 0 };
   /** When it was first noticed that the client has ended its side. */
   #halfClosedAt: MonotonicMs | null = null;
+  #reservedBytes = 0;
+  /** Whose share the response counts against. Set on admission. */
+  client = '';
   readonly req: IncomingMessage;
   readonly res: ServerResponse;
   readonly requestId: string;
@@ -96,8 +101,30 @@ export class Exchange implements PlacedRequest {
     this.res.writeHead(status, headers);
   }
 
-  /** The whole answer. `headers` null: they are set on the response already. */
+  /**
+   * Raises the memory reserved for the response to `byteCount`. It is released once the response is sent or abandoned.
+   *
+   * @throws DhtError DHT_ERR_OVERLOADED if the client would exceed its share, or has disconnected.
+   */
+  reserveMemory(byteCount: number): void {
+    if (byteCount <= Math.max(this.#reservedBytes, SMALL_RESPONSE_BYTES)) return;
+    if (this.res.closed) throw new DhtError('DHT_ERR_OVERLOADED', 'The client has disconnected.');
+    const { responseMemory } = this.#deps;
+    responseMemory.reserve(this.client, byteCount - this.#reservedBytes);
+    if (this.#reservedBytes === 0)
+      this.res.once('close', () => responseMemory.release(this.client, this.#reservedBytes));
+    this.#reservedBytes = byteCount;
+  }
+
+  /**
+   * Sends a complete response.
+   *
+   * @param headers - Null if they are already set on the response.
+   * @throws DhtError DHT_ERR_OVERLOADED for a GET if the client has too many unread responses. Nothing is sent then.
+   */
   answer(status: number, headers: string[] | null, body: Buffer | null): void {
+    // A write has taken effect by now, so its response must not be rejected.
+    if (this.req.method === 'GET' && status < 400 && !this.res.closed) this.reserveMemory(body?.length ?? 0);
     if (headers === null) {
       this.audit?.finish({ requestId: this.requestId, status });
       this.res.writeHead(status);

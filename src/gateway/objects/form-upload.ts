@@ -23,6 +23,8 @@ import { rawQueryValue, strangeParameter } from '../http/request-target.ts';
 
 /** Bytes of an answer: far above 10,000 ordinary receipts. */
 const ANSWER_BYTES_MAX = 16 * 1024 * 1024;
+/** A name is held twice, in the results and for finding duplicates, with up to two bytes per character. */
+const MEMORY_PER_RESPONSE_BYTE = 4;
 /** Characters of a field's name that a problem shows. */
 const FIELD_SHOWN_MAX = 100;
 /** Headers that mean one object and one body; ignoring them would break a promise. */
@@ -105,6 +107,7 @@ export async function uploadForm(
       answerBytes += Buffer.byteLength(JSON.stringify(result));
       if (answerBytes > ANSWER_BYTES_MAX)
         throw new DhtError('DHT_ERR_TOO_LARGE', `The answer would be longer than ${ANSWER_BYTES_MAX} bytes.`);
+      exchange.reserveMemory(MEMORY_PER_RESPONSE_BYTE * answerBytes);
     }
   } catch (error) {
     if (body.failure !== null) return exchange.metrics.aborted('upload');

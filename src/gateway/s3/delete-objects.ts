@@ -31,7 +31,9 @@ const CONDITIONS: Readonly<Record<string, string>> = {
 export async function deleteObjects(request: S3Request, addressed: Bucket): Promise<void> {
   const bytesMax = request.principal.kind === 'anonymous' ? STRANGERS_BYTES_MAX : DOCUMENT_BYTES_MAX;
   const body = await request.body(bytesMax);
-  await withDocumentMemory(request, responseBytes(body), () => deleteListed(request, addressed, body));
+  const byteCount = responseBytes(body);
+  request.exchange.reserveMemory(byteCount);
+  await withDocumentMemory(request, byteCount, () => deleteListed(request, addressed, body));
 }
 
 /** Estimates the size of the response, which repeats the keys and escapes some characters with up to six bytes. */

@@ -308,6 +308,7 @@ export async function listUploads(request: S3Request, _permit: Permit, bucket: B
   const uploads: Upload[] = [];
   const groups: string[] = [];
   let isCut = false;
+  let heldBytes = 0;
   for await (const upload of store.uploads.all(bucket.name, prefix, keyMarker)) {
     if ((upload.bucketMs ?? bucket.createdMs) !== bucket.createdMs) continue;
     const isBehind = compareNames(upload.key, keyMarker);
@@ -320,6 +321,9 @@ export async function listUploads(request: S3Request, _permit: Permit, bucket: B
       isCut = limit > 0;
       break;
     }
+    // Each upload is read separately, so many listings can be partly built at once.
+    heldBytes += JSON.stringify(group ?? upload).length;
+    request.exchange.reserveMemory(heldBytes);
     if (group === null) uploads.push(upload);
     else groups.push(group);
   }

@@ -21,6 +21,9 @@ import { findOperation } from './s3-operations.ts';
 import { accessDenied, parseAddress, parseQuery, S3Request, type S3Service } from './s3-request.ts';
 import { xmlText, XML_TYPE } from './xml.ts';
 
+/** Errors quote client input, and escaping makes it up to six times as long. Longer than any valid key. */
+const ERROR_TEXT_LENGTH_MAX = 1100;
+
 export interface S3RoutesDeps {
   readonly admission: Admission;
   /** Null while the node is starting. */
@@ -134,16 +137,9 @@ function answerError(exchange: Exchange, error: unknown): void {
     known instanceof S3Error ? known : new S3Error('InternalError', 'The log of the node has the details.');
   const { code, message, details, status } = failure;
   exchange.audit?.finish({ requestId, status, error: code });
-  const body = xmlText([
-    'Error',
-    [
-      ['Code', code],
-      ['Message', message],
-      ...Object.entries(details),
-      ['Resource', requestTarget(req.url ?? '').path],
-      ['RequestId', requestId],
-    ],
-  ]);
+  const { path } = requestTarget(req.url ?? '');
+  const elements = Object.entries({ Code: code, Message: message, ...details, Resource: path, RequestId: requestId });
+  const body = xmlText(['Error', elements.map(([name, text]) => [name, truncate(text)] as const)]);
   const headers = ['x-amz-request-id', requestId, ...failure.headers];
   if (status === 503) headers.push('retry-after', '1');
   const isUnread = !req.complete && announcesBody(req);
@@ -151,4 +147,8 @@ function answerError(exchange: Exchange, error: unknown): void {
   if (!isHead) headers.push('content-type', XML_TYPE, 'content-length', String(body.length));
   exchange.answer(status, headers, isHead ? null : body);
   if (isUnread) discardBody(req);
+}
+
+function truncate(text: string): string {
+  return text.length > ERROR_TEXT_LENGTH_MAX ? `${text.slice(0, ERROR_TEXT_LENGTH_MAX).toWellFormed()}…` : text;
 }

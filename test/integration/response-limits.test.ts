@@ -1,0 +1,90 @@
+/** Memory limits for responses that are buffered whole. */
+import { once } from 'node:events';
+import { request, type ClientRequest, type IncomingMessage } from 'node:http';
+import { afterEach, beforeEach, expect, jest, test } from '@jest/globals';
+import { ResponseMemory } from '../../src/gateway/http/response-memory.ts';
+import { ROOT_KEY, S3Gateway } from '../support/s3-gateway.ts';
+
+const MIB = 2 ** 20;
+const key = `${ROOT_KEY.id}:${ROOT_KEY.secret}`;
+let gateway: S3Gateway;
+
+beforeEach(async () => {
+  gateway = await S3Gateway.start();
+  await gateway.send('PUT', '/files');
+});
+
+afterEach(async () => {
+  jest.restoreAllMocks();
+  await gateway.stop();
+});
+
+/** Reserves all but 20 KiB of the client's share in the gateway's own instance. */
+async function fillShare(): Promise<void> {
+  await gateway.send('PUT', '/files/medium', { body: 'x'.repeat(30_000) });
+  const reserve = jest.spyOn(ResponseMemory.prototype, 'reserve');
+  await gateway.send('GET', '/files/medium');
+  (reserve.mock.contexts[0] as ResponseMemory).reserve('', 96 * MIB - 20 * 1024);
+}
+
+test('a client gets three quarters of the memory, and leaves some for others', () => {
+  const memory = new ResponseMemory();
+  memory.reserve('a', 96 * MIB);
+  expect(() => memory.reserve('a', 1)).toThrow('Too many large responses');
+  memory.reserve('b', 24 * MIB);
+  memory.release('a', 96 * MIB);
+  memory.reserve('a', 78 * MIB);
+});
+
+test('unread listings are rejected beyond the limit, until the client disconnects', async () => {
+  // Each quote takes six bytes, so a page has 6 MB: more than the kernel's socket buffers accept.
+  const quotes = '%22'.repeat(1000);
+  for (let i = 0; i < 1000; i++) await gateway.ask('PUT', `/files/${quotes}${i}`, { key });
+  const held: ClientRequest[] = [];
+  try {
+    let status: number | undefined = 200;
+    while (status === 200 && held.length < 30) {
+      const one = request(`http://${gateway.host}/files`, {
+        headers: { authorization: `Bearer ${key}` },
+        agent: false,
+      });
+      held.push(one);
+      status = ((await once(one.end(), 'response')) as [IncomingMessage])[0].statusCode;
+    }
+    expect(status).toBe(503);
+    expect((await gateway.send('GET', '/files?max-keys=1')).status).toBe(200);
+  } finally {
+    for (const one of held) one.destroy();
+  }
+  while ((await gateway.send('GET', '/files')).status === 503);
+}, 120_000);
+
+test('the limit applies to objects, /v1 listings, the metadata of listed uploads and DeleteObjects', async () => {
+  const headers = { 'x-amz-meta-a': 'x'.repeat(2000) };
+  for (let i = 0; i < 25; i++) {
+    await gateway.send('PUT', `/files/${'k'.repeat(1000)}${i}`);
+    await gateway.send('POST', `/files/${i}?uploads`, { headers });
+  }
+  await fillShare();
+  for (const target of ['/files/medium', '/files?versions', '/files?uploads'])
+    expect((await gateway.send('GET', target)).code).toBe('SlowDown');
+  expect((await gateway.ask('GET', '/v1/objects?prefix=files/', { key })).status).toBe(503);
+  const body = `<Delete>${`<Object><Key>${'k'.repeat(1000)}</Key></Object>`.repeat(25)}</Delete>`;
+  expect((await gateway.send('POST', '/files?delete', { body })).code).toBe('SlowDown');
+}, 60_000);
+
+test('the results of a /v1 form count against the limit, even if every file is denied', async () => {
+  const { id, secret } = await gateway.addUser('anna');
+  await fillShare();
+  const body = new FormData();
+  for (let i = 0; i < 50; i++) body.append('file', new Blob([]), `${'k'.repeat(1000)}${i}`);
+  const response = await gateway.ask('POST', '/v1/objects', { key: `${id}:${secret}`, body });
+  expect(await response.json()).toMatchObject({ code: 'DHT_ERR_OVERLOADED' });
+});
+
+test('an error quotes a bounded amount of client input', async () => {
+  const response = await gateway.ask('GET', `/files/${'&'.repeat(15_000)}`);
+  const text = await response.text();
+  expect(text).toContain('KeyTooLongError');
+  expect(text.length).toBeLessThan(16 * 1024);
+});
