@@ -249,6 +249,8 @@ describe('the admin port of a gateway with tokens', () => {
       expect([path, await status(path, bearer(ANNA))]).toEqual([path, 401]);
       expect([path, await status(path, bearer('of-the-operator'))]).toEqual([path, 200]);
     }
+    edge.node.stored.clear();
+    expect(await status('/v1/node?files=true', bearer(ANNA))).toBe(200);
   });
 
   test('lets a browser ask for the token, and takes it from no page of another site', async () => {

@@ -197,7 +197,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['test/integration/gateway-access.test.ts'],
     [
       ['admin: see looks up objects', "'/v1/ring/lookup', 'own'", "'/v1/ring/lookup', 'see'"],
-      ['admin: see lists keys', "requireRight('own', deps)", "requireRight('see', deps)"],
+      ['admin: see lists keys', "decide(req, 'own', requestId)", "decide(req, 'see', requestId)"],
     ],
   ),
 ];

@@ -19,7 +19,15 @@ import { removeMember, showPreview, type Hosting } from './ring-changes.ts';
 import { healthChecks, type HealthDeps } from './health.ts';
 import { parseObjectName } from '../objects/object-name.ts';
 import { openApiDocument } from '../openapi-document.ts';
-import { answerJson, answerProblem, answerText, fallThrough, plainApp, requireRight } from '../http/plain-app.ts';
+import {
+  answerJson,
+  answerProblem,
+  answerRefusal,
+  answerText,
+  fallThrough,
+  plainApp,
+  requireRight,
+} from '../http/plain-app.ts';
 import type { RequestIds } from '../http/request-ids.ts';
 import { rawQueryValue, requestTarget } from '../http/request-target.ts';
 
@@ -112,12 +120,11 @@ export function createAdminApp(deps: AdminDeps, { version }: { readonly version:
       streams.serve(node, req, res, requestId);
     }),
   );
-  const requireAdministrator = requireRight('own', deps);
-  app.get('/v1/node', (req, res, next) => {
-    if (rawQueryValue(requestTarget(req.url).query, 'files') === 'true') requireAdministrator(req, res, next);
-    else next();
-  });
-  get('/v1/node', 'see', withNode(showNode));
+  get(
+    '/v1/node',
+    'see',
+    withNode((...request) => showNode(deps.access, ...request)),
+  );
   get(
     '/v1/ring/capacity',
     'see',
@@ -153,6 +160,7 @@ async function lookUp(node: NodeService, req: IncomingMessage, res: ServerRespon
 }
 
 async function showNode(
+  access: AdminDeps['access'],
   node: NodeService,
   req: IncomingMessage,
   res: ServerResponse,
@@ -177,6 +185,12 @@ async function showNode(
   if (cursor !== null && !/^[A-Za-z0-9_.~=-]{1,200}$/.test(cursor))
     return answerProblem(req, res, 'DHT_ERR_REQUEST_INVALID', 'cursor is not one that this route gave.', requestId);
   const page = await node.files(cursor, limit);
+  // Recognizing an administrator needs a readable ring. A node that has none yet has no keys to protect either.
+  if (page.files.length + page.backUpFiles.length > 0 || page.cursor !== null) {
+    const decision = await access.decide(req, 'own', requestId);
+    auditOf(req)?.recordDecision(decision.kind === 'admitted');
+    if (decision.kind === 'refused') return answerRefusal(req, res, decision, requestId);
+  }
   answerJson(res, 200, { ...node.view(), ...page }, requestId);
 }
 

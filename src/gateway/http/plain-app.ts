@@ -3,7 +3,7 @@ import express from 'express';
 import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:http';
 import { DhtError, ERRORS, type ErrorCode } from '../../domain/error-catalogue.ts';
 import type { Log } from '../../ports/log.ts';
-import type { Access, Right } from './access.ts';
+import type { Access, Refusal, Right } from './access.ts';
 import { auditOf } from './audit-log.ts';
 import { announcesBody, discardBody } from './body-collector.ts';
 import { BROWSER_HEADERS } from './browser-headers.ts';
@@ -50,14 +50,23 @@ export function requireRight(
     access.decide(req, right, requestId).then((decision) => {
       audit?.recordDecision(decision.kind === 'admitted');
       if (decision.kind === 'admitted') return next();
-      // A browser then asks for a name and a password, and takes the token as the password.
-      const challenge =
-        decision.code === 'DHT_ERR_UNAUTHORIZED'
-          ? { 'www-authenticate': ['Bearer', 'Basic realm="dht: any name, the token as password", charset="UTF-8"'] }
-          : {};
-      answerProblem(req, res, decision.code, decision.detail, requestId, challenge);
+      answerRefusal(req, res, decision, requestId);
     }, next);
   };
+}
+
+export function answerRefusal(
+  req: IncomingMessage,
+  res: ServerResponse,
+  { code, detail }: Refusal,
+  requestId: string,
+): void {
+  // The Basic challenge makes a browser prompt for credentials; the token is the password.
+  const challenge =
+    code === 'DHT_ERR_UNAUTHORIZED'
+      ? { 'www-authenticate': ['Bearer', 'Basic realm="dht: any name, the token as password", charset="UTF-8"'] }
+      : {};
+  answerProblem(req, res, code, detail, requestId, challenge);
 }
 
 /** `headers`: more of them, or others in place of the usual ones. */
