@@ -1,5 +1,5 @@
 /**
- * The /v1 requests of the canary, each sent once to a gateway taken at random: a retry would hide what it is there to see.
+ * The canary's /v1 requests. Each is sent once, to a random gateway: a retry would hide the failure being measured.
  * What an answer means for the object is decided here. Whatever might have been applied is unknown: a time-out, a
  * broken connection, an answer that doesn't say. A refused connection and a node's own "not-applied" changed nothing.
  *

@@ -25,7 +25,7 @@ const BUSY_WHOLE_MS_MAX = 600_000;
 const USAGE = `Usage: npm run chaos -- --scenario NAME [OPTION...]
        npm run chaos -- --all | --short | --list
 
-Does what can go wrong to a ring on this machine, and checks every call and every copy. Exit code 1: a check failed, or a
+Injects faults into a cluster on this machine and checks every request and replica. Exit code 1: a check failed, or a
 requested scenario could not run.
 
   --scenario NAME   or its number; repeat it for several

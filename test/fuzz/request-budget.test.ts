@@ -119,12 +119,14 @@ const XML_BODIES = [
   [
     'PUT',
     '/policies?cors',
-    '<CORSConfiguration><CORSRule><AllowedOrigin>*</AllowedOrigin><AllowedMethod>GET</AllowedMethod><AllowedHeader>x*</AllowedHeader></CORSRule></CORSConfiguration>',
+    '<CORSConfiguration><CORSRule><AllowedOrigin>*</AllowedOrigin><AllowedMethod>GET</AllowedMethod>' +
+      '<AllowedHeader>x*</AllowedHeader></CORSRule></CORSConfiguration>',
   ],
   [
     'PUT',
     '/policies?lifecycle',
-    '<LifecycleConfiguration><Rule><Filter><Prefix>a</Prefix></Filter><Status>Enabled</Status><Expiration><Days>9</Days></Expiration></Rule></LifecycleConfiguration>',
+    '<LifecycleConfiguration><Rule><Filter><Prefix>a</Prefix></Filter><Status>Enabled</Status><Expiration>' +
+      '<Days>9</Days></Expiration></Rule></LifecycleConfiguration>',
   ],
 ] as const;
 

@@ -173,7 +173,9 @@ describe('virtual hosts', () => {
       const created = await gateway.send('POST', `${prefix}${path}?uploads`, { headers });
       const target = `${prefix}${path}?uploadId=${/<UploadId>([^<]+)/.exec(created.text)?.[1] ?? ''}`;
       const { etag = '' } = (await gateway.send('PUT', `${target}&partNumber=1`, { headers })).headers;
-      const body = `<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>${etag}</ETag></Part></CompleteMultipartUpload>`;
+      const body =
+        `<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>${etag}</ETag></Part>` +
+        '</CompleteMultipartUpload>';
       const { text } = await gateway.send('POST', target, { headers, body });
       expect(text).toContain(`<Location>http://${requestHost}${prefix}${path}</Location>`);
     }

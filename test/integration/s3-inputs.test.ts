@@ -103,7 +103,9 @@ describe('writes', () => {
     const [id] = findAll((await ok('POST', `${bucket}/b?uploads`, '', { 'if-none-match': '*' })).text, 'UploadId');
     const { headers } = await ok('PUT', `${bucket}/b?partNumber=1&uploadId=${id}`, 'late');
     await ok('PUT', `${bucket}/b`, 'early');
-    const body = `<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>${headers.etag}</ETag></Part></CompleteMultipartUpload>`;
+    const body =
+      `<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>${headers.etag}</ETag></Part>` +
+      '</CompleteMultipartUpload>';
     await expectRejected('PreconditionFailed', 'POST', `${bucket}/b?uploadId=${id}`, body);
   });
 
@@ -282,11 +284,15 @@ describe('lifecycle rules', () => {
 
 describe('settings that would be misread, or would make later requests fail', () => {
   const lock = (period: string): string =>
-    `<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule><DefaultRetention><Mode>COMPLIANCE</Mode>${period}</DefaultRetention></Rule></ObjectLockConfiguration>`;
+    '<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule><DefaultRetention>' +
+    `<Mode>COMPLIANCE</Mode>${period}</DefaultRetention></Rule></ObjectLockConfiguration>`;
   const encryption = (algorithm: string, keyId: string): string =>
-    `<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>${algorithm}</SSEAlgorithm><KMSMasterKeyID>${keyId}</KMSMasterKeyID></ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>`;
+    '<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault>' +
+    `<SSEAlgorithm>${algorithm}</SSEAlgorithm><KMSMasterKeyID>${keyId}</KMSMasterKeyID>` +
+    '</ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>';
   const cors = (more: string): string =>
-    `<CORSConfiguration><CORSRule><AllowedMethod>GET</AllowedMethod><AllowedOrigin>*</AllowedOrigin>${more}</CORSRule></CORSConfiguration>`;
+    '<CORSConfiguration><CORSRule><AllowedMethod>GET</AllowedMethod>' +
+    `<AllowedOrigin>*</AllowedOrigin>${more}</CORSRule></CORSConfiguration>`;
   const retention = (date: string): string =>
     `<Retention><Mode>COMPLIANCE</Mode><RetainUntilDate>${date}</RetainUntilDate></Retention>`;
 

@@ -52,7 +52,7 @@ test('every way to guess a secret is throttled by the forwarded client address',
   expect(metrics.text).toMatch(/^dht_gateway_sign_in_failures_total\{.*mechanism="console".*\} 10$/m);
 }, 60_000);
 
-test('policies and Location use the forwarded client, and a URL presigned for a bucket is no admin request', async () => {
+test('policies and Location use the forwarded client; the admin port rejects bucket URLs', async () => {
   const { ports, send } = await startSecuredNode(['--trusted-proxies', '127.0.0.1', '--s3-domain', 's3.test']);
   const Condition = { IpAddress: { 'aws:SourceIp': '192.0.2.0/24' }, Bool: { 'aws:SecureTransport': 'true' } };
   const Statement = [

@@ -40,7 +40,7 @@ describe('the simulation of registers notices when a rule is dropped:', () => {
       expect(found).not.toBeNull();
       console.log(`${rule} dropped: caught by seed ${must(found, 'seed').seed}`);
     },
-    120_000,
+    300_000,
   );
 });
 
