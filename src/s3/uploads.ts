@@ -124,6 +124,8 @@ const TIME_DIGITS = 12;
 const COMPLETING_MS_MAX = 2 * OPERATION_DEADLINE_MS;
 /** Uploads read side by side. */
 const READS_MAX = 32;
+/** Each listing in flight holds a page while its uploads are read, and no memory limit counts it. */
+const UPLOADS_PAGE_MAX = 3 * READS_MAX;
 /** Parts deleted side by side. */
 const DELETES_MAX = 16;
 
@@ -290,7 +292,7 @@ export class Uploads {
       const page: ListOutcome = await this.#deps.registers.list({
         prefix: start + prefix,
         delimiter: null,
-        limit: LIST_PAGE_MAX,
+        limit: UPLOADS_PAGE_MAX,
         cursor,
         from: { name: start + from, isInclusive: true },
       });
