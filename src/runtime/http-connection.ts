@@ -33,6 +33,42 @@ export class WaitingRequests {
   }
 }
 
+/**
+ * Requests whose response was sent before their body had arrived. The parser keeps each in memory until its body ends,
+ * and no other limit counts them. They need no credentials, since a denial is such a response.
+ */
+export class DiscardedBodies {
+  readonly #max: number;
+  /** Oldest first. */
+  readonly #requests = new Map<Socket, IncomingMessage>();
+
+  constructor(max: number) {
+    this.#max = max;
+  }
+
+  /** Call it when the response has closed. Over the limit, it disconnects the oldest request unless that has ended. */
+  add(req: IncomingMessage): void {
+    if (req.complete || req.socket.destroyed) return;
+    this.#requests.delete(req.socket);
+    this.#requests.set(req.socket, req);
+    for (const [socket, oldest] of this.#requests) {
+      if (this.#requests.size <= this.#max) return;
+      this.#requests.delete(socket);
+      if (!oldest.complete) socket.destroy();
+    }
+  }
+
+  delete(socket: Socket): void {
+    this.#requests.delete(socket);
+  }
+}
+
+/** A waiting request counts once, and once more for every 4 KiB of heap that its target and headers take. */
+function weigh({ req: { url = '', rawHeaders } }: HttpExchange): number {
+  const stringOverheadBytes = 64;
+  return 1 + Math.floor(rawHeaders.reduce((sum, text) => sum + text.length + stringOverheadBytes, url.length) / 4096);
+}
+
 export class HttpConnection {
   readonly socket: Socket;
   readonly place: Place;
@@ -52,7 +88,7 @@ export class HttpConnection {
       if (this.#waiting.length > 0 || this.#lastWords !== null) socket.pause();
     });
     socket.on('close', () => {
-      allWaiting.add(-this.#waiting.splice(0).length);
+      for (const exchange of this.#waiting.splice(0)) allWaiting.add(-weigh(exchange));
     });
   }
 
@@ -70,7 +106,7 @@ export class HttpConnection {
       this.socket.destroy();
     } else {
       this.#waiting.push(exchange);
-      this.#allWaiting.add(1);
+      this.#allWaiting.add(weigh(exchange));
       this.socket.pause();
     }
   }
@@ -101,10 +137,11 @@ export class HttpConnection {
 
   readonly #ended = (): void => {
     this.#exchange = null;
-    if (this.socket.destroyed) return;
+    // After "Connection: close", the next response would get no socket and never emit the event that frees its memory.
+    if (this.socket.destroyed || this.socket.writableEnded) return;
     const next = this.#waiting.shift();
     if (next !== undefined) {
-      this.#allWaiting.add(-1);
+      this.#allWaiting.add(-weigh(next));
       if (this.#waiting.length === 0) this.socket.resume();
       this.#begin(next);
       return;

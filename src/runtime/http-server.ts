@@ -15,7 +15,7 @@ import { DhtError } from '../domain/error-catalogue.ts';
 import { clientAt } from '../pacing/fair-shares.ts';
 import { bindServer } from './bind-server.ts';
 import { ConnectionPlaces, remoteOf, type Place } from './connection-places.ts';
-import { HttpConnection, WaitingRequests, type HttpExchange } from './http-connection.ts';
+import { DiscardedBodies, HttpConnection, WaitingRequests, type HttpExchange } from './http-connection.ts';
 import { nodeHttp } from './node-http.ts';
 import { checkTls, type TlsIdentity } from './tls-identity.ts';
 import { ProgressWatchdog, type ProgressOptions } from './progress-watchdog.ts';
@@ -31,6 +31,8 @@ export interface HttpServerOptions {
    * Requests that were sent before the answer to the one before them, on all connections; about 5 KiB of memory each.
    */
   readonly waitingRequestsMax?: number;
+  /** Requests whose response was sent but whose body is still arriving. Beyond it, the oldest is disconnected. */
+  readonly discardedBodiesMax?: number;
   readonly progress: ProgressOptions;
   /** Null: plain HTTP. */
   readonly tls: TlsIdentity | null;
@@ -60,7 +62,10 @@ const KEEP_ALIVE_TIMEOUT_MS = 4_100_000;
 const PEER_CHECK_MS = 60_000;
 const CONNECTIONS_CHECK_MS = 5_000;
 const HEADER_BYTES_MAX = 16 * 1024;
+/** Each header costs about 150 bytes of heap, however short it is. */
+const HEADERS_MAX = 256;
 const WAITING_REQUESTS_MAX = 8192;
+const DISCARDED_BODIES_MAX = 1024;
 
 export class HttpServer {
   readonly #server: http.Server;
@@ -99,7 +104,10 @@ export class HttpServer {
     const state = { isDraining: false };
     const connections = new Map<Socket, HttpConnection>();
     const waiting = new WaitingRequests(options.waitingRequestsMax ?? WAITING_REQUESTS_MAX);
+    const discarded = new DiscardedBodies(options.discardedBodiesMax ?? DISCARDED_BODIES_MAX);
     const serve = inBatches((req, res) => {
+      if (req.rawHeaders.length > 2 * HEADERS_MAX) return void res.writeHead(431, { connection: 'close' }).end();
+      if (!req.complete) res.once('close', () => discarded.add(req));
       // While the server closes, each connection ends with its next answer.
       if (!server.listening || state.isDraining) res.shouldKeepAlive = false;
       app(req, res);
@@ -125,7 +133,10 @@ export class HttpServer {
       // A client may end its side after its last request, and still take the answer. In the handshake it has gone.
       socket.allowHalfOpen = true;
       connections.set(socket, new HttpConnection(socket, place, serve, waiting));
-      socket.on('close', () => connections.delete(socket));
+      socket.on('close', () => {
+        connections.delete(socket);
+        discarded.delete(socket);
+      });
     });
     server.on('clientError', (error: NodeJS.ErrnoException, stream) => {
       const socket = stream as Socket;
@@ -227,7 +238,8 @@ function createServer(tls: TlsIdentity | null, listener: http.RequestListener): 
       ? nodeHttp.createServer(options, listener)
       : https.createServer({ ...options, ...tls, handshakeTimeout: HANDSHAKE_TIMEOUT_MS }, listener);
   // A client may end its side after its last request, as `nc -N` does, and still take the answer.
-  return Object.assign(server, { httpAllowHalfOpen: true });
+  // Some Node versions silently drop headers beyond this limit. Keeping one too many lets `serve` reject the request.
+  return Object.assign(server, { httpAllowHalfOpen: true, maxHeadersCount: HEADERS_MAX + 1 });
 }
 
 /** Tells a client that there is no place for its connection, and ends it. */

@@ -238,3 +238,59 @@ test('a request without a body that expects "100 Continue" has an empty one, and
   socket.destroy();
   expect(received()).toMatch(/100 Continue.*Connection: keep-alive.*body!$/s);
 });
+
+const manyHeaders = (count: number): string => Array.from({ length: count }, (_, i) => `h${i}: v\r\n`).join('');
+
+test.each([
+  [256, /^HTTP\/1.1 200/],
+  [257, /^HTTP\/1.1 431/],
+  [900, /^HTTP\/1.1 (?:431|400 HPE_HEADER_OVERFLOW)/],
+])('at most 256 headers are accepted: %d', async (count, response) => {
+  server = await HttpServer.start((_req, res) => res.end(), OPTIONS);
+  const client = connect();
+  client.socket.write(get('/a', manyHeaders(count - 1)));
+  await until(() => client.received() !== '');
+  expect(client.received()).toMatch(response);
+});
+
+test.each([false, true])('no pipelined request is served after "Connection: close" (TLS: %s)', async (isTls) => {
+  const served: (string | undefined)[] = [];
+  const app = (req: IncomingMessage, res: ServerResponse): void => {
+    served.push(req.url);
+    setTimeout(() => res.writeHead(401, { connection: 'close' }).end(), 1);
+  };
+  server = await HttpServer.start(app, { ...OPTIONS, tls: isTls ? TLS : null });
+  const client = connect(isTls);
+  client.socket.write(get('/a') + get('/b'));
+  await client.ended;
+  expect(served).toEqual(['/a']);
+});
+
+test('a pipelined request with a large head counts as several', async () => {
+  await startHeld({ waitingRequestsMax: 4 });
+  const client = connect();
+  client.socket.write(get('/a') + get('/b', manyHeaders(200)) + get('/c'));
+  await client.ended;
+  expect(client.received()).toBe('');
+});
+
+test('the oldest connection is closed when too many bodies are unfinished after their response', async () => {
+  server = await HttpServer.start((_req, res) => res.end('denied;'), { ...OPTIONS, discardedBodiesMax: 1 });
+  const start = async (): Promise<Client> => {
+    const client = connect();
+    client.socket.write('PUT /a HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\n');
+    await until(() => client.received().includes('denied;'));
+    return client;
+  };
+  const finish = async (client: Client, responses: number): Promise<void> => {
+    client.socket.write((responses === 2 ? 'x' : '') + get('/b'));
+    await until(() => client.received().match(/denied;/g)?.length === responses);
+  };
+  const finished = await start();
+  await finish(finished, 2);
+  const oldest = await start();
+  const newest = await start();
+  await oldest.ended;
+  await finish(newest, 2);
+  await finish(finished, 3);
+});

@@ -88,3 +88,33 @@ test('an error quotes a bounded amount of client input', async () => {
   expect(text).toContain('KeyTooLongError');
   expect(text.length).toBeLessThan(16 * 1024);
 });
+
+test("a user's unfinished JSON bodies are limited, and do not block other users", async () => {
+  const { id, secret } = await gateway.addUser('anna');
+  const path = '/v1/buckets/files/quota';
+  const headers = { authorization: `Bearer ${id}:${secret}`, 'content-length': 2, expect: '100-continue' };
+  const held: ClientRequest[] = [];
+  try {
+    let status: number | undefined = 100;
+    while (status === 100 && held.length < 60) {
+      const one = request(`http://${gateway.host}${path}`, { method: 'PUT', headers, agent: false });
+      held.push(one.on('error', () => undefined));
+      status = await new Promise((resolve) => {
+        one.on('continue', () => resolve(100)).on('response', ({ statusCode }) => resolve(statusCode));
+      });
+    }
+    expect(status).toBe(503);
+    expect((await gateway.ask('PUT', path, { key, body: '{"objects":5}' })).status).toBe(200);
+  } finally {
+    for (const one of held) one.destroy();
+  }
+  while ((await gateway.ask('PUT', path, { key: `${id}:${secret}`, body: '{}' })).status === 503);
+}, 60_000);
+
+test('ListMultipartUploads finds every upload across internal pages', async () => {
+  for (let i = 0; i < 100; i++) await gateway.send('POST', `/files/a/${i}?uploads`);
+  await gateway.send('POST', '/files/b/last?uploads');
+  const list = async (query: string): Promise<string> => (await gateway.ask('GET', `/files?${query}`, { key })).text();
+  expect((await list('uploads')).match(/<Upload>/g)).toHaveLength(101);
+  expect((await list('uploads&delimiter=/')).match(/<CommonPrefixes>/g)).toHaveLength(2);
+}, 60_000);

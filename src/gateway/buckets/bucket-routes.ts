@@ -2,15 +2,17 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Express } from 'express';
 import { rightFor, type Action } from '../../access/actions.ts';
-import { ANONYMOUS } from '../../access/principal.ts';
+import { ANONYMOUS, nameOf } from '../../access/principal.ts';
 import { DhtError } from '../../domain/error-catalogue.ts';
 import { OBJECT_NAME_BYTES_MAX } from '../../domain/limits.ts';
+import { FairShares } from '../../pacing/fair-shares.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Bucket, Quota, QuotaLimits } from '../../s3/bucket.ts';
 import type { Asked } from '../../s3/gatekeeper.ts';
 import type { ObjectStore } from '../../s3/object-store.ts';
 import { needsCredentials, type Access } from '../http/access.ts';
 import type { RequestAudit } from '../http/audit-log.ts';
+import { announcesBody } from '../http/body-collector.ts';
 import { invalid, serveJson, type Body } from '../http/json-requests.ts';
 import { answerProblem } from '../http/plain-app.ts';
 import type { RequestIds } from '../http/request-ids.ts';
@@ -39,6 +41,8 @@ interface Request {
 type Handler = (request: Request) => Promise<unknown>;
 
 export const BUCKETS_PATH = '/v1/buckets';
+/** Requests with a body in flight. The body is buffered before authorization, and Admission does not count these. */
+const BODIES_MAX = 64;
 /** What a page may want to offer. */
 const ON_OBJECTS: readonly Action[] = ['s3:PutObject', 's3:PutObjectTagging', 's3:DeleteObject'];
 const ON_BUCKETS: readonly Action[] = [
@@ -51,10 +55,11 @@ const ON_BUCKETS: readonly Action[] = [
 ];
 
 export function addBucketRoutes(app: Express, deps: BucketRoutesDeps): void {
+  const bodies = new FairShares(BODIES_MAX);
   const route = (method: 'get' | 'put' | 'delete', path: string, handler: Handler): void => {
     app[method](BUCKETS_PATH + path, (req, res, next) => {
       const { name = '' } = req.params as { readonly name?: string };
-      serve(deps, req, res, name, handler).catch(next);
+      serve(deps, bodies, req, res, name, handler).catch(next);
     });
   };
   route('get', '', async ({ store, asked }) => {
@@ -107,6 +112,7 @@ function foldersIn(store: ObjectStore, asked: Request['asked'], bucket: Bucket):
 
 async function serve(
   { store, access, requestIds, clock }: BucketRoutesDeps,
+  bodies: FairShares,
   req: IncomingMessage,
   res: ServerResponse,
   name: string,
@@ -120,11 +126,17 @@ async function serve(
   if (refusal !== null) return answerProblem(req, res, refusal.code, refusal.detail, requestId);
   const valuesOf = requestValues({ req, wallNow: () => clock.wallNow() }, () => undefined);
   const { query } = requestTarget(req.url ?? '');
-  await serveJson(req, res, requestId, (body) => {
+  const handle = (body: Body): Promise<unknown> => {
     const known = store();
     if (known === null) throw new DhtError('DHT_ERR_NOT_READY', 'The node is starting.');
     return handler({ store: known, asked: { principal, valuesOf }, name, query, body, audit });
-  });
+  };
+  if (!announcesBody(req)) return await serveJson(req, res, requestId, handle);
+  const user = nameOf(principal) ?? '';
+  if (!bodies.hasRoomFor(user))
+    return answerProblem(req, res, 'DHT_ERR_OVERLOADED', 'Too many request bodies are in flight.', requestId);
+  bodies.take(user);
+  await serveJson(req, res, requestId, handle).finally(() => bodies.give(user));
 }
 
 /** DHT_ERR_FORBIDDEN, DHT_ERR_NOT_FOUND. */

@@ -83,7 +83,7 @@ const RAW_ANSWERS: ReadonlyMap<string, RawAnswer> = new Map([
       status: 431,
       reason: 'Request Header Fields Too Large',
       code: 'DHT_ERR_REQUEST_INVALID',
-      detail: 'The head of the request is longer than 16 KiB.',
+      detail: 'The head of the request is longer than 16 KiB or has more than 256 headers.',
     },
   ],
   [
