@@ -648,8 +648,8 @@ export const SETTINGS: SettingsCatalogue = {
     environment: 'DHT_HTTP_CONNECTIONS_MAX',
     arity: 'value',
     placeholder: 'COUNT',
-    default: 10_000,
-    defaultText: '10000',
+    default: 4096,
+    defaultText: '4096',
     unit: 'connections',
     help:
       'Client connections to the gateway at a time; when they run out the longest idle one is closed for a new ' +
