@@ -3,6 +3,17 @@ const SMALL_CHUNK_BYTES = 4096;
 const SMALL_CHUNKS_MAX = 64;
 
 /**
+ * Like Buffer.concat, but the result has its own memory. A slice of Node's buffer pool keeps the whole slab (up to
+ * 64 KiB) alive, so a client could pin one slab for every few bytes of an unfinished body.
+ */
+export function concatUnpooled(chunks: readonly Buffer[]): Buffer {
+  const result = Buffer.allocUnsafeSlow(chunks.reduce((sum, chunk) => sum + chunk.length, 0));
+  let offset = 0;
+  for (const chunk of chunks) offset += chunk.copy(result, offset);
+  return result;
+}
+
+/**
  * A FIFO queue of body chunks that merges small ones. The client chooses the chunk sizes, and without merging a body of
  * one-byte chunks would cost a Buffer, a promise and a hash call per byte. Large chunks pass through without a copy.
  */
@@ -20,7 +31,7 @@ export class ChunkQueue {
     this.#small.push(chunk);
     this.#smallBytes += chunk.length;
     if (this.#smallBytes >= SMALL_CHUNK_BYTES) this.flush();
-    else if (this.#small.length >= SMALL_CHUNKS_MAX) this.#small = [Buffer.concat(this.#small)];
+    else if (this.#small.length >= SMALL_CHUNKS_MAX) this.#small = [concatUnpooled(this.#small)];
   }
 
   /** Whether `shift` would return nothing. Less than 4 KiB may still be waiting for more bytes or for `flush`. */
@@ -36,7 +47,7 @@ export class ChunkQueue {
   flush(): void {
     const [first] = this.#small;
     if (first === undefined) return;
-    this.#ready.push(this.#small.length === 1 ? first : Buffer.concat(this.#small));
+    this.#ready.push(this.#small.length === 1 ? first : concatUnpooled(this.#small));
     this.#small = [];
     this.#smallBytes = 0;
   }
