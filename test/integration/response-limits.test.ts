@@ -1,6 +1,6 @@
 /** Memory limits for responses that are buffered whole. */
 import { once } from 'node:events';
-import { request, type ClientRequest, type IncomingMessage } from 'node:http';
+import { request, ServerResponse, type ClientRequest, type IncomingMessage } from 'node:http';
 import { afterEach, beforeEach, expect, jest, test } from '@jest/globals';
 import { ResponseMemory } from '../../src/gateway/http/response-memory.ts';
 import { ROOT_KEY, S3Gateway } from '../support/s3-gateway.ts';
@@ -34,6 +34,15 @@ test('a client gets three quarters of the memory, and leaves some for others', (
   memory.reserve('b', 24 * MIB);
   memory.release('a', 96 * MIB);
   memory.reserve('a', 78 * MIB);
+});
+
+test('a response retains neither the rest of its object nor a slab of the buffer pool', async () => {
+  await gateway.send('PUT', '/files/medium', { body: 'x'.repeat(100_000) });
+  const end = jest.spyOn(ServerResponse.prototype, 'end');
+  expect((await gateway.send('GET', '/files/medium', { headers: { range: 'bytes=1-1000' } })).status).toBe(206);
+  expect((await gateway.send('GET', '/files/missing')).status).toBe(404);
+  const bodies = end.mock.calls.map(([body]) => body as Buffer);
+  expect(bodies.map((body) => body.buffer.byteLength - body.length)).toEqual([0, 0]);
 });
 
 test('unread listings are rejected beyond the limit, until the client disconnects', async () => {

@@ -6,11 +6,16 @@ const SMALL_CHUNKS_MAX = 64;
  * Like Buffer.concat, but the result has its own memory. A slice of Node's buffer pool keeps the whole slab (up to
  * 64 KiB) alive, so a client could pin one slab for every few bytes of an unfinished body.
  */
-export function concatUnpooled(chunks: readonly Buffer[]): Buffer {
+function concatUnpooled(chunks: readonly Buffer[]): Buffer {
   const result = Buffer.allocUnsafeSlow(chunks.reduce((sum, chunk) => sum + chunk.length, 0));
   let offset = 0;
   for (const chunk of chunks) offset += chunk.copy(result, offset);
   return result;
+}
+
+/** Copies `bytes` if it is a small view of a larger allocation, which holding it would otherwise keep alive. */
+export function compactBuffer(bytes: Buffer): Buffer {
+  return 2 * bytes.length < bytes.buffer.byteLength ? concatUnpooled([bytes]) : bytes;
 }
 
 /**

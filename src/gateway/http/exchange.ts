@@ -12,6 +12,7 @@ import type { Log } from '../../ports/log.ts';
 import { auditOf, type RequestAudit } from './audit-log.ts';
 import { announcesBody, discardBody } from './body-collector.ts';
 import { BROWSER_HEADER_LIST } from './browser-headers.ts';
+import { compactBuffer } from './chunk-queue.ts';
 import { entityTag, mismatchDetail } from './entity-tag.ts';
 import type { GatewayMetrics, Route } from './gateway-metrics.ts';
 import { endsConnection, problemBody, problemHeaders, type Problem } from './problem.ts';
@@ -130,7 +131,7 @@ export class Exchange implements PlacedRequest {
       this.res.writeHead(status);
     } else this.begin(status, headers);
     if (body === null) this.res.end();
-    else this.res.end(body);
+    else this.res.end(compactBuffer(body));
     this.ended(status);
   }
 

@@ -11,7 +11,7 @@ import type { IncomingHttpHeaders } from 'node:http';
 import type { Readable } from 'node:stream';
 import { DhtError } from '../../domain/error-catalogue.ts';
 import type { BodySource } from '../../domain/object-operation.ts';
-import { concatUnpooled } from '../http/chunk-queue.ts';
+import { compactBuffer } from '../http/chunk-queue.ts';
 import { FormHeads, wrongForm, type PartHead } from './form-heads.ts';
 
 /** Files and fields in a form: bounds the answer, which may have an entry for each. */
@@ -131,7 +131,7 @@ export class FormReader {
   async #take(n: number): Promise<Buffer | null> {
     for (;;) {
       const piece = this.#begun[0]?.read() as Buffer | null | undefined;
-      if (piece) return 2 * piece.length < piece.buffer.byteLength ? concatUnpooled([piece]) : piece;
+      if (piece) return compactBuffer(piece);
       if (this.#heads.boundaryCount > n) return null;
       await this.#fill();
     }
