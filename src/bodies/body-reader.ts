@@ -102,7 +102,7 @@ export class RemoteBodyReader implements BodyReader {
   /** Rejects with DHT_ERR_NO_QUORUM when no holder can give the next piece. */
   async next(): Promise<Buffer | null> {
     if (this.#isCancelled) return null;
-    this.#fill();
+    this.#fill({ isReaderWaiting: true });
     const piece = this.#window.shift();
     if (piece === undefined) return null;
     const bytes = await piece.bytes;
@@ -113,7 +113,7 @@ export class RemoteBodyReader implements BodyReader {
       this.cancel();
       throw new DhtError('DHT_ERR_NO_QUORUM', this.#failure ?? 'no replica gives the body');
     }
-    this.#fill();
+    this.#fill({ isReaderWaiting: false });
     return bytes;
   }
 
@@ -132,14 +132,14 @@ export class RemoteBodyReader implements BodyReader {
     this.#deps.ahead.giveBack(piece.budgetBytes);
   }
 
-  /** Sends for what may be on its way; one chunk always may. */
-  #fill(): void {
+  /** Fetches ahead within the budget. Beyond it, fetches only the chunk that the reader is waiting for. */
+  #fill({ isReaderWaiting }: { readonly isReaderWaiting: boolean }): void {
     const { chunkBytes, fetchBytes, aheadBytes } = this.#options;
     while (!this.#isCancelled && this.#offset < this.#end) {
       const bytes = this.#pieceBytes(fetchBytes);
       const isAhead = this.#aheadBytes + bytes <= aheadBytes && this.#deps.ahead.take(bytes);
       if (isAhead) this.#aheadBytes += bytes;
-      else if (this.#window.length > 0) return;
+      else if (!isReaderWaiting || this.#window.length > 0) return;
       const length = isAhead ? bytes : this.#pieceBytes(chunkBytes);
       this.#window.push({ bytes: this.#fetch(this.#offset, length), budgetBytes: isAhead ? bytes : 0 });
       this.#offset += length;
