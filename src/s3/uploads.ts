@@ -464,8 +464,8 @@ function verifyCompletion(
 ): void {
   const isSame = parts.length === wanted.length && wanted.every((want, i) => parts[i] && isSamePart(parts[i], want));
   if (!isSame) throw new S3Error('InvalidPart', 'The multipart upload was completed with different parts.');
-  // As on AWS, the SSE-C key is optional unless the upload was created with a checksum algorithm.
-  if (expected.customerKey !== null || attributeOf(object, 'checksum') !== null)
+  // As on AWS, the SSE-C key is optional unless checksums of the plaintext are involved.
+  if (expected.customerKey !== null || parts.some(({ checksum }) => checksum !== null))
     verifyCustomerKey(object, expected.customerKey);
   const size = Number(attributeOf(object, 'size'));
   if (expected.size !== null && expected.size !== size)

@@ -81,15 +81,6 @@ describe('SSE-C', () => {
     expect((await gateway.send('GET', '/data/key', { headers: key })).text).toBe('abc');
   });
 
-  test('the part checksums that SDKs send by default do not make the key necessary', async () => {
-    const headers = { ...key, 'x-amz-sdk-checksum-algorithm': 'SHA1' };
-    const sum = hash('sha1', 'abc', 'base64');
-    const target = await upload(key, headers);
-    const withChecksum = part(1).replace('</Part>', `<ChecksumSHA1>${sum}</ChecksumSHA1></Part>`);
-    const { status, text } = await complete(target, {}, withChecksum);
-    expect([status, text.includes('Checksum')]).toEqual([200, false]);
-  });
-
   test('checksums are returned only to a client that has the key', async () => {
     const target = await upload({ ...key, 'x-amz-checksum-algorithm': 'SHA256' }, key);
     expect((await gateway.send('GET', target)).text).not.toContain('ChecksumSHA256');
