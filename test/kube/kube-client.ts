@@ -123,8 +123,9 @@ export class KubeClient {
 
   async scale(release: string, replicas: number): Promise<void> {
     const set = { namespace: this.namespace, name: fullname(release) };
-    const scale = await this.apps.readNamespacedStatefulSetScale(set);
-    await this.apps.replaceNamespacedStatefulSetScale({ ...set, body: { ...scale, spec: { replicas } } });
+    // Without a resourceVersion the update cannot conflict with the controller's status updates.
+    const body = { metadata: set, spec: { replicas } };
+    await this.apps.replaceNamespacedStatefulSetScale({ ...set, body });
   }
 }
 
