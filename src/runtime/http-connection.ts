@@ -69,6 +69,15 @@ function weigh({ req: { url = '', rawHeaders } }: HttpExchange): number {
   return 1 + Math.floor(rawHeaders.reduce((sum, text) => sum + text.length + stringOverheadBytes, url.length) / 4096);
 }
 
+/**
+ * Node parses the rest of a read even after the socket is destroyed, and keeps those requests (thousands per read)
+ * until its close event. No public API aborts the parser, so a test pins this behavior.
+ */
+function stopParsing(socket: Socket): void {
+  const { parser } = socket as Socket & { parser?: { onIncoming: () => number } | null };
+  if (parser) parser.onIncoming = () => -1;
+}
+
 export class HttpConnection {
   readonly socket: Socket;
   readonly place: Place;
@@ -99,7 +108,7 @@ export class HttpConnection {
 
   /** Serves the request, now or after those before it. */
   take(exchange: HttpExchange): void {
-    if (this.socket.destroyed) return;
+    if (this.socket.destroyed) return stopParsing(this.socket);
     if (this.#exchange === null) {
       this.#begin(exchange);
     } else if (this.#allWaiting.isFull) {

@@ -105,7 +105,12 @@ export class HttpServer {
     const connections = new Map<Socket, HttpConnection>();
     const waiting = new WaitingRequests(options.waitingRequestsMax ?? WAITING_REQUESTS_MAX);
     const discarded = new DiscardedBodies(options.discardedBodiesMax ?? DISCARDED_BODIES_MAX);
+    const unmetExpectations = new WeakSet<http.IncomingMessage>();
     const serve = inBatches((req, res) => {
+      // Node would send these two itself, bypassing the limit on pipelined requests.
+      if (req.httpVersion === '1.1' && req.headers.host === undefined)
+        return void res.writeHead(400, { connection: 'close' }).end();
+      if (unmetExpectations.has(req)) return void res.writeHead(417, { connection: 'close' }).end();
       if (req.rawHeaders.length > 2 * HEADERS_MAX) return void res.writeHead(431, { connection: 'close' }).end();
       if (!req.complete) res.once('close', () => discarded.add(req));
       // While the server closes, each connection ends with its next answer.
@@ -119,6 +124,10 @@ export class HttpServer {
     const server = createServer(options.tls, listener);
     // The app asks for the body itself, once it has decided to take it.
     server.on('checkContinue', listener);
+    server.on('checkExpectation', (req, res) => {
+      unmetExpectations.add(req);
+      listener(req, res);
+    });
     server.on('connection', (socket: Socket) => {
       const place = connectionPlaces.take(socket);
       if (place === null) return refuse(socket);
@@ -226,6 +235,7 @@ function createServer(tls: TlsIdentity | null, listener: http.RequestListener): 
     connectionsCheckingInterval: CONNECTIONS_CHECK_MS,
     maxHeaderSize: HEADER_BYTES_MAX,
     insecureHTTPParser: false,
+    requireHostHeader: false,
     // A request without a body is no stream then: see gateway/http/body-collector.ts.
     optimizeEmptyRequests: true,
     noDelay: true,

@@ -1,3 +1,4 @@
+import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import * as net from 'node:net';
 import * as tls from 'node:tls';
@@ -265,6 +266,28 @@ test.each([false, true])('no pipelined request is served after "Connection: clos
   await client.ended;
   expect(served).toEqual(['/a']);
 });
+
+test.each([
+  ['ordinary', 'Host: a\r\n', false],
+  ['ordinary', 'Host: a\r\n', true],
+  ['without Host', '', false],
+  ['with an unknown Expect', 'Host: a\r\nExpect: x\r\n', false],
+])(
+  'parsing stops at the limit of pipelined requests: %s (%#)',
+  async (_name, headers, isTls) => {
+    await startHeld({ waitingRequestsMax: 8, tls: isTls ? TLS : null });
+    let parsed = 0;
+    const count = (): void => void parsed++;
+    subscribe('http.server.request.start', count);
+    const { socket, ended } = connect(isTls);
+    socket.write(`GET / HTTP/1.1\r\n${headers}\r\n`.repeat(300));
+    await ended;
+    unsubscribe('http.server.request.start', count);
+    expect(parsed).toBeGreaterThan(8);
+    expect(parsed).toBeLessThan(16);
+  },
+  5_000,
+);
 
 test('a pipelined request with a large head counts as several', async () => {
   await startHeld({ waitingRequestsMax: 4 });
