@@ -152,6 +152,8 @@ export class NodeNetwork implements ByteNetwork {
           remote: `${socket.remoteAddress ?? '?'}:${socket.remotePort ?? 0}`,
           error: unauthenticated(error),
         });
+      // Node reports a handshake timeout but leaves the socket open.
+      socket.destroy();
     });
     return server;
   }

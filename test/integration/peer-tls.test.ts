@@ -132,6 +132,15 @@ describe('TLS with the cluster secret', () => {
     expect(await echoed(known, 'as before')).toBe('as before');
   });
 
+  test('closes a connection whose handshake times out', async () => {
+    const { port } = await echoServer(SECRET);
+    const stalled = net.connect(port, '127.0.0.1').on('error', () => undefined);
+    closers.push(() => stalled.destroy());
+    stalled.resume().write(Buffer.from([0x16, 0x03, 0x01]));
+    await new Promise((resolve) => stalled.on('close', resolve));
+    expect(stalled.bytesRead).toBe(0);
+  }, 10_000);
+
   test('turns away another secret, on both sides', async () => {
     const { port, refused, streams } = await echoServer(SECRET);
     await expect(network(OTHER).dial({ host: '127.0.0.1', port }, 2000)).rejects.toMatchObject({
