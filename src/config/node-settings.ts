@@ -78,7 +78,8 @@ export interface NodeSettings {
   readonly reapAfter: number;
   readonly drainDelay: number;
   readonly httpDrain: number;
-  readonly httpConnectionsMax: number;
+  /** Null: the default, which depends on whether TLS is enabled. */
+  readonly httpConnectionsMax: number | null;
   readonly httpRequestsMax: number;
   /** MiB. Null: it follows from the memory limit. */
   readonly indexMemory: number | null;

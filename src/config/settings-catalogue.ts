@@ -33,6 +33,10 @@ export interface Setting<T> {
 
 export type SettingsCatalogue = { readonly [K in keyof NodeSettings]: Setting<NodeSettings[K]> };
 
+export const HTTP_CONNECTIONS_DEFAULT = 4096;
+/** Lower, because OpenSSL buffers a ClientHello of up to 128 KiB and Node cannot limit that: 250 KiB per connection. */
+export const HTTPS_CONNECTIONS_DEFAULT = 1536;
+
 const PORT_MAX = 65_535;
 const REPLICAS_MAX = 9;
 const TOKENS_MAX = 256;
@@ -648,12 +652,12 @@ export const SETTINGS: SettingsCatalogue = {
     environment: 'DHT_HTTP_CONNECTIONS_MAX',
     arity: 'value',
     placeholder: 'COUNT',
-    default: 4096,
-    defaultText: '4096',
+    default: null,
+    defaultText: `${HTTP_CONNECTIONS_DEFAULT}, or ${HTTPS_CONNECTIONS_DEFAULT} with TLS`,
     unit: 'connections',
     help:
       'Client connections to the gateway at a time; when they run out the longest idle one is closed for a new ' +
-      'one. The limit of open files (ulimit -n) may allow fewer.',
+      'one. The limit of open files (ulimit -n) may allow fewer. With TLS, allow 250 KiB of memory for each.',
     ...integer(1, 1_000_000),
   },
   httpRequestsMax: {
