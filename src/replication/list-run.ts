@@ -18,6 +18,7 @@ import { NAME_BYTES_MAX } from '../domain/limits.ts';
 import { compareNames } from '../domain/name-order.ts';
 import type { ListedObject, ListOutcome, ListRequest } from '../domain/object-operation.ts';
 import type { LiveRecord } from '../domain/stored-object.ts';
+import { FairSemaphore } from '../pacing/fair-semaphore.ts';
 import type { ListedEntry } from '../protocol/message.ts';
 import type { ClusterView } from '../ring/cluster-view.ts';
 import { behind, commonPrefix, cursorText, parseCursor, type ListPoint } from '../domain/list-cursor.ts';
@@ -34,6 +35,10 @@ type Reading =
 
 /** Names read side by side: enough that a page with many of them takes no longer than some tens of reads. */
 const READS_MAX = 32;
+
+/** Records that all listings of a node load at a time. With its user metadata, one takes up to 100 KiB of heap. */
+const LOADING_RECORDS_MAX = 2000;
+const loadingRecords = new WeakMap<OperationContext, FairSemaphore>();
 
 /** One page. Never rejects. DHT_ERR_REQUEST_INVALID, DHT_ERR_NOT_READY, DHT_ERR_NO_QUORUM. */
 export async function listNames(
@@ -193,7 +198,7 @@ class ListRun {
     const cursor = kind === 'end' || this.#reached === null ? null : cursorText(this.#reached);
     const { records = 'none' } = this.#request;
     const wanted = this.#objects.filter(({ size }) => records === 'all' || (records === 'empty' && size === 0));
-    const found = await recordsOf(this.#context, this.#readName, wanted, this.#deadline);
+    const found = wanted.length === 0 ? new Map<string, null>() : await this.#loadRecords(wanted);
     if (typeof found === 'string') return failed('DHT_ERR_NO_QUORUM', found);
     const objects = this.#objects.flatMap((entry) => {
       const record = found.get(entry.name);
@@ -202,6 +207,15 @@ class ListRun {
       return record === null ? [] : [{ ...listedObject(listedEntry(entry.name, record)), record }];
     });
     return { kind: 'page', objects, commonPrefixes: this.#commonPrefixes, cursor };
+  }
+
+  #loadRecords(entries: readonly ListedEntry[]): ReturnType<typeof recordsOf> {
+    const semaphore = loadingRecords.get(this.#context) ?? new FairSemaphore(this.#context.clock, LOADING_RECORDS_MAX);
+    loadingRecords.set(this.#context, semaphore);
+    // Queued by prefix, so that a flood of one listing does not delay the lookups of writes to other keys.
+    return semaphore.run(this.#request.prefix, entries.length, () =>
+      recordsOf(this.#context, this.#readName, entries, this.#deadline),
+    );
   }
 
   #pause(attempt: number): Promise<void> {

@@ -8,6 +8,7 @@ import { behindPrefix, compareNames } from '../domain/name-order.ts';
 import type { ListedObject, ListOutcome, ListRequest, ObjectService } from '../domain/object-operation.ts';
 import type { LiveRecord } from '../domain/stored-object.ts';
 import { KEY_END, VERSION_PREFIX } from '../documents/reserved-names.ts';
+import { isAttributeName } from './attributes.ts';
 import { clockOf, idOf, isMarker, NULL_VERSION, versionIdOf } from './versions.ts';
 
 export interface ListedKey {
@@ -38,6 +39,21 @@ export interface KeysRequest {
 
 type List = (request: ListRequest) => Promise<ListOutcome>;
 type From = ListRequest['from'];
+
+/** Lists one page and drops the user metadata, which no listing shows and which can take 100 KiB of heap per record. */
+export async function listWithoutUserMeta(
+  registers: Pick<ObjectService, 'list'>,
+  request: ListRequest,
+): Promise<ListOutcome> {
+  const page = await registers.list(request);
+  if (page.kind === 'failed') return page;
+  const objects = page.objects.map((object) => {
+    const { record } = object;
+    if (record === undefined) return object;
+    return { ...object, record: { ...record, meta: record.meta.filter(([name]) => isAttributeName(name)) } };
+  });
+  return { ...page, objects };
+}
 
 /** Rejects with a DhtError. */
 export async function listKeys(list: List, request: KeysRequest): Promise<KeysPage> {

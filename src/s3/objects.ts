@@ -60,6 +60,7 @@ import {
 } from './encryption.ts';
 import type { Buckets } from './buckets.ts';
 import { accessText } from './gatekeeper.ts';
+import { listWithoutUserMeta } from './listing.ts';
 import { defaultRetention, isLocked, retentionOf } from './object-lock.ts';
 import { partName, type PartsLists } from './parts.ts';
 import type { Quotas } from './quotas.ts';
@@ -179,7 +180,7 @@ export class Objects {
   async list(request: ListRequest): Promise<ListOutcome> {
     const { records = 'none', cursor, from = null, prefix } = request;
     const isFromStart = cursor === null && from === null && prefix === '';
-    const page = await this.#deps.registers.list({
+    const page = await listWithoutUserMeta(this.#deps.registers, {
       ...request,
       ...(isFromStart && { from: FIRST_CLIENT_NAME }),
       // An object in parts has an empty body, and so has the mark of a deleted one.

@@ -127,3 +127,26 @@ test('ListMultipartUploads finds every upload across internal pages', async () =
   expect((await list('uploads')).match(/<Upload>/g)).toHaveLength(101);
   expect((await list('uploads&delimiter=/')).match(/<CommonPrefixes>/g)).toHaveLength(2);
 }, 60_000);
+
+test.each(['/files', '/files?versions', '/v1/objects?prefix=files/'])('concurrent listings of %s wait', async (url) => {
+  const list = gateway.registers.list.bind(gateway.registers);
+  let inFlight = 0;
+  let peak = 0;
+  jest.spyOn(gateway.registers, 'list').mockImplementation(async (wanted) => {
+    peak = Math.max(peak, ++inFlight);
+    await new Promise((resolve) => setTimeout(resolve, 30));
+    inFlight--;
+    return await list(wanted);
+  });
+  const responses = await Promise.all(Array.from({ length: 24 }, () => gateway.ask('GET', url, { key })));
+  expect(responses.filter(({ status }) => status !== 200)).toEqual([]);
+  expect(peak).toBeLessThanOrEqual(8);
+});
+
+test('a listing does not retain user metadata', async () => {
+  await gateway.send('PUT', '/files/a', { body: 'x', headers: { 'x-amz-meta-color': 'red' } });
+  const wanted = { prefix: 'files/', delimiter: null, limit: 1, cursor: null, records: 'all' } as const;
+  const page = JSON.stringify(await gateway.store.objects.list(wanted));
+  expect(page).toContain('!etag');
+  expect(page).not.toContain('color');
+});

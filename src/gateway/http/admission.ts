@@ -6,6 +6,7 @@
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { INLINE_BODY_BYTES_MAX } from '../../domain/limits.ts';
+import { FairSemaphore } from '../../pacing/fair-semaphore.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Log } from '../../ports/log.ts';
 import type { Meter } from '../../ports/meter.ts';
@@ -18,6 +19,9 @@ import type { RequestIds } from './request-ids.ts';
 import { RequestPlaces } from './request-places.ts';
 import { ResponseMemory } from './response-memory.ts';
 import { WorkTurns } from './work-turns.ts';
+
+/** Entries of all listings that are being built. Each takes about 2 KiB, and up to 25 KiB. */
+const LISTED_ENTRIES_MAX = 8000;
 
 export interface AdmissionDeps {
   readonly clock: Clock;
@@ -63,7 +67,8 @@ export class Admission {
     this.#uploads = new RequestPlaces(clock, options.uploadsMax);
     this.#turns = new WorkTurns(clock);
     const metrics = new GatewayMetrics(deps.meter, () => this.#requests.takenCount);
-    this.#exchangeDeps = { clock, log, metrics, responseMemory: new ResponseMemory() };
+    const listedEntries = new FairSemaphore(clock, LISTED_ENTRIES_MAX);
+    this.#exchangeDeps = { clock, log, metrics, responseMemory: new ResponseMemory(), listedEntries };
   }
 
   get requestsInWork(): number {

@@ -7,6 +7,7 @@ import { assertNever } from '../../domain/assert.ts';
 import { DhtError, ERRORS, type ErrorCode } from '../../domain/error-catalogue.ts';
 import { elapsedMs, type MonotonicMs, type WallMs } from '../../domain/instant.ts';
 import type { WriteFailure } from '../../domain/object-operation.ts';
+import type { FairSemaphore } from '../../pacing/fair-semaphore.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Log } from '../../ports/log.ts';
 import { auditOf, type RequestAudit } from './audit-log.ts';
@@ -24,6 +25,8 @@ export interface ExchangeDeps {
   readonly log: Log;
   readonly metrics: GatewayMetrics;
   readonly responseMemory: ResponseMemory;
+  /** Counts the entries of listings that are being built. */
+  readonly listedEntries: FairSemaphore;
 }
 
 /**
@@ -115,6 +118,19 @@ export class Exchange implements PlacedRequest {
     if (this.#reservedBytes === 0)
       this.res.once('close', () => responseMemory.release(this.client, this.#reservedBytes));
     this.#reservedBytes = byteCount;
+  }
+
+  /**
+   * Runs `list` once the node has memory for its entries.
+   *
+   * @param entryCount - How many entries `list` holds at most.
+   * @throws DhtError DHT_ERR_OVERLOADED if the client disconnected while it waited.
+   */
+  runListing<T>(entryCount: number, list: () => Promise<T>): Promise<T> {
+    return this.#deps.listedEntries.run(this.client, entryCount, async () => {
+      if (!this.isAwaited()) throw new DhtError('DHT_ERR_OVERLOADED', 'The client has disconnected.');
+      return await list();
+    });
   }
 
   /**

@@ -20,7 +20,7 @@ export async function listObjects(
   asked: Omit<Asked, 'action'>,
   request: ListRequest,
 ): Promise<void> {
-  const outcome = await store.objects.list(request);
+  const outcome = await exchange.runListing(request.limit, () => store.objects.list(request));
   switch (outcome.kind) {
     case 'page': {
       const { objects, commonPrefixes, cursor } = await withoutHidden(store, asked, request, outcome);

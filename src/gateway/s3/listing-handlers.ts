@@ -3,7 +3,14 @@ import type { Permit } from '../../access/decision.ts';
 import { attributeOf, etagOf, modifiedMs, sizeOf } from '../../s3/attributes.ts';
 import type { Bucket } from '../../s3/bucket.ts';
 import { parseChecksum } from '../../s3/checksums.ts';
-import { listKeys, listVersions, resolveMarker, type KeysPage, type ListPlace } from '../../s3/listing.ts';
+import {
+  listKeys,
+  listVersions,
+  listWithoutUserMeta,
+  resolveMarker,
+  type KeysPage,
+  type ListPlace,
+} from '../../s3/listing.ts';
 import { S3Error } from '../../s3/s3-error.ts';
 import { isVersionId } from '../../s3/versions.ts';
 import type { LiveRecord } from '../../domain/stored-object.ts';
@@ -109,7 +116,7 @@ async function answerKeys(
   const { objects } = request.store;
   const { prefix, delimiter, limit, encode } = listing;
   const wanted = { bucket: bucket.name, prefix, delimiter, limit, after };
-  const page = await listKeys((ask) => objects.list(ask), wanted);
+  const page = await request.exchange.runListing(limit, () => listKeys((ask) => objects.list(ask), wanted));
   const contents = page.objects.map(({ key, record }): XmlNode => [
     'Contents',
     [['Key', encode(key)], ...entry(record), hasOwner ? ownerOf(record, bucket) : null],
@@ -174,13 +181,12 @@ export async function listObjectVersions(request: S3Request, _permit: Permit, bu
     throw new S3Error('InvalidArgument', 'A version-id marker cannot be specified without a key marker.');
   if (versionMarker !== '' && !isVersionId(versionMarker))
     throw new S3Error('InvalidArgument', 'Invalid version id specified');
-  const page = await listVersions(store.registers, {
-    bucket: bucket.name,
-    prefix,
-    delimiter,
-    limit,
-    after: keyMarker === '' ? null : { key: keyMarker, versionId: versionMarker === '' ? null : versionMarker },
-  });
+  const after = keyMarker === '' ? null : { key: keyMarker, versionId: versionMarker === '' ? null : versionMarker };
+  const wanted = { bucket: bucket.name, prefix, delimiter, limit, after };
+  // It holds one page each of current and noncurrent versions.
+  const page = await request.exchange.runListing(2 * limit, () =>
+    listVersions({ list: (ask) => listWithoutUserMeta(store.registers, ask) }, wanted),
+  );
   const { next } = page;
   const own: readonly XmlNode[] = [
     ['Prefix', encode(prefix)],

@@ -256,7 +256,9 @@ export async function listParts(request: S3Request, permit: Permit, settings: Bu
   const upload = await store.uploads.get(permit, uploadId(request));
   const marker = request.number('part-number-marker', 0, 0, 2 ** 31 - 1);
   const limit = Math.min(request.number('max-parts', 1000, 0, 2 ** 31 - 1), 1000);
-  const { parts, isCut } = await store.uploads.listParts(upload.id, Math.min(marker, PARTS_MAX), limit);
+  const { parts, isCut } = await request.exchange.runListing(limit, () =>
+    store.uploads.listParts(upload.id, Math.min(marker, PARTS_MAX), limit),
+  );
   // Part checksums describe the plaintext, so they are listed only for a client that has the SSE-C key.
   const hidesChecksums = lacksCustomerKey(request, upload);
   if (!hidesChecksums) verifyCustomerKey(upload, customerKey(request));
