@@ -3,8 +3,16 @@
  * needs none that has room for all of it. The object itself has an empty body, and names the list of its parts; a list
  * never changes once it is complete.
  */
+import { ballotText } from '../domain/ballot.ts';
 import { DhtError } from '../domain/error-catalogue.ts';
-import type { BodyReader, BodySource, ByteRange, ObjectService, WriteCondition } from '../domain/object-operation.ts';
+import type {
+  BodyReader,
+  BodySource,
+  ByteRange,
+  GetOutcome,
+  ObjectService,
+  WriteCondition,
+} from '../domain/object-operation.ts';
 import type { Rules } from '../domain/rules.ts';
 import { PART_PREFIX, PARTS_PREFIX } from '../documents/reserved-names.ts';
 import { decrypted, type BodyCipher } from './encryption.ts';
@@ -31,6 +39,8 @@ export interface PartsList {
 }
 
 const LISTS_KEPT_MAX = 256;
+/** Parts of all cached manifests. Each takes about 200 bytes of heap. */
+const CACHED_PARTS_MAX = 200_000;
 const JSON_TYPE = 'application/json';
 const PART_DIGITS = 5;
 
@@ -54,6 +64,7 @@ export class PartsLists {
   readonly #rules: Rules;
   /** Complete ones, the latest used last. */
   readonly #kept = new Map<string, PartsList>();
+  readonly #loading = new Map<string, Promise<PartsList>>();
 
   constructor(objects: ObjectService, rules: Rules) {
     this.#objects = objects;
@@ -70,6 +81,14 @@ export class PartsLists {
     const found = await this.#objects.get({ name: PARTS_PREFIX + id, consistency: 'linearizable', wantBody: true });
     if (found.kind === 'absent') return null;
     if (found.kind === 'unavailable') throw new DhtError(found.code, found.detail);
+    // Concurrent readers share one download and one parsed copy of each version.
+    const version = `${id} ${ballotText(found.record.version)}`;
+    const loading = this.#loading.get(version) ?? this.#load(id, found).finally(() => this.#loading.delete(version));
+    this.#loading.set(version, loading);
+    return await loading;
+  }
+
+  async #load(id: string, found: Extract<GetOutcome, { kind: 'found' }>): Promise<PartsList> {
     const body = found.body ?? (await collect(found.open({ offset: 0, length: found.record.body.size })));
     const list = JSON.parse(body.toString('utf8')) as PartsList;
     if (list.state === 'complete') this.#keep(id, list);
@@ -121,8 +140,12 @@ export class PartsLists {
   #keep(id: string, list: PartsList): void {
     this.#kept.delete(id);
     this.#kept.set(id, list);
-    const [oldest] = this.#kept.keys();
-    if (this.#kept.size > LISTS_KEPT_MAX && oldest !== undefined) this.#kept.delete(oldest);
+    let partCount = [...this.#kept.values()].reduce((sum, { parts }) => sum + parts.length, 0);
+    for (const [oldest, { parts }] of this.#kept) {
+      if (this.#kept.size <= LISTS_KEPT_MAX && partCount <= CACHED_PARTS_MAX) return;
+      this.#kept.delete(oldest);
+      partCount -= parts.length;
+    }
   }
 }
 
@@ -135,14 +158,14 @@ interface Stretch {
 /** Reads a range of the object out of one part after the other; looks up the next one while the present one is read. */
 class PartsReader implements BodyReader {
   readonly #objects: ObjectService;
-  readonly #left: Stretch[];
+  readonly #left: Generator<Stretch, void>;
   readonly #cipher: BodyCipher | null;
   readonly #readers = new Map<Buffer, BodyReader>();
   #present: BodyReader | null = null;
   #next: Promise<BodyReader> | null = null;
   #isCancelled = false;
 
-  constructor(objects: ObjectService, stretches: Stretch[], cipher: BodyCipher | null) {
+  constructor(objects: ObjectService, stretches: Generator<Stretch, void>, cipher: BodyCipher | null) {
     this.#objects = objects;
     this.#left = stretches;
     this.#cipher = cipher;
@@ -178,7 +201,7 @@ class PartsReader implements BodyReader {
 
   cancel(): void {
     this.#isCancelled = true;
-    this.#left.length = 0;
+    this.#left.return();
     this.#present?.cancel();
     void this.#next?.then(
       (reader) => reader.cancel(),
@@ -187,8 +210,8 @@ class PartsReader implements BodyReader {
   }
 
   #openNext(): Promise<BodyReader> | null {
-    const stretch = this.#left.shift();
-    return stretch === undefined ? null : this.#open(stretch);
+    const next = this.#left.next();
+    return next.done === true ? null : this.#open(next.value);
   }
 
   async #open({ name, unique, range }: Stretch): Promise<BodyReader> {
@@ -201,18 +224,17 @@ class PartsReader implements BodyReader {
   }
 }
 
-function stretchesOf(id: string, parts: readonly Part[], { offset, length }: ByteRange): Stretch[] {
-  const stretches: Stretch[] = [];
+/** Lazy, because a list of all 10,000 parts would take megabytes for each download in flight. */
+function* stretchesOf(id: string, parts: readonly Part[], { offset, length }: ByteRange): Generator<Stretch, void> {
   let beginAt = 0;
   for (const part of parts) {
     const from = Math.max(offset, beginAt);
     const to = Math.min(offset + length, beginAt + part.size);
     const { unique } = part;
     const inPart = { offset: from - beginAt, length: to - from };
-    if (from < to) stretches.push({ name: partName(id, part), unique, range: inPart });
+    if (from < to) yield { name: partName(id, part), unique, range: inPart };
     beginAt += part.size;
   }
-  return stretches;
 }
 
 /** All bytes of a body that is known to be small. */
