@@ -96,6 +96,9 @@ export class HttpConnection {
     socket.on('resume', () => {
       if (this.#waiting.length > 0 || this.#lastWords !== null) socket.pause();
     });
+    // After a TLS error, Node leaves the socket open and buffers all further input without limit. The server's
+    // "clientError" event is no substitute: it does not report socket errors that follow a parse error.
+    socket.on('error', () => socket.destroy());
     socket.on('close', () => {
       for (const exchange of this.#waiting.splice(0)) allWaiting.add(-weigh(exchange));
     });

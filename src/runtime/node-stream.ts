@@ -46,6 +46,8 @@ export class NodeStream implements ByteStream {
     socket.setKeepAlive(true, KEEP_ALIVE_MS);
     socket.on('error', (error) => {
       this.#error ??= error;
+      // After a TLS error, Node leaves the socket open and buffers all further input without limit.
+      socket.destroy();
     });
     socket.on('close', () => {
       this.#closed();

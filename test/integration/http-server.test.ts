@@ -1,6 +1,7 @@
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import * as net from 'node:net';
+import { duplexPair } from 'node:stream';
 import * as tls from 'node:tls';
 import { afterEach, describe, expect, test } from '@jest/globals';
 import { collectBody } from '../../src/gateway/http/body-collector.ts';
@@ -316,4 +317,36 @@ test('the oldest connection is closed when too many bodies are unfinished after 
   await oldest.ended;
   await finish(newest, 2);
   await finish(finished, 3);
+});
+
+test.each([
+  ['an unfinished body', 'Content-Length: 1000000\r\n\r\n', ''],
+  ['a malformed body', 'Transfer-Encoding: chunked\r\n\r\n', 'not a chunk size\r\n'],
+])('an invalid TLS record after %s closes the connection despite an unread response', async (_name, head, body) => {
+  const served = Promise.withResolvers<net.Socket>();
+  const app = (req: IncomingMessage, res: ServerResponse): void => {
+    res.write(Buffer.alloc(32 * 1024 * 1024));
+    served.resolve(req.socket);
+  };
+  server = await HttpServer.start(app, { ...OPTIONS, tls: TLS });
+  const tcp = net.connect(server.port, '127.0.0.1').on('error', () => undefined);
+  // The indirection lets the test write to the TCP socket beneath TLS.
+  const [near, far] = duplexPair();
+  tcp.pipe(far).pipe(tcp);
+  const client = tls.connect({ socket: near, rejectUnauthorized: false }).on('error', () => undefined);
+  try {
+    client.write(`GET / HTTP/1.1\r\nHost: a\r\n${head}`);
+    const accepted = await served.promise;
+    tcp.unpipe(far);
+    if (body !== '') {
+      client.write(body);
+      await until(() => accepted.writableEnded);
+    }
+    tcp.write(Buffer.concat([Buffer.from([0x17, 0x03, 0x03, 0x00, 0x20]), Buffer.alloc(0x20)]));
+    await new Promise((resolve) => accepted.on('close', resolve));
+    expect(accepted.destroyed).toBe(true);
+  } finally {
+    client.destroy();
+    tcp.destroy();
+  }
 });

@@ -141,6 +141,30 @@ describe('TLS with the cluster secret', () => {
     expect(stalled.bytesRead).toBe(0);
   }, 10_000);
 
+  test('closes an established connection when an invalid record is injected', async () => {
+    const { port } = await echoServer(SECRET);
+    const upstream = net.connect(port, '127.0.0.1').on('error', () => undefined);
+    const proxy = net.createServer((socket) => {
+      socket.on('error', () => undefined);
+      socket.pipe(upstream, { end: false }).pipe(socket);
+    });
+    await new Promise<void>((resolve) => proxy.listen(0, '127.0.0.1', resolve));
+    const address = { host: '127.0.0.1', port: (proxy.address() as net.AddressInfo).port };
+    const stream = await network(SECRET).dial(address, 2000);
+    closers.push(() => {
+      stream.destroy();
+      upstream.destroy();
+      proxy.close();
+    });
+    await new Promise((resolve) => {
+      stream.start({ onBytes: resolve, onDrain: () => {}, onClose: () => {} });
+      stream.write([Buffer.from('ping')]);
+    });
+    upstream.unpipe().resume();
+    upstream.write(Buffer.concat([Buffer.from([0x17, 0x03, 0x03, 0x00, 0x20]), Buffer.alloc(0x20)]));
+    await until(() => upstream.closed);
+  });
+
   test('turns away another secret, on both sides', async () => {
     const { port, refused, streams } = await echoServer(SECRET);
     await expect(network(OTHER).dial({ host: '127.0.0.1', port }, 2000)).rejects.toMatchObject({
