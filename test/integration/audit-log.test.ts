@@ -255,6 +255,28 @@ test('a console session is audited from sign-in to sign-out', async () => {
   ]);
 });
 
+test.each([
+  ['GET', '/session'],
+  ['DELETE', '/session'],
+  ['POST', '/links'],
+  ['GET', '/gateway/files/private'],
+])('%s %s with a forged console cookie is a denial', async (method, path) => {
+  for (const [id, accessKeyId] of [
+    [ANNA.id, ANNA.id],
+    ['secret-of-nobody', 'secr…'],
+  ] as const) {
+    const value = [Buffer.from(id).toString('base64url'), Date.now() + 60_000, '0'.repeat(32), 'A'.repeat(43)];
+    const headers = { 'x-console': '1', cookie: `dht-session-${edge.consolePort}=${value.join('.')}` };
+    await fetch(`http://127.0.0.1:${edge.consolePort}${path}`, { method, headers });
+    expect(takeEntries()).toMatchObject([{ ...DENIED, user: null, via: 'console', accessKeyId }]);
+  }
+});
+
+test('opening the console without a cookie is not a denial', async () => {
+  await fetch(`http://127.0.0.1:${edge.consolePort}/session`);
+  expect(takeEntries()).toEqual([]);
+});
+
 test('an entry is one line of bounded size', async () => {
   const key = 'a\n{"user":"root"}\u2028\u009b\u001b';
   await send(null, 'DELETE', `/files/${encodeURIComponent(key)}`);

@@ -365,3 +365,19 @@ test('nobody runs an open ring through a port that other machines reach', async 
   expect(open.node.removed).toEqual([]);
   await open.stop();
 });
+
+test.each([
+  ['POST', '/session', { accessKey: ROOT.id, secretKey: ROOT.secret }],
+  ['POST', '/links', { path: '/photos/a.html', seconds: 60 }],
+  ['PUT', '/gateway/v1/users/typed', { grants: [], roles: [], mayCreateBuckets: true }],
+  ['POST', '/gateway/v1/users/typed/keys', { accessKey: 'typed-key', secretKey: 'typed-secret', expires: '2999' }],
+  ['PUT', '/gateway/v1/buckets/photos/quota', { bytes: 1, objects: 1 }],
+  ['POST', '/admin/v1/ring/remove', { member: 'localhost:1' }],
+])('%s %s rejects fields of the wrong type', async (method, path, valid) => {
+  const headers = { ...OWN, cookie: await signedIn(ROOT.id, ROOT.secret) };
+  for (const [name, value] of Object.entries(valid))
+    for (const wrong of [{ toString: 1 }, [{ toString: 1 }], [value]]) {
+      const body = JSON.stringify({ ...valid, [name]: wrong });
+      expect([body, (await call(path, { method, headers, body })).status]).toEqual([body, 400]);
+    }
+});

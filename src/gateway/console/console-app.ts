@@ -70,7 +70,14 @@ const NOT_BUILT = '<!doctype html><title>dht</title><p>The console is not built 
 
 export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): RequestListener {
   const { access, requestIds, clock, random, documents, log } = deps;
-  const sessions = new Sessions({ clock, random, documents, key: (id) => access.key(id), throttle: access.throttle });
+  const sessions = new Sessions({
+    clock,
+    random,
+    documents,
+    key: (id) => access.key(id),
+    isOpen: () => access.isOpen,
+    throttle: access.throttle,
+  });
   const app = plainApp(requestIds);
   const page = options.page ?? NOT_BUILT;
   const pageHeaders = { 'content-security-policy': policyOf(page), 'referrer-policy': 'no-referrer' };
@@ -112,7 +119,7 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
   };
   /** From here on the request counts as that of the key's user. */
   const introduce = (req: IncomingMessage, key: KnownKey | null): void => {
-    if (key !== null) access.vouch(req, key.user, async () => (await sessions.authenticate(req))?.user);
+    if (key !== null) access.vouch(req, key.user, async () => (await sessions.recheck(req))?.user);
     auditKey(req, key);
     if (options.isExposed) access.expose(req);
   };
@@ -130,7 +137,9 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
     const { accessKey, secretKey, link: token } = await bodyOf(req, res);
     const isByLink = typeof token === 'string';
     if (isByLink) auditOf(req)?.set({ operation: 'ConsoleSignInByLink' });
-    const key = isByLink ? await keyOfLink(token) : await sessions.check(req, String(accessKey), String(secretKey));
+    const key = isByLink
+      ? await keyOfLink(token)
+      : await sessions.check(req, requireString(accessKey, 'accessKey'), requireString(secretKey, 'secretKey'));
     if (key === null) {
       const detail = isByLink
         ? 'The link was used already, or is older than 10 minutes.'
@@ -273,6 +282,11 @@ async function bodyOf(req: IncomingMessage, res: ServerResponse): Promise<Body> 
   } catch {
     throw invalid('The body is not JSON.');
   }
+}
+
+function requireString(value: unknown, name: string): string {
+  if (typeof value !== 'string') throw invalid(`${name} must be a string.`);
+  return value;
 }
 
 function invalid(detail: string): DhtError {

@@ -15,6 +15,7 @@ import type { KnownKey } from '../../identity/identities.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Random } from '../../ports/random.ts';
 import { findAndAuditKey } from '../http/access.ts';
+import { auditOf } from '../http/audit-log.ts';
 import { isSameToken } from '../http/bearer-tokens.ts';
 import { remoteClient } from '../http/remote-client.ts';
 import type { SignInThrottle } from '../http/sign-in-throttle.ts';
@@ -25,6 +26,8 @@ export interface SessionsDeps {
   readonly documents: Documents;
   /** Resolves to null for an unknown or expired key. Rejects with a DhtError if the lookup fails. */
   readonly key: (id: string) => Promise<KnownKey | null>;
+  /** Whether authentication is disabled. Cookies are then ignored, so an invalid one is not a denial. */
+  readonly isOpen: () => boolean;
   readonly throttle?: SignInThrottle | undefined;
 }
 
@@ -60,7 +63,18 @@ export class Sessions {
    * @throws DhtError if the key or its revocation list cannot be read.
    */
   async authenticate(req: IncomingMessage): Promise<KnownKey | null> {
-    const verified = await this.#verifyCookie(req);
+    const key = await this.#findSessionKey(req, (id) => this.#findAndAuditKey(req, id));
+    if (key === null) this.#auditInvalidCookie(req);
+    return key;
+  }
+
+  /** Like `authenticate`, for a request in flight. Leaves its audit entry unchanged. */
+  recheck(req: IncomingMessage): Promise<KnownKey | null> {
+    return this.#findSessionKey(req, this.#deps.key);
+  }
+
+  async #findSessionKey(req: IncomingMessage, findKey: SessionsDeps['key']): Promise<KnownKey | null> {
+    const verified = await this.#verifyCookie(req, findKey);
     if (verified === null) return null;
     const document = await this.#deps.documents.read(REVOKED_SESSIONS_PREFIX + verified.key.id);
     return document !== null && isRevoked(document.value as RevocationList, verified.session) ? null : verified.key;
@@ -74,7 +88,7 @@ export class Sessions {
   async check(req: IncomingMessage, id: string, secret: string): Promise<KnownKey | null> {
     const key = await findAndAuditKey(req, id, this.#deps.key);
     const isValid = key !== null && isSameToken(secret, key.secret);
-    await this.#deps.throttle?.check(req, { mechanism: 'console', keyId: key?.id ?? '', isValid });
+    await this.#throttle(req, { mechanism: 'console', keyId: key?.id ?? '', isValid });
     return isValid ? key : null;
   }
 
@@ -85,8 +99,11 @@ export class Sessions {
    * @throws DhtError if the revocation may not have been stored.
    */
   async revoke(req: IncomingMessage): Promise<KnownKey | null> {
-    const verified = await this.#verifyCookie(req);
-    if (verified === null) return null;
+    const verified = await this.#verifyCookie(req, (id) => this.#findAndAuditKey(req, id));
+    if (verified === null) {
+      this.#auditInvalidCookie(req);
+      return null;
+    }
     const { documents, clock } = this.#deps;
     const { key, session } = verified;
     const name = REVOKED_SESSIONS_PREFIX + key.id;
@@ -128,20 +145,38 @@ export class Sessions {
     return [Buffer.from(key.id).toString('base64url'), session.expiresMs, session.id, sign(key, session)].join('.');
   }
 
-  async #verifyCookie(req: IncomingMessage): Promise<{ key: KnownKey; session: Session } | null> {
-    const { headers } = req;
-    const prefix = `${cookieName(headers)}=`;
-    const cookie = headers.cookie?.split(/; */).find((one) => one.startsWith(prefix)) ?? '';
-    const [, keyId = '', expires = '', id = '', signature = ''] = COOKIE_VALUE.exec(cookie.slice(prefix.length)) ?? [];
+  #findAndAuditKey(req: IncomingMessage, id: string): Promise<KnownKey | null> {
+    return this.#deps.isOpen() ? this.#deps.key(id) : findAndAuditKey(req, id, this.#deps.key);
+  }
+
+  #auditInvalidCookie(req: IncomingMessage): void {
+    if (cookieValue(req.headers) !== '' && !this.#deps.isOpen()) auditOf(req)?.recordInvalidSession();
+  }
+
+  /** A throttled attempt is audited as a denial. */
+  async #throttle(req: IncomingMessage, attempt: Parameters<SignInThrottle['check']>[1]): Promise<void> {
+    try {
+      await this.#deps.throttle?.check(req, attempt);
+    } catch (error) {
+      auditOf(req)?.recordAuthenticationFailure();
+      throw error;
+    }
+  }
+
+  async #verifyCookie(
+    req: IncomingMessage,
+    findKey: SessionsDeps['key'],
+  ): Promise<{ key: KnownKey; session: Session } | null> {
+    const [, keyId = '', expires = '', id = '', signature = ''] = COOKIE_VALUE.exec(cookieValue(req.headers)) ?? [];
     const session = { id, expiresMs: Number(expires) };
     const remainingMs = session.expiresMs - this.#deps.clock.wallNow();
     // The holder of a key can sign any expiry. A distant one would push `revokedThroughMs` past all new sessions.
     if (remainingMs <= 0 || remainingMs > SESSION_SECONDS * 1000 + CLOCK_SKEW_MS_MAX) return null;
-    const key = await this.#deps.key(Buffer.from(keyId, 'base64url').toString());
+    const key = await findKey(Buffer.from(keyId, 'base64url').toString());
     if (key === null) return null;
     const isValid = isSameToken(signature, sign(key, session));
     // A forged cookie tests a guess at the secret just as a sign-in does.
-    await this.#deps.throttle?.check(req, { mechanism: 'cookie', keyId: key.id, isValid });
+    await this.#throttle(req, { mechanism: 'cookie', keyId: key.id, isValid });
     return isValid ? { key, session } : null;
   }
 }
@@ -157,6 +192,12 @@ function addRevocation(list: RevocationList, session: Session, nowMs: number): R
   const sessions = newestFirst.filter(({ expiresMs }) => expiresMs > nowMs).slice(0, REVOKED_SESSIONS_MAX);
   const newestPruned = newestFirst[sessions.length];
   return { revokedThroughMs: Math.max(list.revokedThroughMs, newestPruned?.expiresMs ?? 0), sessions };
+}
+
+function cookieValue(headers: IncomingHttpHeaders): string {
+  const prefix = `${cookieName(headers)}=`;
+  const cookie = headers.cookie?.split(/; */).find((one) => one.startsWith(prefix)) ?? '';
+  return cookie.slice(prefix.length);
 }
 
 /** Includes the port: browsers send cookies to all ports of a host, and another cluster may use one of them. */

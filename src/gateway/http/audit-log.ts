@@ -120,6 +120,7 @@ export class RequestAudit {
   #isAuthorized = false;
   #deniedAction: Action | undefined;
   #hasFailedAuthentication = false;
+  #hasInvalidSession = false;
   #isRevoked = false;
   #hasItems = false;
   #isFinished = false;
@@ -137,6 +138,12 @@ export class RequestAudit {
   /** Makes any error response a denial, including that of a throttled attempt. */
   recordAuthenticationFailure(): void {
     this.#hasFailedAuthentication = true;
+  }
+
+  /** Makes the entry a denial whatever the status: `/session` responds to an invalid cookie with 200 and no user. */
+  recordInvalidSession(): void {
+    this.#hasFailedAuthentication = true;
+    this.#hasInvalidSession = true;
   }
 
   /** Makes the entry a denial: the node closes the connection because access was revoked during the request. */
@@ -176,7 +183,7 @@ export class RequestAudit {
     const { path, query } = requestTarget(url);
     const { requestId, status } = result;
     const isRead = READ_METHODS.includes(method);
-    const isSuccess = status !== null && status < 400;
+    const isSuccess = status !== null && status < 400 && !this.#hasInvalidSession;
     const error = this.#isRevoked && !isSuccess ? 'AccessRevoked' : result.error;
     const isDenied = isDenial(result) || ((this.#hasFailedAuthentication || this.#isRevoked) && !isSuccess);
     const isScrape = path === '/metrics' && fields.operation === undefined;
