@@ -17,8 +17,13 @@ export interface KeptRule {
   readonly xml: string;
 }
 
-export interface Lifecycle {
-  readonly rules: readonly LifecycleRule[];
+export interface LoadedRules<T> {
+  readonly rules: readonly T[];
+  /** The document that the rules were read from, or null if there was none. */
+  readonly stored: string | null;
+}
+
+export interface Lifecycle extends LoadedRules<LifecycleRule> {
   /** Those that a form can't show. */
   readonly kept: readonly KeptRule[];
 }
@@ -41,8 +46,18 @@ export async function getSetting(bucket: string, name: string): Promise<string |
   }
 }
 
-/** Null: takes it away. */
-export async function setSetting(bucket: string, name: string, body: string | null): Promise<void> {
+/**
+ * Replaces a bucket setting, or deletes it if `body` is null. Throws if the stored one is no longer `expected`.
+ * S3 has no conditional write for settings, so a change between the two requests still goes unnoticed.
+ */
+export async function setSetting(
+  bucket: string,
+  name: string,
+  body: string | null,
+  expected: string | null,
+): Promise<void> {
+  if ((await getSetting(bucket, name)) !== expected)
+    throw new Error('Nothing was saved: this setting has changed since it was loaded. Reopen the settings.');
   await ask(`${bucketPath(bucket)}?${name}`, body === null ? { method: 'DELETE' } : { method: 'PUT', body });
 }
 
@@ -55,10 +70,13 @@ const SHOWN = ['ID', 'Status', 'Prefix', 'Filter', 'Expiration', 'Days', 'Noncur
 export async function getLifecycle(bucket: string): Promise<Lifecycle> {
   const rules: LifecycleRule[] = [];
   const kept: KeptRule[] = [];
-  for (const rule of await elementsOf(bucket, 'lifecycle', 'Rule')) {
+  const stored = await getSetting(bucket, 'lifecycle');
+  for (const rule of elementsOf(stored, 'Rule')) {
     const isShown = [...rule.getElementsByTagName('*')].every(({ tagName }) => SHOWN.includes(tagName));
     const id = textIn(rule, 'ID');
-    if (!isShown || textIn(rule, 'Status') !== 'Enabled') kept.push({ id, xml: xmlOf(rule) });
+    // A text input drops line breaks, which would change the objects that the rule applies to.
+    if (!isShown || /[\r\n]/.test(textIn(rule, 'Prefix')) || textIn(rule, 'Status') !== 'Enabled')
+      kept.push({ id, xml: xmlOf(rule) });
     else
       rules.push({
         id,
@@ -68,13 +86,13 @@ export async function getLifecycle(bucket: string): Promise<Lifecycle> {
         uploads: textIn(rule, 'DaysAfterInitiation'),
       });
   }
-  return { rules, kept };
+  return { rules, kept, stored };
 }
 
-export async function setLifecycle(bucket: string, { rules, kept }: Lifecycle): Promise<void> {
+export async function setLifecycle(bucket: string, { rules, kept, stored }: Lifecycle): Promise<void> {
   const all = [...kept.map(({ xml }) => xml), ...rules.map(lifecycleXml)];
   const body = `<LifecycleConfiguration>${all.join('')}</LifecycleConfiguration>`;
-  await setSetting(bucket, 'lifecycle', all.length === 0 ? null : body);
+  await setSetting(bucket, 'lifecycle', all.length === 0 ? null : body, stored);
 }
 
 function lifecycleXml({ id, prefix, files, versions, uploads }: LifecycleRule): string {
@@ -96,8 +114,9 @@ export const CORS_DEFAULTS = '<AllowedHeader>*</AllowedHeader><ExposeHeader>ETag
 
 export const sitesOf = ({ sites }: CorsRule): readonly string[] => sites.trim().split(/\s+/);
 
-export async function getCors(bucket: string): Promise<readonly CorsRule[]> {
-  return (await elementsOf(bucket, 'cors', 'CORSRule')).map((rule) => {
+export async function getCors(bucket: string): Promise<LoadedRules<CorsRule>> {
+  const stored = await getSetting(bucket, 'cors');
+  const rules = elementsOf(stored, 'CORSRule').map((rule) => {
     const texts = (name: string): string[] =>
       [...rule.getElementsByTagName(name)].map(({ textContent }) => textContent ?? '');
     const others = [...rule.children].filter(({ tagName }) => !/^Allowed(?:Origin|Method)$/.test(tagName));
@@ -107,20 +126,25 @@ export async function getCors(bucket: string): Promise<readonly CorsRule[]> {
       others: others.map(xmlOf).join(''),
     };
   });
+  return { rules, stored };
 }
 
-export async function setCors(bucket: string, rules: readonly CorsRule[]): Promise<void> {
+export async function setCors(bucket: string, { rules, stored }: LoadedRules<CorsRule>): Promise<void> {
   const each = (name: string, texts: readonly string[]): string =>
     texts.map((text) => element(name, escapeXml(text))).join('');
   const nodes = rules.map((rule) =>
     element('CORSRule', each('AllowedOrigin', sitesOf(rule)) + each('AllowedMethod', rule.methods) + rule.others),
   );
-  await setSetting(bucket, 'cors', rules.length === 0 ? null : element('CORSConfiguration', nodes.join('')));
+  await setSetting(bucket, 'cors', rules.length === 0 ? null : element('CORSConfiguration', nodes.join('')), stored);
 }
 
-async function elementsOf(bucket: string, setting: string, name: string): Promise<readonly Element[]> {
-  const text = await getSetting(bucket, setting);
-  return text === null ? [] : [...parseXml(text).getElementsByTagName(name)];
+function elementsOf(text: string | null, name: string): readonly Element[] {
+  if (text === null) return [];
+  const parsed = parseXml(text);
+  // DOMParser returns the part before an error. Saving that would drop the remaining rules.
+  if (parsed.querySelector('parsererror') !== null)
+    throw new Error('These rules cannot be shown. Edit them with an S3 client.');
+  return [...parsed.getElementsByTagName(name)];
 }
 
 function element(name: string, content: string): string {

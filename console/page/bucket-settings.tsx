@@ -65,7 +65,12 @@ export function BucketSettings({
           disabled={policy.value === null || hasOwnPolicy || !may.includes('s3:PutBucketPolicy')}
           onChange={(event) =>
             change(
-              setSetting(bucket, 'policy', event.currentTarget.checked ? publicPolicy(bucket) : null),
+              setSetting(
+                bucket,
+                'policy',
+                event.currentTarget.checked ? publicPolicy(bucket) : null,
+                policy.value || null,
+              ),
               policy.reload,
             )
           }

@@ -51,8 +51,7 @@ export function DeletedFiles({ bucket, folder }: { readonly bucket: string; read
   };
   const deleteForGood = async (): Promise<void> => {
     const deleteAll = async (): Promise<void> => {
-      const keys = chosen.map(({ key }) => key);
-      await checkStillDeleted(bucket, folder, keys);
+      await checkStillDeleted(bucket, folder, chosen);
       await drop(chosen.flatMap(({ versions }) => versions));
       // Delete markers go last, so that an object stays hidden if one of its versions cannot be deleted.
       await drop(chosen.flatMap(({ markers }) => markers));
@@ -69,7 +68,7 @@ export function DeletedFiles({ bucket, folder }: { readonly bucket: string; read
         {chosen.length === 0 ? (
           <button
             type="button"
-            disabled={entries.length === 0}
+            disabled={entries.length === 0 || !isWhole || error !== ''}
             onClick={() => setSelected(new Set(entries.map(({ key }) => key)))}
           >
             Select all

@@ -203,6 +203,11 @@ function Tags({
   const { value, error, reload } = useAnswer(() => getTags(bucket, entryKey), [bucket, entryKey]);
   const tags = value ?? [];
   const save = async (next: readonly Tag[]): Promise<void> => {
+    // PutObjectTagging replaces all tags, including any that this page has not loaded.
+    if (JSON.stringify(await getTags(bucket, entryKey)) !== JSON.stringify(value)) {
+      reload();
+      throw new Error('Nothing was saved: the tags have changed since they were loaded. Try again.');
+    }
     await setTags(bucket, entryKey, next);
     reload();
   };

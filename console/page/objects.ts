@@ -109,33 +109,39 @@ export interface DeletedEntry extends Entry {
   readonly versions: readonly Version[];
 }
 
-/** Page by page, all below the prefix. A file comes again when the next page has more of its versions. */
+/** Lists the deleted objects below the prefix, page by page. An object appears only once all its versions are known. */
 export async function* listDeleted(
   bucket: string,
   prefix: string,
-  signal: AbortSignal,
+  signal?: AbortSignal,
 ): AsyncGenerator<readonly DeletedEntry[]> {
-  let last: readonly [string, Version[]][] = [];
+  const toEntries = (objects: readonly Version[][]): readonly DeletedEntry[] =>
+    objects.filter(([newest]) => newest?.isMarker).map(deletedEntry);
+  const objects: Version[][] = [];
   for await (const page of listVersions(bucket, prefix, signal)) {
-    const found = new Map(last);
     for (const version of page) {
-      const known = found.get(version.key);
-      if (known === undefined) found.set(version.key, [version]);
-      else known.push(version);
+      const last = objects.at(-1);
+      if (last?.[0]?.key === version.key) last.push(version);
+      else objects.push([version]);
     }
-    last = [...found].slice(-1);
-    yield [...found.values()].filter(([newest]) => newest?.isMarker).map(deletedEntry);
+    // The last object may continue on the next page.
+    yield toEntries(objects.splice(0, objects.length - 1));
   }
+  yield toEntries(objects);
 }
 
-/** Throws unless the current version of each key, all below `prefix`, is still a delete marker. */
-export async function checkStillDeleted(bucket: string, prefix: string, keys: readonly string[]): Promise<void> {
-  const unconfirmed = new Set(keys);
-  for await (const page of listVersions(bucket, prefix)) {
-    for (const { key, isLatest, isMarker } of page) if (isLatest && isMarker) unconfirmed.delete(key);
+/** Throws unless each object, all below `prefix`, is still deleted and has exactly the versions of its entry. */
+export async function checkStillDeleted(
+  bucket: string,
+  prefix: string,
+  entries: readonly DeletedEntry[],
+): Promise<void> {
+  const unconfirmed = new Map(entries.map((entry) => [entry.key, JSON.stringify(entry)]));
+  for await (const page of listDeleted(bucket, prefix)) {
+    for (const entry of page) if (unconfirmed.get(entry.key) === JSON.stringify(entry)) unconfirmed.delete(entry.key);
     if (unconfirmed.size === 0) return;
   }
-  throw new Error(`Nothing was deleted: “${[...unconfirmed][0] ?? ''}” has changed since this list was loaded.`);
+  throw new Error(`Nothing was deleted: “${[...unconfirmed.keys()][0] ?? ''}” has changed since this list was loaded.`);
 }
 
 function deletedEntry(all: readonly Version[]): DeletedEntry {

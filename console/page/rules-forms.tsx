@@ -9,7 +9,9 @@ import {
   setLifecycle,
   sitesOf,
   type CorsRule,
+  type Lifecycle,
   type LifecycleRule,
+  type LoadedRules,
 } from './bucket-rules.ts';
 import { ActionForm, Field, Trouble, useAnswer } from './widgets.tsx';
 
@@ -33,13 +35,14 @@ export function LifecycleForm({ bucket }: { readonly bucket: string }): JSX.Elem
       <summary>Delete automatically</summary>
       <Trouble text={error} />
       {value !== null && (
-        <RulesForm
-          rules={value.rules}
+        <RulesForm<LifecycleRule, Lifecycle>
+          initial={value}
+          load={() => getLifecycle(bucket)}
           added={NEW_LIFECYCLE}
-          save={async (rules) => {
-            if (rules.some(({ files, versions, uploads }) => files + versions + uploads === ''))
+          save={async (edited) => {
+            if (edited.rules.some(({ files, versions, uploads }) => files + versions + uploads === ''))
               throw new Error('Each rule needs a number of days.');
-            await setLifecycle(bucket, { ...value, rules });
+            await setLifecycle(bucket, edited);
           }}
           fields={(rule, change) => (
             <>
@@ -88,16 +91,17 @@ export function CorsForm({ bucket }: { readonly bucket: string }): JSX.Element {
       <Trouble text={error} />
       {value !== null && (
         <RulesForm
-          rules={value}
+          initial={value}
+          load={() => getCors(bucket)}
           added={NEW_CORS}
-          save={async (rules) => {
+          save={async ({ rules, stored }) => {
             if (rules.some(({ methods }) => methods.length === 0)) throw new Error('Say what the pages may do.');
             const wrong = rules.flatMap(sitesOf).find((site) => !SITE.test(site));
             if (wrong !== undefined)
               throw new Error(
                 `“${wrong}” is no site. Write https:// and its name, without a path, or * for every site.`,
               );
-            await setCors(bucket, rules);
+            await setCors(bucket, { rules, stored });
           }}
           fields={(rule, change) => (
             <>
@@ -131,23 +135,32 @@ export function CorsForm({ bucket }: { readonly bucket: string }): JSX.Element {
 }
 
 /** Rules that are saved together. */
-function RulesForm<T>({
-  rules: given,
+function RulesForm<T, Loaded extends LoadedRules<T>>({
+  initial,
+  load,
   added,
   save,
   fields,
   children,
 }: {
-  readonly rules: readonly T[];
+  readonly initial: Loaded;
+  readonly load: () => Promise<Loaded>;
   /** What a new rule begins with. */
   readonly added: T;
-  readonly save: (rules: readonly T[]) => Promise<void>;
+  readonly save: (edited: Loaded) => Promise<void>;
   readonly fields: (rule: T, change: (rule: T) => void) => JSX.Element;
   readonly children?: ComponentChildren;
 }): JSX.Element {
-  const [rules, setRules] = useState(given);
+  const [edited, setEdited] = useState(initial);
+  const { rules } = edited;
+  const setRules = (next: readonly T[]): void => setEdited({ ...edited, rules: next });
+  const submit = async (): Promise<void> => {
+    await save(edited);
+    // The save has succeeded even if this fails. The next one is then rejected as stale.
+    setEdited(await load().catch(() => edited));
+  };
   return (
-    <ActionForm action={() => save(rules)} label="Save" done="Saved.">
+    <ActionForm action={submit} label="Save" done="Saved.">
       {children}
       {rules.map((rule, i) => (
         <fieldset key={i}>

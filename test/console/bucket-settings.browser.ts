@@ -324,4 +324,94 @@ withBrowser('the settings of a bucket', () => {
     await page.getByText(/file deleted for good|Nothing was deleted/).waitFor();
     expect(await ask('/trash/a.txt')).toBe('restored');
   });
+
+  const denyDeletes = {
+    Effect: 'Deny',
+    Principal: '*',
+    Action: 's3:DeleteObject',
+    Resource: 'arn:aws:s3:::stale-policy/*',
+  };
+  const corsRule = '<CORSRule><AllowedMethod>GET</AllowedMethod><AllowedOrigin>*</AllowedOrigin></CORSRule>';
+
+  test.each([
+    ['lifecycle', 'Delete automatically', `<LifecycleConfiguration>${BY_TAG}</LifecycleConfiguration>`],
+    ['cors', 'Use by other web sites', `<CORSConfiguration>${corsRule}</CORSConfiguration>`],
+    ['policy', 'Delete this bucket', JSON.stringify({ Version: '2012-10-17', Statement: [denyDeletes] })],
+  ])('a stale form does not overwrite the %s configuration', async (name, title, body) => {
+    const bucket = `stale-${name}`;
+    await ask(`/${bucket}`, { method: 'PUT' });
+    const section = await opened(bucket, title);
+    const control =
+      name === 'policy' ? page.getByLabel('Everybody may read') : section.getByRole('button', { name: 'Save' });
+    await control.click({ trial: true });
+    await setting(bucket, name, body);
+    const stored = await setting(bucket, name);
+    await control.click();
+    await page.getByText('Nothing was saved').waitFor({ timeout: 5000 });
+    expect(await setting(bucket, name)).toBe(stored);
+  });
+
+  test('the lifecycle form saves repeatedly, and keeps a prefix that an input cannot hold', async () => {
+    await ask('/twice', { method: 'PUT' });
+    const rule = BY_TAG.replace(/<Tag>.*<\/Tag>/, '<Prefix>\n</Prefix>');
+    await setting('twice', 'lifecycle', `<LifecycleConfiguration>${rule}</LifecycleConfiguration>`);
+    const section = await opened('twice', 'Delete automatically');
+    await section.getByText('The rule “by-tag” stays as it is').waitFor({ timeout: 5000 });
+    await section.getByRole('button', { name: 'Add a rule' }).click();
+    for (const days of ['30', '40']) {
+      await section.getByLabel('until files are deleted').fill(days);
+      await save(section);
+    }
+    expect(await setting('twice', 'lifecycle')).toMatch(/<Prefix>\n<.*<Days>40</);
+  });
+
+  const openDeleted = async (bucket: string, keys: readonly string[]): Promise<void> => {
+    await ask(`/${bucket}`, { method: 'PUT' });
+    await setVersioningOf(bucket, 'Enabled');
+    for (const key of keys) await ask(`/${bucket}/${key}`, { method: 'PUT', body: 'x' });
+    for (const key of new Set(keys)) await ask(`/${bucket}/${key}`, { method: 'DELETE' });
+    await home();
+    await page.goto(`${fixture.url}#/deleted/${bucket}/`);
+  };
+
+  test('an object whose versions are only partly listed cannot be selected for deletion', async () => {
+    await page.route(/partial\?versions/, (route) => {
+      const url = route.request().url();
+      return url.includes('key-marker') ? route.abort() : route.continue({ url: `${url}&max-keys=4` });
+    });
+    await openDeleted('partial', ['a.txt', 'b.txt', 'b.txt']);
+    await page.getByRole('alert').waitFor();
+    expect(await page.getByRole('button', { name: 'Select all' }).isDisabled()).toBe(true);
+    expect(await page.getByRole('grid').getByRole('row').allInnerTexts()).toEqual([expect.stringContaining('a.txt')]);
+  });
+
+  test('permanent deletion does nothing if the object has gained versions since the page loaded', async () => {
+    await openDeleted('grown', ['a.txt']);
+    await page.getByRole('grid').getByText('a.txt').click();
+    await page.getByRole('button', { name: 'Delete for good' }).click();
+    await ask('/grown/a.txt', { method: 'PUT', body: 'new' });
+    await ask('/grown/a.txt', { method: 'DELETE' });
+    const versions = await setting('grown', 'versions');
+    await page.getByRole('dialog').getByRole('button', { name: 'Delete for good' }).click();
+    await page.getByText(/file deleted for good|Nothing was deleted/).waitFor();
+    expect(await setting('grown', 'versions')).toBe(versions);
+  });
+
+  test('removing a tag does not drop tags that were added since the page loaded', async () => {
+    const putTags = (...keys: string[]): Promise<string> => {
+      const tags = keys.map((key) => `<Tag><Key>${key}</Key><Value>1</Value></Tag>`);
+      return setting('tagged/a.txt', 'tagging', `<Tagging><TagSet>${tags.join('')}</TagSet></Tagging>`);
+    };
+    await ask('/tagged', { method: 'PUT' });
+    await ask('/tagged/a.txt', { method: 'PUT', body: 'x' });
+    await putTags('old');
+    await home();
+    await page.goto(`${fixture.url}#/files/tagged/`);
+    await page.getByRole('grid').getByText('a.txt').click();
+    await page.getByText('Tags (1)').click();
+    await putTags('old', 'new');
+    await page.locator('details', { hasText: 'Tags (1)' }).getByRole('button').first().click();
+    await page.getByText('Nothing was saved').first().waitFor({ state: 'attached', timeout: 5000 });
+    expect(await setting('tagged/a.txt', 'tagging')).toContain('<Key>new</Key>');
+  });
 });
