@@ -53,7 +53,7 @@ export async function runCommand(): Promise<void> {
       ports: new NodeLocalPorts(),
       clock,
       random,
-      metricsServer: () => metricsServer(random),
+      metricsServer: () => metricsServer(clock, random),
       adminToken: (text) => adminToken(parseClusterSecret(text)),
     },
     {
@@ -65,7 +65,7 @@ export async function runCommand(): Promise<void> {
   );
 }
 
-function metricsServer(random: NodeRandom): MetricsServer {
+function metricsServer(clock: NodeClock, random: NodeRandom): MetricsServer {
   const meter = new PromMeter(programBuild());
   const requestIds = new RequestIds(random);
   const log = new JsonLog(
@@ -75,7 +75,7 @@ function metricsServer(random: NodeRandom): MetricsServer {
   return {
     meter,
     listen: async ({ host, port }) => {
-      const app = createMetricsApp({ log, metrics: meter, requestIds });
+      const app = createMetricsApp({ clock, log, metrics: meter, requestIds });
       const server = await HttpServer.start(app, {
         host,
         port,

@@ -214,7 +214,7 @@ export async function openServers(settings: NodeSettings, deps: ServersDeps, sta
 
   const { probePort } = settings;
   const atProbes = { host: bind.listen, port: probePort ?? 0, connectionsMax: connections.probes };
-  const probesApp = createProbesApp(healthChecks(health));
+  const probesApp = createProbesApp(healthChecks({ ...health, clock }));
   const probes =
     probePort === null
       ? null

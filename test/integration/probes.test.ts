@@ -4,6 +4,7 @@ import { healthChecks } from '../../src/gateway/admin/health.ts';
 import { createProbesApp } from '../../src/gateway/admin/probes-app.ts';
 import type { HealthView } from '../../src/status/node-service.ts';
 import { HttpServer } from '../../src/runtime/http-server.ts';
+import { NodeClock } from '../../src/runtime/node-clock.ts';
 import { FakeNode } from './fake-node.ts';
 
 const OK: HealthView = { isOk: true, reason: 'serving in epoch 7' };
@@ -17,7 +18,15 @@ beforeEach(async () => {
   node.health = OK;
   drains = null;
   server = await HttpServer.start(
-    createProbesApp(healthChecks({ node: () => node, waitsFor: () => null, heldUp: () => null, drains: () => drains })),
+    createProbesApp(
+      healthChecks({
+        clock: new NodeClock(),
+        node: () => node,
+        waitsFor: () => null,
+        heldUp: () => null,
+        drains: () => drains,
+      }),
+    ),
     {
       host: '127.0.0.1',
       port: 0,

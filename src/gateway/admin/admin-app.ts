@@ -6,7 +6,6 @@ import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http
 import { FILES_PAGE_MAX } from '../../domain/limits.ts';
 import { parseAddress } from '../../domain/node-address.ts';
 import type { NodeService } from '../../status/node-service.ts';
-import type { Clock } from '../../ports/clock.ts';
 import type { Log } from '../../ports/log.ts';
 import type { Access, Right } from '../http/access.ts';
 import { auditOf, disconnected } from '../http/audit-log.ts';
@@ -14,6 +13,7 @@ import { announcesBody } from '../http/body-collector.ts';
 import { closeOnRevocation } from '../http/revocation.ts';
 import { collectSignedBody } from '../http/signed-body.ts';
 import type { SignInLinks } from '../console/sign-in-links.ts';
+import { coalesce } from './coalesce.ts';
 import { EventStreams } from './event-stream.ts';
 import { removeMember, showPreview, type Hosting } from './ring-changes.ts';
 import { healthChecks, type HealthDeps } from './health.ts';
@@ -42,7 +42,6 @@ export interface MetricsPage {
 }
 
 export interface AdminDeps extends HealthDeps {
-  readonly clock: Clock;
   readonly log: Log;
   readonly metrics: MetricsPage;
   readonly requestIds: RequestIds;
@@ -96,14 +95,15 @@ export function createAdminApp(deps: AdminDeps, { version }: { readonly version:
   const post = (path: string, handler: NodeHandler): void => route('post', path, 'run', withNode(handler));
   // A load balancer may call a probe by any name.
   for (const [path, check] of healthChecks(deps)) {
-    route('get', path, null, (_req, res, requestId) => {
-      const { isOk, reason } = check();
+    route('get', path, null, async (_req, res, requestId) => {
+      const { isOk, reason } = await check();
       answerJson(res, isOk ? 200 : 503, { status: isOk ? 'ok' : 'unavailable', reason }, requestId);
     });
   }
+  const renderMetrics = coalesce(deps.clock, async () => Buffer.from(await deps.metrics.text()));
   // Nothing about users and objects may be on it.
   get('/metrics', 'open', async (_req, res, requestId) =>
-    answerText(res, 200, deps.metrics.contentType, await deps.metrics.text(), requestId),
+    answerText(res, 200, deps.metrics.contentType, await renderMetrics(), requestId),
   );
   get('/v1/openapi.json', 'see', (_req, res, requestId) => answerJson(res, 200, document, requestId));
   get(

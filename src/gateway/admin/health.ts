@@ -1,7 +1,10 @@
 /** What the health routes answer: the same on the admin port, with a reason, and on the port for probes, without. */
+import type { Clock } from '../../ports/clock.ts';
 import type { HealthView, NodeService } from '../../status/node-service.ts';
+import { coalesce } from './coalesce.ts';
 
 export interface HealthDeps {
+  readonly clock: Clock;
   /** Null while the node is starting. */
   readonly node: () => NodeService | null;
   /** What the process without a node waits for; null: the node is starting. */
@@ -12,10 +15,10 @@ export interface HealthDeps {
   readonly drains: () => string | null;
 }
 
-export type HealthChecks = ReadonlyMap<string, () => HealthView>;
+export type HealthChecks = ReadonlyMap<string, () => HealthView | Promise<HealthView>>;
 
 /** By path. */
-export function healthChecks({ node, waitsFor, heldUp, drains }: HealthDeps): HealthChecks {
+export function healthChecks({ clock, node, waitsFor, heldUp, drains }: HealthDeps): HealthChecks {
   const because = (state: string): string => (heldUp() === null ? state : `${state}: ${heldUp() ?? ''}`);
   const ofNode = (read: (node: NodeService) => HealthView, isOkWaiting: boolean) => (): HealthView => {
     const present = node();
@@ -25,7 +28,7 @@ export function healthChecks({ node, waitsFor, heldUp, drains }: HealthDeps): He
       ? { isOk: false, reason: because('the node is starting') }
       : { isOk: isOkWaiting, reason: awaited };
   };
-  return new Map<string, () => HealthView>([
+  return new Map<string, () => HealthView | Promise<HealthView>>([
     // Alive as long as it answers: restarting the process would cure nothing that shows here.
     ['/livez', () => ({ isOk: true, reason: because('the process answers') })],
     [
@@ -37,6 +40,13 @@ export function healthChecks({ node, waitsFor, heldUp, drains }: HealthDeps): He
     ],
     // Waiting for others is no failure to start: a restart would cure nothing.
     ['/startupz', ofNode((present) => present.startup(), true)],
-    ['/healthz/cluster', ofNode((present) => present.clusterHealth(), false)],
+    // This one examines every token range.
+    [
+      '/healthz/cluster',
+      coalesce(
+        clock,
+        ofNode((present) => present.clusterHealth(), false),
+      ),
+    ],
   ]);
 }

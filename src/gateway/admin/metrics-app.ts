@@ -1,16 +1,20 @@
 /** The express app of a process that is no node and only publishes numbers. */
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
+import type { Clock } from '../../ports/clock.ts';
 import type { Log } from '../../ports/log.ts';
 import type { MetricsPage } from './admin-app.ts';
+import { coalesce } from './coalesce.ts';
 import { answerJson, answerProblem, answerText, fallThrough, plainApp } from '../http/plain-app.ts';
 import type { RequestIds } from '../http/request-ids.ts';
 
 export function createMetricsApp(deps: {
+  readonly clock: Clock;
   readonly log: Log;
   readonly metrics: MetricsPage;
   readonly requestIds: RequestIds;
 }): RequestListener {
   const { metrics, requestIds } = deps;
+  const render = coalesce(deps.clock, async () => Buffer.from(await metrics.text()));
   const app = plainApp(requestIds);
   const get = (path: string, answer: (res: ServerResponse, requestId: string) => Promise<void> | void): void => {
     app.get(path, (_req: IncomingMessage, res: ServerResponse) => answer(res, requestIds.next()));
@@ -26,7 +30,7 @@ export function createMetricsApp(deps: {
     );
   };
   get('/livez', (res, requestId) => answerJson(res, 200, { status: 'ok', reason: 'the process answers' }, requestId));
-  get('/metrics', async (res, requestId) => answerText(res, 200, metrics.contentType, await metrics.text(), requestId));
+  get('/metrics', async (res, requestId) => answerText(res, 200, metrics.contentType, await render(), requestId));
   fallThrough(app, deps);
   return app;
 }

@@ -18,7 +18,8 @@ import type { Bucket, ObjectOwnership } from '../../s3/bucket.ts';
 import { S3Error } from '../../s3/s3-error.ts';
 import { findUser } from './known-users.ts';
 import { accessDenied, type S3Request } from './s3-request.ts';
-import { parseXml, type XmlContent, type XmlElement, type XmlNode } from './xml.ts';
+import { parseXmlBody } from './upload-body.ts';
+import type { XmlContent, XmlElement, XmlNode } from './xml.ts';
 
 const GRANTS_MAX = 100;
 const ALL_USERS = 'http://acs.amazonaws.com/groups/global/AllUsers';
@@ -84,7 +85,7 @@ export async function parseAclRequest(
     if (body.length > 0) throw new S3Error('InvalidRequest', 'An ACL cannot be in both the headers and the body.');
     return await parseAclHeaders(request, owner, bucketOwner);
   }
-  const root = parseXml(body, 'AccessControlPolicy');
+  const root = await parseXmlBody(request, body, 'AccessControlPolicy');
   if ((root.need('Owner').textOf('ID') ?? owner) !== owner) throw accessDenied();
   const grantees = (acl ?? []).flatMap(({ grantee }) => ('user' in grantee ? [grantee.user] : []));
   const grants = root.need('AccessControlList').all('Grant').map(documentGrant);

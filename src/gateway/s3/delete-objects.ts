@@ -11,14 +11,17 @@ import { deleteCondition } from './conditions.ts';
 import { deleteOne } from './object-handlers.ts';
 import { accessDenied, parseKey, type S3Request } from './s3-request.ts';
 import { withDocumentMemory } from './upload-body.ts';
-import { malformed, parseXml, type XmlElement, type XmlNode } from './xml.ts';
+import { malformed, parseXmlInSlices, type XmlElement, type XmlNode } from './xml.ts';
 
 const DOCUMENT_BYTES_MAX = 4 * 2 ** 20;
 /** It is read before anything is known of the rights, and a long one takes a second. */
 const STRANGERS_BYTES_MAX = 256 * 1024;
 /** About 50 ms of policy evaluation for all keys of an anonymous request. Keys beyond it are denied. */
 const ANONYMOUS_POLICY_STEPS_MAX = 20_000_000;
-const ESCAPED_BYTES: ReadonlySet<number> = new Set(Buffer.from('"&<>'));
+/** The most bytes that each byte value takes in the response. */
+const ESCAPED_LENGTHS = Uint8Array.from({ length: 256 }, (_, byte) =>
+  byte < 0x20 || '"&<>'.includes(String.fromCharCode(byte)) ? 6 : 1,
+);
 /** Objects deleted side by side. */
 const DELETES_MAX = 16;
 /** The elements beside a key that make a condition, as the headers of a single DELETE. */
@@ -39,11 +42,13 @@ export async function deleteObjects(request: S3Request, addressed: Bucket): Prom
 /** Estimates the size of the response, which repeats the keys and escapes some characters with up to six bytes. */
 function responseBytes(body: Buffer): number {
   // The "<" and ">" of markup are counted too, which covers the elements that the response adds.
-  return body.reduce((sum, byte) => sum + (byte < 0x20 || ESCAPED_BYTES.has(byte) ? 6 : 1), 0);
+  let sum = 0;
+  for (let at = 0; at < body.length; at++) sum += ESCAPED_LENGTHS[body[at] as number] as number;
+  return sum;
 }
 
 async function deleteListed(request: S3Request, addressed: Bucket, body: Buffer): Promise<void> {
-  const root = parseXml(body, 'Delete');
+  const root = await parseXmlInSlices(body, 'Delete', request.exchange.clock);
   // The policy or ACL may have changed while the body arrived.
   const bucket = await request.reload(addressed);
   const objects = root.all('Object');

@@ -28,8 +28,8 @@ import { storedBodyHeaders } from './object-handlers.ts';
 import { abortHeaders, expirationHeader, storageClass, storedHeaders, versionHeader } from './object-headers.ts';
 import { objectUrl } from './object-url.ts';
 import type { S3Request } from './s3-request.ts';
-import { UploadBody } from './upload-body.ts';
-import { malformed, parseXml, type XmlElement, type XmlNode } from './xml.ts';
+import { parseXmlBody, UploadBody } from './upload-body.ts';
+import { malformed, type XmlElement, type XmlNode } from './xml.ts';
 
 /** Bytes of the document that completes 10,000 parts, each with a checksum. */
 const COMPLETE_BYTES_MAX = 4 * 2 ** 20;
@@ -166,7 +166,7 @@ function copyRange(header: string | null, size: number): { offset: number; lengt
 
 export async function completeUpload(request: S3Request, permit: Permit, settings: Bucket): Promise<void> {
   const document = await request.body(COMPLETE_BYTES_MAX, trailingChecksum(request));
-  const wanted = wantedParts(parseXml(document, 'CompleteMultipartUpload'));
+  const wanted = wantedParts(await parseXmlBody(request, document, 'CompleteMultipartUpload'));
   const expected = {
     size: objectSize(request),
     checksum: headerChecksum(request),

@@ -14,7 +14,8 @@ import { resolvePrincipals } from './known-users.ts';
 import { lifecycleDocument, parseLifecycle } from './lifecycle-document.ts';
 import { invalidArgument, type S3Request } from './s3-request.ts';
 import { BUCKET_TAGS_MAX, checkTags, parseTagging, taggingDocument } from './tag-document.ts';
-import { malformed, parseXml, type XmlElement, type XmlNode } from './xml.ts';
+import { parseXmlBody } from './upload-body.ts';
+import { malformed, type XmlElement, type XmlNode } from './xml.ts';
 import type { XmlDocumentName } from './xml-schemas.ts';
 
 const DOCUMENT_BYTES_MAX = 1024 * 1024;
@@ -32,7 +33,7 @@ const TRANSITION_SIZES = ['all_storage_classes_128K', 'varies_by_storage_class']
 async function document(request: S3Request, name: XmlDocumentName): Promise<XmlElement> {
   const bytes = await request.body(DOCUMENT_BYTES_MAX);
   if (bytes.length === 0) throw new S3Error('MissingRequestBodyError', 'Request Body is empty');
-  return parseXml(bytes, name);
+  return await parseXmlBody(request, bytes, name);
 }
 
 async function update(

@@ -16,6 +16,8 @@ import type { Exchange } from '../http/exchange.ts';
 import { RequestBody } from '../objects/request-body.ts';
 import { AwsChunkedDecoder } from './aws-chunked.ts';
 import { expectedChecksum, headerOf, type ExpectedChecksum, type HeaderSource } from './checksum-headers.ts';
+import { parseXmlInSlices, type XmlElement } from './xml.ts';
+import type { XmlDocumentName } from './xml-schemas.ts';
 
 /** The parts of an S3Request that reading its body needs. */
 interface BodyRequest extends HeaderSource {
@@ -243,20 +245,25 @@ export async function readDocument(
  *
  * @throws S3Error SlowDown, without starting `work`.
  */
-export async function withDocumentMemory(
+export async function withDocumentMemory<T>(
   { identity, exchange: { res } }: BodyRequest,
   byteCount: number,
-  work: () => Promise<void>,
-): Promise<void> {
+  work: () => Promise<T>,
+): Promise<T> {
   const user = canonicalIdOf(identity.principal);
   const release = (): void => void addBufferedBytes(user, -byteCount);
   try {
     checkBufferedBytes(addBufferedBytes(user, byteCount), byteCount);
-    await work();
+    return await work();
   } finally {
     if (res.writableEnded && !res.closed) res.once('close', release);
     else release();
   }
+}
+
+/** Parses a buffered body without blocking the event loop, and counts it against the user's limit meanwhile. */
+export function parseXmlBody(request: BodyRequest, body: Buffer, document: XmlDocumentName): Promise<XmlElement> {
+  return withDocumentMemory(request, body.length, () => parseXmlInSlices(body, document, request.exchange.clock));
 }
 
 function checkBufferedBytes(userBytes: number, requestBytes: number): void {

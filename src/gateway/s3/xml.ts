@@ -3,6 +3,7 @@
  * so the schema also bounds the depth and size of the tree.
  */
 import sax, { type SAXOptions } from 'sax';
+import type { Clock } from '../../ports/clock.ts';
 import { S3Error } from '../../s3/s3-error.ts';
 import { ROOT_ALIASES, XML_SCHEMAS, type Content, type XmlDocumentName } from './xml-schemas.ts';
 
@@ -10,6 +11,8 @@ const CDATA_MAX = 10_000;
 const ELEMENT_ATTRIBUTES_MAX = 100;
 /** sax limits the length of names, comments and other markup to 64 KiB, but checks it only between writes. */
 const WRITE_LENGTH = 16 * 1024;
+/** Character references are the slowest input: about 10 ms for this many writes. */
+const WRITES_PER_TURN = 4;
 /** Characters of client input that an error message quotes. */
 const QUOTED_MAX = 100;
 export const XML_TYPE = 'application/xml';
@@ -87,13 +90,34 @@ interface OpenElement {
 }
 
 /**
- * Parses and validates a request body.
+ * Parses and validates a small request body. Use `parseXmlInSlices` for one that can exceed 256 KiB.
  *
  * @throws S3Error MalformedXML (MalformedACLError for an ACL), or NotImplemented for an unsupported element.
  */
 export function parseXml(bytes: Buffer, document: XmlDocumentName): XmlElement {
+  const steps = parseSteps(bytes, document);
+  for (;;) {
+    const step = steps.next();
+    if (step.done === true) return step.value;
+  }
+}
+
+/** Like `parseXml`, but yields to the event loop. The caller must account for the memory that is held meanwhile. */
+export async function parseXmlInSlices(bytes: Buffer, document: XmlDocumentName, clock: Clock): Promise<XmlElement> {
+  const steps = parseSteps(bytes, document);
+  for (let count = 1; ; count++) {
+    const step = steps.next();
+    if (step.done === true) return step.value;
+    if (count % WRITES_PER_TURN === 0)
+      await new Promise<void>((resolve) => {
+        clock.after(0, resolve);
+      });
+  }
+}
+
+function* parseSteps(bytes: Buffer, document: XmlDocumentName): Generator<void, XmlElement> {
   try {
-    return buildTree(decode(bytes), document);
+    return yield* buildTree(decode(bytes), document);
   } catch (error) {
     if (error instanceof S3Error && error.code !== 'MalformedXML') throw error;
     const failure = error instanceof S3Error ? error : malformed(firstLine(error));
@@ -109,7 +133,7 @@ function decode(bytes: Buffer): string {
   return text;
 }
 
-function buildTree(text: string, document: XmlDocumentName): XmlElement {
+function* buildTree(text: string, document: XmlDocumentName): Generator<void, XmlElement> {
   const parser = sax.parser(true, PARSER_OPTIONS);
   Object.assign(parser.ENTITIES, CONTROL_REFERENCES);
   const open: OpenElement[] = [];
@@ -138,7 +162,10 @@ function buildTree(text: string, document: XmlDocumentName): XmlElement {
   };
   const appendText = (more: string): void => {
     const element = open.at(-1)?.element;
-    if (element !== undefined) element.text += more;
+    if (element === undefined) return;
+    // The search also flattens the string, which sax builds with one heap object per character reference.
+    if (more.includes('\0')) throw malformed(`${element.name} contains an invalid character`);
+    element.text += more;
   };
   parser.ontext = appendText;
   parser.oncdata = (more) => {
@@ -151,7 +178,11 @@ function buildTree(text: string, document: XmlDocumentName): XmlElement {
   parser.onerror = (error) => {
     throw error;
   };
-  for (let at = 0; at < text.length; at += WRITE_LENGTH) parser.write(text.slice(at, at + WRITE_LENGTH));
+  for (let at = 0; at < text.length; at += WRITE_LENGTH) {
+    parser.write(text.slice(at, at + WRITE_LENGTH));
+    parser.flush();
+    yield;
+  }
   parser.close();
   if (roots[0] === undefined) throw malformed(`expected a single ${document} element`);
   return roots[0];
@@ -178,8 +209,8 @@ function appendChild({ element, content, counts }: OpenElement, child: XmlElemen
 
 function validateContent({ element, content, counts }: OpenElement): void {
   const { name, text } = element;
-  // Character references can produce both. Neither can be stored in a key or sent in a header.
-  if (!text.isWellFormed() || text.includes('\0')) throw malformed(`${name} contains an invalid character`);
+  // A lone surrogate cannot be stored in a key or sent in a header.
+  if (!text.isWellFormed()) throw malformed(`${name} contains an invalid character`);
   // An object key may contain these, and tags are checked by `checkTags`.
   if (name !== 'Key' && name !== 'Value' && NOT_IN_XML.test(text))
     throw malformed(`${name} contains an invalid character`);

@@ -1,0 +1,93 @@
+/** Requests that are cheap to send must not monopolize the event loop. */
+import { once } from 'node:events';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { afterAll, afterEach, beforeAll, expect, jest, test } from '@jest/globals';
+import sax from 'sax';
+import { createMetricsApp } from '../../src/gateway/admin/metrics-app.ts';
+import { RequestIds } from '../../src/gateway/http/request-ids.ts';
+import { PromMeter } from '../../src/metrics/prom-meter.ts';
+import { NodeClock } from '../../src/runtime/node-clock.ts';
+import { NodeRandom } from '../../src/runtime/node-random.ts';
+import { S3Gateway } from '../support/s3-gateway.ts';
+import { silentLog } from '../support/silent-log.ts';
+import { EdgeFixture } from './edge-fixture.ts';
+import { FakeNode } from './fake-node.ts';
+
+const SCRAPES = 40;
+let gateway: S3Gateway;
+
+beforeAll(async () => {
+  gateway = await S3Gateway.start();
+  await gateway.send('PUT', '/files');
+});
+afterEach(() => void jest.restoreAllMocks());
+afterAll(() => gateway.stop());
+
+async function expectSharedRenders(scrape: () => Promise<Response>): Promise<void> {
+  let renders = 0;
+  const render = jest.spyOn(PromMeter.prototype, 'text').mockImplementation(() => Promise.resolve(String(++renders)));
+  const read = async (): Promise<number> => Number(await (await scrape()).text());
+  await Promise.all(Array.from({ length: SCRAPES }, read));
+  expect(renders).toBeLessThan(SCRAPES / 2);
+  const before = renders;
+  expect(await read()).toBe(before + 1);
+  render.mockRejectedValueOnce(new Error('render failed'));
+  expect((await scrape()).status).toBe(500);
+  expect(await read()).toBe(before + 2);
+}
+
+test('concurrent scrapes of the admin port share renders, and later ones are fresh', async () => {
+  const edge = await EdgeFixture.start();
+  await expectSharedRenders(() => edge.admin('/metrics')).finally(() => edge.stop());
+});
+
+test('concurrent scrapes of the canary share renders, and later ones are fresh', async () => {
+  const metrics = new PromMeter({ version: '0', revision: '0', nodeVersion: '0' });
+  const deps = { clock: new NodeClock(), log: silentLog, metrics, requestIds: new RequestIds(new NodeRandom()) };
+  const server = createServer(createMetricsApp(deps)).listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  const { port } = server.address() as AddressInfo;
+  await expectSharedRenders(() => fetch(`http://127.0.0.1:${port}/metrics`)).finally(() => server.close());
+});
+
+test('concurrent cluster health checks share evaluations', async () => {
+  const evaluate = jest.spyOn(FakeNode.prototype, 'clusterHealth');
+  const edge = await EdgeFixture.start({ service: new FakeNode() });
+  await Promise.all(Array.from({ length: SCRAPES }, async () => (await edge.admin('/healthz/cluster')).text()));
+  await edge.stop();
+  expect(evaluate).toHaveBeenCalled();
+  expect(evaluate.mock.calls.length).toBeLessThan(SCRAPES / 2);
+});
+
+/** Returns a function that reports the most XML characters parsed in one turn of the event loop. */
+function watchParser(): () => number {
+  const { write } = sax.SAXParser.prototype as { write: (this: sax.SAXParser, text: string) => sax.SAXParser };
+  let inTurn = 0;
+  let most = 0;
+  jest.spyOn(sax.SAXParser.prototype, 'write').mockImplementation(function (this: sax.SAXParser, text) {
+    if (inTurn === 0) setImmediate(() => (inTurn = 0));
+    most = Math.max(most, (inTurn += text?.length ?? 0));
+    return write.call(this, text);
+  });
+  return () => most;
+}
+
+test('DeleteObjects parses 1000 fully escaped keys in slices', async () => {
+  const longestTurn = watchParser();
+  const objects = Array.from({ length: 1000 }, (_, i) => `<Object><Key>${i}${'&#65;'.repeat(200)}</Key></Object>`);
+  const response = await gateway.send('POST', '/files?delete', { body: `<Delete>${objects.join('')}</Delete>` });
+  expect(response.text.match(/<Deleted><Key>\d+A{200}</g)).toHaveLength(1000);
+  expect(longestTurn()).toBeLessThan(200_000);
+}, 20_000);
+
+test.each([
+  ['POST', '/files/a?uploadId=1', 'CompleteMultipartUpload'],
+  ['PUT', '/files?lifecycle', 'LifecycleConfiguration'],
+  ['PUT', '/files?acl', 'AccessControlPolicy'],
+])('%s %s parses its body in slices', async (method, path, root) => {
+  const longestTurn = watchParser();
+  const response = await gateway.send(method, path, { body: `<${root}>${'&#65;'.repeat(100_000)}</${root}>` });
+  expect(response.text).toContain('must not contain text');
+  expect(longestTurn()).toBeLessThan(200_000);
+});
