@@ -5,6 +5,7 @@
  * Source: [S3] "Protecting data with server-side encryption".
  */
 import { createCipheriv, createDecipheriv, createHash, hash } from 'node:crypto';
+import { freeBuffer } from '../domain/body-memory.ts';
 import type { BodyReader, BodySource, ByteRange } from '../domain/object-operation.ts';
 import type { LiveRecord } from '../domain/stored-object.ts';
 import type { Random } from '../ports/random.ts';
@@ -139,6 +140,8 @@ export function decrypted(reader: BodyReader, range: ByteRange, cipher: BodyCiph
       reader.free?.(piece);
       return plain;
     },
+    // Left to the garbage collector, the plaintext of many concurrent downloads takes hundreds of MiB.
+    free: freeBuffer,
     cancel: () => reader.cancel(),
   };
 }

@@ -93,3 +93,13 @@ test("the service's key opens the object that it was made for, under the name th
   await expect(openKey(sealedKey, encryption, SEALER, 'photos/b')).rejects.toThrow();
   await expect(openKey(sealedKey, { ...encryption, keyName: 'red' }, SEALER, 'photos/a')).rejects.toThrow();
 });
+
+test('a decrypted chunk is released when it is freed', async () => {
+  const cipher = await newCipher({ keyName: null }, SEALER, new NodeRandom(), 'files/a');
+  const length = 256 * 1024;
+  const reader = decrypted(readerOf(Buffer.alloc(length), length), { offset: 0, length }, cipher, null);
+  const chunk = (await reader.next()) as Buffer;
+  expect(chunk.length).toBe(length);
+  reader.free?.(chunk);
+  expect(chunk.length).toBe(0);
+});
