@@ -27,6 +27,7 @@ import type {
   WriteFailure,
 } from '../domain/object-operation.ts';
 import { LIST_PAGE_MAX } from '../domain/limits.ts';
+import { parseCursor } from '../domain/list-cursor.ts';
 import { isReservedName } from '../domain/reserved-name.ts';
 import type { Rules } from '../domain/rules.ts';
 import type { LiveRecord } from '../domain/stored-object.ts';
@@ -179,10 +180,12 @@ export class Objects {
   /** One page of names, without what only this service sees. */
   async list(request: ListRequest): Promise<ListOutcome> {
     const { records = 'none', cursor, from = null, prefix } = request;
-    const isFromStart = cursor === null && from === null && prefix === '';
+    // A forged cursor could start among the reserved names, and the returned cursor would then disclose one.
+    const start = cursor === null ? (from?.name ?? '') : parseCursor(cursor)?.text;
+    const isFromStart = prefix === '' && start !== undefined && (start === '' || isReservedName(start));
     const page = await listWithoutUserMeta(this.#deps.registers, {
       ...request,
-      ...(isFromStart && { from: FIRST_CLIENT_NAME }),
+      ...(isFromStart && { cursor: null, from: FIRST_CLIENT_NAME }),
       // An object in parts has an empty body, and so has the mark of a deleted one.
       records: records === 'none' ? 'empty' : records,
     });
