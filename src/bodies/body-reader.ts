@@ -108,7 +108,7 @@ export class RemoteBodyReader implements BodyReader {
     const bytes = await piece.bytes;
     // Also when it was cancelled meanwhile: this piece is no longer in the window.
     this.#giveBack(piece);
-    if (this.#isCancelled) return null;
+    if (this.#isCancelled) return this.#discard(bytes);
     if (bytes === null) {
       this.cancel();
       throw new DhtError('DHT_ERR_NO_QUORUM', this.#failure ?? 'no replica gives the body');
@@ -123,8 +123,17 @@ export class RemoteBodyReader implements BodyReader {
 
   cancel(): void {
     this.#isCancelled = true;
-    for (const piece of this.#window) this.#giveBack(piece);
+    for (const piece of this.#window) {
+      this.#giveBack(piece);
+      void piece.bytes.then((bytes) => this.#discard(bytes));
+    }
     this.#window = [];
+  }
+
+  /** Frees a chunk that will never be delivered: no budget counts it while it waits for the garbage collector. */
+  #discard(bytes: Buffer | null): null {
+    if (bytes !== null) this.free(bytes);
+    return null;
   }
 
   #giveBack(piece: Piece): void {
@@ -167,8 +176,8 @@ export class RemoteBodyReader implements BodyReader {
           { kind: 'body-fetch', bodyId, name, offset, length },
           callTimeoutMs,
         );
-        if (this.#isCancelled) return null;
         const reply = outcome.kind === 'reply' && outcome.reply.kind === 'body-fetch-reply' ? outcome.reply : null;
+        if (this.#isCancelled) return this.#discard(reply?.body ?? null);
         if (reply?.isHeld === true && reply.size === size && reply.body?.length === length) {
           this.#failed.delete(target.nodeId);
           return reply.body;

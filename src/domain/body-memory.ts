@@ -11,7 +11,8 @@
  * - upload, at a replica: protocol/frame.ts allocates the chunk, peer/server-connection.ts frees it after the reply;
  * - download: gateway/objects/response-body.ts frees a piece once the socket took it, bodies/download.ts once the disk
  *   took it;
- * - after a failure: the garbage collector. A chunk is used again once its Buffer is garbage, so whoever uses a part of
+ * - aborted download: response-body.ts frees the chunk being sent, bodies/body-reader.ts those not yet delivered;
+ * - other failures: the garbage collector. A chunk is used again once its Buffer is garbage, so whoever uses a part of
  *   it keeps the Buffer itself, too.
  */
 import { CHUNK_BYTES } from './limits.ts';

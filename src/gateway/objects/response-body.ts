@@ -65,17 +65,19 @@ export class ResponseBody {
       bytesLeft -= piece.length;
       if (bytesLeft < 0) break;
       const { length } = piece;
+      const free = this.#freeOnce(piece);
       for (let at = 0; at < length && !this.#isGone;) {
         const part = piece.subarray(at, at + writeBytes);
         at += part.length;
-        const free = at === length ? this.#whenWritten(piece) : undefined;
         onBytes(part.length);
         const beginAt = this.#clock.monotonicNow();
-        if (!this.#res.write(part, free)) await this.#drained();
+        if (!this.#res.write(part, at === length ? free : undefined)) await this.#drained();
         sentBytes += part.length;
         const isFast = sentBytes >= FAST_FROM_BYTES && elapsedMs(beginAt, this.#clock.monotonicNow()) < AT_ONCE_MS;
         writeBytes = isFast ? FAST_WRITE_BYTES : WRITE_BYTES;
       }
+      // The closed socket no longer uses the chunk. Left to the garbage collector, aborted downloads pile up.
+      if (this.#isGone) free();
     }
     if (bytesLeft === 0 && !this.#isGone) {
       this.#isOver = true;
@@ -87,9 +89,13 @@ export class ResponseBody {
     return false;
   }
 
-  #whenWritten(piece: Buffer) {
+  /** Returns a write callback that frees the chunk on its first call without an error. */
+  #freeOnce(piece: Buffer) {
+    let isFreed = false;
     return (error?: Error | null): void => {
-      if (error === undefined || error === null) this.#reader.free?.(piece);
+      if (isFreed || (error !== undefined && error !== null)) return;
+      isFreed = true;
+      this.#reader.free?.(piece);
     };
   }
 

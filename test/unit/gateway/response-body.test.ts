@@ -47,3 +47,30 @@ test('a client that takes all at once gets larger writes', async () => {
   const { sizes } = await writesTo(100 * MIB, 16);
   expect(sizes.length).toBeLessThan(130);
 });
+
+test.each([
+  ['in the middle of a chunk', MIB, false],
+  ['during the last write of a chunk', 1024, false],
+  ['just after a chunk was written', 1024, true],
+])('frees the chunk once when the client disconnects %s', async (_name, chunkBytes, isWritten) => {
+  const res = Object.assign(new EventEmitter(), {
+    closed: false,
+    destroy: () => undefined,
+    write: (_part: Buffer, written?: () => void): boolean => {
+      if (isWritten) written?.();
+      return false;
+    },
+  });
+  let freedCount = 0;
+  const reader = { next: () => Promise.resolve(null), cancel: () => undefined, free: () => void freedCount++ };
+  const clock = { monotonicNow: () => 0 as MonotonicMs } as Clock;
+  const body = new ResponseBody(res as unknown as ServerResponse, reader, clock);
+  const sent = body.send(Buffer.alloc(chunkBytes), 2 * MIB, () => undefined);
+  await new Promise(setImmediate);
+  expect(freedCount).toBe(isWritten ? 1 : 0);
+
+  res.emit('close');
+
+  expect(await sent).toBe(false);
+  expect(freedCount).toBe(1);
+});
