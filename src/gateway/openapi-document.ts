@@ -214,6 +214,7 @@ const OBJECT_PATHS: OpenApiDocument['paths'] = {
         400: problem('The name or a header is wrong, or there are parameters, which no write takes.'),
         ...EARLIER_TRY,
         412: problem('The condition does not hold.'),
+        422: problem('The Idempotency-Key was already used for a different request.'),
         503: problem('Not removed (outcome not-applied), or nobody knows (outcome unknown).'),
         507: problem('The disk is full.'),
       },
@@ -329,7 +330,8 @@ function withToken(operation: Operation): Operation {
 
 /** What any route answers to a request that breaks the rules of HTTP. */
 function withMalformed(operation: Operation): Operation {
-  return { ...operation, responses: { 400: problem('The request can not be understood.'), ...operation.responses } };
+  const malformed = { 400: problem('The request is malformed.'), 413: problem('The request body is too large.') };
+  return { ...operation, responses: { ...malformed, ...operation.responses } };
 }
 
 function changeEach(

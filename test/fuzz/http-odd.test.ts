@@ -169,10 +169,12 @@ async function ask(port: Port, requests: string): Promise<string> {
 }
 
 async function expectOrdinary(i: number): Promise<void> {
+  // Calls overlap, so each uses its own key.
+  const target = `/v1/objects/ordinary-${i}`;
   const answers = await ask(
     'gateway',
-    `PUT /v1/objects/ordinary HTTP/1.1\r\nHost: x\r\nContent-Length: 8\r\n\r\n${String(i).padEnd(8)}GET ` +
-      '/v1/objects/ordinary HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n',
+    `PUT ${target} HTTP/1.1\r\nHost: x\r\nContent-Length: 8\r\n\r\n${String(i).padEnd(8)}GET ` +
+      `${target} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n`,
   );
   expect(answers).toMatch(new RegExp(`^HTTP/1.1 20[01] [^]*HTTP/1.1 200 [^]*\r\n\r\n${String(i).padEnd(8)}$`));
   expect(await ask('admin', 'GET /v1/node HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n')).toMatch(
