@@ -27,7 +27,11 @@ export const SETTINGS_CACHE: DocumentCacheOptions = { freshMs: 2_000, oldMs: 5_0
 /** A client that disconnects leaves its lookup queued, so the connection limit does not bound the queue. */
 const WAITING_READS_MAX = 1024;
 
+/** Stored JSON of all cached documents. Parsed, it takes up to six times as much. */
+const CACHED_BYTES_MAX = 8 * 2 ** 20;
+
 interface Entry<T> {
+  readonly byteCount: number;
   readonly value: T;
   readonly readAt: MonotonicMs;
 }
@@ -43,6 +47,7 @@ export class DocumentCache<T> {
   readonly #joined = new Map<string, Promise<T | null>>();
   readonly #waiting: (() => void)[] = [];
   #strangers = 0;
+  #byteCount = 0;
 
   constructor(
     documents: Documents,
@@ -66,9 +71,23 @@ export class DocumentCache<T> {
   }
 
   forget(name: string): void {
-    this.#entries.delete(name);
+    this.#evict(name);
     this.#reading.delete(name);
     this.#joined.delete(name);
+  }
+
+  #insert(name: string, entry: Entry<T>): void {
+    this.#entries.set(name, entry);
+    this.#byteCount += entry.byteCount;
+    for (const oldest of this.#entries.keys()) {
+      if (this.#entries.size <= this.#options.countMax && this.#byteCount <= CACHED_BYTES_MAX) return;
+      this.#evict(oldest);
+    }
+  }
+
+  #evict(name: string): void {
+    this.#byteCount -= this.#entries.get(name)?.byteCount ?? 0;
+    this.#entries.delete(name);
   }
 
   #read(name: string): Promise<T | null> {
@@ -82,10 +101,8 @@ export class DocumentCache<T> {
         // Forgotten meanwhile: what was read may be from before the change.
         if (this.#reading.get(name) !== reading) return value;
         this.#reading.delete(name);
-        this.#entries.delete(name);
-        if (value !== null) this.#entries.set(name, { value, readAt });
-        const [oldest] = this.#entries.keys();
-        if (this.#entries.size > this.#options.countMax && oldest !== undefined) this.#entries.delete(oldest);
+        this.#evict(name);
+        if (value !== null) this.#insert(name, { value, readAt, byteCount: document?.byteCount ?? 0 });
         return value;
       },
       (error: unknown) => {

@@ -12,6 +12,8 @@ export interface Document {
   /** Changes with each write. */
   readonly version: Ballot;
   readonly createdMs: number;
+  /** Length of the stored JSON. */
+  readonly byteCount: number;
 }
 
 export type DocumentObjects = Pick<ObjectService, 'get' | 'put' | 'delete' | 'list'>;
@@ -33,7 +35,8 @@ export class Documents {
     if (found.kind === 'absent') return null;
     if (found.kind === 'unavailable') throw new DhtError(found.code, found.detail);
     const { version, createdMs } = found.record;
-    return { value: JSON.parse((found.body ?? Buffer.alloc(0)).toString('utf8')) as unknown, version, createdMs };
+    const body = found.body ?? Buffer.alloc(0);
+    return { value: JSON.parse(body.toString('utf8')) as unknown, version, createdMs, byteCount: body.length };
   }
 
   /** False: the condition doesn't hold, and nothing was changed. Rejects with a DhtError. */

@@ -33,6 +33,8 @@ export const FRAME_HEAD_BYTES_MAX = 64 * 1024;
 export const FRAME_BODY_BYTES_MAX = 1024 * 1024;
 /** Bytes of all user metadata names and values together, as S3 has it. */
 export const META_BYTES_MAX = 2048;
+/** User metadata entries of a new object; stored objects may have more. A listing decodes those of 1,000 objects. */
+export const META_ENTRIES_MAX = 200;
 /** Bytes of a content type. */
 export const CONTENT_TYPE_BYTES_MAX = 256;
 /** Milliseconds between pings: the seed's 0.5 s. */

@@ -105,14 +105,51 @@ export function newBucket(owner: string): BucketSettings {
   };
 }
 
-export function bucketOf(name: string, { value, createdMs }: Document): Bucket {
+/** Text of all policies that stay parsed. Parsed, a character takes up to 100 bytes of heap. */
+const PARSED_POLICY_CHARACTERS_MAX = 512 * 1024;
+/** Oldest first. Kept outside the buckets, so that neither cached buckets nor requests in flight retain a policy. */
+const parsedPolicies = new Map<PolicySource, BucketAccess['policy']>();
+let parsedCharacters = 0;
+
+interface PolicySource {
+  readonly text: string;
+  readonly bucket: string;
+  readonly principalIds: BucketSettings['policyPrincipalIds'];
+}
+
+function loadPolicy(source: PolicySource): BucketAccess['policy'] {
+  const cached = parsedPolicies.get(source);
+  if (cached !== undefined) return cached;
+  const policy = storedPolicy(source.text, source.bucket, source.principalIds);
+  parsedPolicies.set(source, policy);
+  parsedCharacters += source.text.length;
+  for (const oldest of parsedPolicies.keys()) {
+    if (parsedCharacters <= PARSED_POLICY_CHARACTERS_MAX) break;
+    parsedPolicies.delete(oldest);
+    parsedCharacters -= oldest.text.length;
+  }
+  return policy;
+}
+
+export function bucketOf(name: string, { value, createdMs }: Omit<Document, 'byteCount'>): Bucket {
   // Settings that a later version added have their defaults in older documents.
   const settings = { ...newBucket(''), ...(value as BucketSettings) };
   const { owner, acl, ownership, publicAccessBlock } = settings;
-  const policy = settings.policy === null ? null : storedPolicy(settings.policy, name, settings.policyPrincipalIds);
+  const { policy: text, policyPrincipalIds: principalIds } = settings;
+  const source = text === null ? null : { text, bucket: name, principalIds };
   const hasAcls = ownership !== 'BucketOwnerEnforced';
   const isVersioned = settings.versioning === 'enabled';
-  const access = { createdMs, owner, acl: acl ?? [], policy, publicAccessBlock, hasAcls, isVersioned };
+  const access = {
+    createdMs,
+    owner,
+    acl: acl ?? [],
+    get policy() {
+      return source === null ? null : loadPolicy(source);
+    },
+    publicAccessBlock,
+    hasAcls,
+    isVersioned,
+  };
   return { ...settings, name, createdMs, access };
 }
 

@@ -15,6 +15,9 @@ import type { ObjectService } from '../domain/object-operation.ts';
 import { DocumentCache, SETTINGS_CACHE } from '../documents/document-cache.ts';
 import type { Document, Documents } from '../documents/documents.ts';
 import { BUCKET_PREFIX, VERSION_PREFIX } from '../documents/reserved-names.ts';
+import { DhtError } from '../domain/error-catalogue.ts';
+import { elapsedMs } from '../domain/instant.ts';
+import { FairSemaphore } from '../pacing/fair-semaphore.ts';
 import type { Clock } from '../ports/clock.ts';
 import { bucketOf, isBucketName, newBucket, type Bucket, type BucketSettings } from './bucket.ts';
 import { findFirst } from './find-first.ts';
@@ -34,8 +37,14 @@ export type BucketTarget = string | Pick<Bucket, 'name' | 'createdMs'>;
 /** Milliseconds between two looks at a bucket that somebody is deleting, and until it counts as abandoned. */
 const CLOSING_POLL_MS = 50;
 const CLOSING_MS_MAX = 10_000;
+/** Concurrent listings of all buckets. Each holds every name. */
+const LISTINGS_MAX = 4;
+const READ_CONCURRENCY = 32;
+/** Milliseconds for which a scan of buckets may block the event loop. */
+const SCAN_SLICE_MS = 10;
 
 export class Buckets {
+  readonly #listings: FairSemaphore;
   readonly #deps: BucketsDeps;
   readonly #cache: DocumentCache<Bucket>;
   /** Looks that have not begun yet, by bucket. */
@@ -44,6 +53,7 @@ export class Buckets {
 
   constructor(deps: BucketsDeps) {
     this.#deps = deps;
+    this.#listings = new FairSemaphore(deps.clock, LISTINGS_MAX);
     this.#cache = new DocumentCache(deps.documents, deps.clock, parseBucket);
   }
 
@@ -68,22 +78,45 @@ export class Buckets {
     return this.#deps.documents.names(BUCKET_PREFIX);
   }
 
-  async all(): Promise<readonly Bucket[]> {
-    const names = await this.names();
-    const buckets = await Promise.all(names.map((name) => this.find(name)));
-    return buckets.filter((bucket) => bucket !== null);
+  /** Visits the named buckets that exist, in order. Holds only a few at a time, and yields to the event loop. */
+  async scan(names: readonly string[], visit: (bucket: Bucket) => Promise<void> | void): Promise<void> {
+    const { clock } = this.#deps;
+    let yieldedAt = clock.monotonicNow();
+    for (let at = 0; at < names.length; at += READ_CONCURRENCY)
+      for (const bucket of await Promise.all(names.slice(at, at + READ_CONCURRENCY).map((name) => this.find(name)))) {
+        if (bucket !== null) await visit(bucket);
+        if (elapsedMs(yieldedAt, clock.monotonicNow()) < SCAN_SLICE_MS) continue;
+        await new Promise<void>((resolve) => {
+          clock.after(0, resolve);
+        });
+        yieldedAt = clock.monotonicNow();
+      }
   }
 
-  /** Those that somebody has a share in. Buckets that are only open to everybody are found by their names. */
-  async allOf(principal: Principal): Promise<readonly Bucket[]> {
-    // A stranger sees none, and looking them all up takes long.
+  /**
+   * Lists the buckets that the principal owns or has a grant in. Buckets that are merely public are not listed.
+   *
+   * @param summarize - Must not retain the bucket, whose settings can take hundreds of KiB.
+   * @param isAwaited - False once the client has disconnected; a queued listing then fails.
+   */
+  async allOf<T>(
+    principal: Principal,
+    summarize: (bucket: Bucket) => T,
+    isAwaited: () => boolean,
+  ): Promise<readonly T[]> {
     if (principal.kind === 'anonymous') return [];
     const { grants } = principal;
     const user = canonicalIdOf(principal);
     const isGranted = (name: string): boolean =>
       grants.some(({ resource }) => resource === '' || resource.startsWith(`${name}/`));
-    const all = await this.all();
-    return isOwner(principal) ? all : all.filter(({ name, owner }) => owner === user || isGranted(name));
+    const summaries: T[] = [];
+    await this.#listings.run(user ?? '', 1, async () => {
+      if (!isAwaited()) throw new DhtError('DHT_ERR_OVERLOADED', 'The client has disconnected.');
+      await this.scan(await this.names(), (bucket) => {
+        if (isOwner(principal) || bucket.owner === user || isGranted(bucket.name)) summaries.push(summarize(bucket));
+      });
+    });
+    return summaries;
   }
 
   /**

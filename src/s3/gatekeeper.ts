@@ -98,13 +98,12 @@ export class Gatekeeper {
   /** Of the places that these names are in, the buckets that may not be listed: `permitListing` judges only one. */
   async unlisted(asked: Omit<Asked, 'action'>, names: readonly string[]): Promise<ReadonlySet<string>> {
     if (isOwner(asked.principal)) return new Set();
-    const hidden = await Promise.all(
-      [...new Set(names.map(placeOf))].map(async (place) => {
-        const bucket = await this.#deps.buckets.find(place.slice(0, -1));
-        return bucket === null || (await this.permit(listingOf(asked, ''), bucket, null)) !== null ? [] : [place];
-      }),
-    );
-    return new Set(hidden.flat());
+    const hidden = new Set<string>();
+    const buckets = [...new Set(names.map(placeOf))].map((place) => place.slice(0, -1));
+    await this.#deps.buckets.scan(buckets, async (bucket) => {
+      if ((await this.permit(listingOf(asked, ''), bucket, null)) === null) hidden.add(`${bucket.name}/`);
+    });
+    return hidden;
   }
 
   /** Null: there is no such object or version. */

@@ -55,7 +55,7 @@ export class ObjectStore {
     const { registers, clock, random, log, owns, sealer, isAlone = () => true, rules = ALL_RULES } = deps;
     const documents = new Documents(registers);
     const buckets = new Buckets({ documents, objects: registers, clock, isAlone });
-    const parts = new PartsLists(registers, rules);
+    const parts = new PartsLists(registers, rules, clock);
     const onPartsUnused = (id: string): void => {
       this.#sweeper.unused(id);
     };

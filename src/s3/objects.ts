@@ -26,7 +26,6 @@ import type {
   WriteCondition,
   WriteFailure,
 } from '../domain/object-operation.ts';
-import { LIST_PAGE_MAX } from '../domain/limits.ts';
 import { parseCursor } from '../domain/list-cursor.ts';
 import { isReservedName } from '../domain/reserved-name.ts';
 import type { Rules } from '../domain/rules.ts';
@@ -136,6 +135,8 @@ type Found = Extract<GetOutcome, { kind: 'found' }>;
 
 /** Folders of a listing in which is looked for objects side by side. */
 const PREFIXES_AT_ONCE = 16;
+/** Small, because a listing holds one such page for each prefix that it probes. */
+const PREFIX_PROBE_PAGE_SIZE = 100;
 /** Tries of a write that others get ahead of. */
 const TRIES_MAX = 32;
 const RETURNING: Attributes = { returning: 'yes' };
@@ -227,7 +228,7 @@ export class Objects {
       const page = await this.list({ prefix, delimiter: null, limit, cursor });
       if (page.kind === 'failed' || page.objects.length > 0) return true;
       ({ cursor } = page);
-      limit = LIST_PAGE_MAX;
+      limit = PREFIX_PROBE_PAGE_SIZE;
     } while (cursor !== null);
     return false;
   }
@@ -497,7 +498,7 @@ export class Objects {
     const list = await parts.read(id).catch((error: unknown) => unavailable(error));
     if (list === null || 'kind' in list)
       return list ?? { kind: 'unavailable', code: 'DHT_ERR_NOT_FOUND', detail: 'the object was replaced just now' };
-    const openParts = (range: ByteRange): BodyReader => parts.open(id, list, range, cipher);
+    const openParts = (range: ByteRange): BodyReader => parts.open(id, range, cipher);
     return { kind: 'found', record, size: sizeOf(record), sha256: null, body: null, open: openParts, isStalePossible };
   }
 

@@ -15,6 +15,8 @@ import type {
 } from '../domain/object-operation.ts';
 import type { Rules } from '../domain/rules.ts';
 import { PART_PREFIX, PARTS_PREFIX } from '../documents/reserved-names.ts';
+import { FairSemaphore } from '../pacing/fair-semaphore.ts';
+import type { Clock } from '../ports/clock.ts';
 import { decrypted, type BodyCipher } from './encryption.ts';
 
 export interface Part {
@@ -41,6 +43,10 @@ export interface PartsList {
 const LISTS_KEPT_MAX = 256;
 /** Parts of all cached manifests. Each takes about 200 bytes of heap. */
 const CACHED_PARTS_MAX = 200_000;
+/** Parts that a download looks up in the manifest at a time. */
+const WINDOW_PARTS = 64;
+/** Stored JSON of all manifests that are being loaded. */
+const LOADING_BYTES_MAX = 16 * 2 ** 20;
 const JSON_TYPE = 'application/json';
 const PART_DIGITS = 5;
 
@@ -65,8 +71,10 @@ export class PartsLists {
   /** Complete ones, the latest used last. */
   readonly #kept = new Map<string, PartsList>();
   readonly #loading = new Map<string, Promise<PartsList>>();
+  readonly #loadingBytes: FairSemaphore;
 
-  constructor(objects: ObjectService, rules: Rules) {
+  constructor(objects: ObjectService, rules: Rules, clock: Clock) {
+    this.#loadingBytes = new FairSemaphore(clock, LOADING_BYTES_MAX);
     this.#objects = objects;
     this.#rules = rules;
   }
@@ -89,7 +97,9 @@ export class PartsLists {
   }
 
   async #load(id: string, found: Extract<GetOutcome, { kind: 'found' }>): Promise<PartsList> {
-    const body = found.body ?? (await collect(found.open({ offset: 0, length: found.record.body.size })));
+    const { size } = found.record.body;
+    const body =
+      found.body ?? (await this.#loadingBytes.run('', size, () => collect(found.open({ offset: 0, length: size }))));
     const list = JSON.parse(body.toString('utf8')) as PartsList;
     if (list.state === 'complete') this.#keep(id, list);
     return list;
@@ -132,9 +142,15 @@ export class PartsLists {
     throw new DhtError(outcome.code, outcome.detail);
   }
 
-  /** `cipher`: decrypts the parts; null: they are stored as they are. */
-  open(id: string, list: PartsList, range: ByteRange, cipher: BodyCipher | null): BodyReader {
-    return new PartsReader(this.#objects, stretchesOf(id, list.parts, range), cipher);
+  /**
+   * Reads a range of a multipart object. The reader does not retain the manifest, which can take 2 MB.
+   *
+   * @param cipher - Null if the parts are not encrypted.
+   */
+  open(id: string, range: ByteRange, cipher: BodyCipher | null): BodyReader {
+    const locate = async (rest: ByteRange): Promise<Stretch[]> =>
+      stretchesOf(id, (await this.read(id))?.parts ?? [], rest);
+    return new PartsReader(this.#objects, locate, range, cipher);
   }
 
   #keep(id: string, list: PartsList): void {
@@ -158,16 +174,25 @@ interface Stretch {
 /** Reads a range of the object out of one part after the other; looks up the next one while the present one is read. */
 class PartsReader implements BodyReader {
   readonly #objects: ObjectService;
-  readonly #left: Generator<Stretch, void>;
+  readonly #locate: (range: ByteRange) => Promise<Stretch[]>;
+  #unopened: ByteRange;
+  /** The first parts of `#unopened`. */
+  #window: Stretch[] = [];
   readonly #cipher: BodyCipher | null;
   readonly #readers = new Map<Buffer, BodyReader>();
   #present: BodyReader | null = null;
   #next: Promise<BodyReader> | null = null;
   #isCancelled = false;
 
-  constructor(objects: ObjectService, stretches: Generator<Stretch, void>, cipher: BodyCipher | null) {
+  constructor(
+    objects: ObjectService,
+    locate: (range: ByteRange) => Promise<Stretch[]>,
+    range: ByteRange,
+    cipher: BodyCipher | null,
+  ) {
     this.#objects = objects;
-    this.#left = stretches;
+    this.#locate = locate;
+    this.#unopened = range;
     this.#cipher = cipher;
   }
 
@@ -201,7 +226,6 @@ class PartsReader implements BodyReader {
 
   cancel(): void {
     this.#isCancelled = true;
-    this.#left.return();
     this.#present?.cancel();
     void this.#next?.then(
       (reader) => reader.cancel(),
@@ -210,11 +234,16 @@ class PartsReader implements BodyReader {
   }
 
   #openNext(): Promise<BodyReader> | null {
-    const next = this.#left.next();
-    return next.done === true ? null : this.#open(next.value);
+    return this.#isCancelled || this.#unopened.length === 0 ? null : this.#open();
   }
 
-  async #open({ name, unique, range }: Stretch): Promise<BodyReader> {
+  async #open(): Promise<BodyReader> {
+    if (this.#window.length === 0) this.#window = await this.#locate(this.#unopened);
+    const stretch = this.#window.shift();
+    if (stretch === undefined)
+      throw new DhtError('DHT_ERR_NOT_FOUND', 'the object was replaced or deleted while it was read');
+    const { name, unique, range } = stretch;
+    this.#unopened = { offset: this.#unopened.offset + range.length, length: this.#unopened.length - range.length };
     const found = await this.#objects.get({ name, consistency: 'linearizable', wantBody: true });
     if (found.kind === 'unavailable') throw new DhtError(found.code, found.detail);
     if (found.kind === 'absent')
@@ -224,17 +253,20 @@ class PartsReader implements BodyReader {
   }
 }
 
-/** Lazy, because a list of all 10,000 parts would take megabytes for each download in flight. */
-function* stretchesOf(id: string, parts: readonly Part[], { offset, length }: ByteRange): Generator<Stretch, void> {
+/** Returns the first WINDOW_PARTS parts of a range. */
+function stretchesOf(id: string, parts: readonly Part[], { offset, length }: ByteRange): Stretch[] {
+  const stretches: Stretch[] = [];
   let beginAt = 0;
   for (const part of parts) {
     const from = Math.max(offset, beginAt);
     const to = Math.min(offset + length, beginAt + part.size);
     const { unique } = part;
     const inPart = { offset: from - beginAt, length: to - from };
-    if (from < to) yield { name: partName(id, part), unique, range: inPart };
+    if (from < to) stretches.push({ name: partName(id, part), unique, range: inPart });
+    if (stretches.length === WINDOW_PARTS) break;
     beginAt += part.size;
   }
+  return stretches;
 }
 
 /** All bytes of a body that is known to be small. */

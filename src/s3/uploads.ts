@@ -284,8 +284,18 @@ export class Uploads {
     return document === null ? null : (document.value as Upload);
   }
 
-  /** Those of a bucket that are under way, in the order of their keys and times. `from`: the first key that counts. */
-  async *all(bucket: string, prefix: string, from: string): AsyncGenerator<Upload> {
+  /**
+   * Yields a bucket's in-progress multipart uploads, ordered by key and initiation time.
+   *
+   * @param from - The first key to include.
+   * @param runBatch - Runs each batch of concurrent reads, so that the caller can bound their memory.
+   */
+  async *all(
+    bucket: string,
+    prefix: string,
+    from: string,
+    runBatch = (read: () => Promise<Upload[]>): Promise<Upload[]> => read(),
+  ): AsyncGenerator<Upload> {
     const start = `${UPLOAD_PREFIX}${bucket}/`;
     let cursor: string | null = null;
     do {
@@ -297,11 +307,12 @@ export class Uploads {
         from: { name: start + from, isInclusive: true },
       });
       if (page.kind === 'failed') throw new DhtError(page.code, page.detail);
-      for (let at = 0; at < page.objects.length; at += READS_MAX)
-        for (const upload of await Promise.all(
-          page.objects.slice(at, at + READS_MAX).map(({ name }) => this.read(name)),
-        ))
-          if (upload !== null) yield upload;
+      for (let at = 0; at < page.objects.length; at += READS_MAX) {
+        const batch = page.objects.slice(at, at + READS_MAX);
+        yield* await runBatch(async () =>
+          (await Promise.all(batch.map(({ name }) => this.read(name)))).filter((upload) => upload !== null),
+        );
+      }
       cursor = page.cursor;
     } while (cursor !== null);
   }

@@ -2,6 +2,7 @@
 import { once } from 'node:events';
 import { request, ServerResponse, type ClientRequest, type IncomingMessage } from 'node:http';
 import { afterEach, beforeEach, expect, jest, test } from '@jest/globals';
+import { Exchange } from '../../src/gateway/http/exchange.ts';
 import { ResponseMemory } from '../../src/gateway/http/response-memory.ts';
 import { ROOT_KEY, S3Gateway } from '../support/s3-gateway.ts';
 
@@ -68,11 +69,10 @@ test('unread listings are rejected beyond the limit, until the client disconnect
   while ((await gateway.send('GET', '/files')).status === 503);
 }, 120_000);
 
-test('the limit applies to objects, /v1 listings, the metadata of listed uploads and DeleteObjects', async () => {
-  const headers = { 'x-amz-meta-a': 'x'.repeat(2000) };
+test('the limit applies to objects, /v1 listings, listed uploads and DeleteObjects', async () => {
   for (let i = 0; i < 25; i++) {
     await gateway.send('PUT', `/files/${'k'.repeat(1000)}${i}`);
-    await gateway.send('POST', `/files/${i}?uploads`, { headers });
+    await gateway.send('POST', `/files/${'k'.repeat(1000)}${i}?uploads`);
   }
   await fillShare();
   for (const target of ['/files/medium', '/files?versions', '/files?uploads'])
@@ -149,4 +149,52 @@ test('a listing does not retain user metadata', async () => {
   const page = JSON.stringify(await gateway.store.objects.list(wanted));
   expect(page).toContain('!etag');
   expect(page).not.toContain('color');
+});
+
+test.each([
+  ['/files/a', 'x-amz-meta-'],
+  ['/v1/objects/files/a', 'x-dht-meta-'],
+])('PUT %s accepts at most 200 metadata entries', async (url, prefix) => {
+  const put = async (length: number): Promise<number> => {
+    const headers = Object.fromEntries(Array.from({ length }, (_, i) => [`${prefix}${i}`, 'v']));
+    return (await gateway.ask('PUT', url, { key, body: 'x', headers })).status;
+  };
+  expect(await put(200)).toBeLessThan(300);
+  expect(await put(201)).toBe(400);
+});
+
+test.each(['/', '/v1/buckets'])('GET %s reads only a few buckets at a time', async (url) => {
+  for (let i = 0; i < 100; i++) await gateway.store.buckets.create(`bucket-${i}`, { owner: 'root' }, true);
+  const get = gateway.registers.get.bind(gateway.registers);
+  let inFlight = 0;
+  let peak = 0;
+  jest.spyOn(gateway.registers, 'get').mockImplementation((wanted) => {
+    peak = Math.max(peak, ++inFlight);
+    return get(wanted).finally(() => inFlight--);
+  });
+  expect((await gateway.ask('GET', url, { key })).status).toBe(200);
+  expect(peak).toBe(32);
+});
+
+test('neither the bucket cache nor a bucket retains unlimited settings', async () => {
+  const { buckets } = gateway.store;
+  const statement = { Sid: 'x'.repeat(100_000), Effect: 'Deny', Principal: '*', Action: '*', Resource: '*' };
+  const policy = JSON.stringify({ Statement: [statement] });
+  for (let i = 0; i < 90; i++) await buckets.create(`bucket-${i}`, { owner: 'root', policy }, true);
+  const first = await buckets.get('bucket-0');
+  const parsed = first.access.policy;
+  expect(first.access.policy).toBe(parsed);
+  for (let i = 1; i < 90; i++) expect((await buckets.get(`bucket-${i}`)).access.policy).toHaveLength(1);
+  expect((await buckets.get('bucket-0')) === first).toBe(false);
+  expect(first.access.policy).not.toBe(parsed);
+  expect(first.access.policy).toEqual(parsed);
+});
+
+test('ListParts and ListMultipartUploads count a whole page, whatever their limit', async () => {
+  const permit = { bucket: 'files', key: 'a', owner: null, contentType: '', meta: [] };
+  const { id } = await gateway.store.uploads.begin({ ...permit, storageClass: null, checksum: null });
+  const runListing = jest.spyOn(Exchange.prototype, 'runListing');
+  await gateway.send('GET', `/files/a?max-parts=1&uploadId=${id}`);
+  await gateway.send('GET', '/files?max-uploads=1&uploads');
+  expect(runListing.mock.calls.map(([entryCount]) => entryCount)).toEqual([1000, 1000]);
 });

@@ -114,7 +114,7 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...mutantsOf('src/s3/gatekeeper.ts', ROUTES, [
-    ['gatekeeper: /v1 lists denied buckets', '? [] : [place]', '? [] : []'],
+    ['gatekeeper: /v1 lists denied buckets', 'return hidden;', 'return new Set();'],
   ]),
   ...mutantsOf('src/s3/objects.ts', API, [
     ['recheck: reads', "outcome.kind !== 'found' || isAsDecided(permit, outcome.record)", 'true'],

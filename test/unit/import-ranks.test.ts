@@ -57,7 +57,7 @@ const MAY_IMPORT: ReadonlyMap<string, readonly string[]> = new Map(
     repair: WORK,
     status: ['domain', 'ports', 'protocol', 'ring', 'layout', 'membership', 'storage', 'peer'],
     documents: ['domain', 'ports'],
-    s3: ['domain', 'encoding', 'ports', 'access', 'register', 'documents'],
+    s3: ['domain', 'encoding', 'ports', 'access', 'pacing', 'register', 'documents'],
     identity: ['domain', 'ports', 'access', 'documents'],
     node: foldersUpTo(7),
     canary: ['domain', 'ports'],

@@ -184,12 +184,14 @@ async function showNode(
   const cursor = rawQueryValue(query, 'cursor');
   if (cursor !== null && !/^[A-Za-z0-9_.~=-]{1,200}$/.test(cursor))
     return answerProblem(req, res, 'DHT_ERR_REQUEST_INVALID', 'cursor is not one that this route gave.', requestId);
-  const page = await node.files(cursor, limit);
+  // The full page is built only after authorization.
+  let page = await node.files(cursor, 1);
   // Recognizing an administrator needs a readable ring. A node that has none yet has no keys to protect either.
   if (page.files.length + page.backUpFiles.length > 0 || page.cursor !== null) {
     const decision = await access.decide(req, 'own', requestId);
     auditOf(req)?.recordDecision(decision.kind === 'admitted');
     if (decision.kind === 'refused') return answerRefusal(req, res, decision, requestId);
+    page = await node.files(cursor, limit);
   }
   answerJson(res, 200, { ...node.view(), ...page }, requestId);
 }

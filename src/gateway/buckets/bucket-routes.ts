@@ -18,6 +18,7 @@ import { answerProblem } from '../http/plain-app.ts';
 import type { RequestIds } from '../http/request-ids.ts';
 import { rawQueryValue, requestTarget } from '../http/request-target.ts';
 import { requestValues } from '../http/request-values.ts';
+import { ResponseMemory } from '../http/response-memory.ts';
 import { parseQueryText } from '../objects/object-name.ts';
 
 export interface BucketRoutesDeps {
@@ -35,6 +36,7 @@ interface Request {
   readonly name: string;
   readonly query: string;
   readonly body: Body;
+  readonly res: ServerResponse;
   readonly audit: RequestAudit | undefined;
 }
 
@@ -43,6 +45,8 @@ type Handler = (request: Request) => Promise<unknown>;
 export const BUCKETS_PATH = '/v1/buckets';
 /** Requests with a body in flight. The body is buffered before authorization, and Admission does not count these. */
 const BODIES_MAX = 64;
+/** Bucket listings that are queued or being built. */
+const LISTINGS_MAX = 256;
 /** What a page may want to offer. */
 const ON_OBJECTS: readonly Action[] = ['s3:PutObject', 's3:PutObjectTagging', 's3:DeleteObject'];
 const ON_BUCKETS: readonly Action[] = [
@@ -62,16 +66,26 @@ export function addBucketRoutes(app: Express, deps: BucketRoutesDeps): void {
       serve(deps, bodies, req, res, name, handler).catch(next);
     });
   };
-  route('get', '', async ({ store, asked }) => {
-    const buckets = await store.buckets.allOf(asked.principal);
-    return {
-      buckets: buckets.map((bucket) => ({
-        name: bucket.name,
-        created: new Date(bucket.createdMs).toISOString(),
-        may: store.gatekeeper.allowed(asked, bucket, null, ON_BUCKETS),
-        folders: foldersIn(store, asked, bucket),
-      })),
-    };
+  const listings = new FairShares(LISTINGS_MAX);
+  const responseMemory = new ResponseMemory();
+  route('get', '', async ({ store, asked, res }) => {
+    const user = nameOf(asked.principal) ?? '';
+    const summarize = (bucket: Bucket): object => ({
+      name: bucket.name,
+      created: new Date(bucket.createdMs).toISOString(),
+      may: store.gatekeeper.allowed(asked, bucket, null, ON_BUCKETS),
+      folders: foldersIn(store, asked, bucket),
+    });
+    if (!listings.hasRoomFor(user)) throw new DhtError('DHT_ERR_OVERLOADED', 'Too many bucket listings are in flight.');
+    listings.take(user);
+    const buckets = await store.buckets
+      .allOf(asked.principal, summarize, () => !res.closed)
+      .finally(() => listings.give(user));
+    if (res.closed) return undefined;
+    const byteCount = JSON.stringify({ buckets }, null, 2).length;
+    responseMemory.reserve(user, byteCount);
+    res.once('close', () => responseMemory.release(user, byteCount));
+    return { buckets };
   });
   route('get', '/:name/rights', async ({ store, asked, name, query }) => {
     const prefix = parseQueryText(rawQueryValue(query, 'prefix') ?? '', OBJECT_NAME_BYTES_MAX);
@@ -129,7 +143,7 @@ async function serve(
   const handle = (body: Body): Promise<unknown> => {
     const known = store();
     if (known === null) throw new DhtError('DHT_ERR_NOT_READY', 'The node is starting.');
-    return handler({ store: known, asked: { principal, valuesOf }, name, query, body, audit });
+    return handler({ store: known, asked: { principal, valuesOf }, name, query, body, res, audit });
   };
   if (!announcesBody(req)) return await serveJson(req, res, requestId, handle);
   const user = nameOf(principal) ?? '';

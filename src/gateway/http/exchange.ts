@@ -34,6 +34,8 @@ export interface ExchangeDeps {
  * takes.
  */
 const HALF_CLOSED_MS = 5_000;
+/** Even a listing of one entry may read a page to check whether a common prefix has only delete markers. */
+const LISTING_ENTRIES_MIN = 100;
 
 /** What a problem says beside its code and detail. */
 export type ProblemExtras = Omit<Problem, 'code' | 'detail' | 'requestId'> & {
@@ -127,7 +129,7 @@ export class Exchange implements PlacedRequest {
    * @throws DhtError DHT_ERR_OVERLOADED if the client disconnected while it waited.
    */
   runListing<T>(entryCount: number, list: () => Promise<T>): Promise<T> {
-    return this.#deps.listedEntries.run(this.client, entryCount, async () => {
+    return this.#deps.listedEntries.run(this.client, Math.max(entryCount, LISTING_ENTRIES_MIN), async () => {
       if (!this.isAwaited()) throw new DhtError('DHT_ERR_OVERLOADED', 'The client has disconnected.');
       return await list();
     });

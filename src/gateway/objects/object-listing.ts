@@ -20,10 +20,13 @@ export async function listObjects(
   asked: Omit<Asked, 'action'>,
   request: ListRequest,
 ): Promise<void> {
-  const outcome = await exchange.runListing(request.limit, () => store.objects.list(request));
+  const outcome = await exchange.runListing(request.limit, async () => {
+    const page = await store.objects.list(request);
+    return page.kind === 'page' ? await withoutHidden(store, asked, request, page) : page;
+  });
   switch (outcome.kind) {
     case 'page': {
-      const { objects, commonPrefixes, cursor } = await withoutHidden(store, asked, request, outcome);
+      const { objects, commonPrefixes, cursor } = outcome;
       const shown = objects.map(({ name, size, etag, modified }) => ({ name, size, etag, modified }));
       return exchange.answerJson({ objects: shown, commonPrefixes, ...(cursor !== null && { cursor }) });
     }

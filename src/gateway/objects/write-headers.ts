@@ -7,7 +7,7 @@ import { hash } from 'node:crypto';
 import type { IncomingHttpHeaders } from 'node:http';
 import type { OpId } from '../../domain/ids.ts';
 import { ID_HEX_LENGTH } from '../../domain/ids.ts';
-import { CONTENT_TYPE_BYTES_MAX, META_BYTES_MAX } from '../../domain/limits.ts';
+import { CONTENT_TYPE_BYTES_MAX, META_BYTES_MAX, META_ENTRIES_MAX } from '../../domain/limits.ts';
 import type { WriteCondition, WriteIdentity } from '../../domain/object-operation.ts';
 import { beganAt } from '../../domain/operation-key.ts';
 import { announcedDigests, type AnnouncedDigest } from './body-digest.ts';
@@ -111,6 +111,7 @@ function userMeta(headers: IncomingHttpHeaders): readonly (readonly [string, str
     byteCount += name.length + Buffer.byteLength(value);
     (meta ??= []).push([name, value]);
   }
+  if ((meta?.length ?? 0) > META_ENTRIES_MAX) return `At most ${META_ENTRIES_MAX} ${META_PREFIX}* headers are allowed.`;
   if (byteCount > META_BYTES_MAX)
     return (
       `${META_PREFIX}* headers have ${byteCount} bytes of names and values, at most ` +

@@ -19,9 +19,10 @@ export async function listBuckets(request: S3Request): Promise<void> {
   const prefix = query.get('prefix') ?? '';
   const token = query.get('continuation-token') ?? '';
   const isInRegion = (query.get('bucket-region') || request.region) === request.region;
-  const shown: Bucket[] = [];
+  const summarize = ({ name, createdMs }: Bucket): Pick<Bucket, 'name' | 'createdMs'> => ({ name, createdMs });
+  const shown: ReturnType<typeof summarize>[] = [];
   let next: string | null = null;
-  for (const bucket of await store.buckets.allOf(principal)) {
+  for (const bucket of await store.buckets.allOf(principal, summarize, request.exchange.isAwaited)) {
     if (!isInRegion || !bucket.name.startsWith(prefix) || bucket.name <= token) continue;
     if (shown.length === limit) {
       next = shown.at(-1)?.name ?? null;

@@ -1,5 +1,6 @@
 /** The multipart upload operations. */
 import type { Permit } from '../../access/decision.ts';
+import { LIST_PAGE_MAX } from '../../domain/limits.ts';
 import { compareNames } from '../../domain/name-order.ts';
 import { attributeOf, attributesMeta } from '../../s3/attributes.ts';
 import type { Bucket } from '../../s3/bucket.ts';
@@ -256,7 +257,8 @@ export async function listParts(request: S3Request, permit: Permit, settings: Bu
   const upload = await store.uploads.get(permit, uploadId(request));
   const marker = request.number('part-number-marker', 0, 0, 2 ** 31 - 1);
   const limit = Math.min(request.number('max-parts', 1000, 0, 2 ** 31 - 1), 1000);
-  const { parts, isCut } = await request.exchange.runListing(limit, () =>
+  // A whole page of parts is read, whatever the limit.
+  const { parts, isCut } = await request.exchange.runListing(LIST_PAGE_MAX, () =>
     store.uploads.listParts(upload.id, Math.min(marker, PARTS_MAX), limit),
   );
   // Part checksums describe the plaintext, so they are listed only for a client that has the SSE-C key.
@@ -311,7 +313,10 @@ export async function listUploads(request: S3Request, _permit: Permit, bucket: B
   const groups: string[] = [];
   let isCut = false;
   let heldBytes = 0;
-  for await (const upload of store.uploads.all(bucket.name, prefix, keyMarker)) {
+  // With their metadata, the uploads of one batch can take as much memory as a page of objects.
+  const runBatch = (read: () => Promise<Upload[]>): Promise<Upload[]> =>
+    request.exchange.runListing(LIST_PAGE_MAX, async () => (await read()).map(withoutHeaders));
+  for await (const upload of store.uploads.all(bucket.name, prefix, keyMarker, runBatch)) {
     if ((upload.bucketMs ?? bucket.createdMs) !== bucket.createdMs) continue;
     const isBehind = compareNames(upload.key, keyMarker);
     if (keyMarker !== '' && (isBehind < 0 || (isBehind === 0 && (idMarker === '' || upload.id <= idMarker)))) continue;
@@ -361,6 +366,10 @@ export async function listUploads(request: S3Request, _permit: Permit, bucket: B
       ...groups.map((group): XmlNode => ['CommonPrefixes', [['Prefix', encode(group)]]]),
     ],
   ]);
+}
+
+function withoutHeaders({ precondition: _precondition, ...upload }: Upload): Upload {
+  return { ...upload, meta: [], conditionHeaders: {} };
 }
 
 function uploadId({ query }: S3Request): string {

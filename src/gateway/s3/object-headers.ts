@@ -1,5 +1,5 @@
 /** Headers that an object is stored with, and those that it is answered with. */
-import { META_BYTES_MAX } from '../../domain/limits.ts';
+import { META_BYTES_MAX, META_ENTRIES_MAX } from '../../domain/limits.ts';
 import type { Meta } from '../../domain/object-operation.ts';
 import type { LiveRecord } from '../../domain/stored-object.ts';
 import type { Action } from '../../access/actions.ts';
@@ -97,6 +97,8 @@ function metaHeaders({ headers }: S3Request): Meta {
     if (isAttributeName(field)) throw invalidArgument(name, value, 'A metadata name cannot start with "!".');
     meta.push([field, value]);
   }
+  if (meta.length > META_ENTRIES_MAX)
+    throw new S3Error('MetadataTooLarge', `An object can have at most ${META_ENTRIES_MAX} metadata entries.`);
   if (byteCount > META_BYTES_MAX)
     throw new S3Error('MetadataTooLarge', 'Your metadata headers exceed the maximum allowed metadata size.', {
       details: { Size: String(byteCount), MaxSizeAllowed: String(META_BYTES_MAX) },

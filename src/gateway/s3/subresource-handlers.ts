@@ -211,8 +211,7 @@ async function partsNode(
   const marker = integerHeader('x-amz-part-number-marker') ?? 0;
   const limit = Math.min(integerHeader('x-amz-max-parts') ?? 1000, 1000);
   // Numbered by position, like the partNumber of GetObject.
-  const behind = list.parts.map((part, i) => ({ ...part, number: i + 1 })).slice(marker);
-  const shown = behind.slice(0, limit);
+  const shown = list.parts.slice(marker, marker + limit).map((part, i) => ({ ...part, number: marker + i + 1 }));
   return [
     'ObjectParts',
     [
@@ -220,7 +219,7 @@ async function partsNode(
       ['PartNumberMarker', marker],
       ['NextPartNumberMarker', shown.at(-1)?.number ?? 0],
       ['MaxParts', limit],
-      ['IsTruncated', behind.length > shown.length],
+      ['IsTruncated', marker + shown.length < list.parts.length],
       ...shown.map((part): XmlNode => [
         'Part',
         [

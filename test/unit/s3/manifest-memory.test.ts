@@ -1,6 +1,7 @@
 import { expect, jest, test } from '@jest/globals';
 import { ALL_RULES } from '../../../src/domain/rules.ts';
-import { PartsLists, type Part, type PartsList } from '../../../src/s3/parts.ts';
+import { NodeClock } from '../../../src/runtime/node-clock.ts';
+import { collect, partName, PartsLists, type PartsList } from '../../../src/s3/parts.ts';
 import { MemoryObjects } from '../../support/memory-objects.ts';
 
 const parts = Array.from({ length: 10_000 }, (_, i) => ({
@@ -13,14 +14,14 @@ const parts = Array.from({ length: 10_000 }, (_, i) => ({
 const manifest: PartsList = { state: 'complete', bucket: 'files', key: 'a', parts, decidedMs: 0 };
 
 test('concurrent readers share one parsed manifest', async () => {
-  const manifests = new PartsLists(new MemoryObjects(), ALL_RULES);
+  const manifests = new PartsLists(new MemoryObjects(), ALL_RULES, new NodeClock());
   await manifests.decide('a', manifest);
   const [first, second] = await Promise.all([manifests.read('a'), manifests.read('a')]);
   expect(first !== null && first === second).toBe(true);
 });
 
 test('the manifest cache is bounded by its number of parts', async () => {
-  const manifests = new PartsLists(new MemoryObjects(), ALL_RULES);
+  const manifests = new PartsLists(new MemoryObjects(), ALL_RULES, new NodeClock());
   await manifests.decide('first', manifest);
   const first = await manifests.read('first');
   for (let i = 0; i < 20; i++) {
@@ -30,10 +31,18 @@ test('the manifest cache is bounded by its number of parts', async () => {
   expect((await manifests.read('first')) === first).toBe(false);
 });
 
-test('opening a download does not enumerate its parts', () => {
-  const size = jest.fn(() => 1);
-  const last = Object.defineProperty({ ...parts[0] }, 'size', { get: size }) as Part;
-  const manifests = new PartsLists(new MemoryObjects(), ALL_RULES);
-  manifests.open('a', { ...manifest, parts: [...parts, last] }, { offset: 0, length: 10_001 }, null);
-  expect(size).not.toHaveBeenCalled();
+test('a download looks up its parts in windows instead of retaining the manifest', async () => {
+  const objects = new MemoryObjects();
+  const manifests = new PartsLists(objects, ALL_RULES, new NodeClock());
+  const body = Buffer.from(Array.from({ length: 400 }, (_, i) => i % 251));
+  const write = { contentType: '', meta: [], condition: { kind: 'none' }, opId: null } as const;
+  const stored = parts.slice(0, 200).map((part) => ({ ...part, size: 2 }));
+  for (const [i, part] of stored.entries())
+    await objects.put({ ...write, name: partName('b', part), body: body.subarray(2 * i, 2 * i + 2) });
+  await manifests.decide('b', { ...manifest, parts: stored });
+  const read = jest.spyOn(manifests, 'read');
+  expect(await collect(manifests.open('b', { offset: 3, length: 394 }, null))).toEqual(body.subarray(3, 397));
+  expect(read).toHaveBeenCalledTimes(4);
+  await manifests.remove('b');
+  await expect(collect(manifests.open('b', { offset: 0, length: 1 }, null))).rejects.toThrow('replaced or deleted');
 });
