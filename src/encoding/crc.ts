@@ -135,42 +135,55 @@ function makeTables(algorithm: CrcAlgorithm): Tables {
   return { high, low };
 }
 
-/** The checksum of parts in a row. `length`: bytes of the part. */
+/** A polynomial over GF(2) whose highest bit is x^0. BigInt arithmetic would take seconds for 10,000 parts. */
+type Halves = readonly [high: number, low: number];
+
+/** Returns the checksum of the concatenated parts. `length` is in bytes. */
 export function joinCrcs(
   algorithm: CrcAlgorithm,
   parts: readonly { readonly sum: Buffer; readonly length: number }[],
 ): Buffer {
-  const polynomial = POLYNOMIALS[algorithm];
-  const bits = algorithm === 'CRC64NVME' ? 64n : 32n;
-  const factors = new Map<number, bigint>();
-  let joined = 0n;
+  const byteCount = algorithm === 'CRC64NVME' ? 8 : 4;
+  const polynomial = halvesOf(bytesOf(POLYNOMIALS[algorithm], byteCount));
+  // Element i is x^(8 * 2^i), which appends 2^i zero bytes.
+  const factors: Halves[] = [];
+  let joined: Halves = [0, 0];
   for (const { sum, length } of parts) {
-    let factor = factors.get(length);
-    if (factor === undefined) factors.set(length, (factor = powerOfX(8 * length, polynomial, bits)));
-    joined = multiply(joined, factor, polynomial, bits) ^ BigInt(`0x${sum.toString('hex')}`);
+    let factor: Halves = [1 << 23, 0];
+    for (let i = 0, rest = length; rest > 0; i++, rest = Math.floor(rest / 2)) {
+      factor = factors[i] ??= i === 0 ? factor : multiply(factor, factor, polynomial);
+      if (rest % 2 === 1) joined = multiply(joined, factor, polynomial);
+    }
+    const [high, low] = halvesOf(sum);
+    joined = [joined[0] ^ high, joined[1] ^ low];
   }
-  return bytesOf(joined, Number(bits) / 8);
+  const bytes = Buffer.alloc(8);
+  bytes.writeInt32BE(joined[0], 0);
+  bytes.writeInt32BE(joined[1], 4);
+  return bytes.subarray(0, byteCount);
 }
 
-/** x^exponent modulo the polynomial; the highest bit is x^0. */
-function powerOfX(exponent: number, polynomial: bigint, bits: bigint): bigint {
-  let power = 1n << (bits - 1n);
-  let square = 1n << (bits - 2n);
-  for (let rest = exponent; rest > 0; rest = Math.floor(rest / 2)) {
-    if (rest % 2 === 1) power = multiply(power, square, polynomial, bits);
-    square = multiply(square, square, polynomial, bits);
-  }
-  return power;
+/** A 32-bit value takes the high half, so that x^0 is the same bit for both widths. */
+function halvesOf(bytes: Buffer): Halves {
+  const padded = Buffer.concat([bytes], 8);
+  return [padded.readInt32BE(0), padded.readInt32BE(4)];
 }
 
-/** The product of two polynomials over GF(2) modulo a third. */
-function multiply(a: bigint, b: bigint, polynomial: bigint, bits: bigint): bigint {
-  let product = 0n;
-  for (let bit = bits - 1n; bit >= 0n; bit--) {
-    if (((a >> bit) & 1n) === 1n) product ^= b;
-    b = (b & 1n) === 1n ? (b >> 1n) ^ polynomial : b >> 1n;
+/** Returns a * b modulo the polynomial, which is 32 bits wide if its low half is zero. */
+function multiply(a: Halves, b: Halves, polynomial: Halves): Halves {
+  const isWide = polynomial[1] !== 0;
+  let [high, low] = b;
+  let productHigh = 0;
+  let productLow = 0;
+  for (let bit = 0; bit < (isWide ? 64 : 32); bit++) {
+    const mask = ((bit < 32 ? a[0] : a[1]) << (bit & 31)) >> 31;
+    productHigh ^= high & mask;
+    productLow ^= low & mask;
+    const overflow = -((isWide ? low : high) & 1);
+    if (isWide) low = ((low >>> 1) | (high << 31)) ^ (polynomial[1] & overflow);
+    high = (high >>> 1) ^ (polynomial[0] & overflow);
   }
-  return product;
+  return [productHigh, productLow];
 }
 
 function bytesOf(value: bigint, length: number): Buffer {
