@@ -111,6 +111,7 @@ export function encrypted<
         source.free?.(piece);
         return sealed;
       },
+      free: freeBuffer,
     },
   };
 }

@@ -666,15 +666,21 @@ export class Objects {
     const { size } = record.body;
     const outcome =
       body === null
-        ? await registers.putStream({
-            ...request,
-            source: open({ offset: 0, length: size }),
-            expectedSize: size,
-            verify: () => null,
-          })
+        ? await this.#copyBody(request, open({ offset: 0, length: size }), size)
         : await registers.put({ ...request, body });
     if (outcome.kind !== 'stored' && outcome.kind !== 'precondition-failed')
       throw new DhtError(outcome.code, outcome.detail);
+  }
+
+  /** Closes `source` in any case: a rejected write would leave its read-ahead counted against the node's budget. */
+  #copyBody(
+    request: Omit<PutStreamRequest, 'source' | 'expectedSize' | 'verify'>,
+    source: BodyReader,
+    size: number,
+  ): Promise<PutOutcome> {
+    return this.#deps.registers
+      .putStream({ ...request, source, expectedSize: size, verify: () => null })
+      .finally(() => source.cancel());
   }
 
   /**
@@ -719,12 +725,7 @@ export class Objects {
     const request = { name, contentType, meta, condition, opId: null };
     const outcome =
       body === null
-        ? await registers.putStream({
-            ...request,
-            source: open({ offset: 0, length: size }),
-            expectedSize: size,
-            verify: () => null,
-          })
+        ? await this.#copyBody(request, open({ offset: 0, length: size }), size)
         : await registers.put({ ...request, body });
     if (outcome.kind !== 'stored' && outcome.kind !== 'precondition-failed') throw failureOf(outcome);
     return outcome.kind === 'stored';

@@ -13,6 +13,7 @@ import type { ObjectService } from '../domain/object-operation.ts';
 import type { Rules } from '../domain/rules.ts';
 import type { LiveRecord } from '../domain/stored-object.ts';
 import { BUCKET_PREFIX, PART_PREFIX, PARTS_PREFIX, UPLOAD_PREFIX } from '../documents/reserved-names.ts';
+import { FairSemaphore } from '../pacing/fair-semaphore.ts';
 import type { Clock, Timer } from '../ports/clock.ts';
 import type { Log } from '../ports/log.ts';
 import { attributeOf } from './attributes.ts';
@@ -53,17 +54,22 @@ const FORGOTTEN_MS = 24 * 3600_000;
  */
 const MANIFEST_AGE_MS_MIN = 3600_000;
 
+/** The grace periods of a batch delete end together, and each deletion holds a manifest and a page of parts. */
+const DELETION_CONCURRENCY = 32;
+
 export class Sweeper {
   readonly #deps: SweeperDeps;
   readonly #options: SweeperOptions;
   /** By id, what ends the wait for the second look. */
   readonly #waiting = new Map<string, Timer>();
+  readonly #deletions: FairSemaphore;
   #walk: Timer | null = null;
   #isStopped = false;
 
   constructor(deps: SweeperDeps, options: SweeperOptions) {
     this.#deps = deps;
     this.#options = options;
+    this.#deletions = new FairSemaphore(deps.clock, DELETION_CONCURRENCY);
   }
 
   start(): void {
@@ -82,23 +88,25 @@ export class Sweeper {
     if (this.#isStopped || this.#waiting.has(id) || this.#waiting.size >= this.#options.waitingMax) return;
     const graceMs = this.#deps.rules.partsLookedAtTwice ? this.#options.graceMs : 0;
     const timer = this.#deps.clock.after(graceMs, () => {
-      this.#waiting.delete(id);
-      void this.#tried(() => this.#deleteUnused(id));
+      void this.#deletions.run('', 1, () => {
+        this.#waiting.delete(id);
+        return this.#tried(() => this.#deleteUnused(id));
+      });
     });
     this.#waiting.set(id, timer);
   }
 
   /** Looks at everything that this node owns. */
   async walk(): Promise<void> {
-    for (const rest of await this.#ids(UPLOAD_PREFIX, null)) {
+    for await (const rest of this.#ids(UPLOAD_PREFIX, null)) {
       if (this.#isStopped) return;
       if (this.#deps.owns(UPLOAD_PREFIX + rest)) await this.#tried(() => this.#lookAtUpload(UPLOAD_PREFIX + rest));
     }
-    for (const id of await this.#ids(PARTS_PREFIX, null)) {
+    for await (const id of this.#ids(PARTS_PREFIX, null)) {
       if (this.#isStopped) return;
       if (this.#deps.owns(PARTS_PREFIX + id)) await this.#tried(() => this.#scheduleIfUnused(id));
     }
-    for (const id of await this.#ids(PART_PREFIX, '/')) {
+    for await (const id of this.#ids(PART_PREFIX, '/')) {
       if (this.#isStopped) return;
       if (this.#deps.owns(PARTS_PREFIX + id)) await this.#tried(() => this.#collectOrphanedParts(id));
     }
@@ -180,18 +188,16 @@ export class Sweeper {
     if ((await parts.read(id)) === null) await uploads.deleteParts(id, () => true);
   }
 
-  /** Names behind the prefix, up to the delimiter. */
-  async #ids(prefix: string, delimiter: string | null): Promise<readonly string[]> {
+  /** Yields the names between the prefix and the delimiter, page by page: all of a cluster's may not fit in memory. */
+  async *#ids(prefix: string, delimiter: string | null): AsyncGenerator<string> {
     const { registers } = this.#deps;
-    const ids: string[] = [];
     let cursor: string | null = null;
     do {
       const page = await registers.list({ prefix, delimiter, limit: LIST_PAGE_MAX, cursor });
       if (page.kind === 'failed') throw new DhtError(page.code, page.detail);
       const names = delimiter === null ? page.objects.map(({ name }) => name) : page.commonPrefixes;
-      ids.push(...names.map((name) => name.slice(prefix.length, delimiter === null ? undefined : -delimiter.length)));
+      yield* names.map((name) => name.slice(prefix.length, delimiter === null ? undefined : -delimiter.length));
       cursor = page.cursor;
     } while (cursor !== null);
-    return ids;
   }
 }

@@ -330,7 +330,7 @@ export class Uploads {
     return isOfPresent ? upload : null;
   }
 
-  async #storedParts(id: string, after: number, limit: number): Promise<StoredPart[]> {
+  async #storedParts(id: string, after: number, limit: number, numbers?: ReadonlySet<number>): Promise<StoredPart[]> {
     const { registers } = this.#deps;
     const prefix = partsPrefix(id);
     const parts: StoredPart[] = [];
@@ -349,7 +349,7 @@ export class Uploads {
       for (const object of page.objects) {
         const part = storedPart(object, prefix);
         const last = parts.at(-1);
-        if (part === null) continue;
+        if (part === null || numbers?.has(part.number) === false) continue;
         if (last?.number !== part.number) parts.push(part);
         else if (last.hlc < part.hlc) parts[parts.length - 1] = part;
       }
@@ -361,7 +361,8 @@ export class Uploads {
   /** Writes the list, or finds the one that somebody wrote meanwhile. */
   async #decide(upload: Upload, wanted: readonly WantedPart[], expected: Required<ExpectedObject>): Promise<PartsList> {
     const { parts, clock } = this.#deps;
-    const chosen = choose(wanted, await this.#storedParts(upload.id, 0, PARTS_MAX), upload);
+    const numbers = new Set(wanted.map(({ number }) => number));
+    const chosen = choose(wanted, await this.#storedParts(upload.id, 0, PARTS_MAX, numbers), upload);
     const { id, bucket, key } = upload;
     const list: PartsList = { state: 'complete', bucket, key, parts: chosen, decidedMs: clock.wallNow() };
     // Verify before writing the manifest, so that the client can correct a rejected request.

@@ -39,6 +39,8 @@ export class UsageCounter {
   #isStopped = false;
   /** The count that is under way, or the last one. */
   #counting: Promise<void> = Promise.resolve();
+  /** Counts that have not started, by bucket. Requests share them, so that the queue is bounded. */
+  readonly #queued = new Map<string, Promise<void>>();
 
   constructor(deps: UsageCounterDeps, options: UsageCounterOptions) {
     this.#deps = deps;
@@ -67,11 +69,17 @@ export class UsageCounter {
 
   /** Counts this one, when its turn comes. Never rejects: the next walk tries again. */
   count(name: string): Promise<void> {
+    const queued = this.#queued.get(name);
+    if (queued !== undefined) return queued;
     this.#counting = this.#counting
-      .then(() => this.#count(name))
+      .then(() => {
+        this.#queued.delete(name);
+        return this.#count(name);
+      })
       .catch((error: unknown) => {
         this.#deps.log.debug('A bucket could not be counted', { bucket: name, detail: String(error) });
       });
+    this.#queued.set(name, this.#counting);
     return this.#counting;
   }
 

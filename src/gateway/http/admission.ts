@@ -22,6 +22,8 @@ import { WorkTurns } from './work-turns.ts';
 
 /** Entries of all listings that are being built. Each takes about 2 KiB, and up to 25 KiB. */
 const LISTED_ENTRIES_MAX = 8000;
+/** Requests of each bulk operation that run at once. Each takes a few MiB, however small its body is. */
+const BULK_WRITES_MAX = 32;
 
 export interface AdmissionDeps {
   readonly clock: Clock;
@@ -68,7 +70,11 @@ export class Admission {
     this.#turns = new WorkTurns(clock);
     const metrics = new GatewayMetrics(deps.meter, () => this.#requests.takenCount);
     const listedEntries = new FairSemaphore(clock, LISTED_ENTRIES_MAX);
-    this.#exchangeDeps = { clock, log, metrics, responseMemory: new ResponseMemory(), listedEntries };
+    const bulkWrites = {
+      keys: new FairSemaphore(clock, BULK_WRITES_MAX),
+      parts: new FairSemaphore(clock, BULK_WRITES_MAX),
+    };
+    this.#exchangeDeps = { clock, log, metrics, responseMemory: new ResponseMemory(), listedEntries, bulkWrites };
   }
 
   get requestsInWork(): number {
@@ -104,6 +110,7 @@ export class Admission {
       const turn = this.#turns.begin(client);
       if (turn === null || (await exchange.waitFor(turn))) await admitted.serve(exchange, identity);
     } finally {
+      exchange.releaseHeld();
       this.#turns.end();
       leave();
     }

@@ -27,6 +27,8 @@ export interface ExchangeDeps {
   readonly responseMemory: ResponseMemory;
   /** Counts the entries of listings that are being built. */
   readonly listedEntries: FairSemaphore;
+  /** Counts the writes that process many keys, or all parts of a multipart upload. */
+  readonly bulkWrites: Readonly<Record<'keys' | 'parts', FairSemaphore>>;
 }
 
 /**
@@ -50,6 +52,7 @@ export class Exchange implements PlacedRequest {
   /** When it was first noticed that the client has ended its side. */
   #halfClosedAt: MonotonicMs | null = null;
   #reservedBytes = 0;
+  readonly #releases: (() => void)[] = [];
   /** Whose share the response counts against. Set on admission. */
   client = '';
   readonly req: IncomingMessage;
@@ -129,10 +132,34 @@ export class Exchange implements PlacedRequest {
    * @throws DhtError DHT_ERR_OVERLOADED if the client disconnected while it waited.
    */
   runListing<T>(entryCount: number, list: () => Promise<T>): Promise<T> {
-    return this.#deps.listedEntries.run(this.client, Math.max(entryCount, LISTING_ENTRIES_MIN), async () => {
+    return this.#runQueued(this.#deps.listedEntries, Math.max(entryCount, LISTING_ENTRIES_MIN), list);
+  }
+
+  /**
+   * Runs a write whose memory grows with its number of keys or stored parts, once few enough others are in flight.
+   *
+   * @param write - Must not wait for the client.
+   * @throws DhtError DHT_ERR_OVERLOADED if the client disconnected while it waited.
+   */
+  runBulkWrite<T>(kind: keyof ExchangeDeps['bulkWrites'], write: () => Promise<T>): Promise<T> {
+    return this.#runQueued(this.#deps.bulkWrites[kind], 1, write);
+  }
+
+  #runQueued<T>(semaphore: FairSemaphore, weight: number, work: () => Promise<T>): Promise<T> {
+    return semaphore.run(this.client, weight, async () => {
       if (!this.isAwaited()) throw new DhtError('DHT_ERR_OVERLOADED', 'The client has disconnected.');
-      return await list();
+      return await work();
     });
+  }
+
+  /** Defers `release` until the handler has returned, which can be long after the client has disconnected. */
+  holdUntilHandled(release: () => void): void {
+    this.#releases.push(release);
+  }
+
+  /** Called when the handler has returned. */
+  releaseHeld(): void {
+    for (const release of this.#releases.splice(0)) release();
   }
 
   /**

@@ -277,7 +277,9 @@ export async function storeCopy(
     cancel: () => reader.cancel(),
   };
   const write = { ...headers, source, expectedSize: range.length, verify: () => null, metaOfBody };
-  return { outcome: await store({ kind: 'stream', write }), etag, checksum };
+  // A rejected write leaves the reader open, and its read-ahead would count against the node's budget permanently.
+  const outcome = await store({ kind: 'stream', write }).finally(() => reader.cancel());
+  return { outcome, etag, checksum };
 }
 
 export function checksumNodes(text: string | null | undefined): readonly XmlNode[] {

@@ -36,7 +36,9 @@ export async function deleteObjects(request: S3Request, addressed: Bucket): Prom
   const body = await request.body(bytesMax);
   const byteCount = responseBytes(body);
   request.exchange.reserveMemory(byteCount);
-  await withDocumentMemory(request, byteCount, () => deleteListed(request, addressed, body));
+  await withDocumentMemory(request, byteCount, body.length, () =>
+    request.exchange.runBulkWrite('keys', () => deleteListed(request, addressed, body)),
+  );
 }
 
 /** Estimates the size of the response, which repeats the keys and escapes some characters with up to six bytes. */

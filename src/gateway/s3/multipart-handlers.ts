@@ -167,6 +167,15 @@ function copyRange(header: string | null, size: number): { offset: number; lengt
 
 export async function completeUpload(request: S3Request, permit: Permit, settings: Bucket): Promise<void> {
   const document = await request.body(COMPLETE_BYTES_MAX, trailingChecksum(request));
+  await request.exchange.runBulkWrite('parts', () => completeFromDocument(request, permit, settings, document));
+}
+
+async function completeFromDocument(
+  request: S3Request,
+  permit: Permit,
+  settings: Bucket,
+  document: Buffer,
+): Promise<void> {
   const wanted = wantedParts(await parseXmlBody(request, document, 'CompleteMultipartUpload'));
   const expected = {
     size: objectSize(request),
@@ -248,7 +257,7 @@ export async function abortUpload(request: S3Request, permit: Permit): Promise<v
     if (Math.floor(begunMs / 1000) * 1000 !== initiatedMs)
       throw new S3Error('PreconditionFailed', 'The multipart upload was initiated at a different time.');
   }
-  await uploads.abort(permit, uploadId(request));
+  await request.exchange.runBulkWrite('parts', () => uploads.abort(permit, uploadId(request)));
   request.answer(204);
 }
 

@@ -204,7 +204,8 @@ export class UploadBody implements BodySource {
 }
 
 /**
- * Reads and verifies a body that is held in memory, such as an XML document.
+ * Reads and verifies a body that is held in memory, such as an XML document. It counts against the user's limit until
+ * the handler returns, because the handler retains it, and so does any string that was parsed from it.
  *
  * @param bytesMax - Limit on the decoded length.
  * @throws S3Error MaxMessageLengthExceeded, SlowDown, IncompleteBody, or any verification error.
@@ -220,6 +221,7 @@ export async function readDocument(
   const chunks: Buffer[] = [];
   const user = canonicalIdOf(request.identity.principal);
   let length = 0;
+  request.exchange.holdUntilHandled(() => addBufferedBytes(user, -length));
   try {
     for (let chunk = await body.next(); chunk !== null && length <= bytesMax; chunk = await body.next()) {
       chunks.push(chunk);
@@ -229,7 +231,6 @@ export async function readDocument(
   } catch (error) {
     throw error instanceof DhtError && error.code === 'DHT_ERR_TOO_LARGE' ? tooLong() : (body.error ?? error);
   } finally {
-    addBufferedBytes(user, -length);
     body.release();
   }
   if (length > bytesMax) throw tooLong();
@@ -243,27 +244,31 @@ export async function readDocument(
  * Counts memory against the user's limit on buffered documents until `work` has settled and the response has been sent
  * or abandoned. A client that does not read a large response keeps it in memory.
  *
+ * @param countedBytes - How much of `byteCount` is the request body, which is already counted until then.
  * @throws S3Error SlowDown, without starting `work`.
  */
 export async function withDocumentMemory<T>(
   { identity, exchange: { res } }: BodyRequest,
   byteCount: number,
+  countedBytes: number,
   work: () => Promise<T>,
 ): Promise<T> {
   const user = canonicalIdOf(identity.principal);
-  const release = (): void => void addBufferedBytes(user, -byteCount);
   try {
-    checkBufferedBytes(addBufferedBytes(user, byteCount), byteCount);
+    checkBufferedBytes(addBufferedBytes(user, byteCount - countedBytes), byteCount);
     return await work();
   } finally {
-    if (res.writableEnded && !res.closed) res.once('close', release);
-    else release();
+    addBufferedBytes(user, countedBytes - byteCount);
+    if (res.writableEnded && !res.closed) {
+      addBufferedBytes(user, byteCount);
+      res.once('close', () => addBufferedBytes(user, -byteCount));
+    }
   }
 }
 
-/** Parses a buffered body without blocking the event loop, and counts it against the user's limit meanwhile. */
+/** Parses a body from `readDocument` without blocking the event loop. */
 export function parseXmlBody(request: BodyRequest, body: Buffer, document: XmlDocumentName): Promise<XmlElement> {
-  return withDocumentMemory(request, body.length, () => parseXmlInSlices(body, document, request.exchange.clock));
+  return parseXmlInSlices(body, document, request.exchange.clock);
 }
 
 function checkBufferedBytes(userBytes: number, requestBytes: number): void {

@@ -108,7 +108,8 @@ export async function parseXmlInSlices(bytes: Buffer, document: XmlDocumentName,
   for (let count = 1; ; count++) {
     const step = steps.next();
     if (step.done === true) return step.value;
-    if (count % WRITES_PER_TURN === 0)
+    // Documents of up to 64 KiB are exempt from the memory limit, so their trees must not accumulate here.
+    if (count > WRITES_PER_TURN && count % WRITES_PER_TURN === 1)
       await new Promise<void>((resolve) => {
         clock.after(0, resolve);
       });
