@@ -198,3 +198,13 @@ test('ListParts and ListMultipartUploads count a whole page, whatever their limi
   await gateway.send('GET', '/files?max-uploads=1&uploads');
   expect(runListing.mock.calls.map(([entryCount]) => entryCount)).toEqual([1000, 1000]);
 });
+
+test.each([
+  [4000, 200],
+  [4100, 400],
+])('a CORS rule that adds %i bytes to every response returns %i', async (length, status) => {
+  const rule = `<AllowedOrigin>*</AllowedOrigin><AllowedMethod>GET</AllowedMethod>`;
+  const exposed = `<ExposeHeader>${'x'.repeat(length)}</ExposeHeader>`;
+  const body = `<CORSConfiguration><CORSRule>${rule}${exposed}</CORSRule></CORSConfiguration>`;
+  expect((await gateway.send('PUT', '/files?cors', { body })).status).toBe(status);
+});

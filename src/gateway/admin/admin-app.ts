@@ -57,7 +57,8 @@ type NodeHandler = (node: NodeService, ...request: Parameters<Handler>) => Promi
 
 export function createAdminApp(deps: AdminDeps, { version }: { readonly version: string }): RequestListener {
   const app = plainApp(deps.requestIds);
-  const document = openApiDocument('admin', version);
+  // Serialized once, so that unread responses share one buffer.
+  const document = Buffer.from(`${JSON.stringify(openApiDocument('admin', version), null, 2)}\n`);
   const streams = new EventStreams(deps.clock);
   app.use((req, res, next) => {
     if (req.path === '/v1/events') closeOnRevocation(deps.clock, req, res, () => true);
@@ -105,7 +106,9 @@ export function createAdminApp(deps: AdminDeps, { version }: { readonly version:
   get('/metrics', 'open', async (_req, res, requestId) =>
     answerText(res, 200, deps.metrics.contentType, await renderMetrics(), requestId),
   );
-  get('/v1/openapi.json', 'see', (_req, res, requestId) => answerJson(res, 200, document, requestId));
+  get('/v1/openapi.json', 'see', (_req, res, requestId) =>
+    answerText(res, 200, 'application/json', document, requestId),
+  );
   get(
     '/v1/ring',
     'see',

@@ -81,12 +81,14 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
   const app = plainApp(requestIds);
   const page = options.page ?? NOT_BUILT;
   const pageHeaders = { 'content-security-policy': policyOf(page), 'referrer-policy': 'no-referrer' };
-  const zipped = gzipSync(page);
+  // Shared by all responses: a string would be copied for each client that does not read it.
+  const plain = Buffer.from(page);
+  const zipped = gzipSync(plain);
 
   app.get('/', (req, res) => {
     const isZipped = /\bgzip\b/.test(String(req.headers['accept-encoding']));
     const headers = { ...pageHeaders, vary: 'accept-encoding', ...(isZipped && { 'content-encoding': 'gzip' }) };
-    answerText(res, 200, 'text/html; charset=utf-8', isZipped ? zipped : page, requestIds.next(), headers);
+    answerText(res, 200, 'text/html; charset=utf-8', isZipped ? zipped : plain, requestIds.next(), headers);
   });
   app.use((req, res, next) => {
     markConsoleRequest(req);

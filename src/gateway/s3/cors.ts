@@ -9,6 +9,8 @@ import type { XmlElement, XmlNode } from './xml.ts';
 
 /** Each is compared with every AllowedHeader, without authentication. */
 const PREFLIGHT_HEADERS_MAX = 100;
+/** Of a rule's method and exposed header lists. They are in every response, whose headers no memory limit counts. */
+const RESPONSE_LIST_BYTES_MAX = 4096;
 const METHODS = ['GET', 'PUT', 'POST', 'DELETE', 'HEAD'];
 
 /** @throws S3Error InvalidRequest. */
@@ -20,6 +22,12 @@ export function parseCors(root: XmlElement): readonly CorsRule[] {
         throw new S3Error('InvalidRequest', `${name} "${text.slice(0, 100)}" ${requirement}.`);
       });
     const isPattern = (text: string): boolean => text.indexOf('*') === text.lastIndexOf('*');
+    const listed = [...rule.all('AllowedMethod'), ...rule.all('ExposeHeader')].map(({ text }) => text).join(', ');
+    if (listed.length > RESPONSE_LIST_BYTES_MAX)
+      throw new S3Error(
+        'InvalidRequest',
+        `The AllowedMethod and ExposeHeader values of a rule exceed ${RESPONSE_LIST_BYTES_MAX} bytes.`,
+      );
     return {
       id: rule.textOf('ID'),
       origins: parseAll('AllowedOrigin', isPattern, 'can not have more than one wildcard'),
