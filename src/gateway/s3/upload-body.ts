@@ -12,6 +12,7 @@ import { checksumText, startChecksum, type RunningChecksum } from '../../s3/chec
 import { S3Error } from '../../s3/s3-error.ts';
 import type { Identity } from '../http/access.ts';
 import { announcedLength, collectBody } from '../http/body-collector.ts';
+import { compactBuffer } from '../http/chunk-queue.ts';
 import type { Exchange } from '../http/exchange.ts';
 import { RequestBody } from '../objects/request-body.ts';
 import { AwsChunkedDecoder } from './aws-chunked.ts';
@@ -119,13 +120,15 @@ export class UploadBody implements BodySource {
       const raw = await this.#raw.next();
       if (raw === null) return null;
       const pieces = this.#decoder === null ? [raw] : this.#decode(this.#decoder, raw);
+      // Consumers limit the decoded bytes that they hold, and framing can be a hundred times as large as those.
+      const isMostlyFraming = 2 * pieces.reduce((sum, { length }) => sum + length, 0) < raw.length;
       const use = { raw, count: pieces.length };
       for (const found of pieces) {
         this.#sumUp(found);
-        this.#inUse.set(found, use);
-        this.#pieces.push(found);
+        if (!isMostlyFraming) this.#inUse.set(found, use);
+        this.#pieces.push(isMostlyFraming ? compactBuffer(found) : found);
       }
-      if (pieces.length === 0) this.#raw.free(raw);
+      if (isMostlyFraming) this.#raw.free(raw);
     }
   }
 

@@ -1,4 +1,5 @@
 import { afterEach, beforeEach, expect, jest, test } from '@jest/globals';
+import { RequestBody } from '../../../src/gateway/objects/request-body.ts';
 import { storeCopy } from '../../../src/gateway/s3/copy-handler.ts';
 import type { FoundObject } from '../../../src/s3/objects.ts';
 import { S3Gateway } from '../../support/s3-gateway.ts';
@@ -82,4 +83,15 @@ test('queued usage counts of a bucket are coalesced', async () => {
   await Promise.all(Array.from({ length: 10 }, () => gateway.store.usage.count('files')));
   await gateway.store.usage.count('files');
   expect(find).toHaveBeenCalledTimes(2);
+});
+
+test('an aws-chunked body does not retain its framing', async () => {
+  const free = jest.spyOn(RequestBody.prototype, 'free');
+  const chunk = `1;chunk-signature=${'0'.repeat(64)}\r\n \r\n`;
+  const headers = { 'x-amz-content-sha256': 'STREAMING-UNSIGNED-PAYLOAD-TRAILER' };
+  const body = `${chunk.repeat(5000)}0\r\n\r\n`;
+  const next = jest.spyOn(RequestBody.prototype, 'next');
+  const { code } = await gateway.send('POST', UPLOAD, { headers, body });
+  // The last read reports the end of the body.
+  expect([code, free.mock.calls.length]).toEqual(['MalformedXML', next.mock.calls.length - 1]);
 });
