@@ -84,6 +84,12 @@ const OUTCOMES: readonly OutcomeDifference[] = [
     when: ({ ours, minio }) => ours['content-length'] === '0' && minio['content-length'] === '0',
     reason: 'A suffix range of an empty object has no valid Content-Range (RFC 9110, 14.4).',
   },
+  {
+    operations: /^UploadPartCopy$/,
+    ours: /^416 InvalidRange/,
+    minio: /^400 InvalidArgument/,
+    reason: 'A range that ends beyond the source is InvalidRange (ceph/s3-tests, test_multipart_copy_invalid_range).',
+  },
 ];
 
 const FIELDS: readonly FieldDifference[] = [
@@ -119,6 +125,17 @@ const FIELDS: readonly FieldDifference[] = [
       return isVersioned && few.length < many.length && few.every((prefix) => many.includes(prefix));
     },
     reason: 'MinIO lists a prefix whose keys are all deleted (S3 API Reference, ListObjectsV2).',
+  },
+  {
+    operations: /^ListObjects/,
+    field: /^(?:CommonPrefixes|KeyCount)$/,
+    explains: (_ours, _minio, { request, ours, minio }) => {
+      const marker = request.query?.['marker'] ?? request.query?.['start-after'] ?? '';
+      const [first = '', ...rest] = minio['CommonPrefixes']?.split('\n') ?? [];
+      const prefix = /^\(Prefix=(.+)\)$/.exec(first)?.[1];
+      return prefix !== undefined && marker.startsWith(prefix) && rest.join('\n') === (ours['CommonPrefixes'] ?? '');
+    },
+    reason: 'A common prefix that does not sort after the marker is omitted (S3 API Reference, ListObjects).',
   },
   {
     operations: /^DeleteObject$/,

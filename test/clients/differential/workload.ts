@@ -219,6 +219,8 @@ export class Workload {
     const key = this.#pick(this.#keys);
     // Copying a multipart object onto itself gives it a new ETag on AWS, but not on MinIO.
     if (key === source.key && this.#multipartKeys.has(key)) return this.#get();
+    // With versioning suspended, a self-copy writes the null version on AWS; MinIO updates the current one in place.
+    if (key === source.key && this.#versioning === 'Suspended') return this.#get();
     return { operation: 'CopyObject', method: 'PUT', key, headers };
   };
 
