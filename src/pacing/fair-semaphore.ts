@@ -9,28 +9,33 @@ interface Waiter {
 export class FairSemaphore {
   readonly #clock: Clock;
   readonly #capacity: number;
+  readonly #clientCapacity: number;
+  readonly #usedByClient = new Map<string, number>();
   /** By client, in the order in which they are served. */
   readonly #waiters = new Map<string, Waiter[]>();
   #used = 0;
 
-  constructor(clock: Clock, capacity: number) {
+  /** @param clientCapacity - The most that one client holds, so that its slow work does not block the others. */
+  constructor(clock: Clock, capacity: number, clientCapacity = Infinity) {
+    this.#clientCapacity = clientCapacity;
     this.#clock = clock;
     this.#capacity = capacity;
   }
 
   /** Runs `work` once `weight` is available. Work that is heavier than the capacity runs alone. */
   async run<T>(client: string, weight: number, work: () => Promise<T>): Promise<T> {
-    if (this.#waiters.size === 0 && this.#fits(weight)) this.#used += weight;
+    if (this.#waiters.size === 0 && this.#fits(weight) && this.#fitsClient(client, weight)) this.#add(client, weight);
     else
       await new Promise<void>((start) => {
         const queue = this.#waiters.get(client) ?? [];
         queue.push({ weight, start });
         this.#waiters.set(client, queue);
+        this.#startWaiters();
       });
     try {
       return await work();
     } finally {
-      this.#used -= weight;
+      this.#add(client, -weight);
       this.#startWaiters();
     }
   }
@@ -39,12 +44,25 @@ export class FairSemaphore {
     return this.#used === 0 || this.#used + weight <= this.#capacity;
   }
 
+  #fitsClient(client: string, weight: number): boolean {
+    const used = this.#usedByClient.get(client);
+    return used === undefined || used + weight <= this.#clientCapacity;
+  }
+
+  #add(client: string, weight: number): void {
+    this.#used += weight;
+    const used = (this.#usedByClient.get(client) ?? 0) + weight;
+    if (used === 0) this.#usedByClient.delete(client);
+    else this.#usedByClient.set(client, used);
+  }
+
   #startWaiters(): void {
     for (const [client, queue] of this.#waiters) {
       const [next] = queue;
-      if (next === undefined || !this.#fits(next.weight)) return;
+      if (next === undefined || !this.#fitsClient(client, next.weight)) continue;
+      if (!this.#fits(next.weight)) return;
       queue.shift();
-      this.#used += next.weight;
+      this.#add(client, next.weight);
       // Work that needs no I/O would otherwise run the whole queue without yielding to the event loop.
       this.#clock.after(0, next.start);
       this.#waiters.delete(client);

@@ -2,7 +2,7 @@
 import { createHmac } from 'node:crypto';
 import { request } from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { afterAll, beforeAll, expect, test } from '@jest/globals';
+import { afterAll, beforeAll, expect, jest, test } from '@jest/globals';
 import type { Right } from '../../src/access/actions.ts';
 import type { Role } from '../../src/access/principal.ts';
 import { S3Gateway } from '../support/s3-gateway.ts';
@@ -100,4 +100,33 @@ test('a request in flight succeeds only if nothing was revoked', async () => {
   ];
   const outcomes = await Promise.all(cases.map(([operation, revoked], i) => succeeds(`case${i}`, operation, revoked)));
   expect(cases.filter((_, i) => outcomes[i])).toEqual(cases.filter(([, revoked]) => revoked === 'nothing'));
+}, 30_000);
+
+test('a queued DeleteObjects does not block other users, and does not outlive its grant', async () => {
+  const user = { name: 'queued', mayCreateBuckets: false, roles: [] };
+  const credential = await gateway.addUser(user.name);
+  await gateway.identities.saveUser({ ...user, grants: [{ resource: 'queue/', rights: ['delete'] }] }, 'any');
+  await gateway.send('PUT', '/queue');
+  await gateway.send('PUT', '/queue/kept', { body: 'original' });
+  const stalled = Promise.withResolvers<void>();
+  const { gatekeeper } = gateway.store;
+  const permit = gatekeeper.permit.bind(gatekeeper);
+  const spy = jest.spyOn(gatekeeper, 'permit').mockImplementation(async (asked, bucket, key) => {
+    if (key === 'slow') await stalled.promise;
+    return await permit(asked, bucket, key);
+  });
+  const bodyOf = (key: string): string => `<Delete><Object><Key>${key}</Key></Object></Delete>`;
+  const deleteKey = (key: string): Promise<unknown> =>
+    gateway.send('POST', '/queue?delete', { body: bodyOf(key), credential }).catch(() => null);
+  const requests = Array.from({ length: 32 }, () => deleteKey('slow'));
+  while (spy.mock.calls.filter(([, , key]) => key === 'slow').length < 24) await sleep(10);
+  requests.push(deleteKey('kept'));
+  await sleep(2_500);
+
+  expect((await gateway.send('POST', '/queue?delete', { body: bodyOf('other') })).status).toBe(200);
+  await gateway.identities.saveUser({ ...user, grants: [] }, 'any');
+  stalled.resolve();
+  await Promise.all(requests);
+  spy.mockRestore();
+  expect((await gateway.send('HEAD', '/queue/kept')).status).toBe(200);
 }, 30_000);

@@ -6,6 +6,7 @@
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { INLINE_BODY_BYTES_MAX } from '../../domain/limits.ts';
+import { canonicalIdOf } from '../../access/principal.ts';
 import { FairSemaphore } from '../../pacing/fair-semaphore.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Log } from '../../ports/log.ts';
@@ -24,6 +25,8 @@ import { WorkTurns } from './work-turns.ts';
 const LISTED_ENTRIES_MAX = 8000;
 /** Requests of each bulk operation that run at once. Each takes a few MiB, however small its body is. */
 const BULK_WRITES_MAX = 32;
+/** The share of each of these limits that one user can hold. Its requests can run for minutes. */
+const CLIENT_SHARE = 3 / 4;
 
 export interface AdmissionDeps {
   readonly clock: Clock;
@@ -69,10 +72,12 @@ export class Admission {
     this.#uploads = new RequestPlaces(clock, options.uploadsMax);
     this.#turns = new WorkTurns(clock);
     const metrics = new GatewayMetrics(deps.meter, () => this.#requests.takenCount);
-    const listedEntries = new FairSemaphore(clock, LISTED_ENTRIES_MAX);
+    const createSemaphore = (capacity: number): FairSemaphore =>
+      new FairSemaphore(clock, capacity, capacity * CLIENT_SHARE);
+    const listedEntries = createSemaphore(LISTED_ENTRIES_MAX);
     const bulkWrites = {
-      keys: new FairSemaphore(clock, BULK_WRITES_MAX),
-      parts: new FairSemaphore(clock, BULK_WRITES_MAX),
+      keys: createSemaphore(BULK_WRITES_MAX),
+      parts: createSemaphore(BULK_WRITES_MAX),
     };
     this.#exchangeDeps = { clock, log, metrics, responseMemory: new ResponseMemory(), listedEntries, bulkWrites };
   }
@@ -101,6 +106,8 @@ export class Admission {
     }
     const client = clientOf(req);
     exchange.client = client;
+    const user = canonicalIdOf(identity.principal);
+    exchange.queueKey = user === null ? `client ${client}` : `user ${user}`;
     const leave = this.#enter(exchange, client);
     if (leave === null) {
       exchange.metrics.rejected('overload');

@@ -19,6 +19,7 @@ import type { GatewayMetrics, Route } from './gateway-metrics.ts';
 import { endsConnection, problemBody, problemHeaders, type Problem } from './problem.ts';
 import type { PlacedRequest } from './request-places.ts';
 import { SMALL_RESPONSE_BYTES, type ResponseMemory } from './response-memory.ts';
+import { RECHECK_INTERVAL_MS, recheckNow } from './revocation.ts';
 
 export interface ExchangeDeps {
   readonly clock: Clock;
@@ -55,6 +56,8 @@ export class Exchange implements PlacedRequest {
   readonly #releases: (() => void)[] = [];
   /** Whose share the response counts against. Set on admission. */
   client = '';
+  /** The user, or the client if it is anonymous: users behind one proxy must not share a queue. Set on admission. */
+  queueKey = '';
   readonly req: IncomingMessage;
   readonly res: ServerResponse;
   readonly requestId: string;
@@ -139,14 +142,22 @@ export class Exchange implements PlacedRequest {
    * Runs a write whose memory grows with its number of keys or stored parts, once few enough others are in flight.
    *
    * @param write - Must not wait for the client.
-   * @throws DhtError DHT_ERR_OVERLOADED if the client disconnected while it waited.
+   * @throws DhtError DHT_ERR_OVERLOADED if the client disconnected while it waited, DHT_ERR_FORBIDDEN if its access was
+   * revoked meanwhile.
    */
   runBulkWrite<T>(kind: keyof ExchangeDeps['bulkWrites'], write: () => Promise<T>): Promise<T> {
-    return this.#runQueued(this.#deps.bulkWrites[kind], 1, write);
+    const { clock, bulkWrites } = this.#deps;
+    const queuedAt = clock.monotonicNow();
+    return this.#runQueued(bulkWrites[kind], 1, async () => {
+      // A client can delay its own writes for minutes by queuing them behind slow ones.
+      if (elapsedMs(queuedAt, clock.monotonicNow()) >= RECHECK_INTERVAL_MS && !(await recheckNow(this.req)))
+        throw new DhtError('DHT_ERR_FORBIDDEN', 'Access was revoked while the request was queued.');
+      return await write();
+    });
   }
 
   #runQueued<T>(semaphore: FairSemaphore, weight: number, work: () => Promise<T>): Promise<T> {
-    return semaphore.run(this.client, weight, async () => {
+    return semaphore.run(this.queueKey, weight, async () => {
       if (!this.isAwaited()) throw new DhtError('DHT_ERR_OVERLOADED', 'The client has disconnected.');
       return await work();
     });

@@ -11,7 +11,7 @@ import { auditOf } from './audit-log.ts';
 /** Resolves to false if the access has been revoked. */
 type Check = () => Promise<boolean>;
 
-const RECHECK_INTERVAL_MS = 2_000;
+export const RECHECK_INTERVAL_MS = 2_000;
 /** A brief outage must not abort every upload, but a client must not keep its access by overloading the lookups. */
 const FAILED_RECHECKS_MAX = 15;
 
@@ -39,6 +39,19 @@ export function closeOnRevocation(
   };
   let timer = clock.after(RECHECK_INTERVAL_MS, () => void recheck());
   res.once('close', () => timer.cancel());
+}
+
+/**
+ * Repeats the request's checks once, and closes the connection if its access has been revoked.
+ *
+ * @returns False if it has been revoked. Rejects if that cannot be determined.
+ */
+export async function recheckNow(req: IncomingMessage): Promise<boolean> {
+  const results = await Promise.all([...(checksByRequest.get(req)?.values() ?? [])].map((check) => check()));
+  if (!results.includes(false)) return true;
+  auditOf(req)?.recordRevocation();
+  req.socket.destroy();
+  return false;
 }
 
 /** Adds a check, or replaces the one with that name. Does nothing unless `closeOnRevocation` was called. */

@@ -25,3 +25,21 @@ test('a queue of CPU-bound work yields to the event loop', async () => {
   expect(doneCount).toBeLessThan(4);
   await all;
 });
+
+test('a client at its own capacity does not block other clients', async () => {
+  const semaphore = new FairSemaphore(new NodeClock(), 3, 2);
+  const started: string[] = [];
+  const stalled = Promise.withResolvers<void>();
+  const slow = [...'aaaa'].map((client) =>
+    semaphore.run(client, 1, () => {
+      started.push(client);
+      return stalled.promise;
+    }),
+  );
+  expect(started.join('')).toBe('aa');
+  await semaphore.run('b', 1, () => Promise.resolve(started.push('b')));
+  expect(started.join('')).toBe('aab');
+  stalled.resolve();
+  await Promise.all(slow);
+  expect(started.join('')).toBe('aabaa');
+});
