@@ -130,3 +130,28 @@ test('a queued DeleteObjects does not block other users, and does not outlive it
   spy.mockRestore();
   expect((await gateway.send('HEAD', '/queue/kept')).status).toBe(200);
 }, 30_000);
+
+test.each(['grant', 'policy'])('a running DeleteObjects stops when its %s is revoked', async (name) => {
+  const user = { name, mayCreateBuckets: false, roles: [] };
+  const credential = await gateway.addUser(name);
+  await gateway.send('PUT', `/${name}`);
+  await gateway.send('PUT', `/${name}/a`, { body: 'original' });
+  if (name === 'policy') await gateway.send('PUT', `/${name}?policy`, { body: policyFor(name, name) });
+  else await gateway.identities.saveUser({ ...user, grants: [{ resource: `${name}/`, rights: ['delete'] }] }, 'any');
+  const { gatekeeper } = gateway.store;
+  const permit = gatekeeper.permit.bind(gatekeeper);
+  let isRevoked = false;
+  const spy = jest.spyOn(gatekeeper, 'permit').mockImplementation(async (asked, bucket, key) => {
+    if (key === 'a' && !isRevoked) {
+      isRevoked = true;
+      if (name === 'policy') await gateway.send('DELETE', `/${name}?policy`);
+      else await gateway.identities.saveUser({ ...user, grants: [] }, 'any').then(() => sleep(2_100));
+    }
+    return await permit(asked, bucket, key);
+  });
+  const body = '<Delete><Object><Key>a</Key><ETag>"0"</ETag></Object><Object><Key>a</Key></Object></Delete>';
+  await gateway.send('POST', `/${name}?delete`, { body, credential }).catch(() => null);
+  spy.mockRestore();
+  expect(isRevoked).toBe(true);
+  expect((await gateway.send('HEAD', `/${name}/a`)).status).toBe(200);
+});

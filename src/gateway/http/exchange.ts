@@ -53,6 +53,8 @@ export class Exchange implements PlacedRequest {
   /** When it was first noticed that the client has ended its side. */
   #halfClosedAt: MonotonicMs | null = null;
   #reservedBytes = 0;
+  #accessCheckedAt: MonotonicMs | null = null;
+  #hasAccess = Promise.resolve(true);
   readonly #releases: (() => void)[] = [];
   /** Whose share the response counts against. Set on admission. */
   client = '';
@@ -146,14 +148,25 @@ export class Exchange implements PlacedRequest {
    * revoked meanwhile.
    */
   runBulkWrite<T>(kind: keyof ExchangeDeps['bulkWrites'], write: () => Promise<T>): Promise<T> {
-    const { clock, bulkWrites } = this.#deps;
-    const queuedAt = clock.monotonicNow();
-    return this.#runQueued(bulkWrites[kind], 1, async () => {
-      // A client can delay its own writes for minutes by queuing them behind slow ones.
-      if (elapsedMs(queuedAt, clock.monotonicNow()) >= RECHECK_INTERVAL_MS && !(await recheckNow(this.req)))
-        throw new DhtError('DHT_ERR_FORBIDDEN', 'Access was revoked while the request was queued.');
+    this.#accessCheckedAt = this.#deps.clock.monotonicNow();
+    return this.#runQueued(this.#deps.bulkWrites[kind], 1, async () => {
+      await this.recheckAccess();
       return await write();
     });
+  }
+
+  /**
+   * Rechecks the access of a bulk write at most every two seconds. A client can stretch one over minutes.
+   *
+   * @throws DhtError DHT_ERR_FORBIDDEN if it has been revoked, or the error of a failed lookup.
+   */
+  async recheckAccess(): Promise<void> {
+    const now = this.#deps.clock.monotonicNow();
+    if (this.#accessCheckedAt !== null && elapsedMs(this.#accessCheckedAt, now) >= RECHECK_INTERVAL_MS) {
+      this.#accessCheckedAt = now;
+      this.#hasAccess = this.#hasAccess.then((hasAccess) => hasAccess && recheckNow(this.req));
+    }
+    if (!(await this.#hasAccess)) throw new DhtError('DHT_ERR_FORBIDDEN', 'Access was revoked during the request.');
   }
 
   #runQueued<T>(semaphore: FairSemaphore, weight: number, work: () => Promise<T>): Promise<T> {

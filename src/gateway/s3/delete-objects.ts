@@ -77,7 +77,12 @@ async function deleteListed(request: S3Request, addressed: Bucket, body: Buffer)
   request.answerXml(['DeleteResult', results.filter((node) => !isQuiet || node?.[0] === 'Error')]);
 }
 
-async function result(request: S3Request, bucket: Bucket, object: XmlElement, sharedBudget: Budget): Promise<XmlNode> {
+async function result(
+  request: S3Request,
+  addressed: Bucket,
+  object: XmlElement,
+  sharedBudget: Budget,
+): Promise<XmlNode> {
   const key = object.need('Key').text;
   const versionId = object.textOf('VersionId');
   const version: XmlNode = versionId === null ? null : ['VersionId', versionId];
@@ -87,6 +92,8 @@ async function result(request: S3Request, bucket: Bucket, object: XmlElement, sh
   try {
     if (versionId !== null && !isVersionId(versionId))
       throw new S3Error('NoSuchVersion', 'Invalid version id specified');
+    await request.exchange.recheckAccess();
+    const bucket = await request.reload(addressed);
     const { store, principal, valuesOf } = request;
     const permit = await store.gatekeeper.permit(
       { principal, action, valuesOf, versionId, sharedBudget },

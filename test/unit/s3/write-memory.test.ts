@@ -39,18 +39,25 @@ test.each([
   ['CompleteMultipartUpload', 'POST', UPLOAD, `<CompleteMultipartUpload>${PART}</CompleteMultipartUpload>`],
   ['AbortMultipartUpload', 'DELETE', UPLOAD, ''],
   ['DeleteObjects', 'POST', '/files?delete', '<Delete><Object><Key>a</Key></Object></Delete>'],
-])('at most 32 %s requests run at once, and the others wait', async (_name, method, target, body) => {
+])('at most 32 %s requests run at once, and at most 24 of one user', async (_name, method, target, body) => {
   const barrier = createBarrier();
   jest.spyOn(gateway.store.uploads, 'complete').mockImplementation(barrier.wait);
   jest.spyOn(gateway.store.uploads, 'abort').mockImplementation(barrier.wait);
   jest.spyOn(gateway.store.objects, 'delete').mockImplementation(barrier.wait);
-  const responses = Promise.all(Array.from({ length: 40 }, () => gateway.send(method, target, { body })));
+  const credential = await gateway.addUser('other');
+  const grants = [{ resource: 'files/', rights: ['write', 'delete'] }] as const;
+  await gateway.identities.saveUser({ name: 'other', grants, mayCreateBuckets: false, roles: [] }, 'any');
+  const responses = Array.from({ length: 30 }, () => gateway.send(method, target, { body }));
+  while (barrier.count < 24) await sleep(5);
+  await sleep(100);
+  const runningOfOne = barrier.count;
+  responses.push(...Array.from({ length: 10 }, () => gateway.send(method, target, { body, credential })));
   while (barrier.count < 32) await sleep(5);
   await sleep(100);
   const running = barrier.count;
   barrier.release();
-  await responses;
-  expect([running, barrier.count]).toEqual([32, 40]);
+  await Promise.all(responses);
+  expect([runningOfOne, running, barrier.count]).toEqual([24, 32, 40]);
 });
 
 test("a document counts against its user's limit until the handler returns", async () => {
