@@ -53,8 +53,7 @@ export function createGatewayApp(deps: GatewayDeps, options: GatewayOptions): Re
   fallThrough(app, deps);
   const listener: RequestListener = (req, res) => {
     try {
-      // AbortMultipartUpload has no body, but is rechecked after it has been queued.
-      if (announcesBody(req) || req.method === 'DELETE') closeOnRevocation(deps.clock, req, res);
+      if (announcesBody(req)) closeOnRevocation(deps.clock, req, res);
       // S3 comes first: on a virtual host the whole path is the key, even if it starts with /v1.
       if (hasTwoHosts(req) || (!s3.tryHandle(req, res) && !objects.tryHandle(req, res))) app(req, res);
     } catch (error) {

@@ -5,6 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, expect, jest, test } from '@jest/globals';
 import type { Right } from '../../src/access/actions.ts';
 import type { Role } from '../../src/access/principal.ts';
+import { FairSemaphore } from '../../src/pacing/fair-semaphore.ts';
 import { S3Gateway } from '../support/s3-gateway.ts';
 import { signedHeaders } from '../support/sign-request.ts';
 
@@ -155,3 +156,48 @@ test.each(['grant', 'policy'])('a running DeleteObjects stops when its %s is rev
   expect(isRevoked).toBe(true);
   expect((await gateway.send('HEAD', `/${name}/a`)).status).toBe(200);
 });
+
+test('a queued listing does not outlive its key, grant or bucket policy', async () => {
+  const stalled = Promise.withResolvers<void>();
+  let queuedCount = 0;
+  const run = Object.getOwnPropertyDescriptor(FairSemaphore.prototype, 'run')?.value as FairSemaphore['run'];
+  const list = async (name: string, target: string, revoked: Revocation): Promise<() => Promise<boolean>> => {
+    const saveUser = (rights: readonly Right[]): Promise<void> =>
+      gateway.identities.saveUser(
+        { name, grants: [{ resource: `${name}/`, rights }], mayCreateBuckets: false, roles: [] },
+        'any',
+      );
+    const credential = await gateway.addUser(name);
+    await gateway.send('PUT', `/${name}`);
+    await gateway.send('POST', `/${name}/a?uploads`);
+    if (revoked === 'policy') await gateway.send('PUT', `/${name}?policy`, { body: policyFor(name, name) });
+    else await saveUser(['list', 'read']);
+    return async () => {
+      const response = gateway.send('GET', target.replace('NAME', name), { credential }).catch(() => null);
+      while (queuedCount < cases.length) await sleep(10);
+      if (revoked === 'key') await gateway.identities.deleteKey(credential.id);
+      if (revoked === 'grant') await saveUser(['read']);
+      if (revoked === 'policy') await gateway.send('DELETE', `/${name}?policy`);
+      return (await response)?.status === 200;
+    };
+  };
+  const cases = ['/NAME', '/NAME?versions', '/NAME?uploads', '/v1/objects?prefix=NAME%2F', '/', '/v1/buckets']
+    .flatMap((target) => (['nothing', 'key', 'grant', 'policy'] as const).map((revoked) => ({ target, revoked })))
+    .filter(({ target, revoked }) => target.includes('NAME') || revoked !== 'policy');
+  const starts = await Promise.all(cases.map(({ target, revoked }, i) => list(`listing${i}`, target, revoked)));
+  const spy = jest.spyOn(FairSemaphore.prototype, 'run').mockImplementation(async function (
+    this: FairSemaphore,
+    ...args
+  ) {
+    queuedCount++;
+    await stalled.promise;
+    return await run.apply(this, args);
+  });
+  const outcomes = Promise.all(starts.map((start) => start()));
+  while (queuedCount < cases.length) await sleep(10);
+  await sleep(2_500);
+  spy.mockRestore();
+  stalled.resolve();
+  const succeeded = await outcomes;
+  expect(cases.filter((_, i) => succeeded[i])).toEqual(cases.filter(({ revoked }) => revoked === 'nothing'));
+}, 30_000);

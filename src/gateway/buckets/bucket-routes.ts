@@ -19,6 +19,7 @@ import type { RequestIds } from '../http/request-ids.ts';
 import { rawQueryValue, requestTarget } from '../http/request-target.ts';
 import { requestValues } from '../http/request-values.ts';
 import { ResponseMemory } from '../http/response-memory.ts';
+import { recheckNow, withRechecks } from '../http/revocation.ts';
 import { parseQueryText } from '../objects/object-name.ts';
 
 export interface BucketRoutesDeps {
@@ -63,7 +64,7 @@ export function addBucketRoutes(app: Express, deps: BucketRoutesDeps): void {
   const route = (method: 'get' | 'put' | 'delete', path: string, handler: Handler): void => {
     app[method](BUCKETS_PATH + path, (req, res, next) => {
       const { name = '' } = req.params as { readonly name?: string };
-      serve(deps, bodies, req, res, name, handler).catch(next);
+      withRechecks(req, () => serve(deps, bodies, req, res, name, handler)).catch(next);
     });
   };
   const listings = new FairShares(LISTINGS_MAX);
@@ -81,6 +82,8 @@ export function addBucketRoutes(app: Express, deps: BucketRoutesDeps): void {
     const buckets = await store.buckets
       .allOf(asked.principal, summarize, () => !res.closed)
       .finally(() => listings.give(user));
+    // The listing may have been queued for minutes.
+    if (!(await recheckNow(res.req))) throw new DhtError('DHT_ERR_FORBIDDEN', 'Access was revoked during the request.');
     if (res.closed) return undefined;
     const byteCount = JSON.stringify({ buckets }, null, 2).length;
     responseMemory.reserve(user, byteCount);

@@ -19,6 +19,7 @@ import { GatewayMetrics, type Route } from './gateway-metrics.ts';
 import type { RequestIds } from './request-ids.ts';
 import { RequestPlaces } from './request-places.ts';
 import { ResponseMemory } from './response-memory.ts';
+import { withRechecks } from './revocation.ts';
 import { WorkTurns } from './work-turns.ts';
 
 /** Entries of all listings that are being built. Each takes about 2 KiB, and up to 25 KiB. */
@@ -91,7 +92,9 @@ export class Admission {
     const audit = this.#deps.access.beginAudit(req);
     audit?.set(admitted.describe?.() ?? {});
     const exchange = new Exchange(this.#exchangeDeps, { req, res, requestId, route: admitted.route });
-    const handled = this.#admit(exchange, admitted).catch((error: unknown) => admitted.failed(exchange, error));
+    const handled = withRechecks(req, () => this.#admit(exchange, admitted)).catch((error: unknown) =>
+      admitted.failed(exchange, error),
+    );
     // Any response has finished the audit by then.
     if (audit !== undefined) void handled.then(() => audit.finish(disconnected(requestId)));
   }

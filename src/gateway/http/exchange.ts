@@ -53,7 +53,7 @@ export class Exchange implements PlacedRequest {
   /** When it was first noticed that the client has ended its side. */
   #halfClosedAt: MonotonicMs | null = null;
   #reservedBytes = 0;
-  #accessCheckedAt: MonotonicMs | null = null;
+  #accessCheckedAt: MonotonicMs;
   #hasAccess = Promise.resolve(true);
   readonly #releases: (() => void)[] = [];
   /** Whose share the response counts against. Set on admission. */
@@ -89,6 +89,7 @@ export class Exchange implements PlacedRequest {
     this.#route = request.route;
     this.#startedAt = deps.clock.monotonicNow();
     this.begunAt = this.#startedAt;
+    this.#accessCheckedAt = this.#startedAt;
   }
 
   get metrics(): GatewayMetrics {
@@ -134,7 +135,8 @@ export class Exchange implements PlacedRequest {
    * Runs `list` once the node has memory for its entries.
    *
    * @param entryCount - How many entries `list` holds at most.
-   * @throws DhtError DHT_ERR_OVERLOADED if the client disconnected while it waited.
+   * @throws DhtError DHT_ERR_OVERLOADED if the client disconnected while it waited, DHT_ERR_FORBIDDEN if its access was
+   * revoked meanwhile.
    */
   runListing<T>(entryCount: number, list: () => Promise<T>): Promise<T> {
     return this.#runQueued(this.#deps.listedEntries, Math.max(entryCount, LISTING_ENTRIES_MIN), list);
@@ -148,21 +150,17 @@ export class Exchange implements PlacedRequest {
    * revoked meanwhile.
    */
   runBulkWrite<T>(kind: keyof ExchangeDeps['bulkWrites'], write: () => Promise<T>): Promise<T> {
-    this.#accessCheckedAt = this.#deps.clock.monotonicNow();
-    return this.#runQueued(this.#deps.bulkWrites[kind], 1, async () => {
-      await this.recheckAccess();
-      return await write();
-    });
+    return this.#runQueued(this.#deps.bulkWrites[kind], 1, write);
   }
 
   /**
-   * Rechecks the access of a bulk write at most every two seconds. A client can stretch one over minutes.
+   * Rechecks the request's access at most every two seconds. A client can keep one queued or running for minutes.
    *
    * @throws DhtError DHT_ERR_FORBIDDEN if it has been revoked, or the error of a failed lookup.
    */
   async recheckAccess(): Promise<void> {
     const now = this.#deps.clock.monotonicNow();
-    if (this.#accessCheckedAt !== null && elapsedMs(this.#accessCheckedAt, now) >= RECHECK_INTERVAL_MS) {
+    if (elapsedMs(this.#accessCheckedAt, now) >= RECHECK_INTERVAL_MS) {
       this.#accessCheckedAt = now;
       this.#hasAccess = this.#hasAccess.then((hasAccess) => hasAccess && recheckNow(this.req));
     }
@@ -172,6 +170,7 @@ export class Exchange implements PlacedRequest {
   #runQueued<T>(semaphore: FairSemaphore, weight: number, work: () => Promise<T>): Promise<T> {
     return semaphore.run(this.queueKey, weight, async () => {
       if (!this.isAwaited()) throw new DhtError('DHT_ERR_OVERLOADED', 'The client has disconnected.');
+      await this.recheckAccess();
       return await work();
     });
   }

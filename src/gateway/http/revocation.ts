@@ -42,6 +42,21 @@ export function closeOnRevocation(
 }
 
 /**
+ * Records the request's checks for `recheckNow` while `handle` runs. They retain bucket settings, so they must not stay
+ * with an unread response.
+ *
+ * @param handle - Must include authentication.
+ */
+export async function withRechecks(req: IncomingMessage, handle: () => Promise<void>): Promise<void> {
+  if (!checksByRequest.has(req)) checksByRequest.set(req, new Map());
+  try {
+    await handle();
+  } finally {
+    checksByRequest.delete(req);
+  }
+}
+
+/**
  * Repeats the request's checks once, and closes the connection if its access has been revoked.
  *
  * @returns False if it has been revoked. Rejects if that cannot be determined.
@@ -54,7 +69,7 @@ export async function recheckNow(req: IncomingMessage): Promise<boolean> {
   return false;
 }
 
-/** Adds a check, or replaces the one with that name. Does nothing unless `closeOnRevocation` was called. */
+/** Adds a check, or replaces the one with that name. Does nothing without `closeOnRevocation` or `withRechecks`. */
 export function recheckInFlight(req: IncomingMessage, name: string, check: Check): void {
   checksByRequest.get(req)?.set(name, check);
 }

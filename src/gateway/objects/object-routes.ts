@@ -143,8 +143,11 @@ export class ObjectRoutes {
     const permit = await store.gatekeeper.permitListing(asking, request.prefix);
     exchange.audit?.set(describeName(request.prefix));
     exchange.audit?.recordDecision(permit !== null, 's3:ListBucket');
-    if (permit === null) refusePermit(exchange, identity, 's3:ListBucket');
-    else await listObjects(exchange, store, asking, request);
+    if (permit === null) return refusePermit(exchange, identity, 's3:ListBucket');
+    const isAllowed = async (): Promise<boolean> =>
+      (await store.gatekeeper.permitListing(asking, request.prefix)) !== null;
+    recheckInFlight(exchange.req, 's3:ListBucket', isAllowed);
+    await listObjects(exchange, store, asking, request);
   }
 
   #readyStore(exchange: Exchange): ObjectStore | null {

@@ -22,7 +22,9 @@ export async function listBuckets(request: S3Request): Promise<void> {
   const summarize = ({ name, createdMs }: Bucket): Pick<Bucket, 'name' | 'createdMs'> => ({ name, createdMs });
   const shown: ReturnType<typeof summarize>[] = [];
   let next: string | null = null;
-  for (const bucket of await store.buckets.allOf(principal, summarize, request.exchange.isAwaited)) {
+  const buckets = await store.buckets.allOf(principal, summarize, request.exchange.isAwaited);
+  await request.exchange.recheckAccess();
+  for (const bucket of buckets) {
     if (!isInRegion || !bucket.name.startsWith(prefix) || bucket.name <= token) continue;
     if (shown.length === limit) {
       next = shown.at(-1)?.name ?? null;
