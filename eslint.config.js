@@ -2,7 +2,8 @@
  * Correctness only; layout of the text is left to the writer.
  *
  * Beside the usual rules this file bans what would make a run of the simulator differ from the next run with the same
- * seed: outside `src/runtime/` no code reads a clock, draws a random number, waits for real work or touches the
+ * seed: outside `src/platform/runtime/` no code reads a clock, draws a random number, waits for
+ * real work or touches the
  * operating system other than through a port. Each message names the replacement. Tests are free of these bans.
  *
  * Which folder may import which is checked by `test/unit/import-ranks.test.ts`.
@@ -13,12 +14,13 @@ import tseslint from 'typescript-eslint';
 
 // --- Determinism: globals ------------------------------------------------------------------------------------------
 
-const USE_CLOCK = 'Take a Clock (src/ports): after() or sleep().';
-const USE_NOW = 'Take a Clock (src/ports): monotonicNow() for time-outs, wallNow() for version stamps.';
-const USE_RANDOM = 'Take a Random (src/ports): one forked stream for each component.';
-const USE_OPTIONS = 'Take it as a value in the options; src/config reads settings, src/main.ts hands them on.';
-const USE_LOG = 'Take a Log (src/ports).';
-const USE_PORT = 'Take a port (ByteNetwork, Disk, PeerDiscovery, ... in src/ports); src/runtime opens it on Node.';
+const USE_CLOCK = 'Take a Clock (src/common/ports): after() or sleep().';
+const USE_NOW = 'Take a Clock (src/common/ports): monotonicNow() for time-outs, wallNow() for version stamps.';
+const USE_RANDOM = 'Take a Random (src/common/ports): one forked stream for each component.';
+const USE_OPTIONS = 'Take it as a value in the options; src/app/config reads settings, src/app/main.ts hands them on.';
+const USE_LOG = 'Take a Log (src/common/ports).';
+const USE_PORT =
+  'Take a port (ByteNetwork, Disk, PeerDiscovery, ... in src/common/ports); src/platform/runtime opens it on Node.';
 const USE_SYNC =
   'Real asynchronous work breaks the order of a seeded run. Use the synchronous call of node:crypto or node:zlib.';
 const USE_CALLBACK = 'Take a typed callback in Deps, or return effects.';
@@ -34,7 +36,7 @@ const bannedGlobals = {
   queueMicrotask: 'Call it now, or use Clock.after(0, fn).',
   scheduler: USE_CLOCK,
   performance: USE_NOW,
-  crypto: 'Random: take a Random (src/ports). Hashes: import the synchronous functions from node:crypto.',
+  crypto: 'Random: take a Random (src/common/ports). Hashes: import the synchronous functions from node:crypto.',
   process: USE_OPTIONS,
   console: USE_LOG,
   fetch: USE_PORT,
@@ -147,8 +149,8 @@ const moduleMessages = {
   process: USE_OPTIONS,
   os: USE_OPTIONS,
   console: USE_LOG,
-  stream: 'Only in src/gateway and src/runtime. Elsewhere take an AsyncIterable of bytes.',
-  http: 'Only in src/runtime; its types also in src/gateway.',
+  stream: 'Only in src/api and src/platform/runtime. Elsewhere take an AsyncIterable of bytes.',
+  http: 'Only in src/platform/runtime; its types also in src/api.',
 };
 
 /** `allowed`: names of modules free to import; `allowedTypes`: those of which types are. */
@@ -180,7 +182,7 @@ export default defineConfig(
   { ignores: ['dist/', 'data/', 'coverage/', 'loadtest/reports/', 'node_modules/', '**/*.min.js'] },
   { linterOptions: { reportUnusedDisableDirectives: 'error' } },
   {
-    files: ['src/**/*.ts', 'test/**/*.ts', 'charts/**/*.ts', 'loadtest/**/*.ts', 'console/page/*.{ts,tsx}'],
+    files: ['{src,test,scripts,charts}/**/*.ts', 'loadtest/**/*.ts', 'console/page/*.{ts,tsx}'],
     extends: [tseslint.configs.base],
     languageOptions: { parserOptions: { project: './tsconfig.json', tsconfigRootDir: import.meta.dirname } },
     rules: {
@@ -254,7 +256,7 @@ export default defineConfig(
   },
 
   {
-    files: ['test/**/*.ts'],
+    files: ['{test,scripts}/**/*.ts'],
     rules: {
       // A test may look at some cases and leave the others to `default`.
       '@typescript-eslint/switch-exhaustiveness-check': ['error', { considerDefaultExhaustiveForUnions: true }],
@@ -272,8 +274,8 @@ export default defineConfig(
   },
   // Everything but the adapters of the ports is deterministic, and so is the simulator.
   {
-    files: ['src/**/*.ts', 'test/sim/**/*.ts'],
-    ignores: ['src/runtime/**'],
+    files: ['src/**/*.ts', 'test/simulation/harness/**/*.ts'],
+    ignores: ['src/platform/runtime/**'],
     rules: {
       'no-restricted-globals': restrictedGlobals(),
       'no-restricted-properties': restrictedProperties,
@@ -283,7 +285,7 @@ export default defineConfig(
   },
   // The gateway speaks express, whose requests and answers are node's own streams.
   {
-    files: ['src/gateway/**/*.ts'],
+    files: ['src/api/**/*.ts'],
     rules: {
       '@typescript-eslint/no-restricted-imports': restrictedImports({
         allowed: gatewayModules,
@@ -293,24 +295,31 @@ export default defineConfig(
   },
   // Which memory a chunk gets changes nothing that anybody sees.
   {
-    files: ['src/domain/body-memory.ts'],
+    files: ['src/common/domain/body-memory.ts'],
     rules: { 'no-restricted-globals': restrictedGlobals('FinalizationRegistry') },
   },
   // The composition roots meet the process.
-  { files: ['src/main.ts', 'src/program/**/*.ts'], rules: { 'no-restricted-globals': restrictedGlobals('process') } },
-  // setImmediate: between two events the simulator lets all microtasks run out.
-  { files: ['test/sim/**/*.ts'], rules: { 'no-restricted-globals': restrictedGlobals('setImmediate') } },
   {
-    files: ['test/sim/main.ts', 'test/sim/swarm-main.ts', 'test/sim/explore-main.ts'],
+    files: ['src/app/main.ts', 'src/app/program/**/*.ts'],
+    rules: { 'no-restricted-globals': restrictedGlobals('process') },
+  },
+  // setImmediate: between two events the simulator lets all microtasks run out.
+  { files: ['test/simulation/harness/**/*.ts'], rules: { 'no-restricted-globals': restrictedGlobals('setImmediate') } },
+  {
+    files: [
+      'test/simulation/harness/main.ts',
+      'test/simulation/harness/swarm-main.ts',
+      'test/simulation/harness/explore-main.ts',
+    ],
     rules: { 'no-restricted-globals': restrictedGlobals('setImmediate', 'process', 'console') },
   },
   // A swarm runs in processes of its own.
   {
-    files: ['test/sim/swarm-main.ts'],
+    files: ['test/simulation/harness/swarm-main.ts'],
     rules: { '@typescript-eslint/no-restricted-imports': restrictedImports({ allowed: ['child_process'] }) },
   },
   {
-    files: ['test/sim/main.ts'],
+    files: ['test/simulation/harness/main.ts'],
     rules: { '@typescript-eslint/no-restricted-imports': restrictedImports({ allowed: ['fs'] }) },
   },
 

@@ -21,7 +21,7 @@ import { fileURLToPath } from 'node:url';
 import { setFlagsFromString } from 'node:v8';
 
 const NODE_MAJOR_MIN = 24;
-const main = new URL('../dist/main.js', import.meta.url);
+const main = new URL('../dist/app/main.js', import.meta.url);
 
 function refuse(message) {
   process.stderr.write(`dht: ${message}\n`);

@@ -141,7 +141,7 @@ gateway:
     anonymous: false
     # -- Secret with tokens of your own: its key `tokens` has one `name:token` a line.
     existingSecret: ""
-    # -- Secret with first users and their access keys, in its entry `users.json` (docs/s3.md): made where they are not there yet.
+    # -- Secret with first users and their access keys, in its entry `users.json` (docs/reference/s3.md): made where they are not there yet.
     usersSecret: ""
   tls:
     # -- Secret of type kubernetes.io/tls; the gateway then speaks HTTPS.
@@ -369,7 +369,7 @@ metrics:
     # -- Scrape time-out.
     scrapeTimeout: 10s
   prometheusRule:
-    # -- Makes a PrometheusRule (Prometheus operator) with the alerts of docs/alerts.md.
+    # -- Makes a PrometheusRule (Prometheus operator) with the alerts of docs/operations/alerts.md.
     enabled: false
     # -- Its labels.
     labels: {}

@@ -1,7 +1,7 @@
 /** How full the ring is and was, and when it will be full if it goes on like that. */
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
-import type { CapacityView } from '../../src/status/node-service.ts';
+import type { CapacityView } from '../../src/node/status/node-service.ts';
 import { askJson } from './api.ts';
 import { bytesText, dateText, secondsText } from './formats.ts';
 import { Trouble, useAnswer } from './widgets.tsx';

@@ -1,7 +1,7 @@
 /** Nodes come and go: what that would do, said before it happens, and how far it is once it does. */
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
-import type { CapacityView, ChangePreview, MemberView, RingView } from '../../src/status/node-service.ts';
+import type { CapacityView, ChangePreview, MemberView, RingView } from '../../src/node/status/node-service.ts';
 import { askJson, sendJson } from './api.ts';
 import { bytesText, countText, secondsText } from './formats.ts';
 import { tell } from './notes.tsx';

@@ -1,6 +1,6 @@
 /** The ring as it is: each member's arcs on a circle, coloured by how the member is. */
 import type { JSX } from 'preact';
-import type { MemberView, RingView } from '../../src/status/node-service.ts';
+import type { MemberView, RingView } from '../../src/node/status/node-service.ts';
 
 interface State {
   readonly name: 'up' | 'new' | 'warn' | 'bad';

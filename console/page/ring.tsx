@@ -1,7 +1,7 @@
 /** The ring: safe now or not and why, its members, what moves and is repaired, and what has happened. */
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
-import type { MemberView, NodeView, RingEvent, RingView } from '../../src/status/node-service.ts';
+import type { MemberView, NodeView, RingEvent, RingView } from '../../src/node/status/node-service.ts';
 import { askJson, wordsOf } from './api.ts';
 import { bytesText, countText, percentText, secondsText } from './formats.ts';
 import { Capacity } from './capacity.tsx';

@@ -3,7 +3,7 @@
  * `kubectl port-forward`, which ends at one pod: good enough to see that it works, not for figures or faults.
  */
 import { spawn } from 'node:child_process';
-import { fullname, KubeClient } from '../../test/kube/kube-client.ts';
+import { fullname, KubeClient } from '../../test/deploy/kube/kube-client.ts';
 import { freePorts, until } from '../../test/support/real-ring.ts';
 import { buildOf, machine, type Faults, type Target } from './target.ts';
 

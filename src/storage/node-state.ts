@@ -2,10 +2,10 @@
  * What a node must not forget besides registers: layout, acceptor slot, caught arcs, promised founder, and what it
  * remembers of its peers. A value that log records change one by one. Source: protocol#layouts, protocol#founding, R16.
  */
-import { isZeroBallot, ZERO_BALLOT, type Ballot } from '../domain/ballot.ts';
-import type { ClusterId, Epoch, NodeId } from '../domain/ids.ts';
-import type { Layout } from '../domain/layout.ts';
-import type { Position } from '../domain/ring-position.ts';
+import { isZeroBallot, ZERO_BALLOT, type Ballot } from '../common/domain/ballot.ts';
+import type { ClusterId, Epoch, NodeId } from '../common/domain/ids.ts';
+import type { Layout } from '../common/domain/layout.ts';
+import type { Position } from '../common/domain/ring-position.ts';
 import type { LogRecord } from './log/log-record.ts';
 import type { LayoutSlot } from './register-store.ts';
 

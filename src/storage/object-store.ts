@@ -10,18 +10,18 @@
  * object, because creating and syncing one takes twenty times as long as an append.
  * Source: protocol#registers, protocol#log, R1, R6, R7.
  */
-import type { BodyLimits } from '../domain/body-limits.ts';
-import { equalBallots, type Ballot } from '../domain/ballot.ts';
-import { DhtError } from '../domain/error-catalogue.ts';
-import type { BodyId, ClusterId, Epoch, NodeId } from '../domain/ids.ts';
-import type { Layout } from '../domain/layout.ts';
-import { CONTENT_TYPE_BYTES_MAX, EPOCH_MAX, META_BYTES_MAX, NAME_BYTES_MAX } from '../domain/limits.ts';
-import type { ObjectKey, Position, RingArc } from '../domain/ring-position.ts';
-import type { ObjectRecord } from '../domain/stored-object.ts';
-import type { Clock } from '../ports/clock.ts';
-import type { Disk, DiskLock } from '../ports/disk.ts';
-import type { Log } from '../ports/log.ts';
-import type { Random } from '../ports/random.ts';
+import type { BodyLimits } from '../common/domain/body-limits.ts';
+import { equalBallots, type Ballot } from '../common/domain/ballot.ts';
+import { DhtError } from '../common/domain/error-catalogue.ts';
+import type { BodyId, ClusterId, Epoch, NodeId } from '../common/domain/ids.ts';
+import type { Layout } from '../common/domain/layout.ts';
+import { CONTENT_TYPE_BYTES_MAX, EPOCH_MAX, META_BYTES_MAX, NAME_BYTES_MAX } from '../common/domain/limits.ts';
+import type { ObjectKey, Position, RingArc } from '../common/domain/ring-position.ts';
+import type { ObjectRecord } from '../common/domain/stored-object.ts';
+import type { Clock } from '../common/ports/clock.ts';
+import type { Disk, DiskLock } from '../common/ports/disk.ts';
+import type { Log } from '../common/ports/log.ts';
+import type { Random } from '../common/ports/random.ts';
 import { takeInventory, type Inventory } from './bodies/body-inventory.ts';
 import { LogCache } from './log/log-cache.ts';
 import { HeldBodies } from './bodies/held-bodies.ts';

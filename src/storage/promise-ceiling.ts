@@ -10,8 +10,15 @@
  * The record of the ceiling is the last one of its batch, and one batch is under way at a time.
  * Source: protocol R1.
  */
-import { ceilingOf, compareBallots, equalBallots, HLC_STEPS_PER_MS, maxBallot, type Ballot } from '../domain/ballot.ts';
-import type { NodeId } from '../domain/ids.ts';
+import {
+  ceilingOf,
+  compareBallots,
+  equalBallots,
+  HLC_STEPS_PER_MS,
+  maxBallot,
+  type Ballot,
+} from '../common/domain/ballot.ts';
+import type { NodeId } from '../common/domain/ids.ts';
 import type { NodeState } from './node-state.ts';
 
 /** Milliseconds. Higher: fewer records, and a longer start after a crash. */

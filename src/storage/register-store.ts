@@ -8,12 +8,12 @@
  * failed fsync nobody knows what the medium holds. Source: protocol#registers, protocol#log; [FsyncFailures] "Can
  * applications recover from fsync failures?".
  */
-import type { Ballot } from '../domain/ballot.ts';
-import type { DhtError } from '../domain/error-catalogue.ts';
-import type { BodyId, ClusterId, Epoch, NodeId } from '../domain/ids.ts';
-import type { Layout } from '../domain/layout.ts';
-import type { ObjectKey, Position, RingArc } from '../domain/ring-position.ts';
-import type { ObjectRecord } from '../domain/stored-object.ts';
+import type { Ballot } from '../common/domain/ballot.ts';
+import type { DhtError } from '../common/domain/error-catalogue.ts';
+import type { BodyId, ClusterId, Epoch, NodeId } from '../common/domain/ids.ts';
+import type { Layout } from '../common/domain/layout.ts';
+import type { ObjectKey, Position, RingArc } from '../common/domain/ring-position.ts';
+import type { ObjectRecord } from '../common/domain/stored-object.ts';
 
 export type { RingArc };
 

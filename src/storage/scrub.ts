@@ -11,10 +11,10 @@
  * What it finds is told, not repaired here (repair/corruption-repair.ts).
  * Source: protocol#corruption.
  */
-import { elapsedMs, type MonotonicMs } from '../domain/instant.ts';
-import type { ObjectKey } from '../domain/ring-position.ts';
-import type { Clock, Timer } from '../ports/clock.ts';
-import type { Disk } from '../ports/disk.ts';
+import { elapsedMs, type MonotonicMs } from '../common/domain/instant.ts';
+import type { ObjectKey } from '../common/domain/ring-position.ts';
+import type { Clock, Timer } from '../common/ports/clock.ts';
+import type { Disk } from '../common/ports/disk.ts';
 import { openIfThere } from './bodies/body-disk.ts';
 
 /** What the scrub reads. */

@@ -4,9 +4,9 @@
  * answers is durable; waiting for a layout, for peers or for a missing body isn't in it. Copies between replicas count
  * as syncs alone. Cost: about 0.6 microseconds an operation, no promise of its own.
  */
-import { elapsedMs, type MonotonicMs } from '../domain/instant.ts';
-import type { Clock } from '../ports/clock.ts';
-import type { Counter, Histogram, Labels, Meter } from '../ports/meter.ts';
+import { elapsedMs, type MonotonicMs } from '../common/domain/instant.ts';
+import type { Clock } from '../common/ports/clock.ts';
+import type { Counter, Histogram, Labels, Meter } from '../common/ports/meter.ts';
 
 const OPERATIONS = ['read', 'write', 'delete', 'list', 'fsync'] as const;
 export type StoreOperation = (typeof OPERATIONS)[number];

@@ -12,9 +12,9 @@
  * held, like one whose file is missing, and it is repaired from other replicas. Nothing on disk is changed.
  * Source: protocol#checkpoints.
  */
-import type { Clock } from '../ports/clock.ts';
-import type { Disk } from '../ports/disk.ts';
-import type { Log } from '../ports/log.ts';
+import type { Clock } from '../common/ports/clock.ts';
+import type { Disk } from '../common/ports/disk.ts';
+import type { Log } from '../common/ports/log.ts';
 import { BUCKET_COUNT } from './index/bucket-table.ts';
 import { checkpointName, isUnfinishedCheckpoint, parseCheckpointName } from './checkpoint/checkpoint-format.ts';
 import { readCheckpoint, type CheckpointRead } from './checkpoint/checkpoint-reader.ts';

@@ -5,12 +5,12 @@
  *
  * Source: protocol#registers, L10, R6, R7, R14.
  */
-import { assertNever } from '../domain/assert.ts';
-import type { BodyLimits } from '../domain/body-limits.ts';
-import { equalBallots, maxBallot, ZERO_BALLOT, type Ballot } from '../domain/ballot.ts';
-import type { MonotonicMs } from '../domain/instant.ts';
-import type { BodyId } from '../domain/ids.ts';
-import type { ObjectKey, RingArc } from '../domain/ring-position.ts';
+import { assertNever } from '../common/domain/assert.ts';
+import type { BodyLimits } from '../common/domain/body-limits.ts';
+import { equalBallots, maxBallot, ZERO_BALLOT, type Ballot } from '../common/domain/ballot.ts';
+import type { MonotonicMs } from '../common/domain/instant.ts';
+import type { BodyId } from '../common/domain/ids.ts';
+import type { ObjectKey, RingArc } from '../common/domain/ring-position.ts';
 import {
   BUCKET_COUNT,
   bucketOfAligned,
@@ -24,7 +24,7 @@ import { addDigest, digestOf, DIGEST_WORDS, PAGE_BUCKETS, PAGE_COUNT } from './i
 import { visitStretches } from './index/hash-stretches.ts';
 import { namesOf, visitPlaces, type IndexEntry } from './index/entry-format.ts';
 import { KeyIndex } from './index/key-index.ts';
-import { keyOfName, objectKey } from '../ring/hasher.ts';
+import { keyOfName, objectKey } from '../common/domain/hasher.ts';
 import type { Appended } from './log/write-ahead-log.ts';
 import { BODY_IN_FILE } from './log/log-format.ts';
 import type { LogRecord } from './log/log-record.ts';

@@ -1,12 +1,12 @@
 /**
  * Balance: the largest share of stored copies over the mean, for rings grown one node at a time with default tokens.
  */
-import type { NodeId } from '../../src/domain/ids.ts';
-import { preferenceList } from '../../src/ring/preference-list.ts';
-import { allocateTokens, type WeightedMember } from '../../src/ring/token-allocation.ts';
-import { tokenRing } from '../../src/ring/token-ring.ts';
-import { hasher } from '../../src/ring/hasher.ts';
-import { objectKey } from '../../src/ring/hasher.ts';
+import type { NodeId } from '../../src/common/domain/ids.ts';
+import { preferenceList } from '../../src/cluster/ring/preference-list.ts';
+import { allocateTokens, type WeightedMember } from '../../src/cluster/ring/token-allocation.ts';
+import { tokenRing } from '../../src/cluster/ring/token-ring.ts';
+import { hasher } from '../../src/common/domain/hasher.ts';
+import { objectKey } from '../../src/common/domain/hasher.ts';
 import type { Report } from './report.ts';
 
 const OPTIONS = { keyBits: 48, replicas: 3, tokensPerNode: 16, candidatesPerToken: 8 };

@@ -4,9 +4,9 @@
  */
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
-import type { Ballot } from '../../src/domain/ballot.ts';
-import type { BodyId, NodeId } from '../../src/domain/ids.ts';
-import { keyOfName } from '../../src/ring/hasher.ts';
+import type { Ballot } from '../../src/common/domain/ballot.ts';
+import type { BodyId, NodeId } from '../../src/common/domain/ids.ts';
+import { keyOfName } from '../../src/common/domain/hasher.ts';
 import { NOTHING_ACCEPTED } from '../../src/storage/index/entry-format.ts';
 import { indexBytes } from '../../src/storage/index/index-budget.ts';
 import { KeyIndex } from '../../src/storage/index/key-index.ts';

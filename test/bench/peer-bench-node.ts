@@ -1,7 +1,7 @@
 /** Who the two sides of the peer bench say they are. */
-import { PROTOCOL_VERSIONS } from '../../src/domain/protocol-versions.ts';
-import type { ClusterId, NodeId } from '../../src/domain/ids.ts';
-import type { LocalNode } from '../../src/peer/local-node.ts';
+import { PROTOCOL_VERSIONS } from '../../src/common/domain/protocol-versions.ts';
+import type { ClusterId, NodeId } from '../../src/common/domain/ids.ts';
+import type { LocalNode } from '../../src/rpc/peer/local-node.ts';
 
 export function benchNode(idDigit: string, name: string): LocalNode {
   const identity = { nodeId: idDigit.repeat(32) as NodeId, name, advertise: name, incarnation: 1 };

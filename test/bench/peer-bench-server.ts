@@ -3,18 +3,18 @@
  * asked for.
  */
 import { parentPort, workerData } from 'node:worker_threads';
-import { ZERO_BALLOT } from '../../src/domain/ballot.ts';
-import { FRAME_BODY_BYTES_MAX } from '../../src/domain/limits.ts';
-import type { RequestHandler } from '../../src/peer/peer-caller.ts';
-import { PeerMeters } from '../../src/peer/peer-meters.ts';
-import { PeerServer } from '../../src/peer/peer-server.ts';
-import type { PeerReply, PeerRequest } from '../../src/protocol/message.ts';
-import { parseClusterSecret } from '../../src/runtime/cluster-secret.ts';
-import { NodeClock } from '../../src/runtime/node-clock.ts';
-import { NodeNetwork } from '../../src/runtime/node-network.ts';
-import { SIM_METER } from '../sim/sim-meter.ts';
+import { ZERO_BALLOT } from '../../src/common/domain/ballot.ts';
+import { FRAME_BODY_BYTES_MAX } from '../../src/common/domain/limits.ts';
+import type { RequestHandler } from '../../src/rpc/peer/peer-caller.ts';
+import { PeerMeters } from '../../src/rpc/peer/peer-meters.ts';
+import { PeerServer } from '../../src/rpc/peer/peer-server.ts';
+import type { PeerReply, PeerRequest } from '../../src/rpc/protocol/message.ts';
+import { parseClusterSecret } from '../../src/platform/runtime/cluster-secret.ts';
+import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
+import { NodeNetwork } from '../../src/platform/runtime/node-network.ts';
+import { SIM_METER } from '../simulation/harness/sim-meter.ts';
 import { RecordingLog } from '../support/recording-log.ts';
-import { PEER_OPTIONS } from '../unit/peer/sim-world.ts';
+import { PEER_OPTIONS } from '../unit/rpc/peer/sim-world.ts';
 import { benchNode } from './peer-bench-node.ts';
 
 const { secret, bodyBytes } = workerData as { secret: string | null; bodyBytes: number };

@@ -5,19 +5,19 @@
  */
 import { once } from 'node:events';
 import { Worker } from 'node:worker_threads';
-import { ZERO_BALLOT } from '../../src/domain/ballot.ts';
-import type { BodyId } from '../../src/domain/ids.ts';
-import { CHUNK_BYTES, FRAME_BODY_BYTES_MAX } from '../../src/domain/limits.ts';
-import type { RequestHandler } from '../../src/peer/peer-caller.ts';
-import { PeerClient } from '../../src/peer/peer-client.ts';
-import { PeerMeters } from '../../src/peer/peer-meters.ts';
-import type { PrepareRequest, ReadRequest } from '../../src/protocol/message.ts';
-import { parseClusterSecret } from '../../src/runtime/cluster-secret.ts';
-import { NodeClock } from '../../src/runtime/node-clock.ts';
-import { NodeNetwork } from '../../src/runtime/node-network.ts';
-import { NodeRandom } from '../../src/runtime/node-random.ts';
-import { SIM_METER } from '../sim/sim-meter.ts';
-import { PEER_OPTIONS } from '../unit/peer/sim-world.ts';
+import { ZERO_BALLOT } from '../../src/common/domain/ballot.ts';
+import type { BodyId } from '../../src/common/domain/ids.ts';
+import { CHUNK_BYTES, FRAME_BODY_BYTES_MAX } from '../../src/common/domain/limits.ts';
+import type { RequestHandler } from '../../src/rpc/peer/peer-caller.ts';
+import { PeerClient } from '../../src/rpc/peer/peer-client.ts';
+import { PeerMeters } from '../../src/rpc/peer/peer-meters.ts';
+import type { PrepareRequest, ReadRequest } from '../../src/rpc/protocol/message.ts';
+import { parseClusterSecret } from '../../src/platform/runtime/cluster-secret.ts';
+import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
+import { NodeNetwork } from '../../src/platform/runtime/node-network.ts';
+import { NodeRandom } from '../../src/platform/runtime/node-random.ts';
+import { SIM_METER } from '../simulation/harness/sim-meter.ts';
+import { PEER_OPTIONS } from '../unit/rpc/peer/sim-world.ts';
 import { benchNode } from './peer-bench-node.ts';
 import type { Report } from './report.ts';
 

@@ -1,9 +1,9 @@
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
-import { ERRORS } from '../../src/domain/error-catalogue.ts';
-import { errorsDocument } from '../../src/gateway/errors-document.ts';
-import { openApiDocument, type OpenApiDocument } from '../../src/gateway/openapi-document.ts';
+import { ERRORS } from '../../src/common/domain/error-catalogue.ts';
+import { errorsDocument } from '../../src/api/errors-document.ts';
+import { openApiDocument, type OpenApiDocument } from '../../src/api/openapi-document.ts';
 import { EdgeFixture, problemOf } from './edge-fixture.ts';
 
 let edge: EdgeFixture;
@@ -239,6 +239,8 @@ describe('the OpenAPI description', () => {
   });
 });
 
-test('docs/errors.md is what the catalogue says', () => {
-  expect(readFileSync(path.resolve(import.meta.dirname, '../../docs/errors.md'), 'utf8')).toBe(errorsDocument());
+test('docs/reference/errors.md is what the catalogue says', () => {
+  expect(readFileSync(path.resolve(import.meta.dirname, '../../docs/reference/errors.md'), 'utf8')).toBe(
+    errorsDocument(),
+  );
 });

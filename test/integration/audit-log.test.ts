@@ -3,7 +3,7 @@ import { createHmac } from 'node:crypto';
 import * as net from 'node:net';
 import { S3 } from '@aws-sdk/client-s3';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, jest, test } from '@jest/globals';
-import { parseBearerTokens } from '../../src/gateway/http/bearer-tokens.ts';
+import { parseBearerTokens } from '../../src/api/http/bearer-tokens.ts';
 import { MemoryObjects } from '../support/memory-objects.ts';
 import { until } from '../support/real-ring.ts';
 import { EdgeFixture } from './edge-fixture.ts';

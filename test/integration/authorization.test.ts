@@ -1,10 +1,10 @@
 /** Authorization through the S3 API: ownership, ACLs, policy conditions, Block Public Access and backup clients. */
 import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
-import type { Right } from '../../src/access/actions.ts';
-import { Documents } from '../../src/documents/documents.ts';
-import { BUCKET_PREFIX } from '../../src/documents/reserved-names.ts';
-import { Identities, type IdentitiesDeps } from '../../src/identity/identities.ts';
-import { attributesMeta, type Attributes } from '../../src/s3/attributes.ts';
+import type { Right } from '../../src/model/access/actions.ts';
+import { Documents } from '../../src/model/documents/documents.ts';
+import { BUCKET_PREFIX } from '../../src/model/documents/reserved-names.ts';
+import { Identities, type IdentitiesDeps } from '../../src/model/identity/identities.ts';
+import { attributesMeta, type Attributes } from '../../src/model/objects/attributes.ts';
 import { ROOT_KEY, S3Gateway, type S3Response } from '../support/s3-gateway.ts';
 
 type Headers = Readonly<Record<string, string>>;

@@ -1,8 +1,8 @@
 /** What a browser makes of the two ports: stored files stay files, and pages of other sites get nothing. */
 import * as https from 'node:https';
 import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
-import { INLINE_BODY_BYTES_MAX } from '../../src/domain/limits.ts';
-import { parseBearerTokens } from '../../src/gateway/http/bearer-tokens.ts';
+import { INLINE_BODY_BYTES_MAX } from '../../src/common/domain/limits.ts';
+import { parseBearerTokens } from '../../src/api/http/bearer-tokens.ts';
 import { CERTIFICATE_KEY, NAMED_CERTIFICATE } from '../support/gateway-certificate.ts';
 import { EdgeFixture } from './edge-fixture.ts';
 

@@ -7,7 +7,7 @@ import * as path from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 
 /** Common clients, as they are, against the program itself: a ring of one node in a process of its own. */
-const MAIN = path.resolve(import.meta.dirname, '../../src/main.ts');
+const MAIN = path.resolve(import.meta.dirname, '../../src/app/main.ts');
 const SMALL = Buffer.from('small body\n');
 const LARGE = randomBytes(6 * 1024 * 1024 + 11);
 

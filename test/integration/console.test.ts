@@ -1,11 +1,11 @@
 /** The console's port: who gets in, what a session may do, and what pages of other sites can't. */
 import { createHash } from 'node:crypto';
 import { afterAll, beforeAll, describe, expect, jest, test } from '@jest/globals';
-import type { WallMs } from '../../src/domain/instant.ts';
-import { Documents } from '../../src/documents/documents.ts';
-import { REVOKED_SESSIONS_PREFIX } from '../../src/documents/reserved-names.ts';
-import { parseBearerTokens } from '../../src/gateway/http/bearer-tokens.ts';
-import { NodeClock } from '../../src/runtime/node-clock.ts';
+import type { WallMs } from '../../src/common/domain/instant.ts';
+import { Documents } from '../../src/model/documents/documents.ts';
+import { REVOKED_SESSIONS_PREFIX } from '../../src/model/documents/reserved-names.ts';
+import { parseBearerTokens } from '../../src/api/http/bearer-tokens.ts';
+import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
 import { MemoryObjects } from '../support/memory-objects.ts';
 import { EdgeFixture } from './edge-fixture.ts';
 import { FakeNode } from './fake-node.ts';

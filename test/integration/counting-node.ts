@@ -1,7 +1,7 @@
 /** The program, which keeps in COUNTS_FILE how often it did what costs much. */
 import { writeFileSync } from 'node:fs';
 import { constants, PerformanceObserver, type PerformanceNodeEntry } from 'node:perf_hooks';
-import { NodeDisk } from '../../src/runtime/node-disk.ts';
+import { NodeDisk } from '../../src/platform/runtime/node-disk.ts';
 
 export interface Counts {
   /** Collections of the whole heap. */
@@ -47,4 +47,4 @@ disk.syncDirectory = function syncCounted(directory) {
   return syncDirectory.call(this, directory);
 };
 
-await import('../../src/main.ts');
+await import('../../src/app/main.ts');

@@ -3,9 +3,9 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import * as path from 'node:path';
 import { expect, test } from '@jest/globals';
-import { chunkMemory, freeBody } from '../../src/domain/body-memory.ts';
-import { CHUNK_BYTES } from '../../src/domain/limits.ts';
-import { NodeDisk } from '../../src/runtime/node-disk.ts';
+import { chunkMemory, freeBody } from '../../src/common/domain/body-memory.ts';
+import { CHUNK_BYTES } from '../../src/common/domain/limits.ts';
+import { NodeDisk } from '../../src/platform/runtime/node-disk.ts';
 
 /** /dev/shm can't write past the cache on every kernel: then it has to go the ordinary way. */
 test.each([tmpdir(), '/dev/shm'])(

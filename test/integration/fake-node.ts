@@ -2,10 +2,10 @@
  * A NodeService over one map, for tests of the edges: right enough to see what the gateway asked for and what it shows.
  */
 import { createHash } from 'node:crypto';
-import { ballotText, type Ballot } from '../../src/domain/ballot.ts';
-import { DhtError } from '../../src/domain/error-catalogue.ts';
-import type { BodyId, NodeId } from '../../src/domain/ids.ts';
-import { CHUNK_BYTES, INLINE_BODY_BYTES_MAX } from '../../src/domain/limits.ts';
+import { ballotText, type Ballot } from '../../src/common/domain/ballot.ts';
+import { DhtError } from '../../src/common/domain/error-catalogue.ts';
+import type { BodyId, NodeId } from '../../src/common/domain/ids.ts';
+import { CHUNK_BYTES, INLINE_BODY_BYTES_MAX } from '../../src/common/domain/limits.ts';
 import type {
   BodyReader,
   ByteRange,
@@ -18,10 +18,10 @@ import type {
   PutOutcome,
   PutRequest,
   PutStreamRequest,
-} from '../../src/domain/object-operation.ts';
-import type { LiveRecord } from '../../src/domain/stored-object.ts';
-import { isConditionMet } from '../../src/register/proposal.ts';
-import { EventLog } from '../../src/status/event-log.ts';
+} from '../../src/common/domain/object-operation.ts';
+import type { LiveRecord } from '../../src/common/domain/stored-object.ts';
+import { isConditionMet } from '../../src/kv/register/proposal.ts';
+import { EventLog } from '../../src/node/status/event-log.ts';
 import type {
   CapacityView,
   ChangePreview,
@@ -35,7 +35,7 @@ import type {
   RecoverOutcome,
   RingView,
   WantedChange,
-} from '../../src/status/node-service.ts';
+} from '../../src/node/status/node-service.ts';
 
 const ID = 'ab'.repeat(16) as NodeId;
 

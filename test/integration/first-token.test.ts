@@ -5,7 +5,7 @@ import path from 'node:path';
 import { MockApi } from '../support/mock-kubernetes-api.ts';
 import { RealRing, until, type RealNode } from '../support/real-ring.ts';
 
-const POD = path.resolve(import.meta.dirname, '../chaos/local-node.ts');
+const POD = path.resolve(import.meta.dirname, '../e2e/chaos/local-node.ts');
 const READY_MS_MAX = 60_000;
 
 let api: MockApi;

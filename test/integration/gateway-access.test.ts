@@ -3,7 +3,7 @@ import * as https from 'node:https';
 import * as net from 'node:net';
 import * as tls from 'node:tls';
 import { afterEach, describe, expect, test } from '@jest/globals';
-import { parseBearerTokens } from '../../src/gateway/http/bearer-tokens.ts';
+import { parseBearerTokens } from '../../src/api/http/bearer-tokens.ts';
 import {
   CERTIFICATE,
   CERTIFICATE_KEY,

@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import * as net from 'node:net';
 import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
-import { INLINE_BODY_BYTES_MAX } from '../../src/domain/limits.ts';
+import { INLINE_BODY_BYTES_MAX } from '../../src/common/domain/limits.ts';
 import { EdgeFixture, problemOf } from './edge-fixture.ts';
 
 /** Bodies above the inline limit, from clients good and bad. */

@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
-import { INLINE_BODY_BYTES_MAX, OBJECT_NAME_BYTES_MAX } from '../../src/domain/limits.ts';
-import { FORM_OVERHEAD_BYTES_MAX, FORM_PARTS_MAX } from '../../src/gateway/objects/form-reader.ts';
-import { SimRandom } from '../sim/sim-random.ts';
+import { INLINE_BODY_BYTES_MAX, OBJECT_NAME_BYTES_MAX } from '../../src/common/domain/limits.ts';
+import { FORM_OVERHEAD_BYTES_MAX, FORM_PARTS_MAX } from '../../src/api/v1/objects/form-reader.ts';
+import { SimRandom } from '../simulation/harness/sim-random.ts';
 import { EdgeFixture, problemOf, type ProblemJson } from './edge-fixture.ts';
 
 /** POST of a form: as browsers and other clients send it, and as nobody should. */

@@ -1,7 +1,7 @@
 import * as net from 'node:net';
 import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
-import { DhtError } from '../../src/domain/error-catalogue.ts';
-import { CHUNK_BYTES, OBJECT_NAME_BYTES_MAX } from '../../src/domain/limits.ts';
+import { DhtError } from '../../src/common/domain/error-catalogue.ts';
+import { CHUNK_BYTES, OBJECT_NAME_BYTES_MAX } from '../../src/common/domain/limits.ts';
 import { EdgeFixture, problemOf } from './edge-fixture.ts';
 
 /** Reading through the gateway: ranges, conditions and bodies that come piece by piece. */

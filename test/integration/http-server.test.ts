@@ -4,8 +4,8 @@ import * as net from 'node:net';
 import { duplexPair } from 'node:stream';
 import * as tls from 'node:tls';
 import { afterEach, describe, expect, test } from '@jest/globals';
-import { collectBody } from '../../src/gateway/http/body-collector.ts';
-import { HttpServer, type HttpServerOptions } from '../../src/runtime/http-server.ts';
+import { collectBody } from '../../src/api/http/body-collector.ts';
+import { HttpServer, type HttpServerOptions } from '../../src/platform/runtime/http-server.ts';
 import { CERTIFICATE, CERTIFICATE_KEY } from '../support/gateway-certificate.ts';
 
 const OPTIONS: HttpServerOptions = {

@@ -39,9 +39,9 @@ function run(
 }
 
 function build(): void {
-  fs.mkdirSync(path.join(directory, 'dist'));
+  fs.mkdirSync(path.join(directory, 'dist/app'), { recursive: true });
   fs.writeFileSync(
-    path.join(directory, 'dist/main.js'),
+    path.join(directory, 'dist/app/main.js'),
     'console.log(process.argv[2], process.env.UV_THREADPOOL_SIZE, process.pid, ...process.execArgv);',
   );
 }

@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
-import { cursorText, parseCursor } from '../../src/domain/list-cursor.ts';
+import { cursorText, parseCursor } from '../../src/common/domain/list-cursor.ts';
 import { S3Gateway } from '../support/s3-gateway.ts';
 
 let gateway: S3Gateway;

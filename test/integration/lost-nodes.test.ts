@@ -5,7 +5,7 @@ import path from 'node:path';
 import { afterEach, describe, expect, test } from '@jest/globals';
 import { RealRing, until, type RealNode } from '../support/real-ring.ts';
 
-const ENTRY_POINT = path.resolve(import.meta.dirname, '../../src/main.ts');
+const ENTRY_POINT = path.resolve(import.meta.dirname, '../../src/app/main.ts');
 const TEST_MS_MAX = 120_000;
 const FILES = Array.from({ length: 30 }, (_, i) => `dir/file ${i}`);
 

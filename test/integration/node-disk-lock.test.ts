@@ -4,7 +4,9 @@ import { once } from 'node:events';
 import { existsSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import { NodeDisk } from '../../src/runtime/node-disk.ts';
+import { NodeDisk } from '../../src/platform/runtime/node-disk.ts';
+
+const NODE_DISK = path.resolve(import.meta.dirname, '../../src/platform/runtime/node-disk.ts');
 
 const temporary = mkdtempSync(path.join(tmpdir(), 'dht-lock-'));
 afterAll(() => {
@@ -14,7 +16,7 @@ afterAll(() => {
 /** A process that holds the lock, says so, and waits. */
 async function holder(directory: string): Promise<ReturnType<typeof spawn>> {
   const code = `
-    import { NodeDisk } from ${JSON.stringify(path.resolve(import.meta.dirname, '../../src/runtime/node-disk.ts'))};
+    import { NodeDisk } from ${JSON.stringify(NODE_DISK)};
     globalThis.lock = await new NodeDisk().lock(${JSON.stringify(directory)});
     console.log('locked');
     setInterval(() => undefined, 1000);`;

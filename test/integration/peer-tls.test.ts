@@ -7,10 +7,15 @@ import * as net from 'node:net';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import * as tls from 'node:tls';
-import { CLUSTER_SECRET_BYTES_MIN } from '../../src/domain/limits.ts';
-import type { ByteStream, Listener, RefusedStream } from '../../src/ports/byte-network.ts';
-import { adminToken, deriveSecret, parseClusterSecret, transportKey } from '../../src/runtime/cluster-secret.ts';
-import { NodeNetwork } from '../../src/runtime/node-network.ts';
+import { CLUSTER_SECRET_BYTES_MIN } from '../../src/common/domain/limits.ts';
+import type { ByteStream, Listener, RefusedStream } from '../../src/common/ports/byte-network.ts';
+import {
+  adminToken,
+  deriveSecret,
+  parseClusterSecret,
+  transportKey,
+} from '../../src/platform/runtime/cluster-secret.ts';
+import { NodeNetwork } from '../../src/platform/runtime/node-network.ts';
 
 const SECRET = 'the secret of this cluster, 32 bytes and more';
 const OTHER = 'quite another secret, also long enough for us';

@@ -1,10 +1,10 @@
 import * as net from 'node:net';
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
-import { healthChecks } from '../../src/gateway/admin/health.ts';
-import { createProbesApp } from '../../src/gateway/admin/probes-app.ts';
-import type { HealthView } from '../../src/status/node-service.ts';
-import { HttpServer } from '../../src/runtime/http-server.ts';
-import { NodeClock } from '../../src/runtime/node-clock.ts';
+import { healthChecks } from '../../src/api/admin/health.ts';
+import { createProbesApp } from '../../src/api/admin/probes-app.ts';
+import type { HealthView } from '../../src/node/status/node-service.ts';
+import { HttpServer } from '../../src/platform/runtime/http-server.ts';
+import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
 import { FakeNode } from './fake-node.ts';
 
 const OK: HealthView = { isOk: true, reason: 'serving in epoch 7' };

@@ -1,6 +1,6 @@
 /** A bucket with a quota, as clients of both interfaces meet it. */
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
-import { INLINE_BODY_BYTES_MAX } from '../../src/domain/limits.ts';
+import { INLINE_BODY_BYTES_MAX } from '../../src/common/domain/limits.ts';
 import { ROOT_KEY, S3Gateway, type Asking } from '../support/s3-gateway.ts';
 
 const QUOTA = '/v1/buckets/photos/quota';

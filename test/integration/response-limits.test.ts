@@ -2,8 +2,8 @@
 import { once } from 'node:events';
 import { request, ServerResponse, type ClientRequest, type IncomingMessage } from 'node:http';
 import { afterEach, beforeEach, expect, jest, test } from '@jest/globals';
-import { Exchange } from '../../src/gateway/http/exchange.ts';
-import { ResponseMemory } from '../../src/gateway/http/response-memory.ts';
+import { Exchange } from '../../src/api/http/exchange.ts';
+import { ResponseMemory } from '../../src/api/http/response-memory.ts';
 import { ROOT_KEY, S3Gateway } from '../support/s3-gateway.ts';
 
 const MIB = 2 ** 20;

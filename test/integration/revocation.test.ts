@@ -3,9 +3,9 @@ import { createHmac } from 'node:crypto';
 import { request } from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, expect, jest, test } from '@jest/globals';
-import type { Right } from '../../src/access/actions.ts';
-import type { Role } from '../../src/access/principal.ts';
-import { FairSemaphore } from '../../src/pacing/fair-semaphore.ts';
+import type { Right } from '../../src/model/access/actions.ts';
+import type { Role } from '../../src/model/access/principal.ts';
+import { FairSemaphore } from '../../src/common/pacing/fair-semaphore.ts';
 import { S3Gateway } from '../support/s3-gateway.ts';
 import { signedHeaders } from '../support/sign-request.ts';
 

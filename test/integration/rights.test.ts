@@ -3,12 +3,12 @@
  * that has the right and no other: nothing happens and nothing is told without it.
  */
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
-import { RIGHTS, rightFor, type Right } from '../../src/access/actions.ts';
-import type { Grant, User } from '../../src/access/principal.ts';
-import { KEY_PREFIX } from '../../src/documents/reserved-names.ts';
-import { cursorText } from '../../src/domain/list-cursor.ts';
-import { isReservedName } from '../../src/domain/reserved-name.ts';
-import { OPERATIONS } from '../../src/gateway/s3/s3-operations.ts';
+import { RIGHTS, rightFor, type Right } from '../../src/model/access/actions.ts';
+import type { Grant, User } from '../../src/model/access/principal.ts';
+import { KEY_PREFIX } from '../../src/model/documents/reserved-names.ts';
+import { cursorText } from '../../src/common/domain/list-cursor.ts';
+import { isReservedName } from '../../src/common/domain/reserved-name.ts';
+import { OPERATIONS } from '../../src/api/s3/s3-operations.ts';
 import { ROOT_KEY, S3Gateway, type Asking } from '../support/s3-gateway.ts';
 
 const SECRET = 'secret-for-tests';

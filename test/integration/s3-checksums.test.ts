@@ -2,8 +2,13 @@
 import { createHmac, hash, randomBytes } from 'node:crypto';
 import { ChecksumAlgorithm as ModelAlgorithm } from '@aws-sdk/client-s3';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
-import { INLINE_BODY_BYTES_MAX } from '../../src/domain/limits.ts';
-import { CHECKSUM_ALGORITHMS, isCrc, startChecksum, type ChecksumAlgorithm } from '../../src/s3/checksums.ts';
+import { INLINE_BODY_BYTES_MAX } from '../../src/common/domain/limits.ts';
+import {
+  CHECKSUM_ALGORITHMS,
+  isCrc,
+  startChecksum,
+  type ChecksumAlgorithm,
+} from '../../src/model/objects/checksums.ts';
 import { ROOT_KEY, S3Gateway } from '../support/s3-gateway.ts';
 import { signedHeaders, signedQuery } from '../support/sign-request.ts';
 

@@ -1,7 +1,7 @@
 /** What somebody with few rights, or with a form that another signed, could try; before registers in memory. */
 import { createHmac } from 'node:crypto';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
-import type { Right } from '../../src/access/actions.ts';
+import type { Right } from '../../src/model/access/actions.ts';
 import { ROOT_KEY, S3Gateway, type Asking } from '../support/s3-gateway.ts';
 import { signedQuery } from '../support/sign-request.ts';
 

@@ -1,10 +1,10 @@
 /** Object Lock and other protections through the S3 API. Source: S3 User Guide, "Locking objects with Object Lock". */
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
 import { createHash } from 'node:crypto';
-import { BUCKET_PREFIX } from '../../src/documents/reserved-names.ts';
-import type { Credential } from '../../src/identity/identities.ts';
-import { attributeOf, type Attributes } from '../../src/s3/attributes.ts';
-import { DAY_MS } from '../../src/s3/lifecycle-rules.ts';
+import { BUCKET_PREFIX } from '../../src/model/documents/reserved-names.ts';
+import type { Credential } from '../../src/model/identity/identities.ts';
+import { attributeOf, type Attributes } from '../../src/model/objects/attributes.ts';
+import { DAY_MS } from '../../src/model/objects/lifecycle-rules.ts';
 import { ownersPermit } from '../support/memory-store.ts';
 import { ROOT_KEY, S3Gateway, type S3Response, type SignedRequestInit } from '../support/s3-gateway.ts';
 

@@ -3,7 +3,7 @@ import type { AddressInfo } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import * as tls from 'node:tls';
 import { expect, test } from '@jest/globals';
-import { readSocket } from '../../src/runtime/socket-reads.ts';
+import { readSocket } from '../../src/platform/runtime/socket-reads.ts';
 import { CERTIFICATE, CERTIFICATE_KEY } from '../support/gateway-certificate.ts';
 
 test('a socket queues little while its receiver resumes only for a moment, again and again', async () => {

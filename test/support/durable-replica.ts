@@ -1,9 +1,9 @@
-import { BODY_LIMITS } from '../../src/domain/body-limits.ts';
-import type { Rules } from '../../src/domain/rules.ts';
-import { Replica } from '../../src/replication/replica.ts';
+import { BODY_LIMITS } from '../../src/common/domain/body-limits.ts';
+import type { Rules } from '../../src/common/domain/rules.ts';
+import { Replica } from '../../src/kv/replication/replica.ts';
 import { StoreOperations } from '../../src/storage/store-operations.ts';
-import { MemoryLog, MemoryStore } from '../sim/memory/memory-store.ts';
-import { SIM_METER } from '../sim/sim-meter.ts';
+import { MemoryLog, MemoryStore } from '../simulation/harness/memory/memory-store.ts';
+import { SIM_METER } from '../simulation/harness/sim-meter.ts';
 import { streamsOf, type ReplicaRing, type RingNode } from './replica-ring.ts';
 
 const SYNC_MS = 5;

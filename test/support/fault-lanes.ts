@@ -6,7 +6,7 @@
  * one may be lost at any time, the next one once the copies are complete) asks for calm first: no lane begins a fault
  * meanwhile.
  */
-import { between, type SimRandom } from '../sim/sim-random.ts';
+import { between, type SimRandom } from '../simulation/harness/sim-random.ts';
 
 const LOOK_MS = 50;
 

@@ -1,10 +1,10 @@
 /** What a change of the ring has to move at least: the bytes that the replica sets after it lacked before it. */
-import type { NodeId } from '../../src/domain/ids.ts';
-import type { Position } from '../../src/domain/ring-position.ts';
-import type { RingView } from '../../src/status/node-service.ts';
-import { hasher } from '../../src/ring/hasher.ts';
-import { preferenceList } from '../../src/ring/preference-list.ts';
-import { tokenRing } from '../../src/ring/token-ring.ts';
+import type { NodeId } from '../../src/common/domain/ids.ts';
+import type { Position } from '../../src/common/domain/ring-position.ts';
+import type { RingView } from '../../src/node/status/node-service.ts';
+import { hasher } from '../../src/common/domain/hasher.ts';
+import { preferenceList } from '../../src/cluster/ring/preference-list.ts';
+import { tokenRing } from '../../src/cluster/ring/token-ring.ts';
 
 export interface Sized {
   readonly name: string;

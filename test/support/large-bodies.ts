@@ -1,15 +1,15 @@
-import type { BodyLimits } from '../../src/domain/body-limits.ts';
-import { BODY_LIMITS } from '../../src/domain/body-limits.ts';
-import type { BodyId } from '../../src/domain/ids.ts';
+import type { BodyLimits } from '../../src/common/domain/body-limits.ts';
+import { BODY_LIMITS } from '../../src/common/domain/body-limits.ts';
+import type { BodyId } from '../../src/common/domain/ids.ts';
 import type {
   BodyReader,
   BodySource,
   GetOutcome,
   PutOutcome,
   PutStreamRequest,
-} from '../../src/domain/object-operation.ts';
-import { ALL_RULES } from '../../src/domain/rules.ts';
-import { objectKey } from '../../src/ring/hasher.ts';
+} from '../../src/common/domain/object-operation.ts';
+import { ALL_RULES } from '../../src/common/domain/rules.ts';
+import { objectKey } from '../../src/common/domain/hasher.ts';
 import { layoutOf, ReplicaRing, type RingNode } from './replica-ring.ts';
 
 /** Small enough that a test can look at every chunk. */

@@ -3,11 +3,11 @@
  * and listings are right, and nothing ever fails unless a test says so.
  */
 import { createHash } from 'node:crypto';
-import { ballotText, ballotWallMs, ZERO_BALLOT } from '../../src/domain/ballot.ts';
-import { operationOf, withFingerprint, type BodyId, type NodeId, type OpId } from '../../src/domain/ids.ts';
-import { CHUNK_BYTES, INLINE_BODY_BYTES_MAX } from '../../src/domain/limits.ts';
-import { behind, cursorText, parseCursor, type ListPoint } from '../../src/domain/list-cursor.ts';
-import { compareNames } from '../../src/domain/name-order.ts';
+import { ballotText, ballotWallMs, ZERO_BALLOT } from '../../src/common/domain/ballot.ts';
+import { operationOf, withFingerprint, type BodyId, type NodeId, type OpId } from '../../src/common/domain/ids.ts';
+import { CHUNK_BYTES, INLINE_BODY_BYTES_MAX } from '../../src/common/domain/limits.ts';
+import { behind, cursorText, parseCursor, type ListPoint } from '../../src/common/domain/list-cursor.ts';
+import { compareNames } from '../../src/common/domain/name-order.ts';
 import type {
   AmendRequest,
   BodyReader,
@@ -22,9 +22,9 @@ import type {
   PutOutcome,
   PutRequest,
   PutStreamRequest,
-} from '../../src/domain/object-operation.ts';
-import type { LiveRecord, ObjectRecord, RecordBody } from '../../src/domain/stored-object.ts';
-import { buildRecord, fingerprintOf, isConditionMet } from '../../src/register/proposal.ts';
+} from '../../src/common/domain/object-operation.ts';
+import type { LiveRecord, ObjectRecord, RecordBody } from '../../src/common/domain/stored-object.ts';
+import { buildRecord, fingerprintOf, isConditionMet } from '../../src/kv/register/proposal.ts';
 
 const NODE = 'ab'.repeat(16) as NodeId;
 const BEGIN_MS = 1_700_000_000_000;

@@ -1,11 +1,11 @@
 import { hash } from 'node:crypto';
-import { compareBallots, maxBallot, ZERO_BALLOT, type Ballot } from '../../src/domain/ballot.ts';
-import { DhtError } from '../../src/domain/error-catalogue.ts';
-import type { BodyId } from '../../src/domain/ids.ts';
-import { isInArc, type ObjectKey } from '../../src/domain/ring-position.ts';
-import { isAtLeast, takesCopies, type SpaceLevel } from '../../src/domain/space-level.ts';
-import type { ObjectRecord } from '../../src/domain/stored-object.ts';
-import { decideErase } from '../../src/register/erasure.ts';
+import { compareBallots, maxBallot, ZERO_BALLOT, type Ballot } from '../../src/common/domain/ballot.ts';
+import { DhtError } from '../../src/common/domain/error-catalogue.ts';
+import type { BodyId } from '../../src/common/domain/ids.ts';
+import { isInArc, type ObjectKey } from '../../src/common/domain/ring-position.ts';
+import { isAtLeast, takesCopies, type SpaceLevel } from '../../src/common/domain/space-level.ts';
+import type { ObjectRecord } from '../../src/common/domain/stored-object.ts';
+import { decideErase } from '../../src/kv/register/erasure.ts';
 import { addDigest, digestOf, DIGEST_WORDS } from '../../src/storage/index/hash-tree.ts';
 import type {
   BodyCheck,

@@ -1,14 +1,14 @@
 /** The product's S3 over registers in memory, whose clock stands still: for steps in an order made by hand. */
-import { decide, type Permit } from '../../src/access/decision.ts';
-import { owner } from '../../src/access/principal.ts';
-import type { Rules } from '../../src/domain/rules.ts';
-import type { Clock } from '../../src/ports/clock.ts';
-import { ObjectStore } from '../../src/s3/object-store.ts';
-import { SWEEPER_OPTIONS } from '../../src/s3/sweeper.ts';
-import { EventQueue } from '../sim/event-queue.ts';
-import { SimClock } from '../sim/sim-clock.ts';
-import { SimLog } from '../sim/sim-log.ts';
-import { SimRandom } from '../sim/sim-random.ts';
+import { decide, type Permit } from '../../src/model/access/decision.ts';
+import { owner } from '../../src/model/access/principal.ts';
+import type { Rules } from '../../src/common/domain/rules.ts';
+import type { Clock } from '../../src/common/ports/clock.ts';
+import { ObjectStore } from '../../src/model/objects/object-store.ts';
+import { SWEEPER_OPTIONS } from '../../src/model/objects/sweeper.ts';
+import { EventQueue } from '../simulation/harness/event-queue.ts';
+import { SimClock } from '../simulation/harness/sim-clock.ts';
+import { SimLog } from '../simulation/harness/sim-log.ts';
+import { SimRandom } from '../simulation/harness/sim-random.ts';
 import type { MemoryObjects } from './memory-objects.ts';
 
 /** One node's store. `clock`: shared with other nodes, which then may have older settings for a while. */

@@ -1,9 +1,9 @@
 /** Three simulated nodes that found a ring together, and what each of them counts. */
 import { expect } from '@jest/globals';
-import { must } from '../../src/domain/assert.ts';
-import { ALL_RULES } from '../../src/domain/rules.ts';
-import type { Labels } from '../../src/ports/meter.ts';
-import type { SimNode } from '../sim/sim-node.ts';
+import { must } from '../../src/common/domain/assert.ts';
+import { ALL_RULES } from '../../src/common/domain/rules.ts';
+import type { Labels } from '../../src/common/ports/meter.ts';
+import type { SimNode } from '../simulation/harness/sim-node.ts';
 import { RecordingMeter } from './recording-meter.ts';
 import { Scenario } from './scenario.ts';
 

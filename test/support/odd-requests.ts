@@ -1,7 +1,7 @@
 /** Odd HTTP requests, drawn from a seed: mostly valid ones with strange parts, so that they get far into the node. */
 import { createHash } from 'node:crypto';
-import { INLINE_BODY_BYTES_MAX, NAME_BYTES_MAX } from '../../src/domain/limits.ts';
-import { chance, pick, type SimRandom } from '../sim/sim-random.ts';
+import { INLINE_BODY_BYTES_MAX, NAME_BYTES_MAX } from '../../src/common/domain/limits.ts';
+import { chance, pick, type SimRandom } from '../simulation/harness/sim-random.ts';
 
 export type Port = 'gateway' | 'admin';
 

@@ -5,7 +5,7 @@ import * as os from 'node:os';
 import * as path from 'node:path';
 import { afterEach, beforeEach } from '@jest/globals';
 
-export const MAIN = path.resolve(import.meta.dirname, '../../src/main.ts');
+export const MAIN = path.resolve(import.meta.dirname, '../../src/app/main.ts');
 const DEADLINE_MS = 50_000;
 
 /** Where the programs of this test run. */

@@ -11,7 +11,7 @@ import { createServer } from 'node:net';
 import { createWriteStream } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import type { FilesPage, NodeView, RingView, ExplainView } from '../../src/status/node-service.ts';
+import type { FilesPage, NodeView, RingView, ExplainView } from '../../src/node/status/node-service.ts';
 
 const ROOT = path.resolve(import.meta.dirname, '../..');
 const PORT_MIN = 10_240;
@@ -126,7 +126,7 @@ export class RealRing {
   private constructor(directory: string, options: RealRingOptions) {
     this.directory = directory;
     this.#flags = options.flags ?? [];
-    this.#program = path.join(ROOT, options.isBuilt === true ? 'bin/dht.js' : 'src/main.ts');
+    this.#program = path.join(ROOT, options.isBuilt === true ? 'bin/dht.js' : 'src/app/main.ts');
     this.#isTemporary = options.directory === undefined;
     this.#secretFlags =
       options.isInsecure === true

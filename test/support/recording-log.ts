@@ -1,5 +1,5 @@
 /** A log that remembers its lines, for tests. */
-import type { Log, LogFields } from '../../src/ports/log.ts';
+import type { Log, LogFields } from '../../src/common/ports/log.ts';
 
 export class RecordingLog implements Log {
   readonly lines: { readonly level: string; readonly message: string; readonly fields: LogFields }[] = [];

@@ -1,5 +1,5 @@
 /** A meter that remembers, for tests. */
-import type { Labels, Meter, MetricOptions } from '../../src/ports/meter.ts';
+import type { Labels, Meter, MetricOptions } from '../../src/common/ports/meter.ts';
 
 export class RecordingMeter implements Meter {
   readonly #values = new Map<string, number>();

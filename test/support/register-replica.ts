@@ -1,10 +1,10 @@
-import { ZERO_BALLOT, type Ballot } from '../../src/domain/ballot.ts';
-import type { NodeId, OpId } from '../../src/domain/ids.ts';
-import { ALL_RULES } from '../../src/domain/rules.ts';
-import type { ObjectRecord } from '../../src/domain/stored-object.ts';
-import { decideAccept, decidePrepare } from '../../src/register/acceptor.ts';
-import type { AcceptedValue } from '../../src/register/read-decision.ts';
-import type { PromiseReport } from '../../src/register/write-operation.ts';
+import { ZERO_BALLOT, type Ballot } from '../../src/common/domain/ballot.ts';
+import type { NodeId, OpId } from '../../src/common/domain/ids.ts';
+import { ALL_RULES } from '../../src/common/domain/rules.ts';
+import type { ObjectRecord } from '../../src/common/domain/stored-object.ts';
+import { decideAccept, decidePrepare } from '../../src/kv/register/acceptor.ts';
+import type { AcceptedValue } from '../../src/kv/register/read-decision.ts';
+import type { PromiseReport } from '../../src/kv/register/write-operation.ts';
 
 export const nodeId = (digit: string): NodeId => digit.repeat(32) as NodeId;
 export const opId = (digit: string): OpId => digit.repeat(32) as OpId;

@@ -2,7 +2,7 @@
  * Whether a ring is whole, as each of its nodes says it: one ring, one epoch at rest, every copy in its place, all
  * serving.
  */
-import type { NodeView, RingView } from '../../src/status/node-service.ts';
+import type { NodeView, RingView } from '../../src/node/status/node-service.ts';
 import { until } from './real-ring.ts';
 
 export interface AskedNode {

@@ -2,27 +2,27 @@
  * A directed scenario on whole nodes: a ring in the simulator with a network whose times are known to the millisecond,
  * so that a test can cut a link between a message and its answer. What clients do is kept as a history.
  */
-import { PROTOCOL_VERSIONS } from '../../src/domain/protocol-versions.ts';
+import { PROTOCOL_VERSIONS } from '../../src/common/domain/protocol-versions.ts';
 import { hash } from 'node:crypto';
-import { must } from '../../src/domain/assert.ts';
-import { operationOf, type OpId } from '../../src/domain/ids.ts';
-import { tagOf } from '../sim/workload.ts';
-import type { WriteCondition } from '../../src/domain/object-operation.ts';
-import type { Rules } from '../../src/domain/rules.ts';
-import { NODE_TUNING, type NodeTuning } from '../../src/node/node-tuning.ts';
-import { hasher } from '../../src/ring/hasher.ts';
-import { replicaSets } from '../../src/ring/placement.ts';
-import { checkBodies } from '../sim/checkers/bodies.ts';
-import { checkLinearizability } from '../sim/checkers/linearizability.ts';
-import { OBJECT_MODEL } from '../sim/checkers/object-model.ts';
-import { dhtProgram } from '../sim/dht-program.ts';
-import { History } from '../sim/history.ts';
-import { SimCluster } from '../sim/sim-cluster.ts';
-import { CALM_NETWORK, SimNetwork } from '../sim/sim-network.ts';
-import type { Meter } from '../../src/ports/meter.ts';
-import { SIM_METER } from '../sim/sim-meter.ts';
-import type { NodeProgram, SimNode } from '../sim/sim-node.ts';
-import { Simulation } from '../sim/simulation.ts';
+import { must } from '../../src/common/domain/assert.ts';
+import { operationOf, type OpId } from '../../src/common/domain/ids.ts';
+import { tagOf } from '../simulation/harness/workload.ts';
+import type { WriteCondition } from '../../src/common/domain/object-operation.ts';
+import type { Rules } from '../../src/common/domain/rules.ts';
+import { NODE_TUNING, type NodeTuning } from '../../src/node/lifecycle/node-tuning.ts';
+import { hasher } from '../../src/common/domain/hasher.ts';
+import { replicaSets } from '../../src/cluster/ring/placement.ts';
+import { checkBodies } from '../simulation/harness/checkers/bodies.ts';
+import { checkLinearizability } from '../simulation/harness/checkers/linearizability.ts';
+import { OBJECT_MODEL } from '../simulation/harness/checkers/object-model.ts';
+import { dhtProgram } from '../simulation/harness/dht-program.ts';
+import { History } from '../simulation/harness/history.ts';
+import { SimCluster } from '../simulation/harness/sim-cluster.ts';
+import { CALM_NETWORK, SimNetwork } from '../simulation/harness/sim-network.ts';
+import type { Meter } from '../../src/common/ports/meter.ts';
+import { SIM_METER } from '../simulation/harness/sim-meter.ts';
+import type { NodeProgram, SimNode } from '../simulation/harness/sim-node.ts';
+import { Simulation } from '../simulation/harness/simulation.ts';
 
 export const KEY_BITS = 48;
 /** Milliseconds from one node to another, always. */

@@ -1,5 +1,5 @@
-import type { Rules } from '../../src/domain/rules.ts';
-import type { SeedReport } from '../sim/memory/register-run.ts';
+import type { Rules } from '../../src/common/domain/rules.ts';
+import type { SeedReport } from '../simulation/harness/memory/register-run.ts';
 
 /** First seed from 1 to `seedsMax` whose run goes wrong under these rules; null: none did. */
 export async function firstViolation(

@@ -1,5 +1,5 @@
 /** A log that nobody reads. */
-import type { Log } from '../../src/ports/log.ts';
+import type { Log } from '../../src/common/ports/log.ts';
 
 export const silentLog: Log = {
   debug: () => undefined,

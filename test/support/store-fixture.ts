@@ -1,19 +1,19 @@
 /** Two nodes over shared in-memory registers and a virtual clock, for tests that control the order of operations. */
-import type { Permit } from '../../src/access/decision.ts';
-import { owner } from '../../src/access/principal.ts';
-import { must } from '../../src/domain/assert.ts';
-import { cursorText } from '../../src/domain/list-cursor.ts';
-import { ALL_RULES } from '../../src/domain/rules.ts';
-import { attributesMeta, type Attributes } from '../../src/s3/attributes.ts';
-import type { BucketSettings } from '../../src/s3/bucket.ts';
-import type { LifecycleRule } from '../../src/s3/lifecycle-rules.ts';
-import { listVersions } from '../../src/s3/listing.ts';
-import type { ObjectStore } from '../../src/s3/object-store.ts';
-import { collect, sourceOf } from '../../src/s3/parts.ts';
-import type { Completed, Upload } from '../../src/s3/uploads.ts';
-import { NULL_VERSION } from '../../src/s3/versions.ts';
-import { EventQueue } from '../sim/event-queue.ts';
-import { SimClock } from '../sim/sim-clock.ts';
+import type { Permit } from '../../src/model/access/decision.ts';
+import { owner } from '../../src/model/access/principal.ts';
+import { must } from '../../src/common/domain/assert.ts';
+import { cursorText } from '../../src/common/domain/list-cursor.ts';
+import { ALL_RULES } from '../../src/common/domain/rules.ts';
+import { attributesMeta, type Attributes } from '../../src/model/objects/attributes.ts';
+import type { BucketSettings } from '../../src/model/objects/bucket.ts';
+import type { LifecycleRule } from '../../src/model/objects/lifecycle-rules.ts';
+import { listVersions } from '../../src/model/objects/listing.ts';
+import type { ObjectStore } from '../../src/model/objects/object-store.ts';
+import { collect, sourceOf } from '../../src/model/objects/parts.ts';
+import type { Completed, Upload } from '../../src/model/objects/uploads.ts';
+import { NULL_VERSION } from '../../src/model/objects/versions.ts';
+import { EventQueue } from '../simulation/harness/event-queue.ts';
+import { SimClock } from '../simulation/harness/sim-clock.ts';
 import { MemoryObjects } from './memory-objects.ts';
 import { memoryStore, ownersPermit } from './memory-store.ts';
 

@@ -1,5 +1,6 @@
 /**
- * What comments and documents cite is there: rules and sections of docs/protocol.md, papers in docs/references.md,
+ * What comments and documents cite is there: rules and sections of docs/internals/protocol.md,
+ * papers in docs/internals/references.md,
  * invariants in test/README.md, and files.
  */
 import { readdirSync, readFileSync } from 'node:fs';
@@ -72,9 +73,9 @@ const textsOf = (folders: readonly string[], ending: string): readonly Text[] =>
 const CODE = textsOf(['src/', 'test/', 'loadtest/'], '.ts').filter(({ file }) => !import.meta.filename.endsWith(file));
 const DOCUMENTS = textsOf([''], '.md');
 
-const PROTOCOL = read('docs/protocol.md');
+const PROTOCOL = read('docs/internals/protocol.md');
 const PROTOCOL_ANCHORS = anchorsOf(PROTOCOL);
-const PAPERS = read('docs/references.md')
+const PAPERS = read('docs/internals/references.md')
   .split('\n')
   .filter((line) => line.startsWith('| ') && !line.startsWith('| key '))
   .map((line) => (line.split('|')[1] as string).split(',').map((key) => key.trim()));
@@ -148,14 +149,14 @@ describe('citations', () => {
     expect(deadCitations(comment)).toEqual(['nowhere', 'R99', 'I99', 'Nobody']);
     expect(missingFiles(comment)).toEqual(['layout/nothing.ts']);
     expect(
-      deadLinks('[a](docs/nothing.md) [b](docs/protocol.md#nowhere) [c](docs/protocol.md#r1)', 'README.md'),
-    ).toEqual(['docs/nothing.md#', 'docs/protocol.md#nowhere']);
+      deadLinks('[a](docs/nothing.md) [b](docs/internals/protocol.md#nowhere) [c](docs/internals/protocol.md#r1)', 'README.md'),
+    ).toEqual(['docs/nothing.md#', 'docs/internals/protocol.md#nowhere']);
   });
 });
 
-describe('the rules in docs/protocol.md', () => {
-  /** Switches and tests, by the table of test/must-fail. */
-  const rows = read('test/must-fail/README.md')
+describe('the rules in docs/internals/protocol.md', () => {
+  /** Switches and tests, by the table of test/simulation/must-fail. */
+  const rows = read('test/simulation/must-fail/README.md')
     .split('\n')
     .filter((line) => line.startsWith('| '))
     .map((line) => line.split('|').map((cell) => cell.trim()));

@@ -1,93 +1,128 @@
 /**
- * Imports go strictly down the ranks.
+ * Enforces one-way imports in `src`.
  *
- * The list of what each folder may import *is* the architecture, so it stands here as a table and every import of `src`
- * is held against it. Siblings don't know each other: what two of them share moves down as a value. Outside packages
- * and node's own I/O each have one home, so that replacing one touches one folder and the simulator needs none of them.
- *
- * The table is checked too: a folder may be listed only with folders of a lower rank.
+ * A module is a directory listed in `MAY_IMPORT`. It may import only the listed modules, all of a lower rank. Each
+ * third-party package and Node's I/O are confined to a few modules, so that the simulator depends on none of them.
  */
 import { readdirSync, readFileSync } from 'node:fs';
 import { isBuiltin } from 'node:module';
 import path from 'node:path';
 import ts from 'typescript';
 
-const SRC = path.resolve(import.meta.dirname, '../../src');
-/** The simulator runs the product: it has a rank, as if it lay in src. */
-const SIM = path.resolve(import.meta.dirname, '../sim');
+const ROOT = path.resolve(import.meta.dirname, '../..');
 
-const RANKS: readonly (readonly string[])[] = [
+/** Module names and their directories. The simulator is ranked too, because it runs production code. */
+const MODULES = {
+  domain: 'src/common/domain',
+  encoding: 'src/common/encoding',
+  ports: 'src/common/ports',
+  pacing: 'src/common/pacing',
+  protocol: 'src/rpc/protocol',
+  peer: 'src/rpc/peer',
+  storage: 'src/storage',
+  ring: 'src/cluster/ring',
+  layout: 'src/cluster/layout',
+  liveness: 'src/cluster/liveness',
+  membership: 'src/cluster/membership',
+  driver: 'src/cluster/membership/driver',
+  register: 'src/kv/register',
+  bodies: 'src/kv/bodies',
+  replication: 'src/kv/replication',
+  repair: 'src/kv/repair',
+  status: 'src/node/status',
+  lifecycle: 'src/node/lifecycle',
+  access: 'src/model/access',
+  documents: 'src/model/documents',
+  identity: 'src/model/identity',
+  objects: 'src/model/objects',
+  api: 'src/api',
+  canary: 'src/cli/canary',
+  commands: 'src/cli/commands',
+  kubernetes: 'src/platform/kubernetes',
+  metrics: 'src/platform/metrics',
+  runtime: 'src/platform/runtime',
+  config: 'src/app/config',
+  program: 'src/app/program',
+  main: 'src/app/main.ts',
+  simulator: 'test/simulation/harness',
+} as const;
+type Module = keyof typeof MODULES;
+
+const RANKS: readonly (readonly Module[])[] = [
   ['domain'],
   ['encoding'],
   ['ring', 'register', 'liveness', 'protocol', 'ports', 'access'],
   ['layout', 'pacing'],
   ['membership', 'storage', 'peer'],
-  ['bodies', 'member'],
+  ['bodies', 'driver'],
   ['replication', 'repair'],
   ['status', 'canary', 'documents'],
-  ['node', 's3', 'identity'],
-  ['gateway', 'cli', 'config', 'kubernetes', 'metrics', 'runtime'],
+  ['lifecycle', 'objects', 'identity'],
+  ['api', 'commands', 'config', 'kubernetes', 'metrics', 'runtime'],
   ['program'],
-  ['main.ts', 'sim'],
+  ['main', 'simulator'],
 ];
 
-const foldersUpTo = (rank: number): readonly string[] => RANKS.slice(0, rank + 1).flat();
+const upToRank = (rank: number): readonly Module[] => RANKS.slice(0, rank + 1).flat();
 
-const BODIES = ['domain', 'encoding', 'ports', 'protocol', 'ring', 'layout', 'register', 'storage', 'peer', 'pacing'];
-const WORK = [...BODIES, 'bodies'];
+const COMMON = ['domain', 'encoding', 'ports', 'pacing'] as const;
+const BELOW_BODIES = [...COMMON, 'protocol', 'ring', 'layout', 'register', 'storage', 'peer'] as const;
 
-const MAY_IMPORT: ReadonlyMap<string, readonly string[]> = new Map(
-  Object.entries({
-    domain: [],
-    encoding: ['domain'],
-    ring: ['domain'],
-    register: ['domain'],
-    liveness: ['domain'],
-    protocol: ['domain', 'encoding'],
-    ports: ['domain'],
-    access: ['domain'],
-    layout: ['domain', 'ring'],
-    pacing: ['domain', 'ports'],
-    membership: ['domain', 'ports', 'protocol', 'liveness', 'layout', 'ring'],
-    storage: ['domain', 'encoding', 'ports', 'ring'],
-    peer: ['domain', 'encoding', 'ports', 'protocol'],
-    bodies: BODIES,
-    member: ['domain', 'ports', 'protocol', 'ring', 'membership', 'storage', 'peer'],
-    replication: WORK,
-    repair: WORK,
-    status: ['domain', 'ports', 'protocol', 'ring', 'layout', 'membership', 'storage', 'peer'],
-    documents: ['domain', 'ports'],
-    s3: ['domain', 'encoding', 'ports', 'access', 'pacing', 'register', 'documents'],
-    identity: ['domain', 'ports', 'access', 'documents'],
-    node: foldersUpTo(7),
-    canary: ['domain', 'ports'],
-    gateway: ['domain', 'encoding', 'ports', 'access', 'pacing', 'status', 'documents', 's3', 'identity'],
-    kubernetes: ['domain', 'ports', 'status'],
-    metrics: ['domain', 'ports'],
-    runtime: ['domain', 'ports', 'pacing'],
-    config: ['domain', 'ports', 'access'],
-    cli: ['domain', 'ports', 'canary'],
-    program: foldersUpTo(9),
-    'main.ts': foldersUpTo(10),
-    sim: foldersUpTo(8),
-  }),
-);
+const MAY_IMPORT: Readonly<Record<Module, readonly Module[]>> = {
+  domain: [],
+  encoding: ['domain'],
+  ring: ['domain'],
+  register: ['domain'],
+  liveness: ['domain'],
+  protocol: ['domain', 'encoding'],
+  ports: ['domain'],
+  access: ['domain'],
+  layout: ['domain', 'ring'],
+  pacing: ['domain', 'ports'],
+  membership: ['domain', 'ports', 'protocol', 'liveness', 'layout', 'ring'],
+  storage: ['domain', 'encoding', 'ports'],
+  peer: ['domain', 'encoding', 'ports', 'protocol'],
+  bodies: BELOW_BODIES,
+  driver: ['domain', 'ports', 'protocol', 'ring', 'membership', 'storage', 'peer'],
+  replication: [...BELOW_BODIES, 'bodies'],
+  repair: [...BELOW_BODIES, 'bodies'],
+  status: ['domain', 'ports', 'protocol', 'ring', 'layout', 'membership', 'storage', 'peer'],
+  documents: ['domain', 'ports'],
+  objects: [...COMMON, 'access', 'register', 'documents'],
+  identity: ['domain', 'ports', 'access', 'documents'],
+  lifecycle: upToRank(7),
+  canary: ['domain', 'ports'],
+  api: [...COMMON, 'access', 'status', 'documents', 'objects', 'identity'],
+  kubernetes: ['domain', 'ports', 'status'],
+  metrics: ['domain', 'ports'],
+  runtime: ['domain', 'ports', 'pacing'],
+  config: ['domain', 'ports', 'access'],
+  commands: ['domain', 'ports', 'canary'],
+  program: upToRank(9),
+  main: upToRank(10),
+  simulator: upToRank(8),
+};
 
-/** Where each outside package may be imported. A package that isn't listed may be imported nowhere. */
-const PACKAGE_HOME: ReadonlyMap<string, string | readonly string[]> = new Map<string, string | readonly string[]>([
-  ['express', 'gateway'],
-  ['sax', ['gateway', 'canary']],
-  ['aws4', 'canary'],
-  ['busboy', 'gateway'],
-  ['@node-rs/crc32', 'encoding'],
-  ['prom-client', 'metrics'],
-  ['@kubernetes/client-node', 'kubernetes'],
-]);
+/** The modules that may import each package. Unlisted packages are forbidden everywhere. */
+const PACKAGE_USERS: Readonly<Record<string, readonly Module[]>> = {
+  '@kubernetes/client-node': ['kubernetes'],
+  '@node-rs/crc32': ['encoding'],
+  aws4: ['canary'],
+  busboy: ['api'],
+  'cli-progress': ['commands', 'runtime'],
+  commander: ['commands', 'config', 'program'],
+  express: ['api'],
+  'lru-cache': ['documents', 'objects', 'api'],
+  'mime-types': ['commands'],
+  'p-map': ['commands', 'canary', 'objects', 'api'],
+  pino: ['runtime'],
+  'prom-client': ['metrics'],
+  sax: ['api', 'canary'],
+  undici: ['runtime'],
+  zod: ['domain', 'status', 'api', 'commands', 'canary', 'config', 'program', 'kubernetes'],
+};
 
-/**
- * Node's modules that neither wait nor touch the operating system; eslint.config.js restricts the names taken from
- * them.
- */
+/** Node modules that do no I/O. eslint.config.js restricts which of their exports may be used. */
 const PURE_MODULES: ReadonlySet<string> = new Set(
   [
     'assert',
@@ -104,163 +139,153 @@ const PURE_MODULES: ReadonlySet<string> = new Set(
   ].map((name) => `node:${name}`),
 );
 
-/** What the gateway needs of node because express does; of node:http only types, which eslint.config.js checks. */
-const GATEWAY_MODULES: ReadonlySet<string> = new Set(['node:http', 'node:stream', 'node:stream/promises']);
+/** Required by express. eslint.config.js allows only type imports from node:http. */
+const API_MODULES: ReadonlySet<string> = new Set(['node:http', 'node:stream', 'node:stream/promises']);
+
+/** Imports of the simulator's command-line entry points, and the test support code that it may use. */
+const SIMULATOR_EXCEPTIONS = [
+  /\/swarm-main\.ts node:child_process$/,
+  /\/main\.ts node:fs$/,
+  /\/support\/(?:tool-arguments|memory-objects)\.ts$/,
+];
 
 interface Import {
-  /** Path below src, with forward slashes. */
+  /** Relative to the repository root, with forward slashes. */
   readonly file: string;
   readonly specifier: string;
 }
 
-/** The folder below src that a file counts to; for a file directly in src its own name. */
-const folderOf = (file: string): string => file.split('/', 1)[0] ?? file;
-
-function packageOf(specifier: string): string {
-  const parts = specifier.split('/');
-  return parts.slice(0, specifier.startsWith('@') ? 2 : 1).join('/');
+/** Returns the innermost module that contains the file. */
+function findModule(file: string): Module | undefined {
+  return (Object.keys(MODULES) as Module[]).findLast((name) => `${file}/`.startsWith(`${MODULES[name]}/`));
 }
 
-/** What is wrong with an import, or null. */
-function violation({ file, specifier }: Import): string | null {
-  const from = folderOf(file);
-  const allowed = MAY_IMPORT.get(from);
-  if (allowed === undefined) return `${file}: ${from} has no rank; give it one in this test and in src/README.md`;
+const resolveTarget = ({ file, specifier }: Import): string => path.posix.join(path.posix.dirname(file), specifier);
+
+/** Returns why the import is forbidden, or null if it is allowed. */
+function checkImport({ file, specifier }: Import): string | null {
+  const from = findModule(file);
+  if (from === undefined) return `${file}: no module; add one to this test and to src/README.md`;
+  if (from === 'simulator' && SIMULATOR_EXCEPTIONS.some((pattern) => pattern.test(`${file} ${specifier}`))) return null;
 
   if (specifier.startsWith('.')) {
-    const target = path.posix.normalize(path.posix.join(path.posix.dirname(file), specifier));
-    const to = folderOf(target);
-    if (target.startsWith('../')) return `${file}: ${specifier} leaves src`;
-    if (to === from || allowed.includes(to)) return null;
-    return `${file}: ${from} may import ${allowed.join(', ') || 'nothing'}, not ${to} (${specifier})`;
+    const to = findModule(resolveTarget({ file, specifier }));
+    if (to === from || (to !== undefined && MAY_IMPORT[from].includes(to))) return null;
+    return `${file}: ${from} may import ${MAY_IMPORT[from].join(', ') || 'nothing'}, not ${specifier}`;
   }
   if (isBuiltin(specifier)) {
-    if (from === 'runtime' || PURE_MODULES.has(specifier)) return null;
-    if (from === 'gateway' && GATEWAY_MODULES.has(specifier)) return null;
-    if (file === 'sim/swarm-main.ts' && specifier === 'node:child_process') return null;
-    // It keeps cases in files.
-    if (file === 'sim/main.ts' && specifier === 'node:fs') return null;
-    return `${file}: ${specifier} only in runtime`;
+    const isAllowed =
+      from === 'runtime' || PURE_MODULES.has(specifier) || (from === 'api' && API_MODULES.has(specifier));
+    return isAllowed ? null : `${file}: ${specifier} is allowed only in runtime`;
   }
-  const homes = [PACKAGE_HOME.get(packageOf(specifier)) ?? []].flat();
-  if (homes.includes(from)) return null;
-  return `${file}: ${specifier} ${homes.length === 0 ? 'is no runtime dependency' : `only in ${homes.join(', ')}`}`;
+  const packageName = specifier.split('/', specifier.startsWith('@') ? 2 : 1).join('/');
+  return PACKAGE_USERS[packageName]?.includes(from) === true ? null : `${file}: ${from} may not import ${specifier}`;
 }
 
-/** Every module a source text names: import, import type, export from, import(). */
-function importsOf(file: string, text: string): readonly Import[] {
+function parseImports(file: string, text: string): readonly Import[] {
   return ts.preProcessFile(text).importedFiles.map(({ fileName }) => ({ file, specifier: fileName }));
 }
 
-function filesBelow(directory: string): readonly string[] {
-  return readdirSync(directory, { recursive: true, encoding: 'utf8' })
-    .map((file) => file.replaceAll(path.sep, '/'))
-    .filter((file) => file.endsWith('.ts'))
-    .sort();
+function listSources(directory: string): readonly string[] {
+  return readdirSync(path.join(ROOT, directory), { recursive: true, encoding: 'utf8' })
+    .map((file) => `${directory}/${file.replaceAll(path.sep, '/')}`)
+    .filter((file) => file.endsWith('.ts'));
 }
 
-function sourceImports(): readonly Import[] {
-  return filesBelow(SRC).flatMap((file) => importsOf(file, readFileSync(path.join(SRC, file), 'utf8')));
+function readImports(directory: string): readonly Import[] {
+  return listSources(directory).flatMap((file) => parseImports(file, readFileSync(path.join(ROOT, file), 'utf8')));
 }
 
-/** What it shares with other tests: the reading of arguments, and registers in memory. */
-const SHARED = ['/support/tool-arguments.ts', '/support/memory-objects.ts'];
-
-function simulatorImports(): readonly Import[] {
-  return filesBelow(SIM)
-    .flatMap((file) => importsOf(`sim/${file}`, readFileSync(path.join(SIM, file), 'utf8')))
-    .filter(({ specifier }) => !SHARED.some((file) => specifier.endsWith(file)))
-    .map(({ file, specifier }) => ({ file, specifier: specifier.replace(/^((?:\.\.\/)*)\.\.\/src\//, '$1') }));
-}
-
-/** Files that lead back to themselves, as `a -> b -> a`. */
-function circles(imports: readonly Import[]): readonly string[] {
-  const targets = new Map<string, string[]>();
-  for (const { file, specifier } of imports) {
-    if (!specifier.startsWith('.')) continue;
-    const target = path.posix.normalize(path.posix.join(path.posix.dirname(file), specifier));
-    targets.set(file, [...(targets.get(file) ?? []), target]);
-  }
-  const found: string[] = [];
-  const done = new Set<string>();
-  const visit = (file: string, way: readonly string[]): void => {
-    if (way.includes(file)) {
-      found.push([...way.slice(way.indexOf(file)), file].join(' -> '));
-      return;
+/** Returns each cycle as `a -> b -> a`. */
+function findCycles(edges: readonly (readonly [from: string, to: string])[]): readonly string[] {
+  const outgoing = Map.groupBy(edges, ([from]) => from);
+  const cycles: string[] = [];
+  const visited = new Set<string>();
+  const visit = (node: string, stack: readonly string[]): void => {
+    if (stack.includes(node)) {
+      cycles.push([...stack.slice(stack.indexOf(node)), node].join(' -> '));
+    } else if (!visited.has(node)) {
+      for (const [, to] of outgoing.get(node) ?? []) visit(to, [...stack, node]);
+      visited.add(node);
     }
-    if (done.has(file)) return;
-    for (const target of targets.get(file) ?? []) visit(target, [...way, file]);
-    done.add(file);
   };
-  for (const file of targets.keys()) visit(file, []);
-  return found;
+  for (const node of outgoing.keys()) visit(node, []);
+  return cycles;
 }
 
 describe('import ranks', () => {
-  test('every import in src and of the simulator goes strictly down the ranks', () => {
-    for (const imports of [sourceImports(), simulatorImports()]) {
+  const sourceImports = readImports('src');
+  const fileEdges = sourceImports
+    .filter(({ specifier }) => specifier.startsWith('.'))
+    .map((entry) => [entry.file, resolveTarget(entry)] as const);
+
+  test('src and the simulator import only allowed modules', () => {
+    for (const imports of [sourceImports, readImports(MODULES.simulator)]) {
       expect(imports.length).toBeGreaterThan(500);
-      expect(imports.map(violation).filter((found) => found !== null)).toEqual([]);
+      expect(imports.map(checkImport).filter((violation) => violation !== null)).toEqual([]);
     }
   });
 
-  test('no two files in src import each other, directly or through others', () => {
-    expect(circles(sourceImports())).toEqual([]);
+  test('files in src have no import cycles', () => {
+    expect(findCycles(fileEdges)).toEqual([]);
   });
 
-  test('every source file is in a folder that has a rank', () => {
-    expect(
-      filesBelow(SRC)
-        .map(folderOf)
-        .filter((folder) => !MAY_IMPORT.has(folder)),
-    ).toEqual([]);
+  test('the top-level directories of src have no import cycles', () => {
+    const toDirectory = (file: string): string => file.split('/', 2).join('/');
+    const edges = fileEdges.map(([from, to]) => [toDirectory(from), toDirectory(to)] as const);
+    expect(findCycles(edges.filter(([from, to]) => from !== to))).toEqual([]);
   });
 
-  test('the table itself lists only folders of a lower rank, and every folder', () => {
-    const rankOf = new Map(RANKS.flatMap((folders, rank) => folders.map((folder) => [folder, rank] as const)));
-    const upward = [...MAY_IMPORT].flatMap(([from, allowed]) =>
-      allowed.filter((to) => (rankOf.get(to) ?? Infinity) >= (rankOf.get(from) ?? -1)).map((to) => `${from} -> ${to}`),
+  test('every source file belongs to a module', () => {
+    expect(listSources('src').filter((file) => findModule(file) === undefined)).toEqual([]);
+  });
+
+  test('every module is ranked and may import only lower ranks', () => {
+    const findRank = (name: string): number => RANKS.findIndex((names) => names.includes(name as Module));
+    const upward = Object.entries(MAY_IMPORT).flatMap(([from, allowed]) =>
+      allowed.filter((to) => findRank(to) >= findRank(from)).map((to) => `${from} -> ${to}`),
     );
     expect(upward).toEqual([]);
-    expect([...MAY_IMPORT.keys()].sort()).toEqual([...rankOf.keys()].sort());
+    expect(RANKS.flat().sort()).toEqual(Object.keys(MODULES).sort());
   });
 });
 
-describe('the checker of import ranks', () => {
+describe('the import checker', () => {
   test.each([
-    ['upward', 'ring/token-ring.ts', '../membership/member-table.ts'],
-    ['between siblings', 'replication/coordinator.ts', '../repair/hint.ts'],
-    ['between siblings at the edge', 'cli/command-line.ts', '../runtime/process.ts'],
-    ['down, but not listed', 'storage/segment.ts', '../protocol/frame.ts'],
-    ['from a nested folder', 'gateway/routes/put.ts', '../../replication/coordinator.ts'],
-    ['of the simulator by the program', 'main.ts', './sim/cluster.ts'],
-    ['of an edge by the simulator', 'sim/cluster.ts', '../runtime/node-clock.ts'],
-    ['of main.ts', 'node/node.ts', '../main.ts'],
-    ['of a file outside src', 'node/node.ts', '../../test/unit/table.ts'],
-    ['in a folder without a rank', 'util/text.ts', '../domain/ids.ts'],
-    ['of express outside the gateway', 'node/status.ts', 'express'],
-    ['of prom-client outside metrics', 'gateway/admin-routes.ts', 'prom-client'],
-    ['of the Kubernetes client outside kubernetes', 'runtime/discovery.ts', '@kubernetes/client-node'],
-    ['of a package that is no runtime dependency', 'domain/ids.ts', 'lodash/get'],
-    ["of node's I/O outside runtime", 'storage/segment.ts', 'node:fs/promises'],
-    ["of node's I/O without the prefix", 'main.ts', 'net'],
-  ])('refuses an import %s', (_what, file, specifier) => {
-    expect(violation({ file, specifier })).toContain(`${file}: `);
+    ['of a higher rank', 'src/cluster/ring/a.ts', '../membership/b.ts'],
+    ['of the same rank', 'src/kv/replication/a.ts', '../repair/b.ts'],
+    ['of an unlisted lower rank', 'src/storage/log/a.ts', '../../rpc/protocol/b.ts'],
+    ['of a nested module of a higher rank', 'src/cluster/membership/a.ts', './driver/b.ts'],
+    ['of the simulator', 'src/app/main.ts', '../../test/simulation/harness/b.ts'],
+    ['of the runtime by the simulator', 'test/simulation/harness/a.ts', '../../../src/platform/runtime/b.ts'],
+    ['of the entry point', 'src/node/lifecycle/a.ts', '../../app/main.ts'],
+    ['of a test file', 'src/node/lifecycle/a.ts', '../../../test/unit/b.ts'],
+    ['outside any module', 'src/util/a.ts', '../common/domain/b.ts'],
+    ['of a package outside its modules', 'src/node/status/a.ts', 'express'],
+    ['of a scoped package outside its modules', 'src/platform/runtime/a.ts', '@kubernetes/client-node'],
+    ['of an unlisted package', 'src/common/domain/a.ts', 'lodash/get'],
+    ['of Node I/O outside the runtime', 'src/storage/a.ts', 'node:fs/promises'],
+    ['of Node I/O without the node: prefix', 'src/app/main.ts', 'net'],
+  ])('rejects an import %s', (_case, file, specifier) => {
+    expect(checkImport({ file, specifier })).toContain(`${file}: `);
   });
 
   test.each([
-    ['within one folder', 'ring/token-ring.ts', './hasher.ts'],
-    ['between nested folders of one folder', 'gateway/routes/put.ts', '../problem.ts'],
-    ['down the ranks', 'membership/gossip.ts', '../liveness/ping-detector.ts'],
-    ['of an edge by the program', 'main.ts', './gateway/server.ts'],
-    ['of express in the gateway', 'gateway/server.ts', 'express'],
-    ["of node's I/O in runtime", 'runtime/node-disk.ts', 'node:fs/promises'],
-    ['of a pure module of node', 'ring/hasher.ts', 'node:crypto'],
-  ])('accepts an import %s', (_what, file, specifier) => {
-    expect(violation({ file, specifier })).toBeNull();
+    ['within a module', 'src/api/s3/a.ts', '../http/b.ts'],
+    ['of a listed lower rank', 'src/cluster/membership/a.ts', '../liveness/b.ts'],
+    ['of express in the API', 'src/api/a.ts', 'express'],
+    ['of Node I/O in the runtime', 'src/platform/runtime/a.ts', 'node:fs/promises'],
+    ['of a Node module without I/O', 'src/common/domain/a.ts', 'node:crypto'],
+  ])('accepts an import %s', (_case, file, specifier) => {
+    expect(checkImport({ file, specifier })).toBeNull();
   });
 
-  test('finds every way to name a module', () => {
+  test('reports a cycle', () => {
+    const edges = ['ab', 'bc', 'cb'].map((edge) => [edge.charAt(0), edge.charAt(1)] as const);
+    expect(findCycles(edges)).toEqual(['b -> c -> b']);
+  });
+
+  test('recognizes every import syntax', () => {
     const text = `
       import { a } from './a.ts';
       import type { B } from './b.ts';
@@ -270,7 +295,7 @@ describe('the checker of import ranks', () => {
       import './f.ts';
       const g = await import('./g.ts');
     `;
-    const specifiers = importsOf('node/node.ts', text).map(({ specifier }) => specifier);
+    const specifiers = parseImports('src/a.ts', text).map(({ specifier }) => specifier);
     expect(specifiers.sort()).toEqual(['./a.ts', './b.ts', './c.ts', './d.ts', './e.ts', './f.ts', './g.ts']);
   });
 });

@@ -5,7 +5,7 @@ import { expect, test } from '@jest/globals';
 const COLUMNS_MAX = 120;
 
 test('no line of the code is longer than 120 columns', () => {
-  const files = globSync(['*.js', '{bin,src,test,loadtest,charts,console}/**/*.{ts,tsx,js,mjs}']).filter(
+  const files = globSync(['*.js', '{bin,src,test,scripts,loadtest,charts,console}/**/*.{ts,tsx,js,mjs}']).filter(
     (file) => !file.endsWith('.min.js'),
   );
   expect(files.length).toBeGreaterThan(500);

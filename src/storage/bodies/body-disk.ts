@@ -2,8 +2,8 @@
  * What body files need of a Disk beside its plain calls: a missing file as an outcome, and its errors in the
  * catalogue's words.
  */
-import { DhtError } from '../../domain/error-catalogue.ts';
-import type { Disk, DiskFile } from '../../ports/disk.ts';
+import { DhtError } from '../../common/domain/error-catalogue.ts';
+import type { Disk, DiskFile } from '../../common/ports/disk.ts';
 
 /** What the system means when it has no room for more. */
 const FULL_CODES: ReadonlyMap<unknown, string> = new Map([

@@ -9,13 +9,13 @@
  * this start on, as something to go on with, or until the disk is too full: none of them counts as held.
  * Source: protocol#body-files, R6, R7.
  */
-import { DhtError } from '../../domain/error-catalogue.ts';
-import type { BodyLimits } from '../../domain/body-limits.ts';
-import { elapsedMs, type MonotonicMs } from '../../domain/instant.ts';
-import type { BodyId } from '../../domain/ids.ts';
-import type { Clock, Timer } from '../../ports/clock.ts';
-import type { Disk } from '../../ports/disk.ts';
-import type { Log } from '../../ports/log.ts';
+import { DhtError } from '../../common/domain/error-catalogue.ts';
+import type { BodyLimits } from '../../common/domain/body-limits.ts';
+import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import type { BodyId } from '../../common/domain/ids.ts';
+import type { Clock, Timer } from '../../common/ports/clock.ts';
+import type { Disk } from '../../common/ports/disk.ts';
+import type { Log } from '../../common/ports/log.ts';
 import { bodyError, isFull, removeIfThere } from './body-disk.ts';
 import { bodyPath, stagedPath, sumsPath } from './body-format.ts';
 import { BodyHandles, type BodyRead } from './body-handles.ts';

@@ -11,13 +11,13 @@
  * client wrote. Integers are big-endian, CRCs are CRC32 (IEEE).
  * Source: protocol#body-files.
  */
-import { crc32 } from '../../encoding/crc32.ts';
-import type { BodyId } from '../../domain/ids.ts';
-import { isIdText } from '../../domain/ids.ts';
-import { BinaryReader } from '../../encoding/binary-reader.ts';
-import { BinaryWriter } from '../../encoding/binary-writer.ts';
-import { checksum } from '../../encoding/checksum.ts';
-import type { DiskFile } from '../../ports/disk.ts';
+import { crc32 } from '../../common/encoding/crc32.ts';
+import type { BodyId } from '../../common/domain/ids.ts';
+import { isIdText } from '../../common/domain/ids.ts';
+import { BinaryReader } from '../../common/encoding/binary-reader.ts';
+import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
+import { checksum } from '../../common/encoding/checksum.ts';
+import type { DiskFile } from '../../common/ports/disk.ts';
 
 export const BODY_FORMAT_VERSION = 1;
 export const BODY_FOOTER_BYTES = 80;

@@ -6,10 +6,10 @@
  * checksum for each chunk that a range touches; a handle holds 4 bytes for each chunk of its file.
  * Source: protocol#reads, R7.
  */
-import { elapsedMs, type MonotonicMs } from '../../domain/instant.ts';
-import type { BodyId } from '../../domain/ids.ts';
-import type { Clock, Timer } from '../../ports/clock.ts';
-import type { Disk, DiskFile } from '../../ports/disk.ts';
+import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import type { BodyId } from '../../common/domain/ids.ts';
+import type { Clock, Timer } from '../../common/ports/clock.ts';
+import type { Disk, DiskFile } from '../../common/ports/disk.ts';
 import { openIfThere } from './body-disk.ts';
 import { bodyPath, checkChunks, readBodyHead, type BodyFileHead } from './body-format.ts';
 

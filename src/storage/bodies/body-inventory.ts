@@ -3,9 +3,9 @@
  * files that nothing names. Only names are read; whether a file is whole shows when it is first read. Cost: one listing
  * for each directory that large bodies ever used, a few at a time.
  */
-import type { BodyId } from '../../domain/ids.ts';
-import type { ObjectKey } from '../../domain/ring-position.ts';
-import type { Disk } from '../../ports/disk.ts';
+import type { BodyId } from '../../common/domain/ids.ts';
+import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import type { Disk } from '../../common/ports/disk.ts';
 import { bodiesDirectory, bodyIdOfFile, bodyPath, stagingDirectory } from './body-format.ts';
 
 export interface Inventory {

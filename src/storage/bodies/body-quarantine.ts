@@ -2,8 +2,8 @@
  * Where corrupt body files go: `quarantine/<body id>`, out of the way of the good copy that takes their place, kept for
  * whoever wants to know what the disk did. The last KEPT_MAX of them stay. Source: protocol#corruption.
  */
-import type { BodyId } from '../../domain/ids.ts';
-import type { Disk } from '../../ports/disk.ts';
+import type { BodyId } from '../../common/domain/ids.ts';
+import type { Disk } from '../../common/ports/disk.ts';
 import { removeIfThere } from './body-disk.ts';
 import { bodyPath } from './body-format.ts';
 

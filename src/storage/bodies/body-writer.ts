@@ -15,12 +15,12 @@
  * so a full disk is neither. Source: protocol#large-bodies, protocol#body-files, R6.
  */
 import { createHash, type Hash } from 'node:crypto';
-import { crc32 } from '../../encoding/crc32.ts';
-import { DhtError } from '../../domain/error-catalogue.ts';
-import type { BodyId } from '../../domain/ids.ts';
-import { BinaryWriter } from '../../encoding/binary-writer.ts';
-import { checksum } from '../../encoding/checksum.ts';
-import type { Disk, DiskFile } from '../../ports/disk.ts';
+import { crc32 } from '../../common/encoding/crc32.ts';
+import { DhtError } from '../../common/domain/error-catalogue.ts';
+import type { BodyId } from '../../common/domain/ids.ts';
+import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
+import { checksum } from '../../common/encoding/checksum.ts';
+import type { Disk, DiskFile } from '../../common/ports/disk.ts';
 import { bodyError, isFull, isTemporary, openIfThere, removeIfThere } from './body-disk.ts';
 import { bodyDirectory, bodyPath, bodyTail, stagedPath, stagingDirectory, SUM_BYTES, sumsPath } from './body-format.ts';
 import type { BodyCheck, BodyWriter } from '../register-store.ts';

@@ -9,13 +9,13 @@
  * Source: protocol#reads, protocol#body-files, R6, R7.
  */
 import { createHash } from 'node:crypto';
-import type { BodyLimits } from '../../domain/body-limits.ts';
-import type { BodyId } from '../../domain/ids.ts';
-import type { ObjectKey } from '../../domain/ring-position.ts';
-import type { RecordBody } from '../../domain/stored-object.ts';
-import type { Clock } from '../../ports/clock.ts';
-import type { Disk } from '../../ports/disk.ts';
-import type { Log } from '../../ports/log.ts';
+import type { BodyLimits } from '../../common/domain/body-limits.ts';
+import type { BodyId } from '../../common/domain/ids.ts';
+import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import type { RecordBody } from '../../common/domain/stored-object.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import type { Disk } from '../../common/ports/disk.ts';
+import type { Log } from '../../common/ports/log.ts';
 import { LogCache } from '../log/log-cache.ts';
 import { BodyFiles } from './body-files.ts';
 import type { Inventory } from './body-inventory.ts';

@@ -4,8 +4,8 @@
  * each start), or when there are too many: dropping one is safe, an ACCEPT then fetches the body from another holder.
  * Source: protocol R6, R7, R14.
  */
-import { elapsedMs, type MonotonicMs } from '../../domain/instant.ts';
-import type { BodyId } from '../../domain/ids.ts';
+import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import type { BodyId } from '../../common/domain/ids.ts';
 
 export interface BodyLocation {
   /** Log position, or BODY_IN_FILE. */

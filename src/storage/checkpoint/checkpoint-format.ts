@@ -23,9 +23,9 @@
  * are CRC32, salted like the log's; a block is at most BLOCK_BYTES_MAX long. Integers are big-endian.
  * Source: protocol#checkpoints.
  */
-import { crc32 } from '../../encoding/crc32.ts';
-import { BinaryReader } from '../../encoding/binary-reader.ts';
-import { BinaryWriter } from '../../encoding/binary-writer.ts';
+import { crc32 } from '../../common/encoding/crc32.ts';
+import { BinaryReader } from '../../common/encoding/binary-reader.ts';
+import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 
 export const CHECKPOINT_FORMAT_VERSION = 2;
 export const CHECKPOINT_HEADER_BYTES = 64;

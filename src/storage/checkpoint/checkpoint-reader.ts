@@ -4,14 +4,14 @@
  * state.
  * Source: protocol#checkpoints.
  */
-import type { Ballot } from '../../domain/ballot.ts';
-import type { BodyId, NodeId } from '../../domain/ids.ts';
-import type { MonotonicMs } from '../../domain/instant.ts';
-import { NAME_BYTES_MAX } from '../../domain/limits.ts';
-import type { ObjectKey } from '../../domain/ring-position.ts';
-import { assertNever } from '../../domain/assert.ts';
-import { BinaryReader, DecodeError } from '../../encoding/binary-reader.ts';
-import type { Disk } from '../../ports/disk.ts';
+import type { Ballot } from '../../common/domain/ballot.ts';
+import type { BodyId, NodeId } from '../../common/domain/ids.ts';
+import type { MonotonicMs } from '../../common/domain/instant.ts';
+import { NAME_BYTES_MAX } from '../../common/domain/limits.ts';
+import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import { assertNever } from '../../common/domain/assert.ts';
+import { BinaryReader, DecodeError } from '../../common/encoding/binary-reader.ts';
+import type { Disk } from '../../common/ports/disk.ts';
 import {
   BLOCK_HEADER_BYTES,
   CHECKPOINT_HEADER_BYTES,

@@ -13,11 +13,11 @@
  * acknowledged and, worse, would be ahead of the log.
  * Source: protocol#checkpoints; [ALICE] "Persistence properties".
  */
-import { assert } from '../../domain/assert.ts';
-import { BinaryWriter } from '../../encoding/binary-writer.ts';
-import type { Ballot } from '../../domain/ballot.ts';
-import type { BodyId } from '../../domain/ids.ts';
-import type { Disk, DiskFile } from '../../ports/disk.ts';
+import { assert } from '../../common/domain/assert.ts';
+import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
+import type { Ballot } from '../../common/domain/ballot.ts';
+import type { BodyId } from '../../common/domain/ids.ts';
+import type { Disk, DiskFile } from '../../common/ports/disk.ts';
 import { removeIfThere } from '../bodies/body-disk.ts';
 import {
   BLOCK_BYTES,

@@ -2,7 +2,7 @@
  * For each bucket of an entry table: how many entries it has, and in which pages. Count and first page are two numbers
  * side by side, so that a look-up follows few pointers and a small bucket is no object.
  */
-import { must } from '../../domain/assert.ts';
+import { must } from '../../common/domain/assert.ts';
 import { BUCKET_COUNT } from './bucket-table.ts';
 
 /** Buckets come in groups of 2^8, so that an almost empty table stays small and scans skip what is empty. */

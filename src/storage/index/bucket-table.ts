@@ -1,5 +1,11 @@
 /** The 65,536 buckets of the index. The bucket of a key is its top 16 bits: an arc of the ring is a run of buckets. */
-import { alignedPosition, hexNumber, ringSize, type ObjectKey, type RingArc } from '../../domain/ring-position.ts';
+import {
+  alignedPosition,
+  hexNumber,
+  ringSize,
+  type ObjectKey,
+  type RingArc,
+} from '../../common/domain/ring-position.ts';
 
 export const BUCKET_COUNT = 65_536;
 /** Bits of a key's position below its bucket. */

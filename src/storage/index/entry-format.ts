@@ -10,11 +10,11 @@
  * 0 stands for "none". An entry is compact when its three ballots are equal and its numbers fit: nearly always, between
  * two writes.
  */
-import { must } from '../../domain/assert.ts';
-import { equalBallots, ZERO_BALLOT, type Ballot } from '../../domain/ballot.ts';
-import type { BodyId } from '../../domain/ids.ts';
-import type { ObjectKey } from '../../domain/ring-position.ts';
-import { setHex } from '../../encoding/bytes.ts';
+import { must } from '../../common/domain/assert.ts';
+import { equalBallots, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
+import type { BodyId } from '../../common/domain/ids.ts';
+import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import { setHex } from '../../common/encoding/bytes.ts';
 import { BODY_IN_FILE } from '../log/log-format.ts';
 import type { NodeIdTable } from './node-id-table.ts';
 

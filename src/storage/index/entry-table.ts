@@ -9,8 +9,8 @@
  * An entry begins with its key, without the bucket. Its *place* is a number that holds until the next change.
  * Cost: O(log entries of the bucket) to find; to add or remove, a move of what lies behind it in the bucket.
  */
-import { assert } from '../../domain/assert.ts';
-import { getU32 } from '../../encoding/bytes.ts';
+import { assert } from '../../common/domain/assert.ts';
+import { getU32 } from '../../common/encoding/bytes.ts';
 import { BucketPages } from './bucket-pages.ts';
 import { KEY_REST_BYTES, type EntryForm } from './entry-format.ts';
 

@@ -19,9 +19,9 @@
  * node joins).
  * Source: [Dynamo07] "Handling permanent failures: Replica synchronization"; protocol#anti-entropy.
  */
-import type { Ballot } from '../../domain/ballot.ts';
-import type { NodeId } from '../../domain/ids.ts';
-import type { ObjectKey } from '../../domain/ring-position.ts';
+import type { Ballot } from '../../common/domain/ballot.ts';
+import type { NodeId } from '../../common/domain/ids.ts';
+import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import { BUCKET_COUNT } from './bucket-table.ts';
 
 export const PAGE_BUCKETS = 256;

@@ -11,9 +11,9 @@
  * run of a seed, and doesn't jump with the garbage collector. The factors are measured:
  * `test/bench/index-memory-bench.ts`.
  */
-import { DhtError } from '../../domain/error-catalogue.ts';
-import type { ObjectKey } from '../../domain/ring-position.ts';
-import type { Log } from '../../ports/log.ts';
+import { DhtError } from '../../common/domain/error-catalogue.ts';
+import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import type { Log } from '../../common/ports/log.ts';
 import type { KeyIndex } from './key-index.ts';
 import type { NameIndex } from './name-index.ts';
 import type { ObjectSource } from '../register-store.ts';

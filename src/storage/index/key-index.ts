@@ -8,10 +8,10 @@
  * Cost: O(log entries of the bucket) to find, one move of at most a bucket to insert.
  * Source: protocol#log.
  */
-import type { Ballot } from '../../domain/ballot.ts';
-import type { BodyId, NodeId } from '../../domain/ids.ts';
-import type { ObjectKey } from '../../domain/ring-position.ts';
-import { setHex } from '../../encoding/bytes.ts';
+import type { Ballot } from '../../common/domain/ballot.ts';
+import type { BodyId, NodeId } from '../../common/domain/ids.ts';
+import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import { setHex } from '../../common/encoding/bytes.ts';
 import { BODY_IN_FILE } from '../log/log-format.ts';
 import { BUCKET_COUNT, bucketOfAligned, type Span } from './bucket-table.ts';
 import {

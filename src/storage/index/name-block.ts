@@ -7,7 +7,7 @@
  * The two numbers take one byte below 128, two up to 32,767. A name has its key beside it only where that isn't the
  * hash of the name. The first name of a block is whole.
  */
-import { NAME_BYTES_MAX } from '../../domain/limits.ts';
+import { NAME_BYTES_MAX } from '../../common/domain/limits.ts';
 
 export const KEY_BYTES = 20;
 const HEAD_BYTES_MAX = 4;

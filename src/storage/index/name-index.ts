@@ -13,8 +13,8 @@
  * beside those there. Cost: O(log blocks + entries of a block) to add and to find. Rejected: JavaScript strings in a
  * sorted array (ten times the memory, and their order is UTF-16's).
  */
-import { must } from '../../domain/assert.ts';
-import type { ObjectKey } from '../../domain/ring-position.ts';
+import { must } from '../../common/domain/assert.ts';
+import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import {
   compareFirst,
   copyOf,

@@ -2,9 +2,9 @@
  * Small numbers for node ids, so that a ballot in the index takes 13 bytes. Number 0 is the zero ballot's node. A ring
  * sees a new id for each wiped disk, so 65,535 of them last; running out ends the process rather than mixing nodes up.
  */
-import { assert, must } from '../../domain/assert.ts';
-import { ZERO_BALLOT } from '../../domain/ballot.ts';
-import type { NodeId } from '../../domain/ids.ts';
+import { assert, must } from '../../common/domain/assert.ts';
+import { ZERO_BALLOT } from '../../common/domain/ballot.ts';
+import type { NodeId } from '../../common/domain/ids.ts';
 
 const NODE_IDS_MAX = 65_535;
 

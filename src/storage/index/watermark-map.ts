@@ -5,8 +5,8 @@
  * Run i covers the buckets starts[i] to starts[i + 1] - 1, the last one up to the last bucket; neighbours differ.
  * Source: protocol#registers, L10.
  */
-import { equalBallots, maxBallot, ZERO_BALLOT, type Ballot } from '../../domain/ballot.ts';
-import { must } from '../../domain/assert.ts';
+import { equalBallots, maxBallot, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
+import { must } from '../../common/domain/assert.ts';
 import { BUCKET_COUNT, type Span } from './bucket-table.ts';
 
 export class WatermarkMap {

@@ -4,7 +4,7 @@
  * A sector that can't be read twice doesn't end the reading: its bytes are zeros, which fit no checksum. Where such
  * sectors are stays known, because zeros may also mean that nothing was written there.
  */
-import type { DiskFile } from '../../ports/disk.ts';
+import type { DiskFile } from '../../common/ports/disk.ts';
 import { readTwice, unlessUnreadable } from '../unreadable.ts';
 
 /** Bytes read at a time. */

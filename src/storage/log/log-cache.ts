@@ -5,7 +5,7 @@
  * A position has one set of a few slots in a table of numbers. A slot counts as long as its bytes are not overwritten,
  * so nothing has to be evicted. Cost: constant for each call, and no object for the garbage collector.
  */
-import { pooledCopy } from '../../encoding/bytes.ts';
+import { pooledCopy } from '../../common/encoding/bytes.ts';
 
 const SET_SLOTS = 8;
 /** A slot is three numbers. Where its bytes start is counted through all rounds of the buffer. */

@@ -16,10 +16,10 @@
  * change (a wrong one would delete data).
  * Source: [LFS] "Segment cleaning mechanism"; [Bitcask]; protocol#log.
  */
-import { DhtError } from '../../domain/error-catalogue.ts';
-import type { MonotonicMs } from '../../domain/instant.ts';
-import type { BodyId } from '../../domain/ids.ts';
-import type { ObjectKey } from '../../domain/ring-position.ts';
+import { DhtError } from '../../common/domain/error-catalogue.ts';
+import type { MonotonicMs } from '../../common/domain/instant.ts';
+import type { BodyId } from '../../common/domain/ids.ts';
+import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import { BUCKET_COUNT } from '../index/bucket-table.ts';
 import { namesOf, visitPlaces } from '../index/entry-format.ts';
 import { checkBody, type WriteAheadLog } from './write-ahead-log.ts';

@@ -16,9 +16,9 @@
  * no second CRC over a batch, for its records cover every byte. Integers are big-endian, CRCs are CRC32 (IEEE).
  * Source: protocol#log, R16.
  */
-import { crc32 } from '../../encoding/crc32.ts';
-import { BinaryWriter } from '../../encoding/binary-writer.ts';
-import { getU64 } from '../../encoding/bytes.ts';
+import { crc32 } from '../../common/encoding/crc32.ts';
+import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
+import { getU64 } from '../../common/encoding/bytes.ts';
 
 export const LOG_FORMAT_VERSION = 1;
 export const SEGMENT_HEADER_BYTES = 64;

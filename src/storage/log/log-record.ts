@@ -5,17 +5,17 @@
  * A record's type number is for ever. A type that this version doesn't know means that the log isn't understood:
  * recovery refuses instead of skipping it. Source: protocol#layouts, protocol#founding, protocol#registers, R16.
  */
-import type { Ballot } from '../../domain/ballot.ts';
-import type { BodyId, ClusterId, Epoch, NodeId } from '../../domain/ids.ts';
-import type { Layout } from '../../domain/layout.ts';
-import { NAME_BYTES_MAX } from '../../domain/limits.ts';
-import type { ObjectKey, Position, RingArc } from '../../domain/ring-position.ts';
-import type { ObjectRecord } from '../../domain/stored-object.ts';
-import { assertNever } from '../../domain/assert.ts';
-import { DecodeError, type BinaryReader } from '../../encoding/binary-reader.ts';
-import type { BinaryWriter } from '../../encoding/binary-writer.ts';
-import { readLayout, writeLayout } from '../../encoding/layout-encoding.ts';
-import { readRecord, writeRecord } from '../../encoding/record-encoding.ts';
+import type { Ballot } from '../../common/domain/ballot.ts';
+import type { BodyId, ClusterId, Epoch, NodeId } from '../../common/domain/ids.ts';
+import type { Layout } from '../../common/domain/layout.ts';
+import { NAME_BYTES_MAX } from '../../common/domain/limits.ts';
+import type { ObjectKey, Position, RingArc } from '../../common/domain/ring-position.ts';
+import type { ObjectRecord } from '../../common/domain/stored-object.ts';
+import { assertNever } from '../../common/domain/assert.ts';
+import { DecodeError, type BinaryReader } from '../../common/encoding/binary-reader.ts';
+import type { BinaryWriter } from '../../common/encoding/binary-writer.ts';
+import { readLayout, writeLayout } from '../../common/encoding/layout-encoding.ts';
+import { readRecord, writeRecord } from '../../common/encoding/record-encoding.ts';
 import type { LayoutSlot } from '../register-store.ts';
 
 /** Items of any list in a record at most. */

@@ -21,10 +21,10 @@
  * the repeated part in windows. Source: protocol#damaged-starts; [ProtocolAware18] "Crash-corruption disentanglement";
  * [FsyncFailures] "Can applications recover from fsync failures?".
  */
-import { crc32 } from '../../encoding/crc32.ts';
-import { must } from '../../domain/assert.ts';
-import { BinaryReader, DecodeError } from '../../encoding/binary-reader.ts';
-import type { Disk, DiskFile } from '../../ports/disk.ts';
+import { crc32 } from '../../common/encoding/crc32.ts';
+import { must } from '../../common/domain/assert.ts';
+import { BinaryReader, DecodeError } from '../../common/encoding/binary-reader.ts';
+import type { Disk, DiskFile } from '../../common/ports/disk.ts';
 import type { SegmentPlace } from '../checkpoint/checkpoint-reader.ts';
 import { FileWindows, WINDOW_BYTES } from './file-windows.ts';
 import type { Appended, LogBoundary, LogEnd } from './write-ahead-log.ts';

@@ -7,8 +7,8 @@
  * gone.
  * Source: protocol#log.
  */
-import { assert, must } from '../../domain/assert.ts';
-import type { DiskFile } from '../../ports/disk.ts';
+import { assert, must } from '../../common/domain/assert.ts';
+import type { DiskFile } from '../../common/ports/disk.ts';
 import { SEGMENT_HEADER_BYTES } from './log-format.ts';
 
 /** A segment file that is open for reading; the last one is written too. */

@@ -21,11 +21,11 @@
  * / liveShareMin + 3 checkpointBytes long, and what comes in while a round goes on.
  * Source: protocol#checkpoints; [LFS] "Segment cleaning policies".
  */
-import { elapsedMs } from '../../domain/instant.ts';
-import type { ObjectKey } from '../../domain/ring-position.ts';
-import type { Clock, Timer } from '../../ports/clock.ts';
-import type { Disk } from '../../ports/disk.ts';
-import type { Log } from '../../ports/log.ts';
+import { elapsedMs } from '../../common/domain/instant.ts';
+import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import type { Clock, Timer } from '../../common/ports/clock.ts';
+import type { Disk } from '../../common/ports/disk.ts';
+import type { Log } from '../../common/ports/log.ts';
 import { isTemporary } from '../bodies/body-disk.ts';
 import { checkpointName, parseCheckpointName } from '../checkpoint/checkpoint-format.ts';
 import { verifyCheckpoint } from '../checkpoint/checkpoint-reader.ts';

@@ -6,7 +6,7 @@
  * A segment that a census of the state at log position P doesn't name, and that ended before P, will never be named
  * again: new changes only point at new positions, and bodies only move between index and staging.
  */
-import { must } from '../../domain/assert.ts';
+import { must } from '../../common/domain/assert.ts';
 import { visitPlaces, type BucketEntries } from '../index/entry-format.ts';
 import { BODY_IN_FILE, BODY_PREFIX_BYTES } from './log-format.ts';
 import type { LogSegments, Segment } from './log-segments.ts';

@@ -1,5 +1,5 @@
 /** The accepted record in the bytes that the log has of it, whether it was written by an accept or moved since. */
-import { BinaryReader, DecodeError } from '../../encoding/binary-reader.ts';
+import { BinaryReader, DecodeError } from '../../common/encoding/binary-reader.ts';
 import { RECORD_HEADER_BYTES, recordCrc } from './log-format.ts';
 import { readLogRecord } from './log-record.ts';
 import type { LoadedRecord } from '../register-store.ts';

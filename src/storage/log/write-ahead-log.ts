@@ -13,12 +13,12 @@
  * to anyone.
  * Source: protocol#log; [FsyncFailures] "Can applications recover from fsync failures?".
  */
-import { crc32 } from '../../encoding/crc32.ts';
-import { assert } from '../../domain/assert.ts';
-import { DhtError } from '../../domain/error-catalogue.ts';
-import type { ObjectKey } from '../../domain/ring-position.ts';
-import { BinaryWriter } from '../../encoding/binary-writer.ts';
-import type { Disk } from '../../ports/disk.ts';
+import { crc32 } from '../../common/encoding/crc32.ts';
+import { assert } from '../../common/domain/assert.ts';
+import { DhtError } from '../../common/domain/error-catalogue.ts';
+import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
+import type { Disk } from '../../common/ports/disk.ts';
 import {
   BATCH_BYTES_MAX,
   BATCH_HEADER_BYTES,

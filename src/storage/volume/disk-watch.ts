@@ -15,10 +15,10 @@
  * synced.
  * Source: protocol#overload.
  */
-import { elapsedMs, plusMs, type MonotonicMs } from '../../domain/instant.ts';
-import { SlotMap } from '../../domain/slot-map.ts';
-import type { Clock, Timer } from '../../ports/clock.ts';
-import type { Disk, DiskFile, DiskLock, DiskSpace } from '../../ports/disk.ts';
+import { elapsedMs, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import { SlotMap } from '../../common/domain/slot-map.ts';
+import type { Clock, Timer } from '../../common/ports/clock.ts';
+import type { Disk, DiskFile, DiskLock, DiskSpace } from '../../common/ports/disk.ts';
 import { isTemporary, openIfThere } from '../bodies/body-disk.ts';
 
 export interface DiskWatchDeps {

@@ -11,8 +11,8 @@
  * Source: protocol#identities, protocol#damaged-starts.
  */
 import { crc32 } from 'node:zlib';
-import { isIdText, type NodeId } from '../../domain/ids.ts';
-import type { Disk } from '../../ports/disk.ts';
+import { isIdText, type NodeId } from '../../common/domain/ids.ts';
+import type { Disk } from '../../common/ports/disk.ts';
 import { openIfThere } from '../bodies/body-disk.ts';
 
 /** Of the directory. 2: the log may have ceilings, which version 1 can't read. */

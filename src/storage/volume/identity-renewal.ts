@@ -6,9 +6,9 @@
  * One atomic replacement of node.json: the new identity has a log directory of its own, the old log stays where it is.
  * Source: protocol R16; [Amnesia17] "Recovering from crash with amnesia".
  */
-import type { NodeId } from '../../domain/ids.ts';
-import type { Disk } from '../../ports/disk.ts';
-import type { Random } from '../../ports/random.ts';
+import type { NodeId } from '../../common/domain/ids.ts';
+import type { Disk } from '../../common/ports/disk.ts';
+import type { Random } from '../../common/ports/random.ts';
 import { readIdentity, writeIdentity } from './identity-file.ts';
 import { SALT_BYTES } from '../log/log-format.ts';
 

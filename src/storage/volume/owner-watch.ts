@@ -4,9 +4,9 @@
  * there means that this process has to end. It is looked at every few seconds, and before a segment or a checkpoint is
  * begun. What was written meanwhile may be lost: the ring then treats the log as any other that lost something.
  */
-import { DhtError } from '../../domain/error-catalogue.ts';
-import type { Clock, Timer } from '../../ports/clock.ts';
-import type { Disk } from '../../ports/disk.ts';
+import { DhtError } from '../../common/domain/error-catalogue.ts';
+import type { Clock, Timer } from '../../common/ports/clock.ts';
+import type { Disk } from '../../common/ports/disk.ts';
 import { readIdentity, type Identity } from './identity-file.ts';
 
 const LOOK_MS = 5_000;

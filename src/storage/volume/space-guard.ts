@@ -16,8 +16,8 @@
  * present one.
  * Source: protocol#overload, I25.
  */
-import { DhtError } from '../../domain/error-catalogue.ts';
-import { elapsedMs, type MonotonicMs } from '../../domain/instant.ts';
+import { DhtError } from '../../common/domain/error-catalogue.ts';
+import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import {
   fullest,
   isAtLeast,
@@ -25,11 +25,11 @@ import {
   takesCopies,
   type SpaceLevel,
   type VolumeResource,
-} from '../../domain/space-level.ts';
-import type { Clock, Timer } from '../../ports/clock.ts';
-import type { Disk, DiskFile, DiskSpace } from '../../ports/disk.ts';
-import type { Log } from '../../ports/log.ts';
-import type { Random } from '../../ports/random.ts';
+} from '../../common/domain/space-level.ts';
+import type { Clock, Timer } from '../../common/ports/clock.ts';
+import type { Disk, DiskFile, DiskSpace } from '../../common/ports/disk.ts';
+import type { Log } from '../../common/ports/log.ts';
+import type { Random } from '../../common/ports/random.ts';
 import { fullDisk, isFull, isShortage, openIfThere, removeIfThere } from '../bodies/body-disk.ts';
 import { isOwnDirectory } from './identity-file.ts';
 import type { ObjectSource } from '../register-store.ts';

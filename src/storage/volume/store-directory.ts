@@ -11,12 +11,12 @@
  * Source: protocol#identities, protocol#damaged-starts.
  */
 import { hash } from 'node:crypto';
-import { DhtError } from '../../domain/error-catalogue.ts';
-import type { NodeId } from '../../domain/ids.ts';
-import type { Clock } from '../../ports/clock.ts';
-import type { Disk, DiskLock } from '../../ports/disk.ts';
-import type { Log } from '../../ports/log.ts';
-import type { Random } from '../../ports/random.ts';
+import { DhtError } from '../../common/domain/error-catalogue.ts';
+import type { NodeId } from '../../common/domain/ids.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import type { Disk, DiskLock } from '../../common/ports/disk.ts';
+import type { Log } from '../../common/ports/log.ts';
+import type { Random } from '../../common/ports/random.ts';
 import { isFull, removeIfThere } from '../bodies/body-disk.ts';
 import { FIRST_LOG_NAME, readIdentity, writeIdentity, type Identity } from './identity-file.ts';
 import { parseCheckpointName } from '../checkpoint/checkpoint-format.ts';

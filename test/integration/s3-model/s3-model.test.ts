@@ -5,7 +5,7 @@
  */
 import { S3ServiceException } from '@aws-sdk/client-s3';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
-import { OPERATIONS } from '../../../src/gateway/s3/s3-operations.ts';
+import { OPERATIONS } from '../../../src/api/s3/s3-operations.ts';
 import { S3Gateway } from '../../support/s3-gateway.ts';
 import { invoke, listPaths, MODEL_OPERATIONS, withMember, type Shape } from './api-model.ts';
 import { IGNORED_INPUTS, OMITTED_OUTPUTS, type Exemption } from './exemptions.ts';

@@ -2,13 +2,13 @@
 import { existsSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { describe, expect, test } from '@jest/globals';
-import { playedLocally } from '../../chaos/catalogue.ts';
-import { playedOnCluster } from '../../chaos/cluster-scenarios.ts';
+import { playedLocally } from '../../e2e/chaos/catalogue.ts';
+import { playedOnCluster } from '../../e2e/chaos/cluster-scenarios.ts';
 
 const MINUTES = 10;
 const NUMBERS = Array.from({ length: 30 }, (_, i) => i + 1);
 /** Played by neither driver, because it takes a disk that ends the process at an operation of one's choice. */
-const SIMULATED = new Map([[23, 'test/crash/every-crash-point.test.ts']]);
+const SIMULATED = new Map([[23, 'test/integration/crash/every-crash-point.test.ts']]);
 const ROOT = path.resolve(import.meta.dirname, '../../..');
 
 interface Row {
@@ -21,7 +21,7 @@ const names = (cell: string | undefined): readonly string[] =>
   [...(cell ?? '').matchAll(/`([^`]+)`/g)].map(([, name]) => name ?? '');
 
 const rows: ReadonlyMap<number, Row> = new Map(
-  readFileSync(path.join(ROOT, 'test/chaos/README.md'), 'utf8')
+  readFileSync(path.join(ROOT, 'test/e2e/chaos/README.md'), 'utf8')
     .split('\n')
     .flatMap((line) => {
       const [number, local, cluster, seconds] = line

@@ -1,7 +1,7 @@
 /** What random chaos does to a release, tried on one that only remembers it. */
 import { afterEach, beforeEach, describe, expect, jest, test } from '@jest/globals';
-import { SimRandom } from '../../sim/sim-random.ts';
-import { ClusterNemesis, type ShakenRelease } from '../../chaos/cluster-nemesis.ts';
+import { SimRandom } from '../../simulation/harness/sim-random.ts';
+import { ClusterNemesis, type ShakenRelease } from '../../e2e/chaos/cluster-nemesis.ts';
 
 /** Hours of short pauses are hundreds of thousands of timers. */
 jest.setTimeout(120_000);

@@ -5,8 +5,8 @@ import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
-import { PodWatch } from '../../chaos/pod-watch.ts';
-import type { KubeClient } from '../../kube/kube-client.ts';
+import { PodWatch } from '../../e2e/chaos/pod-watch.ts';
+import type { KubeClient } from '../../deploy/kube/kube-client.ts';
 import { until } from '../../support/real-ring.ts';
 
 const POD = {

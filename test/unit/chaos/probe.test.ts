@@ -1,6 +1,6 @@
 /** What the probe concludes from its requests. */
 import { describe, expect, test } from '@jest/globals';
-import { availabilityOf, quantile } from '../../chaos/probe.ts';
+import { availabilityOf, quantile } from '../../e2e/chaos/probe.ts';
 
 const sample = (
   sentAt: number,

@@ -1,5 +1,5 @@
 import { expect, test } from '@jest/globals';
-import { conclude, type ScenarioResult } from '../../chaos/report.ts';
+import { conclude, type ScenarioResult } from '../../e2e/chaos/report.ts';
 
 const ran = (...wrong: readonly string[]): ScenarioResult => ({
   kind: 'ran',

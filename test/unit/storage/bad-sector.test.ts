@@ -1,9 +1,9 @@
 /** Sectors that can't be read, for ever: they cost what is in them, and neither the process nor its next start. */
 import { hash } from 'node:crypto';
 import { describe, expect, test } from '@jest/globals';
-import type { ObjectKey } from '../../../src/domain/ring-position.ts';
-import type { Disk, DiskFile } from '../../../src/ports/disk.ts';
-import type { SimDisk } from '../../sim/sim-disk.ts';
+import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
+import type { Disk, DiskFile } from '../../../src/common/ports/disk.ts';
+import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
 import type { ObjectStore, ObjectStoreOptions } from '../../../src/storage/object-store.ts';
 import { ballot, bodyId, keyAt, liveRecord, opened, openStore } from './store-fixture.ts';
 import { testClock, testSimDisk, type TestClock } from './test-disk.ts';

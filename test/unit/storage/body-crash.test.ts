@@ -5,12 +5,12 @@
  */
 import { describe, expect, test } from '@jest/globals';
 import { createHash } from 'node:crypto';
-import { compareBallots } from '../../../src/domain/ballot.ts';
-import { BODY_LIMITS } from '../../../src/domain/body-limits.ts';
-import type { ObjectKey } from '../../../src/domain/ring-position.ts';
-import type { ObjectRecord } from '../../../src/domain/stored-object.ts';
-import type { Random } from '../../../src/ports/random.ts';
-import type { SimDisk } from '../../sim/sim-disk.ts';
+import { compareBallots } from '../../../src/common/domain/ballot.ts';
+import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
+import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
+import type { ObjectRecord } from '../../../src/common/domain/stored-object.ts';
+import type { Random } from '../../../src/common/ports/random.ts';
+import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
 import type { ObjectStore } from '../../../src/storage/object-store.ts';
 import { ballot, bodyId, DIRECTORY, keyAt, liveRecord, opened, tombstone } from './store-fixture.ts';
 import { testRandom, testSimDisk } from './test-disk.ts';

@@ -1,11 +1,11 @@
 import { describe, expect, test } from '@jest/globals';
 import { createHash } from 'node:crypto';
 import { crc32 } from 'node:zlib';
-import { BODY_LIMITS } from '../../../src/domain/body-limits.ts';
-import type { BodyId } from '../../../src/domain/ids.ts';
-import type { ObjectKey } from '../../../src/domain/ring-position.ts';
-import type { LiveRecord } from '../../../src/domain/stored-object.ts';
-import type { Disk } from '../../../src/ports/disk.ts';
+import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
+import type { BodyId } from '../../../src/common/domain/ids.ts';
+import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
+import type { LiveRecord } from '../../../src/common/domain/stored-object.ts';
+import type { Disk } from '../../../src/common/ports/disk.ts';
 import { SUM_BYTES } from '../../../src/storage/bodies/body-format.ts';
 import type { ObjectStore } from '../../../src/storage/object-store.ts';
 import type { BodyWriter } from '../../../src/storage/register-store.ts';

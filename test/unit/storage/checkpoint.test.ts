@@ -3,12 +3,12 @@
  * written; a damaged one costs time and nothing else; nothing ever starts with less than there was.
  */
 import { describe, expect, test } from '@jest/globals';
-import type { ClusterId } from '../../../src/domain/ids.ts';
-import type { Layout } from '../../../src/domain/layout.ts';
-import { STAGING_TTL_MS } from '../../../src/domain/limits.ts';
-import type { Position } from '../../../src/domain/ring-position.ts';
-import type { Random } from '../../../src/ports/random.ts';
-import type { SimDisk } from '../../sim/sim-disk.ts';
+import type { ClusterId } from '../../../src/common/domain/ids.ts';
+import type { Layout } from '../../../src/common/domain/layout.ts';
+import { STAGING_TTL_MS } from '../../../src/common/domain/limits.ts';
+import type { Position } from '../../../src/common/domain/ring-position.ts';
+import type { Random } from '../../../src/common/ports/random.ts';
+import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
 import { IndexSnapshot } from '../../../src/storage/index/index-snapshot.ts';
 import { NOTHING_ACCEPTED, type BucketEntries } from '../../../src/storage/index/entry-format.ts';
 import { KeyIndex } from '../../../src/storage/index/key-index.ts';

@@ -3,8 +3,8 @@
  * what happened while it was made.
  */
 import { describe, expect, test } from '@jest/globals';
-import type { ObjectKey } from '../../../src/domain/ring-position.ts';
-import type { SimDisk } from '../../sim/sim-disk.ts';
+import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
+import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
 import { SEGMENT_HEADER_BYTES } from '../../../src/storage/log/log-format.ts';
 import type { ObjectStore, ObjectStoreOptions } from '../../../src/storage/object-store.ts';
 import { dumpOf } from './store-dump.ts';

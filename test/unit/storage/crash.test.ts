@@ -4,11 +4,11 @@
  * bytes is reported or cut off with the last batch, and never served.
  */
 import { describe, expect, test } from '@jest/globals';
-import { compareBallots, ZERO_BALLOT, type Ballot } from '../../../src/domain/ballot.ts';
-import type { BodyId } from '../../../src/domain/ids.ts';
-import type { ObjectKey } from '../../../src/domain/ring-position.ts';
-import type { Random } from '../../../src/ports/random.ts';
-import { SimDisk } from '../../sim/sim-disk.ts';
+import { compareBallots, ZERO_BALLOT, type Ballot } from '../../../src/common/domain/ballot.ts';
+import type { BodyId } from '../../../src/common/domain/ids.ts';
+import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
+import type { Random } from '../../../src/common/ports/random.ts';
+import { SimDisk } from '../../simulation/harness/sim-disk.ts';
 import {
   BATCH_HEADER_BYTES,
   BODY_PREFIX_BYTES,

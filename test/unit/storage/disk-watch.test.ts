@@ -1,5 +1,5 @@
 import { describe, expect, test } from '@jest/globals';
-import { SimDisk } from '../../sim/sim-disk.ts';
+import { SimDisk } from '../../simulation/harness/sim-disk.ts';
 import { DiskWatch } from '../../../src/storage/volume/disk-watch.ts';
 import { testClock, testRandom, type TestClock } from './test-disk.ts';
 

@@ -3,9 +3,9 @@
  * some.
  */
 import { describe, expect, test } from '@jest/globals';
-import { must } from '../../../src/domain/assert.ts';
-import type { Disk } from '../../../src/ports/disk.ts';
-import { SimDisk, type SimDiskOperation } from '../../sim/sim-disk.ts';
+import { must } from '../../../src/common/domain/assert.ts';
+import type { Disk } from '../../../src/common/ports/disk.ts';
+import { SimDisk, type SimDiskOperation } from '../../simulation/harness/sim-disk.ts';
 import type { ObjectStore } from '../../../src/storage/object-store.ts';
 import { ballot, bodyId, DIRECTORY, keyAt, liveRecord, opened, storeOptions, tombstone } from './store-fixture.ts';
 import { testClock, testRandom } from './test-disk.ts';

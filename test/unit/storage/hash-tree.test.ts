@@ -1,9 +1,15 @@
 import { describe, expect, test } from '@jest/globals';
 import { fc } from '../../support/property-testing.ts';
-import { equalBallots, ZERO_BALLOT, type Ballot } from '../../../src/domain/ballot.ts';
-import { BODY_LIMITS } from '../../../src/domain/body-limits.ts';
-import type { MonotonicMs } from '../../../src/domain/instant.ts';
-import { isInArc, positionOfKey, ringSize, type ObjectKey, type RingArc } from '../../../src/domain/ring-position.ts';
+import { equalBallots, ZERO_BALLOT, type Ballot } from '../../../src/common/domain/ballot.ts';
+import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
+import type { MonotonicMs } from '../../../src/common/domain/instant.ts';
+import {
+  isInArc,
+  positionOfKey,
+  ringSize,
+  type ObjectKey,
+  type RingArc,
+} from '../../../src/common/domain/ring-position.ts';
 import { addDigest, digestOf, DIGEST_WORDS, PAGE_BUCKETS, PAGE_COUNT } from '../../../src/storage/index/hash-tree.ts';
 import { StoreState } from '../../../src/storage/store-state.ts';
 import { arc, ballot, bodyId, keyAt, liveRecord, tombstone } from './store-fixture.ts';

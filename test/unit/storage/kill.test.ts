@@ -4,7 +4,7 @@
  */
 import { describe, expect, test } from '@jest/globals';
 import type { ObjectStore } from '../../../src/storage/object-store.ts';
-import { SimDisk } from '../../sim/sim-disk.ts';
+import { SimDisk } from '../../simulation/harness/sim-disk.ts';
 import { ballot, bodyId, keyAt, liveRecord, opened } from './store-fixture.ts';
 import { testClock, testRandom } from './test-disk.ts';
 

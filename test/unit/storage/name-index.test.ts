@@ -1,8 +1,8 @@
 import { describe, expect, test } from '@jest/globals';
 import { fc } from '../../support/property-testing.ts';
-import { NAME_BYTES_MAX } from '../../../src/domain/limits.ts';
-import type { ObjectKey } from '../../../src/domain/ring-position.ts';
-import { keyOfName } from '../../../src/ring/hasher.ts';
+import { NAME_BYTES_MAX } from '../../../src/common/domain/limits.ts';
+import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
+import { keyOfName } from '../../../src/common/domain/hasher.ts';
 import { NameIndex, type NamedKey } from '../../../src/storage/index/name-index.ts';
 import { ballot, bodyId, keyAt, liveRecord, opened, tombstone } from './store-fixture.ts';
 import { testClock, testSimDisk } from './test-disk.ts';

@@ -1,9 +1,9 @@
 import { describe, expect, test } from '@jest/globals';
-import { ZERO_BALLOT } from '../../../src/domain/ballot.ts';
-import type { ClusterId } from '../../../src/domain/ids.ts';
-import type { Layout } from '../../../src/domain/layout.ts';
-import { INLINE_BODY_BYTES_MAX, STAGING_TTL_MS } from '../../../src/domain/limits.ts';
-import type { Position } from '../../../src/domain/ring-position.ts';
+import { ZERO_BALLOT } from '../../../src/common/domain/ballot.ts';
+import type { ClusterId } from '../../../src/common/domain/ids.ts';
+import type { Layout } from '../../../src/common/domain/layout.ts';
+import { INLINE_BODY_BYTES_MAX, STAGING_TTL_MS } from '../../../src/common/domain/limits.ts';
+import type { Position } from '../../../src/common/domain/ring-position.ts';
 import { readIdentity, writeIdentity } from '../../../src/storage/volume/identity-file.ts';
 import { BATCH_BYTES_MAX } from '../../../src/storage/log/log-format.ts';
 import type { ObjectStore } from '../../../src/storage/object-store.ts';

@@ -4,9 +4,9 @@
  */
 import { hash } from 'node:crypto';
 import { describe, expect, test } from '@jest/globals';
-import type { ObjectKey } from '../../../src/domain/ring-position.ts';
-import type { Random } from '../../../src/ports/random.ts';
-import type { SimDisk } from '../../sim/sim-disk.ts';
+import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
+import type { Random } from '../../../src/common/ports/random.ts';
+import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
 import type { ObjectStore, ObjectStoreOptions } from '../../../src/storage/object-store.ts';
 import { dumpOf } from './store-dump.ts';
 import { ballot, bodyId, DIRECTORY, keyAt, liveRecord, opened, tombstone } from './store-fixture.ts';

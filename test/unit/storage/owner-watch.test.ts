@@ -1,6 +1,6 @@
 /** Two processes on one directory, where the lock doesn't reach from one to the other: a network volume. */
 import { beforeEach, expect, test } from '@jest/globals';
-import type { Disk } from '../../../src/ports/disk.ts';
+import type { Disk } from '../../../src/common/ports/disk.ts';
 import type { ObjectStore, ObjectStoreOptions } from '../../../src/storage/object-store.ts';
 import { ballot, keyAt, opened } from './store-fixture.ts';
 import { testClock, testSimDisk, type TestClock } from './test-disk.ts';

@@ -1,11 +1,11 @@
 /** Promises that are answered before they are durable, and what a start knows of those that a crash took (R1). */
 import { beforeEach, describe, expect, test } from '@jest/globals';
-import { compareBallots, HLC_STEPS_PER_MS, ZERO_BALLOT, type Ballot } from '../../../src/domain/ballot.ts';
-import type { Layout } from '../../../src/domain/layout.ts';
-import type { ObjectKey } from '../../../src/domain/ring-position.ts';
+import { compareBallots, HLC_STEPS_PER_MS, ZERO_BALLOT, type Ballot } from '../../../src/common/domain/ballot.ts';
+import type { Layout } from '../../../src/common/domain/layout.ts';
+import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
 import type { ObjectStore, ObjectStoreOptions } from '../../../src/storage/object-store.ts';
 import { CEILING_LEAD_MS } from '../../../src/storage/promise-ceiling.ts';
-import type { SimDisk } from '../../sim/sim-disk.ts';
+import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
 import { layoutOf } from '../../support/replica-ring.ts';
 import { keyAt, node, opened, tombstone } from './store-fixture.ts';
 import { testClock, testSimDisk, type TestClock } from './test-disk.ts';

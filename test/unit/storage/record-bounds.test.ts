@@ -1,10 +1,10 @@
 /** Nothing is stored that couldn't be read back, and what an early version stored so is read. */
 import { expect, test } from '@jest/globals';
-import { CONTENT_TYPE_BYTES_MAX, META_BYTES_MAX } from '../../../src/domain/limits.ts';
-import type { LiveRecord } from '../../../src/domain/stored-object.ts';
-import { BinaryReader } from '../../../src/encoding/binary-reader.ts';
-import { BinaryWriter } from '../../../src/encoding/binary-writer.ts';
-import { readRecord, writeRecord } from '../../../src/encoding/record-encoding.ts';
+import { CONTENT_TYPE_BYTES_MAX, META_BYTES_MAX } from '../../../src/common/domain/limits.ts';
+import type { LiveRecord } from '../../../src/common/domain/stored-object.ts';
+import { BinaryReader } from '../../../src/common/encoding/binary-reader.ts';
+import { BinaryWriter } from '../../../src/common/encoding/binary-writer.ts';
+import { readRecord, writeRecord } from '../../../src/common/encoding/record-encoding.ts';
 import { ballot, bodyId, keyAt, liveRecord, opened } from './store-fixture.ts';
 import { testSimDisk } from './test-disk.ts';
 

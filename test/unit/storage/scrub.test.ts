@@ -1,5 +1,5 @@
 import { expect, test } from '@jest/globals';
-import type { Timer } from '../../../src/ports/clock.ts';
+import type { Timer } from '../../../src/common/ports/clock.ts';
 import { Scrub } from '../../../src/storage/scrub.ts';
 import { keyAt } from './store-fixture.ts';
 import { testClock, testSimDisk } from './test-disk.ts';

@@ -4,8 +4,8 @@
  */
 import { createHash } from 'node:crypto';
 import { expect, test } from '@jest/globals';
-import { BODY_LIMITS } from '../../../src/domain/body-limits.ts';
-import type { SimDiskOperation } from '../../sim/sim-disk.ts';
+import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
+import type { SimDiskOperation } from '../../simulation/harness/sim-disk.ts';
 import { DiskWatch } from '../../../src/storage/volume/disk-watch.ts';
 import type { ObjectStore, ObjectStoreOptions } from '../../../src/storage/object-store.ts';
 import { ballot, bodyId, keyAt, liveRecord, opened } from './store-fixture.ts';

@@ -1,6 +1,6 @@
 /** Everything that a store shows, as a value that can be compared: what a restart must not change. */
-import type { BodyId } from '../../../src/domain/ids.ts';
-import type { ObjectKey } from '../../../src/domain/ring-position.ts';
+import type { BodyId } from '../../../src/common/domain/ids.ts';
+import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
 import type { ObjectStore } from '../../../src/storage/object-store.ts';
 import { arc, keyAt, node } from './store-fixture.ts';
 

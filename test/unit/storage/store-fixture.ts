@@ -1,11 +1,16 @@
 /** A store on a simulated disk, and short ways to make what it keeps. */
-import type { Ballot } from '../../../src/domain/ballot.ts';
-import { BODY_LIMITS } from '../../../src/domain/body-limits.ts';
-import { ZERO_BALLOT } from '../../../src/domain/ballot.ts';
-import type { BodyId, NodeId, OpId } from '../../../src/domain/ids.ts';
-import { alignedPosition, type ObjectKey, type Position, type RingArc } from '../../../src/domain/ring-position.ts';
-import type { LiveRecord, TombstoneRecord } from '../../../src/domain/stored-object.ts';
-import type { Disk } from '../../../src/ports/disk.ts';
+import type { Ballot } from '../../../src/common/domain/ballot.ts';
+import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
+import { ZERO_BALLOT } from '../../../src/common/domain/ballot.ts';
+import type { BodyId, NodeId, OpId } from '../../../src/common/domain/ids.ts';
+import {
+  alignedPosition,
+  type ObjectKey,
+  type Position,
+  type RingArc,
+} from '../../../src/common/domain/ring-position.ts';
+import type { LiveRecord, TombstoneRecord } from '../../../src/common/domain/stored-object.ts';
+import type { Disk } from '../../../src/common/ports/disk.ts';
 import {
   ObjectStore,
   type ObjectStoreDeps,

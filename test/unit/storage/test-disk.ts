@@ -1,9 +1,9 @@
 /** A seeded Random, a clock that stands still and a simulated disk without delays, for tests of what uses a Disk. */
 import { createHash } from 'node:crypto';
-import type { MonotonicMs, WallMs } from '../../../src/domain/instant.ts';
-import type { Clock } from '../../../src/ports/clock.ts';
-import type { Random } from '../../../src/ports/random.ts';
-import { SimDisk, type SimDiskOperation } from '../../sim/sim-disk.ts';
+import type { MonotonicMs, WallMs } from '../../../src/common/domain/instant.ts';
+import type { Clock } from '../../../src/common/ports/clock.ts';
+import type { Random } from '../../../src/common/ports/random.ts';
+import { SimDisk, type SimDiskOperation } from '../../simulation/harness/sim-disk.ts';
 
 /** mulberry32. */
 export function testRandom(seed: string): Random {

@@ -1,0 +1,10 @@
+/** `npm run settings:docs` writes docs/reference/settings.md and docs/reference/errors.md from their catalogues. */
+import { writeFileSync } from 'node:fs';
+import path from 'node:path';
+import { settingsDocument } from '../../src/app/config/settings-help.ts';
+import { errorsDocument } from '../../src/api/errors-document.ts';
+
+const DOCS = path.resolve(import.meta.dirname, '../../docs');
+
+writeFileSync(path.join(DOCS, 'reference/settings.md'), settingsDocument());
+writeFileSync(path.join(DOCS, 'reference/errors.md'), errorsDocument());

@@ -1,0 +1,30 @@
+import type { Mutant } from './mutant.ts';
+
+const tests = ['test/integration/console.test.ts'];
+const SESSIONS = { file: 'src/api/console/sessions.ts', tests };
+const APP = { file: 'src/api/console/console-app.ts', tests };
+
+export const MUTANTS: readonly Mutant[] = [
+  {
+    ...SESSIONS,
+    name: 'revoked sessions are accepted',
+    from: 'sessions.some(({ id }) => id === session.id)',
+    to: 'false',
+  },
+  { ...SESSIONS, name: 'pruning revives a session', from: 'session.expiresMs <= revokedThroughMs ||', to: '' },
+  {
+    ...SESSIONS,
+    name: 'unexpired revocations are deleted',
+    from: 'if (lastExpiryMs + RETENTION_MS > clock.wallNow()) continue;',
+    to: '',
+  },
+  { ...SESSIONS, name: 'recreating a key revives its sessions', from: "key.createdMs ?? ''", to: "''" },
+  { ...APP, name: 'bucket CORS rules apply to the console', from: 'delete req.headers.origin;', to: '' },
+  { ...APP, name: 'object URLs reach the /v1 API', from: '!isBucketName(bucket) ||', to: '' },
+  {
+    ...APP,
+    name: 'share links keep dot segments',
+    from: '${encodeKeyPath(object.key)}',
+    to: "${object.key.split('/').map(encodeURIComponent).join('/')}",
+  },
+];

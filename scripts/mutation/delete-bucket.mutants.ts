@@ -1,0 +1,77 @@
+/** DeleteBucket, and requests that outlive their bucket. */
+import { mutantsOf, type Mutant } from './mutant.ts';
+
+export const MUTANTS: readonly Mutant[] = [
+  ...mutantsOf(
+    'src/model/objects/find-first.ts',
+    ['test/unit/model/objects/delete-bucket.test.ts'],
+    [
+      ['an empty page ends the listing', 'while (cursor !== null)', 'while (false)'],
+      ['a failed page counts as empty', 'throw new DhtError(page.code, page.detail);', 'return null;'],
+    ],
+  ),
+  ...mutantsOf(
+    'src/model/objects/buckets.ts',
+    ['test/unit/model/objects/delete-bucket.test.ts', 'test/unit/model/objects/races.test.ts'],
+    [
+      ['objects are ignored', '[`${name}/`,', '['],
+      ['noncurrent versions are ignored', ', `${VERSION_PREFIX}${name}/`]', ']'],
+      ['a bucket that is not empty is deleted', 'if (!(await this.#isEmpty(name)))', 'if (false)'],
+      ['a bucket that is not empty stays closed', 'await this.#reopen(name); throw error;', 'throw error;'],
+      ['a bucket reopened before the listing is deleted', "parseBucket(closing).state !== 'closing'", 'false'],
+      [
+        'a bucket reopened after the listing is deleted',
+        "{ kind: 'version', versions: [closing.version] }",
+        "{ kind: 'none' }",
+      ],
+      ['a write to a closing bucket is acknowledged', "parseBucket(document).state === 'open'", 'true'],
+      [
+        'a write to a deleted bucket is acknowledged',
+        'if (document === null) return false;',
+        'if (document === null) return true;',
+      ],
+      ['a write does not reopen a stalled deletion', 'return await this.#reopen(name);', 'return true;'],
+      ['a write is acknowledged although reopening failed', 'return reopened !== null;', 'return true;'],
+      ['an update applies to a re-created bucket', 'document.createdMs !== target.createdMs', 'false'],
+      [
+        'a name is reused while the old bucket is cached',
+        'await this.#untilKnown(); return await documents.write(',
+        'return await documents.write(',
+      ],
+      ['CreateBucket replaces a concurrently created bucket', "{ kind: 'absent' }", "{ kind: 'none' }"],
+    ],
+  ),
+  ...mutantsOf(
+    'src/model/objects/objects.ts',
+    ['test/unit/model/objects/delete-bucket.test.ts'],
+    [
+      ['a permit applies to a re-created bucket', 'bucketCreatedMs === bucket.createdMs', 'true'],
+      ['a version of another bucket is deleted', "if (bucket === 'gone') throw failureOf(NO_BUCKET);", ''],
+      ['a version of another bucket is updated', "(await this.#bucketOf(permit)) === 'gone'", 'false'],
+      ['a write is not confirmed', '!(await buckets.confirm(bucket.name))', 'false'],
+      ['a rollback deletes another object', "{ kind: 'version', versions: [version] }", "{ kind: 'none' }"],
+      ['a rollback deletes another null version', 'clockOf(record) === version.hlc', 'true'],
+    ],
+  ),
+  ...mutantsOf(
+    'src/api/s3/bucket-handlers.ts',
+    ['test/integration/s3-object-lock.test.ts'],
+    [['DeleteBucket applies to a re-created bucket', 'buckets.delete(bucket)', 'buckets.delete(bucket.name)']],
+  ),
+  ...mutantsOf(
+    'src/api/s3/settings-handlers.ts',
+    ['test/integration/s3-object-lock.test.ts'],
+    [
+      [
+        'settings apply to a re-created bucket',
+        'buckets.update(bucket, change); request.answer(status);',
+        'buckets.update(bucket.name, change); request.answer(status);',
+      ],
+      [
+        'versioning applies to a re-created bucket',
+        'buckets.updateEverywhere(bucket,',
+        'buckets.updateEverywhere(bucket.name,',
+      ],
+    ],
+  ),
+];

@@ -1,0 +1,113 @@
+/** Garbage collection of parts, and AbortMultipartUpload. */
+import { mutantsOf, type Mutant } from './mutant.ts';
+
+export const MUTANTS: readonly Mutant[] = [
+  ...mutantsOf(
+    'src/model/objects/sweeper.ts',
+    ['test/unit/model/objects/garbage-collection.test.ts'],
+    [
+      ['there is no grace period', '? this.#options.graceMs : 0', '? 0 : 0'],
+      ['references are checked only once', 'rules.partsLookedAtTwice && !(await this.#isUnused(id))', 'false'],
+      ['the first check is skipped', 'if (await this.#isUnused(id)) this.unused(id);', 'this.unused(id);'],
+      [
+        'a scan collects the parts of a write in flight',
+        'clock.wallNow() - manifest.decidedMs < MANIFEST_AGE_MS_MIN',
+        'false',
+      ],
+      [
+        'parts without a manifest are unreferenced',
+        'if (list === null) return false;',
+        'if (list === null) return true;',
+      ],
+      ['an aborted manifest is collected at once', 'clock.wallNow() - list.decidedMs < FORGOTTEN_MS', 'false'],
+      ['an open upload is not a reference', '(await uploads.read(uploadName({ ...list, id }))) !== null', 'false'],
+      [
+        'an unavailable upload is not a reference',
+        'uploads.read(uploadName({ ...list, id }))',
+        'uploads.read(uploadName({ ...list, id })).catch(() => null)',
+      ],
+      [
+        'an unavailable object is not a reference',
+        "if (found.kind === 'unavailable') throw new DhtError(found.code, found.detail);",
+        '',
+      ],
+      ['the current version is not a reference', "found.kind === 'found' && names(found.record)", 'false'],
+      ['a noncurrent version is not a reference', '(await findFiled(registers, bucket, key, names)) !== null', 'false'],
+      [
+        'unavailable noncurrent versions are not references',
+        'findFiled(registers, bucket, key, names)',
+        'findFiled(registers, bucket, key, names).catch(() => null)',
+      ],
+      [
+        'an unavailable bucket counts as deleted',
+        "found.kind === 'absent' || isAnother",
+        "found.kind !== 'found' || isAnother",
+      ],
+      ['every bucket counts as re-created', '&& found.record.createdMs !== bucketMs', ''],
+      ['an upload without a bucket creation time is aborted', 'bucketMs !== undefined &&', ''],
+      ['new parts count as orphaned', 'clock.wallNow() - part.record.createdMs < FORGOTTEN_MS', 'false'],
+      [
+        'parts of an open upload count as orphaned',
+        'upload !== null && (await uploads.read(upload)) !== null',
+        'false',
+      ],
+      [
+        'parts of an unavailable upload count as orphaned',
+        'uploads.read(upload))',
+        'uploads.read(upload).catch(() => null))',
+      ],
+      ['parts of a just completed upload count as orphaned', 'if ((await parts.read(id)) === null) await', 'await'],
+    ],
+  ),
+  ...mutantsOf(
+    'src/model/objects/parts.ts',
+    ['test/unit/model/objects/garbage-collection.test.ts'],
+    [
+      [
+        'an unavailable manifest counts as missing',
+        "if (found.kind === 'absent') return null;",
+        "if (found.kind !== 'found') return null;",
+      ],
+      ['a manifest can be overwritten', "? 'unused' : 'none'", "? 'none' : 'none'"],
+      ['an abort empties the manifest', "{ ...list, state: 'aborted' }", "{ ...list, parts: [], state: 'aborted' }"],
+    ],
+  ),
+  ...mutantsOf(
+    'src/model/documents/documents.ts',
+    ['test/unit/model/objects/garbage-collection.test.ts'],
+    [
+      [
+        'an unavailable document counts as missing',
+        "if (found.kind === 'absent') return null;",
+        "if (found.kind !== 'found') return null;",
+      ],
+    ],
+  ),
+  ...mutantsOf(
+    'src/model/objects/uploads.ts',
+    ['test/unit/model/objects/garbage-collection.test.ts'],
+    [
+      ['an abort overtakes a completion in flight', 'clock.wallNow() - list.decidedMs < COMPLETING_MS_MAX', 'false'],
+      ['an abort ignores the manifest', '((await parts.read(id)) ?? aborted)', 'aborted'],
+      [
+        'an abort treats an unavailable manifest as missing',
+        '(await parts.read(id)) ?? aborted',
+        '(await parts.read(id).catch(() => null)) ?? aborted',
+      ],
+      ['parts in the manifest are deleted', '!used.has(unique)', 'true'],
+      [
+        'parts of other uploads are deleted',
+        'let bytes = 0; const prefix = partsPrefix(id);',
+        'let bytes = 0; const prefix = partsPrefix(id).slice(0, 6);',
+      ],
+      ['an aborted upload can be completed', "if (list.state === 'aborted') throw noSuchUpload();", ''],
+      [
+        'a completion that loses to an abort succeeds',
+        'if (await parts.decide(id, list)) return list;',
+        'await parts.decide(id, list); return list;',
+      ],
+      ['a retried completion is applied again', "hash('sha256', `complete ${id}`, 'hex')", 'this.#deps.random.hex(32)'],
+      ['an upload outlives its bucket', 'isOfPresent ? upload : null', 'upload'],
+    ],
+  ),
+];

@@ -1,0 +1,183 @@
+/** Object Lock, and the checks that keep versions from being overwritten. */
+import { mutantsOf, type Mutant } from './mutant.ts';
+
+export const MUTANTS: readonly Mutant[] = [
+  ...mutantsOf(
+    'src/model/objects/object-lock.ts',
+    ['test/unit/model/objects/object-lock.test.ts'],
+    [
+      ['a legal hold does not protect', 'if (hasLegalHold(record)) return true;', ''],
+      ['a bypass overrides a legal hold', 'if (hasLegalHold(record))', 'if (hasLegalHold(record) && !isBypassed)'],
+      ['retention ends early', 'retention.untilMs > nowMs', 'retention.untilMs > nowMs + 1'],
+      ['a bypass overrides COMPLIANCE', "isBypassed && retention.mode === 'GOVERNANCE'", 'isBypassed'],
+      ['GOVERNANCE needs no bypass', 'isBypassed && retention.mode', 'retention.mode'],
+      ['Years count as days', 'rule.count * YEAR_DAYS', 'rule.count'],
+    ],
+  ),
+  ...mutantsOf(
+    'src/model/objects/objects.ts',
+    ['test/unit/model/objects/version-protection.test.ts', 'test/unit/model/objects/races.test.ts'],
+    [
+      ['DeleteObjectVersion ignores locks', '!(await mayDelete(record, isLatest))', 'false'],
+      ['DeleteObjectVersion ignores its condition', '!isConditionMet(condition, record)', 'false'],
+      ['DeleteObjectVersion deletes a second null version', 'clockOf(found.record) !== clockOf(flagged)', 'false'],
+      ['the current version is not flagged before its deletion', 'isVersioned && !isEnding(record)', 'false'],
+      ['an unflagged version loses its noncurrent copy', 'if (isEnding(latest)) await this.#bury', 'await this.#bury'],
+      [
+        'a noncurrent version is deleted unconditionally',
+        'name: place, condition: same',
+        "name: place, condition: { kind: 'none' }",
+      ],
+      [
+        'the current version is replaced unconditionally',
+        "{ kind: 'version', versions: [latest.version] }",
+        "{ kind: 'none' }",
+      ],
+      ['a version that became current is deleted as noncurrent', 'clockOf(latest.record) === clockOf(filed)', 'false'],
+      [
+        'a version that is being deleted can be locked',
+        'latest !== null && (await this.#hasEnded(permit, latest.record))',
+        'false',
+      ],
+      [
+        'a version that is being deleted can become noncurrent',
+        'present !== null && (await this.#hasEnded(permit, present.record))',
+        'false',
+      ],
+      [
+        'a lock is set on a stale noncurrent copy',
+        'name !== permit.name && !(await this.#keptFiled(permit, record))',
+        'false',
+      ],
+      [
+        'a stale noncurrent copy replaces a locked one',
+        'condition: isNewerThanFiled(record)',
+        "condition: { kind: 'none' }",
+      ],
+      ['an inherited deletion flag counts', "&& attributeOf(record, 'modified') !== null", ''],
+      ['an update makes an inherited deletion flag count', ", ending: isEnding(record) ? 'yes' : null", ''],
+      [
+        'an unversioned write destroys a locked null version',
+        '!isNull(record) || this.#isLocked(record)',
+        '!isNull(record)',
+      ],
+      [
+        'an unversioned write destroys a version with an ID',
+        '!isNull(record) || this.#isLocked(record)',
+        'this.#isLocked(record)',
+      ],
+      [
+        'an implicit overwrite bypasses GOVERNANCE',
+        'this.#deps.clock.wallNow(), false)',
+        'this.#deps.clock.wallNow(), true)',
+      ],
+      [
+        'a version of a versioned bucket loses its ID',
+        "if (bucket !== null && bucket.versioning !== 'off') return VERSIONING_CHANGED;",
+        '',
+      ],
+      ['a locked leftover version loses its ID', 'if (this.#isLocked(version)) return LOCKED;', ''],
+      ['an unknown outcome is reported as not applied', "if (kind !== 'precondition-failed') return null;", ''],
+      ['a slow upload ignores new versioning', '? null : VERSIONING_CHANGED', '? null : null'],
+      ['a slow upload ignores a new bucket', '? null : BUCKET_CREATED', '? null : null'],
+      [
+        'a slow upload ignores an unavailable bucket',
+        'this.#recheckBucket(permit, request).catch(unavailable)',
+        'this.#recheckBucket(permit, request).catch(() => null)',
+      ],
+      ['suspended versioning destroys a locked current version', '&& this.#isLocked(present.record)', '&& false'],
+      [
+        'suspended versioning destroys a current version with an ID',
+        'isEnabled || versionIdOf(present.record) !== NULL_VERSION',
+        'isEnabled',
+      ],
+      [
+        'enabled versioning destroys the null version',
+        'isEnabled || versionIdOf(present.record)',
+        'versionIdOf(present.record)',
+      ],
+      ['a null version replaces a locked noncurrent one', '&& !this.#isLocked(record);', ';'],
+      ['a null version replaces a newer one', '&& clockOf(record) < clock', ''],
+      ['a null version replaces versions with an ID', 'isNull(record) && clockOf(record)', 'clockOf(record)'],
+      ['a noncurrent null version is deleted unconditionally', 'condition: unchanged', "condition: { kind: 'none' }"],
+      ['a versioned write is unconditional', 'isMet ? same : NEVER', "isMet ? { kind: 'none' } : NEVER"],
+      [
+        'a failure to keep the previous version is ignored',
+        'rules.versionFiledFirst) await this.#file(permit, present); const same',
+        'true) await this.#file(permit, present).catch(String); const same',
+      ],
+      [
+        'an unavailable version counts as missing',
+        "if (outcome.kind === 'unavailable') throw new DhtError(outcome.code, outcome.detail);",
+        '',
+      ],
+    ],
+  ),
+  ...mutantsOf(
+    'src/model/objects/objects.ts',
+    ['test/integration/s3-object-lock.test.ts'],
+    [
+      ['the default retention is not applied', 'isLockGiven ? {} :', 'true ? {} :'],
+      ['the default retention is added to an explicit one', '|| retentionOf(request) !== null', ''],
+      ['delete markers get the default retention', 'isMarker(request) ||', ''],
+    ],
+  ),
+  ...mutantsOf(
+    'src/api/s3/object-handlers.ts',
+    ['test/integration/s3-object-lock.test.ts'],
+    [
+      ['DeleteObject ignores locks', '!isLocked(record, now, isBypassed)', 'true'],
+      ['DeleteObject always bypasses GOVERNANCE', 'isLocked(record, now, isBypassed)', 'isLocked(record, now, true)'],
+      ['DeleteObject bypasses without the permission', 'if (isBypassed) await', 'if (false) await'],
+      ['DeleteObject reports a locked version as deleted', "outcome.kind === 'locked'", 'false'],
+    ],
+  ),
+  ...mutantsOf(
+    'src/api/s3/subresource-handlers.ts',
+    ['test/integration/s3-object-lock.test.ts'],
+    [
+      ['retention can be shortened', '>= present.untilMs', '>= 0'],
+      ['COMPLIANCE can become GOVERNANCE', 'mode === present.mode &&', ''],
+      ['an active retention counts as expired', 'present.untilMs <= now', 'true'],
+      ['a bypass changes COMPLIANCE', "isBypassed && present.mode === 'GOVERNANCE'", 'isBypassed'],
+      ['GOVERNANCE changes without a bypass', 'isBypassed && present.mode', 'present.mode'],
+      ['PutObjectRetention bypasses without the permission', 'if (isBypassed) await', 'if (false) await'],
+      ['PutObjectLegalHold stores nothing', "{ 'legal-hold': status }", '{}'],
+      [
+        'a lock is set on the current version instead',
+        'objects.amend(permit, versionId,',
+        'objects.amend(permit, null,',
+      ],
+      ['a bucket without Object Lock accepts locks', 'if (objectLock === null)', 'if (false)'],
+    ],
+  ),
+  ...mutantsOf(
+    'src/api/s3/object-headers.ts',
+    ['test/integration/s3-object-lock.test.ts'],
+    [
+      ['PutObject drops the lock headers', '...lockAttributes(request, bucket),', ''],
+      ['a bucket without Object Lock accepts lock headers', 'bucket.objectLock === null', 'false'],
+    ],
+  ),
+  ...mutantsOf(
+    'src/api/s3/settings-handlers.ts',
+    ['test/integration/s3-object-lock.test.ts'],
+    [
+      ['versioning can be suspended under Object Lock', "objectLock !== null && status === 'Suspended'", 'false'],
+      ['Object Lock is enabled without versioning', "versioning !== 'enabled'", 'false'],
+    ],
+  ),
+  ...mutantsOf(
+    'src/api/s3/bucket-handlers.ts',
+    ['test/integration/s3-object-lock.test.ts'],
+    [['CreateBucket enables Object Lock without versioning', "versioning: 'enabled',", '']],
+  ),
+  ...mutantsOf(
+    'src/api/s3/copy-handler.ts',
+    ['test/integration/s3-object-lock.test.ts'],
+    [
+      ['a copy inherits the deletion flag', "'cache-control',", "'cache-control', 'ending',"],
+      ['a copy inherits every attribute', '...userMeta(record),', '...record.meta,'],
+    ],
+  ),
+];

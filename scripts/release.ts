@@ -1,0 +1,131 @@
+/** `npm run test:release`: the suites that are too slow for CI. */
+import { spawnSync } from 'node:child_process';
+import { existsSync } from 'node:fs';
+import path from 'node:path';
+import { requireProgram } from '../test/e2e/clients/installed.ts';
+import { endWithUsage, toolArguments } from '../test/support/tool-arguments.ts';
+
+interface Suite {
+  readonly description: string;
+  /** Throws if a prerequisite is missing. */
+  readonly checkPrerequisites?: () => void;
+  /** Arguments of `npm run`, one list per command. */
+  readonly commands: readonly (readonly string[])[];
+  readonly environment?: Readonly<Record<string, string>>;
+}
+
+const ROOT = path.resolve(import.meta.dirname, '..');
+const s3TestsDir = resolveClone('S3_TESTS_DIR');
+const minioGoDir = resolveClone('MINIO_GO_DIR');
+
+const SUITES: Readonly<Record<string, Suite>> = {
+  s3: {
+    description: 'ceph/s3-tests; needs Python 3 and a clone in S3_TESTS_DIR',
+    checkPrerequisites: () => {
+      requireClone('S3_TESTS_DIR', 'requirements.txt', 'https://github.com/ceph/s3-tests');
+      requireCommand('python3', '--version');
+    },
+    commands: [['test:s3', '--', '--suite', s3TestsDir]],
+  },
+  'minio-go': {
+    description: "minio-go's functional tests over HTTP and TLS; needs Go and a clone in MINIO_GO_DIR",
+    checkPrerequisites: () => {
+      requireClone('MINIO_GO_DIR', 'functional_tests.go', 'https://github.com/minio/minio-go');
+      requireCommand('go', 'version');
+    },
+    commands: [
+      ['test:minio-go', '--', '--suite', minioGoDir],
+      ['test:minio-go', '--', '--suite', minioGoDir, '--tls'],
+    ],
+  },
+  mutation: {
+    description: 'mutants of every check that guards a deletion or a permission',
+    commands: [['test:mutation']],
+  },
+  fuzz: {
+    description: 'the fuzzers with more inputs and random seeds',
+    commands: [['jest', '--', 'test/integration/fuzz']],
+    environment: { FUZZ_RUNS: '3000', FUZZ_SEED: 'random', PROPERTY_SEED: 'random', HTTP_FUZZ_CLIENTS: '20000' },
+  },
+  differential: {
+    description: '200 random request sequences compared with MinIO; needs minio',
+    checkPrerequisites: () => void requireProgram('minio'),
+    commands: [['test:clients', '--', 'differential']],
+    environment: { DIFFERENTIAL_SEEDS: '0-199' },
+  },
+  swarm: {
+    description: '1,000 simulation seeds',
+    commands: [['sim:swarm', '--', '--seeds', '1000', '--jobs', '2']],
+  },
+  chaos: {
+    description: 'every local chaos scenario; needs root, and an idle machine for the timing limits',
+    checkPrerequisites: () => {
+      if (process.getuid?.() !== 0) throw new Error('The full-disk scenario needs root.');
+    },
+    commands: [['chaos', '--', '--all']],
+  },
+  bench: {
+    description: 'the default benchmarks; fails only if one cannot run, so compare the figures yourself',
+    commands: [['bench']],
+  },
+};
+
+const USAGE = `Usage: npm run test:release -- [SUITE...]
+
+Runs the given suites, or all of them, which takes hours. Nothing is skipped: if a prerequisite of a selected suite is
+missing, the command fails before it runs anything.
+
+${Object.entries(SUITES)
+  .map(([name, { description }]) => `  ${name.padEnd(14)}${description}`)
+  .join('\n')}`;
+
+function resolveClone(variable: string): string {
+  // npm runs scripts in the package root; INIT_CWD is where the user invoked it.
+  return path.resolve(process.env['INIT_CWD'] ?? '', process.env[variable] ?? '');
+}
+
+function requireClone(variable: string, marker: string, repository: string): void {
+  if ((process.env[variable] ?? '') === '' || !existsSync(path.join(resolveClone(variable), marker)))
+    throw new Error(`Set ${variable} to a clone of ${repository}.`);
+}
+
+function requireCommand(program: string, ...args: readonly string[]): void {
+  if (spawnSync(program, args).status !== 0) throw new Error(`${program} is not on the PATH.`);
+}
+
+function runNpm(args: readonly string[], environment: Suite['environment'] = {}): boolean {
+  console.log(`=== npm run ${args.join(' ')}`);
+  const env = { ...process.env, ...environment };
+  return spawnSync('npm', ['run', '--silent', ...args], { cwd: ROOT, env, stdio: 'inherit' }).status === 0;
+}
+
+const { positionals } = toolArguments(USAGE, { allowPositionals: true, options: {} });
+const selected = (positionals.length > 0 ? positionals : Object.keys(SUITES)).map(
+  (name) => Object.entries(SUITES).find(([known]) => known === name) ?? endWithUsage(USAGE, `Unknown suite "${name}".`),
+);
+
+const missing = selected.flatMap(([name, { checkPrerequisites }]) => {
+  try {
+    checkPrerequisites?.();
+    return [];
+  } catch (error) {
+    return [`${name}: ${error instanceof Error ? error.message : String(error)}`];
+  }
+});
+if (missing.length > 0) {
+  console.error(`Missing prerequisites:\n${missing.join('\n')}`);
+  process.exit(1);
+}
+if (!runNpm(['build'])) process.exit(1);
+
+const results = selected.map(([name, { commands, environment }]) => {
+  const startedAt = performance.now();
+  const isPassed = commands.map((args) => runNpm(args, environment)).every(Boolean);
+  return { name, isPassed, seconds: Math.round((performance.now() - startedAt) / 1000) };
+});
+console.log();
+for (const { name, isPassed, seconds } of results)
+  console.log(`${name.padEnd(14)}${String(seconds).padStart(6)} s  ${isPassed ? 'ok' : 'FAILED'}`);
+const failed = results.filter(({ isPassed }) => !isPassed).length;
+console.log(`${results.length - failed} passed, ${failed} failed`);
+process.exitCode = failed === 0 ? 0 : 1;

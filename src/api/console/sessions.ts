@@ -1,0 +1,213 @@
+/**
+ * Console sessions. The cookie holds the access key ID, the expiry time and a random session ID, authenticated with
+ * the key's secret. Signing in therefore needs no write, and works on a cluster that is out of space.
+ *
+ * Signing out adds the session to its key's revocation list, which every request reads from a quorum. There is one
+ * list of bounded size per access key. It is pruned on every write and deleted once all of its sessions have expired.
+ *
+ * @see [RFC 6265] "Set-Cookie"
+ */
+import { createHmac } from 'node:crypto';
+import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
+import type { Documents } from '../../model/documents/documents.ts';
+import { REVOKED_SESSIONS_PREFIX } from '../../model/documents/reserved-names.ts';
+import type { KnownKey } from '../../model/identity/identities.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import type { Random } from '../../common/ports/random.ts';
+import { findAndAuditKey } from '../http/access.ts';
+import { auditOf } from '../http/audit-log.ts';
+import { isSameToken } from '../http/bearer-tokens.ts';
+import { remoteClient } from '../http/remote-client.ts';
+import type { SignInThrottle } from '../http/sign-in-throttle.ts';
+
+export interface SessionsDeps {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly documents: Documents;
+  /** Resolves to null for an unknown or expired key. Rejects with a DhtError if the lookup fails. */
+  readonly key: (id: string) => Promise<KnownKey | null>;
+  /** Whether authentication is disabled. Cookies are then ignored, so an invalid one is not a denial. */
+  readonly isOpen: () => boolean;
+  readonly throttle?: SignInThrottle | undefined;
+}
+
+interface Session {
+  readonly id: string;
+  readonly expiresMs: number;
+}
+
+interface RevocationList {
+  /** Sessions that expire at or before this time are revoked. Stands in for the entries that were pruned. */
+  readonly revokedThroughMs: number;
+  readonly sessions: readonly Session[];
+}
+
+const SESSION_SECONDS = 12 * 3600;
+const CLOCK_SKEW_MS_MAX = 15 * 60_000;
+/** A list outlives its sessions by this long, for nodes whose clock is behind. */
+const RETENTION_MS = 24 * 3600_000;
+const SESSION_ID_BYTES = 16;
+const REVOKED_SESSIONS_MAX = 100;
+const COOKIE_VALUE = /^([\w-]{1,200})\.(\d{1,16})\.([\da-f]{32})\.([\w-]{43})$/;
+
+export class Sessions {
+  readonly #deps: SessionsDeps;
+
+  constructor(deps: SessionsDeps) {
+    this.#deps = deps;
+  }
+
+  /**
+   * Returns the access key of the request's session, or null if the session is missing, expired or revoked.
+   *
+   * @throws DhtError if the key or its revocation list cannot be read.
+   */
+  async authenticate(req: IncomingMessage): Promise<KnownKey | null> {
+    const key = await this.#findSessionKey(req, (id) => this.#findAndAuditKey(req, id));
+    if (key === null) this.#auditInvalidCookie(req);
+    return key;
+  }
+
+  /** Like `authenticate`, for a request in flight. Leaves its audit entry unchanged. */
+  recheck(req: IncomingMessage): Promise<KnownKey | null> {
+    return this.#findSessionKey(req, this.#deps.key);
+  }
+
+  async #findSessionKey(req: IncomingMessage, findKey: SessionsDeps['key']): Promise<KnownKey | null> {
+    const verified = await this.#verifyCookie(req, findKey);
+    if (verified === null) return null;
+    const document = await this.#deps.documents.read(REVOKED_SESSIONS_PREFIX + verified.key.id);
+    return document !== null && isRevoked(document.value as RevocationList, verified.session) ? null : verified.key;
+  }
+
+  /**
+   * Returns the access key if the secret is correct, and null otherwise.
+   *
+   * @throws DhtError DHT_ERR_TOO_MANY_ATTEMPTS
+   */
+  async check(req: IncomingMessage, id: string, secret: string): Promise<KnownKey | null> {
+    const key = await findAndAuditKey(req, id, this.#deps.key);
+    const isValid = key !== null && isSameToken(secret, key.secret);
+    await this.#throttle(req, { mechanism: 'console', keyId: key?.id ?? '', isValid });
+    return isValid ? key : null;
+  }
+
+  /**
+   * Durably ends the request's session on every node.
+   *
+   * @returns The session's access key, or null if the request has no valid cookie.
+   * @throws DhtError if the revocation may not have been stored.
+   */
+  async revoke(req: IncomingMessage): Promise<KnownKey | null> {
+    const verified = await this.#verifyCookie(req, (id) => this.#findAndAuditKey(req, id));
+    if (verified === null) {
+      this.#auditInvalidCookie(req);
+      return null;
+    }
+    const { documents, clock } = this.#deps;
+    const { key, session } = verified;
+    const name = REVOKED_SESSIONS_PREFIX + key.id;
+    const first: RevocationList = { revokedThroughMs: 0, sessions: [session] };
+    for (;;) {
+      const updated = await documents.change(name, ({ value }) =>
+        addRevocation(value as RevocationList, session, clock.wallNow()),
+      );
+      if (updated !== null || (await documents.write(name, first, { kind: 'absent' }))) return key;
+    }
+  }
+
+  /** Deletes the revocation lists whose sessions have all expired. Safe to run on several nodes at once. */
+  async deleteExpired(): Promise<void> {
+    const { documents, clock } = this.#deps;
+    for (const keyId of await documents.names(REVOKED_SESSIONS_PREFIX)) {
+      const document = await documents.read(REVOKED_SESSIONS_PREFIX + keyId);
+      if (document === null) continue;
+      const { revokedThroughMs, sessions } = document.value as RevocationList;
+      const lastExpiryMs = Math.max(revokedThroughMs, ...sessions.map(({ expiresMs }) => expiresMs));
+      if (lastExpiryMs + RETENTION_MS > clock.wallNow()) continue;
+      await documents.remove(REVOKED_SESSIONS_PREFIX + keyId, { kind: 'version', versions: [document.version] });
+    }
+  }
+
+  /** Returns a Set-Cookie header that starts a session or, without a key, clears the cookie. */
+  cookie(key: KnownKey | null, req: IncomingMessage): string {
+    const { headers } = req;
+    const value = key === null ? '' : this.#createCookieValue(key);
+    // The header needs no trust here: it can only restrict the cookie.
+    const isSecure = remoteClient(req).scheme === 'https' || headers['x-forwarded-proto'] === 'https';
+    const flags = `Path=/; HttpOnly; SameSite=Strict; Max-Age=${key === null ? 0 : SESSION_SECONDS}`;
+    return `${cookieName(headers)}=${value}; ${flags}${isSecure ? '; Secure' : ''}`;
+  }
+
+  #createCookieValue(key: KnownKey): string {
+    const { clock, random } = this.#deps;
+    const session = { id: random.hex(SESSION_ID_BYTES), expiresMs: clock.wallNow() + SESSION_SECONDS * 1000 };
+    return [Buffer.from(key.id).toString('base64url'), session.expiresMs, session.id, sign(key, session)].join('.');
+  }
+
+  #findAndAuditKey(req: IncomingMessage, id: string): Promise<KnownKey | null> {
+    return this.#deps.isOpen() ? this.#deps.key(id) : findAndAuditKey(req, id, this.#deps.key);
+  }
+
+  #auditInvalidCookie(req: IncomingMessage): void {
+    if (cookieValue(req.headers) !== '' && !this.#deps.isOpen()) auditOf(req)?.recordInvalidSession();
+  }
+
+  /** A throttled attempt is audited as a denial. */
+  async #throttle(req: IncomingMessage, attempt: Parameters<SignInThrottle['check']>[1]): Promise<void> {
+    try {
+      await this.#deps.throttle?.check(req, attempt);
+    } catch (error) {
+      auditOf(req)?.recordAuthenticationFailure();
+      throw error;
+    }
+  }
+
+  async #verifyCookie(
+    req: IncomingMessage,
+    findKey: SessionsDeps['key'],
+  ): Promise<{ key: KnownKey; session: Session } | null> {
+    const [, keyId = '', expires = '', id = '', signature = ''] = COOKIE_VALUE.exec(cookieValue(req.headers)) ?? [];
+    const session = { id, expiresMs: Number(expires) };
+    const remainingMs = session.expiresMs - this.#deps.clock.wallNow();
+    // The holder of a key can sign any expiry. A distant one would push `revokedThroughMs` past all new sessions.
+    if (remainingMs <= 0 || remainingMs > SESSION_SECONDS * 1000 + CLOCK_SKEW_MS_MAX) return null;
+    const key = await findKey(Buffer.from(keyId, 'base64url').toString());
+    if (key === null) return null;
+    const isValid = isSameToken(signature, sign(key, session));
+    // A forged cookie tests a guess at the secret just as a sign-in does.
+    await this.#throttle(req, { mechanism: 'cookie', keyId: key.id, isValid });
+    return isValid ? { key, session } : null;
+  }
+}
+
+function isRevoked({ revokedThroughMs, sessions }: RevocationList, session: Session): boolean {
+  return session.expiresMs <= revokedThroughMs || sessions.some(({ id }) => id === session.id);
+}
+
+/** Returns null if the session is already revoked. Pruning never revives a session, whatever a node's clock says. */
+function addRevocation(list: RevocationList, session: Session, nowMs: number): RevocationList | null {
+  if (isRevoked(list, session)) return null;
+  const newestFirst = [...list.sessions, session].toSorted((a, b) => b.expiresMs - a.expiresMs);
+  const sessions = newestFirst.filter(({ expiresMs }) => expiresMs > nowMs).slice(0, REVOKED_SESSIONS_MAX);
+  const newestPruned = newestFirst[sessions.length];
+  return { revokedThroughMs: Math.max(list.revokedThroughMs, newestPruned?.expiresMs ?? 0), sessions };
+}
+
+function cookieValue(headers: IncomingHttpHeaders): string {
+  const prefix = `${cookieName(headers)}=`;
+  const cookie = headers.cookie?.split(/; */).find((one) => one.startsWith(prefix)) ?? '';
+  return cookie.slice(prefix.length);
+}
+
+/** Includes the port: browsers send cookies to all ports of a host, and another cluster may use one of them. */
+function cookieName({ host = '' }: IncomingHttpHeaders): string {
+  const [port = ''] = /:\d+$/.exec(host) ?? [];
+  return port.replace(':', 'dht-session-') || 'dht-session';
+}
+
+/** Covers the key's creation time, so that recreating a deleted key does not revive its sessions. */
+function sign(key: KnownKey, { id, expiresMs }: Session): string {
+  const fields = ['console session', key.id, key.createdMs ?? '', id, expiresMs];
+  return createHmac('sha256', key.secret).update(fields.join('\n')).digest('base64url');
+}

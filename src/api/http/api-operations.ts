@@ -1,0 +1,53 @@
+/** Names the operations of the /v1 API for the audit log. Works on the request line, so also before authentication. */
+import { splitName } from '../../model/objects/bucket.ts';
+import { percentDecode } from '../v1/objects/object-name.ts';
+
+type Fields = Readonly<Record<string, string>>;
+
+/** Named groups become fields of the entry. */
+const OPERATIONS: readonly (readonly [RegExp, string])[] = [
+  [/^GET \/v1\/objects\/(?<name>.*)$/s, 'GetObject'],
+  [/^HEAD \/v1\/objects\/(?<name>.*)$/s, 'HeadObject'],
+  [/^PUT \/v1\/objects\/(?<name>.*)$/s, 'PutObject'],
+  [/^DELETE \/v1\/objects\/(?<name>.*)$/s, 'DeleteObject'],
+  [/^GET \/v1\/objects$/, 'ListObjects'],
+  [/^POST \/v1\/objects$/, 'PostObject'],
+  [/^GET \/v1\/buckets$/, 'ListBuckets'],
+  [/^GET \/v1\/buckets\/(?<bucket>[^/]+)\/rights$/, 'GetBucketPermissions'],
+  [/^GET \/v1\/buckets\/(?<bucket>[^/]+)\/quota$/, 'GetBucketQuota'],
+  [/^PUT \/v1\/buckets\/(?<bucket>[^/]+)\/quota$/, 'PutBucketQuota'],
+  [/^DELETE \/v1\/buckets\/(?<bucket>[^/]+)\/quota$/, 'DeleteBucketQuota'],
+  [/^GET \/v1\/users$/, 'ListUsers'],
+  [/^PUT \/v1\/users\/(?<targetUser>[^/]+)$/, 'PutUser'],
+  [/^DELETE \/v1\/users\/(?<targetUser>[^/]+)$/, 'DeleteUser'],
+  [/^GET \/v1\/keys$/, 'ListAccessKeys'],
+  [/^POST \/v1\/users\/(?<targetUser>[^/]+)\/keys$/, 'CreateAccessKey'],
+  [/^DELETE \/v1\/keys\/(?<targetAccessKeyId>[^/]+)$/, 'DeleteAccessKey'],
+  [/^POST \/v1\/node\/join$/, 'JoinCluster'],
+  [/^POST \/v1\/node\/leave$/, 'LeaveCluster'],
+  [/^POST \/v1\/ring\/remove$/, 'RemoveMember'],
+  [/^POST \/v1\/ring\/recover$/, 'RecoverCluster'],
+  [/^POST \/v1\/sign-in-link$/, 'CreateSignInLink'],
+];
+
+/** Returns `operation` and the resources that the path names; nothing for other routes. */
+export function describeApiRequest(method: string, path: string): Fields {
+  for (const [pattern, operation] of OPERATIONS) {
+    const match = pattern.exec(`${method} ${path}`);
+    if (match === null) continue;
+    const decoded = Object.entries(match.groups ?? {}).map(([field, text]) => [field, decode(text)] as const);
+    const { name, ...fields } = Object.fromEntries(decoded);
+    return { operation, ...fields, ...(name !== undefined && describeName(name)) };
+  }
+  return {};
+}
+
+/** Splits a /v1 object name as S3 would. A name outside any possible bucket has only a key. */
+export function describeName(name: string): Fields {
+  return splitName(name) ?? { key: name };
+}
+
+function decode(text: string): string {
+  const bytes = percentDecode(text);
+  return typeof bytes === 'string' ? text : bytes.toString();
+}

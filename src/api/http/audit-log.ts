@@ -1,0 +1,254 @@
+/**
+ * The audit log: one JSON line per write and per denied request, and optionally per read.
+ *
+ * Authentication, authorization and handlers add what they learn to the request's `RequestAudit`. The entry is written
+ * when the outcome is known, before the response is sent, and whether or not the client is still connected.
+ *
+ * @see docs/operations/audit-log.md
+ */
+import type { IncomingMessage } from 'node:http';
+import type { Action } from '../../model/access/actions.ts';
+import type { WallMs } from '../../common/domain/instant.ts';
+import type { LifecycleAction } from '../../model/objects/lifecycle-worker.ts';
+import { describeApiRequest } from './api-operations.ts';
+import { isConsoleRequest } from './console-request.ts';
+import { remoteClient } from './remote-client.ts';
+import { requestTarget } from './request-target.ts';
+
+export interface AuditLogDeps {
+  /** Takes a whole line, including its newline. Must not throw or block. */
+  readonly write: (line: string) => void;
+  readonly wallNow: () => WallMs;
+}
+
+/** Who did what to which resource. Null and undefined values are left out of the entry. */
+export type AuditFields = {
+  readonly [Name in (typeof TEXT_FIELDS)[number] | 'user']?: string | null | undefined;
+} & { readonly deleteMarker?: boolean | undefined };
+
+export interface AuditResult {
+  readonly requestId: string;
+  /** The HTTP status, or null if no response was produced. */
+  readonly status: number | null;
+  /** An S3 or DHT_ERR_ code. */
+  readonly error?: string | undefined;
+  /** Whether a failed write took effect, if the handler knows. */
+  readonly outcome?: 'not-applied' | 'unknown' | undefined;
+}
+
+type AuditEntry = AuditFields & {
+  readonly decision: 'allow' | 'deny' | null;
+  readonly outcome: 'success' | 'error' | 'unknown';
+};
+
+const TEXT_FIELDS = [
+  'accessKeyId',
+  'operation',
+  'action',
+  'bucket',
+  'key',
+  'versionId',
+  'createdVersionId',
+  'uploadId',
+  'sourceBucket',
+  'sourceKey',
+  'sourceVersionId',
+  'targetUser',
+  'targetAccessKeyId',
+  'member',
+] as const;
+
+const CREATING_OPERATIONS = ['PutObject', 'PostObject', 'CopyObject', 'CompleteMultipartUpload', 'DeleteObject'];
+const READ_METHODS: readonly string[] = ['GET', 'HEAD', 'OPTIONS'];
+/** Errors with status 403 that are not authorization decisions. */
+const NOT_DENIALS: readonly string[] = ['QuotaExceeded', 'InvalidObjectState'];
+/** Longer than any valid key or object name. */
+const TEXT_LENGTH_MAX = 1100;
+const PARAMETERS_MAX = 20;
+/** Too short for a signature, which a malformed query could turn into a parameter name. */
+const PARAMETER_NAME = /^[\w-]{1,39}$/;
+/** JSON allows these unescaped, but terminals interpret them and some tools split lines at them. */
+const UNSAFE_CHARACTERS = /[\x7f-\x9f\u2028-\u202e\u2066-\u2069]/g;
+const SIGNATURE_KEY_ID = /(?:Credential=|AWSAccessKeyId=|^AWS )([\w.-]{1,128})/;
+
+const audits = new WeakMap<IncomingMessage, RequestAudit>();
+
+/** Returns undefined if auditing is off. */
+export function auditOf(req: IncomingMessage): RequestAudit | undefined {
+  return audits.get(req);
+}
+
+export class AuditLog {
+  readonly includesReads: boolean;
+  readonly #deps: AuditLogDeps;
+  #sequence = 0;
+
+  constructor(deps: AuditLogDeps, { includesReads = false } = {}) {
+    this.#deps = deps;
+    this.includesReads = includesReads;
+  }
+
+  /** Returns the request's audit, and starts one if there is none. Call it before the socket can have closed. */
+  begin(req: IncomingMessage): RequestAudit {
+    const audit = audits.get(req) ?? new RequestAudit(this, req);
+    audits.set(req, audit);
+    return audit;
+  }
+
+  recordLifecycleAction(action: LifecycleAction): void {
+    this.write({ user: null, via: 'lifecycle', decision: 'allow', ...action });
+  }
+
+  write(entry: AuditEntry & Readonly<Record<string, unknown>>): void {
+    const time = new Date(this.#deps.wallNow()).toISOString();
+    const line = JSON.stringify({ time, sequence: ++this.#sequence, ...entry }, (name, value: unknown) => {
+      if (value === null && TEXT_FIELDS.some((field) => field === name)) return undefined;
+      return typeof value === 'string' && value.length > TEXT_LENGTH_MAX
+        ? `${value.slice(0, TEXT_LENGTH_MAX).toWellFormed()}…`
+        : value;
+    });
+    const escape = (character: string): string => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`;
+    this.#deps.write(`${line.replace(UNSAFE_CHARACTERS, escape)}\n`);
+  }
+}
+
+export class RequestAudit {
+  readonly #log: AuditLog;
+  readonly #req: IncomingMessage;
+  readonly #remote: string | null;
+  #fields: AuditFields = {};
+  #isAuthorized = false;
+  #deniedAction: Action | undefined;
+  #hasFailedAuthentication = false;
+  #hasInvalidSession = false;
+  #isRevoked = false;
+  #hasItems = false;
+  #isFinished = false;
+
+  constructor(log: AuditLog, req: IncomingMessage) {
+    this.#log = log;
+    this.#req = req;
+    this.#remote = remoteClient(req).address;
+  }
+
+  set(fields: AuditFields): void {
+    this.#fields = { ...this.#fields, ...fields };
+  }
+
+  /** Makes any error response a denial, including that of a throttled attempt. */
+  recordAuthenticationFailure(): void {
+    this.#hasFailedAuthentication = true;
+  }
+
+  /** Makes the entry a denial whatever the status: `/session` responds to an invalid cookie with 200 and no user. */
+  recordInvalidSession(): void {
+    this.#hasFailedAuthentication = true;
+    this.#hasInvalidSession = true;
+  }
+
+  /** Makes the entry a denial: the node closes the connection because access was revoked during the request. */
+  recordRevocation(): void {
+    this.#isRevoked = true;
+  }
+
+  /** Records an authorization decision. The entry names the first action, or the one that got the request denied. */
+  recordDecision(isAllowed: boolean, action?: Action): void {
+    if (isAllowed) this.#isAuthorized = true;
+    else this.#deniedAction = action;
+    this.set({ action: this.#fields.action ?? action });
+  }
+
+  /** @param headers - Response header names and values, alternating. */
+  recordResponseHeaders(headers: readonly string[]): void {
+    this.set(describeVersion(this.#fields, headers));
+  }
+
+  /** Writes the entry for one object of a batch. `isAuthorized`: whether a permit for it was issued. */
+  finishItem(fields: AuditFields, isAuthorized: boolean, result: AuditResult): void {
+    this.#hasItems = true;
+    this.#write({ ...this.#fields, ...fields }, isAuthorized, result);
+  }
+
+  /** Writes the request's entry, unless its items already account for it. Only the first call counts. */
+  finish(result: AuditResult): void {
+    if (this.#isFinished) return;
+    this.#isFinished = true;
+    if (this.#hasItems && result.status !== null && result.status !== 500) return;
+    const action = (isDenial(result) ? this.#deniedAction : undefined) ?? this.#fields.action;
+    this.#write({ ...this.#fields, action }, this.#isAuthorized || this.#hasItems, result);
+  }
+
+  #write(fields: AuditFields, isAuthorized: boolean, result: AuditResult): void {
+    const { method = '', url = '', headers } = this.#req;
+    const { path, query } = requestTarget(url);
+    const { requestId, status } = result;
+    const isRead = READ_METHODS.includes(method);
+    const isSuccess = status !== null && status < 400 && !this.#hasInvalidSession;
+    const error = this.#isRevoked && !isSuccess ? 'AccessRevoked' : result.error;
+    const isDenied = isDenial(result) || ((this.#hasFailedAuthentication || this.#isRevoked) && !isSuccess);
+    const isScrape = path === '/metrics' && fields.operation === undefined;
+    if (isRead && !isDenied && (!this.#log.includesReads || isScrape)) return;
+
+    const parameters = query
+      .split('&', PARAMETERS_MAX)
+      .map((parameter) => parameter.split('=', 1)[0] ?? '')
+      .filter((name) => PARAMETER_NAME.test(name));
+    this.#log.write({
+      requestId,
+      user: null,
+      ...(isConsoleRequest(this.#req) && { via: 'console' }),
+      remote: this.#remote,
+      method,
+      path,
+      ...(parameters.length > 0 && { parameters }),
+      ...(fields.operation === undefined && describeApiRequest(method, path)),
+      ...fields,
+      // An expired or malformed signature is rejected before its key is looked up.
+      accessKeyId: fields.accessKeyId ?? (isDenied && !fields.user ? claimedKeyId(this.#req) : null),
+      decision: isDenied ? 'deny' : isAuthorized || isSuccess ? 'allow' : null,
+      outcome: isSuccess ? 'success' : !isRead && isAuthorized && mayHaveApplied(result) ? 'unknown' : 'error',
+      error,
+      status,
+      bytes: Number(headers['x-amz-decoded-content-length'] ?? headers['content-length'] ?? 0),
+    });
+  }
+}
+
+/** Returns the version that an S3 response reports: a new one, or the existing one that the request resolved to. */
+function describeVersion({ operation, versionId }: AuditFields, headers: readonly string[]): AuditFields {
+  const header = (name: string): string | undefined => headers.find((_, i) => i % 2 === 1 && headers[i - 1] === name);
+  const reported = header('x-amz-version-id');
+  if (reported === undefined) return {};
+  const isCreated = CREATING_OPERATIONS.includes(operation ?? '') && !(operation === 'DeleteObject' && versionId);
+  return {
+    ...(isCreated ? { createdVersionId: reported } : { versionId: versionId ?? reported }),
+    ...(header('x-amz-delete-marker') === 'true' && { deleteMarker: true }),
+  };
+}
+
+function isDenial({ status, error = '' }: AuditResult): boolean {
+  return status === 401 || (status === 403 && !NOT_DENIALS.includes(error));
+}
+
+function mayHaveApplied({ status, outcome }: AuditResult): boolean {
+  return outcome === undefined ? status === 500 || status === 503 || status === 504 : outcome === 'unknown';
+}
+
+/**
+ * Returns what may be logged of an access key ID that is not known to exist. It could be a secret typed into the wrong
+ * field, so it is cut unless it has the form of a generated ID or is too short to be a secret.
+ */
+export function redactKeyId(id: string): string {
+  return /^(?:[A-Z\d]{20}|.{0,7})$/.test(id) ? id : `${id.slice(0, 4).toWellFormed()}…`;
+}
+
+function claimedKeyId({ headers: { authorization = '' }, url = '' }: IncomingMessage): string | null {
+  const text = authorization.startsWith('AWS') ? authorization : requestTarget(url).query;
+  const id = SIGNATURE_KEY_ID.exec(text)?.[1];
+  return id === undefined ? null : redactKeyId(id);
+}
+
+/** The result of a request whose client disconnected before its body had arrived, or while it was queued. */
+export function disconnected(requestId: string): AuditResult {
+  return { requestId, status: null, error: 'ClientDisconnected' };
+}

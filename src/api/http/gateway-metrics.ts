@@ -1,0 +1,179 @@
+/** Numbers of a gateway. */
+import type { Counter, Gauge, Histogram, Meter } from '../../common/ports/meter.ts';
+
+/** Seconds. */
+const DURATION_BUCKETS = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30];
+/** Bytes: from 1 KiB to 16 GiB. */
+const SIZE_BUCKETS = Array.from({ length: 13 }, (_, i) => 1024 * 4 ** i);
+export const OBJECT_ROUTE = '/v1/objects/{name}';
+export const COLLECTION_ROUTE = '/v1/objects';
+export const S3_OBJECT_ROUTE = '/{bucket}/{key}';
+export const S3_BUCKET_ROUTE = '/{bucket}';
+export type Route = typeof OBJECT_ROUTE | typeof COLLECTION_ROUTE | typeof S3_OBJECT_ROUTE | typeof S3_BUCKET_ROUTE;
+/** Statuses by route and method; of other methods, `other`. */
+const STATUSES: Readonly<Record<Route, Readonly<Record<string, readonly number[]>>>> = {
+  [OBJECT_ROUTE]: {
+    GET: [200, 206, 304, 400, 401, 403, 404, 412, 416, 500, 503],
+    HEAD: [200, 304, 400, 401, 403, 404, 412, 500, 503],
+    PUT: [200, 201, 400, 401, 403, 411, 412, 413, 422, 500, 503, 507],
+    DELETE: [204, 400, 401, 403, 412, 500, 503],
+    other: [401, 403, 405],
+  },
+  [COLLECTION_ROUTE]: {
+    GET: [200, 400, 401, 403, 500, 503],
+    HEAD: [200, 400, 401, 403, 500, 503],
+    POST: [200, 207, 400, 401, 403, 413, 500, 503, 507],
+    other: [401, 403, 405],
+  },
+  [S3_OBJECT_ROUTE]: {
+    GET: [200, 206, 304, 400, 403, 404, 412, 416, 500, 503],
+    HEAD: [200, 206, 304, 400, 403, 404, 412, 500, 503],
+    PUT: [200, 400, 403, 404, 409, 411, 412, 500, 503, 507],
+    DELETE: [204, 400, 403, 404, 500, 503],
+    POST: [200, 400, 403, 404, 500, 503],
+    other: [403, 405],
+  },
+  [S3_BUCKET_ROUTE]: {
+    GET: [200, 400, 403, 404, 500, 503],
+    HEAD: [200, 403, 404, 500, 503],
+    PUT: [200, 400, 403, 404, 409, 500, 503],
+    DELETE: [204, 403, 404, 409, 500, 503],
+    POST: [200, 204, 400, 403, 404, 500, 503],
+    other: [403, 405],
+  },
+};
+const ROUTES = [OBJECT_ROUTE, COLLECTION_ROUTE, S3_OBJECT_ROUTE, S3_BUCKET_ROUTE] as const;
+const REJECT_REASONS = ['overload', 'too_slow', 'not_ready', 'too_large', 'unauthorized', 'cross_site'] as const;
+export type RejectReason = (typeof REJECT_REASONS)[number];
+/** What a client wanted when too few replicas answered. */
+const QUORUM_OPS = ['put', 'get', 'delete', 'list'] as const;
+const UPLOADS: readonly string[] = ['PUT', 'POST'];
+const DOWNLOAD = 'GET';
+export type Transfer = 'upload' | 'download';
+const TRANSFERS: readonly Transfer[] = ['upload', 'download'];
+
+export class GatewayMetrics {
+  readonly #requests: Counter;
+  readonly #durations: Histogram;
+  readonly #requestSizes: Histogram;
+  readonly #responseSizes: Histogram;
+  readonly #rejected: Counter;
+  readonly #quorumFailures: Counter;
+  readonly #received: Counter;
+  readonly #sent: Counter;
+  readonly #aborted: Counter;
+  readonly #inFlight: Gauge;
+
+  constructor(meter: Meter, inFlight: () => number) {
+    this.#requests = meter.counter({
+      name: 'dht_gateway_requests_total',
+      help: 'Requests answered; route is the pattern, never the path.',
+      labelNames: ['method', 'route', 'code'],
+      initial: ROUTES.flatMap((route) =>
+        Object.entries(STATUSES[route]).flatMap(([method, statuses]) =>
+          statuses.map((status) => ({ method, route, code: String(status) })),
+        ),
+      ),
+    });
+    this.#durations = meter.histogram({
+      name: 'dht_gateway_request_duration_seconds',
+      help: 'Time from request head to end of response.',
+      labelNames: ['method', 'route'],
+      initial: ROUTES.flatMap((route) => Object.keys(STATUSES[route]).map((method) => ({ method, route }))),
+      buckets: DURATION_BUCKETS,
+    });
+    this.#requestSizes = meter.histogram({
+      name: 'dht_gateway_request_size_bytes',
+      help: 'Sizes of the bodies of uploads that succeeded: of a file (PUT) or of a whole form (POST).',
+      labelNames: ['method'],
+      initial: UPLOADS.map((method) => ({ method })),
+      buckets: SIZE_BUCKETS,
+    });
+    this.#responseSizes = meter.histogram({
+      name: 'dht_gateway_response_size_bytes',
+      help: 'Sizes of the objects, or ranges of them, that were sent to their end.',
+      labelNames: ['method'],
+      initial: [{ method: DOWNLOAD }],
+      buckets: SIZE_BUCKETS,
+    });
+    this.#rejected = meter.counter({
+      name: 'dht_gateway_rejected_requests_total',
+      help: 'Requests refused before any work, and those of slow clients that gave way to others (too_slow).',
+      labelNames: ['reason'],
+      initial: REJECT_REASONS.map((reason) => ({ reason })),
+    });
+    this.#quorumFailures = meter.counter({
+      name: 'dht_gateway_quorum_failures_total',
+      help:
+        'Requests answered 503 because too few replicas answered, or because none could tell whether a write was ' +
+        'applied.',
+      labelNames: ['op'],
+      initial: QUORUM_OPS.map((op) => ({ op })),
+    });
+    this.#received = meter.counter({
+      name: 'dht_gateway_received_bytes_total',
+      help: 'Bytes of bodies taken from clients.',
+    });
+    this.#sent = meter.counter({ name: 'dht_gateway_sent_bytes_total', help: 'Bytes of objects given to clients.' });
+    this.#aborted = meter.counter({
+      name: 'dht_gateway_aborted_transfers_total',
+      help: 'Bodies that broke off: the client left, was cut, or the object could not be read on.',
+      labelNames: ['transfer'],
+      initial: TRANSFERS.map((transfer) => ({ transfer })),
+    });
+    this.#inFlight = meter.gauge({ name: 'dht_gateway_inflight_requests', help: 'Requests being served.' });
+    meter.onScrape(() => this.#inFlight.set(inFlight()));
+  }
+
+  /** `bytes`: of the body taken from the client, and of an object sent to it. */
+  answered(
+    route: Route,
+    method: string,
+    status: number,
+    elapsedMs: number,
+    bytes: { readonly received: number; readonly sent: number },
+  ): void {
+    const known = Object.hasOwn(STATUSES[route], method) ? method : 'other';
+    this.#requests.add(1, { method: known, route, code: String(status) });
+    this.#durations.observe(elapsedMs / 1000, { method: known, route });
+    if (status === 200 || status === 201 || status === 206 || status === 207) this.#transferred(route, known, bytes);
+  }
+
+  rejected(reason: RejectReason): void {
+    this.#rejected.add(1, { reason });
+  }
+
+  quorumFailed(route: Route, method: string): void {
+    const op =
+      method === 'PUT' || method === 'POST'
+        ? 'put'
+        : method === 'DELETE'
+          ? 'delete'
+          : route === COLLECTION_ROUTE || route === S3_BUCKET_ROUTE
+            ? 'list'
+            : 'get';
+    this.#quorumFailures.add(1, { op });
+  }
+
+  received(byteCount: number): void {
+    this.#received.add(byteCount);
+  }
+
+  sent(byteCount: number): void {
+    this.#sent.add(byteCount);
+  }
+
+  aborted(transfer: Transfer): void {
+    this.#aborted.add(1, { transfer });
+  }
+
+  #transferred(
+    route: Route,
+    method: string,
+    { received, sent }: { readonly received: number; readonly sent: number },
+  ): void {
+    if (UPLOADS.includes(method)) this.#requestSizes.observe(received, { method });
+    else if (method === DOWNLOAD && (route === OBJECT_ROUTE || route === S3_OBJECT_ROUTE))
+      this.#responseSizes.observe(sent, { method });
+  }
+}

@@ -1,0 +1,78 @@
+/**
+ * The client's address and scheme, as seen directly or as reported by a trusted reverse proxy.
+ *
+ * @see docs/operations/proxies.md
+ */
+import type { IncomingMessage } from 'node:http';
+import { isInRange } from '../../model/access/ip-range.ts';
+
+export interface RemoteClient {
+  /** IPv4 or IPv6, without a port. Null if the socket has closed or a proxy reported something that is no address. */
+  readonly address: string | null;
+  readonly scheme: 'http' | 'https';
+}
+
+/** Bounds the work per request. Real proxy chains are much shorter. */
+const PROXY_HOPS_MAX = 16;
+const ADDRESS_WITH_PORT = /^(?:\[([\da-f:.]+)\](?::\d+)?|([\d.]+):\d+)$/i;
+
+const forwardedClients = new WeakMap<IncomingMessage, RemoteClient>();
+
+/** Returns the address and scheme to use for policy conditions, throttling, URLs, cookies and logs. */
+export function remoteClient(req: IncomingMessage): RemoteClient {
+  return forwardedClients.get(req) ?? directClient(req);
+}
+
+/**
+ * Makes `remoteClient` honor X-Forwarded-For and X-Forwarded-Proto if the request's peer is a trusted proxy. Call it
+ * once, before the request is routed.
+ *
+ * @param trustedProxies - IP addresses and CIDR ranges.
+ * @returns The forwarded client, or null if the peer is not trusted.
+ */
+export function applyForwardedHeaders(req: IncomingMessage, trustedProxies: readonly string[]): RemoteClient | null {
+  if (trustedProxies.length === 0) return null;
+  const isTrusted = (address: string | null): boolean =>
+    address !== null && trustedProxies.some((range) => isInRange(address, range));
+  const peer = directClient(req);
+  if (!isTrusted(peer.address)) return null;
+
+  // Each proxy appends its own peer. Entries to the left of the first untrusted one are controlled by the client.
+  let { address, scheme } = peer;
+  for (const hop of listValues(req.headers['x-forwarded-for']).slice(-PROXY_HOPS_MAX).reverse()) {
+    address = parseAddress(hop);
+    if (!isTrusted(address)) break;
+  }
+  // A proxy may append instead of replacing, so a value sent by the client must not be able to upgrade the scheme.
+  const schemes = listValues(req.headers['x-forwarded-proto']);
+  if (schemes.length > 0) scheme = schemes.every((value) => value.toLowerCase() === 'https') ? 'https' : 'http';
+
+  const client = { address, scheme };
+  forwardedClients.set(req, client);
+  return client;
+}
+
+function directClient({ socket }: IncomingMessage): RemoteClient {
+  const { remoteAddress } = socket;
+  return {
+    address: remoteAddress === undefined ? null : unmapIpv4(remoteAddress),
+    scheme: 'encrypted' in socket ? 'https' : 'http',
+  };
+}
+
+function listValues(header: string | readonly string[] | undefined): string[] {
+  if (header === undefined) return [];
+  return String(header)
+    .split(',')
+    .map((value) => value.trim());
+}
+
+function parseAddress(text: string): string | null {
+  const [, ipv6, ipv4] = ADDRESS_WITH_PORT.exec(text) ?? [];
+  const address = unmapIpv4((ipv6 ?? ipv4 ?? text).toLowerCase());
+  return isInRange(address, '0.0.0.0/0') || isInRange(address, '::/0') ? address : null;
+}
+
+function unmapIpv4(address: string): string {
+  return address.startsWith('::ffff:') && address.includes('.') ? address.slice('::ffff:'.length) : address;
+}

@@ -1,0 +1,31 @@
+/** What a bucket's policy may ask of a request. Source: [IAM] "AWS global condition context keys". */
+import type { ConditionValues } from '../../model/access/policy.ts';
+import type { Exchange } from './exchange.ts';
+import { remoteClient } from './remote-client.ts';
+
+/** `more`: what only some requests have. */
+export function requestValues(exchange: Pick<Exchange, 'req' | 'wallNow'>, more: ConditionValues): ConditionValues {
+  const { headers } = exchange.req;
+  return (key) => {
+    switch (key) {
+      case 'aws:CurrentTime':
+        return [new Date(exchange.wallNow()).toISOString()];
+      case 'aws:EpochTime':
+        return [String(Math.floor(exchange.wallNow() / 1000))];
+      case 'aws:SourceIp':
+        return present(remoteClient(exchange.req).address);
+      case 'aws:SecureTransport':
+        return [String(remoteClient(exchange.req).scheme === 'https')];
+      case 'aws:Referer':
+        return present(headers.referer);
+      case 'aws:UserAgent':
+        return present(headers['user-agent']);
+      default:
+        return more(key);
+    }
+  };
+}
+
+export function present(value: string | readonly string[] | null | undefined): readonly string[] {
+  return value === undefined || value === null ? [] : typeof value === 'string' ? [value] : value;
+}

@@ -1,0 +1,34 @@
+/**
+ * Bounds the memory of responses that are being built or have not been read yet. A client can hold one on each of its
+ * connections, and a listing has up to 6 MB.
+ */
+import { DhtError } from '../../common/domain/error-catalogue.ts';
+
+/** Three quarters of this hold one inline object for each request that a client may have in flight by default. */
+const TOTAL_BYTES_MAX = 128 * 2 ** 20;
+/** As in pacing/fair-shares.ts: a client may hold this multiple of what is free, so some is left for the next one. */
+const SHARE = 3;
+
+/** Shorter responses are not counted. The connection limit bounds their memory. */
+export const SMALL_RESPONSE_BYTES = 16 * 1024;
+
+export class ResponseMemory {
+  readonly #bytesByClient = new Map<string, number>();
+  #totalBytes = 0;
+
+  /** @throws DhtError DHT_ERR_OVERLOADED if the client would exceed its share. Nothing is reserved then. */
+  reserve(client: string, byteCount: number): void {
+    const clientBytes = (this.#bytesByClient.get(client) ?? 0) + byteCount;
+    if (clientBytes > SHARE * (TOTAL_BYTES_MAX - this.#totalBytes - byteCount))
+      throw new DhtError('DHT_ERR_OVERLOADED', 'Too many large responses are in flight for this client.');
+    this.#bytesByClient.set(client, clientBytes);
+    this.#totalBytes += byteCount;
+  }
+
+  release(client: string, byteCount: number): void {
+    const clientBytes = (this.#bytesByClient.get(client) ?? 0) - byteCount;
+    if (clientBytes > 0) this.#bytesByClient.set(client, clientBytes);
+    else this.#bytesByClient.delete(client);
+    this.#totalBytes -= byteCount;
+  }
+}

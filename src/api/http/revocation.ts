@@ -1,0 +1,75 @@
+/**
+ * Closes requests whose access is revoked while they are in flight. A client decides when its body ends, so it could
+ * otherwise start a request, stretch the body over days and still have it take effect.
+ *
+ * @see docs/guides/authorization.md
+ */
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { Clock } from '../../common/ports/clock.ts';
+import { auditOf } from './audit-log.ts';
+
+/** Resolves to false if the access has been revoked. */
+type Check = () => Promise<boolean>;
+
+export const RECHECK_INTERVAL_MS = 2_000;
+/** A brief outage must not abort every upload, but a client must not keep its access by overloading the lookups. */
+const FAILED_RECHECKS_MAX = 15;
+
+const checksByRequest = new WeakMap<IncomingMessage, Map<string, Check>>();
+
+/** Repeats the request's checks for as long as `isInFlight` holds. Call it before authentication. */
+export function closeOnRevocation(
+  clock: Clock,
+  req: IncomingMessage,
+  res: ServerResponse,
+  isInFlight = (): boolean => !req.complete,
+): void {
+  if (res.closed) return;
+  const checks = new Map<string, Check>();
+  checksByRequest.set(req, checks);
+  let failures = 0;
+  const recheck = async (): Promise<void> => {
+    if (!isInFlight()) return;
+    const results = await Promise.all([...checks.values()].map((check) => check().catch(() => null)));
+    if (res.closed || !isInFlight()) return;
+    failures = results.includes(null) ? failures + 1 : 0;
+    if (results.includes(false)) auditOf(req)?.recordRevocation();
+    if (results.includes(false) || failures >= FAILED_RECHECKS_MAX) req.socket.destroy();
+    else timer = clock.after(RECHECK_INTERVAL_MS, () => void recheck());
+  };
+  let timer = clock.after(RECHECK_INTERVAL_MS, () => void recheck());
+  res.once('close', () => timer.cancel());
+}
+
+/**
+ * Records the request's checks for `recheckNow` while `handle` runs. They retain bucket settings, so they must not stay
+ * with an unread response.
+ *
+ * @param handle - Must include authentication.
+ */
+export async function withRechecks(req: IncomingMessage, handle: () => Promise<void>): Promise<void> {
+  if (!checksByRequest.has(req)) checksByRequest.set(req, new Map());
+  try {
+    await handle();
+  } finally {
+    checksByRequest.delete(req);
+  }
+}
+
+/**
+ * Repeats the request's checks once, and closes the connection if its access has been revoked.
+ *
+ * @returns False if it has been revoked. Rejects if that cannot be determined.
+ */
+export async function recheckNow(req: IncomingMessage): Promise<boolean> {
+  const results = await Promise.all([...(checksByRequest.get(req)?.values() ?? [])].map((check) => check()));
+  if (!results.includes(false)) return true;
+  auditOf(req)?.recordRevocation();
+  req.socket.destroy();
+  return false;
+}
+
+/** Adds a check, or replaces the one with that name. Does nothing without `closeOnRevocation` or `withRechecks`. */
+export function recheckInFlight(req: IncomingMessage, name: string, check: Check): void {
+  checksByRequest.get(req)?.set(name, check);
+}

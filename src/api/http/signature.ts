@@ -1,0 +1,603 @@
+/**
+ * Verifies AWS Signature Version 4 and Version 2 in headers, presigned URLs and POST forms. The caller looks up the
+ * secret, and the body is verified where it is read.
+ *
+ * Invariants: the work is linear in the size of the request head, and no x-amz-* header or subresource takes effect
+ * unless the signature covers it.
+ * Source: [S3] "Authenticating Requests (AWS Signature Version 4)", "Signing and authenticating REST requests".
+ */
+import { createHmac, hash, timingSafeEqual } from 'node:crypto';
+import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
+import { CHECKSUM_ALGORITHMS, startChecksum } from '../../model/objects/checksums.ts';
+import { S3Error } from '../../model/objects/s3-error.ts';
+import { asHeaders } from './header-values.ts';
+import { parseHttpDate } from './http-date.ts';
+import { isApiPath } from './request-target.ts';
+
+export interface SignedRequest {
+  readonly method: string;
+  /** As on the request line, without the query. */
+  readonly path: string;
+  /** As on the request line, without "?". */
+  readonly query: string;
+  /** Trimmed, with repeated headers joined by ",". */
+  readonly headers: IncomingHttpHeaders;
+  /** The bucket of a virtual-hosted-style request, or "". */
+  readonly hostBucket: string;
+}
+
+/** How the signature covers the body. */
+export type Payload =
+  | { readonly kind: 'unsigned' }
+  | { readonly kind: 'hashed'; readonly sha256: string }
+  /** aws-chunked encoding. `chain` is null if the chunks are unsigned. */
+  | { readonly kind: 'chunked'; readonly chain: ChunkChain | null };
+
+/** Inputs for verifying chunk signatures. `signature` is the seed signature. */
+export interface ChunkChain {
+  readonly key: Buffer;
+  readonly timestamp: string;
+  readonly scope: string;
+  readonly signature: string;
+}
+
+export interface Signature {
+  readonly keyId: string;
+  readonly isPresigned: boolean;
+  /** The payload to assume when authentication is disabled. */
+  readonly unchecked: Payload;
+  /** The headers to act on once the signature is verified, including those sent as signed query parameters. */
+  readonly headers: IncomingHttpHeaders;
+  /** Returns null if the signature does not match. */
+  verify(secret: string): Payload | null;
+}
+
+interface Parameter {
+  /** Percent-decoded. */
+  readonly name: string;
+  readonly value: string;
+  /** As on the request line. */
+  readonly rawName: string;
+  readonly rawValue: string;
+}
+
+/** Most clients sign the header bytes they send. Some send Latin-1 but sign the same text as UTF-8. */
+const HEADER_ENCODINGS = ['latin1', 'utf8'] as const;
+const ALGORITHM = 'AWS4-HMAC-SHA256';
+const UNSIGNED = 'UNSIGNED-PAYLOAD';
+const STREAMING = /^STREAMING-(?:AWS4-HMAC-SHA256-PAYLOAD|UNSIGNED-PAYLOAD)(?:-TRAILER)?$/;
+const SKEW_MS_MAX = 15 * 60_000;
+const PRESIGNED_SECONDS_MAX = 7 * 24 * 3600;
+const TIMESTAMP = /^(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z$/;
+const SHA256 = /^[0-9a-f]{64}$/;
+const EMPTY_SHA256 = hash('sha256', '', 'hex');
+const REGION_LENGTH_MAX = 64;
+const SIGNING_KEYS_MAX = 1024;
+const signingKeys = new Map<string, Buffer>();
+
+/** A cheap filter: false means that the request is certainly unsigned. */
+export function maybeSigned({ headers, url = '' }: Pick<IncomingMessage, 'headers' | 'url'>): boolean {
+  return headers.authorization?.startsWith('AWS') === true || url.includes('Signature=');
+}
+
+/**
+ * Parses the signature of a request.
+ *
+ * @returns Null if the request is unsigned.
+ * @throws S3Error if the request is invalid whatever the secret is: malformed, expired, or with unsigned inputs.
+ */
+export function signatureOf(request: SignedRequest, nowMs: number): Signature | null {
+  const { authorization = '' } = request.headers;
+  const parameters = parseParameters(request.query);
+  const has = (wanted: string): boolean => parameters.some(({ name }) => name === wanted);
+  const isPresignedV4 = has('X-Amz-Signature');
+  const isPresignedV2 = has('AWSAccessKeyId') && has('Signature');
+  if ([authorization !== '', isPresignedV4, isPresignedV2].filter(Boolean).length > 1)
+    throw new S3Error('InvalidArgument', 'Only one auth mechanism allowed: a query signature or Authorization.');
+  if (isPresignedV4) return parseV4Query(request, parameters, nowMs);
+  if (isPresignedV2) return parseV2Query(request, parameters, nowMs);
+  if (authorization.startsWith(ALGORITHM)) return parseV4Header(request, parameters, authorization, nowMs);
+  if (authorization.startsWith('AWS ')) return parseV2Header(request, parameters, authorization, nowMs);
+  if (authorization.startsWith('AWS')) throw new S3Error('InvalidArgument', 'Unsupported authorization type.');
+  return null;
+}
+
+// ---------------------------------------------------------------------------------------------------------- version 4
+
+interface Scope {
+  readonly keyId: string;
+  readonly date: string;
+  readonly region: string;
+}
+
+interface V4Fields {
+  readonly scope: Scope;
+  readonly timestamp: string;
+  readonly signedHeaders: readonly string[];
+  readonly signature: string;
+  readonly payloadHash: string;
+  readonly isPresigned: boolean;
+}
+
+const OBJECT_HEADERS = /^(?:cache-control|content-(?:disposition|encoding|language|type))$/;
+const V4_QUERY_FIELDS = /^x-amz-(?:algorithm|credential|date|expires|signedheaders|signature|content-sha256)$/;
+
+function parseV4Header(
+  request: SignedRequest,
+  parameters: readonly Parameter[],
+  authorization: string,
+  nowMs: number,
+): Signature {
+  const entries = authorization
+    .slice(ALGORITHM.length)
+    .split(',')
+    .filter((field) => field.includes('='))
+    .map((field) => {
+      const at = field.indexOf('=');
+      return [field.slice(0, at).trim(), field.slice(at + 1).trim()] as const;
+    });
+  const fields = new Map(entries);
+  const scope = parseScope(fields.get('Credential') ?? '');
+  const signature = fields.get('Signature') ?? '';
+  const signedHeaders = parseSignedHeaders(fields.get('SignedHeaders') ?? '');
+  if (scope === null || !SHA256.test(signature) || signedHeaders === null || fields.size !== entries.length)
+    throw new S3Error(
+      'AuthorizationHeaderMalformed',
+      'The Authorization header needs Credential=KEY/DATE/REGION/s3/aws4_request, SignedHeaders with host and ' +
+        'without duplicates, and Signature.',
+    );
+  const { headers } = request;
+  const timestamp = requestTimestamp(headers);
+  const atMs = parseTimestamp(timestamp);
+  if (atMs === null) throw new S3Error('AccessDenied', 'Authentication requires a valid Date or x-amz-date header.');
+  checkSkew(atMs, nowMs);
+  checkScopeDate(scope, timestamp);
+  const hasBody = headers['transfer-encoding'] !== undefined || (headers['content-length'] ?? '0') !== '0';
+  const payloadHash = headerText(headers, 'x-amz-content-sha256') ?? (hasBody ? null : EMPTY_SHA256);
+  if (payloadHash === null)
+    throw new S3Error('InvalidRequest', 'Missing required header for this request: x-amz-content-sha256.');
+  const parsed = { scope, timestamp, signedHeaders, signature, payloadHash, isPresigned: false };
+  return createV4Signature(request, parameters, parsed);
+}
+
+function parseV4Query(request: SignedRequest, parameters: readonly Parameter[], nowMs: number): Signature {
+  const fields = selectParameters(parameters, (name) => V4_QUERY_FIELDS.test(name));
+  const field = (name: string): string => fields.get(name) ?? '';
+  const invalid = (detail: string): S3Error => new S3Error('AuthorizationQueryParametersError', detail);
+  const scope = parseScope(field('x-amz-credential'));
+  const timestamp = field('x-amz-date');
+  const atMs = parseTimestamp(timestamp);
+  const seconds = /^\d{1,9}$/.test(field('x-amz-expires')) ? Number(field('x-amz-expires')) : NaN;
+  if (field('x-amz-algorithm') !== ALGORITHM) throw invalid(`X-Amz-Algorithm only supports "${ALGORITHM}".`);
+  if (scope === null) throw invalid('X-Amz-Credential must be KEY/DATE/REGION/s3/aws4_request.');
+  if (atMs === null) throw invalid('X-Amz-Date must be a timestamp such as 20261231T235959Z.');
+  if (!(seconds > 0 && seconds <= PRESIGNED_SECONDS_MAX))
+    throw new S3Error('AccessDenied', `X-Amz-Expires must be between 1 and ${PRESIGNED_SECONDS_MAX} seconds.`);
+  if (atMs - nowMs > SKEW_MS_MAX) throw new S3Error('AccessDenied', 'The request is not valid yet.');
+  if (atMs + seconds * 1000 < nowMs) throw new S3Error('AccessDenied', 'The request has expired.');
+  checkScopeDate(scope, timestamp);
+  const signedHeaders = parseSignedHeaders(field('x-amz-signedheaders'));
+  if (signedHeaders === null) throw invalid('X-Amz-SignedHeaders must include host and have no duplicates.');
+  const { headers } = request;
+  const headerHash = headerText(headers, 'x-amz-content-sha256');
+  // If the hash is in both places, a signed header is the stricter one, and an unsigned header must not count.
+  const signedHeaderHash = signedHeaders.includes('x-amz-content-sha256') ? headerHash : null;
+  const payloadHash = field('x-amz-content-sha256') || (headerHash ?? UNSIGNED);
+  if (signedHeaderHash !== null && signedHeaderHash !== payloadHash) throw conflictingValues('x-amz-content-sha256');
+  const signature = createV4Signature(
+    request,
+    parameters.filter(({ name }) => name !== 'X-Amz-Signature'),
+    { scope, timestamp, signedHeaders, signature: field('x-amz-signature'), payloadHash, isPresigned: true },
+  );
+  // These two headers may be unsigned, so policy conditions must see the signed values instead.
+  const signedValues = { 'x-amz-content-sha256': payloadHash, 'x-amz-date': timestamp };
+  // The SDK for JavaScript v2 moves these into the query. As on MinIO, a real header overrides all but the digest.
+  const defaults = asHeaders([...selectParameters(parameters, (name) => OBJECT_HEADERS.test(name))]);
+  const digest = asHeaders([...selectParameters(parameters, (name) => name === 'content-md5')]);
+  return { ...signature, headers: { ...defaults, ...signature.headers, ...digest, ...signedValues } };
+}
+
+function createV4Signature(request: SignedRequest, parameters: readonly Parameter[], fields: V4Fields): Signature {
+  const { scope, timestamp, signedHeaders, signature, payloadHash, isPresigned } = fields;
+  const queryHeaders = asHeaders([
+    ...selectParameters(parameters, (name) => name.startsWith('x-amz-') && !V4_QUERY_FIELDS.test(name)),
+  ]);
+  rejectUnsignedHeaders(request, new Set(signedHeaders), queryHeaders);
+  if (payloadHash !== UNSIGNED && !SHA256.test(payloadHash) && !STREAMING.test(payloadHash))
+    throw new S3Error('InvalidArgument', `x-amz-content-sha256 must be a hex SHA-256, ${UNSIGNED} or STREAMING-...`);
+  const scopeText = formatScope(scope);
+  const payloadOf = (chain: ChunkChain | null): Payload => {
+    if (SHA256.test(payloadHash)) return { kind: 'hashed', sha256: payloadHash };
+    return STREAMING.test(payloadHash) ? { kind: 'chunked', chain } : { kind: 'unsigned' };
+  };
+  return {
+    keyId: scope.keyId,
+    isPresigned,
+    unchecked: payloadOf(null),
+    headers: addQueryHeaders(request.headers, queryHeaders),
+    verify: (secret) => {
+      const key = signingKey(secret, scope);
+      for (const canonical of canonicalRequests(request, parameters, fields))
+        if (isSame(signV4(key, canonical, timestamp, scopeText), signature))
+          return payloadOf(payloadHash.includes('HMAC') ? { key, timestamp, scope: scopeText, signature } : null);
+      return null;
+    },
+  };
+}
+
+/**
+ * Yields the canonical requests that clients compute for this request, the most common first. Some sign the target as
+ * they send it and others as RFC 3986 encodes it; some collapse tabs as well as spaces.
+ */
+function* canonicalRequests(
+  { method, path, headers }: SignedRequest,
+  parameters: readonly Parameter[],
+  { signedHeaders, payloadHash }: V4Fields,
+): Generator<Buffer> {
+  // Proxies respond to Expect themselves and remove it, but some clients sign it. It has only one defined value.
+  const valueOf = (name: string): string => headerText(headers, name) ?? (name === 'expect' ? '100-continue' : '');
+  const headerLines = signedHeaders.map((name) => `${name}:${valueOf(name)}\n`).join('');
+  const tail = `${headerLines.replace(/ {2,}/g, ' ')}\n${signedHeaders.join(';')}\n${payloadHash}`;
+  const tails = tail.includes('\t') ? [tail, tail.replace(/[ \t]+/g, ' ')] : [tail];
+  const encodings = /[\x80-\xff]/.test(tail) ? HEADER_ENCODINGS : HEADER_ENCODINGS.slice(0, 1);
+  const targets = [
+    () => `${path}\n${canonicalQuery(parameters, (text) => text)}`,
+    () => {
+      const query = canonicalQuery(parameters, (text) => normalizeEncoding(text.replaceAll('+', '%20')));
+      return `${path.split('/').map(normalizeEncoding).join('/')}\n${query}`;
+    },
+  ];
+  for (const target of targets) {
+    const head = `${method}\n${target()}\n`;
+    for (const text of tails) for (const encoding of encodings) yield Buffer.from(head + text, encoding);
+  }
+}
+
+function canonicalQuery(parameters: readonly Parameter[], encode: (text: string) => string): string {
+  return parameters
+    .map(({ rawName, rawValue }) => [encode(rawName), encode(rawValue)] as const)
+    .sort(([a, x], [b, y]) => (a < b ? -1 : a > b ? 1 : x < y ? -1 : x > y ? 1 : 0))
+    .map(([name, value]) => `${name}=${value}`)
+    .join('&');
+}
+
+/** Re-encodes byte by byte as RFC 3986 does, so that two different byte strings never get the same encoding. */
+function normalizeEncoding(encoded: string): string {
+  return encoded.replace(/%[\da-f]{2}|[^\w.~%-]/gi, (match) => {
+    const byte = match.length === 1 ? match.charCodeAt(0) : parseInt(match.slice(1), 16);
+    const character = String.fromCharCode(byte);
+    return /[\w.~-]/.test(character) ? character : `%${byte.toString(16).toUpperCase().padStart(2, '0')}`;
+  });
+}
+
+/** Otherwise the holder of a presigned URL could add a copy source or an ACL. */
+function rejectUnsignedHeaders(
+  { headers, path, hostBucket }: SignedRequest,
+  signedHeaders: ReadonlySet<string>,
+  queryHeaders: IncomingHttpHeaders,
+): void {
+  const mustBeSigned = hostBucket === '' && isApiPath(path) ? /^x-(?:amz|dht)-/ : /^x-amz-/;
+  // These two are part of the string to sign in their own right.
+  const isImplicit = (name: string): boolean => name === 'x-amz-content-sha256' || name === 'x-amz-date';
+  const differing = Object.keys(headers).filter(
+    (name) => mustBeSigned.test(name) && !isImplicit(name) && headers[name] !== queryHeaders[name],
+  );
+  const unsigned = differing.filter((name) => !signedHeaders.has(name));
+  if (unsigned.length > 0)
+    throw new S3Error('AccessDenied', 'There were headers present in the request which were not signed', {
+      details: { HeadersNotSigned: unsigned.join(', ') },
+    });
+  const conflicting = differing.find((name) => queryHeaders[name] !== undefined);
+  if (conflicting !== undefined) throw conflictingValues(conflicting);
+}
+
+/** Returns null without "host", or with a duplicate, which would make the canonical request quadratic in size. */
+function parseSignedHeaders(text: string): readonly string[] | null {
+  const names = text.toLowerCase().split(';');
+  const unique = new Set(names);
+  return unique.has('host') && unique.size === names.length ? names : null;
+}
+
+/** Any region is accepted. The service must be s3, so that a signature made for another service cannot be replayed. */
+function parseScope(credential: string): Scope | null {
+  const parts = credential.split('/');
+  // Only the access key ID may contain "/".
+  const [date = '', region = '', service, terminator] = parts.slice(-4);
+  const keyId = parts.slice(0, -4).join('/');
+  const isValid = keyId !== '' && /^\d{8}$/.test(date) && region.length <= REGION_LENGTH_MAX;
+  return isValid && service === 's3' && terminator === 'aws4_request' ? { keyId, date, region } : null;
+}
+
+function formatScope({ date, region }: Scope): string {
+  return `${date}/${region}/s3/aws4_request`;
+}
+
+function checkScopeDate({ date }: Scope, timestamp: string): void {
+  if (!timestamp.startsWith(date))
+    throw new S3Error('AuthorizationHeaderMalformed', 'The credential date does not match the request date.');
+}
+
+function signingKey(secret: string, { date, region }: Scope): Buffer {
+  const name = `${date}/${region}/${secret}`;
+  let key = signingKeys.get(name);
+  if (key === undefined) {
+    key = Buffer.from(`AWS4${secret}`);
+    for (const part of [date, region, 's3', 'aws4_request']) key = createHmac('sha256', key).update(part).digest();
+    if (signingKeys.size >= SIGNING_KEYS_MAX) signingKeys.clear();
+    signingKeys.set(name, key);
+  }
+  return key;
+}
+
+function signV4(key: Buffer, canonical: Buffer, timestamp: string, scopeText: string): string {
+  const text = [ALGORITHM, timestamp, scopeText, hash('sha256', canonical, 'hex')].join('\n');
+  return createHmac('sha256', key).update(text).digest('hex');
+}
+
+export interface LinkRequest {
+  /** Percent-encoded. */
+  readonly path: string;
+  /** With its port, as browsers send it. */
+  readonly host: string;
+  readonly region: string;
+  readonly seconds: number;
+  readonly nowMs: number;
+}
+
+/** Returns the query string of a presigned GET URL. */
+export function presignedQuery(
+  { id, secret }: { readonly id: string; readonly secret: string },
+  { path, host, region, seconds, nowMs }: LinkRequest,
+): string {
+  const timestamp = formatTimestamp(nowMs);
+  const scope: Scope = { keyId: id, date: timestamp.slice(0, 8), region };
+  const scopeText = formatScope(scope);
+  const query = [
+    `X-Amz-Algorithm=${ALGORITHM}`,
+    `X-Amz-Credential=${encodeURIComponent(`${id}/${scopeText}`)}`,
+    `X-Amz-Date=${timestamp}`,
+    `X-Amz-Expires=${seconds}`,
+    'X-Amz-SignedHeaders=host',
+  ].join('&');
+  const canonical = Buffer.from(['GET', path, query, `host:${host}\n`, 'host', UNSIGNED].join('\n'));
+  return `${query}&X-Amz-Signature=${signV4(signingKey(secret, scope), canonical, timestamp, scopeText)}`;
+}
+
+// ---------------------------------------------------------------------------------------------------------- version 2
+
+/**
+ * The query parameters that version 2 must sign: every parameter that selects an operation or its target, or overrides
+ * a response header. Old SDKs do not sign the newer ones, and need version 4 for those operations.
+ */
+const V2_SUBRESOURCES: ReadonlySet<string> = new Set(
+  (
+    'abac accelerate acl analytics annotation annotationName attributes cors delete encryption intelligent-tiering ' +
+    'inventory legal-hold lifecycle location logging metadataConfiguration metadataInventoryTable ' +
+    'metadataJournalTable metadataTable metrics notification object-lock ownershipControls partNumber policy ' +
+    'policyStatus publicAccessBlock renameObject replication requestPayment response-cache-control ' +
+    'response-content-disposition response-content-encoding response-content-language response-content-type ' +
+    'response-expires restore retention select select-type session tagging torrent uploadId uploads versionId ' +
+    'versioning versions website'
+  ).split(' '),
+);
+
+interface V2Fields {
+  readonly keyId: string;
+  readonly signature: string;
+  /** The Date or Expires line of the string to sign. */
+  readonly date: string;
+  readonly isPresigned: boolean;
+}
+
+function parseV2Header(
+  request: SignedRequest,
+  parameters: readonly Parameter[],
+  authorization: string,
+  nowMs: number,
+): Signature {
+  const [keyId = '', signature, extra] = authorization.slice('AWS '.length).split(':');
+  if (signature === undefined || extra !== undefined)
+    throw new S3Error('InvalidArgument', 'The Authorization header must be "AWS AccessKeyId:Signature".');
+  const { date = '' } = request.headers;
+  const amzDate = headerText(request.headers, 'x-amz-date');
+  // Some clients write GMT as an offset.
+  const effectiveDate = (amzDate ?? date).replace(/ [+-]0000$/, ' GMT');
+  const atMs = parseHttpDate(effectiveDate) ?? parseTimestamp(effectiveDate);
+  if (atMs === null) throw new S3Error('AccessDenied', 'Authentication requires a valid Date or x-amz-date header.');
+  checkSkew(atMs, nowMs);
+  const fields = { keyId, signature, date: amzDate === null ? date : '', isPresigned: false };
+  return createV2Signature(request, parameters, fields);
+}
+
+function parseV2Query(request: SignedRequest, parameters: readonly Parameter[], nowMs: number): Signature {
+  const field = (wanted: string): string => {
+    const [first, second] = parameters.filter(({ name }) => name === wanted);
+    if (second !== undefined) throw conflictingValues(wanted);
+    // Some clients do not escape the "+" of base64.
+    return decode((first?.rawValue ?? '').replaceAll('+', '%2B'));
+  };
+  const expires = field('Expires');
+  if (!/^\d{1,12}$/.test(expires) || Number(expires) * 1000 < nowMs)
+    throw new S3Error('AccessDenied', 'The request has expired.');
+  const fields = { keyId: field('AWSAccessKeyId'), signature: field('Signature'), date: expires, isPresigned: true };
+  return createV2Signature(request, parameters, fields);
+}
+
+function createV2Signature(request: SignedRequest, parameters: readonly Parameter[], fields: V2Fields): Signature {
+  const { method, path, hostBucket } = request;
+  if (hostBucket === '' && isApiPath(path))
+    throw new S3Error('AccessDenied', 'Signature Version 2 does not cover the inputs of /v1. Use Version 4.');
+  // boto3 copies the headers that it signs into the query of a presigned URL. They are verified like real headers.
+  const isHeader = (name: string): boolean => /^(?:x-amz-|content-(?:type|md5)$)/.test(name);
+  const queryHeaders = asHeaders([...selectParameters(parameters, isHeader)]);
+  const headers = { ...queryHeaders, ...request.headers };
+  const amzHeaders = Object.keys(headers)
+    .filter((name) => name.startsWith('x-amz-'))
+    .sort()
+    .map((name) => `${name}:${headerText(headers, name) ?? ''}\n`);
+  const standardLines = [method, headerText(headers, 'content-md5') ?? '', headers['content-type'] ?? '', fields.date];
+  const head = `${standardLines.join('\n')}\n${amzHeaders.join('')}`;
+  const subresources = canonicalSubresources(parameters);
+  // Some clients sign "/bucket/" but send "/bucket".
+  const paths = hostBucket !== '' ? [`/${hostBucket}${path}`] : path.includes('/', 1) ? [path] : [path, `${path}/`];
+  const sha256 = headerText(headers, 'x-amz-content-sha256') ?? '';
+  const payload: Payload = SHA256.test(sha256) ? { kind: 'hashed', sha256 } : { kind: 'unsigned' };
+  const matches = (secret: string, resource: string): boolean =>
+    HEADER_ENCODINGS.some((encoding) =>
+      isSame(createHmac('sha1', secret).update(head, encoding).update(resource).digest('base64'), fields.signature),
+    );
+  return {
+    keyId: fields.keyId,
+    isPresigned: fields.isPresigned,
+    unchecked: payload,
+    headers: addQueryHeaders(request.headers, queryHeaders),
+    verify: (secret) => (paths.some((signedPath) => matches(secret, signedPath + subresources)) ? payload : null),
+  };
+}
+
+function canonicalSubresources(parameters: readonly Parameter[]): string {
+  const subresources = parameters
+    .filter(({ name }) => V2_SUBRESOURCES.has(name))
+    .sort((a, b) => (a.name < b.name ? -1 : a.name > b.name ? 1 : 0));
+  for (const [i, { name, value }] of subresources.entries()) {
+    if (name === subresources[i - 1]?.name && value !== subresources[i - 1]?.value) throw conflictingValues(name);
+    // Values are signed decoded, so "partNumber=1%26uploadId=x" would reuse the signature of two parameters.
+    const embedded = value.split('&').slice(1);
+    if (embedded.some((part) => V2_SUBRESOURCES.has(part.split('=', 1)[0] ?? '')))
+      throw new S3Error('AccessDenied', `The value of ${name} is ambiguous in Signature Version 2. Use Version 4.`);
+  }
+  const text = subresources.map(({ name, value }) => (value === '' ? name : `${name}=${value}`)).join('&');
+  return text === '' ? '' : `?${text}`;
+}
+
+// -------------------------------------------------------------------------------------------------------------- forms
+
+/**
+ * Parses the signature over the policy of a POST Object form.
+ *
+ * @param field - Returns a form field by its lower-case name, or null.
+ * @returns Null if the form is unsigned.
+ * @throws S3Error InvalidArgument if the signature fields are incomplete or mix both versions.
+ */
+export function formSignature(field: (name: string) => string | null): Pick<Signature, 'keyId' | 'verify'> | null {
+  const policy = field('policy') ?? '';
+  const payloadIf = (isValid: boolean): Payload | null => (isValid ? { kind: 'unsigned' } : null);
+  const isV2 = field('awsaccesskeyid') !== null || field('signature') !== null;
+  const isV4 = field('x-amz-credential') !== null || field('x-amz-signature') !== null;
+  if (isV2 && isV4) throw new S3Error('InvalidArgument', 'Only one auth mechanism allowed in a form.');
+  if (!isV2 && !isV4) return null;
+  const signature = field(isV2 ? 'signature' : 'x-amz-signature');
+  if (signature === null) throw new S3Error('InvalidArgument', 'The form has an access key but no signature.');
+  if (isV2) {
+    const keyId = field('awsaccesskeyid');
+    if (keyId === null) throw new S3Error('InvalidArgument', 'The form has a signature but no AWSAccessKeyId.');
+    const sign = (secret: string): string => createHmac('sha1', secret).update(policy).digest('base64');
+    return { keyId, verify: (secret) => payloadIf(isSame(sign(secret), signature)) };
+  }
+  const scope = parseScope(field('x-amz-credential') ?? '');
+  if (scope === null || field('x-amz-algorithm') !== ALGORITHM)
+    throw new S3Error('InvalidArgument', 'Invalid x-amz-credential or x-amz-algorithm.');
+  const sign = (secret: string): string => createHmac('sha256', signingKey(secret, scope)).update(policy).digest('hex');
+  return { keyId: scope.keyId, verify: (secret) => payloadIf(isSame(sign(secret), signature)) };
+}
+
+// ------------------------------------------------------------------------------------------------------------- shared
+
+/** Compares in constant time. */
+export function isSame(one: string, other: string): boolean {
+  const a = Buffer.from(one);
+  const b = Buffer.from(other);
+  return a.length === b.length && timingSafeEqual(a, b);
+}
+
+const EMPTY_BODY_CHECKSUMS = new Map(
+  CHECKSUM_ALGORITHMS.map((algorithm) => [
+    `x-amz-checksum-${algorithm.toLowerCase()}`,
+    startChecksum(algorithm).digest().toString('base64'),
+  ]),
+);
+
+/**
+ * Adds the headers that were sent as signed query parameters. The AWS SDK for JavaScript presigns uploads with the
+ * checksum of an empty body, because it has not seen the real one. That placeholder is left out.
+ */
+function addQueryHeaders(headers: IncomingHttpHeaders, queryHeaders: IncomingHttpHeaders): IncomingHttpHeaders {
+  const isPlaceholder = (name: string, value: string): boolean =>
+    name === 'x-amz-sdk-checksum-algorithm' || EMPTY_BODY_CHECKSUMS.get(name) === value;
+  const added = Object.entries(queryHeaders).filter(([name, value]) => !isPlaceholder(name, String(value)));
+  return added.length === 0 ? headers : { ...Object.fromEntries(added), ...headers };
+}
+
+function parseParameters(query: string): readonly Parameter[] {
+  return query
+    .split('&')
+    .filter((parameter) => parameter !== '')
+    .map((parameter) => {
+      const at = parameter.indexOf('=');
+      const rawName = at < 0 ? parameter : parameter.slice(0, at);
+      const rawValue = at < 0 ? '' : parameter.slice(at + 1);
+      return { name: decode(rawName), value: decode(rawValue), rawName, rawValue };
+    });
+}
+
+/** Returns the selected parameters by lower-case name. Their order is not signed, so duplicates must agree. */
+function selectParameters(
+  parameters: readonly Parameter[],
+  isSelected: (lowerCaseName: string) => boolean,
+): ReadonlyMap<string, string> {
+  const selected = new Map<string, string>();
+  for (const parameter of parameters) {
+    const name = parameter.name.toLowerCase();
+    if (!isSelected(name)) continue;
+    if ((selected.get(name) ?? parameter.value) !== parameter.value) throw conflictingValues(name);
+    selected.set(name, parameter.value);
+  }
+  return selected;
+}
+
+function conflictingValues(name: string): S3Error {
+  return new S3Error('InvalidArgument', 'The request has conflicting values for one parameter.', {
+    details: { ArgumentName: name },
+  });
+}
+
+/** Invalid escapes become U+FFFD or stay as they are. The route rejects such a query later. */
+function decode(text: string): string {
+  return text
+    .replaceAll('+', ' ')
+    .replace(/(?:%[\da-f]{2})+/gi, (escapes) => Buffer.from(escapes.replaceAll('%', ''), 'hex').toString());
+}
+
+function headerText(headers: IncomingHttpHeaders, name: string): string | null {
+  const value = Object.hasOwn(headers, name) ? headers[name] : undefined;
+  return value === undefined ? null : Array.isArray(value) ? value.join(',') : value;
+}
+
+function requestTimestamp(headers: IncomingHttpHeaders): string {
+  const given = headerText(headers, 'x-amz-date') ?? headers.date ?? '';
+  const atMs = TIMESTAMP.test(given) ? null : parseHttpDate(given);
+  return atMs === null ? given : formatTimestamp(atMs);
+}
+
+function formatTimestamp(ms: number): string {
+  return new Date(ms).toISOString().replace(/[-:]|\.\d{3}/g, '');
+}
+
+function parseTimestamp(text: string): number | null {
+  const match = TIMESTAMP.exec(text);
+  if (match === null) return null;
+  const [year = 0, month = 0, day = 0, hour = 0, minute = 0, second = 0] = match.slice(1).map(Number);
+  const ms = Date.UTC(year, month - 1, day, hour, minute, second);
+  return Number.isNaN(ms) ? null : ms;
+}
+
+function checkSkew(atMs: number, nowMs: number): void {
+  if (Math.abs(atMs - nowMs) <= SKEW_MS_MAX) return;
+  throw new S3Error(
+    'RequestTimeTooSkewed',
+    "The difference between the request's time and the server's is too large.",
+    {
+      details: { RequestTime: new Date(atMs).toISOString(), ServerTime: new Date(nowMs).toISOString() },
+    },
+  );
+}

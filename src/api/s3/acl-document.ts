@@ -1,0 +1,215 @@
+/**
+ * Parses and serializes ACLs: canned, as x-amz-grant-* headers, and as an AccessControlPolicy document.
+ * Source: [S3] "Access control list (ACL) overview".
+ */
+import {
+  CANNED_ACLS,
+  expandAcl,
+  isPrivateAcl,
+  isPublicAcl,
+  PERMISSIONS,
+  type Acl,
+  type AclGrant,
+  type Grantee,
+  type Permission,
+} from '../../model/access/acl.ts';
+import { userNameOf } from '../../model/access/principal.ts';
+import type { Bucket, ObjectOwnership } from '../../model/objects/bucket.ts';
+import { S3Error } from '../../model/objects/s3-error.ts';
+import { findUser } from './known-users.ts';
+import { accessDenied, type S3Request } from './s3-request.ts';
+import { parseXmlBody } from './upload-body.ts';
+import type { XmlContent, XmlElement, XmlNode } from './xml.ts';
+
+const GRANTS_MAX = 100;
+const ALL_USERS = 'http://acs.amazonaws.com/groups/global/AllUsers';
+const KNOWN_USERS = 'http://acs.amazonaws.com/groups/global/AuthenticatedUsers';
+const GRANT_HEADERS: readonly (readonly [header: string, permission: Permission])[] = [
+  ['x-amz-grant-read', 'READ'],
+  ['x-amz-grant-write', 'WRITE'],
+  ['x-amz-grant-read-acp', 'READ_ACP'],
+  ['x-amz-grant-write-acp', 'WRITE_ACP'],
+  ['x-amz-grant-full-control', 'FULL_CONTROL'],
+];
+
+/** The element that identifies a grantee, by xsi:type, and the matching name in a grant header. */
+const GRANTEE_TYPES = [
+  { type: 'CanonicalUser', element: 'ID', kind: 'id' },
+  { type: 'AmazonCustomerByEmail', element: 'EmailAddress', kind: 'emailaddress' },
+  { type: 'Group', element: 'URI', kind: 'uri' },
+] as const;
+
+interface RequestedGrant {
+  /** "id", "emailaddress" or "uri" if valid. */
+  readonly kind: string;
+  readonly value: string;
+  readonly permission: Permission;
+}
+
+/** An empty header counts as absent. */
+export function hasAclHeaders(request: S3Request): boolean {
+  return (request.header('x-amz-acl') ?? '') !== '' || headerGrants(request).length > 0;
+}
+
+/**
+ * Returns the ACL in the x-amz-acl or x-amz-grant-* headers. Requires `hasAclHeaders`.
+ *
+ * @param owner - The owner of the bucket or object that gets the ACL.
+ * @throws S3Error InvalidRequest, InvalidArgument or UnresolvableGrantByEmailAddress.
+ */
+export async function parseAclHeaders(request: S3Request, owner: string, bucketOwner: string): Promise<Acl> {
+  const canned = request.header('x-amz-acl') ?? '';
+  const grants = headerGrants(request);
+  if (canned === '') return await resolveGrants(request, grants, [request.user]);
+  if (grants.length > 0)
+    throw new S3Error('InvalidRequest', 'Specifying both Canned ACLs and Header Grants is not allowed.');
+  const known = CANNED_ACLS.find((name) => name === canned);
+  if (known === undefined) throw new S3Error('InvalidArgument', `Invalid canned ACL "${canned}".`);
+  return expandAcl(known, owner, bucketOwner);
+}
+
+/**
+ * Returns the ACL of a PutBucketAcl or PutObjectAcl request.
+ *
+ * @param current - Its owner and grantees stay valid even if they are not users, so that it can be written back.
+ * @throws S3Error as `parseAclHeaders` does, MalformedACLError, or AccessDenied if the document names another owner.
+ */
+export async function parseAclRequest(
+  request: S3Request,
+  body: Buffer,
+  current: { readonly owner: string; readonly acl: Acl | null },
+  bucketOwner: string,
+): Promise<Acl> {
+  const { owner, acl } = current;
+  if (hasAclHeaders(request)) {
+    if (body.length > 0) throw new S3Error('InvalidRequest', 'An ACL cannot be in both the headers and the body.');
+    return await parseAclHeaders(request, owner, bucketOwner);
+  }
+  const root = await parseXmlBody(request, body, 'AccessControlPolicy');
+  if ((root.need('Owner').textOf('ID') ?? owner) !== owner) throw accessDenied();
+  const grantees = (acl ?? []).flatMap(({ grantee }) => ('user' in grantee ? [grantee.user] : []));
+  const grants = root.need('AccessControlList').all('Grant').map(documentGrant);
+  return await resolveGrants(request, grants, [request.user, owner, ...grantees]);
+}
+
+function headerGrants(request: S3Request): readonly RequestedGrant[] {
+  return GRANT_HEADERS.flatMap(([header, permission]) =>
+    (request.header(header) ?? '')
+      .split(',')
+      .filter((text) => text.trim() !== '')
+      .map((text) => {
+        const at = text.indexOf('=');
+        const kind = text.slice(0, Math.max(at, 0)).trim().toLowerCase();
+        return {
+          kind,
+          value: text
+            .slice(at + 1)
+            .trim()
+            .replace(/^"(.*)"$/, '$1'),
+          permission,
+        };
+      }),
+  );
+}
+
+function documentGrant(grant: XmlElement): RequestedGrant {
+  const permission = PERMISSIONS.find((one) => one === grant.textOf('Permission'));
+  const grantee = grant.need('Grantee');
+  const [given, other] = GRANTEE_TYPES.filter(({ element }) => (grantee.textOf(element) ?? '') !== '');
+  const declared = Object.entries(grantee.attributes).find(([name]) => /(?:^|:)type$/.test(name))?.[1];
+  if (permission === undefined || given === undefined || other !== undefined || (declared ?? given.type) !== given.type)
+    throw new S3Error('MalformedACLError', 'A Grant needs a valid Permission and one Grantee that matches its type.');
+  return { kind: given.kind, value: grantee.textOf(given.element) ?? '', permission };
+}
+
+/** @param knownIds - Accepted without a lookup. */
+async function resolveGrants(
+  request: S3Request,
+  grants: readonly RequestedGrant[],
+  knownIds: readonly string[],
+): Promise<Acl> {
+  if (grants.length > GRANTS_MAX) throw new S3Error('InvalidArgument', `An ACL has at most ${GRANTS_MAX} grants.`);
+  const acl: AclGrant[] = [];
+  for (const grant of grants) {
+    const isKnown = grant.kind === 'id' && knownIds.includes(grant.value);
+    const grantee = isKnown ? { user: grant.value } : await resolveGrantee(request, grant);
+    acl.push({ grantee, permission: grant.permission });
+  }
+  return acl;
+}
+
+/** Users have no separate email address, so an email grantee must equal a user name. */
+async function resolveGrantee(request: S3Request, { kind, value }: RequestedGrant): Promise<Grantee> {
+  if (kind === 'uri' && value === ALL_USERS) return { group: 'all' };
+  if (kind === 'uri' && value === KNOWN_USERS) return { group: 'users' };
+  const user = kind === 'id' || kind === 'emailaddress' ? await findUser(request, value) : null;
+  if (user !== null) return { user: user.id ?? user.name };
+  throw kind === 'emailaddress'
+    ? new S3Error('UnresolvableGrantByEmailAddress', 'The email address does not match any user name.')
+    : new S3Error('InvalidArgument', 'Invalid id or group in a grant.');
+}
+
+/**
+ * Checks that the bucket's settings allow an object ACL.
+ *
+ * @throws S3Error as `checkBucketAcl` does.
+ */
+export function checkObjectAcl(request: S3Request, bucket: Bucket, acl: Acl): void {
+  if (request.header('x-amz-acl') !== 'bucket-owner-full-control') checkBucketAcl(request, bucket, acl);
+}
+
+/**
+ * Checks that the bucket's settings allow a bucket ACL. With ACLs disabled, only what Get*Acl returns can be written.
+ *
+ * @throws S3Error AccessControlListNotSupported, or AccessDenied under BlockPublicAcls.
+ */
+export function checkBucketAcl(request: S3Request, { access, owner }: Bucket, acl: Acl): void {
+  const isDefault = acl.length === 1 && isPrivateAcl(acl, owner) && acl[0]?.permission === 'FULL_CONTROL';
+  if (!access.hasAcls && (!isDefault || (request.header('x-amz-acl') ?? '') !== ''))
+    throw new S3Error('AccessControlListNotSupported', 'The bucket does not allow ACLs.');
+  if (access.publicAccessBlock?.blockPublicAcls === true && isPublicAcl(acl))
+    throw new S3Error('AccessDenied', 'Public ACLs are blocked by the BlockPublicAcls setting.');
+}
+
+/** `acl` null: the owner alone has access. */
+export function aclDocument(owner: string, acl: Acl | null): XmlNode {
+  const full: Acl = [{ grantee: { user: owner }, permission: 'FULL_CONTROL' }];
+  const isGroup = ({ grantee }: AclGrant): boolean => 'group' in grantee;
+  const sorted = (acl ?? full).toSorted((a, b) => Number(isGroup(b)) - Number(isGroup(a)));
+  const grants = sorted.map(({ grantee, permission }): XmlNode => [
+    'Grant',
+    [granteeNode(grantee), ['Permission', permission]],
+  ]);
+  return ['AccessControlPolicy', [ownerNode(owner), ['AccessControlList', grants]]];
+}
+
+export function ownerNode(owner: string, name = 'Owner'): XmlNode {
+  return [
+    name,
+    [
+      ['ID', owner],
+      ['DisplayName', userNameOf(owner)],
+    ],
+  ];
+}
+
+function granteeNode(grantee: Grantee): XmlNode {
+  const type = 'user' in grantee ? 'CanonicalUser' : 'Group';
+  const content: XmlContent =
+    'user' in grantee
+      ? [
+          ['ID', grantee.user],
+          ['DisplayName', userNameOf(grantee.user)],
+        ]
+      : [['URI', grantee.group === 'all' ? ALL_USERS : KNOWN_USERS]];
+  return [`Grantee xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance" xsi:type="${type}"`, content];
+}
+
+/** @throws S3Error if disabling ACLs would take access away from a grantee of the bucket ACL. */
+export function checkOwnership(ownership: ObjectOwnership | null, acl: Acl | null, owner: string): void {
+  if (ownership === 'BucketOwnerEnforced' && !isPrivateAcl(acl ?? [], owner))
+    throw new S3Error(
+      'InvalidBucketAclWithObjectOwnership',
+      "Bucket cannot have ACLs set with ObjectOwnership's BucketOwnerEnforced setting",
+    );
+}

@@ -1,0 +1,31 @@
+/** What the audit log says about an S3 request. */
+import type { AuditFields } from '../http/audit-log.ts';
+import { S3Error } from '../../model/objects/s3-error.ts';
+import { parseCopySource } from './copy-handler.ts';
+import type { RequestInputs } from './operation-inputs.ts';
+import { findOperation } from './s3-operations.ts';
+import type { Address } from './s3-request.ts';
+
+/** Returns as much as can be parsed. The dispatcher reports the errors of a malformed request. */
+export function describeS3Request(
+  method: string,
+  parseAddress: () => Address,
+  parseInputs: () => RequestInputs,
+): AuditFields {
+  const fields: { -readonly [Name in keyof AuditFields]: AuditFields[Name] } = { operation: null };
+  try {
+    const address = parseAddress();
+    Object.assign(fields, address);
+    const inputs = parseInputs();
+    fields.versionId = inputs.query.get('versionId');
+    fields.uploadId = inputs.query.get('uploadId');
+    fields.operation = findOperation(method, address, inputs).name;
+    if (fields.operation === 'CopyObject' || fields.operation === 'UploadPartCopy') {
+      const source = parseCopySource(String(inputs.headers['x-amz-copy-source']));
+      Object.assign(fields, { sourceBucket: source.name, sourceKey: source.key, sourceVersionId: source.versionId });
+    }
+  } catch (error) {
+    if (!(error instanceof S3Error)) throw error;
+  }
+  return fields;
+}

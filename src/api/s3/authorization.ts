@@ -1,0 +1,151 @@
+/**
+ * Which actions an S3 operation requires, and with which condition values. access/decision.ts makes each decision.
+ * Source: [S3] "Required permissions for Amazon S3 API operations".
+ */
+import { isPrivateAcl, type Acl } from '../../model/access/acl.ts';
+import { ofVersion, type Action } from '../../model/access/actions.ts';
+import type { ConditionValues } from '../../model/access/condition-keys.ts';
+import type { Permit } from '../../model/access/decision.ts';
+import type { LiveRecord } from '../../common/domain/stored-object.ts';
+import { attributeOf, type Attributes, type Tags } from '../../model/objects/attributes.ts';
+import type { Bucket } from '../../model/objects/bucket.ts';
+import { aclOf, type Asked } from '../../model/objects/gatekeeper.ts';
+import type { Upload } from '../../model/objects/uploads.ts';
+import { checkBucketAcl, checkObjectAcl, hasAclHeaders, parseAclHeaders } from './acl-document.ts';
+import { s3ConditionValues, type S3Request } from './s3-request.ts';
+import { tagQuery, TAGS_HEADER } from './tag-document.ts';
+
+/** Condition keys that describe the new object. For a multipart upload, CreateMultipartUpload sets them. */
+const NEW_OBJECT_KEYS = /^s3:(?:RequestObjectTag|object-lock-|x-amz-(?:acl|grant-|server-side-|storage-|website-))/;
+/** The headers behind those keys. The SSE-C key is not among them and must never be stored. */
+const NEW_OBJECT_HEADERS =
+  /^x-amz-(?:tagging$|object-lock-|acl$|grant-|storage-|website-|server-side-encryption(?!-customer-key))/;
+
+/** Condition keys whose values come from the body or the copy source. The handler authorizes again with them. */
+const DEFERRED_KEYS: ReadonlyMap<string, RegExp> = new Map([
+  ['CopyObject', /^s3:RequestObjectTag/],
+  ['PutObjectTagging', /^s3:RequestObjectTag/],
+  ['PutObjectRetention', /^s3:object-lock-/],
+  ['PutObjectLegalHold', /^s3:object-lock-/],
+]);
+const UPLOAD_OPERATIONS: readonly string[] = ['UploadPart', 'UploadPartCopy', 'CompleteMultipartUpload'];
+
+/**
+ * Authorizes an operation on the bucket or object in the request's address.
+ *
+ * @param operation - The name in the S3 API Reference.
+ * @throws S3Error AccessDenied.
+ */
+export async function authorizeOperation(
+  request: S3Request,
+  operation: string,
+  action: Action,
+  bucket: Bucket,
+): Promise<Permit> {
+  const key = request.key === '' ? null : request.key;
+  const versionId = request.query.get('versionId') ?? null;
+  const options = bucket.access.policy === null ? {} : await conditionOptions(request, operation);
+  const need = (needed: Action): Promise<Permit> =>
+    request.need(versionId === null ? needed : ofVersion(needed), bucket, key, versionId, options);
+  const permit = await need(action);
+  if (action !== 's3:GetObjectAttributes') return permit;
+  const readPermit = await need('s3:GetObject');
+  return permit.seen === undefined ? readPermit : permit;
+}
+
+async function conditionOptions(request: S3Request, operation: string): Promise<Partial<Asked>> {
+  if (!UPLOAD_OPERATIONS.includes(operation)) return deferring(request, DEFERRED_KEYS.get(operation));
+  const upload = await request.store.uploads.find(request, request.query.get('uploadId') ?? '');
+  // Nothing can be written without an upload: the handler reports NoSuchUpload or repeats an earlier result.
+  if (upload === null) return deferring(request, NEW_OBJECT_KEYS);
+  return uploadConditions(request, upload);
+}
+
+function uploadConditions(request: S3Request, { conditionHeaders, begunMs }: Upload): Partial<Asked> {
+  if (conditionHeaders === undefined) return {};
+  const created = { query: new Map(), header: (name: string) => conditionHeaders[name] ?? null };
+  const createdValues = s3ConditionValues(created, () => begunMs);
+  return { valuesOf: (key) => (NEW_OBJECT_KEYS.test(key) ? createdValues(key) : request.valuesOf(key)) };
+}
+
+function deferring(request: S3Request, keys: RegExp | undefined): Partial<Asked> {
+  if (keys === undefined) return {};
+  const valuesOf: ConditionValues = (key) => (keys.test(key) ? undefined : request.valuesOf(key));
+  return { valuesOf, isProvisional: true };
+}
+
+/** Returns the headers of CreateMultipartUpload against which the rest of the upload is authorized. */
+export function conditionHeadersOf({ headers }: S3Request): Readonly<Record<string, string>> {
+  const names = Object.keys(headers).filter((name) => NEW_OBJECT_HEADERS.test(name));
+  return Object.fromEntries(names.map((name) => [name, String(headers[name])]));
+}
+
+/**
+ * Authorizes the ACL, tags and Object Lock settings of a new object.
+ *
+ * @param putPermit - The permit for s3:PutObject.
+ * @param copiedTags - For CopyObject, the tags that the copy gets. Its permit is provisional until they are known.
+ * @returns The object's owner and ACL.
+ * @throws S3Error AccessDenied, or an error for an invalid ACL.
+ */
+export async function authorizeNewObject(
+  received: S3Request,
+  putPermit: Permit,
+  bucket: Bucket,
+  copiedTags: Tags | null,
+): Promise<Attributes> {
+  const request = copiedTags === null ? received : received.withHeader(TAGS_HEADER, tagQuery(copiedTags));
+  const { key } = putPermit;
+  const permit = copiedTags === null ? putPermit : await request.need('s3:PutObject', bucket, key);
+  const need = (action: Action, mode: NonNullable<Asked['mode']> = 'upload-option'): Promise<Permit> =>
+    request.need(action, bucket, key, null, { mode });
+  const owner = newObjectOwner(request, permit, bucket);
+  const acl: Acl | null = hasAclHeaders(request) ? await parseAclHeaders(request, owner, bucket.owner) : null;
+  // Clients send "private" and "bucket-owner-full-control" by default, and neither shares the object.
+  if (acl !== null) await need('s3:PutObjectAcl', isPrivateAcl(acl, owner, bucket.owner) ? 'unless-denied' : undefined);
+  if ((request.header(TAGS_HEADER) ?? '') !== '') await need('s3:PutObjectTagging');
+  if (request.header('x-amz-object-lock-mode') !== null) await need('s3:PutObjectRetention');
+  if (request.header('x-amz-object-lock-legal-hold') !== null) await need('s3:PutObjectLegalHold');
+  if (acl !== null) checkObjectAcl(request, bucket, acl);
+  return {
+    owner,
+    'writer-owned': owner === bucket.owner ? null : 'yes',
+    acl: acl === null || !bucket.access.hasAcls ? null : JSON.stringify(acl),
+  };
+}
+
+/**
+ * Authorizes the ACL and Object Lock settings of a multipart upload again, for the client that completes it. That
+ * client chooses the content, and the permissions or Block Public Access may have changed since the upload was created.
+ *
+ * @throws S3Error AccessDenied.
+ */
+export async function authorizeCompletion(request: S3Request, bucket: Bucket, upload: Upload): Promise<void> {
+  const options = { ...uploadConditions(request, upload), mode: 'upload-option' } as const;
+  const need = (action: Action): Promise<Permit> => request.need(action, bucket, request.key, null, options);
+  const acl = bucket.access.hasAcls ? aclOf(upload) : null;
+  if (acl !== null && !isPrivateAcl(acl, upload.owner ?? '', bucket.owner)) {
+    await need('s3:PutObjectAcl');
+    checkBucketAcl(request, bucket, acl);
+  }
+  if (attributeOf(upload, 'retention-mode') !== null) await need('s3:PutObjectRetention');
+  if (attributeOf(upload, 'legal-hold') !== null) await need('s3:PutObjectLegalHold');
+}
+
+/**
+ * A user who writes under a grant acts for the bucket owner, like an IAM user for its account, and keeps nothing when
+ * the grant is revoked. A writer admitted by the bucket's ACL or policy is like another account and owns its objects.
+ */
+function newObjectOwner(request: S3Request, { source }: Permit, { owner, ownership }: Bucket): string {
+  if (ownership === 'BucketOwnerEnforced') return owner;
+  if (ownership === 'BucketOwnerPreferred' && request.header('x-amz-acl') === 'bucket-owner-full-control') return owner;
+  return source === 'acl' || source === 'policy' ? request.user : owner;
+}
+
+/** Whether the client may also perform `action` on the object version that it has just read. */
+export function mayAlso(request: S3Request, bucket: Bucket, record: LiveRecord, action: Action): boolean {
+  const { principal, valuesOf, store, key } = request;
+  const versionId = request.query.get('versionId') ?? null;
+  const asked = { principal, valuesOf, versionId, action: versionId === null ? action : ofVersion(action) };
+  return store.gatekeeper.permitOn(asked, bucket, key, record) !== null;
+}

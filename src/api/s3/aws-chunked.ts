@@ -1,0 +1,139 @@
+/**
+ * Decodes the aws-chunked content encoding and verifies chunk and trailer signatures.
+ *
+ *   10000;chunk-signature=ab..  CRLF  data  CRLF  ...  0;chunk-signature=cd..  CRLF  x-amz-checksum-crc32:..  2 CRLF
+ *
+ * Source: [S3] "Signature Calculations for the Authorization Header: Transferring Payload in Multiple Chunks".
+ */
+import { createHash, createHmac, hash, type Hash } from 'node:crypto';
+import { S3Error } from '../../model/objects/s3-error.ts';
+import { ChunkQueue } from '../http/chunk-queue.ts';
+import { trimHeaderValue } from '../http/header-values.ts';
+import { isSame, type ChunkChain } from '../http/signature.ts';
+
+const LINE_BYTES_MAX = 8 * 1024;
+/** Lines after the final chunk, including blank ones. */
+const TRAILER_LINES_MAX = 16;
+const TRAILER_SIGNATURE = 'x-amz-trailer-signature';
+const EMPTY_SHA256 = hash('sha256', '', 'hex');
+const CHUNK_HEADER = /^([0-9a-f]{1,12})(?:;chunk-signature=([0-9a-f]{64}))?$/i;
+const LINE_FEED = 0x0a;
+
+export class AwsChunkedDecoder {
+  readonly #chain: ChunkChain | null;
+  /** By lower-case name. Verified once `isOver` is true. The caller must check that none is missing. */
+  readonly trailers = new Map<string, string>();
+  #state: 'header' | 'data' | 'data-end' | 'trailers' | 'over' = 'header';
+  #partialLine = '';
+  #bytesLeft = 0;
+  #previousSignature: string;
+  #chunkSignature = '';
+  #digest: Hash | null = null;
+  #trailerLineCount = 0;
+  #isAfterBareLineFeed = false;
+
+  /** @param chain - Null if the chunks are unsigned. */
+  constructor(chain: ChunkChain | null) {
+    this.#chain = chain;
+    this.#previousSignature = chain?.signature ?? '';
+  }
+
+  get isOver(): boolean {
+    return this.#state === 'over';
+  }
+
+  /**
+   * Decodes the next bytes of the body.
+   *
+   * @returns The object data in them. Large chunks are views of `bytes`; small ones are merged.
+   * @throws S3Error IncompleteBody or SignatureDoesNotMatch.
+   */
+  push(bytes: Buffer): Buffer[] {
+    const decoded = new ChunkQueue();
+    let at = 0;
+    while (at < bytes.length) {
+      if (this.#state === 'data') {
+        const data = bytes.subarray(at, at + this.#bytesLeft);
+        this.#digest?.update(data);
+        decoded.push(data);
+        at += data.length;
+        this.#bytesLeft -= data.length;
+        if (this.#bytesLeft === 0) this.#state = 'data-end';
+        continue;
+      }
+      const end = bytes.indexOf(LINE_FEED, at);
+      const line = this.#partialLine + bytes.toString('latin1', at, end < 0 ? bytes.length : end);
+      if (line.length > LINE_BYTES_MAX) throw malformed('line too long');
+      if (this.#state === 'over' && line !== '' && line !== '\r') throw malformed('data after the final chunk');
+      this.#partialLine = end < 0 ? line : '';
+      if (end < 0) break;
+      at = end + 1;
+      const hasCarriageReturn = line.endsWith('\r');
+      this.#parseLine(hasCarriageReturn ? line.slice(0, -1) : line);
+      this.#isAfterBareLineFeed = !hasCarriageReturn;
+    }
+    return decoded.drain();
+  }
+
+  #parseLine(line: string): void {
+    if (this.#state === 'header') return this.#parseChunkHeader(line);
+    if (this.#state === 'data-end') {
+      if (line !== '') throw malformed('chunk longer than its declared size');
+      this.#verifyChunk();
+      this.#state = 'header';
+      return;
+    }
+    if (++this.#trailerLineCount > TRAILER_LINES_MAX) throw malformed('too many lines after the final chunk');
+    if (this.#state === 'over') return;
+    if (line !== '') return this.#parseTrailer(line);
+    // minio-go ends its checksum trailer with LF CRLF, which looks like a blank line before the trailer signature.
+    const isSignaturePending = this.#chain !== null && this.trailers.size > 0 && !this.trailers.has(TRAILER_SIGNATURE);
+    if (this.#isAfterBareLineFeed && isSignaturePending) return;
+    this.#verifyTrailers();
+    this.#state = 'over';
+  }
+
+  #parseChunkHeader(line: string): void {
+    const [, size, signature = ''] = CHUNK_HEADER.exec(line) ?? [];
+    if (size === undefined) throw malformed('invalid chunk header');
+    this.#bytesLeft = parseInt(size, 16);
+    this.#chunkSignature = signature;
+    this.#digest = this.#chain === null ? null : createHash('sha256');
+    if (this.#bytesLeft === 0) this.#verifyChunk();
+    this.#state = this.#bytesLeft === 0 ? 'trailers' : 'data';
+  }
+
+  #parseTrailer(line: string): void {
+    const at = line.indexOf(':');
+    if (at < 0) throw malformed('invalid trailer');
+    const name = trimHeaderValue(line.slice(0, at)).toLowerCase();
+    if (this.trailers.has(name)) throw malformed('repeated trailer');
+    this.trailers.set(name, trimHeaderValue(line.slice(at + 1)));
+  }
+
+  #verifyChunk(): void {
+    if (this.#digest === null) return;
+    this.#verifySignature('AWS4-HMAC-SHA256-PAYLOAD', [EMPTY_SHA256, this.#digest.digest('hex')], this.#chunkSignature);
+  }
+
+  #verifyTrailers(): void {
+    const signature = this.trailers.get(TRAILER_SIGNATURE) ?? '';
+    this.trailers.delete(TRAILER_SIGNATURE);
+    if (this.trailers.size === 0) return;
+    const text = [...this.trailers].map(([name, value]) => `${name}:${value}\n`).join('');
+    this.#verifySignature('AWS4-HMAC-SHA256-TRAILER', [hash('sha256', text, 'hex')], signature);
+  }
+
+  #verifySignature(algorithm: string, digests: readonly string[], given: string): void {
+    if (this.#chain === null) return;
+    const { key, timestamp, scope } = this.#chain;
+    const text = [algorithm, timestamp, scope, this.#previousSignature, ...digests].join('\n');
+    this.#previousSignature = createHmac('sha256', key).update(text).digest('hex');
+    if (!isSame(this.#previousSignature, given))
+      throw new S3Error('SignatureDoesNotMatch', 'A chunk or trailer signature does not match.');
+  }
+}
+
+function malformed(detail: string): S3Error {
+  return new S3Error('IncompleteBody', `Invalid aws-chunked encoding: ${detail}.`);
+}

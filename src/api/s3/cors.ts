@@ -1,0 +1,129 @@
+/**
+ * Rules by which pages of other sites may use a bucket: as a document, and applied to a request.
+ * Source: [S3] "Using cross-origin resource sharing (CORS)"; [Fetch] "HTTP CORS protocol".
+ */
+import type { Bucket, CorsRule } from '../../model/objects/bucket.ts';
+import { S3Error } from '../../model/objects/s3-error.ts';
+import type { S3Request } from './s3-request.ts';
+import type { XmlElement, XmlNode } from './xml.ts';
+
+/** Each is compared with every AllowedHeader, without authentication. */
+const PREFLIGHT_HEADERS_MAX = 100;
+/** Of a rule's method and exposed header lists. They are in every response, whose headers no memory limit counts. */
+const RESPONSE_LIST_BYTES_MAX = 4096;
+const METHODS = ['GET', 'PUT', 'POST', 'DELETE', 'HEAD'];
+
+/** @throws S3Error InvalidRequest. */
+export function parseCors(root: XmlElement): readonly CorsRule[] {
+  return root.all('CORSRule').map((rule): CorsRule => {
+    const parseAll = (name: string, isValid: (text: string) => boolean, requirement: string): readonly string[] =>
+      rule.all(name).map(({ text }) => {
+        if (isValid(text)) return text;
+        throw new S3Error('InvalidRequest', `${name} "${text.slice(0, 100)}" ${requirement}.`);
+      });
+    const isPattern = (text: string): boolean => text.indexOf('*') === text.lastIndexOf('*');
+    const listed = [...rule.all('AllowedMethod'), ...rule.all('ExposeHeader')].map(({ text }) => text).join(', ');
+    if (listed.length > RESPONSE_LIST_BYTES_MAX)
+      throw new S3Error(
+        'InvalidRequest',
+        `The AllowedMethod and ExposeHeader values of a rule exceed ${RESPONSE_LIST_BYTES_MAX} bytes.`,
+      );
+    return {
+      id: rule.textOf('ID'),
+      origins: parseAll('AllowedOrigin', isPattern, 'can not have more than one wildcard'),
+      methods: parseAll('AllowedMethod', (text) => METHODS.includes(text), 'is an unsupported HTTP method'),
+      headers: parseAll('AllowedHeader', isPattern, 'can not have more than one wildcard'),
+      // These are sent in a response header, where another character would fail every matching request.
+      exposedHeaders: parseAll('ExposeHeader', (text) => /^[\x20-\x7e]*$/.test(text), 'is not a header name'),
+      maxAgeSeconds: rule.integerOf('MaxAgeSeconds', 0),
+    };
+  });
+}
+
+export function corsDocument(rules: readonly CorsRule[]): XmlNode {
+  const each = (name: string, texts: readonly string[]): readonly XmlNode[] =>
+    texts.map((text): XmlNode => [name, text]);
+  return [
+    'CORSConfiguration',
+    rules.map(({ id, origins, methods, headers, exposedHeaders, maxAgeSeconds }): XmlNode => [
+      'CORSRule',
+      [
+        id === null ? null : ['ID', id],
+        ...each('AllowedMethod', methods),
+        ...each('AllowedOrigin', origins),
+        ...each('AllowedHeader', headers),
+        ...each('ExposeHeader', exposedHeaders),
+        maxAgeSeconds === null ? null : ['MaxAgeSeconds', maxAgeSeconds],
+      ],
+    ]),
+  ];
+}
+
+/** Sets what the page's browser wants to see, if a rule allows the request. */
+export function allowOrigin(request: Pick<S3Request, 'header' | 'exchange' | 'req'>, bucket: Bucket): void {
+  const origin = request.header('origin');
+  if (origin === null) return;
+  // Who asks on behalf of a later request gets the answer for that one.
+  const method = request.header('access-control-request-method') ?? request.req.method ?? '';
+  const rule = bucket.cors.find((one) => isOriginOf(one, origin) && one.methods.includes(method));
+  if (rule === undefined) return;
+  const { res } = request.exchange;
+  for (const [name, value] of corsHeaders(rule, origin)) res.setHeader(name, value);
+}
+
+/** AWS's message, including its typo, because client test suites match it. */
+const PREFLIGHT_DENIED =
+  'CORSResponse: This CORS request is not allowed. This is usually because the evalution of Origin, request method / ' +
+  "Access-Control-Request-Method or Access-Control-Request-Headers are not whitelisted by the resource's CORS spec.";
+
+/** Answers a browser that asks before it sends the request. AccessForbidden. */
+export function answerPreflight(request: S3Request, bucket: Bucket): void {
+  const origin = request.header('origin');
+  const method = request.header('access-control-request-method');
+  if (origin === null || method === null)
+    throw new S3Error('BadRequest', 'Insufficient information. Origin request header needed.');
+  const wanted = (request.header('access-control-request-headers') ?? '')
+    .split(',')
+    .map((name) => name.trim().toLowerCase())
+    .filter((name) => name !== '');
+  if (wanted.length > PREFLIGHT_HEADERS_MAX)
+    throw new S3Error('BadRequest', `A preflight request may name at most ${PREFLIGHT_HEADERS_MAX} headers.`);
+  const rule = bucket.cors.find(
+    (one) =>
+      isOriginOf(one, origin) &&
+      one.methods.includes(method) &&
+      wanted.every((name) => one.headers.some((pattern) => isLike(name, pattern.toLowerCase()))),
+  );
+  if (rule === undefined)
+    throw new S3Error('AccessForbidden', PREFLIGHT_DENIED, {
+      details: { Method: method, ResourceType: 'BUCKET' },
+    });
+  const headers = corsHeaders(rule, origin).flat();
+  if (wanted.length > 0) headers.push('access-control-allow-headers', wanted.join(', '));
+  request.answer(200, headers);
+}
+
+function corsHeaders(rule: CorsRule, origin: string): [string, string][] {
+  const isForAll = rule.origins.includes('*');
+  const headers: [string, string][] = [
+    ['access-control-allow-origin', isForAll ? '*' : origin],
+    ['access-control-allow-methods', rule.methods.join(', ')],
+    ['vary', 'Origin, Access-Control-Request-Headers, Access-Control-Request-Method'],
+  ];
+  if (!isForAll) headers.push(['access-control-allow-credentials', 'true']);
+  if (rule.exposedHeaders.length > 0) headers.push(['access-control-expose-headers', rule.exposedHeaders.join(', ')]);
+  if (rule.maxAgeSeconds !== null) headers.push(['access-control-max-age', String(rule.maxAgeSeconds)]);
+  return headers;
+}
+
+function isOriginOf({ origins }: CorsRule, origin: string): boolean {
+  return origins.some((pattern) => isLike(origin, pattern));
+}
+
+/** One "*" stands for any text. */
+function isLike(text: string, pattern: string): boolean {
+  const at = pattern.indexOf('*');
+  if (at < 0) return text === pattern;
+  const end = pattern.slice(at + 1);
+  return text.length >= pattern.length - 1 && text.startsWith(pattern.slice(0, at)) && text.endsWith(end);
+}

@@ -1,0 +1,125 @@
+/** DeleteObjects: up to a thousand keys or versions in one request, each decided on its own. */
+import type { Budget } from '../../model/access/wildcard.ts';
+import { OBJECT_NAME_BYTES_MAX } from '../../common/domain/limits.ts';
+import { compareNames } from '../../common/domain/name-order.ts';
+import type { Bucket } from '../../model/objects/bucket.ts';
+import { S3Error } from '../../model/objects/s3-error.ts';
+import { DhtError } from '../../common/domain/error-catalogue.ts';
+import { s3ErrorOf } from '../../model/objects/failures.ts';
+import { isVersionId } from '../../model/objects/versions.ts';
+import { deleteCondition } from './conditions.ts';
+import { deleteOne } from './object-handlers.ts';
+import { accessDenied, parseKey, type S3Request } from './s3-request.ts';
+import { withDocumentMemory } from './upload-body.ts';
+import { malformed, parseXmlInSlices, type XmlElement, type XmlNode } from './xml.ts';
+
+const DOCUMENT_BYTES_MAX = 4 * 2 ** 20;
+/** It is read before anything is known of the rights, and a long one takes a second. */
+const STRANGERS_BYTES_MAX = 256 * 1024;
+/** About 50 ms of policy evaluation for all keys of an anonymous request. Keys beyond it are denied. */
+const ANONYMOUS_POLICY_STEPS_MAX = 20_000_000;
+/** The most bytes that each byte value takes in the response. */
+const ESCAPED_LENGTHS = Uint8Array.from({ length: 256 }, (_, byte) =>
+  byte < 0x20 || '"&<>'.includes(String.fromCharCode(byte)) ? 6 : 1,
+);
+/** Objects deleted side by side. */
+const DELETES_MAX = 16;
+/** The elements beside a key that make a condition, as the headers of a single DELETE. */
+const CONDITIONS: Readonly<Record<string, string>> = {
+  'if-match': 'ETag',
+  'x-amz-if-match-last-modified-time': 'LastModifiedTime',
+  'x-amz-if-match-size': 'Size',
+};
+
+export async function deleteObjects(request: S3Request, addressed: Bucket): Promise<void> {
+  const bytesMax = request.principal.kind === 'anonymous' ? STRANGERS_BYTES_MAX : DOCUMENT_BYTES_MAX;
+  const body = await request.body(bytesMax);
+  const byteCount = responseBytes(body);
+  request.exchange.reserveMemory(byteCount);
+  await withDocumentMemory(request, byteCount, body.length, () =>
+    request.exchange.runBulkWrite('keys', () => deleteListed(request, addressed, body)),
+  );
+}
+
+/** Estimates the size of the response, which repeats the keys and escapes some characters with up to six bytes. */
+function responseBytes(body: Buffer): number {
+  // The "<" and ">" of markup are counted too, which covers the elements that the response adds.
+  let sum = 0;
+  for (let at = 0; at < body.length; at++) sum += ESCAPED_LENGTHS[body[at] as number] as number;
+  return sum;
+}
+
+async function deleteListed(request: S3Request, addressed: Bucket, body: Buffer): Promise<void> {
+  const root = await parseXmlInSlices(body, 'Delete', request.exchange.clock);
+  // The policy or ACL may have changed while the body arrived.
+  const bucket = await request.reload(addressed);
+  const objects = root.all('Object');
+  if (objects.some((object) => object.textOf('Key') === '')) throw malformed('Key must not be empty');
+  const isQuiet = root.textOf('Quiet') === 'true';
+  const results: XmlNode[] = [];
+  const budget = { steps: request.principal.kind === 'anonymous' ? ANONYMOUS_POLICY_STEPS_MAX : Infinity };
+  // Versions of one key have to go one after the other.
+  const byKey = Map.groupBy(objects, (object) => object.need('Key').text);
+  const queue = [...byKey.entries()].sort(([a], [b]) => compareNames(a, b));
+  const worker = async (): Promise<void> => {
+    for (let next = queue.shift(); next !== undefined; next = queue.shift())
+      for (const object of next[1]) {
+        const node = await result(request, bucket, object, budget);
+        results.push(node);
+        // A denied key involves no I/O, so without this a thousand policy evaluations would block the event loop.
+        if (node?.[0] === 'Error' && bucket.policy !== null)
+          await new Promise<void>((resolve) => {
+            request.exchange.clock.after(0, resolve);
+          });
+      }
+  };
+  await Promise.all(Array.from({ length: DELETES_MAX }, worker));
+  request.answerXml(['DeleteResult', results.filter((node) => !isQuiet || node?.[0] === 'Error')]);
+}
+
+async function result(
+  request: S3Request,
+  addressed: Bucket,
+  object: XmlElement,
+  sharedBudget: Budget,
+): Promise<XmlNode> {
+  const key = object.need('Key').text;
+  const versionId = object.textOf('VersionId');
+  const version: XmlNode = versionId === null ? null : ['VersionId', versionId];
+  const action = versionId === null ? 's3:DeleteObject' : 's3:DeleteObjectVersion';
+  const { audit, requestId } = request.exchange;
+  let isAuthorized = false;
+  try {
+    if (versionId !== null && !isVersionId(versionId))
+      throw new S3Error('NoSuchVersion', 'Invalid version id specified');
+    await request.exchange.recheckAccess();
+    const bucket = await request.reload(addressed);
+    const { store, principal, valuesOf } = request;
+    const permit = await store.gatekeeper.permit(
+      { principal, action, valuesOf, versionId, sharedBudget },
+      bucket,
+      // A bucket can hold longer keys that /v1 wrote before the bucket was created. Their versions must be deletable.
+      versionId === null ? parseKey(key) : parseKey(key, OBJECT_NAME_BYTES_MAX - `${bucket.name}/`.length),
+    );
+    if (permit === null) throw accessDenied();
+    isAuthorized = true;
+    const condition = deleteCondition((header) => object.textOf(CONDITIONS[header] ?? ''));
+    const deleted = await deleteOne(request, permit, bucket, { versionId, condition });
+    const createdVersionId = deleted.isMarker && versionId === null ? deleted.versionId : null;
+    const fields = { action, key, versionId, createdVersionId, deleteMarker: deleted.isMarker || undefined };
+    audit?.finishItem(fields, true, { requestId, status: 200 });
+    const marker: readonly XmlNode[] = deleted.isMarker
+      ? [
+          ['DeleteMarker', true],
+          ['DeleteMarkerVersionId', deleted.versionId ?? ''],
+        ]
+      : [];
+    return ['Deleted', [['Key', key], version, ...marker]];
+  } catch (error) {
+    const failure = error instanceof DhtError ? s3ErrorOf(error.code, error.message) : error;
+    const { status, code } = failure instanceof S3Error ? failure : { status: 500, code: 'InternalError' };
+    audit?.finishItem({ action, key, versionId }, isAuthorized, { requestId, status, error: code });
+    if (!(failure instanceof S3Error)) throw error;
+    return ['Error', [['Key', key], version, ['Code', failure.code], ['Message', failure.message]]];
+  }
+}

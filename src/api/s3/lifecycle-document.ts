@@ -1,0 +1,167 @@
+/**
+ * Parses and serializes LifecycleConfiguration. A rule is either applied with all of its conditions or rejected.
+ * Source: [S3] "Lifecycle configuration elements".
+ */
+import { DAY_MS, type LifecycleRule } from '../../model/objects/lifecycle-rules.ts';
+import { S3Error } from '../../model/objects/s3-error.ts';
+import { isoDate, parseIsoDate } from './dates.ts';
+import { checkTags, parseTags } from './tag-document.ts';
+import { malformed, type XmlElement, type XmlNode } from './xml.ts';
+
+const ID_CHARACTERS_MAX = 255;
+
+/**
+ * @param newId - Generates an ID for a rule that has none.
+ * @throws S3Error MalformedXML, InvalidArgument, InvalidRequest, InvalidTag, or NotImplemented for transitions.
+ */
+export function parseLifecycle(root: XmlElement, newId: () => string): readonly LifecycleRule[] {
+  const rules = root.all('Rule').map((rule) => parseRule(rule, newId));
+  if (new Set(rules.map(({ id }) => id)).size < rules.length)
+    throw new S3Error('InvalidArgument', 'Rule ID must be unique. Found same ID for more than one rule');
+  return rules;
+}
+
+function parseRule(rule: XmlElement, newId: () => string): LifecycleRule {
+  const id = rule.textOf('ID') ?? '';
+  if (id.length > ID_CHARACTERS_MAX)
+    throw new S3Error('InvalidArgument', `ID length should not exceed allowed limit of ${ID_CHARACTERS_MAX}`);
+  const status = rule.oneOf('Status', ['Enabled', 'Disabled']);
+  if (rule.all('Transition').map(parseDate).length > 0)
+    throw new S3Error('NotImplemented', 'Transition is not supported: all storage classes are stored alike.');
+  const filter = parseFilter(rule);
+  const expiration = parseExpiration(rule.child('Expiration'));
+  const noncurrent = parseNoncurrentExpiration(rule.child('NoncurrentVersionExpiration'));
+  const abortUploadsDays = rule.child('AbortIncompleteMultipartUpload')?.integerOf('DaysAfterInitiation', 1) ?? null;
+  const keepsMarkers = rule.child('Expiration')?.textOf('ExpiredObjectDeleteMarker') === 'false';
+  if (expiration === null && noncurrent === null && abortUploadsDays === null && !keepsMarkers)
+    throw new S3Error('InvalidRequest', 'At least one action needs to be specified in a rule.');
+  // Multipart uploads and delete markers have neither tags nor a size.
+  if (filter.tags.length > 0 || filter.sizeAbove !== null || filter.sizeBelow !== null) {
+    const reject = (action: string): never => {
+      throw new S3Error('InvalidRequest', `${action} cannot be specified with a tag or object size filter.`);
+    };
+    if (abortUploadsDays !== null) reject('AbortIncompleteMultipartUpload');
+    if (expiration !== null && 'markers' in expiration) reject('ExpiredObjectDeleteMarker');
+  }
+  return {
+    id: id === '' ? newId() : id,
+    isEnabled: status === 'Enabled',
+    ...filter,
+    expiration,
+    noncurrent,
+    abortUploadsDays,
+    ...(keepsMarkers && { keepsMarkers }),
+  };
+}
+
+type Filter = Pick<LifecycleRule, 'prefix' | 'tags' | 'sizeAbove' | 'sizeBelow' | 'form' | 'hasPrefixElement'>;
+
+/** Clients put conditions in Rule, Filter and And, sometimes in several at once. An object must meet all of them. */
+function parseFilter(rule: XmlElement): Filter {
+  const filter = rule.child('Filter');
+  const and = filter?.child('And') ?? null;
+  const scopes = [rule, filter, and].filter((scope) => scope !== null);
+  const prefixes = scopes.flatMap((scope) => scope.textOf('Prefix') ?? []);
+  if (filter === null && prefixes.length === 0) throw malformed('Rule requires Filter');
+  if (and?.children.length === 0) throw malformed('And requires a condition');
+  const prefix = prefixes.reduce((longest, other) => (other.length > longest.length ? other : longest), '');
+  if (!prefixes.every((other) => prefix.startsWith(other)))
+    throw new S3Error('InvalidRequest', 'The rule has conflicting prefixes.');
+  const tags = [...new Map(scopes.flatMap(parseTags).map((tag) => [JSON.stringify(tag), tag])).values()];
+  checkTags(tags);
+  const bound = (name: string, strictest: (...values: number[]) => number): number | null => {
+    const values = scopes.flatMap((scope) => scope.integerOf(name, 0, Number.MAX_SAFE_INTEGER) ?? []);
+    return values.length === 0 ? null : strictest(...values);
+  };
+  const sizeAbove = bound('ObjectSizeGreaterThan', Math.max);
+  const sizeBelow = bound('ObjectSizeLessThan', Math.min);
+  if (sizeAbove !== null && sizeBelow !== null && sizeAbove >= sizeBelow)
+    throw new S3Error('InvalidArgument', 'ObjectSizeGreaterThan must be less than ObjectSizeLessThan.');
+  const form = filter === null ? 'prefix' : and === null ? 'filter' : 'and';
+  return { prefix, tags, sizeAbove, sizeBelow, form, ...(prefix === '' && { hasPrefixElement: prefixes.length > 0 }) };
+}
+
+function parseExpiration(element: XmlElement | null): LifecycleRule['expiration'] {
+  if (element === null) return null;
+  const days = element.integerOf('Days', 1);
+  const atMs = parseDate(element);
+  const actions = [
+    ...(days === null ? [] : [{ days }]),
+    ...(atMs === null ? [] : [{ atMs }]),
+    ...(element.textOf('ExpiredObjectDeleteMarker') === 'true' ? [{ markers: true } as const] : []),
+  ];
+  if (actions.length > 1 || element.children.length === 0)
+    throw malformed('Expiration requires exactly one of Days, Date and ExpiredObjectDeleteMarker');
+  return actions[0] ?? null;
+}
+
+function parseNoncurrentExpiration(element: XmlElement | null): LifecycleRule['noncurrent'] {
+  const days = element?.integerOf('NoncurrentDays', 1) ?? null;
+  return days === null ? null : { days, kept: element?.integerOf('NewerNoncurrentVersions', 0) ?? 0 };
+}
+
+/** Returns the Date child in milliseconds since 1970, or null if there is none. */
+function parseDate(element: XmlElement): number | null {
+  const date = element.textOf('Date');
+  if (date === null) return null;
+  const atMs = parseIsoDate(date);
+  if (atMs === null) throw malformed(`the Date of ${element.name} must be in ISO 8601 format`);
+  // Go clients serialize an unset time as the year 1, which would expire every object at once.
+  if (atMs <= 0) throw new S3Error('InvalidArgument', "'Date' must be after 1970-01-01");
+  if (atMs % DAY_MS !== 0) throw new S3Error('InvalidArgument', "'Date' must be at midnight GMT");
+  return atMs;
+}
+
+export function lifecycleDocument(rules: readonly LifecycleRule[]): XmlNode {
+  return ['LifecycleConfiguration', rules.map(ruleNode)];
+}
+
+function ruleNode(rule: LifecycleRule): XmlNode {
+  const { noncurrent, abortUploadsDays } = rule;
+  return [
+    'Rule',
+    [
+      expirationNode(rule),
+      ['ID', rule.id],
+      filterNode(rule),
+      ['Status', rule.isEnabled ? 'Enabled' : 'Disabled'],
+      noncurrent === null
+        ? null
+        : [
+            'NoncurrentVersionExpiration',
+            [
+              ['NoncurrentDays', noncurrent.days],
+              noncurrent.kept === 0 ? null : ['NewerNoncurrentVersions', noncurrent.kept],
+            ],
+          ],
+      abortUploadsDays === null
+        ? null
+        : ['AbortIncompleteMultipartUpload', [['DaysAfterInitiation', abortUploadsDays]]],
+    ],
+  ];
+}
+
+function expirationNode({ expiration, keepsMarkers }: LifecycleRule): XmlNode {
+  if (expiration === null) return keepsMarkers === true ? ['Expiration', [['ExpiredObjectDeleteMarker', false]]] : null;
+  if ('days' in expiration) return ['Expiration', [['Days', expiration.days]]];
+  if ('atMs' in expiration) return ['Expiration', [['Date', isoDate(expiration.atMs)]]];
+  return ['Expiration', [['ExpiredObjectDeleteMarker', true]]];
+}
+
+function filterNode({ form, prefix, tags, sizeAbove, sizeBelow, hasPrefixElement }: LifecycleRule): XmlNode {
+  if (form === 'prefix') return ['Prefix', prefix];
+  const hasOtherConditions = tags.length > 0 || sizeAbove !== null || sizeBelow !== null;
+  const parts: readonly XmlNode[] = [
+    prefix !== '' || (hasPrefixElement ?? !hasOtherConditions) ? ['Prefix', prefix] : null,
+    ...tags.map(([name, value]): XmlNode => [
+      'Tag',
+      [
+        ['Key', name],
+        ['Value', value],
+      ],
+    ]),
+    sizeAbove === null ? null : ['ObjectSizeGreaterThan', sizeAbove],
+    sizeBelow === null ? null : ['ObjectSizeLessThan', sizeBelow],
+  ];
+  return ['Filter', form === 'and' ? [['And', parts]] : parts];
+}

@@ -1,0 +1,16 @@
+import { encodeKeyPath } from '../../common/domain/url-path.ts';
+import { remoteClient } from '../http/remote-client.ts';
+import { requestHost, requestTarget } from '../http/request-target.ts';
+import { decodeText, type S3Request } from './s3-request.ts';
+
+/**
+ * Returns the URL of an object, with the scheme, host and addressing style that the client used.
+ *
+ * @param request - Addresses the object or its bucket.
+ */
+export function objectUrl(request: S3Request, key: string): string {
+  const { req, bucket } = request;
+  const isVirtualHosted = decodeText(requestTarget(req.url ?? '').path) === `/${request.key}`;
+  const origin = `${remoteClient(req).scheme}://${requestHost(req)}`;
+  return `${origin}${isVirtualHosted ? '' : `/${bucket}`}/${encodeKeyPath(key)}`;
+}

@@ -1,0 +1,105 @@
+/**
+ * Reads the form of a POST Object request up to its file. This happens before authentication, so everything is bounded.
+ *
+ * @see S3 API Reference, "Creating an HTML Form"
+ */
+import { isUtf8 } from 'node:buffer';
+import type { IncomingHttpHeaders } from 'node:http';
+import type { BodySource } from '../../common/domain/object-operation.ts';
+import { S3Error } from '../../model/objects/s3-error.ts';
+import { FormReader, type FormPart } from '../v1/objects/form-reader.ts';
+
+export interface PostForm {
+  /** By lower-case name, with ${filename} expanded. As on AWS, fields after the file are ignored. */
+  readonly fields: ReadonlyMap<string, string>;
+  readonly file: FormPart;
+}
+
+/** Names and values of all fields. AWS allows 20 KB. */
+const FIELD_BYTES_MAX = 64 * 1024;
+const FIELDS_MAX = 1000;
+/** Everything that is read before the file starts, including part headers and one socket read of the file itself. */
+const PRE_DATA_BYTES_MAX = 512 * 1024;
+const FILENAME = '${filename}';
+/** Repeated values are joined with commas, which has a meaning only for these. */
+const REPEATABLE = /^x-(?:amz-meta|amz-grant|ignore)-/;
+
+/**
+ * @throws S3Error MalformedPOSTRequest, MaxPostPreDataLengthExceededError or InvalidArgument.
+ * @throws DhtError if the multipart encoding is invalid.
+ */
+export async function readPostForm(
+  headers: IncomingHttpHeaders,
+  body: BodySource,
+  fileBytesMax: number,
+): Promise<PostForm> {
+  let unreadAllowance = PRE_DATA_BYTES_MAX;
+  const next = async (): Promise<Buffer | null> => {
+    if (unreadAllowance < 0) throw tooLarge();
+    const chunk = await body.next();
+    unreadAllowance -= chunk?.length ?? 0;
+    return chunk;
+  };
+  const form = FormReader.create(headers, { next }, fileBytesMax);
+  if (form === null) throw new S3Error('MalformedPOSTRequest', 'The body must be multipart/form-data.');
+  const fields = new Map<string, string>();
+  let byteCount = 0;
+  for (let count = 0, part = await form.next(); part !== null; count++, part = await form.next()) {
+    const name = part.head.field.toLowerCase();
+    if (name === 'file') {
+      unreadAllowance = Infinity;
+      return { fields: expandFilename(fields, part.head.fileName ?? ''), file: part };
+    }
+    byteCount += name.length;
+    if (count >= FIELDS_MAX || byteCount > FIELD_BYTES_MAX) throw tooLarge();
+    addField(fields, name, await readText(part, FIELD_BYTES_MAX - byteCount));
+    byteCount += part.byteCount;
+  }
+  throw new S3Error('InvalidArgument', 'POST requires exactly one file upload per request.', {
+    details: { ArgumentName: 'file', ArgumentValue: '0' },
+  });
+}
+
+async function readText(part: FormPart, bytesMax: number): Promise<string> {
+  const chunks: Buffer[] = [];
+  for (let chunk = await part.next(); chunk !== null; chunk = await part.next()) {
+    if (part.byteCount > bytesMax) throw tooLarge();
+    chunks.push(chunk);
+  }
+  const bytes = Buffer.concat(chunks);
+  // Lenient decoding would map different keys to the same object.
+  if (part.head.field.toLowerCase() === 'key' && !isUtf8(bytes))
+    throw new S3Error('InvalidArgument', 'The key must be UTF-8.', { details: { ArgumentName: 'key' } });
+  return bytes.toString('utf8');
+}
+
+function addField(fields: Map<string, string>, name: string, value: string): void {
+  const previous = fields.get(name);
+  if (previous === undefined) fields.set(name, value);
+  else if (REPEATABLE.test(name)) fields.set(name, `${previous},${value}`);
+  else if (previous !== value) throw conflictingField(name);
+}
+
+function expandFilename(fields: ReadonlyMap<string, string>, path: string): ReadonlyMap<string, string> {
+  const filename = path.slice(Math.max(path.lastIndexOf('/'), path.lastIndexOf('\\')) + 1);
+  let addedLength = 0;
+  return new Map(
+    [...fields].map(([name, value]) => {
+      const literals = value.split(FILENAME);
+      // Checked before joining, because the result is the product of two lengths that the client chooses.
+      addedLength += (literals.length - 1) * filename.length;
+      if (addedLength > FIELD_BYTES_MAX) throw tooLarge();
+      return [name, literals.join(filename)];
+    }),
+  );
+}
+
+export function conflictingField(name: string): S3Error {
+  return new S3Error('InvalidArgument', 'The form has conflicting values for one field.', {
+    details: { ArgumentName: name },
+  });
+}
+
+function tooLarge(): S3Error {
+  return new S3Error('MaxPostPreDataLengthExceededError', 'The form fields that precede the file are too large.');
+}

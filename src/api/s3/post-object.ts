@@ -1,0 +1,240 @@
+/**
+ * POST Object: a browser uploads a file with an HTML form whose fields carry the key, the metadata and the signature.
+ *
+ * @see S3 API Reference, "POST Object"
+ */
+import { createHash } from 'node:crypto';
+import type { IncomingHttpHeaders } from 'node:http';
+import { nameOf } from '../../model/access/principal.ts';
+import { DhtError } from '../../common/domain/error-catalogue.ts';
+import type { BodySource } from '../../common/domain/object-operation.ts';
+import { attributesMeta } from '../../model/objects/attributes.ts';
+import type { Bucket } from '../../model/objects/bucket.ts';
+import { checksumText, startChecksum, type RunningChecksum } from '../../model/objects/checksums.ts';
+import { failedWrite, s3ErrorOf } from '../../model/objects/failures.ts';
+import { S3Error } from '../../model/objects/s3-error.ts';
+import { recheckKey, type Identity } from '../http/access.ts';
+import { redactKeyId } from '../http/audit-log.ts';
+import { asHeaders } from '../http/header-values.ts';
+import { formSignature } from '../http/signature.ts';
+import type { FormPart } from '../v1/objects/form-reader.ts';
+import { RequestBody } from '../v1/objects/request-body.ts';
+import { expectedChecksum, headerOf, type ExpectedChecksum } from './checksum-headers.ts';
+import { cipherHeaders, newObjectCipher } from './encryption-headers.ts';
+import { PUT_BYTES_MAX } from './object-handlers.ts';
+import { storedHeaders, versionHeader } from './object-headers.ts';
+import { objectUrl } from './object-url.ts';
+import { selectInputs, type InputSet } from './operation-inputs.ts';
+import { conflictingField, readPostForm, type PostForm } from './post-form.ts';
+import { checkPostPolicy, lengthRange, parsePostPolicy } from './post-policy.ts';
+import { invalidArgument, parseKey, S3Request } from './s3-request.ts';
+import { checkTags, parseTagging, tagQuery, TAGS_HEADER } from './tag-document.ts';
+import { md5Header } from './upload-body.ts';
+import { parseXml, xmlText, XML_TYPE } from './xml.ts';
+
+type Fields = PostForm['fields'];
+
+const HEADER_FIELD = /^(?:x-amz-|content-|if-|cache-control$|expires$)/;
+
+/** @param inputs - The form fields that are honored as headers. */
+export async function postObject(request: S3Request, bucket: Bucket, inputs: InputSet): Promise<void> {
+  const { exchange, req, identity } = request;
+  if (identity.payload?.kind === 'chunked')
+    throw new S3Error('InvalidRequest', 'POST Object does not support aws-chunked bodies.');
+  const signedHash = identity.payload?.kind === 'hashed' ? identity.payload.sha256 : null;
+  const sha256 = signedHash === null ? null : createHash('sha256');
+  const body = new RequestBody(req, exchange.res, {
+    bytesMax: 2 * PUT_BYTES_MAX,
+    onBytes: (bytes) => {
+      sha256?.update(bytes);
+      exchange.received(bytes.length);
+    },
+  });
+  const matchesSignedHash = async (): Promise<boolean> => {
+    if (sha256 === null) return true;
+    while ((await body.next()) !== null);
+    return sha256.copy().digest('hex') === signedHash;
+  };
+  try {
+    const form = await readPostForm(req.headers, body, PUT_BYTES_MAX);
+    // The policy or ACL may have changed while the fields arrived.
+    await storeFile(request, await request.reload(bucket), inputs, form, matchesSignedHash);
+  } catch (error) {
+    if (body.failure === 'broken') return exchange.metrics.aborted('upload');
+    throw error instanceof DhtError ? s3ErrorOf(error.code, error.message) : error;
+  } finally {
+    body.release();
+  }
+}
+
+async function storeFile(
+  request: S3Request,
+  bucket: Bucket,
+  inputs: InputSet,
+  { fields, file }: PostForm,
+  matchesSignedHash: () => Promise<boolean>,
+): Promise<void> {
+  const { exchange, service, store } = request;
+  if (!fields.get('key')) throw invalidArgument('key', '', 'Bucket POST must contain a field named "key".');
+  exchange.audit?.set({ key: fields.get('key') });
+  const identity = await authenticate(request, fields);
+  exchange.audit?.set({ user: nameOf(identity.principal) });
+  const key = parseKey(fields.get('key') ?? '');
+  const policy = fields.has('policy') ? parsePostPolicy(fields.get('policy') ?? '') : null;
+  if (policy !== null) checkPostPolicy(policy, new Map([...fields, ['bucket', bucket.name]]), exchange.wallNow());
+  if ((fields.get('bucket') ?? bucket.name) !== bucket.name) throw conflictingField('bucket');
+  // The policy covers neither the query nor the request headers, so only the fields count.
+  const given = { headers: fieldsAsHeaders(fields), query: new Map<string, string>() };
+  const { headers, query } = selectInputs({ name: 'PostObject', isWrite: true, inputs }, given);
+  const upload = new S3Request(exchange, identity, { bucket: bucket.name, key }, query, service, headers);
+  upload.checkExpectedOwner('x-amz-expected-bucket-owner', bucket);
+  const permit = await upload.need('s3:PutObject', bucket, key);
+  const stored = await storedHeaders(upload, permit, bucket);
+  const sizes = policy === null ? { min: 0, max: Infinity } : lengthRange(policy);
+  const cipher = await newObjectCipher(upload, permit, bucket);
+  const source = new VerifiedFile(file, {
+    ...sizes,
+    md5: md5Header(upload),
+    checksum: expectedChecksum(upload, null),
+    matchesSignedHash,
+  });
+  const outcome = await store.objects.putStream(permit, {
+    ...stored,
+    source,
+    cipher,
+    expectedSize: null,
+    verify: () => (source.error === null ? null : { code: 'DHT_ERR_DIGEST_MISMATCH', detail: source.error.message }),
+    metaOfBody: () => attributesMeta({ etag: source.etag, checksum: source.storedChecksum() }),
+    condition: { kind: 'none' },
+    opId: null,
+    isAwaited: exchange.isAwaited,
+  });
+  if (outcome.kind !== 'stored') throw source.error ?? failedWrite(outcome);
+  const responseHeaders = [...versionHeader(outcome.versionId), ...cipherHeaders(cipher), ...source.checksumHeaders()];
+  respond(request, fields, key, `"${source.etag}"`, responseHeaders);
+}
+
+function fieldsAsHeaders(fields: Fields): IncomingHttpHeaders {
+  const headers = new Map([...fields].filter(([name]) => HEADER_FIELD.test(name)));
+  const add = (name: string, value: string): void => {
+    if ((headers.get(name) ?? value) !== value) throw conflictingField(name);
+    headers.set(name, value);
+  };
+  const acl = fields.get('acl');
+  if (acl !== undefined) add('x-amz-acl', acl);
+  const tagging = fields.get('tagging');
+  if (tagging !== undefined) {
+    const tags = parseTagging(parseXml(Buffer.from(tagging), 'Tagging'));
+    checkTags(tags);
+    add(TAGS_HEADER, tagQuery(tags));
+  }
+  return asHeaders([...headers]);
+}
+
+/** Returns the signer of the form's policy, or the request's own identity if the form is unsigned. */
+async function authenticate({ identity, service, req, exchange }: S3Request, fields: Fields): Promise<Identity> {
+  const signature = formSignature((name) => fields.get(name) ?? null);
+  if (signature === null) return identity;
+  if (!fields.has('policy')) throw new S3Error('InvalidArgument', 'The form has a signature but no policy.');
+  if (identity.payload !== null)
+    throw new S3Error('InvalidArgument', 'Only one auth mechanism allowed: sign either the form or the request.');
+  const { keyId } = signature;
+  const key = await service.accessKey(keyId);
+  // With authentication disabled, every request already has a user and any key is accepted.
+  if (key === null && identity.principal.kind === 'user') return identity;
+  exchange.audit?.set({ user: null, accessKeyId: key?.id ?? redactKeyId(keyId) });
+  if (key === null) throw new S3Error('InvalidAccessKeyId', 'The access key ID does not exist.');
+  const isValid = signature.verify(key.secret) !== null;
+  await service.throttle?.check(req, { mechanism: 'signature', keyId, isValid, isDelegated: true });
+  if (!isValid) throw new S3Error('SignatureDoesNotMatch', 'The signature of the policy does not match.');
+  recheckKey(req, key, service.accessKey);
+  return { kind: 'known', principal: key.user, payload: null, isPresigned: true };
+}
+
+function respond(request: S3Request, fields: Fields, key: string, etag: string, headers: readonly string[]): void {
+  const { bucket } = request;
+  const redirect = fields.get('success_action_redirect') ?? fields.get('redirect') ?? '';
+  if (URL.canParse(redirect) && /^https?:/i.test(redirect)) {
+    const url = new URL(redirect);
+    const query = new URLSearchParams({ bucket, key, etag }).toString();
+    url.search = url.search === '' ? query : `${url.search.slice(1)}&${query}`;
+    return request.answer(303, ['location', url.href, 'etag', etag, ...headers]);
+  }
+  const location = objectUrl(request, key);
+  const all = ['location', location, 'etag', etag, ...headers];
+  const status = fields.get('success_action_status');
+  if (status !== '201') return request.answer(status === '200' ? 200 : 204, all);
+  const elements = Object.entries({ Location: location, Bucket: bucket, Key: key, ETag: etag });
+  request.answer(201, ['content-type', XML_TYPE, ...all], xmlText(['PostResponse', elements]));
+}
+
+interface Expectations {
+  /** Bytes. */
+  readonly min: number;
+  readonly max: number;
+  /** Base64. */
+  readonly md5: string | null;
+  readonly checksum: ExpectedChecksum | null;
+  /** Reads the rest of the request and compares it with x-amz-content-sha256. */
+  readonly matchesSignedHash: () => Promise<boolean>;
+}
+
+/** The file of a form. `error`, `etag` and the checksum are final once `next` has returned null. */
+class VerifiedFile implements BodySource {
+  readonly #file: FormPart;
+  readonly #expected: Expectations;
+  readonly #md5 = createHash('md5');
+  readonly #running: RunningChecksum | null;
+  #checksum = '';
+  etag = '';
+  error: S3Error | null = null;
+
+  constructor(file: FormPart, expected: Expectations) {
+    this.#file = file;
+    this.#expected = expected;
+    this.#running = expected.checksum === null ? null : startChecksum(expected.checksum.algorithm);
+  }
+
+  async next(): Promise<Buffer | null> {
+    const chunk = await this.#file.next();
+    if (this.#file.byteCount > this.#expected.max) {
+      this.error = new S3Error('EntityTooLarge', 'Your proposed upload exceeds the maximum allowed size');
+      throw new DhtError('DHT_ERR_TOO_LARGE', this.error.message);
+    }
+    if (chunk !== null) {
+      this.#md5.update(chunk);
+      this.#running?.update(chunk);
+    } else if (this.etag === '') {
+      this.error = await this.#verify();
+    }
+    return chunk;
+  }
+
+  storedChecksum(): string | null {
+    const { checksum } = this.#expected;
+    return checksum && checksumText({ algorithm: checksum.algorithm, type: 'FULL_OBJECT', value: this.#checksum });
+  }
+
+  checksumHeaders(): readonly string[] {
+    const { checksum } = this.#expected;
+    return checksum === null
+      ? []
+      : [headerOf(checksum.algorithm), this.#checksum, 'x-amz-checksum-type', 'FULL_OBJECT'];
+  }
+
+  async #verify(): Promise<S3Error | null> {
+    const { min, md5, checksum, matchesSignedHash } = this.#expected;
+    const digest = this.#md5.digest();
+    this.etag = digest.toString('hex');
+    this.#checksum = this.#running?.digest().toString('base64') ?? '';
+    if (!(await matchesSignedHash()))
+      return new S3Error('XAmzContentSHA256Mismatch', 'The body does not match x-amz-content-sha256.');
+    if (this.#file.byteCount < min)
+      return new S3Error('EntityTooSmall', 'Your proposed upload is smaller than the minimum allowed size');
+    if (md5 !== null && md5 !== digest.toString('base64'))
+      return new S3Error('BadDigest', 'The Content-MD5 you specified did not match what we received.');
+    return (checksum?.value ?? this.#checksum) === this.#checksum
+      ? null
+      : new S3Error('BadDigest', 'The checksum you specified did not match the calculated checksum.');
+  }
+}

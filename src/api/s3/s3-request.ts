@@ -1,0 +1,323 @@
+/** One request of an S3 client: its bucket and key, its parameters, and how answers leave. */
+import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
+import type { Action } from '../../model/access/actions.ts';
+import { REQUEST_TAG, REQUEST_TAG_KEYS } from '../../model/access/condition-keys.ts';
+import type { Permit } from '../../model/access/decision.ts';
+import type { ConditionValues } from '../../model/access/policy.ts';
+import { canonicalIdOf, type Principal, type User } from '../../model/access/principal.ts';
+import { OBJECT_KEY_BYTES_MAX } from '../../common/domain/limits.ts';
+import type { Bucket } from '../../model/objects/bucket.ts';
+import type { Asked } from '../../model/objects/gatekeeper.ts';
+import { DAY_MS } from '../../model/objects/lifecycle-rules.ts';
+import { S3Error } from '../../model/objects/s3-error.ts';
+import type { ObjectStore } from '../../model/objects/object-store.ts';
+import type { KnownKey } from '../../model/identity/identities.ts';
+import type { Identity } from '../http/access.ts';
+import { announcesBody, discardBody } from '../http/body-collector.ts';
+import type { Exchange } from '../http/exchange.ts';
+import { present, requestValues } from '../http/request-values.ts';
+import { recheckInFlight } from '../http/revocation.ts';
+import type { SignInThrottle } from '../http/sign-in-throttle.ts';
+import { percentDecode } from '../v1/objects/object-name.ts';
+import { isoDate, parseIsoDate } from './dates.ts';
+import { rejectQueryHeaders, selectInputs } from './operation-inputs.ts';
+import { expectedChecksum } from './checksum-headers.ts';
+import { readDocument } from './upload-body.ts';
+import { xmlText, XML_TYPE, type XmlNode } from './xml.ts';
+
+export interface Address {
+  readonly bucket: string | null;
+  readonly key: string | null;
+}
+
+export type Query = ReadonlyMap<string, string>;
+
+/** What all requests have in common. */
+export interface S3Service {
+  readonly store: ObjectStore;
+  readonly region: string;
+  /** Returns the user or gateway token with this name, or null. */
+  readonly findUser: (name: string) => Promise<User | null>;
+  /** Null: there is no such key. */
+  readonly accessKey: (id: string) => Promise<KnownKey | null>;
+  /** Limits failed POST Object signatures. Omitted: no limit. */
+  readonly throttle?: SignInThrottle;
+}
+
+const UTF8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
+
+export class S3Request {
+  readonly exchange: Exchange;
+  readonly store: ObjectStore;
+  readonly identity: Identity;
+  readonly bucket: string;
+  readonly key: string;
+  readonly query: Query;
+  /** What the node is set to. */
+  readonly region: string;
+  /** Those of the request; of a browser's form its fields. */
+  readonly headers: IncomingHttpHeaders;
+  readonly service: S3Service;
+  #s3Values: ConditionValues | undefined;
+
+  constructor(
+    exchange: Exchange,
+    identity: Identity,
+    { bucket, key }: Address,
+    query: Query,
+    service: S3Service,
+    headers: IncomingHttpHeaders = exchange.req.headers,
+  ) {
+    this.exchange = exchange;
+    this.headers = headers;
+    this.service = service;
+    this.store = service.store;
+    this.identity = identity;
+    this.bucket = bucket ?? '';
+    this.key = key ?? '';
+    this.query = query;
+    this.region = service.region;
+  }
+
+  get req(): IncomingMessage {
+    return this.exchange.req;
+  }
+
+  get principal(): Principal {
+    return this.identity.principal;
+  }
+
+  /** The client's canonical user ID. */
+  get user(): string {
+    return canonicalIdOf(this.principal) ?? 'anonymous';
+  }
+
+  /** Null: it isn't there. */
+  readonly header = (name: string): string | null => {
+    const value = this.headers[name];
+    return value === undefined ? null : Array.isArray(value) ? value.join(',') : value;
+  };
+
+  /**
+   * Returns this request with only the inputs that the operation declares.
+   *
+   * @param encodedQuery - The query string as received, in which repeated parameters are still visible.
+   * @throws S3Error if an input can be neither honored nor ignored, or is repeated with different values.
+   */
+  restrictTo(operation: Parameters<typeof selectInputs>[0], encodedQuery: string): S3Request {
+    const { exchange, identity, bucket, key, service } = this;
+    if (identity.payload === null) rejectQueryHeaders(operation, this);
+    const { headers, query } = selectInputs(operation, this);
+    if (query.size > 0)
+      for (const [name, value] of parseParameters(encodedQuery))
+        if ((query.get(name) ?? value) !== value) throw invalidArgument(name, value, `${name} has conflicting values.`);
+    return new S3Request(exchange, identity, { bucket, key }, query, service, headers);
+  }
+
+  /** @throws S3Error AccessDenied if the header names someone other than the bucket's owner. */
+  checkExpectedOwner(header: string, bucket: Bucket): void {
+    if ((this.header(header) ?? bucket.owner) !== bucket.owner) throw accessDenied();
+  }
+
+  /**
+   * Returns a boolean header or "?parameter"; false if it is absent or empty.
+   *
+   * @throws S3Error InvalidArgument for any value other than true or false.
+   */
+  flag(input: string): boolean {
+    const text = this.#input(input);
+    if (!/^(?:true|false|)$/i.test(text)) throw invalidArgument(input, text, 'The value must be true or false.');
+    return text.toLowerCase() === 'true';
+  }
+
+  #input(input: string): string {
+    return (input.startsWith('?') ? this.query.get(input.slice(1)) : this.header(input)) ?? '';
+  }
+
+  /** The same request, as if it had this header. */
+  withHeader(name: string, value: string): S3Request {
+    const { exchange, identity, bucket, key, query, service, headers } = this;
+    return new S3Request(exchange, identity, { bucket, key }, query, service, { ...headers, [name]: value });
+  }
+
+  /** @throws S3Error AccessDenied unless the client may perform the action. */
+  async need(
+    action: Action,
+    bucket: Bucket,
+    key: string | null,
+    versionId: string | null = null,
+    options: Partial<Asked> = {},
+  ): Promise<Permit> {
+    const { principal, store, valuesOf } = this;
+    const asked = { principal, action, valuesOf, versionId, ...options };
+    const permit = await store.gatekeeper.permit(asked, bucket, key);
+    this.exchange.audit?.recordDecision(permit !== null, action);
+    if (permit === null) throw accessDenied();
+    const isAllowed = async (): Promise<boolean> =>
+      (await store.gatekeeper.permit(asked, await this.reload(bucket), key)) !== null;
+    recheckInFlight(this.req, action, isAllowed);
+    return permit;
+  }
+
+  /** Returns the bucket's current settings. If it was deleted, returns `bucket`, whose permits are then void. */
+  async reload(bucket: Bucket): Promise<Bucket> {
+    const current = await this.store.buckets.find(bucket.name);
+    return current?.createdMs === bucket.createdMs ? current : bucket;
+  }
+
+  /** The request's values for policy condition keys. */
+  readonly valuesOf: ConditionValues = (name) => {
+    this.#s3Values ??= s3ConditionValues(this, () => this.exchange.wallNow());
+    return requestValues(this.exchange, this.#s3Values)(name);
+  };
+
+  /**
+   * Returns an integer query parameter, or `fallback` if it is absent or empty.
+   *
+   * @throws S3Error InvalidArgument unless it is within [min, max].
+   */
+  number(name: string, fallback: number, min: number, max: number): number {
+    return parseInteger(name, this.query.get(name) ?? '', min, max) ?? fallback;
+  }
+
+  /**
+   * Reads and verifies an XML or JSON request body.
+   *
+   * @param checksum - Overridden by CompleteMultipartUpload, whose checksum header describes the object.
+   */
+  body(bytesMax: number, checksum = expectedChecksum(this, null)): Promise<Buffer> {
+    return readDocument(this, bytesMax, checksum);
+  }
+
+  /** `headers`: names and values in turn. */
+  answer(status: number, headers: readonly string[] = [], body: Buffer | null = null): void {
+    const length = body === null ? (status === 204 || status === 304 ? [] : ['content-length', '0']) : lengthOf(body);
+    this.exchange.answer(status, [...this.common(), ...length, ...headers], body);
+    if (!this.req.complete && announcesBody(this.req)) discardBody(this.req);
+  }
+
+  answerXml(root: XmlNode, headers: readonly string[] = [], status = 200): void {
+    this.answer(status, ['content-type', XML_TYPE, ...headers], xmlText(root));
+  }
+
+  /** Headers of every answer. */
+  common(): string[] {
+    return ['x-amz-request-id', this.exchange.requestId];
+  }
+}
+
+/**
+ * Returns the value of a decimal integer input, or null if `text` is empty.
+ *
+ * @throws S3Error InvalidArgument unless it is within [min, max].
+ */
+export function parseInteger(name: string, text: string, min: number, max: number): number | null {
+  if (text === '') return null;
+  const value = /^\d{1,15}$/.test(text) ? Number(text) : NaN;
+  if (value >= min && value <= max) return value;
+  throw invalidArgument(name, text, `${name} must be an integer from ${min} to ${max}.`);
+}
+
+export function invalidArgument(input: string, value: string, message: string): S3Error {
+  const details = { ArgumentName: input.replace(/^\?/, ''), ArgumentValue: value };
+  return new S3Error('InvalidArgument', message, { details });
+}
+
+/**
+ * Returns a request's values for the s3: condition keys, in the form in which the handlers act on them.
+ *
+ * @param nowMs - Returns the time from which the remaining retention is measured.
+ */
+export function s3ConditionValues(request: Pick<S3Request, 'header' | 'query'>, nowMs: () => number): ConditionValues {
+  // Parsed once: a policy can test hundreds of tag keys, and the header can have thousands of entries.
+  let tags: Query | undefined;
+  return (key) => {
+    if (key !== REQUEST_TAG_KEYS && !key.startsWith(REQUEST_TAG)) return inputValues(request, key, nowMs());
+    tags ??= parseQuery(request.header('x-amz-tagging') ?? '');
+    return key === REQUEST_TAG_KEYS ? [...tags.keys()] : present(tags.get(key.slice(REQUEST_TAG.length)));
+  };
+}
+
+function inputValues(
+  { header, query }: Pick<S3Request, 'header' | 'query'>,
+  key: string,
+  nowMs: number,
+): readonly string[] {
+  const name = key.slice('s3:'.length);
+  if (['prefix', 'delimiter', 'max-keys'].includes(name)) return present(query.get(name));
+  if (name.startsWith('object-lock-ret') || name === 'object-lock-remaining-retention-days') {
+    const untilMs = parseIsoDate(header('x-amz-object-lock-retain-until-date') ?? '');
+    if (untilMs === null) return [];
+    return [name.endsWith('days') ? String(Math.ceil((untilMs - nowMs) / DAY_MS)) : isoDate(untilMs)];
+  }
+  const value = header(name.startsWith('object-lock-') ? `x-amz-${name}` : name) ?? '';
+  if (value === '') return [];
+  return [name === 'x-amz-copy-source' ? splitCopySource(value).path : value];
+}
+
+/**
+ * Splits x-amz-copy-source into the decoded "bucket/key" and the version ID.
+ *
+ * @throws S3Error InvalidURI.
+ */
+export function splitCopySource(header: string): { readonly path: string; readonly versionId: string | null } {
+  const at = header.lastIndexOf('?versionId=');
+  const path = decodeText((at < 0 ? header : header.slice(0, at)).replaceAll('+', '%20')).replace(/^\//, '');
+  return { path, versionId: at < 0 ? null : (parseQuery(header.slice(at + 1)).get('versionId') ?? null) };
+}
+
+export function accessDenied(): S3Error {
+  return new S3Error('AccessDenied', 'Access Denied');
+}
+
+function lengthOf(body: Buffer): readonly string[] {
+  return ['content-length', String(body.length)];
+}
+
+/** `hostBucket`: the one in the host name; "" when it is in the path. Throws an S3Error. */
+export function parseAddress(path: string, hostBucket: string): Address {
+  if (hostBucket === '' && path.startsWith('//')) throw new S3Error('InvalidURI', "Couldn't parse the specified URI.");
+  const at = path.indexOf('/', 1);
+  const bucket = hostBucket !== '' ? hostBucket : decodeText(at < 0 ? path.slice(1) : path.slice(1, at));
+  const key = hostBucket !== '' ? path.slice(1) : at < 0 ? '' : path.slice(at + 1);
+  return { bucket: bucket === '' ? null : bucket, key: key === '' ? null : parseKey(decodeText(key)) };
+}
+
+export function parseKey(key: string, bytesMax = OBJECT_KEY_BYTES_MAX): string {
+  // What follows a NUL would count as part of another object's versions.
+  if (key.includes('\0')) throw new S3Error('InvalidArgument', 'A key has no NUL.');
+  const byteCount = Buffer.byteLength(key);
+  if (byteCount > bytesMax)
+    throw new S3Error('KeyTooLongError', 'Your key is too long.', {
+      details: { Size: String(byteCount), MaxSizeAllowed: String(bytesMax) },
+    });
+  return key;
+}
+
+export function parseQuery(query: string): Query {
+  return new Map(parseParameters(query));
+}
+
+/** Returns the decoded parameters in order, including repeated ones. */
+export function parseParameters(query: string): readonly (readonly [name: string, value: string])[] {
+  return query
+    .split('&')
+    .filter((part) => part !== '')
+    .map((part) => {
+      const at = part.indexOf('=');
+      const decode = (text: string): string => decodeText(text.replaceAll('+', '%20'));
+      return at < 0 ? [decode(part), ''] : [decode(part.slice(0, at)), decode(part.slice(at + 1))];
+    });
+}
+
+/** Percent-decoded once. InvalidURI. */
+export function decodeText(encoded: string): string {
+  const bytes = percentDecode(encoded);
+  if (typeof bytes === 'string') throw new S3Error('InvalidURI', bytes);
+  if (bytes.includes(0)) throw new S3Error('InvalidURI', 'A name or value has a NUL byte.');
+  try {
+    return UTF8.decode(bytes);
+  } catch {
+    throw new S3Error('InvalidURI', 'A name or value is not valid UTF-8 after percent-decoding.');
+  }
+}

@@ -1,0 +1,154 @@
+/**
+ * Dispatches S3 requests, which share the gateway port with /v1: finds the operation, validates its inputs, authorizes
+ * it and calls its handler with the resulting permit.
+ */
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { Action } from '../../model/access/actions.ts';
+import { DhtError } from '../../common/domain/error-catalogue.ts';
+import { noSuchBucket } from '../../model/objects/buckets.ts';
+import { s3ErrorOf } from '../../model/objects/failures.ts';
+import { S3Error } from '../../model/objects/s3-error.ts';
+import type { Identity, Refusal } from '../http/access.ts';
+import type { Admission } from '../http/admission.ts';
+import { announcesBody, discardBody } from '../http/body-collector.ts';
+import type { Exchange } from '../http/exchange.ts';
+import { S3_BUCKET_ROUTE, S3_OBJECT_ROUTE } from '../http/gateway-metrics.ts';
+import { isApiPath, requestTarget } from '../http/request-target.ts';
+import { describeS3Request } from './audit-fields.ts';
+import { allowOrigin } from './cors.ts';
+import { authorizeOperation } from './authorization.ts';
+import { findOperation } from './s3-operations.ts';
+import { accessDenied, parseAddress, parseQuery, S3Request, type S3Service } from './s3-request.ts';
+import { xmlText, XML_TYPE } from './xml.ts';
+
+/** Errors quote client input, and escaping makes it up to six times as long. Longer than any valid key. */
+const ERROR_TEXT_LENGTH_MAX = 1100;
+
+export interface S3RoutesDeps {
+  readonly admission: Admission;
+  /** Null while the node is starting. */
+  readonly service: () => S3Service | null;
+  /** The bucket that is part of the host name; "" otherwise. */
+  readonly hostBucket: (req: IncomingMessage) => string;
+}
+
+export class S3Routes {
+  readonly #deps: S3RoutesDeps;
+
+  constructor(deps: S3RoutesDeps) {
+    this.#deps = deps;
+  }
+
+  /** Answers every request whose path isn't below /v1. */
+  tryHandle(req: IncomingMessage, res: ServerResponse): boolean {
+    const { path, query } = requestTarget(req.url ?? '');
+    const hostBucket = this.#deps.hostBucket(req);
+    if (!path.startsWith('/') || (hostBucket === '' && isApiPath(path))) return false;
+    const isOfObject = hostBucket === '' ? path.indexOf('/', 1) > 0 && !/^\/[^/]*\/$/.test(path) : path !== '/';
+    this.#deps.admission.begin(req, res, {
+      route: isOfObject ? S3_OBJECT_ROUTE : S3_BUCKET_ROUTE,
+      describe: () =>
+        describeS3Request(
+          req.method ?? '',
+          () => parseAddress(path, hostBucket),
+          () => ({ headers: req.headers, query: parseQuery(query) }),
+        ),
+      refuse,
+      failed: answerError,
+      serve: async (exchange, identity) => {
+        try {
+          await this.#serve(exchange, identity, path, query, hostBucket);
+        } catch (error) {
+          if (error instanceof S3Error && error.code === 'AccessDenied') exchange.metrics.rejected('unauthorized');
+          answerError(exchange, error);
+        }
+      },
+    });
+    return true;
+  }
+
+  async #serve(
+    exchange: Exchange,
+    identity: Identity,
+    path: string,
+    encodedQuery: string,
+    hostBucket: string,
+  ): Promise<void> {
+    const service = this.#deps.service();
+    if (service === null) throw new S3Error('ServiceUnavailable', 'The node is starting.');
+    const address = parseAddress(path, hostBucket);
+    const received = new S3Request(exchange, identity, address, parseQuery(encodedQuery), service);
+    // A presigned URL can carry headers in its query, which the first description lacks.
+    exchange.audit?.set(
+      describeS3Request(
+        exchange.req.method ?? '',
+        () => address,
+        () => received,
+      ),
+    );
+    const operation = findOperation(exchange.req.method ?? '', address, received);
+    const { handler } = operation;
+    if (handler.scope === 'service') {
+      const request = received.restrictTo(operation, encodedQuery);
+      await permitService(request, handler.action);
+      return await handler.handle(request);
+    }
+    const { buckets } = service.store;
+    // Bucket-level operations bypass the cache, so that they observe a change made through any node.
+    const bucket = await (address.key === null ? buckets.findNow(received.bucket) : buckets.find(received.bucket));
+    if (bucket === null) throw noSuchBucket(received.bucket);
+    if (exchange.req.method !== 'OPTIONS') allowOrigin(received, bucket);
+    const request = received.restrictTo(operation, encodedQuery);
+    request.checkExpectedOwner('x-amz-expected-bucket-owner', bucket);
+    if (handler.scope === 'body') return await handler.handle(request, bucket);
+    const permit = await authorizeOperation(request, operation.name, handler.action, bucket);
+    await handler.handle(request, permit, bucket);
+  }
+}
+
+async function permitService({ exchange, store, principal, valuesOf }: S3Request, action: Action): Promise<void> {
+  const permit = await store.gatekeeper.permit({ principal, action, valuesOf }, null, null);
+  exchange.audit?.recordDecision(permit !== null, action);
+  if (permit === null) throw accessDenied();
+}
+
+function refuse(exchange: Exchange, refusal: Refusal | 'overload'): void {
+  answerError(
+    exchange,
+    refusal === 'overload' ? new S3Error('SlowDown', 'Please reduce your request rate.') : refusal.s3,
+  );
+}
+
+function answerError(exchange: Exchange, error: unknown): void {
+  const { req, res, requestId, log } = exchange;
+  const known = error instanceof DhtError ? s3ErrorOf(error.code, error.message) : error;
+  if (res.headersSent) {
+    log.warn('An answer broke off', { requestId, error: String(error) });
+    res.destroy();
+    return;
+  }
+  if (!(known instanceof S3Error))
+    log.error('An S3 request failed', {
+      requestId,
+      method: req.method,
+      error: error instanceof Error ? error.stack : String(error),
+    });
+  const failure =
+    known instanceof S3Error ? known : new S3Error('InternalError', 'The log of the node has the details.');
+  const { code, message, details, status } = failure;
+  exchange.audit?.finish({ requestId, status, error: code });
+  const { path } = requestTarget(req.url ?? '');
+  const elements = Object.entries({ Code: code, Message: message, ...details, Resource: path, RequestId: requestId });
+  const body = xmlText(['Error', elements.map(([name, text]) => [name, truncate(text)] as const)]);
+  const headers = ['x-amz-request-id', requestId, ...failure.headers];
+  if (status === 503) headers.push('retry-after', '1');
+  const isUnread = !req.complete && announcesBody(req);
+  const isHead = req.method === 'HEAD';
+  if (!isHead) headers.push('content-type', XML_TYPE, 'content-length', String(body.length));
+  exchange.answer(status, headers, isHead ? null : body);
+  if (isUnread) discardBody(req);
+}
+
+function truncate(text: string): string {
+  return text.length > ERROR_TEXT_LENGTH_MAX ? `${text.slice(0, ERROR_TEXT_LENGTH_MAX).toWellFormed()}…` : text;
+}

@@ -1,0 +1,57 @@
+/** Tags as S3 writes them: in a header, and as a document. */
+import { compareNames } from '../../common/domain/name-order.ts';
+import type { Tags } from '../../model/objects/attributes.ts';
+import { S3Error } from '../../model/objects/s3-error.ts';
+import { parseParameters } from './s3-request.ts';
+import { NOT_IN_XML, type XmlElement, type XmlNode } from './xml.ts';
+
+const OBJECT_TAGS_MAX = 10;
+export const BUCKET_TAGS_MAX = 50;
+const KEY_CHARACTERS_MAX = 128;
+const VALUE_CHARACTERS_MAX = 256;
+
+/** Has the tags of a new object as name=value&name=value. */
+export const TAGS_HEADER = 'x-amz-tagging';
+
+export function tagQuery(tags: Tags): string {
+  return tags.map((tag) => tag.map(encodeURIComponent).join('=')).join('&');
+}
+
+export function parseTagQuery(text: string): Tags {
+  return parseParameters(text);
+}
+
+export function parseTagging(root: XmlElement): Tags {
+  return parseTags(root.need('TagSet'));
+}
+
+/** Returns the Tag children of an element. */
+export function parseTags(parent: XmlElement): Tags {
+  return parent.all('Tag').map((tag) => [tag.need('Key').text, tag.need('Value').text] as const);
+}
+
+/** @throws S3Error InvalidTag. */
+export function checkTags(tags: Tags, countMax = OBJECT_TAGS_MAX): void {
+  if (tags.length > countMax) throw new S3Error('InvalidTag', `At most ${countMax} tags are allowed.`);
+  if (new Set(tags.map(([name]) => name)).size < tags.length)
+    throw new S3Error('InvalidTag', 'Cannot provide multiple Tags with the same key');
+  for (const [name, value] of tags) {
+    if (name === '' || [...name].length > KEY_CHARACTERS_MAX || NOT_IN_XML.test(name))
+      throw new S3Error('InvalidTag', 'The TagKey you have provided is invalid');
+    if ([...value].length > VALUE_CHARACTERS_MAX || NOT_IN_XML.test(value))
+      throw new S3Error('InvalidTag', 'The TagValue you have provided is invalid');
+  }
+}
+
+export function taggingDocument(tags: Tags): XmlNode {
+  const set = tags
+    .toSorted(([a], [b]) => compareNames(a, b))
+    .map(([name, value]): XmlNode => [
+      'Tag',
+      [
+        ['Key', name],
+        ['Value', value],
+      ],
+    ]);
+  return ['Tagging', [['TagSet', set]]];
+}

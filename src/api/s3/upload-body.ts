@@ -1,0 +1,321 @@
+/**
+ * Request bodies, both object data and XML or JSON documents: decodes aws-chunked, computes the ETag and checksum, and
+ * verifies the length, payload hash, Content-MD5 and checksum. A body that fails verification has no effect.
+ */
+import { createHash, hash, type Hash } from 'node:crypto';
+import { canonicalIdOf } from '../../model/access/principal.ts';
+import { DhtError } from '../../common/domain/error-catalogue.ts';
+import type { BodySource } from '../../common/domain/object-operation.ts';
+import { INLINE_BODY_BYTES_MAX } from '../../common/domain/limits.ts';
+import type { Attributes } from '../../model/objects/attributes.ts';
+import { checksumText, startChecksum, type RunningChecksum } from '../../model/objects/checksums.ts';
+import { S3Error } from '../../model/objects/s3-error.ts';
+import type { Identity } from '../http/access.ts';
+import { announcedLength, collectBody } from '../http/body-collector.ts';
+import { compactBuffer } from '../http/chunk-queue.ts';
+import type { Exchange } from '../http/exchange.ts';
+import { RequestBody } from '../v1/objects/request-body.ts';
+import { AwsChunkedDecoder } from './aws-chunked.ts';
+import { expectedChecksum, headerOf, type ExpectedChecksum, type HeaderSource } from './checksum-headers.ts';
+import { parseXmlInSlices, type XmlElement } from './xml.ts';
+import type { XmlDocumentName } from './xml-schemas.ts';
+
+/** The parts of an S3Request that reading its body needs. */
+interface BodyRequest extends HeaderSource {
+  readonly exchange: Exchange;
+  readonly req: Exchange['req'];
+  readonly identity: Identity;
+}
+
+type Refusal = { readonly code: 'DHT_ERR_DIGEST_MISMATCH'; readonly detail: string };
+
+/** Documents are buffered before their keys are authorized, so without a limit any user could exhaust the memory. */
+const USER_DOCUMENT_BYTES_MAX = 32 * 2 ** 20;
+/** Shorter documents are never rejected. The limit on concurrent requests bounds their memory. */
+const SMALL_DOCUMENT_BYTES = 64 * 1024;
+/** By canonical user ID. Anonymous clients share the key null. */
+const bufferedDocumentBytes = new Map<string | null, number>();
+
+export class UploadBody implements BodySource {
+  readonly #request: BodyRequest;
+  readonly #raw: RequestBody;
+  readonly #decoder: AwsChunkedDecoder | null;
+  readonly #md5: Hash = createHash('md5');
+  readonly #expectedMd5: string | null;
+  readonly #expected: ExpectedChecksum | null;
+  readonly #checksum: RunningChecksum | null;
+  readonly #pieces: Buffer[] = [];
+  /** What the pieces that are given out lie in, and how many of them are in use. */
+  readonly #inUse = new Map<Buffer, { readonly raw: Buffer; count: number }>();
+  #etag = '';
+  #sum = '';
+  #byteCount = 0;
+  #error: S3Error | null = null;
+  /** Bytes of the object; null: not announced. */
+  readonly size: number | null;
+
+  /**
+   * @param bytesMax - Limit on the decoded length.
+   * @param expected - The checksum to compute and verify.
+   * @throws S3Error EntityTooLarge, InvalidDigest, InvalidRequest
+   */
+  constructor(request: BodyRequest, bytesMax: number, expected = expectedChecksum(request, null)) {
+    this.#request = request;
+    const { exchange, identity, req } = request;
+    const chain = identity.payload?.kind === 'chunked' ? identity.payload.chain : null;
+    this.#decoder = isAwsChunked(request) ? new AwsChunkedDecoder(chain) : null;
+    this.size = decodedLength(request);
+    if (this.size !== null && this.size > bytesMax)
+      throw new S3Error('EntityTooLarge', 'Your proposed upload exceeds the maximum allowed size.', {
+        details: { ProposedSize: String(this.size), MaxSizeAllowed: String(bytesMax) },
+      });
+    if (expected?.isTrailing === true && this.#decoder === null)
+      throw new S3Error('InvalidRequest', 'x-amz-trailer requires an aws-chunked body.');
+    this.#expectedMd5 = md5Header(request);
+    this.#expected = expected;
+    this.#checksum = expected === null ? null : startChecksum(expected.algorithm);
+    this.#raw = new RequestBody(req, exchange.res, {
+      // Heads of the pieces come on top.
+      bytesMax: 2 * bytesMax,
+      onBytes: (bytes) => exchange.received(bytes.length),
+    });
+  }
+
+  /** Like the constructor, for object data. @throws S3Error MissingContentLength */
+  static forObject(request: BodyRequest, bytesMax: number, expected = expectedChecksum(request, null)): UploadBody {
+    const body = new UploadBody(request, bytesMax, expected);
+    if (body.size === null && request.req.headers['transfer-encoding'] === undefined)
+      throw new S3Error('MissingContentLength', 'The request has no Content-Length.');
+    return body;
+  }
+
+  /** Why the body was refused; null: it wasn't, as far as is known. */
+  get error(): S3Error | null {
+    if (this.#error !== null) return this.#error;
+    return this.#raw.failure === null ? null : new S3Error('IncompleteBody', 'The body broke off.');
+  }
+
+  get isSmall(): boolean {
+    return this.size !== null && this.size <= INLINE_BODY_BYTES_MAX;
+  }
+
+  /** All of a small body. Throws an S3Error; null: the client has gone. */
+  async collect(): Promise<Buffer | null> {
+    const { req, exchange } = this.#request;
+    const body = await collectBody(req, exchange.res, 2 * INLINE_BODY_BYTES_MAX);
+    if (body.kind === 'broken') return null;
+    if (body.kind === 'too-large') throw new S3Error('IncompleteBody', 'The body is longer than announced.');
+    exchange.received(body.bytes.length);
+    const pieces = this.#decoder === null ? [body.bytes] : this.#decoder.push(body.bytes);
+    const bytes = pieces.length === 1 && pieces[0] !== undefined ? pieces[0] : Buffer.concat(pieces);
+    this.#sumUp(bytes);
+    if (bytes.length !== this.size) throw new S3Error('IncompleteBody', 'The body has another length than announced.');
+    return bytes;
+  }
+
+  async next(): Promise<Buffer | null> {
+    for (;;) {
+      const piece = this.#pieces.shift();
+      if (piece !== undefined) return piece;
+      const raw = await this.#raw.next();
+      if (raw === null) return null;
+      const pieces = this.#decoder === null ? [raw] : this.#decode(this.#decoder, raw);
+      // Consumers limit the decoded bytes that they hold, and framing can be a hundred times as large as those.
+      const isMostlyFraming = 2 * pieces.reduce((sum, { length }) => sum + length, 0) < raw.length;
+      const use = { raw, count: pieces.length };
+      for (const found of pieces) {
+        this.#sumUp(found);
+        if (!isMostlyFraming) this.#inUse.set(found, use);
+        this.#pieces.push(isMostlyFraming ? compactBuffer(found) : found);
+      }
+      if (isMostlyFraming) this.#raw.free(raw);
+    }
+  }
+
+  free(piece: Buffer): void {
+    const use = this.#inUse.get(piece);
+    if (use === undefined) return;
+    this.#inUse.delete(piece);
+    if (--use.count === 0) this.#raw.free(use.raw);
+  }
+
+  release(): void {
+    this.#raw.release();
+  }
+
+  /** Asked after the last byte; null: the body is what it was said to be. */
+  readonly verify = (sha256: () => string): Refusal | null => {
+    this.#error = this.#verdict(sha256);
+    return this.#error === null ? null : { code: 'DHT_ERR_DIGEST_MISMATCH', detail: this.#error.message };
+  };
+
+  /** After `verify`: ETag, and the checksum that came or was asked for. */
+  attributes(): Attributes {
+    const { algorithm } = this.#expected ?? { algorithm: null };
+    const checksum = algorithm === null ? null : checksumText({ algorithm, type: 'FULL_OBJECT', value: this.#sum });
+    return { etag: this.#etag, checksum };
+  }
+
+  #decode(decoder: AwsChunkedDecoder, raw: Buffer): Buffer[] {
+    try {
+      return decoder.push(raw);
+    } catch (error) {
+      if (error instanceof S3Error) this.#error = error;
+      throw error;
+    }
+  }
+
+  #sumUp(bytes: Buffer): void {
+    this.#byteCount += bytes.length;
+    // Its room was counted by what it announced, so nobody waits for the rest.
+    if (this.size !== null && this.#byteCount > this.size) {
+      this.#error = new S3Error('IncompleteBody', 'The body is longer than announced.');
+      throw this.#error;
+    }
+    this.#md5.update(bytes);
+    this.#checksum?.update(bytes);
+  }
+
+  #verdict(sha256: () => string): S3Error | null {
+    const { payload } = this.#request.identity;
+    if (this.#decoder?.isOver === false) return new S3Error('IncompleteBody', 'The body ends before its last piece.');
+    if (this.size !== null && this.#byteCount !== this.size)
+      return new S3Error('IncompleteBody', `The body has ${this.#byteCount} bytes, ${this.size} were announced.`);
+    if (payload?.kind === 'hashed' && sha256() !== payload.sha256)
+      return new S3Error('XAmzContentSHA256Mismatch', 'The x-amz-content-sha256 is not that of the body.');
+    const md5 = this.#md5.digest();
+    this.#etag = md5.toString('hex');
+    if (this.#expectedMd5 !== null && md5.toString('base64') !== this.#expectedMd5)
+      return new S3Error('BadDigest', 'The Content-MD5 you specified did not match what we received.');
+    return this.#verifyChecksum();
+  }
+
+  #verifyChecksum(): S3Error | null {
+    const expected = this.#expected;
+    const declared = expected?.isTrailing === true ? headerOf(expected.algorithm) : null;
+    const trailers = this.#decoder?.trailers ?? new Map<string, string>();
+    if ([...trailers.keys()].some((name) => name !== declared))
+      return new S3Error('MalformedTrailerError', 'The body has a trailer that x-amz-trailer does not declare.');
+    if (declared !== null && !trailers.has(declared))
+      return new S3Error('MalformedTrailerError', `The declared trailer ${declared} is missing.`);
+    if (this.#checksum === null || expected === null) return null;
+    this.#sum = this.#checksum.digest().toString('base64');
+    if ([expected.value, ...trailers.values()].some((value) => value !== null && value !== this.#sum))
+      return new S3Error('BadDigest', `The ${expected.algorithm} you specified did not match the calculated checksum.`);
+    return null;
+  }
+}
+
+/**
+ * Reads and verifies a body that is held in memory, such as an XML document. It counts against the user's limit until
+ * the handler returns, because the handler retains it, and so does any string that was parsed from it.
+ *
+ * @param bytesMax - Limit on the decoded length.
+ * @throws S3Error MaxMessageLengthExceeded, SlowDown, IncompleteBody, or any verification error.
+ */
+export async function readDocument(
+  request: BodyRequest,
+  bytesMax: number,
+  expected: ExpectedChecksum | null,
+): Promise<Buffer> {
+  const tooLong = (): S3Error => new S3Error('MaxMessageLengthExceeded', `The body is longer than ${bytesMax} bytes.`);
+  if ((decodedLength(request) ?? 0) > bytesMax) throw tooLong();
+  const body = new UploadBody(request, bytesMax, expected);
+  const chunks: Buffer[] = [];
+  const user = canonicalIdOf(request.identity.principal);
+  let length = 0;
+  request.exchange.holdUntilHandled(() => addBufferedBytes(user, -length));
+  try {
+    for (let chunk = await body.next(); chunk !== null && length <= bytesMax; chunk = await body.next()) {
+      chunks.push(chunk);
+      length += chunk.length;
+      checkBufferedBytes(addBufferedBytes(user, chunk.length), length);
+    }
+  } catch (error) {
+    throw error instanceof DhtError && error.code === 'DHT_ERR_TOO_LARGE' ? tooLong() : (body.error ?? error);
+  } finally {
+    body.release();
+  }
+  if (length > bytesMax) throw tooLong();
+  const bytes = Buffer.concat(chunks);
+  body.verify(() => hash('sha256', bytes, 'hex'));
+  if (body.error !== null) throw body.error;
+  return bytes;
+}
+
+/**
+ * Counts memory against the user's limit on buffered documents until `work` has settled and the response has been sent
+ * or abandoned. A client that does not read a large response keeps it in memory.
+ *
+ * @param countedBytes - How much of `byteCount` is the request body, which is already counted until then.
+ * @throws S3Error SlowDown, without starting `work`.
+ */
+export async function withDocumentMemory<T>(
+  { identity, exchange: { res } }: BodyRequest,
+  byteCount: number,
+  countedBytes: number,
+  work: () => Promise<T>,
+): Promise<T> {
+  const user = canonicalIdOf(identity.principal);
+  try {
+    checkBufferedBytes(addBufferedBytes(user, byteCount - countedBytes), byteCount);
+    return await work();
+  } finally {
+    addBufferedBytes(user, countedBytes - byteCount);
+    if (res.writableEnded && !res.closed) {
+      addBufferedBytes(user, byteCount);
+      res.once('close', () => addBufferedBytes(user, -byteCount));
+    }
+  }
+}
+
+/** Parses a body from `readDocument` without blocking the event loop. */
+export function parseXmlBody(request: BodyRequest, body: Buffer, document: XmlDocumentName): Promise<XmlElement> {
+  return parseXmlInSlices(body, document, request.exchange.clock);
+}
+
+function checkBufferedBytes(userBytes: number, requestBytes: number): void {
+  if (userBytes > USER_DOCUMENT_BYTES_MAX && requestBytes > SMALL_DOCUMENT_BYTES)
+    throw new S3Error('SlowDown', 'Too many large request bodies are in flight for this user.');
+}
+
+/** Returns the user's new total. */
+function addBufferedBytes(user: string | null, byteCount: number): number {
+  const total = (bufferedDocumentBytes.get(user) ?? 0) + byteCount;
+  if (total === 0) bufferedDocumentBytes.delete(user);
+  else bufferedDocumentBytes.set(user, total);
+  return total;
+}
+
+/**
+ * Normally x-amz-content-sha256 selects aws-chunked. Presigned and anonymous requests have no payload hash, so there
+ * the other headers decide. Content-Encoding alone does not: clients copy it from object metadata.
+ */
+function isAwsChunked({ identity: { payload }, header }: BodyRequest): boolean {
+  if (payload?.kind === 'chunked') return true;
+  if (payload?.kind === 'hashed') return false;
+  if (header('x-amz-content-sha256')?.startsWith('STREAMING-') === true) return true;
+  return header('x-amz-decoded-content-length') !== null && /aws-chunked/i.test(header('content-encoding') ?? '');
+}
+
+/** Returns the length of the decoded body in bytes, or null if the request does not declare it. */
+function decodedLength(request: BodyRequest): number | null {
+  const plainLength = isAwsChunked(request) ? null : announcedLength(request.req);
+  const text = request.header('x-amz-decoded-content-length');
+  if (text === null) return plainLength;
+  if (!/^\d{1,15}$/.test(text))
+    throw new S3Error('InvalidArgument', 'x-amz-decoded-content-length must be a non-negative integer.');
+  if (plainLength !== null && plainLength !== Number(text))
+    throw new S3Error(
+      'InvalidRequest',
+      'x-amz-decoded-content-length differs from Content-Length, but the body is not aws-chunked.',
+    );
+  return Number(text);
+}
+
+export function md5Header(request: BodyRequest): string | null {
+  const text = request.header('content-md5');
+  if (text === null) return null;
+  if (Buffer.from(text, 'base64').length !== 16) throw new S3Error('InvalidDigest', 'The Content-MD5 is not valid.');
+  return text;
+}

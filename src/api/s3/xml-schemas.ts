@@ -1,0 +1,152 @@
+/**
+ * Schemas of the XML request bodies. An element that is not listed is rejected, so a misspelled or misplaced condition
+ * cannot be dropped silently. The order of siblings is not checked, because SDKs disagree on it.
+ * Source: [S3] "Data Types".
+ */
+import { CHECKSUM_ALGORITHMS } from '../../model/objects/checksums.ts';
+
+/**
+ * string: verbatim, for keys, prefixes and tags. token: surrounding whitespace is removed, as it is for boolean and
+ * integer. unsupported: defined by S3 but not implemented here.
+ */
+export type LeafType = 'string' | 'token' | 'boolean' | 'integer' | 'unsupported';
+
+export type Content = LeafType | ReadonlyMap<string, ChildRule>;
+
+export interface ChildRule {
+  readonly content: Content;
+  readonly min: number;
+  readonly max: number;
+}
+
+/** Children are optional and occur at most once, unless they are wrapped in `required` or `repeated`. */
+function element(children: Readonly<Record<string, Content | ChildRule>>): Content {
+  return new Map(
+    Object.entries(children).map(([name, child]) => [
+      name,
+      typeof child === 'object' && 'content' in child ? child : { content: child, min: 0, max: 1 },
+    ]),
+  );
+}
+
+const required = (content: Content): ChildRule => ({ content, min: 1, max: 1 });
+const repeated = (content: Content, min: number, max: number): ChildRule => ({ content, min, max });
+
+const TAG = element({ Key: required('string'), Value: required('string') });
+/** Above every limit on tags, so that handlers report InvalidTag as AWS does. */
+const TAGS = repeated(TAG, 0, 100);
+const CONDITIONS = {
+  Prefix: 'string',
+  Tag: TAGS,
+  ObjectSizeGreaterThan: 'integer',
+  ObjectSizeLessThan: 'integer',
+} as const;
+
+const LIFECYCLE_RULE = element({
+  ID: 'string',
+  Status: required('token'),
+  Prefix: 'string',
+  Filter: element({ ...CONDITIONS, And: element(CONDITIONS) }),
+  Expiration: element({ Date: 'token', Days: 'integer', ExpiredObjectDeleteMarker: 'boolean' }),
+  NoncurrentVersionExpiration: element({ NoncurrentDays: required('integer'), NewerNoncurrentVersions: 'integer' }),
+  AbortIncompleteMultipartUpload: element({ DaysAfterInitiation: required('integer') }),
+  // Parsed, because AWS reports an invalid date before anything else. The handler then rejects the rule.
+  Transition: repeated(element({ Date: 'token', Days: 'integer', StorageClass: 'token' }), 0, 10),
+  NoncurrentVersionTransition: 'unsupported',
+});
+
+const CORS_RULE = element({
+  ID: 'string',
+  AllowedMethod: repeated('token', 1, 100),
+  AllowedOrigin: repeated('token', 1, 1000),
+  AllowedHeader: repeated('token', 0, 1000),
+  ExposeHeader: repeated('token', 0, 1000),
+  MaxAgeSeconds: 'integer',
+});
+
+const GRANT = element({
+  Grantee: required(element({ ID: 'token', DisplayName: 'string', EmailAddress: 'token', URI: 'token' })),
+  Permission: required('token'),
+});
+
+const COMPLETED_PART = element({
+  PartNumber: required('integer'),
+  ETag: 'token',
+  ...Object.fromEntries(['XXHASH64', 'XXHASH3', 'XXHASH128'].map((name) => [`Checksum${name}`, 'unsupported'])),
+  ...Object.fromEntries(CHECKSUM_ALGORITHMS.map((name) => [`Checksum${name}`, 'token'])),
+  // Some clients echo the output of ListParts. The ETag already identifies the part.
+  LastModified: 'token',
+  Size: 'integer',
+});
+
+const OBJECT_IDENTIFIER = element({
+  Key: required('string'),
+  VersionId: 'token',
+  ETag: 'token',
+  LastModifiedTime: 'token',
+  Size: 'integer',
+});
+
+const ENCRYPTION_RULE = element({
+  ApplyServerSideEncryptionByDefault: element({ SSEAlgorithm: required('token'), KMSMasterKeyID: 'token' }),
+  BucketKeyEnabled: 'boolean',
+  BlockedEncryptionTypes: element({ EncryptionType: repeated('token', 0, 2) }),
+});
+
+const DEFAULT_RETENTION = element({
+  Mode: required('token'),
+  Days: 'integer',
+  Years: 'integer',
+  DefaultEventHold: 'unsupported',
+});
+
+export const XML_SCHEMAS = {
+  AccessControlPolicy: element({
+    Owner: required(element({ ID: 'token', DisplayName: 'string' })),
+    AccessControlList: required(element({ Grant: repeated(GRANT, 0, 100) })),
+  }),
+  // Twice the limit on parts: a client may list a part again after uploading it again.
+  CompleteMultipartUpload: element({ Part: repeated(COMPLETED_PART, 1, 20_000) }),
+  CORSConfiguration: element({ CORSRule: repeated(CORS_RULE, 1, 100) }),
+  CreateBucketConfiguration: element({
+    LocationConstraint: 'token',
+    Tags: element({ Tag: TAGS }),
+    Location: 'unsupported',
+    Bucket: 'unsupported',
+  }),
+  Delete: element({ Object: repeated(OBJECT_IDENTIFIER, 1, 1000), Quiet: 'boolean' }),
+  LegalHold: element({ Status: required('token') }),
+  LifecycleConfiguration: element({ Rule: repeated(LIFECYCLE_RULE, 1, 1000) }),
+  ObjectLockConfiguration: element({
+    ObjectLockEnabled: required('token'),
+    Rule: element({ DefaultRetention: required(DEFAULT_RETENTION) }),
+  }),
+  OwnershipControls: element({ Rule: required(element({ ObjectOwnership: required('token') })) }),
+  PublicAccessBlockConfiguration: element({
+    BlockPublicAcls: 'boolean',
+    IgnorePublicAcls: 'boolean',
+    BlockPublicPolicy: 'boolean',
+    RestrictPublicBuckets: 'boolean',
+  }),
+  Retention: element({
+    Mode: 'token',
+    RetainUntilDate: 'token',
+    EventHold: 'unsupported',
+    EventHoldDuration: 'unsupported',
+  }),
+  ServerSideEncryptionConfiguration: element({ Rule: required(ENCRYPTION_RULE) }),
+  Tagging: element({ TagSet: required(element({ Tag: TAGS })) }),
+  // The API reference and MinIO's SDKs use both spellings.
+  VersioningConfiguration: element({ Status: required('token'), MfaDelete: 'token', MFADelete: 'token' }),
+};
+
+export type XmlDocumentName = keyof typeof XML_SCHEMAS;
+
+/** Some SDK versions name the root element after its type in the API model. */
+export const ROOT_ALIASES: ReadonlyMap<string, XmlDocumentName> = new Map([
+  ['BucketLifecycleConfiguration', 'LifecycleConfiguration'],
+  ['CompletedMultipartUpload', 'CompleteMultipartUpload'],
+  ['CreateBucketRequest', 'CreateBucketConfiguration'],
+  ['ObjectLockLegalHold', 'LegalHold'],
+  ['ObjectLockRetention', 'Retention'],
+]);

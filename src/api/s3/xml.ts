@@ -1,0 +1,276 @@
+/**
+ * Parses XML request bodies and serializes XML responses. A body is validated against its schema while it is parsed,
+ * so the schema also bounds the depth and size of the tree.
+ */
+import sax, { type SAXOptions } from 'sax';
+import type { Clock } from '../../common/ports/clock.ts';
+import { S3Error } from '../../model/objects/s3-error.ts';
+import { ROOT_ALIASES, XML_SCHEMAS, type Content, type XmlDocumentName } from './xml-schemas.ts';
+
+const CDATA_MAX = 10_000;
+const ELEMENT_ATTRIBUTES_MAX = 100;
+/** sax limits the length of names, comments and other markup to 64 KiB, but checks it only between writes. */
+const WRITE_LENGTH = 16 * 1024;
+/** Character references are the slowest input: about 10 ms for this many writes. */
+const WRITES_PER_TURN = 4;
+/** Characters of client input that an error message quotes. */
+const QUOTED_MAX = 100;
+export const XML_TYPE = 'application/xml';
+const NAMESPACE = 'http://s3.amazonaws.com/doc/2006-03-01/';
+const UTF8 = new TextDecoder('utf-8', { fatal: true });
+/** Without `strictEntities`, which its type declarations lack, sax also expands HTML entities. */
+const PARSER_OPTIONS = { xmlns: false, trim: false, position: false, strictEntities: true } as SAXOptions;
+
+/** Characters that XML 1.0 cannot represent. Clients fail to parse a response that contains one. */
+export const NOT_IN_XML = /[\x00-\x08\x0b\x0c\x0e-\x1f\ufffe\uffff]/;
+/** Keys may contain control characters, and listings write them as references, which XML 1.0 does not allow. */
+const CONTROL_REFERENCES = Object.fromEntries(
+  Array.from({ length: 31 }, (_, i) => i + 1).flatMap((code) =>
+    [`#${code}`, `#x${code.toString(16)}`, `#x0${code.toString(16)}`].map((name) => [name, String.fromCharCode(code)]),
+  ),
+);
+
+/** A parsed element that conforms to its schema. Namespace prefixes are removed from element names. */
+export class XmlElement {
+  readonly name: string;
+  readonly attributes: Readonly<Record<string, string>>;
+  readonly children: XmlElement[] = [];
+  /** Verbatim for strings, and trimmed for other types. A boolean is "true" or "false". */
+  text = '';
+
+  constructor(name: string, attributes: Readonly<Record<string, string>>) {
+    this.name = name;
+    this.attributes = attributes;
+  }
+
+  child(name: string): XmlElement | null {
+    return this.children.find((child) => child.name === name) ?? null;
+  }
+
+  all(name: string): readonly XmlElement[] {
+    return this.children.filter((child) => child.name === name);
+  }
+
+  textOf(name: string): string | null {
+    return this.child(name)?.text ?? null;
+  }
+
+  /** @throws S3Error MalformedXML if the child is missing. */
+  need(name: string): XmlElement {
+    const found = this.child(name);
+    if (found === null) throw malformed(`${this.name} requires ${name}`);
+    return found;
+  }
+
+  /** @throws S3Error MalformedXML if the child is missing or has another value. */
+  oneOf<T extends string>(name: string, values: readonly T[]): T {
+    const { text } = this.need(name);
+    const found = values.find((value) => value === text);
+    if (found === undefined) throw malformed(`${name} must be one of ${values.join(', ')}`);
+    return found;
+  }
+
+  /**
+   * Returns the value of an integer child, or null if it is missing.
+   *
+   * @throws S3Error InvalidArgument unless it is within [min, max].
+   */
+  integerOf(name: string, min: number, max = 2 ** 31 - 1): number | null {
+    const text = this.textOf(name);
+    if (text === null) return null;
+    if (Number(text) >= min && Number(text) <= max) return Number(text);
+    throw new S3Error('InvalidArgument', `${name} must be an integer from ${min} to ${max}.`);
+  }
+}
+
+interface OpenElement {
+  readonly element: XmlElement;
+  readonly content: Content;
+  readonly counts: Map<string, number>;
+}
+
+/**
+ * Parses and validates a small request body. Use `parseXmlInSlices` for one that can exceed 256 KiB.
+ *
+ * @throws S3Error MalformedXML (MalformedACLError for an ACL), or NotImplemented for an unsupported element.
+ */
+export function parseXml(bytes: Buffer, document: XmlDocumentName): XmlElement {
+  const steps = parseSteps(bytes, document);
+  for (;;) {
+    const step = steps.next();
+    if (step.done === true) return step.value;
+  }
+}
+
+/** Like `parseXml`, but yields to the event loop. The caller must account for the memory that is held meanwhile. */
+export async function parseXmlInSlices(bytes: Buffer, document: XmlDocumentName, clock: Clock): Promise<XmlElement> {
+  const steps = parseSteps(bytes, document);
+  for (let count = 1; ; count++) {
+    const step = steps.next();
+    if (step.done === true) return step.value;
+    // Documents of up to 64 KiB are exempt from the memory limit, so their trees must not accumulate here.
+    if (count > WRITES_PER_TURN && count % WRITES_PER_TURN === 1)
+      await new Promise<void>((resolve) => {
+        clock.after(0, resolve);
+      });
+  }
+}
+
+function* parseSteps(bytes: Buffer, document: XmlDocumentName): Generator<void, XmlElement> {
+  try {
+    return yield* buildTree(decode(bytes), document);
+  } catch (error) {
+    if (error instanceof S3Error && error.code !== 'MalformedXML') throw error;
+    const failure = error instanceof S3Error ? error : malformed(firstLine(error));
+    throw document === 'AccessControlPolicy' ? new S3Error('MalformedACLError', failure.message) : failure;
+  }
+}
+
+/** Lenient decoding would turn invalid bytes into U+FFFD, and so name a different key. */
+function decode(bytes: Buffer): string {
+  const text = UTF8.decode(bytes);
+  const encoding = /^<\?xml[^>]{1,80}?encoding\s?=\s?["']([\w-]{1,40})/.exec(text)?.[1] ?? 'UTF-8';
+  if (!/^utf-?8$/i.test(encoding) && text.length !== bytes.length) throw malformed('the encoding must be UTF-8');
+  return text;
+}
+
+function* buildTree(text: string, document: XmlDocumentName): Generator<void, XmlElement> {
+  const parser = sax.parser(true, PARSER_OPTIONS);
+  Object.assign(parser.ENTITIES, CONTROL_REFERENCES);
+  const open: OpenElement[] = [];
+  const roots: XmlElement[] = [];
+  let cdataCount = 0;
+  let attributeCount = 0;
+  parser.onattribute = () => {
+    if (++attributeCount > ELEMENT_ATTRIBUTES_MAX) throw malformed('too many attributes');
+  };
+  parser.onopentag = ({ name, attributes }) => {
+    attributeCount = 0;
+    const element = new XmlElement(name.slice(name.lastIndexOf(':') + 1), attributes as Record<string, string>);
+    rejectAttributes(element);
+    const parent = open.at(-1);
+    if (
+      parent === undefined &&
+      (roots.push(element) > 1 || (ROOT_ALIASES.get(element.name) ?? element.name) !== document)
+    )
+      throw malformed(`expected a single ${document} element`);
+    const content = parent === undefined ? XML_SCHEMAS[document] : appendChild(parent, element);
+    open.push({ element, content, counts: new Map() });
+  };
+  parser.onclosetag = () => {
+    const closed = open.pop();
+    if (closed !== undefined) validateContent(closed);
+  };
+  const appendText = (more: string): void => {
+    const element = open.at(-1)?.element;
+    if (element === undefined) return;
+    // The search also flattens the string, which sax builds with one heap object per character reference.
+    if (more.includes('\0')) throw malformed(`${element.name} contains an invalid character`);
+    element.text += more;
+  };
+  parser.ontext = appendText;
+  parser.oncdata = (more) => {
+    if (++cdataCount > CDATA_MAX) throw malformed('too many CDATA sections');
+    appendText(more);
+  };
+  parser.ondoctype = () => {
+    throw malformed('DOCTYPE is not allowed');
+  };
+  parser.onerror = (error) => {
+    throw error;
+  };
+  for (let at = 0; at < text.length; at += WRITE_LENGTH) {
+    parser.write(text.slice(at, at + WRITE_LENGTH));
+    parser.flush();
+    yield;
+  }
+  parser.close();
+  if (roots[0] === undefined) throw malformed(`expected a single ${document} element`);
+  return roots[0];
+}
+
+/** Only Grantee has attributes of its own. Ignoring `<Filter Prefix="tmp/"/>` would expire the whole bucket. */
+function rejectAttributes({ name, attributes }: XmlElement): void {
+  const unknown = Object.keys(attributes).find((attribute) => !/^xmlns$|^(?:xmlns|xml|xsi):/.test(attribute));
+  if (unknown !== undefined && name !== 'Grantee')
+    throw malformed(`unexpected attribute ${unknown.slice(0, QUOTED_MAX)}`);
+}
+
+/** Returns the content model of the child. */
+function appendChild({ element, content, counts }: OpenElement, child: XmlElement): Content {
+  const rule = typeof content === 'string' ? undefined : content.get(child.name);
+  if (rule === undefined) throw malformed(`unexpected element ${child.name.slice(0, QUOTED_MAX)} in ${element.name}`);
+  if (rule.content === 'unsupported') throw new S3Error('NotImplemented', `${child.name} is not supported.`);
+  const count = (counts.get(child.name) ?? 0) + 1;
+  if (count > rule.max) throw malformed(`${element.name} allows at most ${rule.max} ${child.name}`);
+  counts.set(child.name, count);
+  element.children.push(child);
+  return rule.content;
+}
+
+function validateContent({ element, content, counts }: OpenElement): void {
+  const { name, text } = element;
+  // A lone surrogate cannot be stored in a key or sent in a header.
+  if (!text.isWellFormed()) throw malformed(`${name} contains an invalid character`);
+  // An object key may contain these, and tags are checked by `checkTags`.
+  if (name !== 'Key' && name !== 'Value' && NOT_IN_XML.test(text))
+    throw malformed(`${name} contains an invalid character`);
+  if (content === 'string') return;
+  element.text = text.trim();
+  if (content === 'integer' && !/^-?\d{1,19}$/.test(element.text)) throw malformed(`${name} must be an integer`);
+  if (content === 'boolean') {
+    if (!/^(?:true|false|1|0)$/i.test(element.text)) throw malformed(`${name} must be true or false`);
+    element.text = String(/^[t1]/i.test(element.text));
+  }
+  if (typeof content === 'string') return;
+  if (element.text !== '') throw malformed(`${name} must not contain text`);
+  for (const [child, { min }] of content)
+    if ((counts.get(child) ?? 0) < min) throw malformed(`${name} requires ${child}`);
+}
+
+function firstLine(error: unknown): string {
+  return (error instanceof Error ? error.message : '').split('\n', 1)[0]?.slice(0, QUOTED_MAX) ?? '';
+}
+
+export function malformed(detail: string): S3Error {
+  return new S3Error('MalformedXML', `The XML is not well-formed or does not match the schema: ${detail}.`);
+}
+
+/** An element to write: its name and its text or children. Null and undefined are left out. */
+export type XmlNode = readonly [name: string, content: XmlContent] | null | undefined;
+export type XmlContent = string | number | boolean | readonly XmlNode[];
+
+/** Documents without a name space: clients find them by their plain names. */
+const PLAIN: readonly string[] = ['Error', 'PostResponse'];
+const ESCAPES: Readonly<Record<string, string>> = { '&': '&amp;', '<': '&lt;', '>': '&gt;', '"': '&quot;' };
+
+export function xmlText(root: XmlNode): Buffer {
+  const parts = ['<?xml version="1.0" encoding="UTF-8"?>\n'];
+  write(parts, root, root === null || root === undefined || PLAIN.includes(root[0]) ? '' : ` xmlns="${NAMESPACE}"`);
+  return Buffer.from(parts.join(''));
+}
+
+function write(parts: string[], node: XmlNode, attributes = ''): void {
+  if (node === null || node === undefined) return;
+  const [name, content] = node;
+  // "xsi:type" stands behind the name.
+  const [tag = name] = name.split(' ');
+  if (typeof content === 'object') {
+    parts.push(`<${name}${attributes}>`);
+    for (const child of content) write(parts, child);
+    parts.push(`</${tag}>`);
+    return;
+  }
+  const text = escape(String(content));
+  // As on AWS, quotes are escaped in ETags but not in error messages, which some clients match without parsing.
+  parts.push(`<${name}${attributes}>${name === 'Message' ? text.replaceAll('&quot;', '"') : text}</${tag}>`);
+}
+
+/** A control character becomes a reference: no XML 1.0 has it, and every parser of S3 clients reads it. */
+function escape(text: string): string {
+  if (!/[&<>"\x00-\x08\x0b-\x1f]/.test(text)) return text;
+  return text.replace(
+    /[&<>"\x00-\x08\x0b-\x1f]/g,
+    (character) => ESCAPES[character] ?? `&#${character.charCodeAt(0)};`,
+  );
+}

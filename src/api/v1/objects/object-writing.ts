@@ -1,0 +1,153 @@
+/**
+ * PUT and DELETE of an object. A body announced as small is collected and handed over whole, for that is the fast way;
+ * every other one is a source that the node reads.
+ *
+ * Invariants: a body over the limit is refused before it is read when its length is known; one that breaks off or
+ * hasn't its announced digest never becomes visible; every failed write says whether it may be there.
+ */
+import { INLINE_BODY_BYTES_MAX } from '../../../common/domain/limits.ts';
+import type { Permit } from '../../../model/access/decision.ts';
+import type { ObjectStore } from '../../../model/objects/object-store.ts';
+import type { ObjectPutOutcome } from '../../../model/objects/objects.ts';
+import type { Payload } from '../../http/signature.ts';
+import { announcedLength, collectBody } from '../../http/body-collector.ts';
+import { DigestCheck, digestMismatch } from './body-digest.ts';
+import type { Exchange } from '../../http/exchange.ts';
+import { RequestBody } from './request-body.ts';
+import { putHeaders, writeHeaders, type PutHeaders } from './write-headers.ts';
+
+/** `payload`: what a signature says of the body; null: there is none. */
+export async function putObject(
+  exchange: Exchange,
+  store: ObjectStore,
+  permit: Permit,
+  payload: Payload | null,
+  bytesMax: number,
+): Promise<void> {
+  const { req } = exchange;
+  const unsigned = putHeaders(req.headers, exchange.user);
+  if (typeof unsigned === 'string') return exchange.refuse('DHT_ERR_REQUEST_INVALID', unsigned);
+  const headers = payload?.kind === 'hashed' ? withSignedDigest(unsigned, payload.sha256) : unsigned;
+  const length = announcedLength(req);
+  if (length === null && req.headers['transfer-encoding'] === undefined)
+    return exchange.refuse('DHT_ERR_LENGTH_REQUIRED', 'The request has neither Content-Length nor Transfer-Encoding.');
+  if (length !== null && length > bytesMax) return refuseTooLarge(exchange, `Content-Length is ${length}`, bytesMax);
+  if (length !== null && length <= INLINE_BODY_BYTES_MAX) await putCollected(exchange, store, permit, headers);
+  else await putStreamed(exchange, store, permit, headers, length, bytesMax);
+}
+
+export async function deleteObject(exchange: Exchange, store: ObjectStore, permit: Permit): Promise<void> {
+  const headers = writeHeaders(exchange.req.headers, 'DELETE', exchange.user);
+  if (typeof headers === 'string') return exchange.refuse('DHT_ERR_REQUEST_INVALID', headers);
+  const outcome = await store.objects.delete(permit, {
+    condition: headers.condition,
+    ...headers.identity,
+    isAwaited: exchange.isAwaited,
+  });
+  if (outcome.kind !== 'deleted') return exchange.writeFailed(outcome);
+  if (outcome.marker !== undefined) exchange.audit?.set({ createdVersionId: outcome.marker, deleteMarker: true });
+  exchange.answer(204, ['x-request-id', exchange.requestId], null);
+}
+
+async function putCollected(
+  exchange: Exchange,
+  store: ObjectStore,
+  permit: Permit,
+  headers: PutHeaders,
+): Promise<void> {
+  const body = await collectBody(exchange.req, exchange.res, INLINE_BODY_BYTES_MAX);
+  if (body.kind !== 'body') return exchange.metrics.aborted('upload');
+  exchange.received(body.bytes.length);
+  const mismatch = digestMismatch(body.bytes, headers.digests);
+  if (mismatch !== null) return exchange.refuse('DHT_ERR_DIGEST_MISMATCH', mismatch);
+  const { contentType, meta, condition, identity } = headers;
+  answerPut(
+    exchange,
+    await store.objects.put(permit, {
+      body: body.bytes,
+      contentType,
+      meta,
+      condition,
+      ...identity,
+      isAwaited: exchange.isAwaited,
+    }),
+  );
+}
+
+async function putStreamed(
+  exchange: Exchange,
+  store: ObjectStore,
+  permit: Permit,
+  headers: PutHeaders,
+  expectedSize: number | null,
+  bytesMax: number,
+): Promise<void> {
+  const { contentType, meta, condition, identity } = headers;
+  const check = new DigestCheck(headers.digests);
+  const source = new RequestBody(exchange.req, exchange.res, {
+    bytesMax,
+    onBytes: (bytes) => {
+      check.update(bytes);
+      exchange.received(bytes.length);
+    },
+  });
+  const verify = (): { code: 'DHT_ERR_DIGEST_MISMATCH'; detail: string } | null => {
+    const detail = check.mismatch();
+    return detail === null ? null : { code: 'DHT_ERR_DIGEST_MISMATCH', detail };
+  };
+  let outcome: ObjectPutOutcome | null = null;
+  try {
+    outcome = await store.objects.putStream(permit, {
+      source,
+      expectedSize,
+      verify,
+      contentType,
+      meta,
+      condition,
+      ...identity,
+      isAwaited: exchange.isAwaited,
+    });
+  } catch (error) {
+    if (source.failure === null) throw error;
+  } finally {
+    source.release();
+  }
+  if (source.failure === 'broken') return exchange.metrics.aborted('upload');
+  if (source.failure === 'too-large' || outcome === null)
+    return refuseTooLarge(exchange, 'The body is longer', bytesMax);
+  answerPut(exchange, outcome);
+}
+
+function answerPut(exchange: Exchange, outcome: ObjectPutOutcome): void {
+  if (outcome.kind !== 'stored') return exchange.writeFailed(outcome);
+  const { receipt } = outcome;
+  exchange.audit?.set({ createdVersionId: outcome.versionId });
+  const answer = Buffer.from(`${JSON.stringify(receipt)}\n`);
+  exchange.answer(
+    outcome.isCreated ? 201 : 200,
+    [
+      'content-type',
+      'application/json',
+      'content-length',
+      String(answer.length),
+      'etag',
+      receipt.etag,
+      'x-dht-version',
+      receipt.version,
+      'x-request-id',
+      exchange.requestId,
+    ],
+    answer,
+  );
+}
+
+function refuseTooLarge(exchange: Exchange, what: string, bytesMax: number): void {
+  exchange.metrics.rejected('too_large');
+  exchange.refuse('DHT_ERR_TOO_LARGE', `${what}, at most ${bytesMax} bytes are stored.`);
+}
+
+/** The signature counts only for the body that it was made for. */
+function withSignedDigest(headers: PutHeaders, sha256: string): PutHeaders {
+  const base64 = Buffer.from(sha256, 'hex').toString('base64');
+  return { ...headers, digests: [...headers.digests, { header: 'x-amz-content-sha256', algorithm: 'sha256', base64 }] };
+}

@@ -1,0 +1,27 @@
+/** Connects the audit log to its output. */
+import type { NodeSettings } from '../config/node-settings.ts';
+import { AuditLog } from '../../api/http/audit-log.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import type { Log } from '../../common/ports/log.ts';
+import { auditOutput } from '../../platform/runtime/audit-output.ts';
+
+export interface Audit {
+  readonly log: AuditLog;
+  /** Waits briefly for a slow reader to take the buffered entries. */
+  readonly flush: () => Promise<void>;
+}
+
+/**
+ * Returns null if auditing is off.
+ *
+ * @throws Error if the file cannot be opened.
+ */
+export function openAudit({ auditLog: file, auditReads }: NodeSettings, clock: Clock, log: Log): Audit | null {
+  if (file === null) return null;
+  const { write, flush } = auditOutput(file, {
+    onFailure: (detail) =>
+      log.error('Cannot write the audit log; entries will be lost if this continues', { file, detail }),
+    onLost: (count) => log.error('Audit log entries were lost', { file, count }),
+  });
+  return { log: new AuditLog({ write, wallNow: () => clock.wallNow() }, { includesReads: auditReads }), flush };
+}

@@ -1,0 +1,23 @@
+/** The delay of the event loop, under the names that dashboards for Node.js know. */
+import type { Meter } from '../../common/ports/meter.ts';
+import { LoopDelayMonitor } from '../../platform/runtime/loop-delay-monitor.ts';
+
+/** Scrapes are many seconds apart. */
+const SAMPLE_MS = 1_000;
+
+export function registerLoopDelayMetrics(meter: Meter): void {
+  const monitor = new LoopDelayMonitor(SAMPLE_MS);
+  const median = meter.gauge({
+    name: 'nodejs_eventloop_lag_p50_seconds',
+    help: 'Median delay of the event loop since the last scrape.',
+  });
+  const p99 = meter.gauge({
+    name: 'nodejs_eventloop_lag_p99_seconds',
+    help: '99th percentile of the delay of the event loop since the last scrape.',
+  });
+  meter.onScrape(() => {
+    const { medianMs, p99Ms } = monitor.take();
+    median.set(medianMs / 1000);
+    p99.set(p99Ms / 1000);
+  });
+}

@@ -1,0 +1,39 @@
+/** The settings as a node takes them. */
+import { NODE_TUNING } from '../../node/lifecycle/node-tuning.ts';
+import { resolve } from 'node:path';
+import type { NodeSettings } from '../config/node-settings.ts';
+import { advertised } from '../config/parse-settings.ts';
+import { addressText } from '../../common/domain/node-address.ts';
+import { PROTOCOL_VERSIONS } from '../../common/domain/protocol-versions.ts';
+import type { NodeOptions } from '../../node/lifecycle/node-options.ts';
+import { indexBytesMax } from '../../platform/runtime/memory-limit.ts';
+
+export function nodeOptions(
+  settings: NodeSettings,
+  listenHost: string,
+  transport: 'tls-psk' | 'plaintext',
+  acceptedConnectionsMax: number,
+): NodeOptions {
+  const { host, port, replicas, keyBits, tokens, candidates } = settings;
+  return {
+    address: { host, port },
+    advertise: settings.advertise === null ? null : addressText(advertised(settings)),
+    listenHost,
+    dataDirectory: resolve(settings.dataDir),
+    join: settings.join.map(addressText),
+    bootstrapExpect: settings.bootstrapExpect,
+    isJoinOff: settings.noJoin,
+    ring: { keyBits, replicas, tokensPerNode: tokens, candidatesPerToken: candidates },
+    zone: settings.zone,
+    weight: 1,
+    outAfterMs: settings.outAfter === 0 ? null : settings.outAfter * 1000,
+    metricsPerPeer: settings.metricsPerPeer,
+    transport,
+    versions: { min: PROTOCOL_VERSIONS.min, max: settings.protocolMax },
+    tuning: {
+      ...NODE_TUNING,
+      store: { ...NODE_TUNING.store, indexBytesMax: indexBytesMax(settings.indexMemory) },
+      peer: { ...NODE_TUNING.peer, acceptedConnectionsMax },
+    },
+  };
+}

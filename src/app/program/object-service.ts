@@ -1,0 +1,111 @@
+/** What stands behind the gateway: buckets, objects, users and keys over the node's registers. */
+import type { NodeSettings } from '../config/node-settings.ts';
+import { Documents } from '../../model/documents/documents.ts';
+import type { ErrorCode } from '../../common/domain/error-catalogue.ts';
+import type { ObjectService } from '../../common/domain/object-operation.ts';
+import type { AuditLog } from '../../api/http/audit-log.ts';
+import { tokenKey, type BearerToken } from '../../api/http/bearer-tokens.ts';
+import type { S3Service } from '../../api/s3/s3-request.ts';
+import { ClosedRing } from '../../model/identity/closed-ring.ts';
+import { Identities } from '../../model/identity/identities.ts';
+import { Vault } from '../../model/identity/vault.ts';
+import type { DhtNode } from '../../node/lifecycle/dht-node.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import type { Log } from '../../common/ports/log.ts';
+import type { Random } from '../../common/ports/random.ts';
+import { DAY_MS } from '../../model/objects/lifecycle-rules.ts';
+import { ObjectStore } from '../../model/objects/object-store.ts';
+import { type ClusterSecret, deriveSecret } from '../../platform/runtime/cluster-secret.ts';
+import { SWEEPER_OPTIONS } from '../../model/objects/sweeper.ts';
+
+export interface ObjectServiceDeps {
+  /** Null: it hasn't started. */
+  readonly node: () => DhtNode | null;
+  /** Null: there is none, or it isn't known yet. */
+  readonly clusterSecret: () => ClusterSecret | null;
+  /** Of the gateway's file. */
+  readonly tokens: () => readonly BearerToken[];
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly log: Log;
+  /** Null if auditing is off. */
+  readonly audit: AuditLog | null;
+}
+
+const HOUR_MS = 3600_000;
+
+export interface StoredObjects extends S3Service {
+  readonly identities: Identities;
+  readonly closedRing: ClosedRing;
+  readonly vault: Vault;
+}
+
+export function objectService(
+  settings: NodeSettings,
+  { node, clusterSecret, tokens, clock, random, log, audit }: ObjectServiceDeps,
+): StoredObjects {
+  const registers = whenStarted(node);
+  const lifecycleDayMs = settings.lifecycleDay * 1000;
+  const { rootAccessKey, rootSecretKey } = settings;
+  const rootKey =
+    rootAccessKey === null || rootSecretKey === null ? null : { id: rootAccessKey, secret: rootSecretKey };
+  const sealingKeys = (): readonly Buffer[] => {
+    const secrets = clusterSecret()?.accepted ?? (rootKey === null ? [] : [Buffer.from(rootKey.secret)]);
+    return secrets.map((secret) => deriveSecret(secret, 'vault'));
+  };
+  const documents = new Documents(registers);
+  const vault = new Vault({ documents, random: random.fork('vault'), sealingKeys });
+  const owns = (name: string): boolean => node()?.owns(name) ?? false;
+  const isAlone = (): boolean => node()?.isAlone ?? false;
+  const store = new ObjectStore(
+    {
+      registers,
+      clock,
+      random: random.fork('objects'),
+      log,
+      owns,
+      isAlone,
+      sealer: vault,
+      onLifecycleAction: (action) => audit?.recordLifecycleAction(action),
+    },
+    {
+      sweeper: SWEEPER_OPTIONS,
+      lifecycle: { dayMs: lifecycleDayMs, walkMs: Math.min(HOUR_MS, lifecycleDayMs * (HOUR_MS / DAY_MS) * 6) },
+    },
+  );
+  const identities = new Identities({
+    documents,
+    vault,
+    clock,
+    random: random.fork('access keys'),
+    log,
+    rootKey: () => rootKey,
+    isTokenName: (name) => tokenKey(name, tokens()) !== null,
+  });
+  return {
+    store,
+    identities,
+    closedRing: new ClosedRing(documents),
+    vault,
+    region: settings.s3Region,
+    findUser: async (name) => (await identities.user(name)) ?? tokenKey(name, tokens())?.user ?? null,
+    accessKey: async (id) => tokenKey(id, tokens()) ?? (await identities.key(id)),
+  };
+}
+
+/** The node's registers, also before there is a node. */
+function whenStarted(node: () => DhtNode | null): ObjectService {
+  const starting: { readonly code: ErrorCode; readonly detail: string } = {
+    code: 'DHT_ERR_NOT_READY',
+    detail: 'the node is starting',
+  };
+  const notApplied = Promise.resolve({ kind: 'not-applied', ...starting } as const);
+  return {
+    put: (request) => node()?.objects.put(request) ?? notApplied,
+    putStream: (request) => node()?.objects.putStream(request) ?? notApplied,
+    amend: (request) => node()?.objects.amend(request) ?? notApplied,
+    delete: (request) => node()?.objects.delete(request) ?? notApplied,
+    get: (request) => node()?.objects.get(request) ?? Promise.resolve({ kind: 'unavailable', ...starting }),
+    list: (request) => node()?.objects.list(request) ?? Promise.resolve({ kind: 'failed', ...starting }),
+  };
+}

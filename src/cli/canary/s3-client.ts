@@ -1,0 +1,328 @@
+/**
+ * A minimal S3 client on the HttpClient port, used by the canary and by the history and chaos tests. Unlike an SDK it
+ * sends every request exactly once and tells "certainly not applied" from "outcome unknown".
+ *
+ * @see S3 API Reference; "Authenticating Requests (AWS Signature Version 4)"
+ */
+import aws4 from 'aws4';
+import sax from 'sax';
+import { NoAnswer, type HttpRequest, type HttpResponse } from '../../common/ports/http-client.ts';
+
+/** Minimum size in bytes of every part of a multipart upload except the last. */
+export const PART_BYTES_MIN = 5 * 2 ** 20;
+
+export interface AccessKey {
+  readonly id: string;
+  readonly secret: string;
+}
+
+/** A token without a name has no access key ID, so it cannot sign and is sent as a bearer token. */
+export type S3Credential = AccessKey | { readonly bearerToken: string };
+
+export type S3Request = Omit<HttpRequest, 'idleTimeoutMs'>;
+
+export interface S3ClientOptions {
+  readonly bucket: string;
+  readonly credential: S3Credential;
+  /** Returns the gateway for the next request as `http://host:port`. */
+  readonly endpoint: () => string;
+  /** Rejects with NoAnswer. */
+  readonly send: (request: S3Request) => Promise<HttpResponse>;
+  /** Milliseconds since 1970. */
+  readonly wallNow: () => number;
+}
+
+export interface S3Failure {
+  /** rejected: a 3xx or 4xx response. unsent: the write never left. unknown: it may apply, now or later. */
+  readonly kind: 'rejected' | 'unsent' | 'unknown';
+  /** The S3 error code, if the response had one. */
+  readonly code: string | null;
+  readonly reason: string;
+}
+
+export type S3Result<T> = ({ readonly kind: 'ok' } & T) | S3Failure;
+
+export type S3ReadResult =
+  | { readonly kind: 'ok'; readonly body: Buffer; readonly etag: string; readonly versionId: string | null }
+  /** `versionId`: of the delete marker, if the request hit one. */
+  | { readonly kind: 'absent'; readonly versionId: string | null }
+  | S3Failure;
+
+export type S3WriteResult =
+  S3Result<{ readonly etag: string | null; readonly versionId: string | null }> | { readonly kind: 'conflict' };
+
+export interface ObjectVersion {
+  readonly key: string;
+  readonly versionId: string;
+  readonly isMarker: boolean;
+  readonly isLatest: boolean;
+}
+
+/** A multipart upload whose parts are all stored. */
+export interface StagedUpload {
+  readonly key: string;
+  readonly uploadId: string;
+  readonly etags: readonly string[];
+}
+
+type Fields = Readonly<Record<string, string>>;
+
+interface XmlElement {
+  readonly name: string;
+  readonly children: XmlElement[];
+  text: string;
+}
+
+export class S3Client {
+  readonly #options: S3ClientOptions;
+  #clockOffsetMs = 0;
+
+  constructor(options: S3ClientOptions) {
+    this.#options = options;
+  }
+
+  /** Creates the bucket and enables versioning, unless that is already done. */
+  async ensureVersionedBucket(): Promise<S3Result<object>> {
+    const versioning = { versioning: '' };
+    const current = await this.#sendForXml('VersioningConfiguration', 'GET', '', versioning);
+    if (current.kind === 'ok' && textOf(current.root, 'Status') === 'Enabled') return current;
+    if (current.kind !== 'ok') {
+      if (current.code !== 'NoSuchBucket') return current;
+      const created = await this.#send('PUT', '');
+      if (created.kind !== 'ok' && created.code !== 'BucketAlreadyOwnedByYou') return created;
+    }
+    const body = Buffer.from('<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>');
+    return await this.#send('PUT', '', versioning, {}, body);
+  }
+
+  /** Reads the current version, or the given one. */
+  async getObject(key: string, versionId: string | null = null): Promise<S3ReadResult> {
+    const result = await this.#send('GET', key, versionId === null ? {} : { versionId });
+    const header = (name: string): string | null => result.response?.headers.get(name) ?? null;
+    const found = header('x-amz-version-id');
+    if (result.kind === 'ok') {
+      const etag = header('etag');
+      return etag === null
+        ? notS3(result.response)
+        : { kind: 'ok', body: result.response.body, etag, versionId: found };
+    }
+    if (result.kind !== 'rejected') return result;
+    if (header('x-amz-delete-marker') === 'true') return { kind: 'absent', versionId: found ?? versionId };
+    return result.code === 'NoSuchKey' || result.code === 'NoSuchVersion'
+      ? { kind: 'absent', versionId: null }
+      : result;
+  }
+
+  /** @param condition - If-Match or If-None-Match, as headers. */
+  async putObject(key: string, body: Buffer, condition: Fields = {}): Promise<S3WriteResult> {
+    const result = await this.#send('PUT', key, {}, condition, body);
+    if (result.kind !== 'ok') return writeFailure(result);
+    const etag = result.response.headers.get('etag');
+    return etag === undefined ? notS3(result.response) : written(result.response, etag);
+  }
+
+  /** Creates a delete marker. `versionId` in the result is null if none was created. */
+  async deleteObject(key: string, condition: Fields = {}): Promise<S3WriteResult> {
+    const result = await this.#send('DELETE', key, {}, condition);
+    if (result.kind !== 'ok') return writeFailure(result);
+    return result.response.status === 204 ? written(result.response, null) : notS3(result.response);
+  }
+
+  /** Permanently deletes a version or delete marker. Deleting a missing version succeeds. */
+  async deleteVersion(key: string, versionId: string): Promise<S3Result<object>> {
+    const result = await this.#send('DELETE', key, { versionId });
+    return result.kind !== 'ok' || result.response.status === 204 ? result : notS3(result.response);
+  }
+
+  /** Starts a multipart upload and uploads `body` in 5 MiB parts. No failure here can change the object. */
+  async stageUpload(key: string, body: Buffer): Promise<S3Result<StagedUpload>> {
+    const unsent = (failure: S3Failure): S3Failure =>
+      failure.kind === 'unknown' ? { ...failure, kind: 'unsent' } : failure;
+    const created = await this.#sendForXml('InitiateMultipartUploadResult', 'POST', key, { uploads: '' });
+    if (created.kind !== 'ok') return unsent(created);
+    const uploadId = textOf(created.root, 'UploadId');
+    const etags: string[] = [];
+    for (let offset = 0; offset < body.length; offset += PART_BYTES_MIN) {
+      const query = { uploadId, partNumber: String(etags.length + 1) };
+      const part = await this.#send('PUT', key, query, {}, body.subarray(offset, offset + PART_BYTES_MIN));
+      if (part.kind !== 'ok') return unsent(part);
+      etags.push(part.response.headers.get('etag') ?? '');
+    }
+    return { kind: 'ok', key, uploadId, etags };
+  }
+
+  async completeUpload({ key, uploadId, etags }: StagedUpload, condition: Fields = {}): Promise<S3WriteResult> {
+    const parts = etags.map((etag, i) => `<Part><PartNumber>${i + 1}</PartNumber><ETag>${etag}</ETag></Part>`);
+    const body = Buffer.from(`<CompleteMultipartUpload>${parts.join('')}</CompleteMultipartUpload>`);
+    const result = await this.#sendForXml('CompleteMultipartUploadResult', 'POST', key, { uploadId }, condition, body);
+    return result.kind === 'ok' ? written(result.response, textOf(result.root, 'ETag')) : writeFailure(result);
+  }
+
+  abortUpload(key: string, uploadId: string): Promise<S3Result<object>> {
+    return this.#send('DELETE', key, { uploadId });
+  }
+
+  /** Returns the first page (up to 1000) of incomplete multipart uploads. */
+  async listUploads(prefix: string): Promise<S3Result<{ readonly uploads: Omit<StagedUpload, 'etags'>[] }>> {
+    const page = await this.#sendForXml('ListMultipartUploadsResult', 'GET', '', { uploads: '', prefix });
+    if (page.kind !== 'ok') return page;
+    const uploads = page.root.children
+      .filter(({ name }) => name === 'Upload')
+      .map((upload) => ({ key: textOf(upload, 'Key'), uploadId: textOf(upload, 'UploadId') }));
+    return { kind: 'ok', uploads };
+  }
+
+  /** Returns all versions and delete markers under `prefix`, by key and then newest first. */
+  async listVersions(prefix: string): Promise<S3Result<{ readonly versions: readonly ObjectVersion[] }>> {
+    const pages = await this.#list('ListVersionsResult', { versions: '', prefix }, (page) => ({
+      'key-marker': textOf(page, 'NextKeyMarker'),
+      'version-id-marker': textOf(page, 'NextVersionIdMarker'),
+    }));
+    if (pages.kind !== 'ok') return pages;
+    const versions = pages.entries
+      .filter(({ name }) => name === 'Version' || name === 'DeleteMarker')
+      .map((entry) => ({
+        key: textOf(entry, 'Key'),
+        versionId: textOf(entry, 'VersionId'),
+        isMarker: entry.name === 'DeleteMarker',
+        isLatest: textOf(entry, 'IsLatest') === 'true',
+      }));
+    return { kind: 'ok', versions };
+  }
+
+  /** Returns all keys under `prefix` (ListObjectsV2). */
+  async listKeys(prefix: string): Promise<S3Result<{ readonly keys: readonly string[] }>> {
+    const pages = await this.#list('ListBucketResult', { 'list-type': '2', prefix }, (page) => ({
+      'continuation-token': textOf(page, 'NextContinuationToken'),
+    }));
+    if (pages.kind !== 'ok') return pages;
+    const keys = pages.entries.filter(({ name }) => name === 'Contents').map((entry) => textOf(entry, 'Key'));
+    return { kind: 'ok', keys };
+  }
+
+  async #list(
+    rootName: string,
+    query: Fields,
+    nextMarkers: (page: XmlElement) => Fields,
+  ): Promise<S3Result<{ readonly entries: readonly XmlElement[] }>> {
+    const entries: XmlElement[] = [];
+    for (let markers: Fields = {}; ;) {
+      const page = await this.#sendForXml(rootName, 'GET', '', { ...query, ...markers });
+      if (page.kind !== 'ok') return page;
+      entries.push(...page.root.children);
+      if (textOf(page.root, 'IsTruncated') !== 'true') return { kind: 'ok', entries };
+      markers = nextMarkers(page.root);
+    }
+  }
+
+  async #sendForXml(
+    rootName: string,
+    method: S3Request['method'],
+    key: string,
+    query: Fields,
+    headers: Fields = {},
+    body: Buffer | null = null,
+  ): Promise<S3Result<{ readonly response: HttpResponse; readonly root: XmlElement }>> {
+    const result = await this.#send(method, key, query, headers, body);
+    if (result.kind !== 'ok') return result;
+    // CompleteMultipartUpload can report an error in the body of a 200 response.
+    const root = parseXml(result.response.body);
+    return root?.name === rootName ? { ...result, root } : notS3(result.response);
+  }
+
+  async #send(
+    method: S3Request['method'],
+    key: string,
+    query: Fields = {},
+    headers: Fields = {},
+    body: Buffer | null = null,
+  ): Promise<
+    { readonly kind: 'ok'; readonly response: HttpResponse } | (S3Failure & { readonly response?: HttpResponse })
+  > {
+    const { bucket, credential, endpoint, send, wallNow } = this.#options;
+    const path = key === '' ? '' : `/${encodeURIComponent(key).replaceAll('%2F', '/')}`;
+    const parameters = Object.entries(query).map(([name, value]) => `${name}=${encodeURIComponent(value)}`);
+    const url = `${endpoint()}/${bucket}${path}${parameters.length === 0 ? '' : '?'}${parameters.join('&')}`;
+    const request = signRequest({ method, url, headers, body }, credential, wallNow() + this.#clockOffsetMs);
+    let response: HttpResponse;
+    try {
+      response = await send(request);
+    } catch (error) {
+      if (!(error instanceof NoAnswer)) throw error;
+      return { kind: error.mayHaveArrived ? 'unknown' : 'unsent', code: null, reason: error.message };
+    }
+    if (response.status < 300) return { kind: 'ok', response };
+    const root = parseXml(response.body);
+    const code = root?.name === 'Error' ? textOf(root, 'Code') : null;
+    const serverMs = Date.parse(response.headers.get('date') ?? '');
+    if (code === 'RequestTimeTooSkewed' && !Number.isNaN(serverMs)) this.#clockOffsetMs = serverMs - wallNow();
+    // S3 errors do not say whether a write was applied, so every 5xx is unknown. OperationAborted is also the response
+    // to a CompleteMultipartUpload whose earlier attempt cannot be ruled out.
+    const kind = response.status >= 500 || code === 'OperationAborted' ? 'unknown' : 'rejected';
+    const detail = root === null || code === null ? 'without an S3 error' : `${code}: ${textOf(root, 'Message')}`;
+    return { kind, code, reason: `${response.status} ${detail}`, response };
+  }
+}
+
+/** Adds the authentication headers. The signature covers the body. `nowMs`: milliseconds since 1970. */
+export function signRequest(request: S3Request, credential: S3Credential, nowMs: number): S3Request {
+  if ('bearerToken' in credential)
+    return { ...request, headers: { ...request.headers, authorization: `Bearer ${credential.bearerToken}` } };
+  const { method, url, body } = request;
+  const { host, pathname, search } = new URL(url);
+  const headers = {
+    ...request.headers,
+    'x-amz-date': new Date(nowMs).toISOString().replace(/[-:]|\.\d{3}/g, ''),
+    ...(body !== null && { 'content-type': 'application/octet-stream' }),
+  };
+  const payload = body === null ? {} : { body: Buffer.from(body.buffer, body.byteOffset, body.length) };
+  const signed = aws4.sign(
+    { service: 's3', region: 'us-east-1', method, host, path: pathname + search, headers, ...payload },
+    { accessKeyId: credential.id, secretAccessKey: credential.secret },
+  );
+  const entries = Object.entries(signed.headers ?? {}).map(([name, value]) => [name.toLowerCase(), String(value)]);
+  return { ...request, headers: Object.fromEntries(entries) as Fields };
+}
+
+function written({ headers }: HttpResponse, etag: string | null): S3WriteResult {
+  return { kind: 'ok', etag, versionId: headers.get('x-amz-version-id') ?? null };
+}
+
+/** If-Match on a missing object fails with NoSuchKey instead of PreconditionFailed. */
+function writeFailure(failure: S3Failure): S3WriteResult {
+  return failure.code === 'PreconditionFailed' || failure.code === 'NoSuchKey' ? { kind: 'conflict' } : failure;
+}
+
+/** A 2xx response without the expected result, such as a proxy's page, says nothing about the object. */
+function notS3({ status }: HttpResponse): S3Failure {
+  return { kind: 'unknown', code: null, reason: `${status} without the expected S3 result` };
+}
+
+function textOf(element: XmlElement, childName: string): string {
+  return element.children.find(({ name }) => name === childName)?.text ?? '';
+}
+
+/** Returns the root element, or null if the body is not XML. */
+function parseXml(body: Buffer): XmlElement | null {
+  const document: XmlElement = { name: '', children: [], text: '' };
+  const open = [document];
+  const parser = sax.parser(true);
+  parser.onopentag = ({ name }) => {
+    const element = { name, children: [], text: '' };
+    open.at(-1)?.children.push(element);
+    open.push(element);
+  };
+  parser.onclosetag = () => open.pop();
+  parser.ontext = (text) => {
+    (open.at(-1) ?? document).text += text;
+  };
+  parser.onerror = (error) => {
+    throw error;
+  };
+  try {
+    parser.write(body.toString('utf8')).close();
+  } catch {
+    return null;
+  }
+  return document.children[0] ?? null;
+}

@@ -1,0 +1,76 @@
+/** The canary's requests over S3, in the same terms as its /v1 requests. */
+import type { Clock } from '../../common/ports/clock.ts';
+import type { HttpClient } from '../../common/ports/http-client.ts';
+import type { Random } from '../../common/ports/random.ts';
+import {
+  headersOf,
+  type Condition,
+  type ReadAnswer,
+  type RequestOptions,
+  type WriteAnswer,
+} from './canary-requests.ts';
+import { S3Client, type S3Credential, type S3Failure, type S3WriteResult } from './s3-client.ts';
+
+export interface S3RequestOptions extends RequestOptions {
+  readonly bucket: string;
+}
+
+export class S3Requests {
+  readonly client: S3Client;
+  readonly isSigned: boolean;
+
+  constructor(
+    { http, random, clock }: { readonly http: HttpClient; readonly random: Random; readonly clock: Clock },
+    { gateways, token, timeoutMs, bucket }: S3RequestOptions,
+  ) {
+    const credential = parseCredential(token);
+    this.isSigned = 'secret' in credential;
+    this.client = new S3Client({
+      bucket,
+      credential,
+      endpoint: () => gateways[random.below(gateways.length)] ?? '',
+      send: (request) => http.send({ ...request, idleTimeoutMs: timeoutMs }),
+      wallNow: () => clock.wallNow(),
+    });
+  }
+
+  /** Reads the current version, or the given one. */
+  async read(key: string, versionId: string | null = null): Promise<ReadAnswer> {
+    const result = await this.client.getObject(key, versionId);
+    if (result.kind === 'ok') return { ...result, kind: 'body' };
+    if (result.kind === 'absent') return result;
+    if (result.code === 'NoSuchBucket') return { kind: 'absent', versionId: null };
+    return { kind: result.kind === 'rejected' ? 'error' : 'unavailable', reason: result.reason };
+  }
+
+  async put(key: string, body: Buffer, condition: Condition, isMultipart: boolean): Promise<WriteAnswer> {
+    if (!isMultipart) return toWriteAnswer(await this.client.putObject(key, body, headersOf(condition)));
+    const upload = await this.client.stageUpload(key, body);
+    return toWriteAnswer(
+      upload.kind === 'ok' ? await this.client.completeUpload(upload, headersOf(condition)) : upload,
+    );
+  }
+
+  async remove(key: string, condition: Condition): Promise<WriteAnswer> {
+    const result = await this.client.deleteObject(key, headersOf(condition));
+    // Success without a delete marker means that there was nothing for the condition to match.
+    return result.kind === 'ok' && result.versionId === null ? { kind: 'conflict' } : toWriteAnswer(result);
+  }
+}
+
+/** Maps a failed request to its `result` label. */
+export function failureResult({ kind }: S3Failure): 'error' | 'unavailable' | 'unknown' {
+  return ({ rejected: 'error', unsent: 'unavailable', unknown: 'unknown' } as const)[kind];
+}
+
+function toWriteAnswer(result: S3WriteResult): WriteAnswer {
+  if (result.kind === 'ok' || result.kind === 'conflict') return result;
+  return { kind: failureResult(result), reason: result.reason };
+}
+
+/** NAME:TOKEN and KEY:SECRET both sign. A ring with authentication disabled accepts any key. */
+function parseCredential(token: string | null): S3Credential {
+  if (token === null) return { id: 'anonymous', secret: 'anonymous' };
+  const colon = token.indexOf(':');
+  return colon < 0 ? { bearerToken: token } : { id: token.slice(0, colon), secret: token.slice(colon + 1) };
+}

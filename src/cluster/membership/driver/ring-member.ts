@@ -1,0 +1,182 @@
+/**
+ * Entry point of this node's part in its ring: builds the membership machine and the driver that feeds it, remembers
+ * its peers' logs and has its own confirmed, owns the metrics, answers the messages and stops it all.
+ */
+import type { Epoch, NodeId } from '../../../common/domain/ids.ts';
+import { elapsedMs } from '../../../common/domain/instant.ts';
+import type { PeerIdentity } from '../../../common/domain/peer-identity.ts';
+import type { Rules } from '../../../common/domain/rules.ts';
+import type { MembershipRequest } from '../membership-event.ts';
+import type { MembershipOptions, MembershipTimes } from '../membership-options.ts';
+import { Membership } from '../membership.ts';
+import type { PeerCaller } from '../../../rpc/peer/peer-caller.ts';
+import type { Clock } from '../../../common/ports/clock.ts';
+import type { FoundingPermit } from '../../../common/ports/cluster-info.ts';
+import type { Log } from '../../../common/ports/log.ts';
+import type { Meter } from '../../../common/ports/meter.ts';
+import type { Random } from '../../../common/ports/random.ts';
+import type { PeerReply, RequestOf } from '../../../rpc/protocol/message.ts';
+import type { NodeStateStore, RegisterStore } from '../../../storage/register-store.ts';
+import { BootConfirmation } from './boot-confirmation.ts';
+import { registerFailureDetectorMetrics } from './failure-detector-metrics.ts';
+import { MembershipDriver, type RingMemberEvents } from './membership-driver.ts';
+import { PeerPositions } from './peer-positions.ts';
+
+export interface RingMemberDeps {
+  readonly clock: Clock;
+  readonly log: Log;
+  readonly random: Random;
+  readonly meter: Meter;
+  readonly rules: Rules;
+  readonly store: RegisterStore & NodeStateStore;
+  readonly caller: PeerCaller;
+  /** Asked with this node's id before it founds a ring; null: nobody has to be asked. */
+  readonly mayFound: ((nodeId: NodeId) => Promise<FoundingPermit>) | null;
+  readonly events: RingMemberEvents;
+}
+
+export interface RingMemberOptions extends Pick<MembershipOptions, 'zone' | 'weight' | 'ring'> {
+  readonly outAfterMs: number | null;
+  readonly metricsPerPeer: boolean;
+  readonly tuning: {
+    readonly tickMs: number;
+    readonly membership: Omit<MembershipTimes, 'tickMs' | 'outAfterMs'>;
+    readonly peerRequestsMax: number;
+    readonly rememberIntervalMs: number;
+    readonly confirmRetryMs: number;
+    readonly copyTimeoutMs: number;
+  };
+}
+
+export type RingMemberRequest = MembershipRequest | RequestOf<'position-check'>;
+
+export class RingMember {
+  readonly #store: NodeStateStore;
+  readonly #positions: PeerPositions;
+  readonly membership: Membership;
+  readonly driver: MembershipDriver;
+  readonly confirmation: BootConfirmation;
+
+  constructor(deps: RingMemberDeps, options: RingMemberOptions, names: Pick<PeerIdentity, 'name' | 'advertise'>) {
+    const { clock, store, rules } = deps;
+    this.#store = store;
+    this.#positions = new PeerPositions({ clock, state: store }, { saveIntervalMs: options.tuning.rememberIntervalMs });
+    this.membership = this.#buildMembership(deps, options, names);
+    this.driver = this.#buildDriver(deps, options);
+    this.confirmation = this.#buildConfirmation(deps, options);
+    if (!rules.amnesiaCheck) this.driver.confirm();
+  }
+
+  #buildMembership(
+    { clock, random, meter, rules, store, mayFound, events }: RingMemberDeps,
+    { zone, weight, ring, outAfterMs, metricsPerPeer, tuning }: RingMemberOptions,
+    names: Pick<PeerIdentity, 'name' | 'advertise'>,
+  ): Membership {
+    const detector = registerFailureDetectorMetrics(meter, { isPerPeer: metricsPerPeer }, () => ({
+      awareness: this.membership.awareness,
+      newsWaiting: this.membership.newsWaiting,
+      suspicions: this.membership.suspicions,
+      wallTimeOf: (heardAt) => clock.wallNow() - elapsedMs(heardAt, clock.monotonicNow()),
+    }));
+    return new Membership(
+      {
+        random: random.fork('membership'),
+        now: clock.monotonicNow(),
+        notes: { ...detector, joinAttempted: events.onJoinAttempted },
+        durable: {
+          layout: store.layout(),
+          slot: store.slot(),
+          caught: store.caught(),
+          promisedFounder: store.promisedFounder(),
+        },
+      },
+      {
+        self: { ...names, nodeId: store.nodeId },
+        boot: store.incarnation,
+        zone,
+        weight,
+        ring,
+        asksToFound: mayFound !== null,
+        times: { ...tuning.membership, tickMs: tuning.tickMs, outAfterMs },
+        rules,
+      },
+    );
+  }
+
+  #buildDriver(deps: RingMemberDeps, { tuning }: RingMemberOptions): MembershipDriver {
+    const { clock, log, caller, store, rules, mayFound, events } = deps;
+    return new MembershipDriver(
+      {
+        clock,
+        log,
+        caller,
+        state: store,
+        membership: this.membership,
+        rules,
+        position: () => this.position(),
+        isEmpty: () => store.totals().registers === 0,
+        remember: (peer, boot, position) => {
+          this.#positions.saw(peer, { boot, position });
+        },
+        mayFound: mayFound === null ? null : () => mayFound(store.nodeId),
+        events,
+      },
+      { tickMs: tuning.tickMs, requestsMax: tuning.peerRequestsMax },
+    );
+  }
+
+  /** Asks the others whether the log that was read back is all that this node ever had (R16). */
+  #buildConfirmation(
+    { clock, caller, store, events }: RingMemberDeps,
+    { tuning }: RingMemberOptions,
+  ): BootConfirmation {
+    const recovered = { boot: store.incarnation, position: store.recoveredPosition };
+    return new BootConfirmation(
+      {
+        caller,
+        clock,
+        self: store.nodeId,
+        recovered,
+        layout: () => this.driver.current()?.layout ?? null,
+        onConfirmed: () => {
+          this.driver.confirm();
+          events.onView();
+        },
+        onLost: (remembered, by) => {
+          events.onIdentityLost(
+            `${by} remembers boot ${remembered.boot} and log position ${remembered.position} of this node, the ` +
+              `disk has boot ${recovered.boot} and ${recovered.position}: acknowledged state is gone`,
+          );
+        },
+      },
+      { retryMs: tuning.confirmRetryMs, callTimeoutMs: tuning.copyTimeoutMs },
+    );
+  }
+
+  /** Log position to tell peers: the recovered one until it is confirmed. */
+  position(): number {
+    return this.confirmation.isConfirmed ? this.#store.durablePosition() : this.#store.recoveredPosition;
+  }
+
+  /** Any frame or HELLO: that peer has persisted this epoch. */
+  peerSeen(peer: PeerIdentity, epoch: Epoch, shown: { readonly boot: number; readonly position: number }): void {
+    this.#positions.saw(peer.nodeId, shown);
+    this.driver.peerSeen(peer, epoch);
+  }
+
+  answer(from: PeerIdentity, request: RingMemberRequest, epoch: Epoch): PeerReply | Promise<PeerReply> {
+    return request.kind === 'position-check'
+      ? this.#positions.check(request)
+      : this.driver.handle(from, request, epoch);
+  }
+
+  start(): void {
+    this.driver.start();
+    this.confirmation.start();
+  }
+
+  stop(): void {
+    this.confirmation.stop();
+    this.driver.stop();
+  }
+}

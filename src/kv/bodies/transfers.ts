@@ -1,0 +1,73 @@
+/**
+ * What all background transfers between replicas share: downloads of large bodies, the rate, the count of bytes, and
+ * the pauses that end when the node stops.
+ */
+import type { BodyLimits } from '../../common/domain/body-limits.ts';
+import { FRAME_BODY_BYTES_MAX } from '../../common/domain/limits.ts';
+import { BackgroundRate, type BackgroundRateOptions } from '../../common/pacing/background-rate.ts';
+import { Pauses } from '../../common/pacing/pauses.ts';
+import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import type { Counter, Meter } from '../../common/ports/meter.ts';
+import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
+import type { RegisterStore } from '../../storage/register-store.ts';
+import type { RemoteBodyReaderOptions } from './body-reader.ts';
+import { BodyDownloads, type BodyDownloadOptions } from './download.ts';
+
+export interface TransfersDeps {
+  readonly clock: Clock;
+  readonly meter: Meter;
+  readonly caller: PeerCaller;
+  readonly store: RegisterStore;
+  readonly views: ViewSource;
+}
+
+export interface TransfersOptions extends BackgroundRateOptions {
+  readonly bodies: BodyLimits;
+  readonly downloads: Omit<BodyDownloadOptions, keyof RemoteBodyReaderOptions>;
+  /** Milliseconds until a copy call counts as lost. */
+  readonly copyTimeoutMs: number;
+}
+
+export class Transfers {
+  readonly #bytes: Counter;
+  readonly pauses: Pauses;
+  readonly rate: BackgroundRate;
+  readonly downloads: BodyDownloads;
+  /** How large bodies are read from other nodes. */
+  readonly streams: RemoteBodyReaderOptions;
+
+  constructor({ clock, meter, caller, store, views }: TransfersDeps, options: TransfersOptions) {
+    const { bodies } = options;
+    this.#bytes = meter.counter({
+      name: 'dht_rebalance_transferred_bytes_total',
+      help:
+        'Body bytes copied between replicas. in: copied here. out: given, without large bodies, which a client may ' +
+        'read as well.',
+      labelNames: ['direction'],
+      initial: ['in', 'out'].map((direction) => ({ direction })),
+    });
+    this.pauses = new Pauses(clock);
+    this.rate = new BackgroundRate(this.pauses, options);
+    this.streams = {
+      chunkBytes: bodies.chunkBytes,
+      fetchBytes: Math.min(4 * bodies.chunkBytes, FRAME_BODY_BYTES_MAX),
+      aheadBytes: 8 * bodies.chunkBytes,
+      callTimeoutMs: options.copyTimeoutMs,
+      progressMs: bodies.progressMs,
+    };
+    this.downloads = new BodyDownloads(
+      { caller, store, views, pauses: this.pauses, onBytes: this.received, pace: this.rate.mayReceive },
+      // The disk takes a body chunk by chunk.
+      { ...this.streams, ...options.downloads, fetchBytes: bodies.chunkBytes },
+    );
+  }
+
+  readonly received = (bytes: number): void => {
+    this.#bytes.add(bytes, { direction: 'in' });
+  };
+
+  readonly sent = (bytes: number): void => {
+    this.#bytes.add(bytes, { direction: 'out' });
+  };
+}

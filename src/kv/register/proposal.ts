@@ -1,0 +1,102 @@
+/**
+ * Proposal: the change function of a CASPaxos round. From the highest accepted value it decides whether the write may
+ * happen, and what record it makes.
+ *
+ * Invariants: `version` is the ballot of the round that proposes the record; `ops` keeps the latest OPS_KEPT_MAX
+ * operations, through tombstones too; `historyWatermark` is set when a record arises from an absent key and copied ever
+ * after, so that a retry can tell that history was erased in between (rule R9).
+ * Source: [CASPaxos] "Change functions"; protocol#registers, protocol#retries.
+ */
+import { hash } from 'node:crypto';
+import { ballotWallMs, equalBallots, type Ballot } from '../../common/domain/ballot.ts';
+import { assertNever } from '../../common/domain/assert.ts';
+import type { OpId } from '../../common/domain/ids.ts';
+import { OPS_KEPT_MAX, type ObjectRecord, type OpResult, type RecordBody } from '../../common/domain/stored-object.ts';
+import type { OnReplace, WriteCondition } from '../../common/domain/object-operation.ts';
+
+export interface PutIntent {
+  readonly kind: 'put';
+  readonly opId: OpId;
+  /** The id under which a node of version 0.1 may have applied the same write. */
+  readonly opIdInVersion1?: OpId | undefined;
+  readonly condition: WriteCondition;
+  readonly body: RecordBody;
+  readonly contentType: string;
+  readonly meta: readonly (readonly [string, string])[];
+  readonly onReplace?: OnReplace | undefined;
+}
+
+export interface DeleteIntent {
+  readonly kind: 'delete';
+  readonly opId: OpId;
+  readonly opIdInVersion1?: OpId | undefined;
+  readonly condition: WriteCondition;
+  readonly onReplace?: OnReplace | undefined;
+}
+
+/** Chooses again whatever is there: settles a read, an unknown outcome, a promise in the way. */
+export interface IdentityIntent {
+  readonly kind: 'identity';
+}
+
+export type WriteIntent = PutIntent | DeleteIntent | IdentityIntent;
+
+type OpIds = 'opId' | 'opIdInVersion1' | 'onReplace';
+
+type PutWrite = Omit<PutIntent, OpIds | 'body'> & { readonly body: Pick<RecordBody, 'sha256'> };
+
+/** Hex digits that differ when two writes of a name differ in what they store or in their condition. */
+export function fingerprintOf(write: PutWrite | Omit<DeleteIntent, OpIds>): string {
+  const stored = write.kind === 'put' ? [write.body.sha256, write.contentType, write.meta] : [];
+  return hash('sha256', JSON.stringify([write.kind, write.condition, ...stored]), 'hex');
+}
+
+export function isConditionMet(condition: WriteCondition, current: ObjectRecord | null): boolean {
+  const live = current?.kind === 'object' ? current : null;
+  switch (condition.kind) {
+    case 'none':
+      return true;
+    case 'absent':
+      return live === null;
+    case 'present':
+      return live !== null;
+    case 'version':
+      return live !== null && condition.versions.some((version) => equalBallots(version, live.version));
+    case 'unused':
+      return current === null;
+    case 'judged':
+      return condition.holds(current);
+    default:
+      return assertNever(condition);
+  }
+}
+
+/** What the operation did, when the record's history still knows it. */
+export function findOp(record: ObjectRecord | null, opId: OpId): OpResult | null {
+  return record?.ops.find((op) => op.opId === opId) ?? null;
+}
+
+/** The record that the write makes of `base`. `watermark`: the highest watermark reported by the quorum. */
+export function buildRecord(
+  intent: PutIntent | DeleteIntent,
+  base: ObjectRecord | null,
+  ballot: Ballot,
+  watermark: Ballot,
+): ObjectRecord {
+  const live = base?.kind === 'object' ? base : null;
+  const kind = intent.kind === 'delete' ? 'deleted' : live === null ? 'created' : 'replaced';
+  const op: OpResult = { opId: intent.opId, version: ballot, kind };
+  const ops = base === null ? [op] : [...base.ops.slice(1 - OPS_KEPT_MAX), op];
+  const historyWatermark = base === null ? watermark : base.historyWatermark;
+  if (intent.kind === 'delete') return { kind: 'tombstone', version: ballot, ops, historyWatermark };
+  return {
+    kind: 'object',
+    version: ballot,
+    ops,
+    historyWatermark,
+    body: intent.body,
+    contentType: intent.contentType,
+    meta: intent.meta,
+    createdMs: live === null ? ballotWallMs(ballot) : live.createdMs,
+  };
+}

@@ -1,0 +1,185 @@
+/**
+ * Entry point of replication: builds the coordinator of client requests and the replica's side, owns their metrics,
+ * answers their messages and stops them.
+ */
+import type { Transfers } from '../bodies/transfers.ts';
+import type { PendingDownloadsOptions } from '../bodies/pending-downloads.ts';
+import { UploadSessions, type UploadSessionsOptions } from '../bodies/upload-sessions.ts';
+import { assertNever } from '../../common/domain/assert.ts';
+import type { BodyLimits } from '../../common/domain/body-limits.ts';
+import { OPERATION_DEADLINE_MS } from '../../common/domain/limits.ts';
+import type { Rules } from '../../common/domain/rules.ts';
+import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import type { Meter } from '../../common/ports/meter.ts';
+import type { Random } from '../../common/ports/random.ts';
+import type { PeerReply, RequestOf } from '../../rpc/protocol/message.ts';
+import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
+import type { RegisterStore } from '../../storage/register-store.ts';
+import type { StoreOperations } from '../../storage/store-operations.ts';
+import type { BusyNamesOptions } from './busy-names.ts';
+import { Coordinator, type CoordinatorOptions } from './coordinator.ts';
+import { ListSource, type ListSourceOptions } from './list-source.ts';
+import { RETRIED_OPS, WRITE_COUNTS, type RepairNotes } from './operation-context.ts';
+import { Replica } from './replica.ts';
+
+export interface ReplicationDeps {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly meter: Meter;
+  readonly rules: Rules;
+  readonly caller: PeerCaller;
+  readonly store: RegisterStore;
+  readonly views: ViewSource;
+  readonly operations: StoreOperations;
+  readonly transfers: Transfers;
+  /** Asked when something is noticed that repair should know. */
+  readonly repair: () => RepairNotes & {
+    /** This replica lacks the newest record of the name because its body couldn't be had. */
+    readonly lacking: (name: string) => void;
+  };
+}
+
+export interface ReplicationOptions {
+  readonly bodies: BodyLimits;
+  readonly operations: Omit<CoordinatorOptions, 'operationDeadlineMs' | 'bodies' | 'streams'>;
+  readonly staging: Omit<UploadSessionsOptions, 'chunkBytes' | 'progressMs'>;
+  readonly pendingDownloads: PendingDownloadsOptions;
+  readonly busyNames: BusyNamesOptions;
+  readonly listing: ListSourceOptions;
+  /** Milliseconds until a copy call counts as lost. */
+  readonly copyTimeoutMs: number;
+}
+
+export type ReplicationRequest = RequestOf<
+  | 'prepare'
+  | 'accept'
+  | 'read'
+  | 'ballots'
+  | 'history'
+  | 'body-fetch'
+  | 'stage'
+  | 'stage-end'
+  | 'stage-abort'
+  | 'inspect'
+  | 'list'
+  | 'describe'
+>;
+
+export class Replication {
+  readonly coordinator: Coordinator;
+  readonly #replica: Replica;
+  readonly #staging: UploadSessions;
+  readonly #lists: ListSource;
+
+  constructor(deps: ReplicationDeps, options: ReplicationOptions) {
+    const { clock, random, meter, rules, caller, store, views, operations, transfers, repair } = deps;
+    const { bodies, copyTimeoutMs } = options;
+    const retries = meter.counter({
+      name: 'dht_gateway_replica_retries_total',
+      help: 'Rounds with the replicas that operations of this node began again.',
+      labelNames: ['op'],
+      initial: RETRIED_OPS.map((op) => ({ op })),
+    });
+    const writes = meter.counter({
+      name: 'dht_replication_writes_total',
+      help:
+        'Writes of clients by how they ended: confirmed by all replicas or a quorum of them, certainly not ' +
+        'applied, or unknown.',
+      labelNames: ['result'],
+      initial: WRITE_COUNTS.map((result) => ({ result })),
+    });
+    this.#staging = new UploadSessions(
+      { store, views, pauses: transfers.pauses },
+      { ...options.staging, chunkBytes: bodies.chunkBytes, progressMs: bodies.progressMs },
+    );
+    this.#replica = new Replica(
+      {
+        store,
+        views,
+        caller,
+        rules,
+        pauses: transfers.pauses,
+        staging: this.#staging,
+        downloads: transfers.downloads,
+        operations,
+        onLacking: (name) => {
+          repair().lacking(name);
+        },
+      },
+      {
+        inlineBytesMax: bodies.inlineBytesMax,
+        bodyFetchTimeoutMs: copyTimeoutMs,
+        bodyGraceMs: options.operations.readGraceMs,
+        pendingDownloads: options.pendingDownloads,
+        busyNames: options.busyNames,
+      },
+    );
+    this.coordinator = new Coordinator(
+      {
+        caller,
+        views,
+        clock,
+        random,
+        rules,
+        repair: {
+          missed: (...noticed) => {
+            repair().missed(...noticed);
+          },
+          readRepaired: (isOk) => {
+            repair().readRepaired(isOk);
+          },
+        },
+        onRetry: (op) => {
+          retries.add(1, { op });
+        },
+        onWrite: (result) => {
+          writes.add(1, { result });
+        },
+      },
+      { ...options.operations, operationDeadlineMs: OPERATION_DEADLINE_MS, bodies, streams: transfers.streams },
+    );
+    this.#lists = new ListSource({ store, views, operations }, options.listing);
+  }
+
+  answer(request: ReplicationRequest, deadlineMs: number): PeerReply | Promise<PeerReply> {
+    switch (request.kind) {
+      case 'prepare':
+        return this.#replica.prepare(request, deadlineMs);
+      case 'accept':
+        return this.#replica.accept(request, deadlineMs);
+      case 'read':
+        return this.#replica.read(request, deadlineMs);
+      case 'ballots':
+        return this.#replica.ballots(request, deadlineMs);
+      case 'history':
+        return this.#replica.history(request);
+      case 'body-fetch':
+        return this.#replica.bodyFetch(request);
+      case 'inspect':
+        return this.#replica.inspect(request, deadlineMs);
+      case 'stage':
+        return this.#staging.stage(request);
+      case 'stage-end':
+        return this.#staging.stageEnd(request);
+      case 'stage-abort':
+        return this.#staging.stageAbort(request);
+      case 'list':
+        return this.#lists.list(request);
+      case 'describe':
+        return this.#lists.describe(request);
+      default:
+        return assertNever(request);
+    }
+  }
+
+  /** Begins nothing any more; what is in work may still answer. */
+  stop(): void {
+    this.coordinator.stop();
+  }
+
+  /** Waits for uploads that are being written. */
+  close(): Promise<void> {
+    return this.#staging.stop();
+  }
+}

@@ -1,0 +1,76 @@
+/** Checksums that clients give or ask for. Source: [S3] "Checking object integrity". */
+import { createHash, hash } from 'node:crypto';
+import { createCrc, joinCrcs, type CrcAlgorithm } from '../../common/encoding/crc.ts';
+
+export const CHECKSUM_ALGORITHMS = ['CRC32', 'CRC32C', 'CRC64NVME', 'MD5', 'SHA1', 'SHA256', 'SHA512'] as const;
+export type ChecksumAlgorithm = (typeof CHECKSUM_ALGORITHMS)[number];
+/** FULL_OBJECT: of all bytes. COMPOSITE: of the checksums of the parts. */
+export type ChecksumType = 'FULL_OBJECT' | 'COMPOSITE';
+
+export interface ChecksumValue {
+  readonly algorithm: ChecksumAlgorithm;
+  /** Base64. A composite checksum of N parts has the suffix "-N". */
+  readonly value: string;
+}
+
+export interface Checksum extends ChecksumValue {
+  readonly type: ChecksumType;
+}
+
+export interface RunningChecksum {
+  update(bytes: Uint8Array): void;
+  digest(): Buffer;
+}
+
+const DIGEST_BYTES: Readonly<Record<ChecksumAlgorithm, number>> = {
+  CRC32: 4,
+  CRC32C: 4,
+  CRC64NVME: 8,
+  MD5: 16,
+  SHA1: 20,
+  SHA256: 32,
+  SHA512: 64,
+};
+
+export function isCrc(algorithm: ChecksumAlgorithm): algorithm is CrcAlgorithm {
+  return algorithm.startsWith('CRC');
+}
+
+export function startChecksum(algorithm: ChecksumAlgorithm): RunningChecksum {
+  return isCrc(algorithm) ? createCrc(algorithm) : createHash(algorithm.toLowerCase());
+}
+
+/** Whether the text is the base64 of a checksum of this kind. */
+export function isChecksum(algorithm: ChecksumAlgorithm, text: string): boolean {
+  const bytes = Buffer.from(text, 'base64');
+  return bytes.length === DIGEST_BYTES[algorithm] && bytes.toString('base64') === text;
+}
+
+/** Of an object in parts, out of theirs. */
+export function joinedChecksum(
+  algorithm: ChecksumAlgorithm,
+  type: ChecksumType,
+  parts: readonly { readonly checksum: string; readonly size: number }[],
+): Checksum {
+  if (type === 'FULL_OBJECT' && isCrc(algorithm)) {
+    const sums = parts.map(({ checksum, size }) => ({ sum: Buffer.from(checksum, 'base64'), length: size }));
+    return { algorithm, type, value: joinCrcs(algorithm, sums).toString('base64') };
+  }
+  const running = startChecksum(algorithm);
+  for (const { checksum } of parts) running.update(Buffer.from(checksum, 'base64'));
+  return { algorithm, type: 'COMPOSITE', value: `${running.digest().toString('base64')}-${parts.length}` };
+}
+
+/** MD5 of the parts' MD5s, as S3 makes the ETag of an object in parts. */
+export function joinedEtag(etags: readonly string[]): string {
+  return `${hash('md5', Buffer.from(etags.join(''), 'hex'), 'hex')}-${etags.length}`;
+}
+
+export function checksumText({ algorithm, type, value }: Checksum): string {
+  return `${algorithm}:${type}:${value}`;
+}
+
+export function parseChecksum(text: string | null): Checksum | null {
+  const [algorithm, type, value] = text?.split(':') ?? [];
+  return value === undefined ? null : { algorithm: algorithm as ChecksumAlgorithm, type: type as ChecksumType, value };
+}

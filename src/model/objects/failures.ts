@@ -1,0 +1,45 @@
+/** How operations on objects fail, in S3's words. */
+import { assertNever } from '../../common/domain/assert.ts';
+import type { ErrorCode } from '../../common/domain/error-catalogue.ts';
+import type { WriteFailure } from '../../common/domain/object-operation.ts';
+import { S3Error, type S3Code } from './s3-error.ts';
+
+const CODES: Readonly<Partial<Record<ErrorCode, S3Code>>> = {
+  DHT_ERR_REQUEST_INVALID: 'InvalidRequest',
+  DHT_ERR_NAME_TOO_LONG: 'KeyTooLongError',
+  DHT_ERR_TOO_LARGE: 'EntityTooLarge',
+  DHT_ERR_DIGEST_MISMATCH: 'BadDigest',
+  DHT_ERR_FORBIDDEN: 'AccessDenied',
+  DHT_ERR_QUOTA_EXCEEDED: 'QuotaExceeded',
+  DHT_ERR_NOT_FOUND: 'NoSuchBucket',
+  DHT_ERR_CONFLICT: 'OperationAborted',
+  DHT_ERR_SECRET_NEEDED: 'NotImplemented',
+  DHT_ERR_OVERLOADED: 'SlowDown',
+  DHT_ERR_TOO_MANY_ATTEMPTS: 'SlowDown',
+  DHT_ERR_NOT_READY: 'ServiceUnavailable',
+  DHT_ERR_NO_QUORUM: 'ServiceUnavailable',
+  DHT_ERR_OUTCOME_UNKNOWN: 'ServiceUnavailable',
+  DHT_ERR_EARLIER_TRY_UNKNOWN: 'OperationAborted',
+  DHT_ERR_DISK_FULL: 'InsufficientStorage',
+  DHT_ERR_INDEX_FULL: 'InsufficientStorage',
+};
+
+export function s3ErrorOf(code: ErrorCode, detail: string): S3Error {
+  return new S3Error(CODES[code] ?? 'InternalError', detail);
+}
+
+/** `isMatchWanted`: the condition was one on what is there (If-Match), which fails otherwise where nothing is. */
+export function failedWrite(failure: WriteFailure, isMatchWanted = false): S3Error {
+  switch (failure.kind) {
+    case 'precondition-failed':
+      return isMatchWanted && failure.current === null
+        ? new S3Error('NoSuchKey', 'The key that the condition is about does not exist.')
+        : new S3Error('PreconditionFailed', 'At least one of the conditions does not hold.');
+    case 'not-applied':
+      return s3ErrorOf(failure.code, `Nothing was changed: ${failure.detail}.`);
+    case 'unknown':
+      return s3ErrorOf(failure.code, `The change may or may not have been made: ${failure.detail}.`);
+    default:
+      return assertNever(failure);
+  }
+}

@@ -1,0 +1,38 @@
+/** Whether a version is protected from being deleted. Source: [S3] "Locking objects with Object Lock". */
+import type { LiveRecord } from '../../common/domain/stored-object.ts';
+import { attributeOf, type Attributes } from './attributes.ts';
+import type { Bucket, RetentionMode } from './bucket.ts';
+import { DAY_MS } from './lifecycle-rules.ts';
+
+export interface Retention {
+  readonly mode: RetentionMode;
+  /** Milliseconds since 1970. */
+  readonly untilMs: number;
+}
+
+const YEAR_DAYS = 365;
+
+export function retentionOf(record: Pick<LiveRecord, 'meta'>): Retention | null {
+  const mode = attributeOf(record, 'retention-mode');
+  const until = attributeOf(record, 'retain-until');
+  return mode === null || until === null ? null : { mode: mode as RetentionMode, untilMs: Number(until) };
+}
+
+export function hasLegalHold(record: LiveRecord): boolean {
+  return attributeOf(record, 'legal-hold') === 'ON';
+}
+
+/** `isBypassed`: who asks may delete what is only under GOVERNANCE. */
+export function isLocked(record: LiveRecord, nowMs: number, isBypassed: boolean): boolean {
+  if (hasLegalHold(record)) return true;
+  const retention = retentionOf(record);
+  return retention !== null && retention.untilMs > nowMs && !(isBypassed && retention.mode === 'GOVERNANCE');
+}
+
+/** What a new object gets from its bucket. */
+export function defaultRetention({ objectLock }: Bucket, nowMs: number): Attributes {
+  const rule = objectLock?.default ?? null;
+  if (rule === null) return {};
+  const days = rule.unit === 'Years' ? rule.count * YEAR_DAYS : rule.count;
+  return { 'retention-mode': rule.mode, 'retain-until': String(nowMs + days * DAY_MS) };
+}

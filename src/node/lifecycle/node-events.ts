@@ -1,0 +1,9 @@
+import type { RingMemberEvents } from '../../cluster/membership/driver/membership-driver.ts';
+import type { NodeEnd } from './node-options.ts';
+
+/** What the assembled parts tell the node. */
+export interface NodeEvents extends RingMemberEvents {
+  onHeldUp: (detail: string | null) => void;
+  onEnd: (end: NodeEnd) => void;
+  onReleased: () => void;
+}

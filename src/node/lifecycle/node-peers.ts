@@ -1,0 +1,47 @@
+/** The node among its peers: who it is to them, and both directions of calls. */
+import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
+import type { RingMember } from '../../cluster/membership/driver/ring-member.ts';
+import type { LocalNode } from '../../rpc/peer/local-node.ts';
+import type { RequestHandler } from '../../rpc/peer/peer-caller.ts';
+import { PeerClient } from '../../rpc/peer/peer-client.ts';
+import type { PeerMeters } from '../../rpc/peer/peer-meters.ts';
+import { PeerServer } from '../../rpc/peer/peer-server.ts';
+import type { ObjectStore } from '../../storage/object-store.ts';
+import type { NodeDeps, NodeOptions } from './node-options.ts';
+
+export interface NodePeers {
+  readonly caller: PeerClient;
+  readonly server: PeerServer;
+}
+
+export interface NodePeersDeps {
+  readonly meters: PeerMeters;
+  readonly store: ObjectStore;
+  readonly handler: RequestHandler;
+  /** Null while the node is being built. */
+  readonly member: () => RingMember | null;
+}
+
+export function connectPeers(
+  { clock, random, network, log }: NodeDeps,
+  { versions, tuning }: NodeOptions,
+  names: Pick<PeerIdentity, 'name' | 'advertise'>,
+  { meters, store, handler, member }: NodePeersDeps,
+): NodePeers {
+  const identity: PeerIdentity = { ...names, nodeId: store.nodeId, incarnation: store.incarnation };
+  const local: LocalNode = {
+    versions,
+    identity: () => identity,
+    clusterId: () => store.layout()?.clusterId ?? null,
+    position: () => ({ boot: store.incarnation, position: member()?.position() ?? store.recoveredPosition }),
+    epoch: () => member()?.driver.current()?.layout.epoch ?? 0,
+    isMember: (nodeId) => store.layout()?.members.some((member) => member.nodeId === nodeId) === true,
+    onPeerSeen: (peer, epoch, boot) => {
+      member()?.peerSeen(peer, epoch, boot);
+    },
+  };
+  return {
+    caller: new PeerClient({ clock, random: random.fork('peer'), network, meters, local, handler }, tuning.peer),
+    server: new PeerServer({ clock, network, log, meters, local, handler }, tuning.peer),
+  };
+}

@@ -1,0 +1,106 @@
+/**
+ * Which folder answers which message. A closed switch, so that a new kind of message can't be forgotten.
+ */
+import { assertNever } from '../../common/domain/assert.ts';
+import { DhtError } from '../../common/domain/error-catalogue.ts';
+import type { Epoch } from '../../common/domain/ids.ts';
+import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
+import type { RingMember } from '../../cluster/membership/driver/ring-member.ts';
+import type {
+  CapacityReply,
+  PeerReply,
+  PeerRequest,
+  ReplyOf,
+  RequestKind,
+  RequestOf,
+} from '../../rpc/protocol/message.ts';
+import type { RequestHandler } from '../../rpc/peer/peer-caller.ts';
+import type { Repair } from '../../kv/repair/repair.ts';
+import type { Replication } from '../../kv/replication/replication.ts';
+
+export interface RequestRouterDeps {
+  readonly member: RingMember;
+  readonly replication: Replication;
+  readonly repair: Repair;
+  readonly capacity: () => Promise<CapacityReply>;
+}
+
+export class RequestRouter implements RequestHandler {
+  readonly #deps: RequestRouterDeps;
+
+  constructor(deps: RequestRouterDeps) {
+    this.#deps = deps;
+  }
+
+  // The kind of the reply follows from the kind of the request, which a switch can't tell the compiler.
+  handle<K extends RequestKind>(
+    from: PeerIdentity,
+    request: RequestOf<K> & { readonly kind: K },
+    deadlineMs: number,
+    epoch: Epoch,
+  ): Promise<ReplyOf<K>> {
+    return this.#answer(from, request, deadlineMs, epoch) as Promise<ReplyOf<K>>;
+  }
+
+  /** A store that failed ends the node; until then its callers are told so. Anything else that throws is a bug. */
+  async #answer(from: PeerIdentity, request: PeerRequest, deadlineMs: number, epoch: Epoch): Promise<PeerReply> {
+    try {
+      return await this.#dispatch(from, request, deadlineMs, epoch);
+    } catch (error) {
+      if (!(error instanceof DhtError)) throw error;
+      return { kind: 'fault', code: error.code, detail: error.message };
+    }
+  }
+
+  #dispatch(
+    from: PeerIdentity,
+    request: PeerRequest,
+    deadlineMs: number,
+    epoch: Epoch,
+  ): PeerReply | Promise<PeerReply> {
+    const { member, replication, repair, capacity } = this.#deps;
+    switch (request.kind) {
+      case 'ping':
+      case 'probe':
+      case 'who-are-you':
+      case 'find-successor':
+      case 'join':
+      case 'leave':
+      case 'notify':
+      case 'layout-fetch':
+      case 'layout-announce':
+      case 'layout-prepare':
+      case 'layout-accept':
+      case 'recover-prepare':
+      case 'recover-adopt':
+      case 'caught':
+      case 'position-check':
+        return member.answer(from, request, epoch);
+      case 'prepare':
+      case 'accept':
+      case 'read':
+      case 'ballots':
+      case 'history':
+      case 'body-fetch':
+      case 'stage':
+      case 'stage-end':
+      case 'stage-abort':
+      case 'inspect':
+      case 'list':
+      case 'describe':
+        return replication.answer(request, deadlineMs);
+      case 'page':
+      case 'records':
+      case 'receipts':
+      case 'digests':
+      case 'missed':
+      case 'tombstones':
+      case 'erase':
+        return repair.answer(from.nodeId, request);
+      case 'capacity':
+        return capacity();
+      default:
+        return assertNever(request);
+    }
+  }
+}

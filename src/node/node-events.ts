@@ -1,9 +1,0 @@
-import type { RingMemberEvents } from '../member/membership-driver.ts';
-import type { NodeEnd } from './node-options.ts';
-
-/** What the assembled parts tell the node. */
-export interface NodeEvents extends RingMemberEvents {
-  onHeldUp: (detail: string | null) => void;
-  onEnd: (end: NodeEnd) => void;
-  onReleased: () => void;
-}

@@ -1,0 +1,218 @@
+/**
+ * The ring as seen from one node, for people: members, shares, what each arc's live replicas allow, what still moves,
+ * and in words whether everything is safe now. A pure function of the layout, liveness and the repair's progress.
+ */
+import type { NodeId } from '../../common/domain/ids.ts';
+import type { Layout } from '../../common/domain/layout.ts';
+import type { Overload } from '../../cluster/ring/cluster-view.ts';
+import { allReplicaSets, effectiveReplicas, type ReplicaSets } from '../../cluster/ring/placement.ts';
+import { shares } from '../../cluster/ring/shares.ts';
+import type { Fork } from '../../cluster/membership/fork-watch.ts';
+import { downInWords, recoveryWarnings, removalInWords, type DownMembers } from './member-report.ts';
+import type { Liveness, RepairView, RingView } from './node-service.ts';
+
+export interface RingReportInput {
+  readonly layout: Layout | null;
+  readonly keyBits: number;
+  readonly self: NodeId;
+  readonly liveness: (nodeId: NodeId) => Liveness;
+  readonly down: DownMembers;
+  readonly fork: Fork | null;
+  readonly overload: Overload;
+  /** What is wrong with this node's own disk; null: nothing. */
+  readonly storageTrouble: string | null;
+  readonly moves: RingView['moves'];
+  readonly repair: RepairView;
+}
+
+export type ArcHealth = 'healthy' | 'degraded' | 'unavailable';
+
+export function ringReport({
+  layout,
+  keyBits,
+  self,
+  liveness,
+  down: downMembers,
+  fork,
+  overload,
+  storageTrouble,
+  moves,
+  repair,
+}: RingReportInput): RingView {
+  if (layout === null) return noRing(keyBits, moves, repair);
+  const isUp = (nodeId: NodeId): boolean => isLive(liveness(nodeId));
+  const arcs = arcHealth(layout, isUp);
+  const down = layout.members.filter((m) => !isUp(m.nodeId)).map((m) => m.name);
+  const { isSafe, safety } = safetyInWords(layout, arcs, down, repair);
+  const { isRemovable, removal } = removalInWords(layout, self, isUp, repair.underReplicatedObjects);
+  return {
+    clusterId: layout.clusterId,
+    epoch: layout.epoch,
+    phase: layout.phase,
+    M: layout.keyBits,
+    replicas: layout.replicas,
+    replicationFactor: effectiveReplicas(layout),
+    members: memberViews({ layout, liveness, down: downMembers, overload }),
+    voters: layout.members.filter((m) => layout.voters.includes(m.nodeId)).map((m) => m.name),
+    arcs,
+    moves,
+    repair,
+    isSafe,
+    safety,
+    isRemovable,
+    removal,
+    recoveries: layout.recoveries,
+    warnings: [
+      ...warnings(layout, isUp),
+      ...recoveryWarnings(layout, fork),
+      ...overloadWarnings(layout, overload),
+      ...(storageTrouble === null
+        ? []
+        : [`${layout.members.find(({ nodeId }) => nodeId === self)?.name ?? 'This node'}: ${storageTrouble}`]),
+    ],
+  };
+}
+
+function noRing(keyBits: number, moves: RingView['moves'], repair: RepairView): RingView {
+  return {
+    clusterId: null,
+    epoch: 0,
+    phase: 'none',
+    M: keyBits,
+    replicas: 0,
+    replicationFactor: 0,
+    members: [],
+    voters: [],
+    arcs: { total: 0, healthy: 0, degraded: 0, unavailable: 0 },
+    moves,
+    repair,
+    isSafe: false,
+    safety: 'This node is in no ring yet.',
+    isRemovable: true,
+    removal: 'Yes: this node is in no ring.',
+    recoveries: [],
+    warnings: [],
+  };
+}
+
+function memberViews({
+  layout,
+  liveness,
+  down,
+  overload,
+}: Pick<RingReportInput, 'liveness' | 'down' | 'overload'> & { readonly layout: Layout }): RingView['members'] {
+  const share = shares(layout);
+  return layout.members.map((m) => {
+    const trouble = down.get(m.nodeId);
+    return {
+      nodeId: m.nodeId,
+      name: m.name,
+      advertise: m.advertise,
+      key: m.tokens[0] ?? 0,
+      tokens: m.tokens,
+      zone: m.zone,
+      weight: m.weight,
+      state: m.state,
+      liveness: liveness(m.nodeId),
+      downForMs: trouble?.downForMs ?? 0,
+      trouble: trouble === undefined ? null : downInWords(trouble),
+      disk: overload.full.has(m.nodeId) ? 'nearly full' : overload.slow.has(m.nodeId) ? 'slow' : 'ok',
+      isVoter: layout.voters.includes(m.nodeId),
+      ownedShare: share.get(m.nodeId)?.ownedShare ?? 0,
+      heldShare: share.get(m.nodeId)?.heldShare ?? 0,
+    };
+  });
+}
+
+/** Whether a node in that state counts as up for placement decisions. */
+export function isLive(liveness: Liveness): boolean {
+  return liveness === 'alive' || liveness === 'restarting';
+}
+
+/** healthy: all replicas are up. degraded: a majority of each active set is. unavailable: no majority. */
+export function healthOfArc(sets: ReplicaSets, isUp: (nodeId: NodeId) => boolean): ArcHealth {
+  if (sets.all.every(isUp)) return 'healthy';
+  return hasMajority(sets.old, isUp) && hasMajority(sets.new, isUp) ? 'degraded' : 'unavailable';
+}
+
+function arcHealth(layout: Layout, isUp: (nodeId: NodeId) => boolean): RingView['arcs'] {
+  const count = { total: 0, healthy: 0, degraded: 0, unavailable: 0 };
+  for (const sets of allReplicaSets(layout)) {
+    count.total += 1;
+    count[healthOfArc(sets, isUp)] += 1;
+  }
+  return count;
+}
+
+function hasMajority(set: readonly NodeId[], isUp: (nodeId: NodeId) => boolean): boolean {
+  return set.filter(isUp).length > set.length / 2;
+}
+
+function safetyInWords(
+  layout: Layout,
+  arcs: RingView['arcs'],
+  down: readonly string[],
+  repair: RepairView,
+): { isSafe: boolean; safety: string } {
+  const who = down.length === 0 ? '' : ` Down: ${down.join(', ')}.`;
+  if (arcs.unavailable > 0) {
+    return {
+      isSafe: false,
+      safety:
+        `No: ${arcs.unavailable} of ${arcs.total} arcs have no live majority and answer 503 until their nodes ` +
+        `return.${who}`,
+    };
+  }
+  if (arcs.degraded > 0)
+    return { isSafe: false, safety: `Serving, but ${arcs.degraded} of ${arcs.total} arcs lack a live replica.${who}` };
+  if (repair.underReplicatedObjects > 0 || repair.comparisonsLeft > 0)
+    return { isSafe: false, safety: `Serving, every replica is up. ${repair.summary}` };
+  const copies = effectiveReplicas(layout);
+  if (copies === 1)
+    return { isSafe: false, safety: 'No: there is only one copy of everything, and one failure can lose it.' };
+  if (copies < layout.replicas)
+    return { isSafe: false, safety: `No: there are only ${copies} of ${layout.replicas} copies of everything.` };
+  if (layout.phase === 'moving')
+    return {
+      isSafe: true,
+      safety: 'Yes; data is moving to its new owners, the old ones keep their copies until then.',
+    };
+  return { isSafe: true, safety: 'Yes: every replica of every arc is up.' };
+}
+
+function warnings(layout: Layout, isUp: (nodeId: NodeId) => boolean): string[] {
+  const found: string[] = [];
+  const copies = effectiveReplicas(layout);
+  if (copies === 1) found.push('One member holds the only copy of everything: add two nodes.');
+  if (copies === 2)
+    found.push(
+      'Two copies: a majority is both, so one failure makes keys unavailable (never wrong) until it returns. Add ' +
+        'a node.',
+    );
+  if (layout.replicas % 2 === 0 && copies === layout.replicas && copies > 2)
+    found.push('An even replication factor tolerates no more failures than the odd one below it.');
+  if (!hasMajority(layout.voters, isUp))
+    found.push(
+      'No majority of the layout voters is up: nodes can neither join nor leave until one returns. If that never ' +
+        'happens: docs/operations/recovery.md.',
+    );
+  return found;
+}
+
+function overloadWarnings(layout: Layout, overload: Overload): string[] {
+  const found: string[] = [];
+  const namesOf = (nodes: ReadonlySet<NodeId>): string =>
+    layout.members
+      .filter(({ nodeId }) => nodes.has(nodeId))
+      .map(({ name }) => name)
+      .join(', ');
+  const full = namesOf(overload.full);
+  const slow = namesOf(overload.slow);
+  if (full !== '')
+    found.push(
+      `Nearly full: ${full}. Clients' files are refused where too many replicas are; reads and deletes go on. ` +
+        'Enlarge the volumes or add a node.',
+    );
+  if (slow !== '') found.push(`Slow disks: ${slow}. They are read from last; look at their volumes.`);
+  return found;
+}

@@ -1,0 +1,40 @@
+/** The series of one metric, in a tree with a level for each label. Cost: one look-up a label, and no garbage. */
+import type { Labels, MetricOptions } from '../../common/ports/meter.ts';
+
+const NO_LABELS: Labels = {};
+
+interface Branch<T> {
+  byValue: Map<string | undefined, Branch<T>> | null;
+  series: T | null;
+}
+
+export class Series<T extends object> {
+  readonly #labelNames: readonly string[];
+  readonly #create: (labels: Labels) => T;
+  readonly #root: Branch<T> = { byValue: null, series: null };
+  readonly #all: T[] = [];
+
+  constructor({ labelNames = [], initial = [] }: MetricOptions, create: (labels: Labels) => T) {
+    this.#labelNames = labelNames;
+    this.#create = create;
+    if (labelNames.length === 0) this.of();
+    for (const labels of initial) this.of(labels);
+  }
+
+  /** Creates the series if it is new. */
+  of(labels = NO_LABELS): T {
+    let branch = this.#root;
+    for (const name of this.#labelNames) {
+      const byValue = (branch.byValue ??= new Map<string | undefined, Branch<T>>());
+      let next = byValue.get(labels[name]);
+      if (next === undefined) byValue.set(labels[name], (next = { byValue: null, series: null }));
+      branch = next;
+    }
+    if (branch.series === null) this.#all.push((branch.series = this.#create(labels)));
+    return branch.series;
+  }
+
+  all(): readonly T[] {
+    return this.#all;
+  }
+}

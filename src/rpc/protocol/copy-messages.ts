@@ -1,0 +1,412 @@
+/**
+ * Messages of the copy family: bodies, pages, records and confirmations (`receipts`). Lists that may be long (page
+ * entries, keys, receipts) travel in the frame's body, which takes sixteen times what a head takes.
+ */
+import { ERRORS, type ErrorCode } from '../../common/domain/error-catalogue.ts';
+import type { BodyId } from '../../common/domain/ids.ts';
+import { FRAME_BODY_BYTES_MAX, FRAME_HEAD_BYTES_MAX } from '../../common/domain/limits.ts';
+import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import { BinaryReader, DecodeError } from '../../common/encoding/binary-reader.ts';
+import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
+import {
+  KEY_BYTES,
+  NO_BODY,
+  readAccepted,
+  readBodyPresence,
+  readKey,
+  readName,
+  readPosition,
+  readWord,
+  writeAccepted,
+  writeBodyPresence,
+  writeKey,
+  writePosition,
+  writeWord,
+} from './message-fields.ts';
+import { reply, request } from './message-entry.ts';
+import type { StaleEpochReply } from './register-messages.ts';
+import type { Ballot } from '../../common/domain/ballot.ts';
+import type { Epoch } from '../../common/domain/ids.ts';
+import type { Position } from '../../common/domain/ring-position.ts';
+import type { ObjectRecord } from '../../common/domain/stored-object.ts';
+
+/** One register in a catch-up page: enough to see who has the highest record. */
+export interface PageEntry {
+  readonly key: ObjectKey;
+  readonly promised: Ballot;
+  /** ZERO_BALLOT when nothing is accepted here. */
+  readonly accepted: Ballot;
+  /** Bytes of the body, 0 for tombstones. */
+  readonly size: number;
+}
+
+/** Bytes [offset, offset + length) of a body; length at most FRAME_BODY_BYTES_MAX. */
+export interface BodyFetchRequest {
+  readonly kind: 'body-fetch';
+  readonly bodyId: BodyId;
+  readonly name: string;
+  readonly offset: number;
+  readonly length: number;
+}
+
+export interface BodyFetchReply {
+  readonly kind: 'body-fetch-reply';
+  readonly isHeld: boolean;
+  /** Of the whole body. */
+  readonly size: number;
+  readonly body: Buffer | null;
+}
+
+/** Registers of (from, to] after the cursor, in key order. */
+export interface PageRequest {
+  readonly kind: 'page';
+  readonly epoch: Epoch;
+  readonly from: Position;
+  readonly to: Position;
+  /** Keys at or before it are left out; null: from the beginning of the arc. */
+  readonly after: ObjectKey | null;
+  readonly limit: number;
+}
+
+export interface PageReply {
+  readonly kind: 'page-reply';
+  readonly epoch: Epoch;
+  readonly entries: readonly PageEntry[];
+  readonly isLast: boolean;
+  /** Highest watermark of the arc's buckets. */
+  readonly watermark: Ballot;
+}
+
+/** Whole registers by key, for catch-up: as many as fit one frame, in the order asked. */
+export interface RecordsRequest {
+  readonly kind: 'records';
+  readonly epoch: Epoch;
+  readonly keys: readonly ObjectKey[];
+}
+
+export interface TransferredRecord {
+  readonly key: ObjectKey;
+  readonly name: string;
+  readonly ballot: Ballot;
+  readonly record: ObjectRecord;
+  /** The inline body's place in the frame's body; length 0 for tombstones and empty or large bodies. */
+  readonly bodyOffset: number;
+  readonly bodyLength: number;
+}
+
+export interface RecordsReply {
+  readonly kind: 'records-reply';
+  readonly epoch: Epoch;
+  readonly records: readonly TransferredRecord[];
+  /** Keys answered (with or without a record) from the start of the request's list. */
+  readonly answered: number;
+  readonly body: Buffer | null;
+}
+
+/** A former owner asks whether this replica holds at least these records with their bodies (rule R15). */
+export interface ReceiptsRequest {
+  readonly kind: 'receipts';
+  readonly epoch: Epoch;
+  readonly entries: readonly { readonly key: ObjectKey; readonly accepted: Ballot }[];
+}
+
+export interface ReceiptsReply {
+  readonly kind: 'receipts-reply';
+  readonly epoch: Epoch;
+  /** One for each entry, in order. erased: no value here, and a watermark at least as high as the record's ballot. */
+  readonly states: readonly ('lacking' | 'held' | 'erased')[];
+}
+
+/** What this replica really holds for a name: for `explain`. The digest is computed from the stored bytes. */
+export interface InspectRequest {
+  readonly kind: 'inspect';
+  readonly name: string;
+}
+
+export interface InspectReply {
+  readonly kind: 'inspect-reply';
+  readonly epoch: Epoch;
+  readonly promised: Ballot;
+  readonly accepted: { readonly ballot: Ballot; readonly record: ObjectRecord } | null;
+  /** SHA-256 of the bytes on disk; null when there is no body. */
+  readonly sha256: string | null;
+  readonly isDurable: boolean;
+}
+
+/** The request could not be served; the code is from the catalogue. */
+export interface FaultReply {
+  readonly kind: 'fault';
+  readonly code: ErrorCode;
+  readonly detail: string;
+}
+
+const HEAD_ONLY = { headBytesMax: FRAME_HEAD_BYTES_MAX, bodyBytesMax: 0 } as const;
+const WITH_BODY = { headBytesMax: FRAME_HEAD_BYTES_MAX, bodyBytesMax: FRAME_BODY_BYTES_MAX } as const;
+
+const BALLOT_BYTES = 32;
+const PAGE_ENTRY_BYTES = KEY_BYTES + 2 * BALLOT_BYTES + 8;
+const RECEIPT_ENTRY_BYTES = KEY_BYTES + BALLOT_BYTES;
+/** Entries of one page, keys of one `records`, entries of one `receipts`: what the frame's body takes, rounded down. */
+export const PAGE_ENTRIES_MAX = 8192;
+export const RECORD_KEYS_MAX = 8192;
+export const RECEIPTS_MAX = 16_384;
+const RECEIPT_STATES: readonly ReceiptsReply['states'][number][] = ['lacking', 'held', 'erased'];
+const DETAIL_BYTES_MAX = 4096;
+
+/** Bytes that all records of a `records-reply` may take in its head (see transferredRecordBytes). */
+export const RECORDS_HEAD_BYTES_MAX = FRAME_HEAD_BYTES_MAX - 64;
+
+/** Bytes that a record takes in the head of a `records-reply`: what the sender fills a frame by. */
+export function transferredRecordBytes(item: TransferredRecord): number {
+  const writer = new BinaryWriter(512);
+  writeTransferred(writer, item);
+  return writer.length;
+}
+
+function listBody<T>(
+  items: readonly T[],
+  itemBytes: number,
+  writeItem: (writer: BinaryWriter, item: T) => void,
+): Uint8Array {
+  const writer = new BinaryWriter(4 + items.length * itemBytes);
+  writer.list(items, writeItem);
+  return writer.finish();
+}
+
+function writePageEntry(writer: BinaryWriter, entry: PageEntry): void {
+  writeKey(writer, entry.key);
+  writer.ballot(entry.promised);
+  writer.ballot(entry.accepted);
+  writer.u64(entry.size);
+}
+
+function readPageEntry(reader: BinaryReader): PageEntry {
+  return { key: readKey(reader), promised: reader.ballot(), accepted: reader.ballot(), size: reader.u64() };
+}
+
+function writeTransferred(writer: BinaryWriter, item: TransferredRecord): void {
+  writeKey(writer, item.key);
+  writer.text(item.name);
+  writeAccepted(writer, item);
+  writer.u32(item.bodyOffset);
+  writer.u32(item.bodyLength);
+}
+
+function readTransferred(reader: BinaryReader): TransferredRecord {
+  const key = readKey(reader);
+  const name = readName(reader);
+  const { ballot, record } = readAccepted(reader);
+  return { key, name, ballot, record, bodyOffset: reader.u32(), bodyLength: reader.u32() };
+}
+
+function readReceiptEntry(reader: BinaryReader): ReceiptsRequest['entries'][number] {
+  return { key: readKey(reader), accepted: reader.ballot() };
+}
+
+export const COPY_MESSAGES = {
+  'body-fetch': request<BodyFetchRequest, BodyFetchReply>({
+    channel: 'body',
+    since: 1,
+    replies: { 'body-fetch-reply': true },
+    ...HEAD_ONLY,
+    type: 0x50,
+    write: (w, m) => {
+      w.hex(m.bodyId, 16);
+      w.text(m.name);
+      w.u64(m.offset);
+      w.u32(m.length);
+      return NO_BODY;
+    },
+    read: (r) => ({
+      kind: 'body-fetch',
+      bodyId: r.hex(16) as BodyId,
+      name: readName(r),
+      offset: r.u64(),
+      length: r.u32(),
+    }),
+  }),
+  'body-fetch-reply': reply<BodyFetchReply>({
+    since: 1,
+    ...WITH_BODY,
+    isBodyDone: true,
+    type: 0x51,
+    write: (w, m) => {
+      w.bool(m.isHeld);
+      w.u64(m.size);
+      return writeBodyPresence(w, m.body);
+    },
+    read: (r, body) => ({ kind: 'body-fetch-reply', isHeld: r.bool(), size: r.u64(), body: readBodyPresence(r, body) }),
+  }),
+  page: request<PageRequest, PageReply | StaleEpochReply>({
+    channel: 'data',
+    since: 1,
+    replies: { 'page-reply': true, 'stale-epoch': true },
+    ...HEAD_ONLY,
+    type: 0x52,
+    write: (w, m) => {
+      w.u64(m.epoch);
+      writePosition(w, m.from);
+      writePosition(w, m.to);
+      w.optional(m.after, writeKey);
+      w.u32(m.limit);
+      return NO_BODY;
+    },
+    read: (r) => ({
+      kind: 'page',
+      epoch: r.u64(),
+      from: readPosition(r),
+      to: readPosition(r),
+      after: r.optional(readKey),
+      limit: r.u32(),
+    }),
+  }),
+  'page-reply': reply<PageReply>({
+    since: 1,
+    ...WITH_BODY,
+    type: 0x53,
+    write: (w, m) => {
+      w.u64(m.epoch);
+      w.bool(m.isLast);
+      w.ballot(m.watermark);
+      return listBody(m.entries, PAGE_ENTRY_BYTES, writePageEntry);
+    },
+    read: (r, body) => {
+      const epoch = r.u64();
+      const isLast = r.bool();
+      const watermark = r.ballot();
+      return {
+        kind: 'page-reply',
+        epoch,
+        entries: new BinaryReader(body).list(PAGE_ENTRIES_MAX, PAGE_ENTRY_BYTES, readPageEntry),
+        isLast,
+        watermark,
+      };
+    },
+  }),
+  records: request<RecordsRequest, RecordsReply | StaleEpochReply>({
+    channel: 'data',
+    since: 1,
+    replies: { 'records-reply': true, 'stale-epoch': true },
+    ...WITH_BODY,
+    type: 0x54,
+    write: (w, m) => {
+      w.u64(m.epoch);
+      return listBody(m.keys, KEY_BYTES, writeKey);
+    },
+    read: (r, body) => ({
+      kind: 'records',
+      epoch: r.u64(),
+      keys: new BinaryReader(body).list(RECORD_KEYS_MAX, KEY_BYTES, readKey),
+    }),
+  }),
+  'records-reply': reply<RecordsReply>({
+    since: 1,
+    ...WITH_BODY,
+    type: 0x55,
+    write: (w, m) => {
+      w.u64(m.epoch);
+      w.u32(m.answered);
+      w.list(m.records, writeTransferred);
+      return writeBodyPresence(w, m.body);
+    },
+    read: (r, frameBody) => {
+      const epoch = r.u64();
+      const answered = r.u32();
+      const records = r.list(RECORD_KEYS_MAX, KEY_BYTES + 100, readTransferred);
+      const body = readBodyPresence(r, frameBody);
+      for (const { bodyOffset, bodyLength } of records) {
+        if (bodyOffset + bodyLength > frameBody.length)
+          throw new DecodeError('a record whose body lies outside the frame');
+      }
+      return { kind: 'records-reply', epoch, records, answered, body };
+    },
+  }),
+  receipts: request<ReceiptsRequest, ReceiptsReply | StaleEpochReply>({
+    channel: 'data',
+    since: 1,
+    replies: { 'receipts-reply': true, 'stale-epoch': true },
+    ...WITH_BODY,
+    type: 0x56,
+    write: (w, m) => {
+      w.u64(m.epoch);
+      return listBody(m.entries, RECEIPT_ENTRY_BYTES, (v, entry) => {
+        writeKey(v, entry.key);
+        v.ballot(entry.accepted);
+      });
+    },
+    read: (r, body) => ({
+      kind: 'receipts',
+      epoch: r.u64(),
+      entries: new BinaryReader(body).list(RECEIPTS_MAX, RECEIPT_ENTRY_BYTES, readReceiptEntry),
+    }),
+  }),
+  'receipts-reply': reply<ReceiptsReply>({
+    since: 1,
+    ...HEAD_ONLY,
+    type: 0x57,
+    write: (w, m) => {
+      w.u64(m.epoch);
+      w.list(m.states, (v, state) => {
+        writeWord(v, RECEIPT_STATES, state);
+      });
+      return NO_BODY;
+    },
+    read: (r) => ({
+      kind: 'receipts-reply',
+      epoch: r.u64(),
+      states: r.list(RECEIPTS_MAX, 1, (v) => readWord(v, RECEIPT_STATES)),
+    }),
+  }),
+  inspect: request<InspectRequest, InspectReply>({
+    channel: 'data',
+    since: 1,
+    replies: { 'inspect-reply': true },
+    ...HEAD_ONLY,
+    type: 0x58,
+    write: (w, m) => {
+      w.text(m.name);
+      return NO_BODY;
+    },
+    read: (r) => ({ kind: 'inspect', name: readName(r) }),
+  }),
+  'inspect-reply': reply<InspectReply>({
+    since: 1,
+    ...HEAD_ONLY,
+    type: 0x59,
+    write: (w, m) => {
+      w.u64(m.epoch);
+      w.ballot(m.promised);
+      w.optional(m.accepted, writeAccepted);
+      w.optional(m.sha256, (v, sha256) => {
+        v.hex(sha256, 32);
+      });
+      w.bool(m.isDurable);
+      return NO_BODY;
+    },
+    read: (r) => ({
+      kind: 'inspect-reply',
+      epoch: r.u64(),
+      promised: r.ballot(),
+      accepted: r.optional(readAccepted),
+      sha256: r.optional((v) => v.hex(32)),
+      isDurable: r.bool(),
+    }),
+  }),
+  fault: reply<FaultReply>({
+    since: 1,
+    ...HEAD_ONLY,
+    type: 0x5f,
+    write: (w, m) => {
+      w.text(m.code);
+      w.text(m.detail.slice(0, DETAIL_BYTES_MAX / 4));
+      return NO_BODY;
+    },
+    read: (r) => ({ kind: 'fault', code: readErrorCode(r), detail: r.text(DETAIL_BYTES_MAX) }),
+  }),
+};
+
+/** A code that only a newer version knows counts as an internal error. */
+export function readErrorCode(reader: BinaryReader): ErrorCode {
+  const code = reader.text(64);
+  return Object.hasOwn(ERRORS, code) ? (code as ErrorCode) : 'DHT_ERR_INTERNAL';
+}

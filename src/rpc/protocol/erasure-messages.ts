@@ -1,0 +1,115 @@
+/**
+ * Messages of the erasure family: tombstones by key and ballot, in the frame's body, because a page of them is long.
+ */
+import type { Ballot } from '../../common/domain/ballot.ts';
+import { FRAME_BODY_BYTES_MAX, FRAME_HEAD_BYTES_MAX } from '../../common/domain/limits.ts';
+import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import { BinaryReader } from '../../common/encoding/binary-reader.ts';
+import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
+import { KEY_BYTES, NO_BODY, readKey, writeKey } from './message-fields.ts';
+import { reply, request } from './message-entry.ts';
+import type { StaleEpochReply } from './register-messages.ts';
+import type { Epoch } from '../../common/domain/ids.ts';
+
+/** What this replica shows of tombstones that another one would like to erase (rule R13). */
+export interface TombstonesRequest {
+  readonly kind: 'tombstones';
+  readonly epoch: Epoch;
+  readonly entries: readonly { readonly key: ObjectKey; readonly ballot: Ballot }[];
+}
+
+export interface TombstonesReply {
+  readonly kind: 'tombstones-reply';
+  readonly epoch: Epoch;
+  /** One for each entry, in order: exactly this tombstone or erased already, or anything else. */
+  readonly isEqual: readonly boolean[];
+}
+
+/** All replicas showed these tombstones equal: erase each that still is so here. */
+export interface EraseRequest {
+  readonly kind: 'erase';
+  readonly epoch: Epoch;
+  readonly entries: readonly { readonly key: ObjectKey; readonly ballot: Ballot }[];
+}
+
+export interface EraseReply {
+  readonly kind: 'erase-reply';
+  readonly epoch: Epoch;
+  readonly erased: number;
+}
+
+const ENTRY_BYTES = KEY_BYTES + 32;
+/** Entries of one message: what the frame's body takes, rounded down. */
+const ENTRIES_MAX = 16_384;
+
+const WITH_BODY = { headBytesMax: FRAME_HEAD_BYTES_MAX, bodyBytesMax: FRAME_BODY_BYTES_MAX } as const;
+const HEAD_ONLY = { headBytesMax: FRAME_HEAD_BYTES_MAX, bodyBytesMax: 0 } as const;
+
+type Entry = TombstonesRequest['entries'][number];
+
+function entriesBody(entries: readonly Entry[]): Uint8Array {
+  const writer = new BinaryWriter(4 + entries.length * ENTRY_BYTES);
+  writer.list(entries, (w, { key, ballot }) => {
+    writeKey(w, key);
+    w.ballot(ballot);
+  });
+  return writer.finish();
+}
+
+function readEntries(body: Buffer): readonly Entry[] {
+  return new BinaryReader(body).list(ENTRIES_MAX, ENTRY_BYTES, (r): { key: ObjectKey; ballot: Ballot } => ({
+    key: readKey(r),
+    ballot: r.ballot(),
+  }));
+}
+
+export const ERASURE_MESSAGES = {
+  tombstones: request<TombstonesRequest, TombstonesReply | StaleEpochReply>({
+    channel: 'data',
+    since: 2,
+    replies: { 'tombstones-reply': true, 'stale-epoch': true },
+    ...WITH_BODY,
+    type: 0x80,
+    write: (w, m) => {
+      w.u64(m.epoch);
+      return entriesBody(m.entries);
+    },
+    read: (r, body) => ({ kind: 'tombstones', epoch: r.u64(), entries: readEntries(body) }),
+  }),
+  'tombstones-reply': reply<TombstonesReply>({
+    since: 2,
+    ...HEAD_ONLY,
+    type: 0x81,
+    write: (w, m) => {
+      w.u64(m.epoch);
+      w.list(m.isEqual, (v, isEqual) => {
+        v.bool(isEqual);
+      });
+      return NO_BODY;
+    },
+    read: (r) => ({ kind: 'tombstones-reply', epoch: r.u64(), isEqual: r.list(ENTRIES_MAX, 1, (v) => v.bool()) }),
+  }),
+  erase: request<EraseRequest, EraseReply | StaleEpochReply>({
+    channel: 'data',
+    since: 2,
+    replies: { 'erase-reply': true, 'stale-epoch': true },
+    ...WITH_BODY,
+    type: 0x82,
+    write: (w, m) => {
+      w.u64(m.epoch);
+      return entriesBody(m.entries);
+    },
+    read: (r, body) => ({ kind: 'erase', epoch: r.u64(), entries: readEntries(body) }),
+  }),
+  'erase-reply': reply<EraseReply>({
+    since: 2,
+    ...HEAD_ONLY,
+    type: 0x83,
+    write: (w, m) => {
+      w.u64(m.epoch);
+      w.u32(m.erased);
+      return NO_BODY;
+    },
+    read: (r) => ({ kind: 'erase-reply', epoch: r.u64(), erased: r.u32() }),
+  }),
+};

@@ -1,0 +1,51 @@
+/** Messages of the history family: operations that a replica remembers beyond those in a name's record. */
+import { FRAME_BODY_BYTES_MAX, FRAME_HEAD_BYTES_MAX } from '../../common/domain/limits.ts';
+import { BinaryReader } from '../../common/encoding/binary-reader.ts';
+import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
+import { OP_BYTES, readOp, writeOp } from '../../common/encoding/record-encoding.ts';
+import { NO_BODY, readName } from './message-fields.ts';
+import { reply, request } from './message-entry.ts';
+import type { OpResult } from '../../common/domain/stored-object.ts';
+
+/** The latest operations on a name that this replica remembers, beyond those in the record (rule R9). In any epoch. */
+export interface HistoryRequest {
+  readonly kind: 'history';
+  readonly name: string;
+}
+
+export interface HistoryReply {
+  readonly kind: 'history-reply';
+  /** Oldest first, without gaps; none for a name that isn't written often. */
+  readonly ops: readonly OpResult[];
+}
+
+/** Operations of one reply: what a frame's body takes, rounded down. */
+export const HISTORY_OPS_MAX = 16_384;
+
+export const HISTORY_MESSAGES = {
+  history: request<HistoryRequest, HistoryReply>({
+    channel: 'data',
+    since: 3,
+    replies: { 'history-reply': true },
+    headBytesMax: FRAME_HEAD_BYTES_MAX,
+    bodyBytesMax: 0,
+    type: 0xa0,
+    write: (w, m) => {
+      w.text(m.name);
+      return NO_BODY;
+    },
+    read: (r) => ({ kind: 'history', name: readName(r) }),
+  }),
+  'history-reply': reply<HistoryReply>({
+    since: 3,
+    headBytesMax: FRAME_HEAD_BYTES_MAX,
+    bodyBytesMax: FRAME_BODY_BYTES_MAX,
+    type: 0xa1,
+    write: (_, m) => {
+      const body = new BinaryWriter(4 + m.ops.length * OP_BYTES);
+      body.list(m.ops, writeOp);
+      return body.finish();
+    },
+    read: (_, body) => ({ kind: 'history-reply', ops: new BinaryReader(body).list(HISTORY_OPS_MAX, OP_BYTES, readOp) }),
+  }),
+};

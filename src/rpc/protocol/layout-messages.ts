@@ -1,0 +1,247 @@
+/** Messages of the layout chain: layouts travel in the frame's body, the ballots that decide on them in its head. */
+import { FRAME_BODY_BYTES_MAX, FRAME_HEAD_BYTES_MAX, MEMBERS_MAX } from '../../common/domain/limits.ts';
+import type { Layout } from '../../common/domain/layout.ts';
+import { BinaryReader } from '../../common/encoding/binary-reader.ts';
+import { readLayout } from '../../common/encoding/layout-encoding.ts';
+import {
+  layoutBody,
+  NO_BODY,
+  readNodeId,
+  readOptionalLayout,
+  readWord,
+  writeNodeId,
+  writeWord,
+} from './message-fields.ts';
+import { reply, request } from './message-entry.ts';
+import type { Ballot } from '../../common/domain/ballot.ts';
+import type { NodeId } from '../../common/domain/ids.ts';
+
+export interface LayoutFetchRequest {
+  readonly kind: 'layout-fetch';
+}
+
+/** Also the answer to `layout-announce`, and to any register message of another epoch. */
+export interface LayoutReply {
+  readonly kind: 'layout-reply';
+  readonly layout: Layout | null;
+}
+
+export interface LayoutAnnounceRequest {
+  readonly kind: 'layout-announce';
+  readonly layout: Layout;
+}
+
+/** Phase 1 of instance layout.epoch + 1; carries layout e, which the voter adopts first (L1). */
+export interface LayoutPrepareRequest {
+  readonly kind: 'layout-prepare';
+  readonly layout: Layout;
+  readonly ballot: Ballot;
+}
+
+export interface LayoutPrepareReply {
+  readonly kind: 'layout-prepare-reply';
+  readonly state: 'promised' | 'refused';
+  readonly promised: Ballot;
+  readonly accepted: { readonly ballot: Ballot; readonly value: Layout } | null;
+}
+
+export interface LayoutAcceptRequest {
+  readonly kind: 'layout-accept';
+  readonly layout: Layout;
+  readonly ballot: Ballot;
+  readonly value: Layout;
+}
+
+/**
+ * A recovery by an operator's word (membership/recover.ts), first round: the survivors agree on one proposer, on the
+ * layout to set out from and on who is lost. Who promises doesn't vote in that layout's chain for a while.
+ */
+export interface RecoverPrepareRequest {
+  readonly kind: 'recover-prepare';
+  readonly layout: Layout;
+  readonly ballot: Ballot;
+  readonly lost: readonly NodeId[];
+}
+
+export interface RecoverPrepareReply {
+  readonly kind: 'recover-prepare-reply';
+  readonly state: 'promised' | 'refused';
+  /** A vote of the layout chain is half done here. */
+  readonly isHalfDone: boolean;
+  /** Why it refused, in words. */
+  readonly detail: string;
+}
+
+/** Second round: the layout that all have promised to take. */
+export interface RecoverAdoptRequest {
+  readonly kind: 'recover-adopt';
+  readonly layout: Layout;
+  readonly ballot: Ballot;
+}
+
+export interface RecoverAdoptReply {
+  readonly kind: 'recover-adopt-reply';
+  readonly state: 'adopted' | 'refused';
+  readonly detail: string;
+}
+
+export interface LayoutAcceptReply {
+  readonly kind: 'layout-accept-reply';
+  readonly state: 'accepted' | 'refused';
+  readonly promised: Ballot;
+}
+
+const SMALL_HEAD = { headBytesMax: 1024, bodyBytesMax: FRAME_BODY_BYTES_MAX } as const;
+const PREPARE_STATES: readonly LayoutPrepareReply['state'][] = ['promised', 'refused'];
+const ADOPT_STATES: readonly RecoverAdoptReply['state'][] = ['adopted', 'refused'];
+const ACCEPT_STATES: readonly LayoutAcceptReply['state'][] = ['accepted', 'refused'];
+
+const oneLayout = (body: Buffer): Layout => readLayout(new BinaryReader(body));
+
+export const LAYOUT_MESSAGES = {
+  'layout-fetch': request<LayoutFetchRequest, LayoutReply>({
+    channel: 'control',
+    since: 1,
+    replies: { 'layout-reply': true },
+    ...SMALL_HEAD,
+    type: 0x30,
+    bodyBytesMax: 0,
+    write: () => NO_BODY,
+    read: () => ({ kind: 'layout-fetch' }),
+  }),
+  'layout-reply': reply<LayoutReply>({
+    since: 1,
+    ...SMALL_HEAD,
+    type: 0x31,
+    write: (_w, m) => (m.layout === null ? NO_BODY : layoutBody(m.layout)),
+    read: (_r, body) => ({ kind: 'layout-reply', layout: readOptionalLayout(body) }),
+  }),
+  'layout-announce': request<LayoutAnnounceRequest, LayoutReply>({
+    channel: 'control',
+    since: 1,
+    replies: { 'layout-reply': true },
+    ...SMALL_HEAD,
+    type: 0x32,
+    write: (_w, m) => layoutBody(m.layout),
+    read: (_r, body) => ({ kind: 'layout-announce', layout: oneLayout(body) }),
+  }),
+  'layout-prepare': request<LayoutPrepareRequest, LayoutPrepareReply | LayoutReply>({
+    channel: 'control',
+    since: 1,
+    replies: { 'layout-prepare-reply': true, 'layout-reply': true },
+    ...SMALL_HEAD,
+    type: 0x33,
+    write: (w, m) => {
+      w.ballot(m.ballot);
+      return layoutBody(m.layout);
+    },
+    read: (r, body) => ({ kind: 'layout-prepare', layout: oneLayout(body), ballot: r.ballot() }),
+  }),
+  'layout-prepare-reply': reply<LayoutPrepareReply>({
+    since: 1,
+    ...SMALL_HEAD,
+    type: 0x34,
+    write: (w, m) => {
+      writeWord(w, PREPARE_STATES, m.state);
+      w.ballot(m.promised);
+      w.bool(m.accepted !== null);
+      if (m.accepted === null) return NO_BODY;
+      w.ballot(m.accepted.ballot);
+      return layoutBody(m.accepted.value);
+    },
+    read: (r, body) => {
+      const state = readWord(r, PREPARE_STATES);
+      const promised = r.ballot();
+      const accepted = r.bool() ? { ballot: r.ballot(), value: oneLayout(body) } : null;
+      return { kind: 'layout-prepare-reply', state, promised, accepted };
+    },
+  }),
+  'layout-accept': request<LayoutAcceptRequest, LayoutAcceptReply | LayoutReply>({
+    channel: 'control',
+    since: 1,
+    replies: { 'layout-accept-reply': true, 'layout-reply': true },
+    ...SMALL_HEAD,
+    type: 0x35,
+    write: (w, m) => {
+      w.ballot(m.ballot);
+      return layoutBody(m.layout, m.value);
+    },
+    read: (r, body) => {
+      const layouts = new BinaryReader(body);
+      return { kind: 'layout-accept', layout: readLayout(layouts), ballot: r.ballot(), value: readLayout(layouts) };
+    },
+  }),
+  'recover-prepare': request<RecoverPrepareRequest, RecoverPrepareReply | LayoutReply>({
+    channel: 'control',
+    since: 2,
+    replies: { 'recover-prepare-reply': true, 'layout-reply': true },
+    headBytesMax: FRAME_HEAD_BYTES_MAX,
+    bodyBytesMax: FRAME_BODY_BYTES_MAX,
+    type: 0x90,
+    write: (w, m) => {
+      w.ballot(m.ballot);
+      w.list(m.lost, writeNodeId);
+      return layoutBody(m.layout);
+    },
+    read: (r, body) => ({
+      kind: 'recover-prepare',
+      layout: oneLayout(body),
+      ballot: r.ballot(),
+      lost: r.list(MEMBERS_MAX, 16, readNodeId),
+    }),
+  }),
+  'recover-prepare-reply': reply<RecoverPrepareReply>({
+    since: 2,
+    ...SMALL_HEAD,
+    type: 0x91,
+    bodyBytesMax: 0,
+    write: (w, m) => {
+      writeWord(w, PREPARE_STATES, m.state);
+      w.bool(m.isHalfDone);
+      w.text(m.detail);
+      return NO_BODY;
+    },
+    read: (r) => ({
+      kind: 'recover-prepare-reply',
+      state: readWord(r, PREPARE_STATES),
+      isHalfDone: r.bool(),
+      detail: r.text(),
+    }),
+  }),
+  'recover-adopt': request<RecoverAdoptRequest, RecoverAdoptReply>({
+    channel: 'control',
+    since: 2,
+    replies: { 'recover-adopt-reply': true },
+    ...SMALL_HEAD,
+    type: 0x92,
+    write: (w, m) => {
+      w.ballot(m.ballot);
+      return layoutBody(m.layout);
+    },
+    read: (r, body) => ({ kind: 'recover-adopt', layout: oneLayout(body), ballot: r.ballot() }),
+  }),
+  'recover-adopt-reply': reply<RecoverAdoptReply>({
+    since: 2,
+    ...SMALL_HEAD,
+    type: 0x93,
+    bodyBytesMax: 0,
+    write: (w, m) => {
+      writeWord(w, ADOPT_STATES, m.state);
+      w.text(m.detail);
+      return NO_BODY;
+    },
+    read: (r) => ({ kind: 'recover-adopt-reply', state: readWord(r, ADOPT_STATES), detail: r.text() }),
+  }),
+  'layout-accept-reply': reply<LayoutAcceptReply>({
+    since: 1,
+    ...SMALL_HEAD,
+    type: 0x36,
+    bodyBytesMax: 0,
+    write: (w, m) => {
+      writeWord(w, ACCEPT_STATES, m.state);
+      w.ballot(m.promised);
+      return NO_BODY;
+    },
+    read: (r) => ({ kind: 'layout-accept-reply', state: readWord(r, ACCEPT_STATES), promised: r.ballot() }),
+  }),
+};

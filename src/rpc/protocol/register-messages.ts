@@ -1,0 +1,310 @@
+/**
+ * Messages of the register family: PREPARE, ACCEPT, READ. This is the hot path of every put and get: plain sequences of
+ * fields, no intermediate objects, the inline body as a view of what was received.
+ */
+import type { BodyId } from '../../common/domain/ids.ts';
+import {
+  FRAME_BODY_BYTES_MAX,
+  FRAME_HEAD_BYTES_MAX,
+  INLINE_BODY_BYTES_MAX,
+  MEMBERS_MAX,
+} from '../../common/domain/limits.ts';
+import { type BinaryReader, DecodeError } from '../../common/encoding/binary-reader.ts';
+import type { BinaryWriter } from '../../common/encoding/binary-writer.ts';
+import { readRecord, writeRecord } from '../../common/encoding/record-encoding.ts';
+import {
+  KEY_BYTES,
+  layoutBody,
+  NO_BODY,
+  readAccepted,
+  readBodyPresence,
+  readKey,
+  readName,
+  readNodeId,
+  readOptionalLayout,
+  readWord,
+  writeAccepted,
+  writeBodyPresence,
+  writeKey,
+  writeNodeId,
+  writeWord,
+} from './message-fields.ts';
+import { reply, request } from './message-entry.ts';
+import type { Ballot } from '../../common/domain/ballot.ts';
+import type { Epoch } from '../../common/domain/ids.ts';
+import type { NodeId } from '../../common/domain/ids.ts';
+import type { Layout } from '../../common/domain/layout.ts';
+import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import type { ObjectRecord } from '../../common/domain/stored-object.ts';
+
+/** What a proposer stages together with PREPARE when the body is inline. */
+export interface StagedBody {
+  readonly bodyId: BodyId;
+  readonly sha256: string;
+}
+
+export interface PrepareRequest {
+  readonly kind: 'prepare';
+  readonly epoch: Epoch;
+  readonly name: string;
+  readonly ballot: Ballot;
+  /** Null: nothing staged (delete, re-accept round). Otherwise `body` holds its bytes. */
+  readonly staged: StagedBody | null;
+  readonly body: Buffer | null;
+}
+
+export interface PrepareReply {
+  readonly kind: 'prepare-reply';
+  readonly epoch: Epoch;
+  readonly state: 'promised' | 'refused';
+  readonly promised: Ballot;
+  readonly accepted: { readonly ballot: Ballot; readonly record: ObjectRecord } | null;
+  readonly watermark: Ballot;
+  /** The staged body of the request is durable here. */
+  readonly isStaged: boolean;
+}
+
+export interface AcceptRequest {
+  readonly kind: 'accept';
+  readonly epoch: Epoch;
+  readonly name: string;
+  readonly ballot: Ballot;
+  readonly record: ObjectRecord;
+  /** Nodes that held the record's body when the proposer last heard (rule R6). */
+  readonly holders: readonly NodeId[];
+}
+
+export interface AcceptReply {
+  readonly kind: 'accept-reply';
+  readonly epoch: Epoch;
+  /**
+   * body-missing: no holder gave the body; nothing was accepted. body-pulling: a large body is on its way here, nothing
+   * was accepted yet, ask again; `pulledBytes` tells the progress.
+   */
+  readonly state: 'accepted' | 'refused' | 'body-missing' | 'body-pulling';
+  readonly pulledBytes: number;
+  readonly promised: Ballot;
+}
+
+export interface ReadRequest {
+  readonly kind: 'read';
+  readonly epoch: Epoch;
+  readonly name: string;
+  /** Send an inline body along as `body`. */
+  readonly wantBody: boolean;
+}
+
+export interface ReadReply {
+  readonly kind: 'read-reply';
+  readonly epoch: Epoch;
+  readonly promised: Ballot;
+  readonly accepted: { readonly ballot: Ballot; readonly record: ObjectRecord } | null;
+  readonly watermark: Ballot;
+  readonly body: Buffer | null;
+}
+
+/** Which ballots the receiver accepted for these keys: all that most reads need of all replicas but one. */
+export interface BallotsRequest {
+  readonly kind: 'ballots';
+  readonly epoch: Epoch;
+  readonly keys: readonly ObjectKey[];
+}
+
+export interface BallotsReply {
+  readonly kind: 'ballots-reply';
+  readonly epoch: Epoch;
+  /** In the order of the keys. The zero ballot: nothing was accepted. Null: only READ can tell, by waiting. */
+  readonly accepted: readonly (Ballot | null)[];
+}
+
+/** Any register or copy message whose epoch isn't the receiver's own (rule R3). `layout`: ours, when ours is newer. */
+export interface StaleEpochReply {
+  readonly kind: 'stale-epoch';
+  readonly epoch: Epoch;
+  readonly layout: Layout | null;
+}
+
+/** Keys of one question for ballots: the answer fits a frame's head. */
+export const BALLOT_KEYS_MAX = 1024;
+const writeOptionalBallot = (writer: BinaryWriter, ballot: Ballot | null): void => writer.optional(ballot, writeBallot);
+const writeBallot = (writer: BinaryWriter, ballot: Ballot): void => writer.ballot(ballot);
+const readOptionalBallot = (reader: BinaryReader): Ballot | null => reader.optional(readBallot);
+const readBallot = (reader: BinaryReader): Ballot => reader.ballot();
+
+const HEAD_ONLY = { headBytesMax: FRAME_HEAD_BYTES_MAX, bodyBytesMax: 0 } as const;
+const WITH_INLINE_BODY = { headBytesMax: FRAME_HEAD_BYTES_MAX, bodyBytesMax: INLINE_BODY_BYTES_MAX } as const;
+const PREPARE_STATES: readonly PrepareReply['state'][] = ['promised', 'refused'];
+const ACCEPT_STATES: readonly AcceptReply['state'][] = ['accepted', 'refused', 'body-missing', 'body-pulling'];
+
+export const REGISTER_MESSAGES = {
+  prepare: request<PrepareRequest, PrepareReply | StaleEpochReply>({
+    channel: 'data',
+    since: 1,
+    replies: { 'prepare-reply': true, 'stale-epoch': true },
+    ...WITH_INLINE_BODY,
+    type: 0x40,
+    write: (w, m) => {
+      w.u64(m.epoch);
+      w.text(m.name);
+      w.ballot(m.ballot);
+      w.bool(m.staged !== null);
+      if (m.staged === null) return NO_BODY;
+      w.hex(m.staged.bodyId, 16);
+      w.hex(m.staged.sha256, 32);
+      return m.body ?? NO_BODY;
+    },
+    read: (r, body) => {
+      const epoch = r.u64();
+      const name = readName(r);
+      const ballot = r.ballot();
+      if (r.bool())
+        return {
+          kind: 'prepare',
+          epoch,
+          name,
+          ballot,
+          staged: { bodyId: r.hex(16) as BodyId, sha256: r.hex(32) },
+          body,
+        };
+      if (body.length > 0) throw new DecodeError('a body that nothing stages');
+      return { kind: 'prepare', epoch, name, ballot, staged: null, body: null };
+    },
+  }),
+  'prepare-reply': reply<PrepareReply>({
+    since: 1,
+    ...HEAD_ONLY,
+    type: 0x41,
+    write: (w, m) => {
+      w.u64(m.epoch);
+      writeWord(w, PREPARE_STATES, m.state);
+      w.ballot(m.promised);
+      w.optional(m.accepted, writeAccepted);
+      w.ballot(m.watermark);
+      w.bool(m.isStaged);
+      return NO_BODY;
+    },
+    read: (r) => ({
+      kind: 'prepare-reply',
+      epoch: r.u64(),
+      state: readWord(r, PREPARE_STATES),
+      promised: r.ballot(),
+      accepted: r.optional(readAccepted),
+      watermark: r.ballot(),
+      isStaged: r.bool(),
+    }),
+  }),
+  accept: request<AcceptRequest, AcceptReply | StaleEpochReply>({
+    channel: 'data',
+    since: 1,
+    replies: { 'accept-reply': true, 'stale-epoch': true },
+    ...HEAD_ONLY,
+    type: 0x42,
+    write: (w, m) => {
+      w.u64(m.epoch);
+      w.text(m.name);
+      w.ballot(m.ballot);
+      writeRecord(w, m.record);
+      w.list(m.holders, writeNodeId);
+      return NO_BODY;
+    },
+    read: (r) => ({
+      kind: 'accept',
+      epoch: r.u64(),
+      name: readName(r),
+      ballot: r.ballot(),
+      record: readRecord(r),
+      holders: r.list(MEMBERS_MAX, 16, readNodeId),
+    }),
+  }),
+  'accept-reply': reply<AcceptReply>({
+    since: 1,
+    ...HEAD_ONLY,
+    type: 0x43,
+    write: (w, m) => {
+      w.u64(m.epoch);
+      writeWord(w, ACCEPT_STATES, m.state);
+      w.ballot(m.promised);
+      if (m.state === 'body-pulling') w.u64(m.pulledBytes);
+      return NO_BODY;
+    },
+    read: (r) => {
+      const epoch = r.u64();
+      const state = readWord(r, ACCEPT_STATES);
+      const promised = r.ballot();
+      return { kind: 'accept-reply', epoch, state, pulledBytes: state === 'body-pulling' ? r.u64() : 0, promised };
+    },
+  }),
+  read: request<ReadRequest, ReadReply | StaleEpochReply>({
+    channel: 'data',
+    since: 1,
+    replies: { 'read-reply': true, 'stale-epoch': true },
+    ...HEAD_ONLY,
+    type: 0x44,
+    write: (w, m) => {
+      w.u64(m.epoch);
+      w.text(m.name);
+      w.bool(m.wantBody);
+      return NO_BODY;
+    },
+    read: (r) => ({ kind: 'read', epoch: r.u64(), name: readName(r), wantBody: r.bool() }),
+  }),
+  'read-reply': reply<ReadReply>({
+    since: 1,
+    ...WITH_INLINE_BODY,
+    type: 0x45,
+    write: (w, m) => {
+      w.u64(m.epoch);
+      w.ballot(m.promised);
+      w.optional(m.accepted, writeAccepted);
+      w.ballot(m.watermark);
+      return writeBodyPresence(w, m.body);
+    },
+    read: (r, body) => ({
+      kind: 'read-reply',
+      epoch: r.u64(),
+      promised: r.ballot(),
+      accepted: r.optional(readAccepted),
+      watermark: r.ballot(),
+      body: readBodyPresence(r, body),
+    }),
+  }),
+  ballots: request<BallotsRequest, BallotsReply | StaleEpochReply>({
+    channel: 'data',
+    since: 6,
+    replies: { 'ballots-reply': true, 'stale-epoch': true },
+    ...HEAD_ONLY,
+    type: 0x47,
+    write: (w, m) => {
+      w.u64(m.epoch);
+      w.list(m.keys, writeKey);
+      return NO_BODY;
+    },
+    read: (r) => ({ kind: 'ballots', epoch: r.u64(), keys: r.list(BALLOT_KEYS_MAX, KEY_BYTES, readKey) }),
+  }),
+  'ballots-reply': reply<BallotsReply>({
+    since: 6,
+    ...HEAD_ONLY,
+    type: 0x48,
+    write: (w, m) => {
+      w.u64(m.epoch);
+      w.list(m.accepted, writeOptionalBallot);
+      return NO_BODY;
+    },
+    read: (r) => ({
+      kind: 'ballots-reply',
+      epoch: r.u64(),
+      accepted: r.list(BALLOT_KEYS_MAX, 1, readOptionalBallot),
+    }),
+  }),
+  'stale-epoch': reply<StaleEpochReply>({
+    since: 1,
+    headBytesMax: 1024,
+    bodyBytesMax: FRAME_BODY_BYTES_MAX,
+    type: 0x46,
+    write: (w, m) => {
+      w.u64(m.epoch);
+      return m.layout === null ? NO_BODY : layoutBody(m.layout);
+    },
+    read: (r, body) => ({ kind: 'stale-epoch', epoch: r.u64(), layout: readOptionalLayout(body) }),
+  }),
+};

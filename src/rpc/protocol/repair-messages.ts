@@ -1,0 +1,144 @@
+/** Messages of the repair family: digests that two replicas compare, and hints of missed writes. */
+import { FRAME_BODY_BYTES_MAX, FRAME_HEAD_BYTES_MAX } from '../../common/domain/limits.ts';
+import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import { BinaryReader } from '../../common/encoding/binary-reader.ts';
+import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
+import {
+  KEY_BYTES,
+  NO_BODY,
+  readBodyPresence,
+  readKey,
+  readWord,
+  writeBodyPresence,
+  writeKey,
+  writeWord,
+} from './message-fields.ts';
+import { reply, request } from './message-entry.ts';
+import type { StaleEpochReply } from './register-messages.ts';
+import type { Ballot } from '../../common/domain/ballot.ts';
+import type { Epoch } from '../../common/domain/ids.ts';
+
+/**
+ * Digests of what the answering node has accepted where it and the asking node both are replicas (rule R12). Which arcs
+ * these are follows from the layout of the epoch.
+ */
+export interface DigestsRequest {
+  readonly kind: 'digests';
+  readonly epoch: Epoch;
+  /** XOR of the asking node's own, 8 bytes as hex: when it is the same over there, no digests are sent. */
+  readonly root: string;
+  /** Null: of all pages. Otherwise of the buckets of these pages. */
+  readonly pages: readonly number[] | null;
+}
+
+export interface DigestsReply {
+  readonly kind: 'digests-reply';
+  readonly epoch: Epoch;
+  /** Both nodes hold the same. */
+  readonly isEqual: boolean;
+  /** 256 digests of 8 bytes, or so many for each page asked for, in that order; null when equal. */
+  readonly body: Buffer | null;
+}
+
+/**
+ * A hint: the receiver seems to lack these writes. Keys only; what they hold is copied, by the rules of repair, and a
+ * hint that is wrong or forged costs a question.
+ */
+export interface MissedRequest {
+  readonly kind: 'missed';
+  /** write: it did not answer when they were accepted. read: a reader saw that it lags behind. */
+  readonly cause: 'write' | 'read';
+  readonly entries: readonly { readonly key: ObjectKey; readonly accepted: Ballot }[];
+}
+
+export interface MissedReply {
+  readonly kind: 'missed-reply';
+  /** Entries that it remembers now, from the start of the list; the others may be sent again. */
+  readonly taken: number;
+}
+
+const BALLOT_BYTES = 32;
+const ROOT_BYTES = 8;
+const PAGE_COUNT = 256;
+/** Pages of one request: their buckets' digests have to fit the reply. */
+export const DIGEST_PAGES_MAX = Math.min(PAGE_COUNT, FRAME_BODY_BYTES_MAX / (256 * 8));
+/**
+ * Entries of one hint: 52 KiB, a small part of what a frame takes, so that a busy receiver may refuse a few at a time.
+ */
+export const MISSED_MAX = 1024;
+const CAUSES: readonly MissedRequest['cause'][] = ['write', 'read'];
+
+export const REPAIR_MESSAGES = {
+  digests: request<DigestsRequest, DigestsReply | StaleEpochReply>({
+    channel: 'data',
+    since: 2,
+    replies: { 'digests-reply': true, 'stale-epoch': true },
+    headBytesMax: FRAME_HEAD_BYTES_MAX,
+    bodyBytesMax: 0,
+    type: 0x70,
+    write: (w, m) => {
+      w.u64(m.epoch);
+      w.hex(m.root, ROOT_BYTES);
+      w.optional(m.pages, (v, pages) => {
+        v.list(pages, (u, page) => {
+          u.u8(page);
+        });
+      });
+      return NO_BODY;
+    },
+    read: (r) => ({
+      kind: 'digests',
+      epoch: r.u64(),
+      root: r.hex(ROOT_BYTES),
+      pages: r.optional((v) => v.list(PAGE_COUNT, 1, (u) => u.u8())),
+    }),
+  }),
+  'digests-reply': reply<DigestsReply>({
+    since: 2,
+    headBytesMax: FRAME_HEAD_BYTES_MAX,
+    bodyBytesMax: FRAME_BODY_BYTES_MAX,
+    type: 0x71,
+    write: (w, m) => {
+      w.u64(m.epoch);
+      w.bool(m.isEqual);
+      return writeBodyPresence(w, m.body);
+    },
+    read: (r, body) => ({ kind: 'digests-reply', epoch: r.u64(), isEqual: r.bool(), body: readBodyPresence(r, body) }),
+  }),
+  missed: request<MissedRequest, MissedReply>({
+    channel: 'data',
+    since: 2,
+    replies: { 'missed-reply': true },
+    headBytesMax: FRAME_HEAD_BYTES_MAX,
+    bodyBytesMax: FRAME_BODY_BYTES_MAX,
+    type: 0x72,
+    write: (w, m) => {
+      writeWord(w, CAUSES, m.cause);
+      const body = new BinaryWriter(4 + m.entries.length * (KEY_BYTES + BALLOT_BYTES));
+      body.list(m.entries, (v, { key, accepted }) => {
+        writeKey(v, key);
+        v.ballot(accepted);
+      });
+      return body.finish();
+    },
+    read: (r, body) => {
+      const cause = readWord(r, CAUSES);
+      const entries = new BinaryReader(body).list(MISSED_MAX, KEY_BYTES + BALLOT_BYTES, (v) => ({
+        key: readKey(v),
+        accepted: v.ballot(),
+      }));
+      return { kind: 'missed', cause, entries };
+    },
+  }),
+  'missed-reply': reply<MissedReply>({
+    since: 2,
+    headBytesMax: FRAME_HEAD_BYTES_MAX,
+    bodyBytesMax: 0,
+    type: 0x73,
+    write: (w, m) => {
+      w.u32(m.taken);
+      return NO_BODY;
+    },
+    read: (r) => ({ kind: 'missed-reply', taken: r.u32() }),
+  }),
+};

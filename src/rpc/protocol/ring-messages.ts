@@ -1,0 +1,499 @@
+/** Messages of the ring family: pings, gossip, joining and leaving. Small frames of the control connection. */
+import { FRAME_HEAD_BYTES_MAX, MEMBERS_MAX } from '../../common/domain/limits.ts';
+import { SPACE_LEVELS } from '../../common/domain/space-level.ts';
+import { DecodeError, type BinaryReader } from '../../common/encoding/binary-reader.ts';
+import type { BinaryWriter } from '../../common/encoding/binary-writer.ts';
+import {
+  NO_BODY,
+  readAddressText,
+  readBoot,
+  readClusterId,
+  readNodeId,
+  readNodeRef,
+  readPosition,
+  readWord,
+  writeBoot,
+  writeClusterId,
+  writeNodeId,
+  writeNodeRef,
+  writePosition,
+  writeWord,
+} from './message-fields.ts';
+import { reply, request } from './message-entry.ts';
+import type { NodeRef, BootPosition } from './message-fields.ts';
+import type { ClusterId } from '../../common/domain/ids.ts';
+import type { Epoch } from '../../common/domain/ids.ts';
+import type { NodeId } from '../../common/domain/ids.ts';
+import type { Position } from '../../common/domain/ring-position.ts';
+import type { SpaceLevel } from '../../common/domain/space-level.ts';
+
+/**
+ * What gossip says of a node. The higher incarnation wins; at the same one: left > down > suspect > restarting > alive.
+ */
+export type GossipState = 'alive' | 'restarting' | 'suspect' | 'down' | 'left';
+
+export interface GossipEntry {
+  readonly nodeId: NodeId;
+  readonly name: string;
+  readonly advertise: string;
+  readonly incarnation: number;
+  readonly state: GossipState;
+  /** Who reports suspect or down (two reporters make a node down where the ring has them). */
+  readonly accusers: readonly NodeId[];
+  /**
+   * How long the teller has known it down at this incarnation, in milliseconds; 0 in other states. A duration, for
+   * clocks differ.
+   */
+  readonly downForMs: number;
+}
+
+export interface NodeHealth {
+  /** 0 healthy, 1 to 8: how much this node distrusts itself (Lifeguard's local health). */
+  readonly awareness: number;
+  /**
+   * How much longer its clients wait than usual: 0 as usual, SLOWDOWN_UNIT twice as long. Older nodes tell the delay of
+   * their event loop in milliseconds, and as much of it is as bad.
+   */
+  readonly slowdown: number;
+  /** Parts of the disk in use, 0 to 1. */
+  readonly diskUsed: number;
+  /** What it still takes. */
+  readonly space: SpaceLevel;
+  /** Its disk answers so slowly that others should be asked first. */
+  readonly isDiskSlow: boolean;
+}
+
+export const SLOWDOWN_UNIT = 25;
+
+/** What a node says of its disk. */
+export type DiskHealth = Pick<NodeHealth, 'diskUsed' | 'space' | 'isDiskSlow'>;
+
+export interface PingRequest {
+  readonly kind: 'ping';
+  readonly from: NodeRef;
+  readonly boot: BootPosition;
+  readonly health: NodeHealth;
+  readonly gossip: readonly GossipEntry[];
+}
+
+export interface PingReply {
+  readonly kind: 'ping-reply';
+  readonly from: NodeRef;
+  readonly boot: BootPosition;
+  readonly health: NodeHealth;
+  /** As derived by the receiver: the seed's "ask the successor for its predecessor". Null: it has no layout. */
+  readonly predecessor: NodeRef | null;
+  readonly successors: readonly NodeRef[];
+  readonly gossip: readonly GossipEntry[];
+}
+
+/** Ask a third node to ping the target (SWIM's ping-req). */
+export interface ProbeRequest {
+  readonly kind: 'probe';
+  readonly target: NodeRef;
+}
+
+export interface ProbeReply {
+  readonly kind: 'probe-reply';
+  readonly isAnswered: boolean;
+}
+
+/** "Who are you?": asked of every seed name by a node without a layout, and of the first initial name. */
+export interface WhoAreYouRequest {
+  readonly kind: 'who-are-you';
+  readonly from: NodeRef;
+}
+
+export interface WhoAreYouReply {
+  readonly kind: 'who-are-you-reply';
+  readonly from: NodeRef;
+  readonly state: 'empty' | 'member';
+  /** Null while empty. */
+  readonly clusterId: ClusterId | null;
+  /** The nodeId this empty node durably promised to follow. */
+  readonly promisedFounder: NodeId | null;
+  /** What the founder writes into the founding layout for this node; M has to be the same on all initial nodes. */
+  readonly zone: string;
+  readonly weight: number;
+  readonly keyBits: number;
+}
+
+export interface FindSuccessorRequest {
+  readonly kind: 'find-successor';
+  readonly position: Position;
+  readonly hops: number;
+}
+
+export interface FindSuccessorReply {
+  readonly kind: 'find-successor-reply';
+  readonly node: NodeRef;
+  readonly hops: number;
+}
+
+export interface JoinRequest {
+  readonly kind: 'join';
+  readonly node: NodeRef;
+  readonly zone: string;
+  readonly weight: number;
+  /** M of the joiner: has to be the ring's. */
+  readonly keyBits: number;
+}
+
+export interface JoinReply {
+  readonly kind: 'join-reply';
+  /** accepted: remembered and on its way. refused: see detail. */
+  readonly state: 'accepted' | 'member' | 'refused';
+  readonly detail: string;
+}
+
+export interface LeaveRequest {
+  readonly kind: 'leave';
+  readonly nodeId: NodeId;
+}
+
+export interface LeaveReply {
+  readonly kind: 'leave-reply';
+  readonly state: 'accepted' | 'gone' | 'refused';
+}
+
+/** The leaver's farewell to its predecessor: a hint that shortens convergence, never truth. */
+export interface NotifyRequest {
+  readonly kind: 'notify';
+  readonly leaver: NodeRef;
+  readonly successor: NodeRef;
+}
+
+export interface NotifyReply {
+  readonly kind: 'notify-reply';
+}
+
+/** The sender has caught up all its moved arcs of this epoch whose `end` is listed (L5). */
+export interface CaughtRequest {
+  readonly kind: 'caught';
+  readonly nodeId: NodeId;
+  readonly epoch: Epoch;
+  readonly arcEnds: readonly Position[];
+}
+
+export interface CaughtReply {
+  readonly kind: 'caught-reply';
+}
+
+/** Rule R16: is my recovered log position at least what you remember of me? */
+export interface PositionCheckRequest {
+  readonly kind: 'position-check';
+  readonly nodeId: NodeId;
+  readonly boot: BootPosition;
+}
+
+export interface PositionCheckReply {
+  readonly kind: 'position-check-reply';
+  readonly isConfirmed: boolean;
+  readonly remembered: BootPosition;
+}
+
+const HEAD_ONLY = { headBytesMax: FRAME_HEAD_BYTES_MAX, bodyBytesMax: 0 } as const;
+const DETAIL_BYTES_MAX = 4096;
+const ARC_ENDS_MAX = FRAME_HEAD_BYTES_MAX / 8;
+
+const GOSSIP_STATES: readonly GossipState[] = ['alive', 'restarting', 'suspect', 'down', 'left'];
+const RING_STATES: readonly WhoAreYouReply['state'][] = ['empty', 'member'];
+const JOIN_STATES: readonly JoinReply['state'][] = ['accepted', 'member', 'refused'];
+const LEAVE_STATES: readonly LeaveReply['state'][] = ['accepted', 'gone', 'refused'];
+
+function writeGossip(writer: BinaryWriter, entry: GossipEntry): void {
+  writeNodeRef(writer, entry);
+  writer.u64(entry.incarnation);
+  writeWord(writer, GOSSIP_STATES, entry.state);
+  writer.list(entry.accusers, writeNodeId);
+  writer.u64(entry.downForMs);
+}
+
+function readGossip(reader: BinaryReader): GossipEntry {
+  const { nodeId, name, advertise } = readNodeRef(reader);
+  const incarnation = reader.u64();
+  const state = readWord(reader, GOSSIP_STATES);
+  return {
+    nodeId,
+    name,
+    advertise,
+    incarnation,
+    state,
+    accusers: reader.list(MEMBERS_MAX, 16, readNodeId),
+    downForMs: reader.u64(),
+  };
+}
+
+function writeHealth(writer: BinaryWriter, health: NodeHealth): void {
+  writer.u8(health.awareness);
+  writer.f64(health.slowdown);
+  writer.f64(health.diskUsed);
+  writeWord(writer, SPACE_LEVELS, health.space);
+  writer.bool(health.isDiskSlow);
+}
+
+function readHealth(reader: BinaryReader): NodeHealth {
+  const awareness = reader.u8();
+  const slowdown = reader.f64();
+  const diskUsed = reader.f64();
+  if (awareness > 8 || !(slowdown >= 0) || !(diskUsed >= 0)) throw new DecodeError('health out of range');
+  return { awareness, slowdown, diskUsed, space: readWord(reader, SPACE_LEVELS), isDiskSlow: reader.bool() };
+}
+
+function readWeight(reader: BinaryReader): number {
+  const weight = reader.f64();
+  if (!(weight > 0 && weight < Infinity)) throw new DecodeError(`weight ${weight}`);
+  return weight;
+}
+
+export const RING_MESSAGES = {
+  ping: request<PingRequest, PingReply>({
+    channel: 'control',
+    since: 1,
+    replies: { 'ping-reply': true },
+    ...HEAD_ONLY,
+    type: 0x10,
+    write: (w, m) => {
+      writeNodeRef(w, m.from);
+      writeBoot(w, m.boot);
+      writeHealth(w, m.health);
+      w.list(m.gossip, writeGossip);
+      return NO_BODY;
+    },
+    read: (r) => ({
+      kind: 'ping',
+      from: readNodeRef(r),
+      boot: readBoot(r),
+      health: readHealth(r),
+      gossip: r.list(MEMBERS_MAX, 41, readGossip),
+    }),
+  }),
+  'ping-reply': reply<PingReply>({
+    since: 1,
+    ...HEAD_ONLY,
+    type: 0x11,
+    write: (w, m) => {
+      writeNodeRef(w, m.from);
+      writeBoot(w, m.boot);
+      writeHealth(w, m.health);
+      w.optional(m.predecessor, writeNodeRef);
+      w.list(m.successors, writeNodeRef);
+      w.list(m.gossip, writeGossip);
+      return NO_BODY;
+    },
+    read: (r) => ({
+      kind: 'ping-reply',
+      from: readNodeRef(r),
+      boot: readBoot(r),
+      health: readHealth(r),
+      predecessor: r.optional(readNodeRef),
+      successors: r.list(MEMBERS_MAX, 20, readNodeRef),
+      gossip: r.list(MEMBERS_MAX, 41, readGossip),
+    }),
+  }),
+  probe: request<ProbeRequest, ProbeReply>({
+    channel: 'control',
+    since: 1,
+    replies: { 'probe-reply': true },
+    ...HEAD_ONLY,
+    type: 0x12,
+    write: (w, m) => {
+      writeNodeRef(w, m.target);
+      return NO_BODY;
+    },
+    read: (r) => ({ kind: 'probe', target: readNodeRef(r) }),
+  }),
+  'probe-reply': reply<ProbeReply>({
+    since: 1,
+    ...HEAD_ONLY,
+    type: 0x13,
+    write: (w, m) => {
+      w.bool(m.isAnswered);
+      return NO_BODY;
+    },
+    read: (r) => ({ kind: 'probe-reply', isAnswered: r.bool() }),
+  }),
+  'who-are-you': request<WhoAreYouRequest, WhoAreYouReply>({
+    channel: 'control',
+    since: 1,
+    replies: { 'who-are-you-reply': true },
+    ...HEAD_ONLY,
+    type: 0x14,
+    write: (w, m) => {
+      writeNodeRef(w, m.from);
+      return NO_BODY;
+    },
+    read: (r) => ({ kind: 'who-are-you', from: readNodeRef(r) }),
+  }),
+  'who-are-you-reply': reply<WhoAreYouReply>({
+    since: 1,
+    ...HEAD_ONLY,
+    type: 0x15,
+    write: (w, m) => {
+      writeNodeRef(w, m.from);
+      writeWord(w, RING_STATES, m.state);
+      w.optional(m.clusterId, writeClusterId);
+      w.optional(m.promisedFounder, writeNodeId);
+      w.text(m.zone);
+      w.f64(m.weight);
+      w.u8(m.keyBits);
+      return NO_BODY;
+    },
+    read: (r) => ({
+      kind: 'who-are-you-reply',
+      from: readNodeRef(r),
+      state: readWord(r, RING_STATES),
+      clusterId: r.optional(readClusterId),
+      promisedFounder: r.optional(readNodeId),
+      zone: readAddressText(r),
+      weight: readWeight(r),
+      keyBits: r.u8(),
+    }),
+  }),
+  'find-successor': request<FindSuccessorRequest, FindSuccessorReply>({
+    channel: 'control',
+    since: 1,
+    replies: { 'find-successor-reply': true },
+    ...HEAD_ONLY,
+    type: 0x16,
+    write: (w, m) => {
+      writePosition(w, m.position);
+      w.u16(m.hops);
+      return NO_BODY;
+    },
+    read: (r) => ({ kind: 'find-successor', position: readPosition(r), hops: r.u16() }),
+  }),
+  'find-successor-reply': reply<FindSuccessorReply>({
+    since: 1,
+    ...HEAD_ONLY,
+    type: 0x17,
+    write: (w, m) => {
+      writeNodeRef(w, m.node);
+      w.u16(m.hops);
+      return NO_BODY;
+    },
+    read: (r) => ({ kind: 'find-successor-reply', node: readNodeRef(r), hops: r.u16() }),
+  }),
+  join: request<JoinRequest, JoinReply>({
+    channel: 'control',
+    since: 1,
+    replies: { 'join-reply': true },
+    ...HEAD_ONLY,
+    type: 0x18,
+    write: (w, m) => {
+      writeNodeRef(w, m.node);
+      w.text(m.zone);
+      w.f64(m.weight);
+      w.u8(m.keyBits);
+      return NO_BODY;
+    },
+    read: (r) => {
+      const node = readNodeRef(r);
+      const zone = readAddressText(r);
+      return { kind: 'join', node, zone, weight: readWeight(r), keyBits: r.u8() };
+    },
+  }),
+  'join-reply': reply<JoinReply>({
+    since: 1,
+    ...HEAD_ONLY,
+    type: 0x19,
+    write: (w, m) => {
+      writeWord(w, JOIN_STATES, m.state);
+      w.text(m.detail);
+      return NO_BODY;
+    },
+    read: (r) => ({ kind: 'join-reply', state: readWord(r, JOIN_STATES), detail: r.text(DETAIL_BYTES_MAX) }),
+  }),
+  leave: request<LeaveRequest, LeaveReply>({
+    channel: 'control',
+    since: 1,
+    replies: { 'leave-reply': true },
+    ...HEAD_ONLY,
+    type: 0x1a,
+    write: (w, m) => {
+      writeNodeId(w, m.nodeId);
+      return NO_BODY;
+    },
+    read: (r) => ({ kind: 'leave', nodeId: readNodeId(r) }),
+  }),
+  'leave-reply': reply<LeaveReply>({
+    since: 1,
+    ...HEAD_ONLY,
+    type: 0x1b,
+    write: (w, m) => {
+      writeWord(w, LEAVE_STATES, m.state);
+      return NO_BODY;
+    },
+    read: (r) => ({ kind: 'leave-reply', state: readWord(r, LEAVE_STATES) }),
+  }),
+  notify: request<NotifyRequest, NotifyReply>({
+    channel: 'control',
+    since: 1,
+    replies: { 'notify-reply': true },
+    ...HEAD_ONLY,
+    type: 0x1c,
+    write: (w, m) => {
+      writeNodeRef(w, m.leaver);
+      writeNodeRef(w, m.successor);
+      return NO_BODY;
+    },
+    read: (r) => ({ kind: 'notify', leaver: readNodeRef(r), successor: readNodeRef(r) }),
+  }),
+  'notify-reply': reply<NotifyReply>({
+    since: 1,
+    ...HEAD_ONLY,
+    type: 0x1d,
+    write: () => NO_BODY,
+    read: () => ({ kind: 'notify-reply' }),
+  }),
+  caught: request<CaughtRequest, CaughtReply>({
+    channel: 'control',
+    since: 1,
+    replies: { 'caught-reply': true },
+    ...HEAD_ONLY,
+    type: 0x1e,
+    write: (w, m) => {
+      writeNodeId(w, m.nodeId);
+      w.u64(m.epoch);
+      w.list(m.arcEnds, writePosition);
+      return NO_BODY;
+    },
+    read: (r) => ({
+      kind: 'caught',
+      nodeId: readNodeId(r),
+      epoch: r.u64(),
+      arcEnds: r.list(ARC_ENDS_MAX, 8, readPosition),
+    }),
+  }),
+  'caught-reply': reply<CaughtReply>({
+    since: 1,
+    ...HEAD_ONLY,
+    type: 0x1f,
+    write: () => NO_BODY,
+    read: () => ({ kind: 'caught-reply' }),
+  }),
+  'position-check': request<PositionCheckRequest, PositionCheckReply>({
+    channel: 'control',
+    since: 1,
+    replies: { 'position-check-reply': true },
+    ...HEAD_ONLY,
+    type: 0x20,
+    write: (w, m) => {
+      writeNodeId(w, m.nodeId);
+      writeBoot(w, m.boot);
+      return NO_BODY;
+    },
+    read: (r) => ({ kind: 'position-check', nodeId: readNodeId(r), boot: readBoot(r) }),
+  }),
+  'position-check-reply': reply<PositionCheckReply>({
+    since: 1,
+    ...HEAD_ONLY,
+    type: 0x21,
+    write: (w, m) => {
+      w.bool(m.isConfirmed);
+      writeBoot(w, m.remembered);
+      return NO_BODY;
+    },
+    read: (r) => ({ kind: 'position-check-reply', isConfirmed: r.bool(), remembered: readBoot(r) }),
+  }),
+};

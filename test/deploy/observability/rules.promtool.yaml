@@ -1,0 +1,675 @@
+# Each alert is played: a state of things in which it fires, and one, often a rolling restart, in which it stays silent.
+rule_files: [../../../charts/dht/files/rules.yaml]
+evaluation_interval: 1m
+tests:
+  - name: DhtTargetDown fires
+    interval: 1m
+    input_series:
+      - { series: 'up{namespace="s",job="dht",instance="a"}', values: '1x5 0x60' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtTargetDown",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 1 }] }
+    # alertname: DhtTargetDown
+  - name: DhtTargetDown stays silent
+    interval: 1m
+    input_series:
+      - { series: 'up{namespace="s",job="dht",instance="a"}', values: '1x10 0x2 1x60' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtTargetDown",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 0 }] }
+    # alertname: DhtTargetDown
+  - name: DhtAllTargetsMissing fires
+    interval: 1m
+    input_series:
+      - { series: 'up{namespace="s",job="dht",instance="a"}', values: '0x60' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtAllTargetsMissing",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 1 }] }
+    # alertname: DhtAllTargetsMissing
+  - name: DhtAllTargetsMissing stays silent
+    interval: 1m
+    input_series:
+      - { series: 'up{namespace="s",job="dht",instance="a"}', values: '1x60' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtAllTargetsMissing",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 0 }] }
+    # alertname: DhtAllTargetsMissing
+  - name: DhtMajorityDown fires
+    interval: 1m
+    input_series:
+      - { series: 'up{namespace="s",job="dht",instance="a"}', values: '1x60' }
+      - { series: 'up{namespace="s",job="dht",instance="b"}', values: '0x60' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtMajorityDown",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 1 }] }
+    # alertname: DhtMajorityDown
+  - name: DhtMajorityDown stays silent
+    interval: 1m
+    input_series:
+      - { series: 'up{namespace="s",job="dht",instance="a"}', values: '1x60' }
+      - { series: 'up{namespace="s",job="dht",instance="b"}', values: '1x60' }
+      - { series: 'up{namespace="s",job="dht",instance="c"}', values: '0x60' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtMajorityDown",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 0 }] }
+    # alertname: DhtMajorityDown
+  - name: DhtReplicasNotReady fires
+    interval: 1m
+    input_series:
+      - { series: 'kube_statefulset_status_replicas_ready{namespace="s",statefulset="dht"}', values: '2x90' }
+      - { series: 'kube_statefulset_replicas{namespace="s",statefulset="dht"}', values: '3x90' }
+      - { series: 'kube_statefulset_status_replicas_updated{namespace="s",statefulset="dht"}', values: '3x90' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtReplicasNotReady",alertstate="firing"}) or vector(0)', eval_time: 60m, exp_samples: [{ labels: '{}', value: 1 }] }
+    # alertname: DhtReplicasNotReady
+  - name: DhtReplicasNotReady stays silent
+    interval: 1m
+    input_series:
+      - { series: 'kube_statefulset_status_replicas_ready{namespace="s",statefulset="dht"}', values: '19x90' }
+      - { series: 'kube_statefulset_replicas{namespace="s",statefulset="dht"}', values: '20x90' }
+      - { series: 'kube_statefulset_status_replicas_updated{namespace="s",statefulset="dht"}', values: '0+0.2x90' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtReplicasNotReady",alertstate="firing"}) or vector(0)', eval_time: 60m, exp_samples: [{ labels: '{}', value: 0 }] }
+    # alertname: DhtReplicasNotReady
+  - name: DhtNodeRestarting fires
+    interval: 1m
+    input_series:
+      - { series: 'process_start_time_seconds{namespace="s",job="dht",instance="a"}', values: '0x10 1x10 2x10 3x10 4x30' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtNodeRestarting",alertstate="firing"}) or vector(0)', eval_time: 58m, exp_samples: [{ labels: '{}', value: 1 }] }
+    # alertname: DhtNodeRestarting
+  - name: DhtNodeRestarting stays silent
+    interval: 1m
+    input_series:
+      - { series: 'process_start_time_seconds{namespace="s",job="dht",instance="a"}', values: '0x30 900x60' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtNodeRestarting",alertstate="firing"}) or vector(0)', eval_time: 58m, exp_samples: [{ labels: '{}', value: 0 }] }
+    # alertname: DhtNodeRestarting
+  - name: DhtRingSplitBrain fires
+    interval: 1m
+    input_series:
+      - { series: 'dht_node_info{namespace="s",job="dht",instance="a",cluster_id="x"}', values: '1x30' }
+      - { series: 'dht_node_info{namespace="s",job="dht",instance="b",cluster_id="y"}', values: '1x30' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtRingSplitBrain",alertstate="firing"}) or vector(0)', eval_time: 10m, exp_samples: [{ labels: '{}', value: 1 }] }
+    # alertname: DhtRingSplitBrain
+  - name: DhtRingSplitBrain stays silent
+    interval: 1m
+    input_series:
+      - { series: 'dht_node_info{namespace="s",job="dht",instance="a",cluster_id="x"}', values: '1x30' }
+      - { series: 'dht_node_info{namespace="s",job="dht",instance="b",cluster_id="x"}', values: '1x30' }
+      - { series: 'dht_node_info{namespace="s",job="other",instance="a",cluster_id="y"}', values: '1x30' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtRingSplitBrain",alertstate="firing"}) or vector(0)', eval_time: 10m, exp_samples: [{ labels: '{}', value: 0 }] }
+    # alertname: DhtRingSplitBrain
+  - name: DhtRingSplitBrain stays silent about a ring that a node has given up
+    interval: 1m
+    input_series:
+      - { series: 'dht_node_info{namespace="s",job="dht",instance="a",cluster_id="x"}', values: '1x30' }
+      - { series: 'dht_node_info{namespace="s",job="dht",instance="b",cluster_id="x"}', values: '_x5 1x25' }
+      - { series: 'dht_node_info{namespace="s",job="dht",instance="b",cluster_id="y"}', values: '1x5 0x25' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtRingSplitBrain",alertstate="firing"}) or vector(0)', eval_time: 10m, exp_samples: [{ labels: '{}', value: 0 }] }
+    # alertname: DhtRingSplitBrain
+  - name: DhtFailureDetectionSlow fires
+    interval: 1m
+    input_series:
+      - { series: 'dht_failure_detector_detection_duration_seconds_bucket{namespace="s",job="dht",instance="a",le="10"}', values: '0x90' }
+      - { series: 'dht_failure_detector_detection_duration_seconds_bucket{namespace="s",job="dht",instance="a",le="15"}', values: '0x10 1x80' }
+      - { series: 'dht_failure_detector_detection_duration_seconds_bucket{namespace="s",job="dht",instance="a",le="+Inf"}', values: '0x10 1x80' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtFailureDetectionSlow",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 1 }] }
+      - { expr: 'count(ALERTS{alertname="DhtFailureDetectionSlow",alertstate="firing"}) or vector(0)', eval_time: 85m, exp_samples: [{ labels: '{}', value: 0 }] }
+    # alertname: DhtFailureDetectionSlow
+  - name: DhtFailureDetectionSlow stays silent
+    interval: 1m
+    input_series:
+      - { series: 'dht_failure_detector_detection_duration_seconds_bucket{namespace="s",job="dht",instance="a",le="2"}', values: '0x10 20x80' }
+      - { series: 'dht_failure_detector_detection_duration_seconds_bucket{namespace="s",job="dht",instance="a",le="15"}', values: '0x10 21x80' }
+      - { series: 'dht_failure_detector_detection_duration_seconds_bucket{namespace="s",job="dht",instance="a",le="+Inf"}', values: '0x10 21x80' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtFailureDetectionSlow",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 0 }] }
+    # alertname: DhtFailureDetectionSlow
+  - name: DhtProbeTimeouts fires
+    interval: 1m
+    input_series:
+      - { series: 'dht_failure_detector_probes_total{namespace="s",job="dht",instance="a",kind="direct",result="ack"}', values: '0+180x60' }
+      - { series: 'dht_failure_detector_probes_total{namespace="s",job="dht",instance="a",kind="direct",result="timeout"}', values: '0+60x60' }
+      - { series: 'dht_failure_detector_probes_total{namespace="s",job="dht",instance="b",kind="direct",result="ack"}', values: '0+240x60' }
+      - { series: 'dht_failure_detector_probes_total{namespace="s",job="dht",instance="b",kind="direct",result="timeout"}', values: '0x60' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtProbeTimeouts",alertstate="firing",instance="a"}) or vector(0)', eval_time: 30m, exp_samples: [{ labels: '{}', value: 1 }] }
+      - { expr: 'count(ALERTS{alertname="DhtProbeTimeouts",alertstate="firing"}) or vector(0)', eval_time: 30m, exp_samples: [{ labels: '{}', value: 1 }] }
+    # alertname: DhtProbeTimeouts
+  - name: DhtProbeTimeouts stays silent about a dead member, and during a rolling restart
+    interval: 1m
+    input_series:
+      - { series: 'dht_failure_detector_probes_total{namespace="s",job="dht",instance="a",kind="direct",result="ack"}', values: '0+120x60' }
+      - { series: 'dht_failure_detector_probes_total{namespace="s",job="dht",instance="a",kind="direct",result="error"}', values: '0+120x60' }
+      - { series: 'dht_failure_detector_probes_total{namespace="s",job="dht",instance="a",kind="direct",result="timeout"}', values: '0x20 10 20 30 30x40' }
+      - { series: 'dht_failure_detector_probes_total{namespace="s",job="dht",instance="a",kind="indirect",result="timeout"}', values: '0+120x60' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtProbeTimeouts",alertstate="firing"}) or vector(0)', eval_time: 30m, exp_samples: [{ labels: '{}', value: 0 }] }
+      - { expr: 'count(ALERTS{alertname="DhtProbeTimeouts",alertstate="firing"}) or vector(0)', eval_time: 55m, exp_samples: [{ labels: '{}', value: 0 }] }
+    # alertname: DhtProbeTimeouts
+  - name: DhtMemberDown fires
+    interval: 1m
+    input_series:
+      - { series: 'dht_ring_members{namespace="s",job="dht",instance="a",state="down"}', values: '1x60' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtMemberDown",alertstate="firing"}) or vector(0)', eval_time: 30m, exp_samples: [{ labels: '{}', value: 1 }] }
+    # alertname: DhtMemberDown
+  - name: DhtMemberDown stays silent
+    interval: 1m
+    input_series:
+      - { series: 'dht_ring_members{namespace="s",job="dht",instance="a",state="down"}', values: '0x5 1x9 0x60' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtMemberDown",alertstate="firing"}) or vector(0)', eval_time: 30m, exp_samples: [{ labels: '{}', value: 0 }] }
+    # alertname: DhtMemberDown
+  - name: DhtRingDiverged fires
+    interval: 1m
+    input_series:
+      - { series: 'dht_ring_epoch{namespace="s",job="dht",instance="a"}', values: '5x60' }
+      - { series: 'dht_ring_epoch{namespace="s",job="dht",instance="b"}', values: '6x60' }
+      - { series: 'dht_node_state{namespace="s",job="dht",instance="a",state="serving"}', values: '1x60' }
+      - { series: 'dht_node_state{namespace="s",job="dht",instance="b",state="serving"}', values: '1x60' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtRingDiverged",alertstate="firing"}) or vector(0)', eval_time: 40m, exp_samples: [{ labels: '{}', value: 1 }] }
+    # alertname: DhtRingDiverged
+  - name: DhtRingDiverged stays silent
+    interval: 1m
+    input_series:
+      - { series: 'dht_ring_epoch{namespace="s",job="dht",instance="a"}', values: '0x60' }
+      - { series: 'dht_ring_epoch{namespace="s",job="dht",instance="b"}', values: '6x60' }
+      - { series: 'dht_node_state{namespace="s",job="dht",instance="a",state="serving"}', values: '0x60' }
+      - { series: 'dht_node_state{namespace="s",job="dht",instance="b",state="serving"}', values: '1x60' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtRingDiverged",alertstate="firing"}) or vector(0)', eval_time: 40m, exp_samples: [{ labels: '{}', value: 0 }] }
+    # alertname: DhtRingDiverged
+  - name: DhtRangesUnavailable fires
+    interval: 1m
+    input_series:
+      - { series: 'dht_ring_ranges{namespace="s",job="dht",instance="a",status="unavailable"}', values: '3x60' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtRangesUnavailable",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 1 }] }
+    # alertname: DhtRangesUnavailable
+  - name: DhtRangesUnavailable stays silent
+    interval: 1m
+    input_series:
+      - { series: 'dht_ring_ranges{namespace="s",job="dht",instance="a",status="unavailable"}', values: '0x5 1x1 0x60' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtRangesUnavailable",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 0 }] }
+    # alertname: DhtRangesUnavailable
+  - name: DhtRangesDegraded fires
+    interval: 1m
+    input_series:
+      - { series: 'dht_ring_ranges{namespace="s",job="dht",instance="a",status="degraded"}', values: '3x90' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtRangesDegraded",alertstate="firing"}) or vector(0)', eval_time: 60m, exp_samples: [{ labels: '{}', value: 1 }] }
+    # alertname: DhtRangesDegraded
+  - name: DhtRangesDegraded stays silent
+    interval: 1m
+    input_series:
+      - { series: 'dht_ring_ranges{namespace="s",job="dht",instance="a",status="degraded"}', values: '3x20 0x2 3x20 0x20' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtRangesDegraded",alertstate="firing"}) or vector(0)', eval_time: 60m, exp_samples: [{ labels: '{}', value: 0 }] }
+    # alertname: DhtRangesDegraded
+  - name: DhtNodeNotServing fires
+    interval: 1m
+    input_series:
+      - { series: 'dht_node_state{namespace="s",job="dht",instance="a",state="serving"}', values: '0x90' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtNodeNotServing",alertstate="firing"}) or vector(0)', eval_time: 60m, exp_samples: [{ labels: '{}', value: 1 }] }
+    # alertname: DhtNodeNotServing
+  - name: DhtNodeNotServing stays silent
+    interval: 1m
+    input_series:
+      - { series: 'dht_node_state{namespace="s",job="dht",instance="a",state="serving"}', values: '0x10 1x90' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtNodeNotServing",alertstate="firing"}) or vector(0)', eval_time: 60m, exp_samples: [{ labels: '{}', value: 0 }] }
+    # alertname: DhtNodeNotServing
+  - name: DhtForeignPeerRejected fires
+    interval: 1m
+    input_series:
+      - { series: 'dht_peer_handshake_failures_total{namespace="s",job="dht",instance="a",reason="cluster_id"}', values: '0x10 1x60' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtForeignPeerRejected",alertstate="firing"}) or vector(0)', eval_time: 15m, exp_samples: [{ labels: '{}', value: 1 }] }
+    # alertname: DhtForeignPeerRejected
+  - name: DhtForeignPeerRejected stays silent
+    interval: 1m
+    input_series:
+      - { series: 'dht_peer_handshake_failures_total{namespace="s",job="dht",instance="a",reason="cluster_id"}', values: '0x60' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtForeignPeerRejected",alertstate="firing"}) or vector(0)', eval_time: 15m, exp_samples: [{ labels: '{}', value: 0 }] }
+    # alertname: DhtForeignPeerRejected
+  - name: DhtPeerHandshakeRefused fires
+    interval: 1m
+    input_series:
+      - { series: 'dht_peer_handshake_failures_total{namespace="s",job="dht",instance="a",reason="auth"}', values: '0+1x90' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtPeerHandshakeRefused",alertstate="firing"}) or vector(0)', eval_time: 60m, exp_samples: [{ labels: '{}', value: 1 }] }
+    # alertname: DhtPeerHandshakeRefused
+  - name: DhtPeerHandshakeRefused stays silent
+    interval: 1m
+    input_series:
+      - { series: 'dht_peer_handshake_failures_total{namespace="s",job="dht",instance="a",reason="auth"}', values: '0x10 1x80' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtPeerHandshakeRefused",alertstate="firing"}) or vector(0)', eval_time: 60m, exp_samples: [{ labels: '{}', value: 0 }] }
+    # alertname: DhtPeerHandshakeRefused
+  - name: DhtRingNotSafe fires
+    interval: 1m
+    input_series:
+      - { series: 'dht_ring_safe{namespace="s",job="dht",instance="a"}', values: '0x120' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtRingNotSafe",alertstate="firing"}) or vector(0)', eval_time: 100m, exp_samples: [{ labels: '{}', value: 1 }] }
+    # alertname: DhtRingNotSafe
+  - name: DhtRingNotSafe stays silent
+    interval: 1m
+    input_series:
+      - { series: 'dht_ring_safe{namespace="s",job="dht",instance="a"}', values: '0x30 1x2 0x40 1x90' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtRingNotSafe",alertstate="firing"}) or vector(0)', eval_time: 100m, exp_samples: [{ labels: '{}', value: 0 }] }
+    # alertname: DhtRingNotSafe
+  - name: DhtUnderReplicatedNotRecovering fires
+    interval: 1m
+    input_series:
+      - { series: 'dht_replication_under_replicated_objects{namespace="s",job="dht",instance="a"}', values: '10x120' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtUnderReplicatedNotRecovering",alertstate="firing"}) or vector(0)', eval_time: 90m, exp_samples: [{ labels: '{}', value: 1 }] }
+    # alertname: DhtUnderReplicatedNotRecovering
+  - name: DhtUnderReplicatedNotRecovering stays silent
+    interval: 1m
+    input_series:
+      - { series: 'dht_replication_under_replicated_objects{namespace="s",job="dht",instance="a"}', values: '1000-5x120' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtUnderReplicatedNotRecovering",alertstate="firing"}) or vector(0)', eval_time: 90m, exp_samples: [{ labels: '{}', value: 0 }] }
+    # alertname: DhtUnderReplicatedNotRecovering
+  - name: DhtRepairStale fires
+    interval: 1m
+    input_series:
+      - { series: 'dht_resync_oldest_seconds{namespace="s",job="dht",instance="a"}', values: '0+60x120' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtRepairStale",alertstate="firing"}) or vector(0)', eval_time: 90m, exp_samples: [{ labels: '{}', value: 1 }] }
+    # alertname: DhtRepairStale
+  - name: DhtRepairStale stays silent
+    interval: 1m
+    input_series:
+      - { series: 'dht_resync_oldest_seconds{namespace="s",job="dht",instance="a"}', values: '0+60x20 0x90' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtRepairStale",alertstate="firing"}) or vector(0)', eval_time: 90m, exp_samples: [{ labels: '{}', value: 0 }] }
+    # alertname: DhtRepairStale
+  - name: DhtHintsStale fires
+    interval: 1m
+    input_series:
+      - { series: 'dht_hints_oldest_timestamp_seconds{namespace="s",job="dht",instance="a"}', values: '0x120' }
+      - { series: 'dht_hints_queued{namespace="s",job="dht",instance="a"}', values: '4x120' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtHintsStale",alertstate="firing"}) or vector(0)', eval_time: 90m, exp_samples: [{ labels: '{}', value: 1 }] }
+    # alertname: DhtHintsStale
+  - name: DhtHintsStale stays silent
+    interval: 1m
+    input_series:
+      - { series: 'dht_hints_oldest_timestamp_seconds{namespace="s",job="dht",instance="a"}', values: '0x120' }
+      - { series: 'dht_hints_queued{namespace="s",job="dht",instance="a"}', values: '0x120' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtHintsStale",alertstate="firing"}) or vector(0)', eval_time: 90m, exp_samples: [{ labels: '{}', value: 0 }] }
+    # alertname: DhtHintsStale
+  - name: DhtAntiEntropyStale fires
+    interval: 1m
+    input_series:
+      - { series: 'dht_anti_entropy_last_success_timestamp_seconds{namespace="s",job="dht",instance="a"}', values: '0x1600' }
+      - { series: 'dht_replication_factor{namespace="s",job="dht",instance="a"}', values: '3x1600' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtAntiEntropyStale",alertstate="firing"}) or vector(0)', eval_time: 26h, exp_samples: [{ labels: '{}', value: 1 }] }
+    # alertname: DhtAntiEntropyStale
+  - name: DhtAntiEntropyStale stays silent
+    interval: 1m
+    input_series:
+      - { series: 'dht_anti_entropy_last_success_timestamp_seconds{namespace="s",job="dht",instance="a"}', values: '0x1600' }
+      - { series: 'dht_replication_factor{namespace="s",job="dht",instance="a"}', values: '1x1600' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtAntiEntropyStale",alertstate="firing"}) or vector(0)', eval_time: 26h, exp_samples: [{ labels: '{}', value: 0 }] }
+    # alertname: DhtAntiEntropyStale
+  - name: DhtMoveStuck fires
+    interval: 1m
+    input_series:
+      - { series: 'dht_rebalance_active{namespace="s",job="dht",instance="a"}', values: '1x120' }
+      - { series: 'dht_rebalance_transferred_bytes_total{namespace="s",job="dht",instance="a",direction="in"}', values: '5x120' }
+      - { series: 'dht_rebalance_pending_objects{namespace="s",job="dht",instance="a"}', values: '9x120' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtMoveStuck",alertstate="firing"}) or vector(0)', eval_time: 90m, exp_samples: [{ labels: '{}', value: 1 }] }
+    # alertname: DhtMoveStuck
+  - name: DhtMoveStuck stays silent
+    interval: 1m
+    input_series:
+      - { series: 'dht_rebalance_active{namespace="s",job="dht",instance="a"}', values: '1x120' }
+      - { series: 'dht_rebalance_transferred_bytes_total{namespace="s",job="dht",instance="a",direction="in"}', values: '0+5x120' }
+      - { series: 'dht_rebalance_pending_objects{namespace="s",job="dht",instance="a"}', values: '9x120' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtMoveStuck",alertstate="firing"}) or vector(0)', eval_time: 90m, exp_samples: [{ labels: '{}', value: 0 }] }
+    # alertname: DhtMoveStuck
+  - name: DhtGatewayErrorBudgetBurnFast fires
+    interval: 1m
+    input_series:
+      - { series: 'dht_gateway_requests_total{namespace="s",job="dht",instance="a",code="200"}', values: '0+60x500' }
+      - { series: 'dht_gateway_requests_total{namespace="s",job="dht",instance="a",code="503"}', values: '0+6x500' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtGatewayErrorBudgetBurnFast",alertstate="firing"}) or vector(0)', eval_time: 400m, exp_samples: [{ labels: '{}', value: 1 }] }
+    # alertname: DhtGatewayErrorBudgetBurnFast
+  - name: DhtGatewayErrorBudgetBurnFast stays silent
+    interval: 1m
+    input_series:
+      - { series: 'dht_gateway_requests_total{namespace="s",job="dht",instance="a",code="200"}', values: '0+60x500' }
+      - { series: 'dht_gateway_requests_total{namespace="s",job="dht",instance="a",code="503"}', values: '0x390 1x109' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtGatewayErrorBudgetBurnFast",alertstate="firing"}) or vector(0)', eval_time: 400m, exp_samples: [{ labels: '{}', value: 0 }] }
+    # alertname: DhtGatewayErrorBudgetBurnFast
+  - name: DhtGatewayErrorBudgetBurnSlow fires
+    interval: 1m
+    input_series:
+      - { series: 'dht_gateway_requests_total{namespace="s",job="dht",instance="a",code="200"}', values: '0+60x500' }
+      - { series: 'dht_gateway_requests_total{namespace="s",job="dht",instance="a",code="503"}', values: '0+6x500' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtGatewayErrorBudgetBurnSlow",alertstate="firing"}) or vector(0)', eval_time: 400m, exp_samples: [{ labels: '{}', value: 1 }] }
+    # alertname: DhtGatewayErrorBudgetBurnSlow
+  - name: DhtGatewayErrorBudgetBurnSlow stays silent
+    interval: 1m
+    input_series:
+      - { series: 'dht_gateway_requests_total{namespace="s",job="dht",instance="a",code="200"}', values: '0+60x500' }
+      - { series: 'dht_gateway_requests_total{namespace="s",job="dht",instance="a",code="503"}', values: '0x390 1x109' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtGatewayErrorBudgetBurnSlow",alertstate="firing"}) or vector(0)', eval_time: 400m, exp_samples: [{ labels: '{}', value: 0 }] }
+    # alertname: DhtGatewayErrorBudgetBurnSlow
+  - name: DhtGatewayLatencyHigh fires
+    interval: 1m
+    input_series:
+      - { series: 'dht_gateway_request_duration_seconds_bucket{namespace="s",job="dht",instance="a",method="HEAD",le="0.1"}', values: '0x90' }
+      - { series: 'dht_gateway_request_duration_seconds_bucket{namespace="s",job="dht",instance="a",method="HEAD",le="2"}', values: '0+9x90' }
+      - { series: 'dht_gateway_request_duration_seconds_bucket{namespace="s",job="dht",instance="a",method="HEAD",le="+Inf"}', values: '0+9x90' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtGatewayLatencyHigh",alertstate="firing"}) or vector(0)', eval_time: 60m, exp_samples: [{ labels: '{}', value: 1 }] }
+    # alertname: DhtGatewayLatencyHigh
+  - name: DhtGatewayLatencyHigh stays silent
+    interval: 1m
+    input_series:
+      - { series: 'dht_gateway_request_duration_seconds_bucket{namespace="s",job="dht",instance="a",method="PUT",le="0.1"}', values: '0x90' }
+      - { series: 'dht_gateway_request_duration_seconds_bucket{namespace="s",job="dht",instance="a",method="PUT",le="2"}', values: '0+9x90' }
+      - { series: 'dht_gateway_request_duration_seconds_bucket{namespace="s",job="dht",instance="a",method="PUT",le="+Inf"}', values: '0+9x90' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtGatewayLatencyHigh",alertstate="firing"}) or vector(0)', eval_time: 60m, exp_samples: [{ labels: '{}', value: 0 }] }
+    # alertname: DhtGatewayLatencyHigh
+  - name: DhtGatewayQuorumFailures fires
+    interval: 1m
+    input_series:
+      - { series: 'dht_gateway_quorum_failures_total{namespace="s",job="dht",instance="a",op="put"}', values: '0+1x90' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtGatewayQuorumFailures",alertstate="firing"}) or vector(0)', eval_time: 60m, exp_samples: [{ labels: '{}', value: 1 }] }
+    # alertname: DhtGatewayQuorumFailures
+  - name: DhtGatewayQuorumFailures stays silent
+    interval: 1m
+    input_series:
+      - { series: 'dht_gateway_quorum_failures_total{namespace="s",job="dht",instance="a",op="put"}', values: '0x5 9x85' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtGatewayQuorumFailures",alertstate="firing"}) or vector(0)', eval_time: 60m, exp_samples: [{ labels: '{}', value: 0 }] }
+    # alertname: DhtGatewayQuorumFailures
+  - name: DhtGatewayOverloaded fires
+    interval: 1m
+    input_series:
+      - { series: 'dht_gateway_rejected_requests_total{namespace="s",job="dht",instance="a",reason="overload"}', values: '0+1x90' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtGatewayOverloaded",alertstate="firing"}) or vector(0)', eval_time: 60m, exp_samples: [{ labels: '{}', value: 1 }] }
+    # alertname: DhtGatewayOverloaded
+  - name: DhtGatewayOverloaded stays silent
+    interval: 1m
+    input_series:
+      - { series: 'dht_gateway_rejected_requests_total{namespace="s",job="dht",instance="a",reason="overload"}', values: '0x5 9x85' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtGatewayOverloaded",alertstate="firing"}) or vector(0)', eval_time: 60m, exp_samples: [{ labels: '{}', value: 0 }] }
+    # alertname: DhtGatewayOverloaded
+  - name: DhtStorageCorruption fires
+    interval: 1m
+    input_series:
+      - { series: 'dht_storage_corruptions_total{namespace="s",job="dht",instance="a",stage="read"}', values: '0x10 1x60' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtStorageCorruption",alertstate="firing"}) or vector(0)', eval_time: 15m, exp_samples: [{ labels: '{}', value: 1 }] }
+    # alertname: DhtStorageCorruption
+  - name: DhtStorageCorruption stays silent
+    interval: 1m
+    input_series:
+      - { series: 'dht_storage_corruptions_total{namespace="s",job="dht",instance="a",stage="read"}', values: '0x60' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtStorageCorruption",alertstate="firing"}) or vector(0)', eval_time: 15m, exp_samples: [{ labels: '{}', value: 0 }] }
+    # alertname: DhtStorageCorruption
+  - name: DhtStorageCorruption fires
+    interval: 1m
+    input_series:
+      - { series: 'dht_storage_corruptions_total{namespace="s",job="dht",instance="a",stage="startup"}', values: '2x60' }
+      - { series: 'process_start_time_seconds{namespace="s",job="dht",instance="a"}', values: '0x60' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtStorageCorruption",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 1 }] }
+    # alertname: DhtStorageCorruption
+  - name: DhtStorageReadOnly fires
+    interval: 1m
+    input_series:
+      - { series: 'dht_storage_read_only{namespace="s",job="dht",instance="a"}', values: '1x60' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtStorageReadOnly",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 1 }] }
+    # alertname: DhtStorageReadOnly
+  - name: DhtStorageReadOnly stays silent
+    interval: 1m
+    input_series:
+      - { series: 'dht_storage_read_only{namespace="s",job="dht",instance="a"}', values: '0x60' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtStorageReadOnly",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 0 }] }
+    # alertname: DhtStorageReadOnly
+  - name: DhtDiskNearlyFull fires
+    interval: 1m
+    input_series:
+      - { series: 'dht_storage_disk_available_bytes{namespace="s",job="dht",instance="a"}', values: '50x500' }
+      - { series: 'dht_storage_disk_capacity_bytes{namespace="s",job="dht",instance="a"}', values: '1000x500' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtDiskNearlyFull",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 1 }] }
+    # alertname: DhtDiskNearlyFull
+  - name: DhtDiskNearlyFull fires without inodes
+    interval: 1m
+    input_series:
+      - { series: 'dht_storage_disk_available_bytes{namespace="s",job="dht",instance="a"}', values: '500x500' }
+      - { series: 'dht_storage_disk_capacity_bytes{namespace="s",job="dht",instance="a"}', values: '1000x500' }
+      - { series: 'dht_storage_inodes_available{namespace="s",job="dht",instance="a"}', values: '50x500' }
+      - { series: 'dht_storage_inode_capacity{namespace="s",job="dht",instance="a"}', values: '1000x500' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtDiskNearlyFull",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 1 }] }
+    # alertname: DhtDiskNearlyFull
+  - name: DhtDiskNearlyFull stays silent
+    interval: 1m
+    input_series:
+      - { series: 'dht_storage_disk_available_bytes{namespace="s",job="dht",instance="a"}', values: '500x500' }
+      - { series: 'dht_storage_disk_capacity_bytes{namespace="s",job="dht",instance="a"}', values: '1000x500' }
+      - { series: 'dht_storage_disk_available_bytes{namespace="s",job="dht",instance="b"}', values: '0x500' }
+      - { series: 'dht_storage_disk_capacity_bytes{namespace="s",job="dht",instance="b"}', values: '0x500' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtDiskNearlyFull",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 0 }] }
+    # alertname: DhtDiskNearlyFull
+  - name: DhtDiskFillingUp fires
+    interval: 1m
+    input_series:
+      - { series: 'dht_storage_disk_available_bytes{namespace="s",job="dht",instance="a"}', values: '400-0.5x700' }
+      - { series: 'dht_storage_disk_capacity_bytes{namespace="s",job="dht",instance="a"}', values: '1000x700' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtDiskFillingUp",alertstate="firing"}) or vector(0)', eval_time: 10h, exp_samples: [{ labels: '{}', value: 1 }] }
+    # alertname: DhtDiskFillingUp
+  - name: DhtDiskFillingUp stays silent
+    interval: 1m
+    input_series:
+      - { series: 'dht_storage_disk_available_bytes{namespace="s",job="dht",instance="a"}', values: '200x700' }
+      - { series: 'dht_storage_disk_capacity_bytes{namespace="s",job="dht",instance="a"}', values: '1000x700' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtDiskFillingUp",alertstate="firing"}) or vector(0)', eval_time: 10h, exp_samples: [{ labels: '{}', value: 0 }] }
+    # alertname: DhtDiskFillingUp
+  - name: DhtIndexNearlyFull fires
+    interval: 1m
+    input_series:
+      - { series: 'dht_storage_index_bytes{namespace="s",job="dht",instance="a"}', values: '750x500' }
+      - { series: 'dht_storage_index_max_bytes{namespace="s",job="dht",instance="a"}', values: '1000x500' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtIndexNearlyFull",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 1 }] }
+    # alertname: DhtIndexNearlyFull
+  - name: DhtIndexNearlyFull stays silent
+    interval: 1m
+    input_series:
+      - { series: 'dht_storage_index_bytes{namespace="s",job="dht",instance="a"}', values: '600x500' }
+      - { series: 'dht_storage_index_max_bytes{namespace="s",job="dht",instance="a"}', values: '1000x500' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtIndexNearlyFull",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 0 }] }
+    # alertname: DhtIndexNearlyFull
+  - name: DhtStorageSlow fires
+    interval: 1m
+    input_series:
+      - { series: 'dht_storage_operation_duration_seconds_bucket{namespace="s",job="dht",instance="a",op="fsync",le="0.1"}', values: '0x90' }
+      - { series: 'dht_storage_operation_duration_seconds_bucket{namespace="s",job="dht",instance="a",op="fsync",le="2"}', values: '0+9x90' }
+      - { series: 'dht_storage_operation_duration_seconds_bucket{namespace="s",job="dht",instance="a",op="fsync",le="+Inf"}', values: '0+9x90' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtStorageSlow",alertstate="firing"}) or vector(0)', eval_time: 60m, exp_samples: [{ labels: '{}', value: 1 }] }
+    # alertname: DhtStorageSlow
+  - name: DhtStorageSlow stays silent
+    interval: 1m
+    input_series:
+      - { series: 'dht_storage_operation_duration_seconds_bucket{namespace="s",job="dht",instance="a",op="fsync",le="0.1"}', values: '0+9x90' }
+      - { series: 'dht_storage_operation_duration_seconds_bucket{namespace="s",job="dht",instance="a",op="fsync",le="2"}', values: '0+9x90' }
+      - { series: 'dht_storage_operation_duration_seconds_bucket{namespace="s",job="dht",instance="a",op="fsync",le="+Inf"}', values: '0+9x90' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtStorageSlow",alertstate="firing"}) or vector(0)', eval_time: 60m, exp_samples: [{ labels: '{}', value: 0 }] }
+    # alertname: DhtStorageSlow
+  - name: DhtEventLoopBlocked fires
+    interval: 1m
+    input_series:
+      - { series: 'nodejs_eventloop_lag_p99_seconds{namespace="s",job="dht",instance="a"}', values: '2x90' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtEventLoopBlocked",alertstate="firing"}) or vector(0)', eval_time: 60m, exp_samples: [{ labels: '{}', value: 1 }] }
+    # alertname: DhtEventLoopBlocked
+  - name: DhtEventLoopBlocked stays silent
+    interval: 1m
+    input_series:
+      - { series: 'nodejs_eventloop_lag_p99_seconds{namespace="s",job="dht",instance="a"}', values: '0.01x20 2x3 0.01x60' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtEventLoopBlocked",alertstate="firing"}) or vector(0)', eval_time: 60m, exp_samples: [{ labels: '{}', value: 0 }] }
+    # alertname: DhtEventLoopBlocked
+  - name: DhtKubernetesApiFailing fires
+    interval: 1m
+    input_series:
+      - { series: 'dht_kubernetes_requests_total{namespace="s",job="dht",instance="a",code="403"}', values: '0+1x90' }
+      - { series: 'dht_kubernetes_requests_total{namespace="s",job="dht",instance="a",code="200"}', values: '0x90' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtKubernetesApiFailing",alertstate="firing"}) or vector(0)', eval_time: 60m, exp_samples: [{ labels: '{}', value: 1 }] }
+    # alertname: DhtKubernetesApiFailing
+  - name: DhtKubernetesApiFailing stays silent
+    interval: 1m
+    input_series:
+      - { series: 'dht_kubernetes_requests_total{namespace="s",job="dht",instance="a",code="403"}', values: '0+1x90' }
+      - { series: 'dht_kubernetes_requests_total{namespace="s",job="dht",instance="a",code="200"}', values: '0+1x90' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtKubernetesApiFailing",alertstate="firing"}) or vector(0)', eval_time: 60m, exp_samples: [{ labels: '{}', value: 0 }] }
+    # alertname: DhtKubernetesApiFailing
+  - name: DhtCanaryLostObjects fires
+    interval: 1m
+    input_series:
+      - { series: 'dht_canary_lost_objects_total{namespace="s",job="dht-canary",instance="a"}', values: '1x60' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtCanaryLostObjects",alertstate="firing"}) or vector(0)', eval_time: 5m, exp_samples: [{ labels: '{}', value: 1 }] }
+    # alertname: DhtCanaryLostObjects
+  - name: DhtCanaryLostObjects stays silent
+    interval: 1m
+    input_series:
+      - { series: 'dht_canary_lost_objects_total{namespace="s",job="dht-canary",instance="a"}', values: '0x60' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtCanaryLostObjects",alertstate="firing"}) or vector(0)', eval_time: 5m, exp_samples: [{ labels: '{}', value: 0 }] }
+    # alertname: DhtCanaryLostObjects
+  - name: DhtCanaryStaleReads fires
+    interval: 1m
+    input_series:
+      - { series: 'dht_canary_stale_reads_total{namespace="s",job="dht-canary",instance="a"}', values: '1x60' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtCanaryStaleReads",alertstate="firing"}) or vector(0)', eval_time: 5m, exp_samples: [{ labels: '{}', value: 1 }] }
+    # alertname: DhtCanaryStaleReads
+  - name: DhtCanaryStaleReads stays silent
+    interval: 1m
+    input_series:
+      - { series: 'dht_canary_stale_reads_total{namespace="s",job="dht-canary",instance="a"}', values: '0x60' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtCanaryStaleReads",alertstate="firing"}) or vector(0)', eval_time: 5m, exp_samples: [{ labels: '{}', value: 0 }] }
+    # alertname: DhtCanaryStaleReads
+  - name: DhtCanaryCorruptObjects fires
+    interval: 1m
+    input_series:
+      - { series: 'dht_canary_corrupt_objects_total{namespace="s",job="dht-canary",instance="a"}', values: '1x60' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtCanaryCorruptObjects",alertstate="firing"}) or vector(0)', eval_time: 5m, exp_samples: [{ labels: '{}', value: 1 }] }
+    # alertname: DhtCanaryCorruptObjects
+  - name: DhtCanaryCorruptObjects stays silent
+    interval: 1m
+    input_series:
+      - { series: 'dht_canary_corrupt_objects_total{namespace="s",job="dht-canary",instance="a"}', values: '0x60' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtCanaryCorruptObjects",alertstate="firing"}) or vector(0)', eval_time: 5m, exp_samples: [{ labels: '{}', value: 0 }] }
+    # alertname: DhtCanaryCorruptObjects
+  - name: DhtCanaryResurrectedObjects fires
+    interval: 1m
+    input_series:
+      - { series: 'dht_canary_resurrected_objects_total{namespace="s",job="dht-canary",instance="a"}', values: '1x60' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtCanaryResurrectedObjects",alertstate="firing"}) or vector(0)', eval_time: 5m, exp_samples: [{ labels: '{}', value: 1 }] }
+    # alertname: DhtCanaryResurrectedObjects
+  - name: DhtCanaryResurrectedObjects stays silent
+    interval: 1m
+    input_series:
+      - { series: 'dht_canary_resurrected_objects_total{namespace="s",job="dht-canary",instance="a"}', values: '0x60' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtCanaryResurrectedObjects",alertstate="firing"}) or vector(0)', eval_time: 5m, exp_samples: [{ labels: '{}', value: 0 }] }
+    # alertname: DhtCanaryResurrectedObjects
+  - name: DhtCanaryMissing fires
+    interval: 1m
+    input_series:
+      - { series: 'up{namespace="s",job="dht-canary",instance="a"}', values: '0x60' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtCanaryMissing",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 1 }] }
+    # alertname: DhtCanaryMissing
+  - name: DhtCanaryMissing stays silent
+    interval: 1m
+    input_series:
+      - { series: 'up{namespace="s",job="dht-canary",instance="a"}', values: '1x60' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtCanaryMissing",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 0 }] }
+    # alertname: DhtCanaryMissing
+  - name: DhtCanaryStalled fires
+    interval: 1m
+    input_series:
+      - { series: 'dht_canary_oldest_verified_timestamp_seconds{namespace="s",job="dht-canary",instance="a"}', values: '0x120' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtCanaryStalled",alertstate="firing"}) or vector(0)', eval_time: 60m, exp_samples: [{ labels: '{}', value: 1 }] }
+    # alertname: DhtCanaryStalled
+  - name: DhtCanaryStalled stays silent
+    interval: 1m
+    input_series:
+      - { series: 'dht_canary_oldest_verified_timestamp_seconds{namespace="s",job="dht-canary",instance="a"}', values: '0+60x120' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtCanaryStalled",alertstate="firing"}) or vector(0)', eval_time: 60m, exp_samples: [{ labels: '{}', value: 0 }] }
+    # alertname: DhtCanaryStalled
+  - name: DhtMembersFlapping fires
+    interval: 15s
+    input_series:
+      - { series: 'dht_ring_members{namespace="s",job="dht",instance="a",state="suspect"}', values: '0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 ' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtMembersFlapping",alertstate="firing"}) or vector(0)', eval_time: 50m, exp_samples: [{ labels: '{}', value: 1 }] }
+    # alertname: DhtMembersFlapping
+  - name: DhtMembersFlapping stays silent
+    interval: 15s
+    input_series:
+      - { series: 'dht_ring_members{namespace="s",job="dht",instance="a",state="suspect"}', values: '0x10 1x4 0x10 1x4 0x220' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtMembersFlapping",alertstate="firing"}) or vector(0)', eval_time: 50m, exp_samples: [{ labels: '{}', value: 0 }] }
+    # alertname: DhtMembersFlapping
+  - name: the share of failed requests is recorded for each ring apart, and not at all without requests
+    interval: 1m
+    input_series:
+      - { series: 'dht_gateway_requests_total{namespace="s",job="dht",code="200"}', values: '0+3x400' }
+      - { series: 'dht_gateway_requests_total{namespace="s",job="dht",code="503"}', values: '0+1x400' }
+      - { series: 'dht_gateway_requests_total{namespace="z",job="dht",code="200"}', values: '0x400' }
+    promql_expr_test:
+      - { expr: 'job:dht_gateway_request_errors:ratio_rate5m', eval_time: 380m, exp_samples: [{ labels: 'job:dht_gateway_request_errors:ratio_rate5m{namespace="s",job="dht"}', value: 0.25 }] }
+      - { expr: 'job:dht_gateway_request_errors:ratio_rate30m', eval_time: 380m, exp_samples: [{ labels: 'job:dht_gateway_request_errors:ratio_rate30m{namespace="s",job="dht"}', value: 0.25 }] }
+      - { expr: 'job:dht_gateway_request_errors:ratio_rate1h', eval_time: 380m, exp_samples: [{ labels: 'job:dht_gateway_request_errors:ratio_rate1h{namespace="s",job="dht"}', value: 0.25 }] }
+      - { expr: 'job:dht_gateway_request_errors:ratio_rate6h', eval_time: 380m, exp_samples: [{ labels: 'job:dht_gateway_request_errors:ratio_rate6h{namespace="s",job="dht"}', value: 0.25 }] }

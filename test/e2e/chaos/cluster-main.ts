@@ -1,0 +1,197 @@
+/** `npm run chaos:cluster`: chaos scenarios on a Kubernetes cluster, checked by the same oracle as local ones. */
+import { randomBytes } from 'node:crypto';
+import { mkdir, mkdtemp, writeFile } from 'node:fs/promises';
+import os from 'node:os';
+import path from 'node:path';
+import { VersionApi } from '@kubernetes/client-node';
+import { findK6 } from '../../../loadtest/runner/k6-program.ts';
+import { APIS } from '../histories/target.ts';
+import { IMAGE, KubeClient, whyNot } from '../../deploy/kube/kube-client.ts';
+import { http, showToken } from '../../support/persistent-load.ts';
+import { endWithUsage, toolArguments } from '../../support/tool-arguments.ts';
+import { KILL_METHOD_TEXT } from './cluster-kill.ts';
+import { ClusterRing } from './cluster-ring.ts';
+import { missing, playedOnCluster, type ClusterScenario } from './cluster-scenarios.ts';
+import { K6Load } from './k6-load.ts';
+import { runScenario, type Verdict } from './oracle.ts';
+import { PodWatch } from './pod-watch.ts';
+import { conclude, report, type ScenarioResult } from './report.ts';
+
+/** A leaver that was killed is reaped within the patience of a scenario. */
+const SETS: readonly string[] = ['membership.reapAfterSeconds=60'];
+/** For a ring of small objects, with a leaver that was killed: it is reaped, and then its copies are made again. */
+const WHOLE_MS_MAX = 420_000;
+
+const USAGE = `Usage: npm run chaos:cluster -- --scenario NAME [OPTION...]
+       npm run chaos:cluster -- --random [--minutes 10] [OPTION...]
+       npm run chaos:cluster -- --list
+
+Installs the chart in a new namespace of the kubeconfig's cluster and runs scenarios against it. The namespace is
+deleted if they pass. Exits with a nonzero code if a check fails or a requested scenario cannot run.
+
+  --scenario NAME   may be repeated
+  --release NAME --namespace NAME   use an existing release, and keep it
+  --api s3          s3: signed requests to a versioned bucket; v1: the native API
+  --seed 1          of the random choices
+  --clients 8       number of recorded clients
+  --kills 10        number of kills in kill-pod
+  --k6              also generate and verify load with k6
+  --busy            report limits on timing and availability without enforcing them
+  --port-forward    connect through the API server; automatic if pod addresses are not routable; implies --busy
+  --directory DIR   for histories, logs and the report; created if necessary
+
+Optional environment variables; see test/e2e/chaos/README.md:
+  DHT_TEST_IMAGE            the image to install (default: the chart's)
+  DHT_TEST_CONTAINER_KILL   a program that sends SIGKILL to a container (default: through the Kubernetes API)
+  TOKEN                     NAME:TOKEN of an existing release (default: from its cluster Secret)`;
+
+const { values } = toolArguments(USAGE, {
+  options: {
+    scenario: { type: 'string', multiple: true },
+    random: { type: 'boolean', default: false },
+    minutes: { type: 'string', default: '10' },
+    seed: { type: 'string', default: '1' },
+    clients: { type: 'string', default: '8' },
+    kills: { type: 'string', default: '10' },
+    api: { type: 'string', default: 's3' },
+    busy: { type: 'boolean', default: false },
+    'port-forward': { type: 'boolean', default: false },
+    directory: { type: 'string' },
+    k6: { type: 'boolean', default: false },
+    release: { type: 'string' },
+    namespace: { type: 'string' },
+    list: { type: 'boolean', default: false },
+  },
+});
+for (const name of ['minutes', 'clients', 'kills'] as const)
+  if (!(Number(values[name]) > 0)) endWithUsage(USAGE, `--${name} must be a positive number`);
+const api = APIS.find((name) => name === values.api) ?? endWithUsage(USAGE, '--api must be s3 or v1');
+const minutes = Number(values.minutes);
+const known = playedOnCluster(minutes, Number(values.kills));
+if (values.list) {
+  for (const { number, name, about, commands } of known)
+    console.log(
+      `${String(number).padStart(2)}  ${name.padEnd(16)} ` +
+        `${about}${commands.length > 0 ? ` (needs ${commands.join(', ')})` : ''}`,
+    );
+  process.exit(0);
+}
+const isOwn = values.release === undefined;
+const reason = isOwn ? whyNot() : null;
+if (reason !== null) fail(reason);
+const chosen = [...(values.scenario ?? []), ...(values.random ? ['random'] : [])].map(
+  (name) => known.find((scenario) => scenario.name === name) ?? fail(`there is no scenario ${name}; --list names them`),
+);
+if (chosen.length === 0) fail('say --scenario NAME or --random');
+for (const scenario of chosen)
+  if (missing(scenario).length > 0)
+    fail(`${scenario.name} cannot run: set ${missing(scenario).join(' and ')} (see test/e2e/chaos/README.md)`);
+if (!isOwn && values.namespace === undefined) fail('--release needs --namespace');
+const k6 = values.k6 ? findK6(process.env) : null;
+if (k6?.kind === 'missing') fail(k6.why);
+const k6Program = k6?.program ?? null;
+
+const seed = Number(values.seed);
+const directory = values.directory ?? (await mkdtemp(path.join(os.tmpdir(), 'dht-chaos-')));
+await mkdir(directory, { recursive: true });
+const release = values.release ?? 'dht';
+const client = new KubeClient(values.namespace ?? `dht-chaos-${randomBytes(3).toString('hex')}`);
+const { gitVersion } = await client.config
+  .makeApiClient(VersionApi)
+  .getCode()
+  .catch((error: unknown) => fail(`Cannot reach the cluster of the kubeconfig: ${String(error)}`));
+const driver = `Kubernetes ${gitVersion}, namespace ${client.namespace}${IMAGE === '' ? '' : `, image ${IMAGE}`}`;
+const startedAt = new Date().toISOString();
+const results: ScenarioResult[] = [];
+console.log(`${driver}; seed ${seed}; histories and logs in ${directory}`);
+
+if (isOwn) await client.create();
+const replicas = isOwn ? (chosen[0]?.replicas ?? 3) : (await client.pods(release)).length;
+if (replicas === 0) fail(`Release ${release} has no pods in namespace ${client.namespace}`);
+const ring = new ClusterRing(client, release, replicas, SETS, values['port-forward']);
+if (isOwn) await ring.install();
+else await ring.watch();
+// Tunnels through the API server add latency and failures of their own.
+const areSpeedsChecked = !values.busy && !ring.usesPortForward;
+const route = ring.usesPortForward ? 'pods reached by port forwarding' : 'pods reached directly';
+console.log(`${route}; timing limits are ${areSpeedsChecked ? '' : 'not '}enforced`);
+const token = process.env['TOKEN'] ?? (await client.namedToken(release));
+if (token !== '') showToken(token);
+if ((await http('GET', `${ring.serviceUrl}/v1/objects?limit=1`)).status === 401)
+  fail('The release requires authentication: set TOKEN to NAME:TOKEN');
+for (const scenario of chosen) {
+  console.log(`\n${scenario.number} ${scenario.name}, seed ${seed}: ${scenario.about}`);
+  const verdict = await play(scenario);
+  results.push({ kind: 'ran', verdict, keptAt: directory });
+  for (const line of verdict.summary) console.log(`  ${line}`);
+  console.log(verdict.wrong.length === 0 ? '  as promised' : `  ${verdict.wrong.length} wrong`);
+}
+const file = path.join(directory, 'report.md');
+await writeFile(
+  file,
+  report(
+    {
+      startedAt,
+      command: `npm run chaos:cluster -- ${process.argv.slice(2).join(' ')}`,
+      driver: `${driver}, ${route}`,
+    },
+    results,
+  ),
+);
+const { text, exitCode } = conclude(results);
+console.log(`\nthe report is ${file}`);
+const isKept = !isOwn || exitCode !== 0;
+const place = await ring.stop(isKept);
+if (isKept) console.log(`${place} is left as it is`);
+console.log(text);
+process.exit(exitCode);
+
+/** The scenario under the oracle, with k6 beside it if wanted. */
+async function play(scenario: ClusterScenario): Promise<Verdict> {
+  if (isOwn && ring.replicas !== scenario.replicas) await ring.scale(scenario.replicas);
+  await ring.untilWhole(WHOLE_MS_MAX);
+  const url = (): string => ring.serviceUrl;
+  const k6Directory = path.join(directory, `k6-${scenario.name}`);
+  const k6Load =
+    k6Program === null ? null : await K6Load.begin({ program: k6Program, url, api, token, directory: k6Directory });
+  ring.killMethods.clear();
+  const watch = await PodWatch.begin(client, release, path.join(directory, `logs-${scenario.name}`));
+  ring.follow(watch);
+  const verdict = await runScenario(
+    ring,
+    // Stop k6 before the oracle counts open files, or its connections would look like a leak.
+    { ...scenario, needs: [], steps: (_ring, stage) => scenario.steps(ring, stage).finally(() => k6Load?.stop()) },
+    {
+      api,
+      ...(token !== '' && { token }),
+      areSpeedsChecked,
+      seed,
+      clients: Number(values.clients),
+      directory,
+      wholeMsMax: WHOLE_MS_MAX,
+      keyPrefix: `chaos/${scenario.name}-${Date.now().toString(36)}/`,
+      print: (line) => {
+        console.log(line);
+      },
+    },
+  );
+  await watch.end();
+  const load = (await k6Load?.check()) ?? { wrong: [], summary: [] };
+  for (const line of load.wrong) console.error(`WRONG: ${line}`);
+  const ends = [...watch.ends].map(([code, count]) => `${code}: ${count}`).join(', ');
+  return {
+    ...verdict,
+    wrong: [...verdict.wrong, ...load.wrong],
+    summary: [
+      ...verdict.summary,
+      ...[...ring.killMethods].map((method) => `kill method: ${KILL_METHOD_TEXT[method]}`),
+      `containers that ended, by exit code: ${ends === '' ? 'none' : ends}`,
+      ...load.summary,
+    ],
+  };
+}
+
+function fail(why: string): never {
+  console.error(why);
+  process.exit(2);
+}

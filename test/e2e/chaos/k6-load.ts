@@ -1,0 +1,148 @@
+/**
+ * Runs k6 through the Service during a scenario, independently of the oracle, and then re-reads every write that it
+ * had acknowledged. Only its correctness thresholds count, because availability depends on the injected faults.
+ */
+import { spawn, type ChildProcess } from 'node:child_process';
+import { once } from 'node:events';
+import { createWriteStream } from 'node:fs';
+import { mkdir, readFile, rm, writeFile } from 'node:fs/promises';
+import path from 'node:path';
+import { CORRECTNESS } from '../../../loadtest/lib/limits.ts';
+import { AcknowledgedWrites, PREPARED_LINE } from '../../../loadtest/lib/log-lines.ts';
+import type { Report } from '../../../loadtest/lib/report.ts';
+import { ROOT } from '../../deploy/chart/chart-files.ts';
+import { until } from '../../deploy/kube/kube-client.ts';
+
+/** Longer than any scenario; k6 is interrupted when the scenario ends. */
+const DURATION_SECONDS = 6 * 3600;
+const REQUESTS_PER_SECOND = 20;
+const SETUP_TIMEOUT_MS = 300_000;
+const STOP_TIMEOUT_MS = 120_000;
+
+export interface K6LoadOptions {
+  readonly program: string;
+  /** Called again for the final verification, because a reinstall changes the Service address. */
+  readonly url: () => string;
+  readonly api: 's3' | 'v1';
+  /** `name:token`, or empty if authentication is disabled. */
+  readonly token: string;
+  /** For logs and reports. */
+  readonly directory: string;
+}
+
+export class K6Load {
+  readonly #options: K6LoadOptions;
+  /** Part of every key, so that runs against the same release do not collide. */
+  readonly #seed = String(Math.floor(Date.now() / 1000));
+  readonly #load: { readonly child: ChildProcess; readonly exited: Promise<unknown> };
+  #ranToEnd = false;
+
+  private constructor(options: K6LoadOptions) {
+    this.#options = options;
+    this.#load = this.#spawn('during-chaos', {
+      DURATION: String(DURATION_SECONDS),
+      RATE: String(REQUESTS_PER_SECOND),
+      ACKED_LOG: '1',
+      K6_WEB_DASHBOARD: 'true',
+      K6_WEB_DASHBOARD_PORT: '-1',
+      K6_WEB_DASHBOARD_EXPORT: this.#file('during-chaos.html'),
+    });
+  }
+
+  /** Resolves once k6 has stored its initial objects and started the load. */
+  static async begin(options: K6LoadOptions): Promise<K6Load> {
+    // Reports left by an earlier run must not be mistaken for this run's.
+    await rm(options.directory, { recursive: true, force: true });
+    await mkdir(options.directory, { recursive: true });
+    const k6 = new K6Load(options);
+    const hasExited = (): boolean => (k6.#load.child.exitCode ?? k6.#load.child.signalCode) !== null;
+    const isPrepared = async (): Promise<boolean> => (await k6.#readConsole()).includes(PREPARED_LINE);
+    await until(async () => hasExited() || (await isPrepared()), SETUP_TIMEOUT_MS, 'k6 has finished its setup');
+    if (hasExited()) throw new Error(`k6 exited during setup; see ${k6.#file('during-chaos.log')}`);
+    return k6;
+  }
+
+  /** Stops the load and waits for k6 to exit, which closes its connections. */
+  async stop(): Promise<void> {
+    const { child, exited } = this.#load;
+    this.#ranToEnd = child.kill('SIGINT');
+    const timer = setTimeout(() => child.kill('SIGKILL'), STOP_TIMEOUT_MS);
+    await exited;
+    clearTimeout(timer);
+  }
+
+  /** Call after `stop`, once the cluster has recovered. Re-reads the acknowledged writes and returns all failures. */
+  async check(): Promise<{ readonly wrong: readonly string[]; readonly summary: readonly string[] }> {
+    const load = await this.#readReport('during-chaos');
+    const verified = load === null ? null : await this.#verify();
+    if (load === null || verified === null)
+      return { wrong: [`k6 wrote no report; see the logs in ${this.#options.directory}`], summary: [] };
+
+    const value = (name: string, field = 'count'): number => load.metrics[name]?.[field] ?? 0;
+    const correctness = Object.keys(CORRECTNESS);
+    const wrong = [...load.limits.filter(({ what }) => correctness.some((n) => what.startsWith(n))), ...verified.limits]
+      .filter(({ isKept }) => !isKept)
+      .map(({ what }) => `k6: threshold failed: ${what}`);
+    if (!this.#ranToEnd) wrong.push('k6 exited before the scenario ended');
+    if (value('acked_puts') === 0 || value('checks', 'passes') === 0) wrong.push('k6 made no verified reads or writes');
+    return {
+      wrong,
+      summary: [
+        `k6: ${value('http_reqs')} requests, ${value('acked_puts')} acknowledged writes ` +
+          `(${value('multipart_uploads')} multipart), ${value('version_reads')} reads by version ID, ` +
+          `${(100 * value('unavailable', 'rate')).toFixed(2)} % unavailable; ` +
+          `${correctness.map((name) => `${name} ${value(name)}`).join(', ')}; ` +
+          `${verified.metrics['iterations{scenario:main}']?.['count'] ?? 0} objects re-read afterwards`,
+      ],
+    };
+  }
+
+  async #verify(): Promise<Report | null> {
+    const writes = new AcknowledgedWrites();
+    for (const line of await this.#readConsole()) writes.read(line);
+    const keysFile = this.#file('acknowledged.json');
+    await writeFile(keysFile, JSON.stringify(writes.all()));
+    await this.#spawn('verify', { KEYS_FILE: keysFile }).exited;
+    return await this.#readReport('verify');
+  }
+
+  #spawn(
+    scenario: string,
+    environment: Readonly<Record<string, string>>,
+  ): { readonly child: ChildProcess; readonly exited: Promise<unknown> } {
+    const { program, url, api, token } = this.#options;
+    const script = path.join(ROOT, `loadtest/scenarios/${scenario}.ts`);
+    const logging = ['--quiet', '--log-format', 'raw', '--console-output', this.#file(`${scenario}-console.log`)];
+    const child = spawn(program, ['run', '--no-usage-report', ...logging, script], {
+      stdio: ['ignore', 'pipe', 'pipe'],
+      env: {
+        ...process.env,
+        ...environment,
+        BASE_URL: url(),
+        API: api,
+        TOKEN: token,
+        PROFILE: 'smoke',
+        SEED: this.#seed,
+        SUMMARY_FILE: this.#file(`${scenario}.json`),
+      },
+    });
+    process.once('exit', () => child.kill('SIGKILL'));
+    const log = createWriteStream(this.#file(`${scenario}.log`));
+    for (const stream of [child.stdout, child.stderr]) stream.pipe(log, { end: false });
+    return { child, exited: once(child, 'close').finally(() => log.end()) };
+  }
+
+  async #readConsole(): Promise<readonly string[]> {
+    return (await readFile(this.#file('during-chaos-console.log'), 'utf8')).split('\n');
+  }
+
+  #readReport(scenario: string): Promise<Report | null> {
+    return readFile(this.#file(`${scenario}.json`), 'utf8')
+      .then((text) => JSON.parse(text) as Report)
+      .catch(() => null);
+  }
+
+  #file(name: string): string {
+    return path.resolve(this.#options.directory, name);
+  }
+}

@@ -1,0 +1,188 @@
+/** Sends raw signed requests to one S3 server and reduces its responses to comparable fields. */
+import { hash } from 'node:crypto';
+import { request as httpRequest, type IncomingMessage } from 'node:http';
+import sax from 'sax';
+import { signedHeaders, type SigningKey } from '../../../support/sign-request.ts';
+
+export type Fields = Readonly<Record<string, string>>;
+
+/** Version and upload IDs appear as aliases such as "{id-3}", because each server generates its own. */
+export interface Request {
+  readonly operation: string;
+  readonly method: string;
+  readonly key?: string;
+  readonly query?: Fields;
+  readonly headers?: Fields;
+  readonly body?: string | Buffer;
+  /** The request is sent only if these keys exist. */
+  readonly requiredKeys?: readonly string[];
+}
+
+/** Values by field: "status", "code", "body", a header name, or the name of a top-level XML element. */
+export type Result = Record<string, string>;
+
+interface Element {
+  readonly name: string;
+  text: string;
+  readonly children: Element[];
+}
+
+const COMPARED_HEADERS = [
+  /^(?:etag|content-(?:range|disposition|language)|cache-control)$/,
+  /^x-amz-(?:meta-|object-lock-|checksum-|(?:copy-source-)?version-id|delete-marker|tagging-count|mp-parts-count)/,
+];
+const OBJECT_HEADERS = ['content-type', 'content-length'];
+/** Elements whose values depend on the server's clock, accounts or address, or are opaque. */
+const VOLATILE =
+  /^(?:LastModified|Initiated|Owner|Initiator|Location|Message|(?:Next)?ContinuationToken|Next\w*Marker)$/;
+/** For each listing, the response elements that continue it and the parameters that take them. */
+const PAGINATION: Readonly<Record<string, Fields>> = {
+  ListObjects: { NextMarker: 'marker' },
+  ListObjectsV2: { NextContinuationToken: 'continuation-token' },
+  ListObjectVersions: { NextKeyMarker: 'key-marker', NextVersionIdMarker: 'version-id-marker' },
+  ListParts: { NextPartNumberMarker: 'part-number-marker' },
+};
+const ENTRIES = ['Contents', 'CommonPrefixes', 'Version', 'DeleteMarker', 'Part'];
+const PAGES_MAX = 500;
+
+export function encode(text: string): string {
+  return encodeURIComponent(text).replace(/[!'()*]/g, (c) => `%${c.charCodeAt(0).toString(16).toUpperCase()}`);
+}
+
+export const encodeKey = (key: string): string => key.split('/').map(encode).join('/');
+
+export class Endpoint {
+  readonly #hosts: readonly string[];
+  readonly #credential: SigningKey;
+  readonly #bucket: string;
+  /** This server's ID for each alias. */
+  readonly ids = new Map<string, string>();
+  #requestCount = 0;
+
+  /** @param hosts - host:port of each node; requests rotate through them. */
+  constructor(hosts: readonly string[], credential: SigningKey, bucket: string) {
+    this.#hosts = hosts;
+    this.#credential = credential;
+    this.#bucket = bucket;
+  }
+
+  /** Follows a listing to its end. The result has the entries of all pages and the other fields of the first. */
+  async execute(request: Request): Promise<Result> {
+    const { result, elements: first } = await this.#send(request);
+    const markers = PAGINATION[request.operation] ?? {};
+    const elements = [...first];
+    for (let page = first, count = 0; textOf(page, 'IsTruncated') === 'true'; count++) {
+      if (count === PAGES_MAX) return { ...result, code: 'pagination does not end' };
+      const query = { ...request.query };
+      for (const [name, parameter] of Object.entries(markers)) query[parameter] = textOf(page, name) ?? '';
+      const next = await this.#send({ ...request, query });
+      if (next.result['status'] !== '200') return next.result;
+      page = next.elements;
+      elements.push(...page.filter(({ name }) => ENTRIES.includes(name)));
+    }
+    // The results of DeleteObjects have no defined order.
+    if (request.operation === 'DeleteObjects')
+      elements.sort((a, b) => ((textOf(a.children, 'Key') ?? '') < (textOf(b.children, 'Key') ?? '') ? -1 : 1));
+    for (const element of elements.filter(isCompared)) {
+      const previous = result[element.name];
+      result[element.name] = previous === undefined ? render(element) : `${previous}\n${render(element)}`;
+    }
+    return result;
+  }
+
+  /** Replaces this server's IDs with their aliases. */
+  withAliases(result: Result): Result {
+    const replace = (text: string): string =>
+      [...this.ids].reduce((all, [alias, id]) => all.replaceAll(id, alias), text);
+    return Object.fromEntries(Object.entries(result).map(([name, value]) => [name, replace(value)]));
+  }
+
+  #resolve(text: string): string {
+    return text.replace(/\{id-\d+\}/g, (alias) => this.ids.get(alias) ?? alias);
+  }
+
+  async #send(request: Request): Promise<{ result: Result; elements: readonly Element[] }> {
+    const response = await this.#exchange(request);
+    const bytes = Buffer.concat((await response.toArray()) as Buffer[]);
+    const status = response.statusCode ?? 0;
+    const result: Result = { status: String(status) };
+    if (status >= 400) {
+      result['code'] = textOf(parse(bytes), 'Code') ?? '';
+      return { result, elements: [] };
+    }
+    const isObject = /^(?:Get|Head)Object$/.test(request.operation);
+    for (const [name, value] of Object.entries(response.headers))
+      if (
+        COMPARED_HEADERS.some((pattern) => pattern.test(name)) ||
+        (isObject && status < 300 && OBJECT_HEADERS.includes(name))
+      )
+        result[name] = String(value);
+    if (isObject) result['body'] = hash('md5', bytes);
+    return { result, elements: isObject ? [] : parse(bytes) };
+  }
+
+  #exchange({
+    method,
+    key,
+    query: parameters = {},
+    headers: given = {},
+    body: content = '',
+  }: Request): Promise<IncomingMessage> {
+    const host = this.#hosts[this.#requestCount++ % this.#hosts.length] ?? '';
+    const path = `/${this.#bucket}${key === undefined ? '' : `/${encodeKey(key)}`}`;
+    const query = Object.keys(parameters)
+      .toSorted()
+      .map((name) => `${name}=${encode(this.#resolve(parameters[name] ?? ''))}`)
+      .join('&');
+    const body = typeof content === 'string' ? Buffer.from(this.#resolve(content)) : content;
+    const headers = {
+      ...(body.length > 0 && { 'content-md5': hash('md5', body, 'base64') }),
+      ...Object.fromEntries(Object.entries(given).map(([name, value]) => [name, this.#resolve(value)])),
+    };
+    const signed = signedHeaders(this.#credential, { method, host, path, query, body, headers });
+    const options = {
+      method,
+      path: query === '' ? path : `${path}?${query}`,
+      headers: { ...signed, 'content-length': body.length },
+      // A server may close the connection after rejecting a request whose body it has not read.
+      agent: false,
+    };
+    return new Promise((resolve, reject) => {
+      httpRequest(`http://${host}`, options, resolve).on('error', reject).end(body);
+    });
+  }
+}
+
+function textOf(elements: readonly Element[], name: string): string | undefined {
+  return elements.find((element) => element.name === name)?.text;
+}
+
+/** SDKs treat an empty element like a missing one. */
+function isCompared({ name, text, children }: Element): boolean {
+  return !VOLATILE.test(name) && (text !== '' || children.length > 0);
+}
+
+function render({ text, children }: Element): string {
+  if (children.length === 0) return text;
+  const members = children.filter(isCompared).map((child) => `${child.name}=${render(child)}`);
+  return `(${members.toSorted().join(', ')})`;
+}
+
+/** Returns the children of the root element. */
+function parse(bytes: Buffer): readonly Element[] {
+  const document: Element = { name: '', text: '', children: [] };
+  const open = [document];
+  const parser = sax.parser(true);
+  parser.onopentag = ({ name }) => {
+    const element: Element = { name, text: '', children: [] };
+    open.at(-1)?.children.push(element);
+    open.push(element);
+  };
+  parser.onclosetag = () => open.pop();
+  parser.ontext = (text) => {
+    const element = open.at(-1);
+    if (element !== undefined) element.text += text;
+  };
+  parser.write(bytes.toString()).close();
+  return document.children[0]?.children ?? [];
+}

@@ -1,0 +1,112 @@
+/** Signed S3 through real nginx, configured exactly as docs/operations/proxies.md says. */
+import { hash, randomBytes } from 'node:crypto';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { request, type IncomingHttpHeaders } from 'node:http';
+import path from 'node:path';
+import { afterAll, beforeAll, expect, test } from '@jest/globals';
+import { freePorts } from '../../support/real-ring.ts';
+import { signedHeaders, signedQuery } from '../../support/sign-request.ts';
+import { startServer } from './background-server.ts';
+import { pythonProgram, requireProgram, run } from './installed.ts';
+import { S3Ring } from './s3-ring.ts';
+
+let ring: S3Ring | undefined;
+let stopNginx: (() => Promise<void>) | undefined;
+let host: string;
+let environment: Record<string, string>;
+let credential: S3Ring['credential'];
+
+/** Returns the documented configuration with only its addresses replaced. */
+function configuration(cluster: S3Ring): string {
+  const document = readFileSync(path.join(import.meta.dirname, '../../../docs/operations/proxies.md'), 'utf8');
+  let block = /```nginx\n(.*?)```/s.exec(document)?.[1] ?? '';
+  for (const index of [0, 1, 2] as const)
+    block = block.replace(`node${index + 1}:8080`, `127.0.0.1:${new URL(cluster.endpoint(index)).port}`);
+  const paths = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map((name) => `${name}_temp_path ${name};`);
+  const http = `access_log off; ${paths.join(' ')}\n${block.replace('listen 8000', `listen ${host}`)}`;
+  return `daemon off; pid nginx.pid; events {} http { ${http} }`;
+}
+
+beforeAll(async () => {
+  const nginx = requireProgram('nginx');
+  ring = await S3Ring.start('http', ['--trusted-proxies', '127.0.0.1/32']);
+  const [port] = await freePorts(1);
+  host = `127.0.0.1:${String(port)}`;
+  credential = ring.credential;
+  environment = { ...ring.environment, ENDPOINT: `http://${host}`, OTHER_ENDPOINT: `http://${host}` };
+  const directory = ring.directory('nginx');
+  writeFileSync(path.join(directory, 'nginx.conf'), configuration(ring));
+  stopNginx = await startServer(nginx, ['-p', directory, '-c', 'nginx.conf', '-e', 'stderr'], {}, `http://${host}/`);
+  expect((await send('PUT', '/proxied')).status).toBe(200);
+});
+
+afterAll(async () => {
+  await stopNginx?.();
+  await ring?.stop();
+});
+
+/** Signs all headers and sends the path without normalizing it. */
+function send(
+  method: string,
+  target: string,
+  body: Buffer | string = '',
+  extraHeaders: Readonly<Record<string, string>> = {},
+): Promise<{ status: number; headers: IncomingHttpHeaders; body: Buffer }> {
+  const headers = signedHeaders(credential, { method, host, path: target, body, headers: extraHeaders });
+  return new Promise((resolve, reject) => {
+    const outgoing = request(
+      `http://${host}`,
+      { method, path: target, headers, maxHeaderSize: 2 ** 16 },
+      (response) => {
+        response.toArray().then((chunks) => {
+          const { statusCode: status = 0 } = response;
+          resolve({ status, headers: response.headers, body: Buffer.concat(chunks as Buffer[]) });
+        }, reject);
+      },
+    ).on('error', reject);
+    if (extraHeaders['expect'] === undefined) outgoing.end(body);
+    else outgoing.on('continue', () => outgoing.end(body));
+  });
+}
+
+test('keys are not normalized', async () => {
+  const keys = ['a/b', 'a//b', 'a/./b', 'a/c/../b', 'a/b/', '/a', 'a%20b%2B%25%3F%23', '%C3%BC'];
+  for (const key of keys) expect([key, (await send('PUT', `/proxied/${key}`, key)).status]).toEqual([key, 200]);
+  for (const key of keys) expect((await send('GET', `/proxied/${key}`)).body.toString()).toBe(key);
+});
+
+test('HEAD returns large metadata and names with underscores and dots', async () => {
+  const metadata = { 'x-amz-meta-a_b': '1', 'x-amz-meta-a.b': '2', 'x-amz-meta-long': 'x'.repeat(1900) };
+  const headers = { ...metadata, 'content-disposition': 'y'.repeat(2000), 'cache-control': 'z'.repeat(2000) };
+  expect((await send('PUT', '/proxied/metadata', 'body', headers)).status).toBe(200);
+  expect((await send('HEAD', '/proxied/metadata')).headers).toMatchObject({ ...headers, 'content-length': '4' });
+});
+
+test.each([
+  ['Content-Length', {}],
+  ['chunked transfer coding', { 'transfer-encoding': 'chunked' }],
+  ['a signed Expect header', { expect: '100-continue', 'content-length': String(3 * 2 ** 20) }],
+])('a large upload with %s succeeds', async (_name, headers) => {
+  const body = randomBytes(3 * 2 ** 20);
+  expect((await send('PUT', '/proxied/large', body, headers)).status).toBe(200);
+  expect(hash('md5', (await send('GET', '/proxied/large')).body)).toBe(hash('md5', body));
+});
+
+test('presigned URLs work', async () => {
+  const url = (method: string): string =>
+    `http://${host}/proxied/presigned?${signedQuery(credential, { method, host, path: '/proxied/presigned' })}`;
+  expect((await fetch(url('PUT'), { method: 'PUT', body: 'text' })).status).toBe(200);
+  expect(await (await fetch(url('GET'))).text()).toBe('text');
+});
+
+test('boto3 works', async () => {
+  await run(pythonProgram('python'), [path.join(import.meta.dirname, 'boto3_client.py')], { env: environment });
+});
+
+test('mc works, with signed chunks and trailers', async () => {
+  const env = { ...environment, MC_HOST_proxy: `http://${credential.id}:${credential.secret}@${host}` };
+  const input = randomBytes(3 * 2 ** 20).toString('hex');
+  const args = ['pipe', '--quiet', '--checksum', 'CRC32C', '--part-size', '5MiB', 'proxy/proxied/piped'];
+  await run(requireProgram('mc'), args, { env, input });
+  expect(hash('md5', (await send('GET', '/proxied/piped')).body)).toBe(hash('md5', input));
+});

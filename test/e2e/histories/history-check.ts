@@ -1,0 +1,139 @@
+/**
+ * Checks a history key by key with the simulator's linearizability search. S3 histories use the model and the extra
+ * checks in version-check.ts. /v1 histories use a register model, plus a check that needs no search: all reads at rest
+ * return the same value, and no acknowledged write came strictly after the put that wrote it.
+ */
+import {
+  checkLinearizability,
+  type LinearizabilityVerdict,
+  type SequentialModel,
+} from '../../simulation/harness/checkers/linearizability.ts';
+import { OBJECT_MODEL, type ModelOp, type ObjectCell } from '../../simulation/harness/checkers/object-model.ts';
+import {
+  AUDITOR,
+  entriesOf,
+  entryText,
+  type FileEntry,
+  type HistoryLine,
+  type HistoryOp,
+  type HistoryResult,
+} from './history-file.ts';
+import { analyzeVersions } from './version-check.ts';
+
+/** Steps of the search for one key; a key has some hundred operations, a handful of them unknown. */
+const STEPS_MAX = 2_000_000;
+
+const FILE_MODEL: SequentialModel<ObjectCell, HistoryOp, HistoryResult> = {
+  initial: OBJECT_MODEL.initial,
+  text: OBJECT_MODEL.text,
+  step(state, op, result) {
+    const modelOp = modelOpOf(op);
+    if (result === null) return OBJECT_MODEL.step(state, modelOp, null);
+    switch (result.kind) {
+      case 'value':
+        return OBJECT_MODEL.step(state, modelOp, { kind: 'value', tag: result.value });
+      case 'stored':
+        return OBJECT_MODEL.step(state, modelOp, { kind: 'stored', isCreated: result.isCreated === true });
+      case 'versions':
+        return null;
+      case 'deleted':
+        return OBJECT_MODEL.step(state, modelOp, { kind: 'deleted', wasPresent: state.tag !== null });
+      case 'precondition-failed':
+        return OBJECT_MODEL.step(state, modelOp, result);
+    }
+  },
+};
+
+function modelOpOf(op: HistoryOp): ModelOp {
+  switch (op.f) {
+    case 'get':
+      return { kind: 'get' };
+    case 'put':
+      return { kind: 'put', tag: op.value, condition: op.condition };
+    case 'delete':
+      return { kind: 'delete', condition: op.condition };
+    case 'get-version':
+    case 'delete-version':
+    case 'list-versions':
+      throw new Error(`${op.f} is not a /v1 operation`);
+  }
+}
+
+export interface HistoryVerdict {
+  readonly keys: number;
+  readonly operations: number;
+  /** Empty: the history is as promised. Each is a text of some lines. */
+  readonly wrong: readonly string[];
+}
+
+export function checkHistory(lines: readonly HistoryLine[]): HistoryVerdict {
+  const entries = entriesOf(lines);
+  const byKey = Map.groupBy(entries, ({ key }) => key);
+  const isS3 = lines[0]?.type === 'head' && lines[0].api === 's3';
+  const wrong = [...byKey].flatMap(([key, own]) => (isS3 ? checkVersionedKey(key, own) : checkRegister(key, own)));
+  return { keys: byKey.size, operations: entries.length, wrong: [...checkLengths(lines, entries), ...wrong] };
+}
+
+function checkRegister(key: string, entries: readonly FileEntry[]): readonly string[] {
+  return [...describeVerdict(checkLinearizability(entries, FILE_MODEL, STEPS_MAX)), ...checkEnd(key, entries)];
+}
+
+function checkVersionedKey(key: string, own: readonly FileEntry[]): readonly string[] {
+  const { wrong, entries, model } = analyzeVersions(key, own);
+  return [...wrong, ...describeVerdict(checkLinearizability(entries, model, STEPS_MAX))];
+}
+
+function describeVerdict(verdict: LinearizabilityVerdict<HistoryOp, HistoryResult>): readonly string[] {
+  switch (verdict.kind) {
+    case 'undecided':
+      return [`"${verdict.key}" is undecided after ${STEPS_MAX} steps: no pass`];
+    case 'violation':
+      return [
+        `"${verdict.key}" is not linearizable. The longest order found ends ` +
+          `with\n${verdict.prefix.slice(-8).map(entryText).join('\n')}\nthen none of these ` +
+          `fits:\n${verdict.stuck.map(entryText).join('\n')}`,
+      ];
+    case 'linearizable':
+      return [];
+  }
+}
+
+/** A body is its value repeated, so a missing last part shows only in the length. */
+function checkLengths(lines: readonly HistoryLine[], entries: readonly FileEntry[]): readonly string[] {
+  const written = writtenLengths(lines);
+  return entries.flatMap((entry) => {
+    const { key, result } = entry;
+    if (result?.kind !== 'value' || result.value === null || result.bytes === undefined) return [];
+    const bytes = written.get(result.value) ?? result.bytes;
+    return bytes === result.bytes ? [] : [`"${key}": read ${result.bytes} of ${bytes} bytes\n${entryText(entry)}`];
+  });
+}
+
+/** Returns the body length in bytes of each value that was put. */
+export function writtenLengths(lines: readonly HistoryLine[]): ReadonlyMap<string, number | undefined> {
+  return new Map(
+    lines.flatMap((line) => (line.type === 'invoke' && line.call.f === 'put' ? [[line.call.value, line.bytes]] : [])),
+  );
+}
+
+/** What the reads at rest say against the acknowledged writes. */
+function checkEnd(key: string, entries: readonly FileEntry[]): readonly string[] {
+  const reads = entries.flatMap(({ client, result }) =>
+    client === AUDITOR && result?.kind === 'value' ? [result.value] : [],
+  );
+  if (reads.length === 0) return [];
+  const seen = new Set(reads);
+  if (seen.size > 1)
+    return [`"${key}" is read at rest as ${[...seen].map((value) => value ?? 'nothing').join(' and as ')}`];
+  const writes = entries.filter(({ op, result }) => op.f !== 'get' && result?.kind !== 'precondition-failed');
+  const acknowledged = writes.filter(({ returnAt }) => returnAt !== null);
+  const last = writes.filter(({ returnAt }) => !acknowledged.some(({ invokeAt }) => invokeAt > (returnAt ?? Infinity)));
+  const value = reads[0] ?? null;
+  const isPossible =
+    value === null
+      ? acknowledged.length === 0 || last.some(({ op }) => op.f === 'delete')
+      : last.some(({ op }) => op.f === 'put' && op.value === value);
+  return isPossible
+    ? []
+    : [`"${key}" is read at rest as ${value ?? 'nothing'}, but the last writes are\n${last.map(entryText).join('\n')}`];
+}

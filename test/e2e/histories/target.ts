@@ -1,0 +1,93 @@
+/** The API, bucket and credentials that a workload uses, and their setup on a running ring. */
+import { randomBytes } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { S3Client, type AccessKey, type S3Request } from '../../../src/cli/canary/s3-client.ts';
+import type { HttpResponse } from '../../../src/common/ports/http-client.ts';
+import { NodeHttpClient } from '../../../src/platform/runtime/node-http-client.ts';
+
+export const APIS = ['s3', 'v1'] as const;
+export type Api = (typeof APIS)[number];
+
+export interface S3Target {
+  readonly api: 's3';
+  /** Has versioning enabled. */
+  readonly bucket: string;
+  readonly accessKey: AccessKey;
+}
+
+export interface V1Target {
+  readonly api: 'v1';
+  /** Empty if authentication is disabled. */
+  readonly authHeaders: Readonly<Record<string, string>>;
+}
+
+export type Target = S3Target | V1Target;
+
+const USER = 'workload';
+const BUCKET = 'workload';
+const REQUEST_TIMEOUT_MS = 30_000;
+const SETUP_TIMEOUT_MS = 120_000;
+
+const http = new NodeHttpClient({ bytesMax: 2 ** 26, expectBytesMin: Infinity, expectTimeoutMs: 0 });
+
+/** Sends one request. Rejects with NoAnswer. */
+export function sendRequest(request: S3Request, idleTimeoutMs = REQUEST_TIMEOUT_MS): Promise<HttpResponse> {
+  return http.send({ ...request, idleTimeoutMs });
+}
+
+export function createS3Client(
+  { bucket, accessKey }: S3Target,
+  endpoint: () => string,
+  send: (request: S3Request) => Promise<HttpResponse> = sendRequest,
+): S3Client {
+  return new S3Client({ bucket, credential: accessKey, endpoint, send, wallNow: Date.now });
+}
+
+/**
+ * Prepares the ring at `url`. For S3 this creates a user, an access key and a versioned bucket. The key must be real:
+ * with authentication disabled, the gateway accepts an unknown key without verifying the signature.
+ *
+ * @param token - An admin's token or KEY:SECRET; null if authentication is disabled. With a token, an existing
+ *   NAME:SECRET pair signs the requests itself.
+ */
+export async function prepareTarget(api: Api, url: string, token: string | null = null): Promise<Target> {
+  const authHeaders = token === null ? {} : { authorization: `Bearer ${token}` };
+  if (api === 'v1') return { api, authHeaders };
+  const [, id, secret] = /^([^:]+):(.+)$/.exec(token ?? '') ?? [];
+  const accessKey = id !== undefined && secret !== undefined ? { id, secret } : await createKey(url, authHeaders);
+  const target = { api, bucket: BUCKET, accessKey };
+  await retry('create the bucket', async () => {
+    const result = await createS3Client(target, () => url).ensureVersionedBucket();
+    if (result.kind !== 'ok') throw new Error(result.reason);
+  });
+  return target;
+}
+
+async function createKey(url: string, authHeaders: V1Target['authHeaders']): Promise<AccessKey> {
+  const call = async (method: 'PUT' | 'POST', path: string, value: object): Promise<void> => {
+    const headers = { ...authHeaders, 'content-type': 'application/json' };
+    const body = Buffer.from(JSON.stringify(value));
+    const response = await sendRequest({ method, url: `${url}/v1/users/${USER}${path}`, headers, body });
+    if (response.status >= 300) throw new Error(`${response.status} ${response.body.toString()}`);
+  };
+  return await retry('create the access key', async () => {
+    const key = { id: `${USER}-${randomBytes(8).toString('hex')}`, secret: randomBytes(24).toString('hex') };
+    // The key expires because it may be left behind on a ring that outlives the run.
+    const expires = new Date(Date.now() + 7 * 24 * 3_600_000).toISOString();
+    await call('PUT', '', { mayCreateBuckets: true });
+    await call('POST', '/keys', { accessKey: key.id, secretKey: key.secret, expires });
+    return key;
+  });
+}
+
+async function retry<T>(what: string, attempt: () => Promise<T>): Promise<T> {
+  const deadline = performance.now() + SETUP_TIMEOUT_MS;
+  for (;;) {
+    try {
+      return await attempt();
+    } catch (error) {
+      if (performance.now() > deadline) throw new Error(`Cannot ${what}: ${String(error)}`, { cause: error });
+      await sleep(500);
+    }
+  }
+}

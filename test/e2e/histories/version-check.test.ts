@@ -1,0 +1,115 @@
+import { describe, expect, test } from '@jest/globals';
+import type { ModelCondition } from '../../simulation/harness/checkers/object-model.ts';
+import { checkHistory } from './history-check.ts';
+import { AUDITOR, HISTORY_FORMAT, type HistoryLine, type HistoryOp, type HistoryResult } from './history-file.ts';
+
+/** One operation; a null result is an unknown outcome. Values are letters, the version ID of "a" is "A". */
+type Step = readonly [call: HistoryOp, result: HistoryResult | null, client?: string];
+
+const NONE: ModelCondition = { kind: 'none' };
+const BYTES = 100;
+
+const put = (value: string, condition: ModelCondition = NONE): Step => [
+  { f: 'put', value, condition },
+  { kind: 'stored', versionId: value.toUpperCase() },
+];
+/** IDs of delete markers start with "M". */
+const mark = (versionId: string): Step => [
+  { f: 'delete', condition: NONE },
+  { kind: 'deleted', versionId },
+];
+const found = (versionId: string | null): HistoryResult => {
+  if (versionId === null) return { kind: 'value', value: null };
+  return { kind: 'value', value: versionId.startsWith('M') ? null : versionId.toLowerCase(), versionId };
+};
+const get = (versionId: string | null): Step => [{ f: 'get' }, found(versionId)];
+const getVersion = (versionId: string, result = found(versionId)): Step => [{ f: 'get-version', versionId }, result];
+const purge = (versionId: string): Step => [{ f: 'delete-version', versionId }, { kind: 'deleted' }];
+const list = (...ids: string[]): Step => [
+  { f: 'list-versions' },
+  {
+    kind: 'versions',
+    versions: ids.map((versionId, i) => ({ versionId, isMarker: versionId.startsWith('M'), isLatest: i === 0 })),
+  },
+];
+const unknown = ([call]: Step): Step => [call, null];
+const atRest = ([call, result]: Step): Step => [call, result, AUDITOR];
+
+/** Runs the groups one after the other; the steps of a group overlap. */
+function check(...groups: readonly (readonly Step[])[]): string {
+  const lines: HistoryLine[] = [
+    { type: 'head', format: HISTORY_FORMAT, version: 1, api: 's3', seed: 1, startedAt: '' },
+  ];
+  for (const steps of groups) {
+    const first = lines.length;
+    for (const [i, [call, , client = 'c']] of steps.entries())
+      lines.push({ type: 'invoke', op: first + i, ms: 0, client, key: 'k', call, bytes: BYTES });
+    for (const [i, [, result]] of steps.entries())
+      lines.push({
+        op: first + i,
+        ms: 0,
+        ...(result === null ? { type: 'unknown', why: '' } : { type: 'ok', result }),
+      });
+  }
+  return checkHistory(lines).wrong.join('\n');
+}
+
+const checkSequence = (steps: readonly Step[]): string => check(...steps.map((step) => [step]));
+
+describe('the version checker accepts', () => {
+  test.each<[string, Step[]]>([
+    ['promotion of the previous version', [put('a'), put('b'), purge('B'), get('A'), getVersion('B', found(null))]],
+    ['removal of a delete marker', [put('a'), mark('M'), get('M'), list('M', 'A'), purge('M'), get('A')]],
+    ['If-None-Match over a delete marker', [put('a'), mark('M'), put('b', { kind: 'absent' })]],
+    ['an unknown put that never applies', [put('a'), unknown(put('b')), get('A'), atRest(list('A'))]],
+    ['an unknown put that applies late', [unknown(put('a')), put('b'), get('B'), get('A'), atRest(list('A', 'B'))]],
+    ['an unknown delete that applies', [put('a'), unknown(mark('M')), get('M'), atRest(list('M', 'A'))]],
+    ['an unknown version delete that applies late', [put('a'), unknown(purge('A')), get('A'), get(null), list()]],
+    ['an unknown version delete that never applies', [put('a'), unknown(purge('A')), atRest(list('A'))]],
+  ])('%s', (_name, steps) => {
+    expect(checkSequence(steps)).toBe('');
+  });
+
+  test('either order of concurrent writes, and a listing with or without them', () => {
+    expect(check([put('a'), put('b'), list()], [list('A', 'B')], [get('A')])).toBe('');
+    expect(check([put('a'), put('b'), list('A')], [list('B', 'A')], [get('B')])).toBe('');
+  });
+});
+
+describe('the version checker reports', () => {
+  const linearizability = /is not linearizable/;
+  test.each<[string, Step[], RegExp]>([
+    ['a stale read', [put('a'), put('b'), get('A')], linearizability],
+    ['a lost noncurrent version', [put('a'), put('b'), getVersion('A', found(null))], linearizability],
+    ['a lost delete marker', [put('a'), mark('M'), get('A')], linearizability],
+    ['a resurrected version', [put('a'), put('b'), purge('A'), getVersion('A')], linearizability],
+    ['promotion of a deleted version', [put('a'), put('b'), purge('A'), purge('B'), get('A')], linearizability],
+    ['an ignored If-Match', [put('a'), put('b'), put('c', { kind: 'tag', tag: 'a' })], linearizability],
+    ['an ignored If-None-Match', [put('a'), put('b', { kind: 'absent' })], linearizability],
+    ['a false 412', [[put('a', { kind: 'absent' })[0], { kind: 'precondition-failed' }]], linearizability],
+    ['a version that nobody wrote', [get('A')], linearizability],
+    ['an unknown put that applies and vanishes', [unknown(put('a')), get('A'), get(null)], linearizability],
+    ['an unknown delete that is undone', [put('a'), unknown(purge('A')), get(null), get('A')], linearizability],
+    ['a changed version', [put('a'), getVersion('A', { kind: 'value', value: 'b', versionId: 'A' })], /changed/],
+    ['a truncated version', [put('a'), getVersion('A', { ...found('A'), bytes: 7 } as HistoryResult)], /7 of 100/],
+    ['one write stored twice', [put('a'), [{ f: 'get' }, { kind: 'value', value: 'a', versionId: 'X' }]], /twice/],
+    ['a write without a version ID', [[put('a')[0], { kind: 'stored' }]], /no version ID/],
+    ['a marker that nobody created', [unknown(mark('M1')), list('M2', 'M1')], /more delete markers/],
+    ['a listing that omits a version', [put('a'), put('b'), list('B')], /omits version A/],
+    ['a listing with a deleted version', [put('a'), purge('A'), list('A')], /includes deleted version A/],
+    ['a listing with a duplicate', [put('a'), list('A', 'A')], /repeats/],
+    ['a listing in the wrong order', [put('a'), put('b'), list('A', 'B')], /not ordered/],
+    ['a listed version that cannot be read', [list('A'), getVersion('A', found(null)), list()], /omits version A/],
+  ])('%s', (_name, steps, message) => {
+    expect(checkSequence(steps)).toMatch(message);
+  });
+
+  test('a listing that contradicts the order that reads saw', () => {
+    expect(check([put('a'), put('b')], [list('A', 'B')], [get('B')])).toMatch(linearizability);
+  });
+
+  test('a loss behind many unknown writes, without exhausting the search', () => {
+    const unknowns = Array.from({ length: 60 }, (_, i) => unknown(i % 2 === 0 ? put(`u${i}`) : mark('M')));
+    expect(checkSequence([put('a'), ...unknowns, get(null), atRest(list('A'))])).toMatch(linearizability);
+  });
+});

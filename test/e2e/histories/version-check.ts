@@ -1,0 +1,208 @@
+/**
+ * Checks the history of one key in a versioned bucket.
+ *
+ * 1. Identity: a version ID always has the same content, and one write creates at most one version.
+ * 2. Listings: a listing is not a snapshot, but it must include every version that exists throughout the call, omit
+ *    every version deleted before it, and be ordered newest first.
+ * 3. Linearizability of all other operations against a stack of versions.
+ *
+ * A write with an unknown outcome may apply at any later time, or never. Searching every subset of such writes is
+ * exponential, so `resolveUnknowns` first uses the fact that a version stays visible until it is deleted by ID.
+ */
+import type { HistoryEntry, SequentialModel } from '../../simulation/harness/checkers/linearizability.ts';
+import type { ModelCondition } from '../../simulation/harness/checkers/object-model.ts';
+import { AUDITOR, entryText, type FileEntry, type HistoryOp, type HistoryResult } from './history-file.ts';
+
+/** Version IDs, oldest first. */
+type Stack = readonly string[];
+/** The value of each version ID; null for a delete marker. */
+type Contents = ReadonlyMap<string, string | null>;
+/** `creates`: the version that a put or delete adds if it applies. */
+export type ResolvedOp = HistoryOp & { readonly creates?: string };
+
+export interface VersionAnalysis {
+  /** Violations found without a search. */
+  readonly wrong: readonly string[];
+  /** Input for the linearizability search. */
+  readonly entries: readonly HistoryEntry<ResolvedOp, HistoryResult>[];
+  readonly model: SequentialModel<Stack, ResolvedOp, HistoryResult>;
+}
+
+export function analyzeVersions(key: string, entries: readonly FileEntry[]): VersionAnalysis {
+  const wrong: string[] = [];
+  const report = (text: string, entry: FileEntry): void => {
+    wrong.push(`"${key}": ${text}\n${entryText(entry)}`);
+  };
+  const contents = collectContents(entries, report);
+  checkListings(entries, report);
+  return { wrong, entries: resolveUnknowns(entries, contents, report), model: stackModel(contents, entries) };
+}
+
+type Report = (text: string, entry: FileEntry) => void;
+
+/** Returns the version IDs that the operation created, read or listed. */
+export function versionIdsIn({ result }: FileEntry): readonly string[] {
+  if (result === null || result.kind === 'precondition-failed') return [];
+  if (result.kind === 'versions') return result.versions.map(({ versionId }) => versionId);
+  return result.versionId === undefined ? [] : [result.versionId];
+}
+
+function collectContents(entries: readonly FileEntry[], report: Report): Contents {
+  const contents = new Map<string, string | null>();
+  const idOfValue = new Map<string, string>();
+  const add = (id: string | undefined, value: string | null, entry: FileEntry): void => {
+    if (id === undefined) return report('the response has no version ID', entry);
+    if (!contents.has(id)) contents.set(id, value);
+    else if (contents.get(id) !== value)
+      report(`version ${id} changed; it was ${contents.get(id) ?? 'a marker'}`, entry);
+    if (value === null) return;
+    if (!idOfValue.has(value)) idOfValue.set(value, id);
+    else if (idOfValue.get(value) !== id) report(`${value} was stored twice, also as ${idOfValue.get(value)}`, entry);
+  };
+  for (const entry of entries) {
+    const { op, result } = entry;
+    if (op.f === 'put' && result?.kind === 'stored') add(result.versionId, op.value, entry);
+    if (op.f === 'delete' && result?.kind === 'deleted') add(result.versionId, null, entry);
+    if (result?.kind === 'value' && (result.value !== null || result.versionId !== undefined))
+      add(result.versionId, result.value, entry);
+  }
+  for (const entry of entries) {
+    if (entry.result?.kind !== 'versions') continue;
+    for (const { versionId, isMarker } of entry.result.versions) {
+      if (isMarker) add(versionId, null, entry);
+      else if (contents.get(versionId) === null) report(`delete marker ${versionId} is listed as an object`, entry);
+    }
+  }
+  return contents;
+}
+
+function checkListings(entries: readonly FileEntry[], report: Report): void {
+  const firstSeenAt = new Map<string, number>();
+  const writeInvokedAt = new Map<string, number>();
+  for (const entry of entries)
+    for (const id of versionIdsIn(entry)) {
+      firstSeenAt.set(id, Math.min(firstSeenAt.get(id) ?? Infinity, entry.returnAt ?? Infinity));
+      if (entry.op.f === 'put' || entry.op.f === 'delete') writeInvokedAt.set(id, entry.invokeAt);
+    }
+  const deletes = Map.groupBy(entries, ({ op }) => (op.f === 'delete-version' ? op.versionId : null));
+  for (const listing of entries) {
+    if (listing.result?.kind !== 'versions') continue;
+    const ids = versionIdsIn(listing);
+    for (const [id, seenAt] of firstSeenAt) {
+      const own = deletes.get(id) ?? [];
+      const mayBeDeleted = own.some(({ invokeAt }) => invokeAt < (listing.returnAt ?? Infinity));
+      if (seenAt < listing.invokeAt && !mayBeDeleted && !ids.includes(id))
+        report(`the listing omits version ${id}`, listing);
+      if (ids.includes(id) && own.some(({ returnAt }) => (returnAt ?? Infinity) < listing.invokeAt))
+        report(`the listing includes deleted version ${id}`, listing);
+    }
+    if (new Set(ids).size < ids.length) report('the listing repeats a version', listing);
+    if (listing.result.versions.some(({ isLatest }, i) => isLatest !== (i === 0)))
+      report('IsLatest is not set on exactly the first version', listing);
+    const isBefore = (a: string, b: string): boolean => (firstSeenAt.get(a) ?? 0) < (writeInvokedAt.get(b) ?? 0);
+    if (ids.some((id, i) => ids.slice(i + 1).some((later) => isBefore(id, later))))
+      report('the listing is not ordered newest first', listing);
+  }
+}
+
+/**
+ * Names the version that each write creates, and drops unknown operations that the final listing rules out. Clients
+ * only delete versions that they have seen, so a version that was never seen, not even at rest, was never created.
+ */
+function resolveUnknowns(
+  entries: readonly FileEntry[],
+  contents: Contents,
+  report: Report,
+): VersionAnalysis['entries'] {
+  const finalListing = entries.findLast(({ client, result }) => client === AUDITOR && result?.kind === 'versions');
+  const idOfValue = new Map([...contents].map(([id, value]) => [value, id]));
+  const foundAbsent = new Set(
+    entries.flatMap(({ op, result }) =>
+      op.f === 'get-version' && result?.kind === 'value' && result.versionId === undefined ? [op.versionId] : [],
+    ),
+  );
+  // A delete that outlived its client can apply during the audit, so the reads after the listing count too.
+  const survivors = new Set(finalListing && versionIdsIn(finalListing)).difference(foundAbsent);
+  const pendingDeletes = new Set<string>();
+  const resolved = entries.flatMap((entry): VersionAnalysis['entries'] => {
+    const { op, result } = entry;
+    if (op.f === 'list-versions') return [];
+    if (result !== null) return [{ ...entry, op: { ...op, creates: versionIdsIn(entry)[0] ?? '' } }];
+    if (op.f === 'put') {
+      const id = idOfValue.get(op.value);
+      return id === undefined && finalListing !== undefined
+        ? []
+        : [{ ...entry, op: { ...op, creates: id ?? op.value } }];
+    }
+    if (op.f === 'delete') return finalListing === undefined ? [{ ...entry, op: { ...op, creates: '?' } }] : [];
+    // The earliest unknown delete of a version can stand in for all later ones.
+    if (op.f !== 'delete-version' || survivors.has(op.versionId) || pendingDeletes.has(op.versionId)) return [];
+    pendingDeletes.add(op.versionId);
+    return [entry];
+  });
+  return [...resolved, ...attributeMarkers(entries, contents, report)];
+}
+
+/**
+ * Returns one unknown delete for each delete marker that no response announced. Which delete created it cannot be
+ * known, so the earliest one, without its condition, stands in for all.
+ */
+function attributeMarkers(
+  entries: readonly FileEntry[],
+  contents: Contents,
+  report: Report,
+): VersionAnalysis['entries'] {
+  const deletes = entries.filter(({ op }) => op.f === 'delete');
+  const announced = new Set(deletes.flatMap(versionIdsIn));
+  const markers = [...contents].flatMap(([id, value]) => (value === null && !announced.has(id) ? [id] : []));
+  const unknown = deletes.filter(({ result }) => result === null);
+  const witness = entries.find((entry) => versionIdsIn(entry).some((id) => id === markers[unknown.length]));
+  if (witness !== undefined) report('there are more delete markers than deletes', witness);
+  const [earliest] = unknown;
+  if (earliest === undefined) return [];
+  return markers.map((creates) => ({ ...earliest, op: { f: 'delete', condition: { kind: 'none' }, creates } }));
+}
+
+function stackModel(contents: Contents, entries: readonly FileEntry[]): VersionAnalysis['model'] {
+  // The linearization must agree with the order in every listing. This also prunes the search.
+  const newerThan = new Map<string, Set<string>>();
+  for (const entry of entries)
+    for (const [i, id] of versionIdsIn(entry).entries())
+      newerThan.set(id, new Set([...(newerThan.get(id) ?? []), ...versionIdsIn(entry).slice(0, i)]));
+  const valueOf = (id: string | undefined): string | null => {
+    if (id === undefined || id === '?') return null;
+    // A version that was never seen is named after its value.
+    return contents.has(id) ? (contents.get(id) ?? null) : id;
+  };
+  return {
+    initial: [],
+    text: (stack) => stack.join(),
+    step(stack, op, result) {
+      const current = stack.at(-1);
+      switch (op.f) {
+        case 'get':
+          return result?.kind === 'value' && result.versionId === current ? stack : null;
+        case 'get-version': {
+          const expected = stack.includes(op.versionId) ? op.versionId : undefined;
+          return result?.kind === 'value' && result.versionId === expected ? stack : null;
+        }
+        case 'delete-version':
+          return stack.filter((id) => id !== op.versionId);
+        case 'list-versions':
+          return stack;
+        case 'put':
+        case 'delete': {
+          const isRefused = result?.kind === 'precondition-failed';
+          if (!isMet(op.condition, valueOf(current))) return result === null || isRefused ? stack : null;
+          const { creates = '' } = op;
+          return isRefused || stack.some((id) => newerThan.get(creates)?.has(id)) ? null : [...stack, creates];
+        }
+      }
+    },
+  };
+}
+
+function isMet(condition: ModelCondition, value: string | null): boolean {
+  if (condition.kind === 'tag') return value === condition.tag;
+  return condition.kind === 'none' || (condition.kind === 'absent') === (value === null);
+}

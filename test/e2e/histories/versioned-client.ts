@@ -1,0 +1,187 @@
+/**
+ * A workload client that sends signed S3 requests to a versioned bucket, one at a time, and records each operation.
+ *
+ * S3 has no idempotency key, so writes are sent once. The exception is CompleteMultipartUpload, which SDKs retry and
+ * which must still create only one version. After an attempt with an unknown outcome, only a success settles it.
+ */
+import { setTimeout as sleep } from 'node:timers/promises';
+import {
+  PART_BYTES_MIN,
+  type S3Client,
+  type S3Failure,
+  type S3WriteResult,
+} from '../../../src/cli/canary/s3-client.ts';
+import type { ModelCondition } from '../../simulation/harness/checkers/object-model.ts';
+import { between, chance, pick, type SimRandom } from '../../simulation/harness/sim-random.ts';
+import type { HistoryResult } from './history-file.ts';
+import {
+  bodyOf,
+  conditionHeaders,
+  drawBodySize,
+  drawTimeoutMs,
+  valueOf,
+  type ClientDeps,
+  type Entry,
+  type KnownVersions,
+  type WorkloadClient,
+} from './register-client.ts';
+import { createS3Client, sendRequest, type S3Target } from './target.ts';
+
+const MULTIPART_SHARE = 0.2;
+/** Share of multipart uploads with two parts. They exceed 5 MiB, so they are kept rare. */
+const TWO_PART_SHARE = 0.04;
+const COMPLETE_ATTEMPTS_MAX = 3;
+
+export class VersionedClient implements WorkloadClient {
+  readonly #name: string;
+  readonly #deps: ClientDeps;
+  readonly #target: S3Target;
+  readonly #random: SimRandom;
+  readonly #known: KnownVersions;
+  #puts = 0;
+
+  constructor(name: string, deps: ClientDeps, target: S3Target, random: SimRandom, known: KnownVersions) {
+    this.#name = name;
+    this.#deps = deps;
+    this.#target = target;
+    this.#random = random;
+    this.#known = known;
+  }
+
+  async operate(key: string): Promise<void> {
+    const draw = this.#random.float();
+    const versionId = this.#drawVersionId(key);
+    if (draw < 0.35) await this.put(key, this.#drawCondition(key, true));
+    else if (draw < 0.43) await this.#delete(key, this.#drawCondition(key, false));
+    else if (draw < 0.5) await this.listVersions(key);
+    else if (draw < 0.6 && versionId !== null) await this.#deleteVersion(key, versionId);
+    else if (draw < 0.73 && versionId !== null) await this.get(key, undefined, versionId);
+    else await this.get(key);
+  }
+
+  async get(key: string, entry?: Entry, versionId: string | null = null): Promise<boolean> {
+    const op = this.#deps.history.invoke(
+      this.#name,
+      key,
+      versionId === null ? { f: 'get' } : { f: 'get-version', versionId },
+    );
+    const result = await this.#client(entry).getObject(key, versionId);
+    if (result.kind !== 'ok' && result.kind !== 'absent') return this.#recordReadFailure(op, key, result);
+    const value = result.kind === 'ok' ? valueOf(result.body) : null;
+    if (result.kind === 'ok' && value === null)
+      this.#deps.corrupt(`${this.#name} read ${result.body.length} bytes under "${key}" that nobody wrote`);
+    const bytes = result.kind === 'ok' ? { bytes: result.body.length } : {};
+    this.#recordOk(op, key, { kind: 'value', value, ...bytes, ...versionField(result.versionId) });
+    if (versionId !== null) return true;
+    this.#known.saw(key, result.kind === 'ok' && value !== null ? { value, etag: result.etag } : null);
+    this.#known.addVersionId(key, result.versionId);
+    return true;
+  }
+
+  async listVersions(key: string): Promise<boolean> {
+    const op = this.#deps.history.invoke(this.#name, key, { f: 'list-versions' });
+    const result = await this.#client().listVersions(key);
+    if (result.kind !== 'ok') return this.#recordReadFailure(op, key, result);
+    const versions = result.versions
+      .filter((version) => version.key === key)
+      .map(({ versionId, isMarker, isLatest }) => ({ versionId, isMarker, isLatest }));
+    this.#recordOk(op, key, { kind: 'versions', versions });
+    return true;
+  }
+
+  async put(key: string, condition: ModelCondition): Promise<void> {
+    const value = `${this.#name}.${this.#puts++}`;
+    const isMultipart = chance(this.#random, MULTIPART_SHARE);
+    const firstPartBytes = isMultipart && chance(this.#random, TWO_PART_SHARE) ? PART_BYTES_MIN + 1 : 0;
+    const body = bodyOf(value, firstPartBytes + drawBodySize(this.#random));
+    const headers = conditionHeaders(condition, this.#known.get(key));
+    const call = { f: 'put', value, condition, ...(isMultipart && { isMultipart }) } as const;
+    const op = this.#deps.history.invoke(this.#name, key, call, body.length);
+    const result = isMultipart
+      ? await this.#upload(key, body, headers)
+      : await this.#client().putObject(key, body, headers);
+    if (result.kind !== 'ok') return this.#recordWriteFailure(op, key, result);
+    this.#recordOk(op, key, { kind: 'stored', ...versionField(result.versionId) });
+    if (result.etag !== null) this.#known.saw(key, { value, etag: result.etag });
+    this.#known.addVersionId(key, result.versionId);
+  }
+
+  async #upload(key: string, body: Buffer, headers: Readonly<Record<string, string>>): Promise<S3WriteResult> {
+    const client = this.#client();
+    const upload = await client.stageUpload(key, body);
+    if (upload.kind !== 'ok') return upload;
+    const first = await client.completeUpload(upload, headers);
+    if (first.kind === 'conflict') await client.abortUpload(key, upload.uploadId);
+    if (first.kind !== 'unknown') return first;
+    for (let attempt = 1; attempt < COMPLETE_ATTEMPTS_MAX; attempt++) {
+      await sleep(between(this.#random, 5, 200));
+      const result = await client.completeUpload(upload, headers);
+      if (result.kind === 'ok') return result;
+    }
+    return first;
+  }
+
+  async #delete(key: string, condition: ModelCondition): Promise<void> {
+    const op = this.#deps.history.invoke(this.#name, key, { f: 'delete', condition });
+    const result = await this.#client().deleteObject(key, conditionHeaders(condition, this.#known.get(key)));
+    if (result.kind !== 'ok') return this.#recordWriteFailure(op, key, result);
+    // A conditional delete of a key without versions succeeds and creates no delete marker.
+    if (result.versionId === null && condition.kind !== 'none')
+      return this.#recordOk(op, key, { kind: 'precondition-failed' });
+    this.#recordOk(op, key, { kind: 'deleted', ...versionField(result.versionId) });
+    this.#known.addVersionId(key, result.versionId);
+  }
+
+  async #deleteVersion(key: string, versionId: string): Promise<void> {
+    const op = this.#deps.history.invoke(this.#name, key, { f: 'delete-version', versionId });
+    const result = await this.#client().deleteVersion(key, versionId);
+    if (result.kind === 'ok') this.#recordOk(op, key, { kind: 'deleted' });
+    else this.#recordWriteFailure(op, key, result);
+  }
+
+  #recordOk(op: number, key: string, result: HistoryResult): void {
+    this.#deps.history.ok(op, result);
+    this.#deps.answered('ok', key);
+  }
+
+  #recordReadFailure(op: number, key: string, failure: S3Failure): false {
+    this.#recordWriteFailure(op, key, failure.kind === 'unknown' ? { ...failure, kind: 'unsent' } : failure);
+    return false;
+  }
+
+  #recordWriteFailure(op: number, key: string, failure: Exclude<S3WriteResult, { kind: 'ok' }>): void {
+    if (failure.kind === 'conflict') return this.#recordOk(op, key, { kind: 'precondition-failed' });
+    // No fault excuses a 4xx such as NoSuchBucket, InvalidAccessKeyId or InvalidPart: it denies acknowledged state.
+    if (failure.kind === 'rejected' && failure.code !== 'RequestTimeout')
+      this.#deps.corrupt(`operation ${op} of ${this.#name} on "${key}" was rejected: ${failure.reason}`);
+    const outcome = failure.kind === 'unknown' ? 'unknown' : 'fail';
+    this.#deps.history[outcome](op, failure.reason);
+    this.#deps.answered(outcome, key);
+  }
+
+  /** Prefers the newest versions: deleting the current version promotes another, which is the hard case. */
+  #drawVersionId(key: string): string | null {
+    const ids = this.#known.versionIds(key);
+    return ids.length === 0 ? null : pick(this.#random, chance(this.#random, 0.6) ? ids.slice(-2) : ids);
+  }
+
+  #drawCondition(key: string, isPut: boolean): ModelCondition {
+    const draw = this.#random.float();
+    const known = this.#known.get(key);
+    if (draw < 0.3 && known !== undefined) return { kind: 'tag', tag: known.value };
+    return draw < 0.4 && isPut ? { kind: 'absent' } : { kind: 'none' };
+  }
+
+  /** Without `entry`, each request goes to a random node. */
+  #client(entry?: Entry): S3Client {
+    return createS3Client(
+      this.#target,
+      () => (entry ?? pick(this.#random, this.#deps.entries())).url,
+      (request) => sendRequest(request, drawTimeoutMs(this.#random, this.#deps)),
+    );
+  }
+}
+
+function versionField(versionId: string | null): { readonly versionId?: string } {
+  return versionId === null ? {} : { versionId };
+}

@@ -1,0 +1,316 @@
+/**
+ * Fuzzes signatures, aws-chunked bodies, forms, XML, policies and headers against a real node with the chart's heap
+ * limit. No request may crash the node, cause an internal error, or exceed a CPU and memory budget that is linear in
+ * its size. Wall time is not measured.
+ *
+ * FUZZ_RUNS sets the number of requests per target, and FUZZ_SEED (a number or "random") the seed.
+ */
+import { createHmac } from 'node:crypto';
+import { expect, test } from '@jest/globals';
+import { peakResidentMiB, resetPeakResident, residentMiB } from '../../support/process-memory.ts';
+import { processorSeconds } from '../../support/process-time.ts';
+import { fc } from '../../support/property-testing.ts';
+import {
+  encodeChunks,
+  encodeForm,
+  encodeRequest,
+  FORM_TYPE,
+  sendRaw,
+  type RawRequest,
+} from '../../support/raw-request.ts';
+import { NODE_KEY, signRequest, startSecuredNode, type SecuredNode } from '../../support/secured-node.ts';
+import { signedQuery } from '../../support/sign-request.ts';
+
+const RUNS = Number(process.env['FUZZ_RUNS'] ?? 100);
+const SEED = process.env['FUZZ_SEED'] === 'random' ? Date.now() % 2 ** 31 : Number(process.env['FUZZ_SEED'] ?? 1);
+const HEAP_LIMIT = '--max-old-space-size=512';
+const cpuBudgetMs = (bytes: number): number => 250 + bytes / 500;
+const memoryBudgetMiB = (bytes: number): number => 64 + (16 * bytes) / 2 ** 20;
+
+type Probe = RawRequest & { readonly port?: keyof SecuredNode['ports'] };
+
+const TOKENS = [
+  ...[' ', '\t', ',', ';', ':', '=', '&', '/', '.', '*', '?', '"', '\\', '\\"', '+', '%', '%00', '%FF', '%2F', '\xa0'],
+  ...['a', '0', '9', '-', 'a;', 'a=&', 'a b', '*a', '../', 'x-amz-', '__proto__', 'constructor', '${', '${filename}'],
+  ...["$'", '[', '{', '{"a":', '[],', 'null', '<', '<a>', '<a/>', ' a=""', '&amp;', '&#0;', '<![CDATA[', '<!--', '<?'],
+];
+const LINE_TOKENS = ['\r', '\n', '\r\n', '\r\n ', '\r\n--b', '\r\n--b\r\n\r\n', '1\r\nx\r\n'];
+
+/** Inserts a repeated token, repeats a slice, or deletes one. Repetition is what exposes superlinear code. */
+function mutated(text: string, growthMax: number, tokens: readonly string[]): fc.Arbitrary<string> {
+  const edit = fc.record({
+    kind: fc.constantFrom('insert', 'insert', 'repeat', 'delete'),
+    at: fc.nat(text.length),
+    length: fc.integer({ min: 1, max: 60 }),
+    token: fc.constantFrom(...tokens),
+    growth: fc.constantFrom(1, 100, growthMax / 2, growthMax),
+  });
+  return fc.array(edit, { minLength: 1, maxLength: 2 }).map((edits) =>
+    edits.reduce((result, { kind, at, length, token, growth }) => {
+      if (kind === 'delete') return result.slice(0, at) + result.slice(at + length);
+      const unit = kind === 'insert' ? token : result.slice(at, at + length);
+      const count = Math.ceil(growth / edits.length / Math.max(1, unit.length));
+      return result.slice(0, at) + unit.repeat(count) + result.slice(at);
+    }, text),
+  );
+}
+const mutatedBody = (text: string, growthMax: number): fc.Arbitrary<string> =>
+  mutated(text, growthMax, [...TOKENS, ...LINE_TOKENS]);
+
+/** Mutates the target or one header, within the 16 KiB limit of a request head. */
+function mutatedHead(probe: Probe): fc.Arbitrary<Probe> {
+  const targetTokens = TOKENS.filter((token) => !/[\s\xa0]/.test(token));
+  return fc.oneof(
+    mutated(probe.target, 14_000, targetTokens).map((target) => ({ ...probe, target })),
+    ...Object.entries(probe.headers).map(([name, value]) =>
+      mutated(String(value), 14_000, TOKENS).map((text) => ({ ...probe, headers: { ...probe.headers, [name]: text } })),
+    ),
+  );
+}
+
+const unsigned = (method: string, target: string, headers: Probe['headers'] = {}, body = ''): Probe => ({
+  method,
+  target,
+  headers: { host: 'localhost', ...headers },
+  body,
+});
+const BEARER = { authorization: `Bearer ${NODE_KEY.id}:${NODE_KEY.secret}` };
+const postForm = (body: string): Probe => unsigned('POST', '/files', { 'content-type': FORM_TYPE }, body);
+const putChunked = (body: string, length: number): Probe => ({
+  ...signRequest('PUT', '/files/chunked', '', {
+    'content-encoding': 'aws-chunked',
+    'x-amz-content-sha256': 'STREAMING-UNSIGNED-PAYLOAD-TRAILER',
+    'x-amz-decoded-content-length': String(length),
+  }),
+  body,
+});
+function signedForm(policyText: string): string {
+  const policy = Buffer.from(policyText).toString('base64');
+  const signature = createHmac('sha1', NODE_KEY.secret).update(policy).digest('base64');
+  const fields = { key: 'up/${filename}', 'Content-Type': 'a/b', policy, AWSAccessKeyId: NODE_KEY.id, signature };
+  return encodeForm(Object.entries(fields));
+}
+const withBody = (method: string, target: string, body: string): Probe => unsigned(method, target, BEARER, body);
+
+const POST_POLICY = JSON.stringify({
+  expiration: '2999-01-01T00:00:00Z',
+  conditions: [
+    { bucket: 'files' },
+    ['starts-with', '$key', 'up/'],
+    ['starts-with', '$Content-Type', 'a/'],
+    ['content-length-range', 0, 9],
+  ],
+});
+const BUCKET_POLICY = JSON.stringify({
+  Version: '2012-10-17',
+  Statement: [
+    {
+      Effect: 'Allow',
+      Principal: '*',
+      Action: ['s3:Get*'],
+      Resource: 'arn:aws:s3:::policies/*a*b',
+      Condition: { StringLike: { 'aws:Referer': ['*a?b*'] }, NotIpAddress: { 'aws:SourceIp': '10.0.0.0/8' } },
+    },
+  ],
+});
+const XML_BODIES = [
+  ['POST', '/files?delete', '<Delete><Quiet>true</Quiet><Object><Key>k&amp;</Key></Object></Delete>'],
+  ['PUT', '/files/a?tagging', '<Tagging xmlns="a"><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagging>'],
+  [
+    'PUT',
+    '/policies?cors',
+    '<CORSConfiguration><CORSRule><AllowedOrigin>*</AllowedOrigin><AllowedMethod>GET</AllowedMethod>' +
+      '<AllowedHeader>x*</AllowedHeader></CORSRule></CORSConfiguration>',
+  ],
+  [
+    'PUT',
+    '/policies?lifecycle',
+    '<LifecycleConfiguration><Rule><Filter><Prefix>a</Prefix></Filter><Status>Enabled</Status><Expiration>' +
+      '<Days>9</Days></Expiration></Rule></LifecycleConfiguration>',
+  ],
+] as const;
+
+/** Each function runs just before its probes are sent, so that their signatures are fresh. */
+const TARGETS: Readonly<Record<string, () => fc.Arbitrary<Probe>>> = {
+  signatures: () => {
+    const presigned = signedQuery(NODE_KEY, { method: 'GET', host: 'localhost', path: '/files/a' }, { 'x-amz-a': 'b' });
+    const date = new Date().toUTCString();
+    return fc.oneof(
+      mutatedHead(signRequest('GET', '/files/a?versionId=null', '', { 'x-amz-meta-a': 'b  c' })),
+      mutatedHead(unsigned('GET', `/files/a?${presigned}`)),
+      mutatedHead(unsigned('GET', '/files/a?acl', { date, authorization: 'AWS root:abc=', 'x-amz-a': 'b' })),
+      mutatedHead(unsigned('GET', '/files/a?AWSAccessKeyId=root&Expires=99999999999&Signature=a&content-type=b')),
+    );
+  },
+  headers: () => {
+    const read = {
+      ...BEARER,
+      range: 'bytes=0-1',
+      'if-none-match': 'W/"a", "b"',
+      'if-range': '"a"',
+      origin: 'http://a',
+    };
+    const write = { ...BEARER, 'x-amz-tagging': 'a=b', 'x-amz-grant-read': 'id="root"', 'content-encoding': 'gzip' };
+    const preflight = { origin: 'a', 'access-control-request-method': 'GET', 'access-control-request-headers': 'x,y' };
+    return fc.oneof(
+      mutatedHead(unsigned('GET', '/files/a?response-content-type=a', read)),
+      mutatedHead(unsigned('PUT', '/files/b', write)),
+      mutatedHead(unsigned('PUT', '/files/c', { ...BEARER, 'x-amz-copy-source': '/files/a?versionId=null' })),
+      mutatedHead(unsigned('OPTIONS', '/policies/a', preflight)),
+      mutatedHead(unsigned('GET', '/v1/objects/files/a', { ...read, 'if-match': '"a"' })),
+      mutatedHead(
+        unsigned('PUT', '/v1/objects/d', { ...BEARER, 'content-digest': 'sha-256=:YQ==:', 'content-type': 'a/b' }),
+      ),
+      mutatedHead({ ...unsigned('GET', '/v1/ring/lookup?name=a', { authorization: 'Basic YTpi' }), port: 'admin' }),
+      mutatedHead({ ...unsigned('GET', '/gateway/v1/objects', { cookie: 'a=b; dht-session=a.1.b' }), port: 'console' }),
+    );
+  },
+  'aws-chunked bodies': () =>
+    fc.oneof(
+      mutatedBody(`3;chunk-signature=${'0'.repeat(64)}\r\nabc\r\n0\r\na:b\r\n\r\n`, 200_000).map((body) =>
+        putChunked(body, 3),
+      ),
+      mutatedBody(`${encodeChunks('abcdef', 2)}\r\n`, 200_000).map((body) => putChunked(body, 200_000)),
+    ),
+  forms: () =>
+    fc.oneof(
+      mutatedBody(signedForm(POST_POLICY), 15_000).map(postForm),
+      mutatedBody(signedForm(POST_POLICY), 600_000).map(postForm),
+      mutatedBody(POST_POLICY, 40_000).map((policy) => postForm(signedForm(policy))),
+      mutatedHead(postForm(signedForm(POST_POLICY))),
+      mutatedBody('{"accessKey":"root","secretKey":"a"}', 15_000).map((body): Probe => ({
+        ...unsigned('POST', '/session', { 'x-console': '1' }, body),
+        port: 'console',
+      })),
+    ),
+  XML: () =>
+    fc.oneof(
+      mutatedBody(XML_BODIES[0][2], 250_000).map((body) => unsigned('POST', '/files?delete', {}, body)),
+      ...XML_BODIES.map(([method, target, xml]) =>
+        mutatedBody(xml, 200_000).map((body) => withBody(method, target, body)),
+      ),
+    ),
+  policies: () =>
+    fc.oneof(
+      mutatedBody(BUCKET_POLICY, 19_000).map((body) => withBody('PUT', '/policies?policy', body)),
+      mutatedHead(unsigned('GET', `/policies/${'a'.repeat(500)}b`, { referer: 'a'.repeat(500) })),
+    ),
+};
+
+function repeatNumbered(count: number, template: string): string {
+  return Array.from({ length: count }, (_, i) => template.replace('#', String(i))).join('');
+}
+
+/** Inputs that are quadratic or worse in a naive implementation, and that random edits rarely assemble. */
+function knownAttacks(): Readonly<Record<string, Probe>> {
+  const signed = signRequest('GET', '/');
+  const authorization = String(signed.headers['authorization']).replace('Headers=', `Headers=${'a;'.repeat(2000)}`);
+  const data = 'x'.repeat(300_000);
+  const deleteMany = `<Delete>${'<Object><Key>k</Key></Object>'.repeat(1000)}</Delete>`;
+  const headerNames = repeatNumbered(2500, 'x#,');
+  return {
+    'a header signed 2,000 times': { ...signed, headers: { ...signed.headers, authorization, a: 'x '.repeat(2000) } },
+    'replacement patterns in a file name': postForm(
+      encodeForm([['key', '${filename}'.repeat(300)]], "$'".repeat(1000)),
+    ),
+    'a long file name inserted often': postForm(
+      encodeForm([['key', `${'${filename}'.repeat(5900)}€`]], 'n'.repeat(15_000)),
+    ),
+    'many large fields': postForm(encodeForm(Array.from({ length: 200 }, (_, i) => [`f${i}`, 'v'.repeat(60_000)]))),
+    'many empty parts': postForm('--b\r\n\r\n\r\n'.repeat(50_000)),
+    'blanks before a bare CR in a part header': postForm(`--b\r\na:${' '.repeat(16_000)}\rb\r\n\r\n`),
+    'a deeply nested POST policy': postForm(
+      signedForm(POST_POLICY.replace('"starts-with"', '['.repeat(20_000) + ']'.repeat(20_000))),
+    ),
+    'one-byte aws-chunks': putChunked(`${encodeChunks(data, 1)}\r\n`, data.length),
+    'one-byte aws-chunks of a small object': putChunked(`${encodeChunks(data.slice(0, 40_000), 1)}\r\n`, 40_000),
+    'one-byte HTTP chunks on S3': { ...withBody('PUT', '/files/tiny', data.slice(0, 100_000)), chunkBytes: 1 },
+    'one-byte HTTP chunks on /v1': { ...withBody('PUT', '/v1/objects/tiny', data.slice(0, 100_000)), chunkBytes: 1 },
+    'one-byte HTTP chunks of XML': { ...unsigned('POST', '/files?delete', {}, data.slice(0, 100_000)), chunkBytes: 1 },
+    'many XML attributes': unsigned('POST', '/files?delete', {}, `<Delete ${repeatNumbered(20_000, 'a#="" ')}/>`),
+    'many x-amz-* query parameters': signRequest('GET', `/files/a?${repeatNumbered(1100, 'x-amz-#=&')}z=`),
+    'a long Referer against a long wildcard pattern': unsigned('GET', '/wildcards/a', { referer: 'a'.repeat(15_000) }),
+    'the same for each of 1,000 keys': unsigned(
+      'POST',
+      '/wildcards?delete',
+      { referer: 'a'.repeat(15_000) },
+      deleteMany,
+    ),
+    'an anonymous DeleteObjects of 1,000 keys': unsigned('POST', '/files?delete', {}, deleteMany),
+    'a preflight request for 2,500 headers': unsigned('OPTIONS', '/files/a', {
+      origin: 'a',
+      'access-control-request-method': 'GET',
+      'access-control-request-headers': headerNames,
+    }),
+  };
+}
+
+let probeCount = 0;
+
+/** Returns how the probe violates the budget, or null. */
+async function measure({ program, ports }: SecuredNode, probe: Probe): Promise<string | null> {
+  const pid = program.process.pid ?? 0;
+  await resetPeakResident(pid);
+  const [cpuBefore, memoryBefore] = await Promise.all([processorSeconds(pid), residentMiB(pid)]);
+  // A new source address each time, so that throttling of failed sign-ins does not hide the code behind it.
+  const localAddress = `127.1.${(++probeCount >> 7) & 255}.${1 + (probeCount & 127)}`;
+  const { status, text } = await sendRaw(ports[probe.port ?? 'gateway'], { ...probe, localAddress });
+  const cpuMs = 1000 * ((await processorSeconds(pid)) - cpuBefore);
+  const memoryMiB = (await peakResidentMiB(pid)) - memoryBefore;
+  if (program.hasExited) throw new Error(`The node crashed: ${program.errors.slice(-2000)}`);
+  if (status === 500) return `status 500: ${text} ${program.errors.slice(-1000)}`;
+  const bytes = encodeRequest(probe).length;
+  if (cpuMs > cpuBudgetMs(bytes)) return `${Math.round(cpuMs)} ms of CPU for ${bytes} bytes`;
+  return memoryMiB > memoryBudgetMiB(bytes) ? `${Math.round(memoryMiB)} MiB for ${bytes} bytes` : null;
+}
+
+async function prepare({ send }: SecuredNode): Promise<void> {
+  const patterns = repeatNumbered(999, '<AllowedHeader>y#*</AllowedHeader>');
+  const Condition = { StringLike: { 'aws:Referer': [`*${'a'.repeat(900)}b*`, `*${'a?'.repeat(450)}b*`] } };
+  const Statement = {
+    Effect: 'Allow',
+    Principal: '*',
+    Action: 's3:*',
+    Resource: 'arn:aws:s3:::wildcards/*',
+    Condition,
+  };
+  const requests: readonly Parameters<typeof send>[] = [
+    ['PUT', '/policies'],
+    ['PUT', '/wildcards'],
+    ['PUT', '/wildcards?policy', JSON.stringify({ Version: '2012-10-17', Statement })],
+    ['PUT', '/files/a', 'abc'],
+    ['PUT', '/policies?policy', BUCKET_POLICY],
+    ['PUT', '/files?cors', XML_BODIES[2][2].replace('<AllowedHeader>', `${patterns}<AllowedHeader>`)],
+  ];
+  for (const request of requests) expect((await send(...request)).status).toBeLessThan(300);
+}
+
+// CPU time and memory are read from /proc.
+(process.platform === 'linux' ? test : test.skip)(
+  `no request exceeds its budget (FUZZ_SEED=${SEED}, FUZZ_RUNS=${RUNS})`,
+  async () => {
+    const node = await startSecuredNode([], { NODE_OPTIONS: HEAP_LIMIT });
+    await prepare(node);
+    const violations: string[] = [];
+    const check = async (name: string, probe: Probe): Promise<void> => {
+      // Compilation, garbage collection and background work are also counted, but they do not repeat.
+      let violation = await measure(node, probe);
+      for (let retry = 0; retry < 2 && violation !== null && !violation.startsWith('status'); retry++)
+        violation = await measure(node, probe);
+      const summary = (): string =>
+        encodeRequest(probe)
+          .toString('latin1')
+          .replace(/(.{1,60}?)\1{20,}/gs, '$1[...]');
+      if (violation !== null) violations.push(`${name}: ${violation}: ${JSON.stringify(summary().slice(0, 1000))}`);
+    };
+    for (const [name, probe] of Object.entries(knownAttacks())) await check(name, probe);
+    for (let done = 0; done < RUNS; done += 100)
+      for (const [name, arbitrary] of Object.entries(TARGETS)) {
+        const probes = fc.sample(fc.noBias(arbitrary()), { seed: SEED + done, numRuns: Math.min(100, RUNS - done) });
+        for (const probe of probes) await check(name, probe);
+      }
+    expect(violations).toEqual([]);
+    expect((await node.send('GET', '/files/a')).text).toBe('abc');
+  },
+  120_000 + RUNS * 600,
+);

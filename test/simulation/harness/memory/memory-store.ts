@@ -1,0 +1,354 @@
+/**
+ * A node's store without bytes on a disk: the log is a list of its records in memory, and the state is the product's
+ * own, made of them. A change applies at once and is durable with the next sync; a crash keeps what was synced and some
+ * first part of the rest.
+ */
+import { hash } from 'node:crypto';
+import { must } from '../../../../src/common/domain/assert.ts';
+import type { Ballot } from '../../../../src/common/domain/ballot.ts';
+import type { BodyLimits } from '../../../../src/common/domain/body-limits.ts';
+import type { BodyId, ClusterId, Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
+import type { Layout } from '../../../../src/common/domain/layout.ts';
+import type { ObjectKey, Position, RingArc } from '../../../../src/common/domain/ring-position.ts';
+import type { SpaceLevel } from '../../../../src/common/domain/space-level.ts';
+import type { ObjectRecord } from '../../../../src/common/domain/stored-object.ts';
+import type { Clock } from '../../../../src/common/ports/clock.ts';
+import type { RepairStore } from '../../../../src/kv/repair/repair.ts';
+import type { LogRecord } from '../../../../src/storage/log/log-record.ts';
+import type {
+  BodyWriter,
+  LayoutSlot,
+  LoadedRecord,
+  RegisterHead,
+  RegisterStore,
+  StoreTotals,
+} from '../../../../src/storage/register-store.ts';
+import type { Verified } from '../../../../src/storage/scrub.ts';
+import { PromiseCeiling } from '../../../../src/storage/promise-ceiling.ts';
+import { StoreState, type RecordLocation } from '../../../../src/storage/store-state.ts';
+
+/** Position of the first record: the lowest ones have a meaning of their own. */
+const FIRST = 16;
+
+interface Logged {
+  readonly record: LogRecord;
+  readonly body: Buffer | null;
+}
+
+/** What outlives a process. */
+export class MemoryLog {
+  readonly nodeId: NodeId;
+  readonly records: Logged[] = [];
+  /** So many of them are synced. */
+  durable = 0;
+  boots = 0;
+
+  constructor(nodeId: NodeId) {
+    this.nodeId = nodeId;
+  }
+
+  /** `kept`: how many of the records that weren't synced have reached the medium all the same. */
+  crash(kept: (unsynced: number) => number): void {
+    this.durable += kept(this.records.length - this.durable);
+    this.records.length = this.durable;
+  }
+}
+
+export interface MemoryStoreOptions {
+  readonly keyBits: number;
+  readonly bodies: BodyLimits;
+  /** Milliseconds of the next sync. */
+  readonly syncMs: () => number;
+}
+
+export class MemoryStore implements RepairStore {
+  readonly #log: MemoryLog;
+  readonly #clock: Clock;
+  readonly #options: MemoryStoreOptions;
+  readonly #state: StoreState;
+  #waiting: { readonly end: number; readonly resolve: () => void }[] = [];
+  #isSyncing = false;
+  readonly #ceiling: PromiseCeiling;
+  /** After the last change of each key that its replies wait for, and of any key. */
+  readonly #changedAt = new Map<ObjectKey, number>();
+  #allChangedAt = 0;
+  readonly incarnation: number;
+  readonly recoveredPosition: number;
+
+  constructor(log: MemoryLog, clock: Clock, options: MemoryStoreOptions) {
+    this.#log = log;
+    this.#clock = clock;
+    this.#options = options;
+    this.#state = new StoreState({ ...options, stagedBodiesMax: 1000 });
+    log.records.forEach((_, i) => {
+      this.#apply(i);
+    });
+    this.#state.names.seal();
+    this.#ceiling = new PromiseCeiling(this.#state.node, log.nodeId);
+    this.incarnation = ++log.boots;
+    this.recoveredPosition = log.durable;
+  }
+
+  // ------------------------------------------------------------------------------------------------------- the log
+
+  #apply(index: number): void {
+    const { record, body } = must(this.#log.records[index], 'a record');
+    const at = FIRST + index;
+    const appended = { recordAt: at, recordBytes: 1, bodyAt: body === null ? 0 : at };
+    this.#state.apply(record, appended, body?.length ?? 0, this.#clock.monotonicNow());
+  }
+
+  #append(record: LogRecord, body: Buffer | null): number {
+    const end = this.#log.records.push({ record, body });
+    this.#apply(end - 1);
+    return end;
+  }
+
+  #change(record: LogRecord, body: Buffer | null = null): Promise<void> {
+    const end = this.#append(record, body);
+    if ('key' in record && record.key !== null) this.#changedAt.set(record.key, end);
+    else this.#allChangedAt = end;
+    return this.flushed();
+  }
+
+  /** Resolves with the sync after which all that was written so far is durable. */
+  flushed(): Promise<void> {
+    const end = this.#log.records.length;
+    if (this.#log.durable === end) return Promise.resolve();
+    return new Promise((resolve) => {
+      this.#waiting.push({ end, resolve });
+      if (!this.#isSyncing) this.#sync();
+    });
+  }
+
+  #sync(): void {
+    const ceiling = this.#ceiling.next(this.#clock.wallNow());
+    if (ceiling !== null) this.#append({ kind: 'ceiling', ballot: ceiling }, null);
+    const end = this.#log.records.length;
+    this.#isSyncing = true;
+    this.#clock.after(this.#options.syncMs(), () => {
+      this.#log.durable = end;
+      this.#ceiling.synced();
+      const waiting = this.#waiting;
+      this.#waiting = waiting.filter((one) => one.end > end);
+      if (this.#waiting.length > 0) this.#sync();
+      else this.#isSyncing = false;
+      for (const one of waiting) if (one.end <= end) one.resolve();
+    });
+  }
+
+  /** Somebody waits for a sync. */
+  get isSyncing(): boolean {
+    return this.#isSyncing;
+  }
+
+  isSettled(key: ObjectKey): boolean {
+    return Math.max(this.#changedAt.get(key) ?? 0, this.#allChangedAt) <= this.#log.durable;
+  }
+
+  settled(key: ObjectKey): Promise<void> {
+    return this.isSettled(key) ? Promise.resolve() : this.flushed();
+  }
+
+  // ----------------------------------------------------------------------------------------------------- registers
+
+  head(key: ObjectKey): RegisterHead | null {
+    return this.#state.head(key);
+  }
+
+  watermark(key: ObjectKey): Ballot {
+    return this.#state.watermark(key);
+  }
+
+  watermarkOf(arc: RingArc): Ballot {
+    return this.#state.watermarkOf(arc);
+  }
+
+  get promiseFloor(): Ballot {
+    return this.#state.node.floor;
+  }
+
+  load(_key: ObjectKey, head: RegisterHead): Promise<LoadedRecord | null> {
+    if (head.kind === 'none') return Promise.resolve(null);
+    const logged = this.#log.records[(head.recordAt as RecordLocation).position - FIRST];
+    return Promise.resolve(logged?.record.kind === 'accept' ? logged.record : null);
+  }
+
+  promise(
+    key: ObjectKey,
+    name: string,
+    ballot: Ballot,
+    staged: { readonly bodyId: BodyId; readonly bytes: Buffer } | null,
+  ): Promise<void> {
+    const record = { kind: 'promise', key, name, ballot, staged: staged?.bodyId ?? null } as const;
+    if (!this.#ceiling.covers(ballot)) return this.#change(record, staged?.bytes);
+    this.#append(record, staged?.bytes ?? null);
+    return this.settled(key);
+  }
+
+  accept(key: ObjectKey, name: string, ballot: Ballot, record: ObjectRecord): Promise<void> {
+    const bodyAt = record.kind === 'object' ? this.#bodyAt(key, record.body.bodyId) : 0;
+    return this.#change({ kind: 'accept', key, name, ballot, bodyAt, record });
+  }
+
+  stage(key: ObjectKey, bodyId: BodyId, bytes: Buffer): Promise<void> {
+    return this.#change({ kind: 'stage', key, bodyId }, bytes);
+  }
+
+  /** For a body that is lacking; all of them are small. */
+  openBody(key: ObjectKey, bodyId: BodyId): Promise<BodyWriter | 'busy'> {
+    const pieces: Buffer[] = [];
+    return Promise.resolve({
+      length: 0,
+      append: (bytes) => {
+        pieces.push(bytes);
+        return Promise.resolve();
+      },
+      finish: async ({ size, sha256 }) => {
+        const bytes = Buffer.concat(pieces);
+        if (bytes.length !== size || hash('sha256', bytes) !== sha256) return 'mismatch';
+        await this.stage(key, bodyId, bytes);
+        return 'held';
+      },
+      abort: () => Promise.resolve(),
+    });
+  }
+
+  #bodyAt(key: ObjectKey, bodyId: BodyId): number {
+    return this.#state.bodyLocation(key, bodyId, this.#clock.monotonicNow())?.at ?? 0;
+  }
+
+  holdsBody(key: ObjectKey, bodyId: BodyId): boolean {
+    return this.#bodyAt(key, bodyId) !== 0;
+  }
+
+  readBody(
+    key: ObjectKey,
+    bodyId: BodyId,
+    offset: number,
+    length: number,
+  ): Promise<{ readonly bytes: Buffer; readonly size: number } | null> {
+    const bytes = this.#log.records[this.#bodyAt(key, bodyId) - FIRST]?.body ?? null;
+    return Promise.resolve(
+      bytes === null ? null : { bytes: bytes.subarray(offset, offset + length), size: bytes.length },
+    );
+  }
+
+  scan(arc: RingArc, after: ObjectKey | null, limit: number): ReturnType<RegisterStore['scan']> {
+    return this.#state.scan(arc, after, limit);
+  }
+
+  scanNames(...asked: Parameters<RegisterStore['scanNames']>): ReturnType<RegisterStore['scanNames']> {
+    return this.#state.scanNames(...asked);
+  }
+
+  scanTombstones(arc: RingArc, after: ObjectKey | null, looks: number): ReturnType<RegisterStore['scanTombstones']> {
+    return this.#state.scanTombstones(arc, after, looks);
+  }
+
+  raiseWatermark(arc: RingArc, watermark: Ballot): Promise<void> {
+    return this.#change({ kind: 'watermark', arc, watermark });
+  }
+
+  release(entries: readonly { readonly key: ObjectKey; readonly accepted: Ballot }[]): Promise<void> {
+    const keys = entries.filter(({ key, accepted }) => this.#state.isAcceptedAt(key, accepted)).map(({ key }) => key);
+    return keys.length === 0 ? Promise.resolve() : this.#change({ kind: 'release', keys });
+  }
+
+  async erase(entries: readonly { readonly key: ObjectKey; readonly ballot: Ballot }[]): Promise<number> {
+    const erased = entries.filter(({ key, ballot }) => this.#state.isTombstoneAt(key, ballot));
+    if (erased.length > 0) await this.#change({ kind: 'erase', entries: erased });
+    return erased.length;
+  }
+
+  digests(arcs: readonly RingArc[], page: number | null): Uint32Array {
+    return this.#state.digests(arcs, page);
+  }
+
+  objectsIn(arcs: readonly RingArc[]): number {
+    return this.#state.objectsIn(arcs);
+  }
+
+  totals(): StoreTotals {
+    const { registers, objects, tombstones, bodyBytes } = this.#state.index;
+    return { registers, objects, tombstones, bodyBytes, logBytes: this.#log.records.length };
+  }
+
+  // ---------------------------------------------------------------------------------------------------- node state
+
+  get nodeId(): NodeId {
+    return this.#log.nodeId;
+  }
+
+  layout(): Layout | null {
+    return this.#state.node.layout;
+  }
+
+  slot(): LayoutSlot {
+    return this.#state.node.slot;
+  }
+
+  caught(): ReadonlySet<Position> {
+    return this.#state.node.caught;
+  }
+
+  promisedFounder(): NodeId | null {
+    return this.#state.node.promisedFounder;
+  }
+
+  remembered(peer: NodeId): { readonly boot: number; readonly position: number } | null {
+    return this.#state.node.remembered(peer);
+  }
+
+  durablePosition(): number {
+    return this.#log.durable;
+  }
+
+  appendedPosition(): number {
+    return this.#log.records.length;
+  }
+
+  adoptLayout(layout: Layout, discards: readonly RingArc[]): Promise<void> {
+    return this.#change({ kind: 'adopt-layout', layout, discards });
+  }
+
+  saveSlot(slot: LayoutSlot): Promise<void> {
+    return this.#change({ kind: 'slot', slot });
+  }
+
+  saveCaught(epoch: Epoch, arcEnds: ReadonlySet<Position>): Promise<void> {
+    return this.#change({ kind: 'caught', epoch, arcEnds: [...arcEnds] });
+  }
+
+  savePromisedFounder(founder: NodeId): Promise<void> {
+    return this.#change({ kind: 'promised-founder', founder });
+  }
+
+  abandonLayout(clusterId: ClusterId): Promise<void> {
+    return this.#change({ kind: 'abandon-layout', clusterId });
+  }
+
+  remember(peer: NodeId, boot: number, position: number): void {
+    void this.#change({ kind: 'remember', peer, boot, position });
+  }
+
+  // ----------------------------------------------------------------------------------------- a disk that is sound
+
+  noRoom(): null {
+    return null;
+  }
+
+  spaceView(): { readonly level: SpaceLevel } {
+    return { level: 'ample' };
+  }
+
+  nameOf(): Promise<string | null> {
+    return Promise.resolve(null);
+  }
+
+  verify(): Promise<Verified> {
+    return Promise.resolve({ bytes: 0, isSound: true });
+  }
+
+  checkpointSoon(): void {}
+}

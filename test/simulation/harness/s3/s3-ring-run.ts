@@ -1,0 +1,128 @@
+/**
+ * The same clients of S3 as in s3-run.ts over a ring of whole nodes, of which one at a time loses power or is cut off
+ * from another one.
+ */
+import { BODY_LIMITS } from '../../../../src/common/domain/body-limits.ts';
+import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/protocol-versions.ts';
+import type { Rules } from '../../../../src/common/domain/rules.ts';
+import { NODE_TUNING } from '../../../../src/node/lifecycle/node-tuning.ts';
+import { ObjectStore } from '../../../../src/model/objects/object-store.ts';
+import { dhtProgram } from '../dht-program.ts';
+import type { SeedReport } from '../memory/register-run.ts';
+import { SimCluster } from '../sim-cluster.ts';
+import { SimLog } from '../sim-log.ts';
+import { CALM_NETWORK, SimNetwork } from '../sim-network.ts';
+import { between, chance, pick } from '../sim-random.ts';
+import { Simulation } from '../simulation.ts';
+import type { Gateway } from '../workload.ts';
+import { explain } from './s3-run.ts';
+import { S3Workload, type S3Entry } from './s3-workload.ts';
+
+const NODES = ['node:1', 'node:2', 'node:3', 'node:4'];
+const REST_MS_MAX = 60_000;
+const HOUR_MS = 3600_000;
+/** Longer than any operation takes. */
+const SWEEPER = { graceMs: 60_000, walkMs: 5_000, waitingMax: 1_000 };
+
+export async function runS3Ring(seed: number, rules: Rules): Promise<SeedReport> {
+  const sim = new Simulation({ seed, linesMax: 0, durationMsMax: 600_000, eventsMax: 5_000_000 });
+  const { clock } = sim;
+  const random = sim.random.fork('run');
+  const network = new SimNetwork({ clock, random: sim.random.fork('network') }, CALM_NETWORK);
+  const { space } = NODE_TUNING.store;
+  const startProgram = dhtProgram({
+    ring: { keyBits: 48, replicas: 3, tokensPerNode: 2, candidatesPerToken: 2 },
+    tuning: {
+      ...NODE_TUNING,
+      bodies: BODY_LIMITS,
+      store: {
+        ...NODE_TUNING.store,
+        segmentBytes: 2 ** 20,
+        space: { ...space, ballastBytes: 4096, ballastPieceBytes: 1024 },
+      },
+    },
+    outAfterMs: 600_000,
+    versionsOf: () => PROTOCOL_VERSIONS,
+    rules,
+  });
+  const times = { syncLatency: { minMs: 0.2, maxMs: 3 }, otherLatency: { minMs: 0, maxMs: 0 } };
+  const cluster = new SimCluster({ sim, network, startProgram }, { disk: { capacityBytes: 2 ** 30, ...times } });
+  const stores = new Map<Promise<void>, ObjectStore>();
+  const storeOf = ({ name, objects, died }: Gateway): ObjectStore => {
+    const present = stores.get(died);
+    if (present !== undefined) return present;
+    const store = new ObjectStore(
+      {
+        registers: objects,
+        clock,
+        random: sim.random.fork(`store ${stores.size} at ${name}`),
+        log: new SimLog(() => undefined, {}),
+        owns: () => true,
+        sealer: { seal: (text) => Promise.resolve(text), open: (text) => Promise.resolve(text) },
+        rules,
+      },
+      { sweeper: SWEEPER, lifecycle: { walkMs: HOUR_MS, dayMs: 24 * HOUR_MS } },
+    );
+    stores.set(died, store);
+    store.start();
+    void died.then(() => {
+      store.stop();
+    });
+    return store;
+  };
+  const workload = new S3Workload(
+    {
+      clock,
+      random: sim.random.fork('clients'),
+      entries: () =>
+        cluster
+          .gateways()
+          .map((gateway): S3Entry => ({ name: gateway.name, died: gateway.died, store: storeOf(gateway) })),
+      note: (who, text) => sim.note(who, text),
+      fail: (violation) => sim.fail(violation),
+    },
+    { clients: 3, operationsPerClient: 8, thinkMsMax: 600, bodyBytes: [0, 10, 100, 5_000] },
+  );
+  let isOver = false;
+  let crashes = 0;
+  const rest = async (): Promise<void> => {
+    if (!(await sim.waitUntil(() => cluster.isQuiet(), REST_MS_MAX, 50)))
+      sim.fail(`the ring has not come to rest: ${cluster.unrest() ?? ''}`);
+  };
+  const trouble = async (): Promise<void> => {
+    while (!isOver) {
+      await clock.sleep(between(random, 200, 2_000));
+      const node = pick(random, cluster.nodes());
+      const other = pick(random, cluster.nodes());
+      if (chance(random, 0.5)) {
+        crashes++;
+        node.crash();
+        await clock.sleep(between(random, 100, 1_500));
+        node.start();
+      } else if (other !== node) {
+        network.partition([node.name], [other.name]);
+        await clock.sleep(between(random, 100, 1_500));
+        network.heal(node.name, other.name);
+        network.heal(other.name, node.name);
+      }
+    }
+  };
+  const { violations } = await sim.run(async () => {
+    for (const name of NODES)
+      cluster.add({ host: 'node', port: Number(name.slice(5)), seeds: NODES, bootstrapExpect: NODES.length });
+    await rest();
+    await workload.prepare();
+    const ended = workload.run().then(() => {
+      isOver = true;
+    });
+    await Promise.all([ended, trouble()]);
+    await rest();
+    await clock.sleep(SWEEPER.graceMs + SWEEPER.walkMs);
+    await workload.look();
+    const wrong = explain(workload.history());
+    if (wrong !== null) sim.fail(wrong);
+    for (const store of stores.values()) store.stop();
+    cluster.stopWatching();
+  });
+  return { seed, violation: violations[0] ?? null, counts: { crashes, ...Object.fromEntries(workload.counts) } };
+}

@@ -1,0 +1,43 @@
+import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
+import { expect, test } from '@jest/globals';
+import { SETTINGS } from '../../../src/app/config/settings-catalogue.ts';
+import { applyForwardedHeaders, remoteClient, type RemoteClient } from '../../../src/api/http/remote-client.ts';
+
+function resolve(remoteAddress: string, headers: IncomingHttpHeaders, socket: object = {}): RemoteClient {
+  const req = { headers, socket: { remoteAddress, ...socket } } as IncomingMessage;
+  applyForwardedHeaders(req, ['10.0.0.0/8', 'fd00::/8']);
+  return remoteClient(req);
+}
+
+test('forwarding headers from an untrusted peer are ignored', () => {
+  const headers = { 'x-forwarded-for': '10.0.0.9', 'x-forwarded-proto': 'https' };
+  expect(resolve('::ffff:203.0.113.7', headers)).toEqual({ address: '203.0.113.7', scheme: 'http' });
+});
+
+test.each([
+  [undefined, '10.0.0.1'],
+  ['203.0.113.7', '203.0.113.7'],
+  ['192.0.2.1, 203.0.113.7, 10.0.0.2', '203.0.113.7'],
+  ['10.0.0.9, 203.0.113.7:51234', '203.0.113.7'],
+  ['[2001:DB8::1]:443,fd00::1', '2001:db8::1'],
+  ['10.0.0.3, 10.0.0.2', '10.0.0.3'],
+  ['10.0.0.9, unknown', null],
+  ['', null],
+])('X-Forwarded-For %j from a trusted proxy gives the address %j', (header, address) => {
+  expect(resolve('::ffff:10.0.0.1', { 'x-forwarded-for': header }).address).toBe(address);
+});
+
+test.each([
+  ['https', {}, 'https'],
+  ['https, http', {}, 'http'],
+  ['http', { encrypted: true }, 'http'],
+  [undefined, { encrypted: true }, 'https'],
+])('X-Forwarded-Proto %j on the socket %j gives %s', (header, socket, scheme) => {
+  expect(resolve('10.0.0.1', { 'x-forwarded-proto': header }, socket).scheme).toBe(scheme);
+});
+
+test('--trusted-proxies accepts only addresses and CIDR ranges', () => {
+  expect(SETTINGS.trustedProxies.parse('10.0.0.0/8, ::1')).toEqual(['10.0.0.0/8', '::1']);
+  for (const text of ['proxy.example', '10.0.0.0/33', '10.0.0.0/', '*'])
+    expect(SETTINGS.trustedProxies.parse(text)).toBeUndefined();
+});

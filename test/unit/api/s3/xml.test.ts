@@ -1,0 +1,92 @@
+import { expect, test } from '@jest/globals';
+import { parseXml, xmlText, type XmlNode } from '../../../../src/api/s3/xml.ts';
+import type { XmlDocumentName } from '../../../../src/api/s3/xml-schemas.ts';
+import type { S3Error } from '../../../../src/model/objects/s3-error.ts';
+import { fc } from '../../../support/property-testing.ts';
+
+const deleteRequest = (object: string, more = ''): string => `<Delete><Object>${object}</Object>${more}</Delete>`;
+const parseDelete = (text: string) => parseXml(Buffer.from(text), 'Delete');
+
+function errorCode(body: string | Buffer, document: XmlDocumentName = 'Delete'): string | null {
+  try {
+    parseXml(Buffer.from(body), document);
+    return null;
+  } catch (error) {
+    return (error as S3Error).code;
+  }
+}
+
+test('namespace prefixes, entities, CDATA and indentation are handled', () => {
+  const root = parseDelete(`<?xml version="1.0"?><s3:Delete xmlns:s3="x">
+    <s3:Object><Key>1 &lt; <![CDATA[<2>]]></Key><VersionId>\n null </VersionId></s3:Object>
+    <Quiet> True </Quiet></s3:Delete>`);
+  const object = root.need('Object');
+  expect([object.textOf('Key'), object.textOf('VersionId'), root.textOf('Quiet')]).toEqual(['1 < <2>', 'null', 'true']);
+});
+
+test('keys round-trip exactly, including surrounding whitespace', () => {
+  const key = fc.tuple(
+    fc.constantFrom('', ' ', '\n', '\r', '\u00a0'),
+    fc.string({ unit: 'grapheme' }),
+    fc.string({ unit: 'binary-ascii' }),
+  );
+  fc.assert(
+    fc.property(key, ([space, ...texts]) => {
+      const text = (space + texts.join('') + space).replace(/[\x00-\x08\x0b\x0c\x0e-\x1f]/g, '');
+      const document: XmlNode = ['Delete', [['Object', [['Key', text]]]]];
+      expect(parseXml(xmlText(document), 'Delete').need('Object').textOf('Key')).toBe(text);
+    }),
+  );
+});
+
+test.each([
+  ['entity expansion', `<!DOCTYPE Delete [<!ENTITY a "aaaa">]>${deleteRequest('<Key>&a;</Key>')}`],
+  [
+    'an external entity',
+    `<!DOCTYPE Delete [<!ENTITY a SYSTEM "file:///etc/passwd">]>${deleteRequest('<Key>&a;</Key>')}`,
+  ],
+  ['any DOCTYPE', `<!DOCTYPE Delete>${deleteRequest('<Key>a</Key>')}`],
+  ['an HTML entity', deleteRequest('<Key>&nbsp;</Key>')],
+  ['a lone surrogate', deleteRequest('<Key>&#xD800;</Key>')],
+  ['invalid UTF-8', Buffer.from(deleteRequest('<Key>\xff</Key>'), 'latin1')],
+  ['another encoding', `<?xml version="1.0" encoding="ISO-8859-1"?>${deleteRequest('<Key>é</Key>')}`],
+  ['a misspelled element', deleteRequest('<Key>a</Key><VersionID>1</VersionID>')],
+  ['a misplaced element', deleteRequest('<Key>a</Key>', '<VersionId>1</VersionId>')],
+  ['an element inside a key', deleteRequest('<Key>a<b>c</b></Key>')],
+  ['an inherited property name', deleteRequest('<Key>a</Key><constructor/>')],
+  ['text in a container', deleteRequest('a<Key>b</Key>')],
+  ['a repeated element', deleteRequest('<Key>a</Key><Key>b</Key>')],
+  ['a missing element', deleteRequest('<VersionId>1</VersionId>')],
+  ['an invalid boolean', deleteRequest('<Key>a</Key>', '<Quiet>yes</Quiet>')],
+  ['an invalid integer', deleteRequest('<Key>a</Key><Size>1e3</Size>')],
+  ['too many objects', `<Delete>${'<Object><Key>a</Key></Object>'.repeat(1001)}</Delete>`],
+  ['deep nesting', `<Delete>${'<Object>'.repeat(100_000)}`],
+  ['another document', '<Tagging><TagSet/></Tagging>'],
+  ['a truncated document', '<Delete><Object><Key>a</Key></Object>'],
+  ['two documents', deleteRequest('<Key>a</Key>').repeat(2)],
+  ['plain text', 'hello'],
+  ['an empty body', ''],
+])('%s is MalformedXML', (_name, body) => {
+  expect(errorCode(body)).toBe('MalformedXML');
+});
+
+test('an element that S3 defines but this server does not support is NotImplemented', () => {
+  expect(errorCode('<Retention><EventHold>ON</EventHold></Retention>', 'Retention')).toBe('NotImplemented');
+});
+
+test('an invalid ACL is MalformedACLError', () => {
+  expect(errorCode('<AccessControlPolicy/>', 'AccessControlPolicy')).toBe('MalformedACLError');
+});
+
+test('long markup and long attribute lists are rejected, while long text is kept intact', () => {
+  const key = '<Key>a</Key>';
+  const attributes = Array.from({ length: 101 }, (_, i) => ` xmlns:a${i}="x"`).join('');
+  expect(errorCode(deleteRequest(key, `<!--${'a'.repeat(200_000)}-->`))).toBe('MalformedXML');
+  expect(errorCode(`<Delete${attributes}><Object>${key}</Object></Delete>`)).toBe('MalformedXML');
+  const text = 'a😀'.repeat(100_000);
+  expect(
+    parseDelete(deleteRequest(`<Key>${text}</Key>`))
+      .need('Object')
+      .textOf('Key') === text,
+  ).toBe(true);
+});

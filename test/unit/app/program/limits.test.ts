@@ -1,0 +1,27 @@
+import { expect, test } from '@jest/globals';
+import { parseSettings } from '../../../../src/app/config/parse-settings.ts';
+import { wantedConnections } from '../../../../src/app/program/limits.ts';
+import type { ConnectionLimits } from '../../../../src/platform/runtime/connection-limits.ts';
+
+const TLS = ['--tls-cert-file', 'tls.crt', '--tls-key-file', 'tls.key'];
+
+function limitsFor(args: readonly string[]): ConnectionLimits {
+  const outcome = parseSettings(args, {});
+  if (outcome.kind !== 'settings') throw new Error(JSON.stringify(outcome));
+  return wantedConnections(outcome.settings);
+}
+
+test("by default, stalled TLS handshakes on all ports fit in half of the chart's 1 GiB", () => {
+  // Measured: the resident memory of a connection that has sent all but the end of a 128 KiB ClientHello.
+  const handshakeKiB = 250;
+  const { gateway, console, handshakes } = limitsFor(TLS);
+  expect((gateway + console + handshakes) * handshakeKiB).toBeLessThanOrEqual(512 * 1024);
+});
+
+test('the default limit is higher without TLS', () => {
+  expect(limitsFor([]).gateway).toBeGreaterThan(limitsFor(TLS).gateway);
+});
+
+test.each([[[]], [TLS]])('--http-connections-max overrides the default (%j)', (args) => {
+  expect(limitsFor([...args, '--http-connections-max', '20000']).gateway).toBe(20_000);
+});

@@ -1,0 +1,300 @@
+/** The canary over S3, against the real gateway on in-memory registers. canary.test.ts covers the shared logic. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { afterEach, beforeEach, expect, jest, test } from '@jest/globals';
+import { NO_FINDINGS, type Findings } from '../../../../src/cli/canary/canary-state.ts';
+import { Canary, type CanaryOptions } from '../../../../src/cli/canary/canary.ts';
+import { cleanUpBucket } from '../../../../src/cli/canary/clean-up.ts';
+import { S3Client } from '../../../../src/cli/canary/s3-client.ts';
+import { UPLOAD_PREFIX, VERSION_PREFIX } from '../../../../src/model/documents/reserved-names.ts';
+import { PromMeter } from '../../../../src/platform/metrics/prom-meter.ts';
+import {
+  NoAnswer,
+  type HttpClient,
+  type HttpRequest,
+  type HttpResponse,
+} from '../../../../src/common/ports/http-client.ts';
+import { NodeClock } from '../../../../src/platform/runtime/node-clock.ts';
+import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
+import { sendRequest } from '../../../e2e/histories/target.ts';
+import { ROOT_KEY, S3Gateway } from '../../../support/s3-gateway.ts';
+
+jest.setTimeout(120_000);
+
+const BUCKET = 'dht-canary';
+const OBJECTS = 3;
+
+let gateway: S3Gateway;
+let client: S3Client;
+let running: Canary[];
+let requests: HttpRequest[];
+let notes: string[];
+/** Replaces the network for the canary's requests. */
+let intercept: (request: HttpRequest) => Promise<HttpResponse>;
+
+beforeEach(async () => {
+  gateway = await S3Gateway.start();
+  const endpoint = (): string => `http://${gateway.host}`;
+  client = new S3Client({ bucket: BUCKET, credential: ROOT_KEY, endpoint, send: sendRequest, wallNow: Date.now });
+  [running, requests, notes] = [[], [], []];
+  intercept = (request) => sendRequest(request);
+});
+
+afterEach(async () => {
+  await Promise.all(running.map(stop));
+  await gateway.stop();
+});
+
+function start(options: Partial<CanaryOptions> = {}): { readonly canary: Canary; readonly meter: PromMeter } {
+  const send: HttpClient['send'] = (request) => {
+    requests.push({ ...request, body: null });
+    return intercept(request);
+  };
+  const meter = new PromMeter({ version: '1', revision: '1', nodeVersion: '1' });
+  const [clock, random, http] = [new NodeClock(), new NodeRandom(), { send } as HttpClient];
+  const canary = new Canary(
+    { clock, random, http, meter, note: (line) => notes.push(line) },
+    {
+      ...{ api: 'auto', bucket: BUCKET, prefix: 'canary/', seed: 'abc', objects: OBJECTS, rate: 1000, sizeMax: 2000 },
+      ...{ gateways: [`http://${gateway.host}`], token: `${ROOT_KEY.id}:${ROOT_KEY.secret}`, timeoutMs: 60_000 },
+      ...options,
+    },
+  );
+  canary.start();
+  running.push(canary);
+  return { canary, meter };
+}
+
+async function stop(canary: Canary): Promise<void> {
+  canary.stop();
+  await canary.ended;
+}
+
+async function until(condition: () => boolean): Promise<void> {
+  const deadline = performance.now() + 100_000;
+  while (!condition()) {
+    if (performance.now() > deadline) throw new Error(`Timed out; the canary logged: ${notes.join('\n')}`);
+    await sleep(5);
+  }
+}
+
+const count = (method: string, url: RegExp): number =>
+  requests.filter((request) => request.method === method && url.test(request.url)).length;
+
+async function untilVersionsDeleted(more: number): Promise<void> {
+  const target = count('DELETE', /versionId=/) + more;
+  await until(() => count('DELETE', /versionId=/) >= target);
+}
+
+const registers = (prefix: string): readonly string[] =>
+  gateway.registers.names().filter((name) => name.startsWith(prefix));
+
+test('signs its requests, uses multipart uploads and keeps few versions', async () => {
+  const { canary, meter } = start();
+  await until(() => count('PUT', /partNumber=2/) > 0);
+  await untilVersionsDeleted(20);
+  await stop(canary);
+  expect(canary.findings).toEqual(NO_FINDINGS);
+  const s3Requests = requests.filter(({ url }) => !url.endsWith('/v1/objects/canary/state'));
+  expect(s3Requests.filter(({ headers }) => !headers['authorization']?.startsWith('AWS4-HMAC-SHA256'))).toEqual([]);
+  expect(registers(VERSION_PREFIX).length).toBeLessThanOrEqual(4 * OBJECTS);
+  expect(await meter.text()).toContain('dht_canary_s3_enabled 1\n');
+  expect(await meter.text()).not.toMatch(/result="(error|conflict|unknown|unavailable)"} [1-9]/);
+});
+
+test('removes a version from its saved state before deleting it', async () => {
+  const stillSaved: string[] = [];
+  intercept = (request) => {
+    const id = new URL(request.url).searchParams.get('versionId');
+    const state = gateway.registers.registers.get('canary/state')?.body.toString() ?? '';
+    if (request.method === 'DELETE' && id !== null && state.includes(`["${id}",`)) stillSaved.push(id);
+    return sendRequest(request);
+  };
+  start({ objects: 1 });
+  await untilVersionsDeleted(5);
+  expect(stillSaved).toEqual([]);
+});
+
+test('does not abort an upload that is in flight', async () => {
+  const { promise: isPartSent, resolve } = Promise.withResolvers<void>();
+  const isListed = Promise.withResolvers<void>();
+  intercept = async (request) => {
+    if (request.url.includes('?uploads') && request.method === 'GET') {
+      await isPartSent;
+      return await sendRequest(request).finally(() => setTimeout(isListed.resolve, 100));
+    }
+    if (request.url.includes('partNumber=')) {
+      resolve();
+      await isListed.promise;
+    }
+    return await sendRequest(request);
+  };
+  start({ objects: 1 });
+  await until(() => count('POST', /uploadId=/) + count('DELETE', /uploadId=/) > 0);
+  expect(count('DELETE', /uploadId=/)).toBe(0);
+});
+
+test('reports nothing when requests fail, lose their response or apply late, across restarts', async () => {
+  const late: Promise<unknown>[] = [];
+  let sent = 0;
+  intercept = async (request) => {
+    // Startup retries only after a second, so it is spared.
+    if (/state$|versioning|canary$/.test(request.url) || ++sent % 7 !== 0) return await sendRequest(request);
+    if (sent % 3 === 0) await sendRequest(request);
+    if (sent % 3 === 1) late.push(sleep(sent % 50).then(() => sendRequest(request)));
+    throw new NoAnswer('planted', true);
+  };
+  for (let i = 0; i < 4; i++) {
+    const { canary } = start();
+    await untilVersionsDeleted(10);
+    await stop(canary);
+  }
+  await Promise.all(late);
+  expect(notes.filter((note) => note.startsWith('FOUND'))).toEqual([]);
+});
+
+test.each<[keyof Findings, string, () => void]>([
+  [
+    'lost',
+    'a noncurrent version is dropped',
+    () => {
+      gateway.registers.before = () => {
+        for (const name of registers(VERSION_PREFIX)) gateway.registers.registers.delete(name);
+        return Promise.resolve();
+      };
+    },
+  ],
+  [
+    'resurrected',
+    'a version survives its deletion',
+    () => {
+      intercept = (request) =>
+        request.method === 'DELETE' && request.url.includes('versionId=')
+          ? Promise.resolve({ status: 204, headers: new Map(), body: Buffer.alloc(0) })
+          : sendRequest(request);
+    },
+  ],
+  [
+    'corrupt',
+    'a version ID returns the body of another version',
+    () => {
+      intercept = (request) => {
+        const key = /(canary\/\d+)\?versionId=/.exec(request.url)?.[1];
+        if (request.method !== 'GET' || key === undefined) return sendRequest(request);
+        const headers = { authorization: `Bearer ${ROOT_KEY.id}:${ROOT_KEY.secret}` };
+        return sendRequest(request).then((response) =>
+          response.status === 200
+            ? sendRequest({ ...request, url: request.url.replace(/\?.*/, ''), headers })
+            : response,
+        );
+      };
+    },
+  ],
+  [
+    'stale',
+    'a listing omits delete markers',
+    () => {
+      intercept = async (request) => {
+        const response = await sendRequest(request);
+        if (!request.url.includes('?versions')) return response;
+        const text = response.body.toString().replace(/<DeleteMarker>.*?<\/DeleteMarker>/g, '');
+        return { ...response, body: Buffer.from(text) };
+      };
+    },
+  ],
+])('counts as %s: %s', async (finding, _fault, plant) => {
+  plant();
+  const { canary } = start();
+  await until(() => canary.findings[finding] > 0);
+  expect({ ...canary.findings, [finding]: 0 }).toEqual(NO_FINDINGS);
+});
+
+test('detects noncurrent versions that were lost while it was stopped', async () => {
+  const first = start().canary;
+  await untilVersionsDeleted(10);
+  await stop(first);
+  for (const name of registers(VERSION_PREFIX)) gateway.registers.registers.delete(name);
+  const second = start().canary;
+  await until(() => second.findings.lost > 0);
+});
+
+test('deletes its retired keys and abandoned uploads, and nothing else', async () => {
+  const body = Buffer.from('x');
+  await client.ensureVersionedBucket();
+  for (const key of ['canary/1.7', 'canary/other/1', 'canary/1-not-ours']) {
+    await client.putObject(key, body);
+    await client.putObject(key, body);
+    await client.stageUpload(key, body);
+  }
+  const keysOf = async (): Promise<readonly string[]> => {
+    const listing = await client.listVersions('');
+    return listing.kind === 'ok' ? listing.versions.map(({ key }) => key) : [];
+  };
+  const { canary } = start({ rate: 0.01 });
+  await until(() => count('DELETE', /uploadId=/) > 0);
+  await stop(canary);
+  const foreign = ['canary/1-not-ours', 'canary/1-not-ours', 'canary/other/1', 'canary/other/1'];
+  expect(await keysOf()).toEqual(foreign);
+  expect(registers(UPLOAD_PREFIX)).toHaveLength(2);
+
+  const again = start().canary;
+  await untilVersionsDeleted(5);
+  await stop(again);
+  await client.stageUpload('canary/0', body);
+  expect(await cleanUpBucket(client, 'canary/')).toMatchObject({ kind: 'clean' });
+  expect(await keysOf()).toEqual(foreign);
+  expect(registers(UPLOAD_PREFIX)).toHaveLength(2);
+});
+
+test('deletes nothing when it cannot save its state', async () => {
+  await client.ensureVersionedBucket();
+  await client.putObject('canary/1.7', Buffer.from('x'));
+  const first = start({ rate: 1000, api: 's3' }).canary;
+  const isListing = (): boolean => count('GET', /\?versions/) > 0;
+  intercept = (request) =>
+    request.url.endsWith('/state') && isListing()
+      ? Promise.reject(new NoAnswer('planted', false))
+      : sendRequest(request);
+  await until(() => count('GET', /\?uploads/) > 0 && count('PUT', /state$/) > 20);
+  await stop(first);
+  expect(count('DELETE', /./)).toBe(0);
+});
+
+test('keeps its state when it switches between /v1 and S3', async () => {
+  for (const api of ['v1', 's3', 'v1', 's3'] as const) {
+    const { canary } = start({ api });
+    const target = requests.length + 60;
+    await until(() => requests.length > target);
+    await stop(canary);
+  }
+  expect(notes.map((note) => note.split(' ')[0])).toEqual(['starts', 'starts', 'resumes', 'resumes']);
+});
+
+test('falls back to /v1 with a warning if it may not create the bucket, unless S3 is required', async () => {
+  const key = await gateway.addUser('limited', [{ resource: 'canary/', rights: ['read', 'write', 'delete'] }]);
+  const token = `${key.id}:${key.secret}`;
+  const { canary, meter } = start({ token });
+  await until(() => count('PUT', /v1\/objects\/canary\/\d/) > 0);
+  await stop(canary);
+  expect(notes[0]).toMatch(/^WARNING: .*AccessDenied.*falling back to \/v1/);
+  expect(await meter.text()).toContain('dht_canary_s3_enabled 0\n');
+
+  notes = [];
+  start({ token, api: 's3' });
+  await until(() => notes.length > 0);
+  expect(notes[0]).toMatch(/^waits for the ring: .*AccessDenied/);
+});
+
+test('names the settings to check when its credential is rejected', async () => {
+  start({ token: `${ROOT_KEY.id}:wrong-secret` });
+  await until(() => notes.length > 0);
+  expect(notes[0]).toMatch(/DHT_ERR_UNAUTHORIZED.*DHT_TOKEN/);
+});
+
+test('sends a token without a name as a bearer token, and says so', async () => {
+  const authorization = `Bearer ${ROOT_KEY.id}:${ROOT_KEY.secret}`;
+  intercept = (request) => sendRequest({ ...request, headers: { ...request.headers, authorization } });
+  start({ token: 'bare' });
+  await untilVersionsDeleted(1);
+  expect(new Set(requests.map(({ headers }) => headers['authorization']))).toEqual(new Set(['Bearer bare']));
+  expect(notes[0]).toContain('unsigned');
+});

@@ -1,0 +1,50 @@
+/** dht bucket quota: sizes as people write them, and what a node says of its buckets as they read it. */
+import { expect, test } from '@jest/globals';
+import { runCommandLine } from '../../../../src/cli/commands/command-line.ts';
+import { EXIT } from '../../../../src/cli/commands/exit-code.ts';
+import { FakeAdapters, jsonResponse } from './fake-adapters.ts';
+
+const ANSWER = {
+  bytes: 10 * 2 ** 30,
+  objects: 5,
+  used: { bytes: 2 ** 29, objects: 3, counted: '2026-12-20T10:00:00Z' },
+};
+
+async function run(answer: object, ...args: string[]): Promise<{ code: number; printed: string; sent: unknown }> {
+  const adapters = new FakeAdapters();
+  adapters.answers = [jsonResponse(200, answer)];
+  const options = { environment: {}, program: ['dht'], version: '1', nodeFlags: [] };
+  const code = await runCommandLine(['bucket', 'quota', 'photos', ...args], adapters.deps(), options);
+  const [request] = adapters.requests;
+  const body = request?.body instanceof Uint8Array ? (JSON.parse(request.body.toString()) as unknown) : null;
+  return { code, printed: adapters.printed, sent: request && [request.method, new URL(request.url).pathname, body] };
+}
+
+test.each([
+  ['10GiB', 10 * 2 ** 30],
+  ['500MB', 500e6],
+  ['1.5g', 1.5e9],
+  ['2 TiB', 2 * 2 ** 40],
+  ['4096', 4096],
+])('--size %s is %d bytes', async (size, bytes) => {
+  const { code, sent } = await run(ANSWER, '--size', size);
+  expect([code, sent]).toEqual([EXIT.OK, ['PUT', '/v1/buckets/photos/quota', { bytes, objects: null }]]);
+});
+
+test.each([
+  ['--size', '10 apples'],
+  ['--size', '-1'],
+  ['--objects', '1.5'],
+])('%s %s is refused', async (flag, value) => {
+  expect(await run(ANSWER, `${flag}=${value}`)).toMatchObject({ code: EXIT.USAGE, sent: undefined });
+});
+
+test('it is shown with what is used, and taken away', async () => {
+  expect(await run(ANSWER)).toMatchObject({
+    printed: '512.0 MiB of 10.0 GiB, 3 of 5 objects, counted 2026-12-20T10:00:00Z\n',
+    sent: ['GET', '/v1/buckets/photos/quota', null],
+  });
+  expect((await run({ ...ANSWER, objects: null, used: null })).printed).toBe('10.0 GiB, not counted yet\n');
+  expect((await run({ bytes: null, objects: null, used: null })).printed).toBe('no quota\n');
+  expect((await run({}, '--clear')).sent).toEqual(['DELETE', '/v1/buckets/photos/quota', null]);
+});

@@ -1,0 +1,120 @@
+/** Tokens, secrets and addresses, wherever they come from. */
+import { beforeEach, describe, expect, test } from '@jest/globals';
+import { runCommandLine } from '../../../../src/cli/commands/command-line.ts';
+import { EXIT } from '../../../../src/cli/commands/exit-code.ts';
+import { FakeAdapters, jsonResponse } from './fake-adapters.ts';
+
+const TOKEN = 'abcdefghijklmnopqrst';
+let adapters: FakeAdapters;
+
+beforeEach(() => {
+  adapters = new FakeAdapters();
+  adapters.answer = ({ method }) => jsonResponse(method === 'DELETE' ? 204 : 200, { objects: [], commonPrefixes: [] });
+});
+
+const run = (args: readonly string[], environment: Record<string, string> = {}): Promise<number> =>
+  runCommandLine(args, adapters.deps(), { environment, program: ['dht'], version: '1', nodeFlags: [] });
+const sent = (): string | undefined => adapters.requests.at(-1)?.headers['authorization'];
+
+describe.each([['ls'], ['canary', '--clean', '--api=v1']])('the token of dht %s %s', (...command) => {
+  const args = command.filter((word) => word !== undefined);
+
+  test.each([`${TOKEN}\n`, `${TOKEN}\r\n`, ` ${TOKEN} \n\n`, `\ufeff${TOKEN}`])(
+    'is the same with white space around it: %j',
+    async (text) => {
+      adapters.stored.set('t', Buffer.from(text));
+      for (const environment of [{ DHT_TOKEN: text }, { DHT_TOKEN_FILE: 't' }, { DHT_TOKEN_FILE: 't\n' }]) {
+        expect(await run(args, environment)).toBe(EXIT.OK);
+        expect(sent()).toBe(`Bearer ${TOKEN}`);
+      }
+      for (const flags of [
+        ['--token', text],
+        ['--token-file', 't'],
+      ]) {
+        expect(await run([...args, ...flags], { DHT_TOKEN: 'other' })).toBe(EXIT.OK);
+        expect(sent()).toBe(`Bearer ${TOKEN}`);
+      }
+    },
+  );
+
+  test.each([`ci:${TOKEN}\n`, `ci: ${TOKEN}\r\nweb:another-token-of-a-file`])(
+    'is the first one of a file of tokens, however many follow: %j',
+    async (first) => {
+      const text = `${first}\n`.padEnd(60_000, 'web:one-of-many-tokens-of-a-file\n');
+      adapters.stored.set('t', Buffer.from(text));
+      for (const environment of [{ DHT_TOKEN: text }, { DHT_TOKEN_FILE: 't' }]) {
+        expect(await run(args, environment)).toBe(EXIT.OK);
+        expect(sent()).toBe(`Bearer ci:${TOKEN}`);
+      }
+    },
+  );
+
+  test.each([`${TOKEN}\n${TOKEN}`, `ci:${TOKEN}ä`, 'two words', 'naïve', 'a\0b'])(
+    'is refused before anything is sent, and never shown, when it is %j',
+    async (text) => {
+      adapters.stored.set('t', Buffer.from(text));
+      for (const [flags, environment, from] of [
+        [['--token', text], {}, '--token'],
+        [[], { DHT_TOKEN: text }, 'DHT_TOKEN'],
+        [['--token-file', 't'], {}, 't'],
+      ] as const) {
+        adapters.noted = '';
+        expect(await run([...args, ...flags], environment)).toBe(EXIT.USAGE);
+        expect(adapters.noted).toContain(`dht: ${from} has a character that no token has`);
+        expect(adapters.noted).not.toContain(text.slice(0, 4));
+      }
+      expect(adapters.requests).toEqual([]);
+    },
+  );
+});
+
+test('an empty variable counts as not set', async () => {
+  expect(await run(['ls'], { DHT_TOKEN: '\n', DHT_URL: ' ', DHT_TOKEN_FILE: '' })).toBe(EXIT.OK);
+  expect([sent(), adapters.requests[0]?.url]).toEqual([undefined, 'http://localhost:8080/v1/objects']);
+});
+
+test.each([
+  [['ls', '--token-file', 'none'], {}, '--token-file'],
+  [['ls'], { DHT_TOKEN_FILE: 'none' }, 'DHT_TOKEN_FILE'],
+  [['canary', '--token-file', 'none'], {}, '--token-file'],
+  [['join', 'a:1', '--cluster-secret-file', 'none'], {}, '--cluster-secret-file'],
+  [['leave'], { DHT_CLUSTER_SECRET_FILE: 'none' }, 'DHT_CLUSTER_SECRET_FILE'],
+  [['recover', '--cluster-secret-file', 'none'], {}, '--cluster-secret-file'],
+])(
+  '%j with %j says which setting names a file that is not there, and which file is empty',
+  async (args, environment, from) => {
+    expect(await run(args, environment as Record<string, string>)).toBe(EXIT.USAGE);
+    expect(adapters.noted).toContain(
+      `dht: ${from} names a file that can't be read: none: there is no such file or directory`,
+    );
+    adapters.stored.set('none', Buffer.from('\n'));
+    expect(await run(args, environment as Record<string, string>)).toBe(EXIT.USAGE);
+    expect(adapters.noted).toContain(`dht: ${from} names an empty file: none`);
+    expect(adapters.requests).toEqual([]);
+  },
+);
+
+test.each([
+  'localhost:8080',
+  'ftp://a',
+  'http://a:99999',
+  'http://user:secret@a',
+  'http://[::1',
+  'http://a/b',
+  'http://a b',
+  '',
+])('the URL %j is refused before anything is sent', async (url) => {
+  for (const args of [
+    ['ls', '--url', url],
+    ['put', 'a', '--url', url],
+    ['canary', '--clean', '--url', url],
+    ['status', '--admin-url', url],
+  ])
+    expect(await run(args)).toBe(EXIT.USAGE);
+  expect(adapters.requests).toEqual([]);
+});
+
+test('a URL may have a line break at its end too', async () => {
+  expect(await run(['ls'], { DHT_URL: 'https://a:1/\n' })).toBe(EXIT.OK);
+  expect(adapters.requests[0]?.url).toBe('https://a:1/v1/objects');
+});

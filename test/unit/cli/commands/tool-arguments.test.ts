@@ -1,0 +1,41 @@
+/** The tools for builders say how they are used, and never end in a stack trace for a wrong argument. */
+import { spawnSync } from 'node:child_process';
+import { readFileSync } from 'node:fs';
+import path from 'node:path';
+import { expect, test } from '@jest/globals';
+
+const ROOT = path.resolve(import.meta.dirname, '../../../..');
+const { scripts } = JSON.parse(readFileSync(path.join(ROOT, 'package.json'), 'utf8')) as {
+  scripts: Readonly<Record<string, string>>;
+};
+const TOOLS = [
+  'sim',
+  'sim:swarm',
+  'sim:explore',
+  'bench',
+  'demo:real',
+  'chaos',
+  'chaos:cluster',
+  'histories',
+  'histories:check',
+  'test:release',
+];
+
+test.each(TOOLS)(
+  'npm run %s',
+  (tool) => {
+    const run = (...args: string[]): ReturnType<typeof spawnSync> =>
+      spawnSync(process.execPath, [...(scripts[tool] ?? '').split(' ').slice(1), ...args], {
+        cwd: ROOT,
+        encoding: 'utf8',
+      });
+    const help = run('--help');
+    expect([help.status, help.stderr]).toEqual([0, '']);
+    expect(help.stdout).toContain(`Usage: npm run ${tool} -- `);
+    const wrong = run('--nonsense');
+    expect([wrong.status, wrong.stdout]).toEqual([2, '']);
+    expect(wrong.stderr).toMatch(/^Unknown option '--nonsense'[^]*Usage: /);
+    expect(wrong.stderr).not.toMatch(/\n +at /);
+  },
+  60_000,
+);

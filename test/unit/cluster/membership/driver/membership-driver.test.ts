@@ -1,0 +1,38 @@
+import { expect, test } from '@jest/globals';
+import {
+  MembershipDriver,
+  type MembershipDriverDeps,
+} from '../../../../../src/cluster/membership/driver/membership-driver.ts';
+import type { MembershipEvent } from '../../../../../src/cluster/membership/membership-event.ts';
+import { ManualClock } from '../../../../support/replica-ring.ts';
+
+const FROZEN_MS = 10_000;
+
+test('a node that was frozen at rest learns how late it is, though another event comes before the tick', () => {
+  const clock = new ManualClock();
+  const late: number[] = [];
+  const membership = {
+    isAtRest: true,
+    nextTickMs: () => (membership.isAtRest ? 500 : 100),
+    clusterView: () => null,
+    step: (event: MembershipEvent) => {
+      if (event.kind === 'tick') late.push(event.lateMs);
+      else membership.isAtRest = false;
+      return [];
+    },
+  };
+  const deps = {
+    clock,
+    membership,
+    position: () => 0,
+    state: { layout: () => null },
+    events: { onView: () => undefined },
+  };
+  const driver = new MembershipDriver(deps as unknown as MembershipDriverDeps, { tickMs: 100, requestsMax: 10 });
+  driver.start();
+  clock.nowMs = 500 + FROZEN_MS;
+  driver.dispatch({ kind: 'founding-permitted' });
+  clock.step();
+  expect(late.at(-1)).toBeGreaterThanOrEqual(FROZEN_MS);
+  driver.stop();
+});

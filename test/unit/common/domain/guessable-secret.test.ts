@@ -1,0 +1,33 @@
+import { expect, test } from '@jest/globals';
+import { isGuessable } from '../../../../src/common/domain/guessable-secret.ts';
+import { pick, SimRandom } from '../../../simulation/harness/sim-random.ts';
+
+test.each([
+  'aaaaaaaaaaaaaaaa',
+  'abababababababab',
+  '1234123412341234',
+  'secretsecretsecret',
+  'passwordpassword',
+  'change-me-please-soon',
+  'your-token-goes-here',
+  'a'.repeat(500),
+])('%s can be guessed', (secret) => {
+  expect(isGuessable(secret, 12)).toBe(true);
+});
+
+test('random secrets of any alphabet are taken, from the shortest on', () => {
+  const random = new SimRandom('secrets');
+  for (const alphabet of [
+    '0123456789',
+    '0123456789abcdef',
+    'abcdefghijklmnopqrstuvwxyz',
+    'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/',
+  ]) {
+    for (const length of [16, 17, 24, 32, 64]) {
+      for (let run = 0; run < 500; run++) {
+        const secret = Array.from({ length }, () => pick(random, [...alphabet])).join('');
+        if (isGuessable(secret, 12)) throw new Error(`${secret} is taken for a guessable one`);
+      }
+    }
+  }
+});

@@ -1,0 +1,42 @@
+import { describe, expect, test } from '@jest/globals';
+import { fc } from '../../../support/property-testing.ts';
+import type { WallMs } from '../../../../src/common/domain/instant.ts';
+import { beganAt, operationKey, OperationKeys } from '../../../../src/common/domain/operation-key.ts';
+import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
+
+const random = new NodeRandom();
+const timeOf = (key: string): number => Number.parseInt(key.replaceAll('-', '').slice(0, 12), 16);
+
+describe('the key of an operation', () => {
+  test('is a UUID of version 7 with the time when the operation began', () => {
+    fc.assert(
+      fc.property(fc.integer({ min: 0, max: 2 ** 48 - 1 }), (ms) => {
+        const key = operationKey(ms as WallMs, random);
+        expect(key).toMatch(/^[0-9a-f]{8}-[0-9a-f]{4}-7[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$/);
+        expect(beganAt(key)).toBe(ms);
+      }),
+    );
+  });
+
+  test('is another one each time, also within a millisecond', () => {
+    const keys = Array.from({ length: 1000 }, () => operationKey(1 as WallMs, random));
+    expect(new Set(keys).size).toBe(1000);
+  });
+});
+
+describe('the keys of a client', () => {
+  test('follow the clock of a node once it has told its time', () => {
+    let now = Date.UTC(2030, 0, 1) as WallMs;
+    const keys = new OperationKeys({ clock: { wallNow: () => now }, random });
+    expect(timeOf(keys.next())).toBe(now);
+    expect(keys.follow('Tue, 01 Jan 2025 00:00:00 GMT')).toBe(true);
+    now = (now + 500) as WallMs;
+    expect(timeOf(keys.next())).toBe(Date.UTC(2025, 0, 1) + 500);
+  });
+
+  test.each([undefined, '', 'yesterday'])('stay as they are when the node said %j', (date) => {
+    const keys = new OperationKeys({ clock: { wallNow: () => 5 as WallMs }, random });
+    expect(keys.follow(date)).toBe(false);
+    expect(timeOf(keys.next())).toBe(5);
+  });
+});

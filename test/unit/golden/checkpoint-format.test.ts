@@ -1,0 +1,193 @@
+/**
+ * The bytes of checkpoints, and of the log records of compaction, for ever: what any version wrote is read back, the
+ * same state still makes the same bytes, and what a newer version wrote is refused, not passed over.
+ */
+import { describe, expect, test } from '@jest/globals';
+import { readFileSync } from 'node:fs';
+import path from 'node:path';
+import { crc32 } from 'node:zlib';
+import type { ClusterId } from '../../../src/common/domain/ids.ts';
+import type { Layout } from '../../../src/common/domain/layout.ts';
+import type { Position } from '../../../src/common/domain/ring-position.ts';
+import { BinaryReader } from '../../../src/common/encoding/binary-reader.ts';
+import { BinaryWriter } from '../../../src/common/encoding/binary-writer.ts';
+import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
+import { NamePacker } from '../../../src/storage/index/name-block.ts';
+import { readLogRecord, recordType, writeLogRecord, type LogRecord } from '../../../src/storage/log/log-record.ts';
+import type { ObjectStore } from '../../../src/storage/object-store.ts';
+import { dumpOf } from '../storage/store-dump.ts';
+import {
+  arc,
+  ballot,
+  bodyId,
+  DIRECTORY,
+  keyAt,
+  liveRecord,
+  node,
+  opened,
+  openStore,
+  tombstone,
+} from '../storage/store-fixture.ts';
+import { testSimDisk } from '../storage/test-disk.ts';
+import { asVersion2 } from './directory-version.ts';
+
+interface Golden {
+  /** File name below the directory -> hex, without the zeros at its end. */
+  readonly files: Readonly<Record<string, string>>;
+  /** Since version 2: a block of them. */
+  readonly names?: string;
+  /** In version 1 only: they haven't changed since. */
+  readonly records: Readonly<Record<string, string>>;
+}
+const golden = (version: number): Golden =>
+  JSON.parse(readFileSync(path.join(import.meta.dirname, `checkpoint-v${version}.json`), 'utf8')) as Golden;
+const VERSION = 2;
+/** Large enough that only the stop writes a checkpoint. */
+const OPTIONS = {
+  recordCacheBytes: 0,
+  bodyCacheBytes: 0,
+  upkeep: { checkpointBytes: 16_000, liveShareMin: 0.5, bytesPerSecond: Infinity },
+};
+
+const layout: Layout = {
+  clusterId: node(1) as string as ClusterId,
+  epoch: 3,
+  keyBits: 48,
+  replicas: 3,
+  tokensPerNode: 1,
+  candidatesPerToken: 1,
+  members: [
+    {
+      nodeId: node(1),
+      name: '127.0.0.1:7001',
+      advertise: 'a.example:7001',
+      tokens: [100 as Position],
+      zone: 'z1',
+      weight: 1,
+      state: 'member',
+    },
+  ],
+  voters: [node(1)],
+  recoveries: [],
+  phase: 'stable',
+  arcs: [{ end: 100 as Position, old: [], new: [node(1)], since: new Map([[node(1), 2]]) }],
+};
+
+async function writeEverything(store: ObjectStore): Promise<void> {
+  await store.savePromisedFounder(node(1));
+  await store.adoptLayout(layout, []);
+  await store.saveSlot({ promised: ballot(3), accepted: null });
+  await store.saveCaught(3, new Set([100 as Position]));
+  store.remember(node(2), 4, 12_345);
+  await store.promise(keyAt(1), 'käse.txt', ballot(10), { bodyId: bodyId(1), bytes: Buffer.from('one') });
+  await store.accept(keyAt(1), 'käse.txt', ballot(10), liveRecord(ballot(10), bodyId(1), 3));
+  await store.accept(keyAt(2 ** 40), 'gone', ballot(11, 2, 2), tombstone(ballot(11)));
+  await store.promise(keyAt(2 ** 40, 1), 'promised', ballot(12), null);
+  await store.stage(keyAt(3), bodyId(3), Buffer.from('staged'));
+  await store.raiseWatermark(arc(2 ** 33, 2 ** 40), ballot(9));
+}
+
+const MOVES: readonly LogRecord[] = [
+  {
+    kind: 'move-record',
+    key: keyAt(1),
+    name: 'käse.txt',
+    ballot: ballot(10),
+    from: 1234,
+    record: liveRecord(ballot(10), bodyId(1), 3),
+  },
+  { kind: 'move-body', key: keyAt(1), bodyId: bodyId(1), from: 99 },
+  { kind: 'move-body', key: null, bodyId: bodyId(3), from: 2 ** 40 },
+];
+
+function encoded(record: LogRecord): string {
+  const writer = new BinaryWriter();
+  writeLogRecord(writer, record);
+  return writer.finish().toString('hex');
+}
+
+async function goldenDisk(version = VERSION): Promise<SimDisk> {
+  const disk = testSimDisk('golden checkpoint');
+  const port = disk.boot();
+  await port.makeDirectory(`${DIRECTORY}/log`);
+  for (const [name, hex] of Object.entries(golden(version).files)) {
+    const file = await port.open(`${DIRECTORY}/${name}`, 'create');
+    await file.write(0, [Buffer.from(hex, 'hex')]);
+    await file.sync();
+  }
+  await port.syncDirectory(DIRECTORY);
+  await port.syncDirectory(`${DIRECTORY}/log`);
+  return disk;
+}
+
+const checkpointOf = (disk: SimDisk): string =>
+  [...disk.snapshot().keys()].find((file) => file.endsWith('.ckpt')) ?? '';
+
+async function writtenDisk(): Promise<{ disk: SimDisk; dump: unknown }> {
+  const disk = testSimDisk('golden checkpoint');
+  const store = await opened(disk.boot(), OPTIONS);
+  await writeEverything(store);
+  const dump = await dumpOf(store, [{ key: keyAt(3), bodyId: bodyId(3) }]);
+  await store.close();
+  return { disk, dump };
+}
+
+describe('the format of checkpoints', () => {
+  test.each([1, 2])('what version %i wrote is read now, with nothing left to repeat', async (version) => {
+    const { dump } = await writtenDisk();
+    const store = await opened((await goldenDisk(version)).boot(), OPTIONS);
+    expect(await dumpOf(store, [{ key: keyAt(3), bodyId: bodyId(3) }])).toEqual(dump);
+    expect(store.upkeep().sinceCheckpointBytes).toBe(0);
+  });
+
+  test('the same state makes the same bytes', async () => {
+    const { disk } = await writtenDisk();
+    const files = Object.fromEntries(
+      [...disk.snapshot()]
+        .filter(([file]) => !file.endsWith('.tmp'))
+        .map(([file, bytes]) => [
+          file.slice(DIRECTORY.length + 1),
+          file.endsWith('.seg') ? bytes.toString('hex').replace(/(00)+$/, '') : bytes.toString('hex'),
+        ]),
+    );
+    expect(files).toEqual(asVersion2(golden(VERSION).files));
+    expect(Object.keys(files).some((name) => name.endsWith('.ckpt'))).toBe(true);
+  });
+
+  test('names that share a beginning have the same bytes', () => {
+    const packer = new NamePacker(1000);
+    for (const name of ['a', 'a/1', 'a/2', 'a/2'.padEnd(200, 'x'), 'a/2'.padEnd(201, 'x'), 'b'])
+      packer.add(Buffer.from(name), name === 'a/2' ? Buffer.alloc(20, 7) : null);
+    expect(packer.take().toString('hex')).toBe(golden(VERSION).names);
+  });
+
+  test('records of compaction have the same bytes, and are read back', () => {
+    expect(Object.fromEntries(MOVES.map((record, i) => [`${i} ${recordType(record.kind)}`, encoded(record)]))).toEqual(
+      golden(1).records,
+    );
+    for (const record of MOVES)
+      expect(readLogRecord(recordType(record.kind), new BinaryReader(Buffer.from(encoded(record), 'hex')))).toEqual(
+        record,
+      );
+  });
+
+  test('of a newer version is refused, also when the log could be repeated without it', async () => {
+    const disk = await goldenDisk();
+    const port = disk.boot();
+    const salt = Buffer.from(
+      (
+        JSON.parse(
+          (disk.snapshot().get(`${DIRECTORY}/node.json`) ?? Buffer.alloc(0)).toString('utf8').split('\n')[0] ?? '',
+        ) as { logSalt: string }
+      ).logSalt,
+      'hex',
+    );
+    const file = await port.open(checkpointOf(disk), 'update');
+    const header = await file.read(0, 64);
+    header.writeUInt32BE(VERSION + 1, 12);
+    header.writeUInt32BE(crc32(header.subarray(12), crc32(salt)), 8);
+    await file.write(0, [header]);
+    await file.close();
+    expect(await openStore(port, OPTIONS)).toEqual({ kind: 'newer', version: VERSION + 1 });
+  });
+});

@@ -1,0 +1,32 @@
+import { expect, jest, test } from '@jest/globals';
+import { AheadBudget, RemoteBodyReader, type RemoteBodyReaderDeps } from '../../../../src/kv/bodies/body-reader.ts';
+import type { BodyId } from '../../../../src/common/domain/ids.ts';
+import type { PeerTarget } from '../../../../src/rpc/peer/peer-caller.ts';
+
+test.each([0, 2])('a stalled reader holds one chunk beyond a read-ahead budget of %i chunks', async (budgetChunks) => {
+  const [chunkBytes, size] = [4, 40];
+  const reply = { kind: 'body-fetch-reply', isHeld: true, size, body: Buffer.alloc(chunkBytes) };
+  const call = jest.fn(() => Promise.resolve({ kind: 'reply', reply }));
+  const deps = {
+    caller: { call },
+    pauses: { clock: { monotonicNow: () => 0 } },
+    ahead: new AheadBudget(budgetChunks * chunkBytes),
+  };
+  const reader = new RemoteBodyReader(
+    deps as unknown as RemoteBodyReaderDeps,
+    { chunkBytes, fetchBytes: chunkBytes, aheadBytes: size, callTimeoutMs: 1000, progressMs: 1000 },
+    {
+      name: 'object',
+      bodyId: 'body' as BodyId,
+      size,
+      range: { offset: 0, length: size },
+      isInFile: false,
+      holders: () => [{ nodeId: null } as PeerTarget],
+    },
+  );
+  await reader.next();
+  expect(call).toHaveBeenCalledTimes(budgetChunks + 1);
+  let chunkCount = 1;
+  while ((await reader.next()) !== null) chunkCount++;
+  expect(chunkCount).toBe(size / chunkBytes);
+});

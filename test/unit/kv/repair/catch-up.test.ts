@@ -1,0 +1,98 @@
+import { expect, test } from '@jest/globals';
+import { DhtError } from '../../../../src/common/domain/error-catalogue.ts';
+import type { Position } from '../../../../src/common/domain/ring-position.ts';
+import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
+import type { PeerCaller } from '../../../../src/rpc/peer/peer-caller.ts';
+import { CatchUp } from '../../../../src/kv/repair/catch-up.ts';
+import { CopySource } from '../../../../src/kv/repair/copy-source.ts';
+import type { NodeStateStore } from '../../../../src/storage/register-store.ts';
+import { drained, layoutOf, ReplicaRing } from '../../../support/replica-ring.ts';
+import { silentLog } from '../../../support/silent-log.ts';
+
+test('a catch-up of a layout that does not serve yet begins once it does, not at the next attempt', async () => {
+  const { catchUp, joiner, transfers } = joining();
+  const serving = Promise.withResolvers<undefined>();
+  joiner.views.closed = serving.promise;
+  catchUp.onLayout(joiner.views.view.layout);
+  await drained();
+  expect(transfers).toEqual([]);
+  joiner.views.closed = null;
+  serving.resolve(undefined);
+  await drained();
+  expect(transfers).toEqual(['ok']);
+});
+
+test('a catch-up that a full volume broke off is tried again after a pause', async () => {
+  const { catchUp, joiner, transfers, ring, disk } = joining();
+  disk.isFull = true;
+  catchUp.onLayout(joiner.views.view.layout);
+  await drained();
+  expect(disk.caught.size).toBe(0);
+  expect(transfers).toEqual(['failed']);
+  disk.isFull = false;
+  ring.clock.step();
+  await drained();
+  expect(disk.caught.size).toBe(1);
+  expect(transfers).toEqual(['failed', 'ok']);
+  expect(catchUp.progress()).toBe(null);
+});
+
+/** The set abc becomes acd; d catches up. */
+function joining() {
+  const ring = new ReplicaRing(4, (ids) =>
+    layoutOf(
+      2,
+      ids,
+      ids.slice(0, 3),
+      ids.filter((_, i) => i !== 1),
+    ),
+  );
+  const joiner = ring.node(3);
+  const sources = new Map(
+    ring.nodes.map(({ id, store, views }) => [
+      id,
+      new CopySource(
+        { store, views, rules: ALL_RULES, pace: () => Promise.resolve(), onSent: () => undefined },
+        { pageEntriesMax: 10 },
+      ),
+    ]),
+  );
+  const call = async (target: { readonly nodeId: never }, request: { readonly kind: string }): Promise<unknown> => ({
+    kind: 'reply',
+    from: target.nodeId,
+    reply: await sources.get(target.nodeId)?.page(request as never),
+  });
+  const disk = { isFull: false, caught: new Set<Position>() };
+  const state = {
+    layout: () => joiner.views.view.layout,
+    caught: () => disk.caught,
+    saveCaught: (_epoch: number, ends: Set<Position>) => {
+      if (disk.isFull) return Promise.reject(new DhtError('DHT_ERR_DISK_FULL', 'no space'));
+      disk.caught = ends;
+      return Promise.resolve();
+    },
+  } as unknown as NodeStateStore;
+  const transfers: string[] = [];
+  const catchUp = new CatchUp(
+    {
+      caller: { call: call as unknown as PeerCaller['call'] },
+      store: joiner.store,
+      views: joiner.views,
+      rules: ALL_RULES,
+      downloads: joiner.downloads,
+      clock: ring.clock,
+      log: silentLog,
+      state,
+      reaccept: () => Promise.resolve(true),
+      pace: () => Promise.resolve(),
+      onCopied: () => undefined,
+      onBytes: () => undefined,
+      onCaught: () => undefined,
+      onTransfer: (result) => {
+        transfers.push(result);
+      },
+    },
+    { pageEntriesMax: 10, recordKeysMax: 4, callTimeoutMs: 500, arcsAtOnce: 2, retryMs: 1_000 },
+  );
+  return { catchUp, joiner, transfers, ring, disk };
+}

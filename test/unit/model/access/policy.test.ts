@@ -1,0 +1,416 @@
+import { describe, expect, test } from '@jest/globals';
+import type { Action } from '../../../../src/model/access/actions.ts';
+import {
+  evaluatePolicy,
+  isPublicPolicy,
+  parsePolicy,
+  storedPolicy,
+  type Policy,
+  type Verdict,
+} from '../../../../src/model/access/policy.ts';
+import { ANONYMOUS, type Principal } from '../../../../src/model/access/principal.ts';
+
+const BUCKET = 'arn:aws:s3:::photos';
+const ANNA: Principal = { kind: 'user', name: 'anna', grants: [], mayCreateBuckets: false, roles: [] };
+
+type Members = Readonly<Record<string, unknown>>;
+const statement = (members: Members = {}): Members => ({
+  Effect: 'Allow',
+  Principal: '*',
+  Action: 's3:GetObject',
+  Resource: `${BUCKET}/*`,
+  ...members,
+});
+
+function policyOf(...statements: readonly Members[]): Policy {
+  const policy = parsePolicy(JSON.stringify({ Version: '2012-10-17', Statement: statements }), 'photos');
+  if (typeof policy === 'string') throw new Error(policy);
+  return policy;
+}
+
+interface Asked {
+  readonly principal?: Principal;
+  readonly action?: Action;
+  readonly key?: string | null;
+  readonly values?: Readonly<Record<string, readonly string[]>>;
+}
+const verdict = (policy: Policy, { values = {}, ...asked }: Asked = {}): Verdict =>
+  evaluatePolicy(policy, {
+    principal: ANONYMOUS,
+    action: 's3:GetObject',
+    bucket: 'photos',
+    key: 'a.jpg',
+    valuesOf: (name) => values[name] ?? [],
+    ...asked,
+  });
+
+describe('a statement', () => {
+  test.each<readonly [string, Members, Asked, Verdict]>([
+    ['is about what it names', {}, {}, 'allow'],
+    ['is not about other actions', {}, { action: 's3:PutObject' }, 'none'],
+    ['is not about the bucket itself', {}, { action: 's3:ListBucket', key: null }, 'none'],
+    ['may have wildcards in an action, in any case', { Action: 'S3:get*' }, {}, 'allow'],
+    ['may name all actions but one', { Action: undefined, NotAction: 's3:PutObject' }, {}, 'allow'],
+    ['may leave out this one', { Action: undefined, NotAction: 's3:Get*' }, {}, 'none'],
+    ['may have wildcards in a resource', { Resource: `${BUCKET}/?.j*` }, {}, 'allow'],
+    ['takes the case of a key for what it is', { Resource: `${BUCKET}/A.jpg` }, {}, 'none'],
+    ['may name all resources but some', { Resource: undefined, NotResource: `${BUCKET}/b*` }, {}, 'allow'],
+    ['may leave out this resource', { Resource: undefined, NotResource: `${BUCKET}/a*` }, {}, 'none'],
+    ['may be for one user', { Principal: { AWS: 'arn:aws:iam:::user/anna' } }, { principal: ANNA }, 'allow'],
+    ['is not for others', { Principal: { AWS: 'arn:aws:iam:::user/bert' } }, { principal: ANNA }, 'none'],
+    ['is not for who has the end of a name', { Principal: { AWS: 'joanna' } }, { principal: ANNA }, 'none'],
+    ['for a user is not for strangers', { Principal: { AWS: 'anna' } }, {}, 'none'],
+  ])('%s', (_what, members, asked, expected) => {
+    expect(verdict(policyOf(statement(members)), asked)).toBe(expected);
+  });
+
+  test('that denies wins over all that allow, in any order', () => {
+    const [allow, deny] = [statement({ Action: '*' }), statement({ Effect: 'Deny' })];
+    for (const policy of [policyOf(allow, deny), policyOf(deny, allow)]) {
+      expect(verdict(policy)).toBe('deny');
+      expect(verdict(policy, { action: 's3:PutObject' })).toBe('allow');
+    }
+  });
+});
+
+describe('a condition', () => {
+  const KEY = 'aws:SourceIp';
+  const holds = (operator: string, wanted: unknown, given: readonly string[]): boolean =>
+    verdict(policyOf(statement({ Condition: { [operator]: { [KEY]: wanted } } })), { values: { [KEY]: given } }) ===
+    'allow';
+
+  test('may write the name of what it asks in any case', () => {
+    const Condition = { StringEquals: { 'AWS:sourceip': 'a', 's3:existingobjecttag/Color': 'red' } };
+    const values = { [KEY]: ['a'], 's3:ExistingObjectTag/Color': ['red'] };
+    expect(verdict(policyOf(statement({ Condition })), { values })).toBe('allow');
+  });
+
+  test.each<readonly [string, unknown, string, boolean]>([
+    ['StringEquals', 'a', 'a', true],
+    ['StringEquals', 'a', 'A', false],
+    ['StringEquals', ['a', 'b'], 'b', true],
+    ['StringNotEquals', ['a', 'b'], 'b', false],
+    ['StringNotEquals', ['a', 'b'], 'c', true],
+    ['StringEqualsIgnoreCase', 'a', 'A', true],
+    ['StringEquals', 'a*', 'ab', false],
+    ['StringEquals', 'a*?', 'a*?', true],
+    ['StringNotEqualsIgnoreCase', 'A', 'a', false],
+    ['ArnNotLike', 'a*', 'b', true],
+    ['NumericNotEquals', [1, 2], '2', false],
+    ['DateEquals', '2026-01-01T00:00:00', '2026-01-01T01:00:00+01:00', true],
+    ['StringLike', 'a*c', 'abbc', true],
+    ['StringLike', 'a*c', 'abb', false],
+    ['StringNotLike', 'a*c', 'abbc', false],
+    ['Bool', false, 'false', true],
+    ['IpAddress', '10.0.0.0/8', '10.1.1.1', true],
+    ['IpAddress', ['192.168.0.0/16', '10.0.0.0/8'], '10.1.1.1', true],
+    ['NotIpAddress', ['192.168.0.0/16', '10.0.0.0/8'], '10.1.1.1', false],
+    ['NotIpAddress', '192.168.0.0/16', '10.1.1.1', true],
+    ['NumericLessThan', 10, '9', true],
+    ['NumericLessThan', 10, '10', false],
+    ['NumericLessThan', 10, '', false],
+    ['NumericLessThanEquals', 10, '10', true],
+    ['NumericGreaterThan', 10, '9', false],
+    ['NumericEquals', 10, '10.0', true],
+    ['DateGreaterThan', '2026-01-01T00:00:00Z', '2026-01-01T00:00:01Z', true],
+    ['DateLessThan', '2026-01-01T00:00:00Z', '1767225601', false],
+    ['Null', true, 'a', false],
+    ['Null', false, 'a', true],
+  ])('%s %j of %s: %s', (operator, wanted, given, expected) => {
+    expect(holds(operator, wanted, [given])).toBe(expected);
+  });
+
+  test.each([
+    ['StringEquals', false],
+    ['StringNotEquals', true],
+    ['StringEqualsIfExists', true],
+    ['ForAllValues:StringEquals', true],
+    ['ForAnyValue:StringEquals', false],
+    ['ForAnyValue:StringNotEquals', false],
+    ['ForAnyValue:StringEqualsIfExists', true],
+    ['ForAllValues:StringNotEquals', true],
+  ])('%s of a value that the request has not: %s', (operator, expected) => {
+    expect(holds(operator, 'a', [])).toBe(expected);
+  });
+
+  test('counts for all values or for any', () => {
+    expect(holds('ForAllValues:StringEquals', ['a', 'b'], ['a', 'b'])).toBe(true);
+    expect(holds('ForAllValues:StringEquals', ['a', 'b'], ['a', 'c'])).toBe(false);
+    expect(holds('ForAnyValue:StringEquals', ['a', 'b'], ['a', 'c'])).toBe(true);
+    expect(holds('ForAnyValue:StringNotEquals', ['a', 'b'], ['a', 'c'])).toBe(true);
+    expect(holds('ForAllValues:StringNotEquals', ['a', 'b'], ['a', 'c'])).toBe(false);
+    expect(holds('StringNotEquals', ['a', 'b'], ['a', 'c'])).toBe(false);
+  });
+
+  test('is one of several that all have to hold', () => {
+    const Condition = {
+      StringEquals: { 'aws:Referer': 'a', 'aws:UserAgent': 'b' },
+      Bool: { 'aws:SecureTransport': 'true' },
+    };
+    const values = { 'aws:Referer': ['a'], 'aws:UserAgent': ['b'], 'aws:SecureTransport': ['true'] };
+    const policy = policyOf(statement({ Condition }));
+    expect(verdict(policy, { values })).toBe('allow');
+    for (const name of Object.keys(values))
+      expect(verdict(policy, { values: { ...values, [name]: ['other'] } })).toBe('none');
+  });
+
+  test('on what is not known yet leaves the answer open, unless another statement denies', () => {
+    const open = statement({ Condition: { StringEquals: { 's3:ExistingObjectTag/a': 'b' } } });
+    const request = { principal: ANONYMOUS, action: 's3:GetObject', bucket: 'photos', key: 'a' } as const;
+    const asked = (...statements: readonly Members[]): Verdict =>
+      evaluatePolicy(policyOf(...statements), { ...request, valuesOf: () => undefined });
+    expect(asked(open)).toBe('unknown');
+    expect(asked({ ...open, Effect: 'Deny' }, statement())).toBe('unknown');
+    expect(asked(statement(), { ...open, Effect: 'Deny' })).toBe('unknown');
+    expect(asked(open, statement({ Effect: 'Deny' }))).toBe('deny');
+  });
+});
+
+test.each<readonly [string, unknown]>([
+  ['is not JSON', '{'],
+  ['is not a JSON object', []],
+  ['no Statement', { Statement: [] }],
+  ['"Statment"', { Statment: [statement()] }],
+  ['"Conditions"', { Statement: [statement({ Conditions: {} })] }],
+  ['Allow or Deny', { Statement: [statement({ Effect: 'allow' })] }],
+  ['needs a Principal', { Statement: [statement({ Principal: undefined })] }],
+  ['Principal type', { Statement: [statement({ Principal: { AWS: '*', Service: 'x' } })] }],
+  ['Unknown action', { Statement: [statement({ Action: 'ec2:*' })] }],
+  ['Unknown action', { Statement: [statement({ Action: ['s3:GetObject', 's3:GetObjects'] })] }],
+  ['Unknown action', { Statement: [statement({ Action: 's3:Fetch*' })] }],
+  ['no Action', { Statement: [statement({ Action: [] })] }],
+  ['not in the bucket', { Statement: [statement({ Resource: 'arn:aws:s3:::photos2/*' })] }],
+  ['not in the bucket', { Statement: [statement({ Resource: [`${BUCKET}/*`, 'arn:aws:s3:::other'] })] }],
+  ['Unsupported condition operator', { Statement: [statement({ Condition: { StringMatches: { a: 'b' } } })] }],
+  ['Unsupported condition operator', { Statement: [statement({ Condition: { toString: { a: 'b' } } })] }],
+  ['both Action and NotAction', { Statement: [statement({ NotAction: 's3:GetObject' })] }],
+  ['invalid value', { Statement: [statement({ Condition: { IpAddress: { 'aws:Referer': '10.0.0.0/33' } } })] }],
+  ['invalid value', { Statement: [statement({ Condition: { NumericLessThan: { 'aws:Referer': 'x' } } })] }],
+  ['invalid value', { Statement: [statement({ Condition: { DateLessThan: { 'aws:Referer': 'soon' } } })] }],
+  ['invalid value', { Statement: [statement({ Condition: { Bool: { 'aws:SecureTransport': 'no' } } })] }],
+  ['"aws:SourceVpce"', { Statement: [statement({ Condition: { StringEquals: { 'aws:SourceVpce': 'b' } } })] }],
+  ['"s3:x-amz-alc"', { Statement: [statement({ Condition: { StringNotEquals: { 's3:x-amz-alc': 'b' } } })] }],
+  ['"s3:ExistingObjectTag"', { Statement: [statement({ Condition: { Null: { 's3:ExistingObjectTag': true } } })] }],
+  ['has no values', { Statement: [statement({ Condition: { StringEquals: { 'aws:Referer': [] } } })] }],
+  ['has no values', { Statement: [statement({ Condition: { StringEquals: { 'aws:Referer': {} } } })] }],
+])('a policy is refused: %s (%j)', (message, policy) => {
+  expect(parsePolicy(typeof policy === 'string' ? policy : JSON.stringify(policy), 'photos')).toContain(message);
+});
+
+describe('a stored policy that would be refused today', () => {
+  const stored = (...statements: readonly Members[]): Policy =>
+    storedPolicy(JSON.stringify({ Statement: statements }), 'photos');
+
+  test.each([
+    { StringEquals: { 'aws:SourceVpce': 'a' } },
+    { StringNotEqualsIfExists: { 'aws:SourceVpce': 'a' } },
+    { StringMatches: { 'aws:Referer': 'a' } },
+    { IpAddress: { 'aws:SourceIp': 'home' } },
+  ])('denies what it may deny, and allows nothing: %j', (Condition) => {
+    expect(verdict(stored(statement(), statement({ Effect: 'Deny', Condition })))).toBe('deny');
+    expect(verdict(stored(statement({ Condition })))).toBe('none');
+    const narrow = { Effect: 'Deny', Action: 's3:PutObject', Condition };
+    expect(verdict(stored(statement(), statement(narrow)))).toBe('allow');
+  });
+
+  test('still has the conditions that can be judged', () => {
+    const Condition = { StringEquals: { 'aws:SourceVpce': 'a', 'aws:Referer': 'b' } };
+    const policy = stored(statement(), statement({ Effect: 'Deny', Condition }));
+    expect(verdict(policy, { values: { 'aws:Referer': ['b'] } })).toBe('deny');
+    expect(verdict(policy, { values: { 'aws:Referer': ['c'] } })).toBe('allow');
+  });
+
+  test('denies everything when it can not be read', () => {
+    expect(verdict(storedPolicy('{', 'photos'))).toBe('deny');
+  });
+});
+
+test.each<readonly [boolean, Members]>([
+  [true, {}],
+  [true, { Principal: { AWS: '*' } }],
+  [true, { Condition: { StringLike: { 'aws:Referer': '*' } } }],
+  [true, { Condition: { IpAddress: { 'aws:SourceIp': '0.0.0.0/0' } } }],
+  [true, { Action: '*', Condition: { StringEquals: { 's3:x-amz-acl': 'private' } } }],
+  [true, { Condition: { StringEquals: { 'aws:Referer': 'https://example.org/' } } }],
+  [true, { Condition: { StringEquals: { 'aws:UserAgent': 'app' } } }],
+  [true, { Condition: { StringEquals: { 'aws:SecureTransport': 'true' } } }],
+  [true, { Condition: { IpAddress: { 'aws:Referer': '10.0.0.1' } } }],
+  [true, { Condition: { IpAddress: { 'aws:SourceIp': ['10.0.0.1', '10.0.0.0/7'] } } }],
+  [true, { Condition: { IpAddress: { 'aws:SourceIp': '2001:db8::/31' } } }],
+  [true, { Condition: { IpAddress: { 'aws:SourceIp': Array.from({ length: 256 }, (_, i) => `${i}.0.0.0/8`) } } }],
+  [true, { Condition: { NotIpAddress: { 'aws:SourceIp': '10.0.0.1' } } }],
+  [true, { Condition: { IpAddressIfExists: { 'aws:SourceIp': '10.0.0.1' } } }],
+  [true, { Condition: { 'ForAllValues:StringEquals': { 'aws:username': 'anna' } } }],
+  [true, { Condition: { StringLike: { 'aws:username': ['anna', 'a*'] } } }],
+  [true, { Condition: { StringEquals: { 'aws:username': '${aws:username}' } } }],
+  [true, { Condition: { StringEquals: { 'aws:userid': 'anonymous' } } }],
+  [true, { Condition: { Null: { 'aws:username': 'true' } } }],
+  [false, { Condition: { StringEquals: { 'aws:username': 'anna' } } }],
+  [false, { Condition: { IpAddress: { 'aws:SourceIp': ['192.168.0.0/16', '2001:db8::/32'] } } }],
+  [false, { Principal: { AWS: 'anna' } }],
+  [false, { Effect: 'Deny' }],
+  [false, { Condition: { IpAddress: { 'aws:SourceIp': '10.0.0.0/8' } } }],
+  // Whoever sends nothing gets in.
+  [true, { Condition: { StringEqualsIfExists: { 'aws:Referer': 'ours' } } }],
+  [true, { Condition: { 'ForAllValues:StringEquals': { 'aws:Referer': 'ours' } } }],
+  [true, { Condition: { StringLike: { 'aws:Referer': '**' } } }],
+])('is public: %s (%j)', (isPublic, members) => {
+  expect(isPublicPolicy(policyOf(statement(members)))).toBe(isPublic);
+});
+
+const errorOf = (members: Members): Policy | string =>
+  parsePolicy(JSON.stringify({ Version: '2012-10-17', Statement: statement(members) }), 'photos');
+
+test.each<readonly [string, Members]>([
+  ['"NotPrincipal"', { Principal: undefined, NotPrincipal: { AWS: 'anna' } }],
+  ['Invalid principal', { Principal: { AWS: 'arn:aws:iam:::user/*' } }],
+  ['Invalid principal', { Principal: { AWS: 'arn:aws:iam:::role/anna' } }],
+  ['Invalid principal', { Principal: { AWS: 'arn:aws:iam::123456789012:user/anna' } }],
+  ['Invalid principal', { Principal: { AWS: 'other:user/anna' } }],
+  ['Invalid principal', { Effect: 'Deny', Principal: { AWS: 'arn:aws:iam::123456789012:root' } }],
+  ['Unsupported policy variable', { Resource: `${BUCKET}/\${aws:PrincipalTag/team}` }],
+  ['Unsupported policy variable', { Condition: { StringLike: { 'aws:Referer': '${s3:RequestObjectTagKeys}' } } }],
+  ['Malformed policy variable', { Resource: `${BUCKET}/\${aws:username` }],
+  ['invalid value', { Condition: { StringLike: { 'aws:Referer': '${' } } }],
+  ['invalid value', { Condition: { DateLessThan: { 'aws:CurrentTime': 'May 1' } } }],
+  ['has no keys', { Condition: { StringMatches: {} } }],
+  ['operator', { Condition: { NullIfExists: { 'aws:Referer': 'true' } } }],
+  ['operator', { Condition: { NumericNotLessThan: { 'aws:EpochTime': 1 } } }],
+  ['not in the bucket', { Resource: `${BUCKET}/` }],
+  ['does not apply to the actions', { Condition: { StringNotLike: { 's3:prefix': 'a/*' } } }],
+  ['does not apply to the actions', { Condition: { StringEquals: { 's3:VersionId': 'null' } } }],
+  ['does not apply to the actions', { Action: '*', Condition: { StringLike: { 's3:prefix': 'a/*' } } }],
+  ['does not apply to any resource', { Effect: 'Deny', Resource: BUCKET }],
+  ['does not apply to any resource', { Effect: 'Deny', Action: ['s3:GetObject', 's3:ListBucket'] }],
+  ['does not apply to any resource', { Effect: 'Deny', Action: 's3:CreateBucket', Resource: '*' }],
+  ['does not apply to any resource', { Effect: 'Deny', Resource: undefined, NotResource: `${BUCKET}/*` }],
+  ['No action applies', { Effect: 'Deny', Action: undefined, NotAction: '*' }],
+])('rejects a statement that would not be enforced: %s (%j)', (message, members) => {
+  expect(errorOf(members)).toContain(message);
+});
+
+test.each<Members>([
+  { Resource: BUCKET },
+  { Effect: 'Deny', Action: 's3:*', Resource: BUCKET },
+  { Effect: 'Deny', Action: ['s3:GetObject', 's3:ListBucket'], Resource: `${BUCKET}*` },
+  { Effect: 'Deny', Resource: 'arn:aws:s3:::*/private/*.pdf' },
+  { Effect: 'Deny', Resource: undefined, NotResource: `${BUCKET}/public/*` },
+  { Effect: 'Deny', Action: ['s3:AbortMultipartUpload', 's3:BypassGovernanceRetention'] },
+  {
+    Effect: 'Deny',
+    Action: ['s3:ListBucketMultipartUploads', 's3:PutBucketObjectLockConfiguration'],
+    Resource: BUCKET,
+  },
+])('accepts %j', (members) => {
+  expect(errorOf(members)).toHaveLength(1);
+});
+
+test('rejects an unknown Version and duplicate keys', () => {
+  const body = JSON.stringify(statement({ Sid: '"Effect":{' })).slice(1, -1);
+  expect(parsePolicy(`{"Statement":[{${body}},{${body}}]}`, 'photos')).toHaveLength(2);
+  expect(parsePolicy(`{"Version":"2012-10-18","Statement":{${body}}}`, 'photos')).toContain('Version');
+  expect(parsePolicy(`{"Statement":{"\\u0045ffect" : "Deny",${body}}}`, 'photos')).toContain('Duplicate key');
+  expect(parsePolicy(`{"Statement":{${body}},"Statement":{${body}}}`, 'photos')).toContain('Duplicate key');
+});
+
+describe('principals', () => {
+  const SUCCESSOR: Principal = { ...ANNA, id: 'anna~2' };
+  const stored = (members: Members, ids: readonly (readonly [string, string])[] = []): Policy =>
+    storedPolicy(JSON.stringify({ Statement: statement(members) }), 'photos', ids);
+
+  test('CanonicalUser counts next to AWS', () => {
+    const policy = policyOf(statement({ Principal: { AWS: 'bert', CanonicalUser: 'anna' } }));
+    expect(verdict(policy, { principal: ANNA })).toBe('allow');
+  });
+
+  test('an account principal grants nothing', () => {
+    const policy = policyOf(statement({ Principal: { AWS: 'arn:aws:iam::anna:root' } }));
+    expect(verdict(policy, { principal: ANNA })).toBe('none');
+  });
+
+  test("a new user of a deleted user's name is subject to a Deny but gains nothing from an Allow", () => {
+    const Principal = { AWS: 'anna' };
+    expect(verdict(stored({ Principal }), { principal: SUCCESSOR })).toBe('none');
+    expect(verdict(stored({ Principal }, [['anna', 'anna~2']]), { principal: SUCCESSOR })).toBe('allow');
+    expect(verdict(stored({ Principal, Effect: 'Deny' }, [['anna', 'anna~9']]), { principal: SUCCESSOR })).toBe('deny');
+  });
+
+  test('a stored policy fails closed on what is now rejected, and keeps its account IDs', () => {
+    const asked = { principal: ANNA };
+    for (const members of [{ Principal: { AWS: 'arn:aws:iam:::user/*' } }, { Principal: 'anna', Action: 'ec2:*' }]) {
+      expect(verdict(stored({ ...members, Effect: 'Deny' }), asked)).toBe('deny');
+      expect(verdict(stored(members), asked)).not.toBe('allow');
+    }
+    expect(verdict(stored({ Principal: { AWS: 'arn:aws:iam::1:user/anna' } }), asked)).toBe('allow');
+    const Statement = statement({ Effect: 'Deny', Resource: `${BUCKET}/\${unknown}` });
+    expect(verdict(storedPolicy(JSON.stringify({ Version: '2012-10-17', Statement }), 'photos'))).toBe('deny');
+  });
+});
+
+describe('policy variables', () => {
+  test.each<readonly [string, Asked, Verdict]>([
+    ['${aws:username}/*', { principal: ANNA, key: 'anna/a' }, 'allow'],
+    ['${AWS:UserId}/*', { principal: ANNA, key: 'anna/a' }, 'allow'],
+    ['${aws:PrincipalType}/*', { key: 'Anonymous/a' }, 'allow'],
+    ['${aws:username}/*', { principal: ANNA, key: 'bert/a' }, 'none'],
+    ['${aws:username}*', { key: 'a' }, 'none'],
+    ['${aws:username}/*', { key: '${aws:username}/a' }, 'none'],
+    ["${aws:username, 'guest'}/*", { key: 'guest/a' }, 'allow'],
+    ["${aws:username, 'guest'}/*", { principal: ANNA, key: 'guest/a' }, 'none'],
+    ['${*}${?}${$}', { key: '*?$' }, 'allow'],
+    ['${*}', { key: 'a' }, 'none'],
+    ['${aws:UserAgent}', { key: 'a', values: { 'aws:UserAgent': ['*'] } }, 'none'],
+    ['${aws:UserAgent}', { key: 'a', values: { 'aws:UserAgent': ['?'] } }, 'none'],
+  ])('%s for %j: %s', (key, asked, expected) => {
+    expect(verdict(policyOf(statement({ Resource: `${BUCKET}/${key}` })), asked)).toBe(expected);
+  });
+
+  test('expand in condition values', () => {
+    const Condition = { StringNotLike: { 's3:prefix': '${aws:username}/*' } };
+    const policy = policyOf(statement({ Effect: 'Deny', Action: 's3:ListBucket', Resource: BUCKET, Condition }));
+    const listing = { action: 's3:ListBucket', key: null, values: { 's3:prefix': ['anna/'] } } as const;
+    expect(verdict(policy, { ...listing, principal: ANNA })).toBe('none');
+    expect(verdict(policy, listing)).toBe('deny');
+  });
+
+  test.each([undefined, '2008-10-17'])('are literal text in Version %s', (Version) => {
+    const text = JSON.stringify({ Version, Statement: statement({ Resource: `${BUCKET}/\${aws:username}` }) });
+    const policy = parsePolicy(text, 'photos') as Policy;
+    expect(verdict(policy, { principal: ANNA, key: 'anna' })).toBe('none');
+    expect(verdict(policy, { principal: ANNA, key: '${aws:username}' })).toBe('allow');
+  });
+});
+
+test.each(['s3:prefix', 's3:x-amz-acl', 's3:x-amz-server-side-encryption', 's3:RequestObjectTag/a', 's3:VersionId'])(
+  'a GetObject cannot satisfy a condition on %s',
+  (key) => {
+    const policy = policyOf(statement({ Action: '*', Resource: '*', Condition: { StringEquals: { [key]: 'a' } } }));
+    expect(verdict(policy, { values: { [key]: ['a'] } })).toBe('none');
+  },
+);
+
+test('a provisional evaluation resolves unknown values in favor of the client', () => {
+  const Condition = { StringEquals: { 'aws:Referer': 'a' } };
+  const request = { principal: ANNA, action: 's3:GetObject', bucket: 'photos', key: 'a', isProvisional: true } as const;
+  const policy = policyOf(statement({ Condition }), statement({ Effect: 'Deny', Condition }));
+  expect(evaluatePolicy(policy, { ...request, valuesOf: () => undefined })).toBe('allow');
+  expect(evaluatePolicy(policy, { ...request, valuesOf: () => ['a'] })).toBe('deny');
+});
+
+describe('the evaluation budget', () => {
+  const key = 'a'.repeat(1024);
+
+  test('covers 20 KB of prefix and suffix patterns', () => {
+    const Resource = Array.from({ length: 600 }, (_, i) => (i % 2 === 0 ? `${BUCKET}/a${i}/*` : `${BUCKET}/*.${i}`));
+    expect(verdict(policyOf(statement({ Effect: 'Deny', Resource }), statement()), { key })).toBe('allow');
+  });
+
+  test.each<Members>([
+    { Resource: Array.from({ length: 35 }, () => `${BUCKET}/*${'a?'.repeat(250)}b*`) },
+    { Condition: { StringLike: { 'aws:Referer': Array.from({ length: 2500 }, () => '*a?b*') } } },
+  ])('denies once it is exhausted (%#)', (members) => {
+    const policy = policyOf(statement({ Effect: 'Deny', ...members }), statement());
+    expect(verdict(policy, { key, values: { 'aws:Referer': ['a'.repeat(16_384)] } })).toBe('deny');
+    expect(verdict(policy, { key: 'a', values: { 'aws:Referer': ['a'] } })).toBe('allow');
+  });
+});

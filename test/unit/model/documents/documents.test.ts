@@ -1,0 +1,32 @@
+import { expect, test } from '@jest/globals';
+import { Documents } from '../../../../src/model/documents/documents.ts';
+import { MemoryObjects } from '../../../support/memory-objects.ts';
+
+test('changes that meet are all made', async () => {
+  const documents = new Documents(new MemoryObjects());
+  await documents.write('a', 0, { kind: 'absent' });
+  const add = ({ value }: { readonly value: unknown }): number => Number(value) + 1;
+  await Promise.all(Array.from({ length: 10 }, () => documents.change('a', add)));
+  expect((await documents.read('a'))?.value).toBe(10);
+  expect(await documents.change('none', add)).toBeNull();
+});
+
+test('a condition that does not hold changes nothing', async () => {
+  const documents = new Documents(new MemoryObjects());
+  expect(await documents.write('a', 1, { kind: 'absent' })).toBe(true);
+  const first = await documents.read('a');
+  expect(await documents.write('a', 2, { kind: 'absent' })).toBe(false);
+  expect((await documents.read('a'))?.value).toBe(1);
+  await documents.write('a', 3, { kind: 'none' });
+  expect(await documents.remove('a', { kind: 'version', versions: first === null ? [] : [first.version] })).toBe(false);
+  expect(await documents.remove('a', { kind: 'none' })).toBe(true);
+  expect(await documents.read('a')).toBeNull();
+});
+
+test('names are all found, over many pages', async () => {
+  const documents = new Documents(new MemoryObjects());
+  const names = Array.from({ length: 1100 }, (_, i) => String(i).padStart(4, '0'));
+  for (const name of names) await documents.write(`a/${name}`, 1, { kind: 'none' });
+  await documents.write('b/x', 1, { kind: 'none' });
+  expect(await documents.names('a/')).toEqual(names);
+});

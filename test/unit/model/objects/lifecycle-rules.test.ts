@@ -1,0 +1,63 @@
+import { expect, test } from '@jest/globals';
+import {
+  afterDays,
+  DAY_MS,
+  expiryOf,
+  isRuleFor,
+  type LifecycleRule,
+} from '../../../../src/model/objects/lifecycle-rules.ts';
+
+const NOON = Date.UTC(2026, 0, 1, 12);
+const OBJECT = { key: 'logs/a', size: 10, tags: [['a', 'b']], modifiedMs: NOON } as const;
+const rule = (more: Partial<LifecycleRule> = {}): LifecycleRule => ({
+  id: 'x',
+  isEnabled: true,
+  prefix: '',
+  tags: [],
+  sizeAbove: null,
+  sizeBelow: null,
+  form: 'filter',
+  expiration: { days: 1 },
+  noncurrent: null,
+  abortUploadsDays: null,
+  ...more,
+});
+
+test.each<readonly [boolean, Partial<LifecycleRule>]>([
+  [true, {}],
+  [false, { isEnabled: false }],
+  [true, { prefix: 'logs/' }],
+  [false, { prefix: 'log/' }],
+  [true, { tags: [['a', 'b']] }],
+  [false, { tags: [['a', 'c']] }],
+  [false, { tags: [['c', 'b']] }],
+  [
+    false,
+    {
+      tags: [
+        ['a', 'b'],
+        ['c', 'd'],
+      ],
+    },
+  ],
+  [true, { sizeAbove: 9, sizeBelow: 11 }],
+  [false, { sizeAbove: 10 }],
+  [false, { sizeBelow: 10 }],
+])('%s: %j', (isFor, more) => {
+  expect(isRuleFor(rule(more), OBJECT)).toBe(isFor);
+});
+
+test('days are over at the midnight that follows them, and in tests at once', () => {
+  expect(afterDays(NOON, 1, DAY_MS)).toBe(Date.UTC(2026, 0, 3));
+  expect(afterDays(Date.UTC(2026, 0, 1), 1, DAY_MS)).toBe(Date.UTC(2026, 0, 2));
+  expect(afterDays(NOON, 2, 1000)).toBe(NOON + 2000);
+});
+
+test('the first rule that is due counts', () => {
+  const date = { atMs: Date.UTC(2026, 0, 2) };
+  const rules = [rule({ id: 'days' }), rule({ id: 'date', expiration: date }), rule({ id: 'off', isEnabled: false })];
+  expect(expiryOf(rules, OBJECT, DAY_MS)).toEqual({ atMs: date.atMs, rule: 'date' });
+  expect(expiryOf(rules.slice(0, 1), OBJECT, DAY_MS)).toEqual({ atMs: Date.UTC(2026, 0, 3), rule: 'days' });
+  expect(expiryOf([rule({ prefix: 'other/' })], OBJECT, DAY_MS)).toBeNull();
+  expect(expiryOf([rule({ expiration: { markers: true } }), rule({ expiration: null })], OBJECT, DAY_MS)).toBeNull();
+});

@@ -1,0 +1,29 @@
+import { expect, test } from '@jest/globals';
+import type { LiveRecord } from '../../../../src/common/domain/stored-object.ts';
+import { attributesMeta, type Attributes } from '../../../../src/model/objects/attributes.ts';
+import type { Bucket } from '../../../../src/model/objects/bucket.ts';
+import { defaultRetention, isLocked } from '../../../../src/model/objects/object-lock.ts';
+
+const NOW = Date.UTC(2026, 0, 1);
+const until = (mode: string, ms: number): Attributes => ({ 'retention-mode': mode, 'retain-until': String(ms) });
+
+test.each<readonly [string, Attributes, boolean, boolean]>([
+  ['no lock', {}, false, false],
+  ['a legal hold', { 'legal-hold': 'ON' }, true, true],
+  ['a legal hold that was lifted', { 'legal-hold': 'OFF' }, false, false],
+  ['governance', until('GOVERNANCE', NOW + 1), true, false],
+  ['compliance', until('COMPLIANCE', NOW + 1), true, true],
+  ['compliance that is over', until('COMPLIANCE', NOW), false, false],
+  ['a hold beside governance', { ...until('GOVERNANCE', NOW + 1), 'legal-hold': 'ON' }, true, true],
+])('%s', (_what, attributes, isHeld, isHeldWithBypass) => {
+  const record = { meta: attributesMeta(attributes) } as LiveRecord;
+  expect([isLocked(record, NOW, false), isLocked(record, NOW, true)]).toEqual([isHeld, isHeldWithBypass]);
+});
+
+test('a new object gets what its bucket says', () => {
+  const bucket = (unit: 'Days' | 'Years') =>
+    ({ objectLock: { default: { mode: 'COMPLIANCE', unit, count: 1 } } }) as unknown as Bucket;
+  expect(defaultRetention(bucket('Days'), NOW)).toEqual(until('COMPLIANCE', Date.UTC(2026, 0, 2)));
+  expect(defaultRetention(bucket('Years'), NOW)).toEqual(until('COMPLIANCE', Date.UTC(2027, 0, 1)));
+  expect(defaultRetention({ objectLock: { default: null } } as Bucket, NOW)).toEqual({});
+});

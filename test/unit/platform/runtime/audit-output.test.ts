@@ -1,0 +1,42 @@
+/** The audit log's output when it is slow, full or rotated. */
+import { mkdtempSync, readFileSync, renameSync, rmSync } from 'node:fs';
+import os from 'node:os';
+import path from 'node:path';
+import { expect, jest, test } from '@jest/globals';
+import { auditOutput, bufferedOutput } from '../../../../src/platform/runtime/audit-output.ts';
+
+const recordEvents = (): { onFailure: jest.Mock; onLost: jest.Mock } => ({ onFailure: jest.fn(), onLost: jest.fn() });
+
+test.each(['EAGAIN', 'ENOSPC'])(
+  'after %s, buffered entries are written whole and dropped ones are counted',
+  async (code) => {
+    let [written, space] = ['', 2];
+    const write = (bytes: Buffer): number => {
+      if (space === 0) throw Object.assign(new Error(code), { code });
+      const count = Math.min(space, bytes.length);
+      written += bytes.toString('utf8', 0, count);
+      space -= count;
+      return count;
+    };
+    const events = recordEvents();
+    const output = bufferedOutput(write, events, 8);
+    for (const line of ['one\n', 'two\n', 'six\n', 'ten\n']) output.write(line);
+    await new Promise((resolve) => setTimeout(resolve, 80));
+    space = Infinity;
+    await output.flush();
+    expect([written, events.onFailure.mock.calls.length, events.onLost.mock.calls]).toEqual(['one\ntwo\n', 1, [[2]]]);
+  },
+);
+
+test('a renamed file is replaced by a new one', () => {
+  const directory = mkdtempSync(path.join(os.tmpdir(), 'dht-audit-'));
+  const file = path.join(directory, 'audit');
+  const output = auditOutput(file, recordEvents());
+  output.write('before\n');
+  renameSync(file, `${file}.1`);
+  const now = jest.spyOn(performance, 'now').mockReturnValue(performance.now() + 2_000);
+  output.write('after\n');
+  now.mockRestore();
+  expect([readFileSync(`${file}.1`, 'utf8'), readFileSync(file, 'utf8')]).toEqual(['before\n', 'after\n']);
+  rmSync(directory, { recursive: true });
+});

@@ -1,0 +1,33 @@
+import { mkdtempSync, rmSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import path from 'node:path';
+import { afterEach, beforeEach, expect, test } from '@jest/globals';
+import { makeDirectory } from '../../../../src/platform/runtime/make-directory.ts';
+
+let root = '';
+beforeEach(() => {
+  root = mkdtempSync(path.join(tmpdir(), 'dht-'));
+});
+afterEach(() => {
+  rmSync(root, { recursive: true });
+});
+
+test('makes what is missing, and tells the first that was made', async () => {
+  expect(await makeDirectory(`${root}/a/b/c`)).toBe(`${root}/a`);
+  expect(statSync(`${root}/a/b/c`).isDirectory()).toBe(true);
+  expect(await makeDirectory(`${root}/a/b/c`)).toBeNull();
+  expect(await Promise.all([1, 2, 3].map(() => makeDirectory(`${root}/d/e`)))).toHaveLength(3);
+});
+
+test('refuses a path through or onto what is no directory', async () => {
+  writeFileSync(`${root}/file`, '');
+  symlinkSync('nowhere', `${root}/link`);
+  await expect(makeDirectory(`${root}/file`)).rejects.toMatchObject({ code: 'EEXIST' });
+  await expect(makeDirectory(`${root}/link`)).rejects.toMatchObject({ code: 'EEXIST' });
+  await expect(makeDirectory(`${root}/file/a`)).rejects.toMatchObject({ code: 'ENOTDIR' });
+});
+
+const onLinux = process.platform === 'linux' ? test : test.skip;
+onLinux('ends where no directories can be made', async () => {
+  await expect(makeDirectory('/proc/x/y')).rejects.toThrow('/proc/x: no directory can be made in /proc');
+});
