@@ -1,0 +1,233 @@
+/**
+ * Response bodies of the JSON APIs, shared by the server, the CLI and the console. The OpenAPI document is generated
+ * from these schemas. All field names are public. The console page must use `import type`, to keep zod out of its
+ * bundle.
+ */
+import { z } from 'zod';
+import { SPACE_LEVELS } from './space-level.ts';
+
+type DeepReadonly<T> = T extends object ? { readonly [Key in keyof T]: DeepReadonly<T[Key]> } : T;
+export type InferJson<Schema> = DeepReadonly<z.infer<Schema>>;
+
+const string = z.string();
+const strings = z.array(string);
+const int = z.int();
+const number = z.number();
+const boolean = z.boolean();
+const timestamp = z.iso.datetime();
+const s3Actions = strings.describe('S3 actions that the caller is allowed to perform.');
+
+export const grantSchema = z.object({ resource: string, rights: strings });
+export type GrantJson = InferJson<typeof grantSchema>;
+
+export const userSchema = z.object({
+  name: string,
+  grants: z.array(grantSchema),
+  mayCreateBuckets: boolean,
+  roles: strings,
+});
+export type UserJson = InferJson<typeof userSchema>;
+
+export const userListSchema = z.object({ users: z.array(userSchema) });
+export type UserListJson = InferJson<typeof userListSchema>;
+
+export const keySchema = z.object({
+  accessKey: string,
+  user: string,
+  created: timestamp,
+  expires: timestamp.nullable(),
+  lastUsed: timestamp.nullable(),
+});
+export type KeyJson = InferJson<typeof keySchema>;
+
+export const keyListSchema = z.object({ keys: z.array(keySchema) });
+export type KeyListJson = InferJson<typeof keyListSchema>;
+
+export const newKeySchema = z.object({ user: string, accessKey: string, secretKey: string });
+export type NewKeyJson = InferJson<typeof newKeySchema>;
+
+export const bucketSummarySchema = z.object({
+  name: string,
+  created: timestamp,
+  may: s3Actions,
+  folders: strings.describe('Prefixes that the caller may list. "" is the whole bucket.'),
+});
+export type BucketSummaryJson = InferJson<typeof bucketSummarySchema>;
+
+export const bucketListSchema = z.object({ buckets: z.array(bucketSummarySchema) });
+export type BucketListJson = InferJson<typeof bucketListSchema>;
+
+export const permissionsSchema = z.object({ may: s3Actions });
+export type PermissionsJson = InferJson<typeof permissionsSchema>;
+
+export const quotaSchema = z.object({
+  bytes: int.nullable().describe('Null if unlimited.'),
+  objects: int.nullable().describe('Null if unlimited. Includes noncurrent versions.'),
+  used: z.object({ bytes: int, objects: int, counted: timestamp }).nullable().describe('Null until the first count.'),
+});
+export type QuotaJson = InferJson<typeof quotaSchema>;
+
+export const listPageSchema = z.object({
+  objects: z.array(z.object({ name: string, size: int, etag: string, modified: timestamp })),
+  commonPrefixes: strings,
+  cursor: string.optional().describe('Present if there are more results.'),
+});
+export type ListPageJson = InferJson<typeof listPageSchema>;
+
+export const receiptSchema = z.object({
+  name: string,
+  key: int.describe('Position on the ring.'),
+  size: int,
+  sha256: string,
+  etag: string,
+  version: string,
+  owner: string,
+  replicas: z.array(z.object({ node: string, durable: boolean })),
+  replicationFactor: int,
+  durableCopies: int,
+});
+
+export const sessionSchema = z.object({
+  isOpen: boolean.describe('Whether authentication is disabled.'),
+  mayRun: boolean.describe('Whether the caller may add and remove nodes.'),
+  user: userSchema.omit({ grants: true }).nullable(),
+});
+export type SessionJson = InferJson<typeof sessionSchema>;
+
+export const signInLinkSchema = z.object({ path: string.describe('Relative to the console URL.') });
+export type SignInLinkJson = InferJson<typeof signInLinkSchema>;
+
+const address = z.object({ host: string, port: int, key: int });
+const liveness = z.enum(['alive', 'restarting', 'suspect', 'down', 'unknown']);
+
+export const nodeSchema = address.extend({
+  httpPort: int.nullable(),
+  adminPort: int.nullable(),
+  M: int,
+  N: int,
+  nodeId: string,
+  protocolMin: int,
+  protocolMax: int,
+  clusterId: string.nullable(),
+  incarnation: int,
+  state: z.enum(['starting', 'joining', 'serving', 'leaving', 'left', 'damaged', 'stopped']),
+  stateDetail: string,
+  epoch: int,
+  successor: address,
+  predecessor: address,
+  successors: z.array(address),
+  replicationFactor: int,
+  storage: z.object({
+    totalBytes: int,
+    freeBytes: int,
+    totalInodes: int,
+    freeInodes: int,
+    ballastBytes: int,
+    indexBytes: int,
+    indexBytesMax: int,
+    level: z.enum(SPACE_LEVELS),
+    isReadOnly: boolean,
+    isSlow: boolean,
+    scrub: z.object({ progress: number, lastPassAtMs: number.nullable(), corrupt: int, unhealed: int }),
+    detail: string,
+  }),
+  transport: z.enum(['tls-psk', 'plaintext']),
+  progress: z.object({ keysLeft: int, bytesLeft: int }).nullable(),
+  log: string,
+  files: strings.optional(),
+  backUpFiles: strings.optional(),
+  cursor: string.nullable().optional(),
+});
+export type NodeJson = InferJson<typeof nodeSchema>;
+
+export const ringSchema = z.object({
+  clusterId: string.nullable(),
+  epoch: int,
+  phase: z.enum(['stable', 'moving', 'none']),
+  M: int,
+  replicas: int,
+  replicationFactor: int,
+  members: z.array(
+    z.object({
+      nodeId: string,
+      name: string,
+      advertise: string,
+      key: int,
+      tokens: z.array(int),
+      zone: string,
+      weight: number,
+      state: z.enum(['joining', 'member', 'leaving', 'lost']),
+      liveness,
+      downForMs: number,
+      trouble: string.nullable(),
+      disk: z.enum(['ok', 'nearly full', 'slow']),
+      isVoter: boolean,
+      ownedShare: number,
+      heldShare: number,
+    }),
+  ),
+  voters: strings,
+  arcs: z.object({ total: int, healthy: int, degraded: int, unavailable: int }).describe('Token ranges by health.'),
+  moves: z.object({ arcs: int, keysLeft: int, bytesLeft: int, estimatedSeconds: number.nullable() }),
+  repair: z.object({
+    underReplicatedObjects: int,
+    hintsQueued: int,
+    oldestHintMs: number,
+    keysPending: int,
+    comparisonsLeft: int,
+    oldestUnrepairedSeconds: number.nullable(),
+    bytesPerSecond: number,
+    summary: string,
+  }),
+  isSafe: boolean,
+  safety: string,
+  isRemovable: boolean,
+  removal: string,
+  recoveries: z.array(z.object({ epoch: int, fromEpoch: int, atMs: number, by: string, lost: strings })),
+  warnings: strings,
+});
+export type RingJson = InferJson<typeof ringSchema>;
+
+export const explanationSchema = z.object({
+  name: string,
+  hash: string,
+  key: int,
+  arc: z.object({ from: int, to: int }).describe('The token range that contains the key.'),
+  epoch: int,
+  owner: string.nullable(),
+  preferenceList: z.array(
+    z.object({
+      node: string,
+      nodeId: string,
+      reason: string,
+      liveness,
+      holds: z
+        .object({
+          version: string.nullable(),
+          kind: z.enum(['object', 'tombstone', 'none']),
+          size: int,
+          sha256: string.nullable(),
+          durable: boolean,
+        })
+        .nullable(),
+    }),
+  ),
+  nextOwner: string.nullable(),
+  repairsPending: int,
+});
+export type ExplanationJson = InferJson<typeof explanationSchema>;
+
+export const previewSchema = z.object({
+  name: string,
+  refusal: string.nullable().describe('Why the change would be rejected.'),
+  command: string.nullable().describe('The command that performs the change, if the cluster cannot do so itself.'),
+  isElsewhere: boolean.optional().describe('Whether the new node runs on another machine.'),
+  arcs: int.describe('Number of token ranges that would move.'),
+  bytes: number,
+  receivers: z.array(z.object({ name: string, arcs: int, bytes: number })),
+  seconds: number,
+  bytesPerSecond: number,
+  isPaceMeasured: boolean.describe('Whether bytesPerSecond was measured rather than assumed.'),
+  risks: strings,
+});
+export type PreviewJson = InferJson<typeof previewSchema>;
