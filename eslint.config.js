@@ -181,6 +181,8 @@ const gatewayModules = ['stream', 'stream/promises'];
 export default defineConfig(
   { ignores: ['dist/', 'data/', 'coverage/', 'loadtest/reports/', 'node_modules/', '**/*.min.js'] },
   { linterOptions: { reportUnusedDisableDirectives: 'error' } },
+  // Prettier wraps neither comments nor strings.
+  { rules: { 'max-len': ['error', 120] } },
   {
     files: ['{src,test,scripts,charts}/**/*.ts', 'loadtest/**/*.ts', 'console/page/*.{ts,tsx}'],
     extends: [tseslint.configs.base],

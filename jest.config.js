@@ -1,39 +1,75 @@
 /**
- * Tests are TypeScript ES modules with `.ts` import extensions, run by Jest under Node 26.
+ * One Jest project per suite. `npm test` runs `fast`; `npm run test:suite -- NAME` runs any other.
  *
- * swc only strips the types; checking them is the work of `npm run typecheck`. The program itself is run by Node's own
- * type stripping, so `verbatimModuleSyntax` here makes a forgotten `import type` fail in a test as it would there.
+ * swc only strips types, as Node does; `npm run lint` checks them. With `verbatimModuleSyntax`, a missing `import type`
+ * fails in a test as it would in production.
  */
 import { availableParallelism } from 'node:os';
 
+/** Test files that take too long for `npm test`, or that need Helm, Prometheus or HTTP clients on the PATH. */
+const SLOW_TESTS = [
+  'test/deploy/chart/render.test.ts',
+  'test/deploy/observability/dashboards-on-prometheus.test.ts',
+  'test/deploy/observability/rules.test.ts',
+  'test/e2e/chaos/oracle.test.ts',
+  'test/e2e/histories/real-processes.test.ts',
+  'test/integration/clients.test.ts',
+  'test/integration/crash/every-crash-point.test.ts',
+  'test/integration/file-cost.test.ts',
+  'test/integration/first-token.test.ts',
+  'test/integration/fuzz/peer-requests.test.ts',
+  'test/integration/lost-nodes.test.ts',
+  'test/integration/program.test.ts',
+  'test/simulation/must-fail/layout-rules.test.ts',
+  'test/simulation/must-fail/register-rules.test.ts',
+  'test/simulation/must-fail/shrinking.test.ts',
+  'test/simulation/must-fail/whole-node-body-rules.test.ts',
+  'test/simulation/must-fail/whole-node-erasure-rules.test.ts',
+  'test/simulation/swarm/layouts.test.ts',
+  'test/simulation/swarm/registers.test.ts',
+  'test/simulation/swarm/s3.test.ts',
+  'test/simulation/swarm/whole-node.test.ts',
+  'test/unit/cli/commands/tool-arguments.test.ts',
+];
+
+const SUITES = {
+  fast: { files: ['test/**/*.test.ts'], excluded: SLOW_TESTS },
+  slow: { files: SLOW_TESTS },
+  chaos: { files: ['test/**/*.chaos.ts'], isSerial: true },
+  clients: { files: ['test/**/*.clients.ts'], isSerial: true, testTimeout: 600_000 },
+  browser: { files: ['test/**/*.browser.ts'], isSerial: true, testTimeout: 120_000 },
+  k6: { files: ['test/**/*.k6.ts'], testTimeout: 180_000 },
+  kube: { files: ['test/**/*.kube.ts'], isSerial: true, testTimeout: 600_000 },
+};
+
+const SWC_OPTIONS = {
+  swcrc: false,
+  jsc: { parser: { syntax: 'typescript' }, target: 'es2024', transform: { verbatimModuleSyntax: true } },
+  module: { type: 'es6' },
+  sourceMaps: 'inline',
+};
+const transformer = process.env.DHT_MUTANT === undefined ? '@swc/jest' : '<rootDir>/scripts/mutation/transform.js';
+
+// Jest has no worker limit per project.
+const isSerial = process.argv.some((argument) => SUITES[argument]?.isSerial);
+
 const config = {
-  testMatch: ['<rootDir>/test/**/*.test.ts'],
-  testEnvironment: 'node',
-  extensionsToTreatAsEsm: ['.ts'],
-  moduleFileExtensions: ['ts', 'js', 'mjs', 'cjs', 'json', 'node'],
-  transform: {
-    '^.+\\.ts$': [
-      '@swc/jest',
-      {
-        swcrc: false,
-        jsc: {
-          parser: { syntax: 'typescript' },
-          target: 'es2024',
-          transform: { verbatimModuleSyntax: true },
-        },
-        module: { type: 'es6' },
-        sourceMaps: 'inline',
-      },
-    ],
-  },
-  roots: ['<rootDir>/src', '<rootDir>/test'],
+  projects: Object.entries(SUITES).map(([displayName, { files, excluded = [], testTimeout = 20_000 }]) => ({
+    displayName,
+    testMatch: files.map((pattern) => `<rootDir>/${pattern}`),
+    testPathIgnorePatterns: ['/node_modules/', ...excluded],
+    globals: { TEST_TIMEOUT_MS: testTimeout },
+    setupFilesAfterEnv: ['<rootDir>/test/support/jest-setup.ts'],
+    roots: ['<rootDir>/test'],
+    extensionsToTreatAsEsm: ['.ts'],
+    moduleFileExtensions: ['ts', 'js', 'mjs', 'cjs', 'json', 'node'],
+    transform: { '^.+\\.ts$': [transformer, SWC_OPTIONS] },
+  })),
   watchman: false,
-  // Two also on a machine with two cores (Jest's own choice would be one), and half of a larger one: the tests in
-  // integration/ start processes of their own.
-  maxWorkers: Math.max(2, Math.floor(availableParallelism() / 2)),
-  // Jest doesn't free the ES modules of a finished test file; a worker that has grown is replaced.
+  // Half of the cores, because many tests start processes, but at least two.
+  maxWorkers: isSerial ? 1 : Math.max(2, Math.floor(availableParallelism() / 2)),
+  // Jest never frees the ES modules of a finished test file.
   workerIdleMemoryLimit: '768MB',
-  testTimeout: 20_000,
 };
 
 export default config;

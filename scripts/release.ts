@@ -9,7 +9,7 @@ interface Suite {
   readonly description: string;
   /** Throws if a prerequisite is missing. */
   readonly checkPrerequisites?: () => void;
-  /** Arguments of `npm run`, one list per command. */
+  /** Arguments of `node`, one list per command. */
   readonly commands: readonly (readonly string[])[];
   readonly environment?: Readonly<Record<string, string>>;
 }
@@ -18,6 +18,8 @@ const ROOT = path.resolve(import.meta.dirname, '..');
 const s3TestsDir = resolveClone('S3_TESTS_DIR');
 const minioGoDir = resolveClone('MINIO_GO_DIR');
 
+const JEST = ['--experimental-vm-modules', '--disable-warning=ExperimentalWarning', 'node_modules/jest/bin/jest.js'];
+
 const SUITES: Readonly<Record<string, Suite>> = {
   s3: {
     description: 'ceph/s3-tests; needs Python 3 and a clone in S3_TESTS_DIR',
@@ -25,7 +27,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
       requireClone('S3_TESTS_DIR', 'requirements.txt', 'https://github.com/ceph/s3-tests');
       requireCommand('python3', '--version');
     },
-    commands: [['test:s3', '--', '--suite', s3TestsDir]],
+    commands: [['test/e2e/s3-tests/main.ts', '--suite', s3TestsDir]],
   },
   'minio-go': {
     description: "minio-go's functional tests over HTTP and TLS; needs Go and a clone in MINIO_GO_DIR",
@@ -34,46 +36,51 @@ const SUITES: Readonly<Record<string, Suite>> = {
       requireCommand('go', 'version');
     },
     commands: [
-      ['test:minio-go', '--', '--suite', minioGoDir],
-      ['test:minio-go', '--', '--suite', minioGoDir, '--tls'],
+      ['test/e2e/minio-go/main.ts', '--suite', minioGoDir],
+      ['test/e2e/minio-go/main.ts', '--suite', minioGoDir, '--tls'],
     ],
   },
   mutation: {
     description: 'mutants of every check that guards a deletion or a permission',
-    commands: [['test:mutation']],
+    commands: [['scripts/mutation/main.ts']],
   },
   fuzz: {
     description: 'the fuzzers with more inputs and random seeds',
-    commands: [['jest', '--', 'test/integration/fuzz']],
+    commands: [[...JEST, 'test/integration/fuzz']],
     environment: { FUZZ_RUNS: '3000', FUZZ_SEED: 'random', PROPERTY_SEED: 'random', HTTP_FUZZ_CLIENTS: '20000' },
   },
   differential: {
     description: '200 random request sequences compared with MinIO; needs minio',
     checkPrerequisites: () => void requireProgram('minio'),
-    commands: [['test:clients', '--', 'differential']],
+    commands: [[...JEST, 'differential.clients']],
     environment: { DIFFERENTIAL_SEEDS: '0-199' },
   },
   swarm: {
     description: '1,000 simulation seeds',
-    commands: [['sim:swarm', '--', '--seeds', '1000', '--jobs', '2']],
+    commands: [['test/simulation/harness/swarm-main.ts', '--seeds', '1000', '--jobs', '2']],
   },
   chaos: {
     description: 'every local chaos scenario; needs root, and an idle machine for the timing limits',
     checkPrerequisites: () => {
       if (process.getuid?.() !== 0) throw new Error('The full-disk scenario needs root.');
     },
-    commands: [['chaos', '--', '--all']],
+    commands: [['test/e2e/chaos/main.ts', '--all']],
+  },
+  demo: {
+    description: 'multi-gigabyte objects on real processes, with bounded memory',
+    commands: [['test/e2e/demo/real.ts']],
   },
   bench: {
     description: 'the default benchmarks; fails only if one cannot run, so compare the figures yourself',
-    commands: [['bench']],
+    commands: [['test/bench/main.ts']],
   },
 };
 
 const USAGE = `Usage: npm run test:release -- [SUITE...]
+       npm run test:release -- SUITE -- ARGUMENT...
 
 Runs the given suites, or all of them, which takes hours. Nothing is skipped: if a prerequisite of a selected suite is
-missing, the command fails before it runs anything.
+missing, the command fails before it runs anything. Arguments after a second -- are passed to the suite.
 
 ${Object.entries(SUITES)
   .map(([name, { description }]) => `  ${name.padEnd(14)}${description}`)
@@ -93,12 +100,13 @@ function requireCommand(program: string, ...args: readonly string[]): void {
   if (spawnSync(program, args).status !== 0) throw new Error(`${program} is not on the PATH.`);
 }
 
-function runNpm(args: readonly string[], environment: Suite['environment'] = {}): boolean {
-  console.log(`=== npm run ${args.join(' ')}`);
+function runNode(args: readonly string[], environment: Suite['environment'] = {}): boolean {
+  console.log(`=== node ${args.join(' ')}`);
   const env = { ...process.env, ...environment };
-  return spawnSync('npm', ['run', '--silent', ...args], { cwd: ROOT, env, stdio: 'inherit' }).status === 0;
+  return spawnSync(process.execPath, args, { cwd: ROOT, env, stdio: 'inherit' }).status === 0;
 }
 
+const suiteArguments = process.argv.includes('--') ? process.argv.splice(process.argv.indexOf('--')).slice(1) : [];
 const { positionals } = toolArguments(USAGE, { allowPositionals: true, options: {} });
 const selected = (positionals.length > 0 ? positionals : Object.keys(SUITES)).map(
   (name) => Object.entries(SUITES).find(([known]) => known === name) ?? endWithUsage(USAGE, `Unknown suite "${name}".`),
@@ -116,11 +124,11 @@ if (missing.length > 0) {
   console.error(`Missing prerequisites:\n${missing.join('\n')}`);
   process.exit(1);
 }
-if (!runNpm(['build'])) process.exit(1);
+if (!runNode(['scripts/build.ts'])) process.exit(1);
 
 const results = selected.map(([name, { commands, environment }]) => {
   const startedAt = performance.now();
-  const isPassed = commands.map((args) => runNpm(args, environment)).every(Boolean);
+  const isPassed = commands.map((args) => runNode([...args, ...suiteArguments], environment)).every(Boolean);
   return { name, isPassed, seconds: Math.round((performance.now() - startedAt) / 1000) };
 });
 console.log();

@@ -1,5 +1,5 @@
 /**
- * `npm run dashboards` writes the dashboards as JSON into the chart, which installs them. The JSON is committed, so
+ * `npm run generate -- dashboards` writes the dashboards as JSON into the chart, which installs them. The JSON is committed, so
  * that Helm needs no Node; a test builds them again and compares.
  */
 import { mkdirSync, writeFileSync } from 'node:fs';

@@ -1,4 +1,4 @@
-/** `npm run console:pictures`: makes the pictures of the console in docs/ anew. Needs Chromium. */
+/** `npm run generate -- screenshots`: makes the pictures of the console in docs/ anew. Needs Chromium. */
 import path from 'node:path';
 import { BROWSER, ConsoleFixture, createBucket, textFile, upload } from '../../test/e2e/console/console-fixture.ts';
 

@@ -1,5 +1,5 @@
 /**
- * `npm run k8s:render`: writes the chart's defaults, and the network policy of production, as plain manifests into
+ * `npm run generate -- k8s`: writes the chart's defaults, and the network policy of production, as plain manifests into
  * k8s/. Needs Helm.
  */
 import { writeFileSync } from 'node:fs';

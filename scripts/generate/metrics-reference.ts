@@ -1,5 +1,5 @@
 /**
- * `npm run metrics:docs` writes docs/reference/metrics.md: every metric of a started node and of the canary, with what it says of
+ * `npm run generate -- metrics` writes docs/reference/metrics.md: every metric of a started node and of the canary, with what it says of
  * itself. The page is committed; a test holds it against a node that runs.
  */
 import { writeFileSync } from 'node:fs';
@@ -52,7 +52,7 @@ export function referenceOf(all: readonly Family[]): string {
     '# Metrics',
     '',
     'Every metric of our own that a node offers on its admin port under `/metrics`, and those of the canary; ' +
-      'beside them are the `process_` and `nodejs_` ones of prom-client. Made by `npm run metrics:docs` from a ' +
+      'beside them are the `process_` and `nodejs_` ones of prom-client. Made by `npm run generate -- metrics` from a ' +
       'node that runs; do not edit. What needs more words is in',
     '[observability.md](observability.md), what to watch in [alerts.md](alerts.md). No label carries the name of ' +
       'an object, and every series of a counter or histogram is there with 0 from the start.',

@@ -1,4 +1,4 @@
-/** `npm run test:mutation`: checks that the tests fail for every mutant in `*.mutants.ts`. See README.md. */
+/** `npm run test:release -- mutation`: checks that the tests fail for every mutant in `*.mutants.ts`. See README.md. */
 import { spawnSync } from 'node:child_process';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -33,7 +33,7 @@ async function loadMutants(): Promise<Mutant[]> {
 
 function runTests(tests: readonly string[], mutant: Mutant | null): TestResult {
   const node = ['--experimental-vm-modules', '--disable-warning=ExperimentalWarning', 'node_modules/jest/bin/jest.js'];
-  const jest = ['--config', 'jest.mutation.config.js', '--runInBand', '--forceExit', '--json', '--runTestsByPath'];
+  const jest = ['--runInBand', '--forceExit', '--json', '--runTestsByPath'];
   const { stdout, stderr, error } = spawnSync(process.execPath, [...node, ...jest, ...tests], {
     cwd: ROOT,
     env: { ...process.env, DHT_MUTANT: JSON.stringify(mutant) },

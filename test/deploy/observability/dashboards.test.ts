@@ -69,7 +69,7 @@ const uidsIn = (value: unknown): readonly unknown[] =>
         key === 'datasource' ? [(field as { readonly uid?: unknown }).uid] : uidsIn(field),
       );
 
-test('are what their sources make: npm run dashboards', () => {
+test('are what their sources make: npm run generate -- dashboards', () => {
   expect([...dashboardTexts().keys()]).toEqual([...made().keys()].sort());
   for (const [name, text] of made()) expect([name, dashboardTexts().get(name)]).toEqual([name, text]);
 });

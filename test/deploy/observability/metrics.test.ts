@@ -126,7 +126,6 @@ test('docs/reference/metrics.md is what a node shows', async () => {
 });
 
 const withPromtool = spawnSync('promtool', ['--version']).status === 0 ? test : test.skip;
-if (withPromtool === test.skip) console.warn('skipped: no promtool on the PATH, so it does not check the metrics here');
 
 withPromtool('promtool has nothing against them', async () => {
   for (const text of [after, await canaryScrape()]) {

@@ -9,7 +9,7 @@ import { RealRing } from '../../support/real-ring.ts';
 import { endWithUsage, toolArguments } from '../../support/tool-arguments.ts';
 import { EXPECTED_FAILURES } from './expected-failures.ts';
 
-const USAGE = `Usage: npm run test:minio-go -- --suite DIR [OPTION...]
+const USAGE = `Usage: npm run test:release -- minio-go -- --suite DIR [OPTION...]
 
 Builds and runs minio-go's functional_tests.go against a local node. Needs Go and a few GB of disk.
 Exits with 1 on any failure that test/e2e/minio-go/expected-failures.ts does not list.

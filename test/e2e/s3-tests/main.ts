@@ -1,7 +1,7 @@
 /**
  * The public conformance suite for S3 servers, ceph/s3-tests, against a ring of this program.
  *
- *   git clone https://github.com/ceph/s3-tests && npm run test:s3 -- --suite s3-tests
+ *   git clone https://github.com/ceph/s3-tests && npm run test:release -- s3 -- --suite s3-tests
  *
  * Exit code 1 when a test of `passing.txt` doesn't pass any more.
  */
@@ -12,7 +12,7 @@ import { RealRing } from '../../support/real-ring.ts';
 import { endWithUsage, toolArguments } from '../../support/tool-arguments.ts';
 import { byGroup, logOf, runSuite, type SuiteUser } from './suite.ts';
 
-const USAGE = `Usage: npm run test:s3 -- --suite DIR [OPTION...]
+const USAGE = `Usage: npm run test:release -- s3 -- --suite DIR [OPTION...]
 
 Starts a ring, makes users, and runs ceph/s3-tests against it. Needs Python 3 with venv; what the suite needs is
 installed into DIR/.venv once. Takes 10 to 30 minutes. Exit code 1: a test of test/e2e/s3-tests/passing.txt fails.

@@ -13,11 +13,10 @@ const TOOLS = [
   'sim:swarm',
   'sim:explore',
   'bench',
-  'demo:real',
+  'generate',
   'chaos',
   'chaos:cluster',
   'histories',
-  'histories:check',
   'test:release',
 ];
 

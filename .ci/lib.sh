@@ -1,0 +1,139 @@
+# shellcheck shell=bash
+# Tool installation and reporting for .ci/run.
+
+kube="${KUBE_DIR:-../shared/kube}"
+kube_state="${KUBE_STATE:-/var/lib/devkube}"
+cache="${XDG_CACHE_HOME:-$HOME/.cache}/dht-ci"
+reports="$PWD/coverage/ci"
+
+has() { command -v "$1" >/dev/null; }
+
+die() {
+  echo "error: $*" >&2
+  exit 1
+}
+
+# apt_install PROGRAM PACKAGE. Does not start the package's service.
+apt_install() {
+  has "$1" && return
+  if [ "$(id -u)" = 0 ] && has apt-get; then
+    [ -e "$reports/apt-updated" ] || { apt-get update -qq && touch "$reports/apt-updated"; } || true
+    RUNLEVEL=1 DEBIAN_FRONTEND=noninteractive timeout 600 \
+      apt-get install -y -qq --no-install-recommends "$2" >/dev/null || true
+  fi
+  has "$1" || die "$1 is missing; install the package $2"
+}
+
+# conda_install ENVIRONMENT PROGRAM:PACKAGE... Puts only these programs on the PATH, not the environment's Python.
+# Without micromamba they must be on the PATH already.
+conda_install() {
+  local prefix="$cache/$1" entry
+  shift
+  if has micromamba; then
+    if [ "$(cat "$prefix/.installed" 2>/dev/null)" != "$*" ]; then
+      rm -rf "$prefix"
+      timeout 600 micromamba create -y -q -p "$prefix" -c conda-forge "${@#*:}"
+      mkdir "$prefix/programs"
+      for entry; do ln -s "$prefix/bin/${entry%%:*}" "$prefix/programs/"; done
+      echo "$*" >"$prefix/.installed"
+    fi
+    PATH="$prefix/programs:$PATH"
+  fi
+  for entry; do has "${entry%%:*}" || die "${entry%%:*} is missing; install ${entry#*:} from conda-forge"; done
+}
+
+install_k6() {
+  k6 version 2>/dev/null | grep -qE ' v([2-9]|[1-9][0-9])\.' && return
+  [ -x "$kube/tools" ] || die "k6 2 or later is missing; see loadtest/README.md"
+  "$kube/tools" k6
+  PATH="$kube_state/bin:$PATH"
+}
+
+# Starts the cluster unless it is running, and loads the image once per run.
+start_cluster() {
+  [ -x "$kube/up" ] || die "no cluster tooling in $kube; set KUBE_DIR, or add this step to CI_SKIP"
+  if [ ! -e "$reports/image-loaded" ]; then
+    "$kube/up"
+    # The tooling builds its own base image, which has a different digest.
+    "$kube/image" "$PWD" dht:ci --build-arg NODE_DIGEST=
+    touch "$reports/image-loaded"
+  fi
+  PATH="$kube_state/bin:$PATH"
+  export KUBECONFIG="$kube_state/kubeconfig" DHT_TEST_IMAGE=docker.io/library/dht:ci
+}
+
+install_python_requests() {
+  python3 -c 'import requests' 2>/dev/null && return
+  python3 -m pip install --quiet --upgrade --target "$cache/python" requests
+  export PYTHONPATH="$cache/python"
+}
+
+# run_suite SECONDS JEST_PROJECT
+run_suite() {
+  timeout "$1" npm run --silent test:suite -- "$2" --json --outputFile="$reports/$step.json"
+}
+
+# count_results EXIT_CODE. Prints "PASSED FAILED" for the current step; one without a Jest report counts as one test.
+count_results() {
+  node - "$reports/$step.json" "$1" <<'JS'
+const { existsSync, readFileSync } = require('node:fs');
+const [file, exitCode] = process.argv.slice(2);
+let [passed, failed] = [exitCode === '0' ? 1 : 0, 0];
+if (existsSync(file)) {
+  const report = JSON.parse(readFileSync(file, 'utf8'));
+  const tests = report.testResults.flatMap(({ assertionResults }) => assertionResults);
+  const notPassed = tests.filter(({ status }) => status !== 'passed');
+  for (const { status, fullName } of notPassed)
+    console.error(`${status === 'failed' ? 'FAILED' : 'SKIPPED'}: ${fullName}`);
+  [passed, failed] = [tests.length - notPassed.length, notPassed.length + report.numRuntimeErrorTestSuites];
+}
+console.log(passed, failed === 0 && (exitCode !== '0' || passed === 0) ? 1 : failed);
+JS
+}
+
+# run_steps [STEP...]
+run_steps() {
+  read -ra disabled <<<"${CI_SKIP:-}"
+  for step in "$@" "${disabled[@]}"; do
+    [[ " ${all_steps[*]} " == *" $step "* ]] || die "unknown step \"$step\"; the steps are: ${all_steps[*]}"
+  done
+  steps=("$@")
+  [ $# -gt 0 ] || steps=("${all_steps[@]}")
+
+  rm -rf "$reports"
+  mkdir -p "$reports"
+  if [ $# = 0 ] || [ ! -d node_modules ]; then npm ci || { echo "0 passed, 1 failed" && exit 1; }; fi
+
+  passed=0
+  failed=0
+  summary=()
+  blocker=
+  for step in "${steps[@]}"; do
+    started=$SECONDS
+    if [[ " ${disabled[*]} " == *" $step "* ]]; then
+      result="disabled by CI_SKIP"
+    elif [ -n "$blocker" ]; then
+      result="not run, because $blocker failed"
+    else
+      echo "=== $step"
+      # A subshell isolates each step's environment, because a node rejects unknown DHT_* variables.
+      (
+        set -e
+        "step_${step//-/_}"
+      )
+      status=$?
+      read -r step_passed step_failed < <(count_results "$status") || { step_passed=0 step_failed=1; }
+      passed=$((passed + step_passed))
+      failed=$((failed + step_failed))
+      result="$step_passed ok, $step_failed failing"
+      # The slower suites would only repeat the failure.
+      [ "$step" != test ] || [ "$step_failed" = 0 ] || blocker=$step
+    fi
+    summary+=("$(printf '%-14s %5d s  %s' "$step" $((SECONDS - started)) "$result")")
+    echo "=== ${summary[-1]}"
+  done
+
+  printf '%s\n' "" "${summary[@]}" "$(printf '%-14s %5d s' total "$SECONDS")"
+  echo "$passed passed, $failed failed"
+  [ "$failed" = 0 ] && [ "$passed" -gt 0 ]
+}

@@ -1,0 +1,33 @@
+/** `npm run generate`: rewrites the generated files that are committed. Tests fail while one of them is out of date. */
+import { spawnSync } from 'node:child_process';
+import path from 'node:path';
+import { endWithUsage, toolArguments } from '../../test/support/tool-arguments.ts';
+
+const GENERATORS: Readonly<Record<string, string>> = {
+  settings: './settings-reference.ts',
+  metrics: './metrics-reference.ts',
+  dashboards: '../../charts/dashboards/main.ts',
+  chart: './chart-readme.ts',
+  k8s: './k8s-base.ts',
+  screenshots: './console-screenshots.ts',
+};
+
+const USAGE = `Usage: npm run generate -- [NAME...]
+
+Runs the given generators, or all except screenshots.
+
+  settings      docs/reference/settings.md and errors.md
+  metrics       docs/reference/metrics.md
+  dashboards    the Grafana dashboards in the chart
+  chart         the values table in the chart's README
+  k8s           k8s/base; needs Helm
+  screenshots   the console screenshots; needs Chromium and a build`;
+
+const { positionals } = toolArguments(USAGE, { allowPositionals: true, options: {} });
+const names = positionals.length > 0 ? positionals : Object.keys(GENERATORS).filter((name) => name !== 'screenshots');
+for (const name of names) {
+  const script = GENERATORS[name] ?? endWithUsage(USAGE, `Unknown generator "${name}".`);
+  console.log(`Generating ${name}`);
+  const { status } = spawnSync(process.execPath, [path.resolve(import.meta.dirname, script)], { stdio: 'inherit' });
+  if (status !== 0) process.exitCode = 1;
+}
