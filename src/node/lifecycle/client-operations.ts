@@ -1,0 +1,54 @@
+import type { ErrorCode } from '../../common/domain/error-catalogue.ts';
+import { elapsedMs } from '../../common/domain/instant.ts';
+import type { GetOutcome, GetRequest, ObjectService } from '../../common/domain/object-operation.ts';
+import { isReservedName } from '../../common/domain/reserved-name.ts';
+import type { ClientOperation } from '../../common/pacing/background-rate.ts';
+import type { NodeContext } from './node-context.ts';
+import type { StatusReporter } from './status-reporter.ts';
+
+type NotReady<K extends string> = Promise<{ kind: K; code: ErrorCode; detail: string }>;
+
+/**
+ * Wraps the coordinator for client requests. Operations fail with `DHT_ERR_NOT_READY` while the node has no layout or
+ * after it has terminated. Their latency feeds the rate limiter, which throttles background work under client load.
+ */
+export function createClientOperations(node: NodeContext, status: StatusReporter): ObjectService {
+  const { parts } = node;
+  const { clock } = node.deps;
+
+  function rejectIfNotReady(): NotReady<'not-applied'> | null {
+    const view = parts().member.driver.current();
+    if (node.end() === null && view !== null) return null;
+    return Promise.resolve({ kind: 'not-applied', code: 'DHT_ERR_NOT_READY', detail: status.state().detail });
+  }
+
+  function rejectReadIfNotReady(): NotReady<'unavailable'> | null {
+    const rejection = rejectIfNotReady();
+    return rejection === null ? null : rejection.then(({ code, detail }) => ({ kind: 'unavailable', code, detail }));
+  }
+
+  async function recordLatency<T>(kind: ClientOperation, operation: Promise<T>): Promise<T> {
+    const startedAt = clock.monotonicNow();
+    const outcome = await operation;
+    parts().transfers.rate.clientWaited(kind, elapsedMs(startedAt, clock.monotonicNow()));
+    return outcome;
+  }
+
+  function get(request: GetRequest): Promise<GetOutcome> {
+    const outcome = parts().coordinator.get(request);
+    // Reserved keys are also read by background tasks, so these reads do not indicate client load.
+    return isReservedName(request.name) ? outcome : recordLatency('read', outcome);
+  }
+
+  return {
+    put: (request) => rejectIfNotReady() ?? recordLatency('write', parts().coordinator.put(request)),
+    putStream: (request) => rejectIfNotReady() ?? parts().coordinator.putStream(request),
+    amend: (request) => rejectIfNotReady() ?? recordLatency('write', parts().coordinator.amend(request)),
+    get: (request) => rejectReadIfNotReady() ?? get(request),
+    delete: (request) => rejectIfNotReady() ?? recordLatency('write', parts().coordinator.delete(request)),
+    list: async (request) => {
+      const rejection = await rejectIfNotReady();
+      return rejection === null ? parts().coordinator.list(request) : { ...rejection, kind: 'failed' };
+    },
+  };
+}

@@ -1,0 +1,185 @@
+import { memberById } from '../../cluster/ring/placement.ts';
+import type { NodeId } from '../../common/domain/ids.ts';
+import type { Layout } from '../../common/domain/layout.ts';
+import type { JoinOutcome, LeaveOutcome, RecoverOutcome } from '../status/node-service.ts';
+import type { NodeParts } from './node-assembly.ts';
+import type { NodeContext } from './node-context.ts';
+import type { StatusReporter } from './status-reporter.ts';
+
+/** Fallback that fails a join request if the membership state machine does not report its own timeout. */
+const JOIN_GRACE_MS = 2_000;
+
+/**
+ * Runs the commands that change cluster membership (join, leave, remove, recover). Each one dispatches an event to the
+ * membership state machine; `settleJoin` and `settleRecover` deliver the result. `NodeService` documents the contracts.
+ */
+export class MembershipCommands {
+  readonly #node: NodeContext;
+  readonly #status: StatusReporter;
+  readonly #onLeft: () => void;
+  #recoverWaiter: ((outcome: RecoverOutcome) => void) | null = null;
+  #joinWaiters: ((outcome: JoinOutcome) => void)[] = [];
+  #isLeaving = false;
+
+  /** @param onLeft - Called when the node has left the cluster and handed off all its data. */
+  constructor(node: NodeContext, status: StatusReporter, onLeft: () => void) {
+    this.#node = node;
+    this.#status = status;
+    this.#onLeft = onLeft;
+  }
+
+  get isLeaving(): boolean {
+    return this.#isLeaving;
+  }
+
+  /**
+   * Joins or bootstraps a cluster at startup, as configured.
+   *
+   * @param layout - The layout recovered from disk, or null if the store is empty.
+   */
+  joinAtStartup(layout: Layout | null): void {
+    const { store } = this.#parts;
+    const { driver } = this.#parts.member;
+    const { join, bootstrapExpect, isJoinOff } = this.#node.options;
+    if (layout === null && store.rejoin.length > 0) {
+      driver.dispatch({
+        kind: 'join',
+        seeds: [...store.rejoin, ...join],
+        initialNames: [],
+        whenMember: 'stay',
+        timeoutMs: null,
+      });
+    } else if (join.length > 0) {
+      driver.dispatch({
+        kind: 'join',
+        seeds: join,
+        initialNames: join.slice(0, bootstrapExpect),
+        whenMember: 'stay',
+        timeoutMs: null,
+      });
+    } else if (layout === null && !isJoinOff) {
+      driver.dispatch({ kind: 'found' });
+    }
+  }
+
+  async join(seeds: readonly string[]): Promise<JoinOutcome> {
+    const { driver } = this.#parts.member;
+    const { store } = this.#parts;
+    const layout = driver.current()?.layout ?? null;
+    if (this.#node.end() !== null || this.#isLeaving)
+      return { kind: 'failed', code: 'DHT_ERR_CONFLICT', detail: 'this node is leaving or stopped' };
+    if (seeds.length === 0 && layout !== null) {
+      if (isSoleMember(layout, store.nodeId)) return { kind: 'joined' };
+      return {
+        kind: 'failed',
+        code: 'DHT_ERR_CONFLICT',
+        detail: `this node is already a member of cluster ${layout.clusterId}; leave that cluster first`,
+      };
+    }
+    const isEmptySingleNodeCluster =
+      layout !== null && isSoleMember(layout, store.nodeId) && store.totals().registers === 0;
+    return new Promise((resolve) => {
+      const timeoutMs = this.#node.options.tuning.joinTimeoutMs;
+      const timer = this.#node.deps.clock.after(timeoutMs + JOIN_GRACE_MS, () => {
+        this.settleJoin({ kind: 'failed', code: 'DHT_ERR_NO_SEED_ANSWERED', detail: this.#status.state().detail });
+      });
+      this.#joinWaiters.push((outcome) => {
+        timer.cancel();
+        resolve(outcome);
+      });
+      if (seeds.length === 0) driver.dispatch({ kind: 'found' });
+      else
+        driver.dispatch({
+          kind: 'join',
+          seeds,
+          initialNames: [],
+          whenMember: isEmptySingleNodeCluster ? 'abandon' : 'compare',
+          timeoutMs,
+        });
+    });
+  }
+
+  async leave(): Promise<LeaveOutcome> {
+    const { driver } = this.#parts.member;
+    const { store } = this.#parts;
+    if (this.#isLeaving) return { kind: 'leaving' };
+    const layout = driver.current()?.layout ?? null;
+    const member = layout === null ? undefined : memberById(layout, store.nodeId);
+    if (this.#node.end() !== null || layout === null || member === undefined) {
+      return { kind: 'failed', code: 'DHT_ERR_CONFLICT', detail: 'this node is not a member of a cluster' };
+    }
+    // Leaving could abort the join. If the join replaces a lost node, the lost node would then remain a member.
+    if (member.state === 'joining')
+      return { kind: 'failed', code: 'DHT_ERR_CONFLICT', detail: 'this node is still joining' };
+    this.#isLeaving = true;
+    this.#node.deps.log.info('Leaving the cluster', { epoch: layout.epoch });
+    // Check the latest stored layout: it may not be durable yet, but may already include a joining node.
+    if (isSoleMember(store.layout() ?? layout, store.nodeId)) this.#onLeft();
+    else driver.dispatch({ kind: 'leave' });
+    return { kind: 'leaving' };
+  }
+
+  async remove(name: string): Promise<LeaveOutcome> {
+    const { refusal: rejection } = await this.#status.preview({ kind: 'remove', name });
+    if (rejection !== null) return { kind: 'failed', code: 'DHT_ERR_CONFLICT', detail: rejection };
+    const member = this.#status.requireClusterView().layout.members.find((candidate) => candidate.name === name);
+    if (member === undefined) return { kind: 'leaving' };
+    if (member.nodeId === this.#parts.store.nodeId) return await this.leave();
+    if (!this.#parts.removals.begin(member.nodeId, this.#node.deps.clock.monotonicNow()))
+      return {
+        kind: 'failed',
+        code: 'DHT_ERR_CONFLICT',
+        detail: 'Another member is being removed. Wait for it to finish.',
+      };
+    this.#node.deps.log.info('Removing member', { member: name });
+    return { kind: 'leaving' };
+  }
+
+  recover(acceptDataLoss: boolean): Promise<RecoverOutcome> {
+    const { driver } = this.#parts.member;
+    const { store } = this.#parts;
+    if (this.#node.end() !== null || this.#recoverWaiter !== null)
+      return Promise.resolve({
+        kind: 'failed',
+        code: 'DHT_ERR_CONFLICT',
+        detail: 'this node is stopped or a recovery is already in progress',
+      });
+    this.#node.deps.log.warn('Recovery requested', { acceptDataLoss, epoch: store.layout()?.epoch ?? 0 });
+    return new Promise((resolve) => {
+      this.#recoverWaiter = resolve;
+      driver.dispatch({ kind: 'recover', acceptDataLoss, atMs: Math.floor(this.#node.deps.clock.wallNow()) });
+    });
+  }
+
+  /** Handles this node's removal from the layout, including a leave that began before the last restart. */
+  onRemovedFromLayout(): void {
+    this.#isLeaving = true;
+    this.finishLeaveIfDone();
+  }
+
+  finishLeaveIfDone(): void {
+    if (!this.#isLeaving || this.#parts.member.membership.state.kind !== 'left' || !this.#parts.repair.release.isDone)
+      return;
+    this.#onLeft();
+  }
+
+  settleJoin(outcome: JoinOutcome): void {
+    const waiters = this.#joinWaiters;
+    this.#joinWaiters = [];
+    for (const settle of waiters) settle(outcome);
+  }
+
+  settleRecover(outcome: RecoverOutcome): void {
+    const settle = this.#recoverWaiter;
+    this.#recoverWaiter = null;
+    settle?.(outcome);
+  }
+
+  get #parts(): NodeParts {
+    return this.#node.parts();
+  }
+}
+
+export function isSoleMember(layout: Layout, self: NodeId): boolean {
+  return layout.members.length === 1 && layout.members[0]?.nodeId === self;
+}

@@ -1,0 +1,108 @@
+import type { NodeId } from '../../common/domain/ids.ts';
+import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import type { Timer } from '../../common/ports/clock.ts';
+import type { DiskHealth } from '../../rpc/protocol/message.ts';
+import { NO_LOOK, ringChanges, type RingLook } from '../status/ring-events.ts';
+import { isLive } from '../status/ring-report.ts';
+import type { NodeParts } from './node-assembly.ts';
+import type { NodeContext } from './node-context.ts';
+import type { NodeCounters } from './node-counters.ts';
+import type { RingProgressMetrics } from './ring-progress-metrics.ts';
+import type { StatusReporter } from './status-reporter.ts';
+
+const TICK_INTERVAL_MS = 1_000;
+
+/**
+ * Runs the node's periodic tasks: adjusts the background rate limit, resends pending removals, samples capacity,
+ * detects missed writes, publishes cluster events, and reports local health for gossip.
+ */
+export class NodeMonitor {
+  readonly #node: NodeContext;
+  readonly #status: StatusReporter;
+  readonly #counters: NodeCounters;
+  readonly #ringProgress: RingProgressMetrics;
+  #snapshot: RingLook = NO_LOOK;
+  #timer: Timer | null = null;
+  #lastTickAt: MonotonicMs;
+  #wasPartitioned = false;
+
+  constructor(node: NodeContext, status: StatusReporter, counters: NodeCounters, ringProgress: RingProgressMetrics) {
+    this.#node = node;
+    this.#status = status;
+    this.#counters = counters;
+    this.#ringProgress = ringProgress;
+    this.#lastTickAt = node.deps.clock.monotonicNow();
+  }
+
+  start(): void {
+    this.#lastTickAt = this.#node.deps.clock.monotonicNow();
+    this.#scheduleTick();
+  }
+
+  stop(): void {
+    this.#timer?.cancel();
+  }
+
+  /** Takes a cluster snapshot and publishes the changes since the previous one as events. */
+  publishChanges(): void {
+    if (this.#status.state().state === 'serving') this.#ringProgress.serves();
+    const layout = this.#parts.member.driver.current()?.layout ?? null;
+    const { underReplicatedObjects, comparisonsLeft } = this.#status.repair();
+    const snapshot: RingLook = {
+      layout,
+      liveness: new Map(layout?.members.map(({ nodeId }) => [nodeId, this.#status.liveness(nodeId)])),
+      unrepaired: underReplicatedObjects + comparisonsLeft,
+    };
+    const isUp = (nodeId: NodeId): boolean => isLive(snapshot.liveness.get(nodeId) ?? 'unknown');
+    this.#counters.timeAtRisk.look(
+      { self: this.#parts.store.nodeId, layout, isUp, underReplicatedObjects },
+      this.#lastTickAt,
+    );
+    const previous = this.#snapshot;
+    this.#snapshot = snapshot;
+    for (const change of ringChanges(previous, snapshot))
+      this.#parts.eventLog.add(change, this.#node.deps.clock.wallNow());
+  }
+
+  #scheduleTick(): void {
+    this.#timer = this.#node.deps.clock.after(TICK_INTERVAL_MS, () => {
+      this.#tick();
+    });
+  }
+
+  #tick(): void {
+    const { clock, loopDelayMs } = this.#node.deps;
+    const now = clock.monotonicNow();
+    const wasPaused = elapsedMs(this.#lastTickAt, now) > TICK_INTERVAL_MS + this.#node.options.tuning.stallMs;
+    this.#lastTickAt = now;
+    const slowdown = this.#parts.transfers.rate.adjust(this.#parts.member.membership.neighbourSlowdown(now));
+    this.#parts.removals.repeat(now);
+    this.#parts.history.look();
+    const view = this.#parts.member.driver.current();
+    const isPartitioned = view !== null && view.unreachable.size >= view.layout.members.length / 2;
+    // After a process pause or a healed partition, this node may have missed writes.
+    if (wasPaused || (this.#wasPartitioned && !isPartitioned)) this.#parts.repair.antiEntropy.returned();
+    this.#wasPartitioned = isPartitioned;
+    this.publishChanges();
+    this.#parts.member.driver.dispatch({
+      kind: 'health',
+      loopDelayMs: loopDelayMs(),
+      slowdown,
+      disk: this.#diskHealth(),
+    });
+    this.#scheduleTick();
+  }
+
+  #diskHealth(): DiskHealth {
+    const { totalBytes, freeBytes, level } = this.#parts.store.spaceView();
+    return {
+      diskUsed: totalBytes === 0 ? 0 : 1 - freeBytes / totalBytes,
+      space: level,
+      isDiskSlow: this.#parts.diskWatch.isSlow,
+    };
+  }
+
+  get #parts(): NodeParts {
+    return this.#node.parts();
+  }
+}

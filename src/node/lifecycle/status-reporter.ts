@@ -1,0 +1,249 @@
+import { hash } from 'node:crypto';
+import { NO_OVERLOAD, type ClusterView } from '../../cluster/ring/cluster-view.ts';
+import { ownerOf } from '../../cluster/ring/owner.ts';
+import { effectiveReplicas, memberById } from '../../cluster/ring/placement.ts';
+import { pointers } from '../../cluster/ring/pointers.ts';
+import { DhtError } from '../../common/domain/error-catalogue.ts';
+import { hasher, nodeKey } from '../../common/domain/hasher.ts';
+import type { NodeId } from '../../common/domain/ids.ts';
+import { FILES_PAGE_MAX, OPERATION_DEADLINE_MS } from '../../common/domain/limits.ts';
+import { ringSize } from '../../common/domain/ring-position.ts';
+import { addressView } from '../status/address-view.ts';
+import { askCapacity, capacityView } from '../status/capacity.ts';
+import { plannedChange, previewChange } from '../status/change-preview.ts';
+import { explain } from '../status/explain.ts';
+import { filesPage } from '../status/files-listing.ts';
+import type {
+  AddressView,
+  CapacityView,
+  ChangePreview,
+  ExplainView,
+  FilesPage,
+  HealthView,
+  Liveness,
+  NodeState,
+  NodeView,
+  RepairView,
+  RingView,
+  StorageView,
+  WantedChange,
+} from '../status/node-service.ts';
+import { repairReport } from '../status/repair-report.ts';
+import { isLive, ringReport } from '../status/ring-report.ts';
+import { storageView } from '../status/storage-view.ts';
+import type { NodeParts } from './node-assembly.ts';
+import type { NodeContext } from './node-context.ts';
+import { upkeepText } from './upkeep-metrics.ts';
+
+/** Builds the read-only status views of a running node. `NodeService` documents their contracts. */
+export class StatusReporter {
+  readonly #node: NodeContext;
+  readonly #isLeaving: () => boolean;
+
+  constructor(node: NodeContext, isLeaving: () => boolean) {
+    this.#node = node;
+    this.#isLeaving = isLeaving;
+  }
+
+  view(ports: Pick<NodeView, 'httpPort' | 'adminPort'>): NodeView {
+    const { store } = this.#parts;
+    const { keyBits } = this.#node.options.ring;
+    const view = this.#parts.member.driver.current();
+    const neighbors = view === null ? null : pointers(view.layout, view.self, view.unreachable);
+    const { state, detail } = this.state();
+    // A node outside any cluster is its own successor and predecessor.
+    const self: AddressView = { ...this.#parts.address, key: nodeKey(this.#parts.address, keyBits) };
+    return {
+      host: this.#parts.address.host,
+      port: this.#parts.address.port,
+      httpPort: ports.httpPort,
+      adminPort: ports.adminPort,
+      M: keyBits,
+      N: ringSize(keyBits),
+      key: self.key,
+      nodeId: store.nodeId,
+      protocolMin: this.#node.options.versions.min,
+      protocolMax: this.#node.options.versions.max,
+      clusterId: view?.layout.clusterId ?? null,
+      incarnation: store.incarnation,
+      state,
+      stateDetail: detail,
+      epoch: view?.layout.epoch ?? 0,
+      successor: neighbors === null ? self : addressView(neighbors.successor),
+      predecessor: neighbors === null ? self : addressView(neighbors.predecessor),
+      successors: neighbors === null ? [self] : neighbors.successors.map(addressView),
+      replicationFactor: view === null ? 0 : effectiveReplicas(view.layout),
+      storage: this.storage(),
+      transport: this.#node.options.transport,
+      progress: this.#progress(),
+      log: upkeepText(store.totals().logBytes, store.upkeep()),
+    };
+  }
+
+  async files(cursor: string | null, limit: number): Promise<FilesPage> {
+    const view = this.#parts.member.driver.current();
+    if (view === null) return { files: [], backUpFiles: [], cursor: null };
+    return filesPage(this.#parts.store, view, cursor, Math.min(Math.max(limit, 1), FILES_PAGE_MAX));
+  }
+
+  ring(): RingView {
+    const layout = this.#parts.member.driver.current()?.layout ?? null;
+    const catchUp = this.#parts.repair.catchUp.progress();
+    const release = this.#parts.repair.release.progress();
+    const { detail } = this.storage();
+    return ringReport({
+      layout,
+      keyBits: this.#node.options.ring.keyBits,
+      self: this.#parts.store.nodeId,
+      liveness: (nodeId) => this.liveness(nodeId),
+      down: this.#parts.member.membership.downMembers,
+      fork: this.#parts.member.membership.fork,
+      overload: this.#parts.member.driver.current()?.overload ?? NO_OVERLOAD,
+      storageTrouble: detail === 'ok' ? null : detail,
+      moves: {
+        arcs: catchUp?.arcsLeft ?? 0,
+        keysLeft: release?.keysLeft ?? 0,
+        bytesLeft: (release?.bytesLeft ?? 0) + (catchUp?.bytesLeft ?? 0),
+        estimatedSeconds: catchUp?.estimatedSeconds ?? null,
+      },
+      repair: this.repair(),
+    });
+  }
+
+  /** Returns this node's view of under-replicated data and pending repairs. */
+  repair(): RepairView {
+    const {
+      store,
+      transfers,
+      member: { driver },
+      repair: { hints, keys, antiEntropy },
+    } = this.#parts;
+    return repairReport({
+      layout: driver.current()?.layout ?? null,
+      self: store.nodeId,
+      isUp: (nodeId) => isLive(this.liveness(nodeId)),
+      nowMs: this.#node.deps.clock.wallNow(),
+      objectsIn: (arcs) => store.objectsIn(arcs),
+      hints: {
+        count: hints.count,
+        oldestAt: hints.oldestAt,
+        nodes: () => hints.nodes(),
+        countOf: (nodeId) => hints.countOf(nodeId),
+      },
+      keys,
+      peersLeft: antiEntropy.progress()?.peersLeft ?? 0,
+      bytesPerSecond: transfers.rate.bytesPerSecond,
+    });
+  }
+
+  async explain(name: string): Promise<ExplainView> {
+    const view = this.requireClusterView();
+    const { caller } = this.#parts;
+    const position = hasher(name, view.layout.keyBits);
+    return explain(
+      { caller, view, liveness: (nodeId) => this.liveness(nodeId), hash: hash('sha256', name, 'hex'), position },
+      { callTimeoutMs: OPERATION_DEADLINE_MS },
+      name,
+    );
+  }
+
+  async capacity(): Promise<CapacityView> {
+    const view = this.requireClusterView();
+    return capacityView(view, await askCapacity(this.#parts.caller, view));
+  }
+
+  async preview(request: WantedChange): Promise<ChangePreview> {
+    const view = this.requireClusterView();
+    const change = plannedChange(request, view.layout);
+    const capacity = await askCapacity(this.#parts.caller, view);
+    return previewChange(change, {
+      layout: view.layout,
+      isUp: (nodeId) => isLive(this.liveness(nodeId)),
+      capacity,
+    });
+  }
+
+  requireClusterView(): ClusterView {
+    const view = this.#parts.member.driver.current();
+    if (view === null) throw new DhtError('DHT_ERR_NOT_READY', 'this node has not joined a cluster yet');
+    return view;
+  }
+
+  owns(name: string): boolean {
+    const view = this.#parts.member.driver.current();
+    return view !== null && ownerOf(view, hasher(name, view.layout.keyBits)) === view.self;
+  }
+
+  readiness(): HealthView {
+    const { state, detail } = this.state();
+    const disk = this.storage().detail;
+    return { isOk: state === 'serving' || state === 'leaving', reason: disk === 'ok' ? detail : `${detail}. ${disk}` };
+  }
+
+  startup(): HealthView {
+    return { isOk: this.#node.end() === null, reason: this.state().detail };
+  }
+
+  clusterHealth(): HealthView {
+    const ring = this.ring();
+    return { isOk: ring.arcs.total > 0 && ring.arcs.unavailable === 0, reason: ring.safety };
+  }
+
+  state(): { state: NodeState; detail: string } {
+    const { driver, confirmation, membership } = this.#parts.member;
+    const end = this.#node.end();
+    if (end !== null) {
+      if (end.kind === 'left') return { state: 'left', detail: 'left the cluster after handing off all data' };
+      if (end.kind === 'stopped') return { state: 'stopped', detail: 'stopped' };
+      return { state: 'damaged', detail: end.detail };
+    }
+    const view = driver.current();
+    const member = view === null ? undefined : memberById(view.layout, view.self);
+    // The membership state covers a removal that another node initiated.
+    if (this.#isLeaving() || membership.state.kind === 'leaving') {
+      const remaining = this.#parts.repair.release.progress();
+      return {
+        state: 'leaving',
+        detail:
+          remaining === null
+            ? `leaving: ${membership.state.detail}`
+            : `leaving: ${remaining.keysLeft} objects (${remaining.bytesLeft} bytes) are awaiting acknowledgment`,
+      };
+    }
+    if (view === null || member === undefined)
+      return {
+        state: view === null && this.#isAwaitingJoinCommand() ? 'starting' : 'joining',
+        detail: membership.state.detail,
+      };
+    if (driver.gate() !== null && !confirmation.isConfirmed)
+      return { state: 'starting', detail: confirmation.waitsFor };
+    return { state: 'serving', detail: `serving in epoch ${view.layout.epoch}` };
+  }
+
+  storage(): StorageView {
+    const { store, diskWatch, scrub, repair } = this.#parts;
+    return storageView(store.spaceView(), store.indexMemory(), diskWatch.isSlow, {
+      ...scrub.view(),
+      unhealed: repair.corruptions.pendingCount,
+    });
+  }
+
+  liveness(nodeId: NodeId): Liveness {
+    return nodeId === this.#parts.store.nodeId ? 'alive' : this.#parts.member.membership.memberLiveness(nodeId);
+  }
+
+  #progress(): NodeView['progress'] {
+    const release = this.#parts.repair.release.progress();
+    if (release !== null) return release;
+    const catchUp = this.#parts.repair.catchUp.progress();
+    return catchUp === null ? null : { keysLeft: 0, bytesLeft: catchUp.bytesLeft };
+  }
+
+  #isAwaitingJoinCommand(): boolean {
+    return this.#node.options.isJoinOff && this.#node.options.join.length === 0;
+  }
+
+  get #parts(): NodeParts {
+    return this.#node.parts();
+  }
+}
