@@ -102,11 +102,12 @@ export function Ring({ mayRun }: { readonly mayRun: boolean }): JSX.Element {
 
 function Safety({ ring }: { readonly ring: RingView }): JSX.Element {
   const isUnavailable = ring.arcs.unavailable > 0 || ring.members.length === 0;
-  const why = ring.safety.replace(/^(?:Yes|No)[:;] /, '').replace(/^./, (letter) => letter.toUpperCase());
   return (
     <section class={`card safe ${ring.isSafe ? 'up' : isUnavailable ? 'bad' : 'warn'}`} aria-live="polite">
-      <h1>{ring.isSafe ? 'Everything is safe' : isUnavailable ? 'Some files are out of reach' : 'Not safe yet'}</h1>
-      <p>{why}</p>
+      <h1>
+        {ring.isSafe ? 'Everything is safe' : isUnavailable ? 'Some files are out of reach' : 'Reduced redundancy'}
+      </h1>
+      <p>{ring.safety}</p>
       <ul>
         {ring.warnings.map((text) => (
           <li key={text}>{text}</li>

@@ -154,7 +154,7 @@ export function statusText(ring: RingJson): string {
     );
   for (const { name, trouble } of ring.members) if (typeof trouble === 'string') lines.push(`${name}: ${trouble}.`);
   if (ring.removal !== undefined) lines.push(`May this node be removed now? ${ring.removal}`);
-  lines.push(`Everything safe? ${ring.safety}`, ...ring.warnings.map((warning) => `Warning: ${warning}`));
+  lines.push(`Status: ${ring.safety}`, ...ring.warnings.map((warning) => `Warning: ${warning}`));
   return `${lines.map(printable).join('\n')}\n`;
 }
 

@@ -42,8 +42,7 @@ export function ringReport({
   if (layout === null) return noRing(keyBits, moves, repair);
   const isUp = (nodeId: NodeId): boolean => isLive(liveness(nodeId));
   const arcs = arcHealth(layout, isUp);
-  const down = layout.members.filter((m) => !isUp(m.nodeId)).map((m) => m.name);
-  const { isSafe, safety } = safetyInWords(layout, arcs, down, repair);
+  const { isSafe, safety } = summarizeHealth(layout, arcs, isUp, repair);
   const { isRemovable, removal } = removalInWords(layout, self, isUp, repair.underReplicatedObjects);
   return {
     clusterId: layout.clusterId,
@@ -148,36 +147,42 @@ function hasMajority(set: readonly NodeId[], isUp: (nodeId: NodeId) => boolean):
   return set.filter(isUp).length > set.length / 2;
 }
 
-function safetyInWords(
+/** Returns a summary that starts with the status: Healthy, Degraded, At risk or Unavailable. */
+function summarizeHealth(
   layout: Layout,
-  arcs: RingView['arcs'],
-  down: readonly string[],
+  ranges: RingView['arcs'],
+  isUp: (nodeId: NodeId) => boolean,
   repair: RepairView,
-): { isSafe: boolean; safety: string } {
-  const who = down.length === 0 ? '' : ` Down: ${down.join(', ')}.`;
-  if (arcs.unavailable > 0) {
-    return {
-      isSafe: false,
-      safety:
-        `No: ${arcs.unavailable} of ${arcs.total} arcs have no live majority and answer 503 until their nodes ` +
-        `return.${who}`,
-    };
-  }
-  if (arcs.degraded > 0)
-    return { isSafe: false, safety: `Serving, but ${arcs.degraded} of ${arcs.total} arcs lack a live replica.${who}` };
+): Pick<RingView, 'isSafe' | 'safety'> {
+  const unsafe = (safety: string): Pick<RingView, 'isSafe' | 'safety'> => ({ isSafe: false, safety });
+  const downCount = layout.members.filter(({ nodeId }) => !isUp(nodeId)).length;
+  const outage = `${downCount} of ${layout.members.length} nodes ${downCount === 1 ? 'is' : 'are'} down`;
+  if (ranges.unavailable > 0)
+    return unsafe(
+      `Unavailable: ${outage}. ${ranges.unavailable} of ${ranges.total} token ranges ` +
+        `${ranges.unavailable === 1 ? 'has' : 'have'} no quorum. Requests for the affected objects fail with 503.`,
+    );
+  if (ranges.degraded > 0)
+    return unsafe(`Degraded: ${outage}. All data is available with ${formatLiveReplicas(layout, isUp)}.`);
   if (repair.underReplicatedObjects > 0 || repair.comparisonsLeft > 0)
-    return { isSafe: false, safety: `Serving, every replica is up. ${repair.summary}` };
-  const copies = effectiveReplicas(layout);
-  if (copies === 1)
-    return { isSafe: false, safety: 'No: there is only one copy of everything, and one failure can lose it.' };
-  if (copies < layout.replicas)
-    return { isSafe: false, safety: `No: there are only ${copies} of ${layout.replicas} copies of everything.` };
+    return unsafe(`Degraded: all nodes are up and all data is available. ${repair.summary}`);
+  const replicas = effectiveReplicas(layout);
+  if (replicas === 1) return unsafe('At risk: each object has only one replica. A single disk failure can lose data.');
+  if (replicas < layout.replicas)
+    return unsafe(`At risk: each object has only ${replicas} of ${layout.replicas} replicas.`);
   if (layout.phase === 'moving')
-    return {
-      isSafe: true,
-      safety: 'Yes; data is moving to its new owners, the old ones keep their copies until then.',
-    };
-  return { isSafe: true, safety: 'Yes: every replica of every arc is up.' };
+    return { isSafe: true, safety: 'Healthy: a rebalance is in progress. All data remains fully replicated.' };
+  return { isSafe: true, safety: 'Healthy: all nodes are up and all data is fully replicated.' };
+}
+
+/** Describes the replica set with the fewest live members, such as "2 of 3 replicas". */
+function formatLiveReplicas(layout: Layout, isUp: (nodeId: NodeId) => boolean): string {
+  const counts = allReplicaSets(layout)
+    .flatMap((sets) => [sets.old, sets.new])
+    .map((set) => ({ live: set.filter(isUp).length, total: set.length }));
+  const worst = counts.reduce((min, count) => (count.live < min.live ? count : min));
+  const qualifier = counts.some(({ live }) => live > worst.live) ? 'at least ' : '';
+  return `${qualifier}${worst.live} of ${worst.total} replicas`;
 }
 
 function warnings(layout: Layout, isUp: (nodeId: NodeId) => boolean): string[] {

@@ -298,7 +298,7 @@ withBrowser('the console', () => {
     if (node === undefined) throw new Error('no node');
     node.kill('SIGKILL');
     await node.exited;
-    await page.getByRole('heading', { name: 'Not safe yet' }).waitFor();
+    await page.getByRole('heading', { name: 'Reduced redundancy' }).waitFor();
     await page.getByRole('row', { name: node.name }).getByText('down', { exact: true }).waitFor();
     await page.route('**/admin/v1/ring/preview?remove=*', async (route) => {
       const json = { refusal: null, command: null, arcs: 1, bytes: 1, receivers: [], seconds: 1, risks: [] };

@@ -376,7 +376,7 @@ b:1   member  alive    9    25.0 %  100.0 %  yes
 Layout 4 (moving), 2 nodes, 2 copies, M = 48.
 Arcs: 7 of 8 healthy, 1 degraded, 0 unavailable.
 Moving: 2 arcs, 10 keys and 2.0 KiB left, about 2 s.
-Everything safe? Not yet.
+Status: Not yet.
 Warning: Two members tolerate no failure.
 `,
     );

@@ -1,4 +1,4 @@
-/** What a node says of a ring whose members are all up: `dht status`, the console and `dht_ring_safe` follow it. */
+/** Tests the cluster health summary behind `dht status`, the console and `dht_ring_safe`. */
 import { expect, test } from '@jest/globals';
 import { foundingLayout } from '../../../../src/cluster/layout/founding-layout.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
@@ -6,7 +6,8 @@ import type { RingView } from '../../../../src/node/status/node-service.ts';
 import { ringReport } from '../../../../src/node/status/ring-report.ts';
 import { joinerOf, nodeIdOf, randomIdOf } from '../../cluster/ring/ring-fixture.ts';
 
-function reportOf(memberCount: number, replicas: number): RingView {
+function buildReport(memberCount: number, replicas: number, downCount = 0): RingView {
+  const downIds = Array.from({ length: downCount }, (_, i) => randomIdOf(`n${i + 1}:1`));
   return ringReport({
     layout: foundingLayout({
       clusterId: nodeIdOf('cluster') as unknown as Layout['clusterId'],
@@ -18,7 +19,7 @@ function reportOf(memberCount: number, replicas: number): RingView {
     }),
     keyBits: 16,
     self: randomIdOf('n0:1'),
-    liveness: () => 'alive',
+    liveness: (nodeId) => (downIds.includes(nodeId) ? 'down' : 'alive'),
     down: new Map(),
     fork: null,
     overload: { full: new Set(), slow: new Set() },
@@ -29,11 +30,32 @@ function reportOf(memberCount: number, replicas: number): RingView {
 }
 
 test.each([
-  [1, 3, false, 'No: there is only one copy of everything, and one failure can lose it.'],
-  [3, 1, false, 'No: there is only one copy of everything, and one failure can lose it.'],
-  [2, 3, false, 'No: there are only 2 of 3 copies of everything.'],
-  [2, 2, true, 'Yes: every replica of every arc is up.'],
-  [3, 3, true, 'Yes: every replica of every arc is up.'],
-])('%i members that keep %i copies: safe is %j', (memberCount, replicas, isSafe, safety) => {
-  expect(reportOf(memberCount, replicas)).toMatchObject({ isSafe, safety });
+  [1, 3, false, 'At risk: each object has only one replica. A single disk failure can lose data.'],
+  [3, 1, false, 'At risk: each object has only one replica. A single disk failure can lose data.'],
+  [2, 3, false, 'At risk: each object has only 2 of 3 replicas.'],
+  [2, 2, true, 'Healthy: all nodes are up and all data is fully replicated.'],
+  [3, 3, true, 'Healthy: all nodes are up and all data is fully replicated.'],
+])('with %i live nodes and replication factor %i, isSafe is %j', (memberCount, replicas, isSafe, safety) => {
+  expect(buildReport(memberCount, replicas)).toMatchObject({ isSafe, safety });
+});
+
+test.each([
+  [1, 3, 3, 'Degraded: 1 of 3 nodes is down. All data is available with 2 of 3 replicas.'],
+  [1, 6, 3, 'Degraded: 1 of 6 nodes is down. All data is available with at least 2 of 3 replicas.'],
+  [2, 5, 5, 'Degraded: 2 of 5 nodes are down. All data is available with 3 of 5 replicas.'],
+])('reports all data as available with %i of %i nodes down', (downCount, memberCount, replicas, safety) => {
+  expect(buildReport(memberCount, replicas, downCount)).toMatchObject({ isSafe: false, safety });
+});
+
+test.each([
+  [2, 3, true],
+  [3, 6, false],
+])('counts the token ranges without a quorum with %i of %i nodes down', (downCount, memberCount, isTotalOutage) => {
+  const { isSafe, safety, arcs: ranges } = buildReport(memberCount, 3, downCount);
+  expect(isSafe).toBe(false);
+  expect(ranges.unavailable === ranges.total).toBe(isTotalOutage);
+  expect(safety).toBe(
+    `Unavailable: ${downCount} of ${memberCount} nodes are down. ${ranges.unavailable} of ${ranges.total} token ` +
+      'ranges have no quorum. Requests for the affected objects fail with 503.',
+  );
 });
