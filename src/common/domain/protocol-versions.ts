@@ -1,27 +1,25 @@
 /**
- * Versions of the peer protocol. Two nodes speak the highest version that both know, so the nodes of a ring can be
- * upgraded one by one, and set back while not all are. What a version adds are kinds of messages; a kind is only sent
- * where the agreed version has it. To the sender a peer that is too old is one that wasn't asked: no rule may take its
- * silence for consent, and none does, as an erasure waits for all replicas and a comparison ends without result.
+ * Peer protocol versions. Each pair of nodes negotiates the highest version that both support, which allows rolling
+ * upgrades and rollbacks. A version only adds message kinds. A request that the negotiated version lacks fails as
+ * `not-sent`, so the caller must fall back or treat the peer as unreachable.
  *
- *   1  registers, layouts, copies, large bodies, listings
- *   2  comparisons by digests, hints, erasure of tombstones, recovery
- *   3  histories of operations
- *   4  records of listed objects
- *   5  capacity of a node
- *   6  accepted ballots of many keys in one message
+ *   3  baseline (release 0.2)
+ *   4  `describe`: object records for a listing
+ *   5  `capacity`: disk usage and history
+ *   6  `ballots`: accepted ballots for a batch of keys
  *
- * No version is raised for the whole ring at once: nothing that a newer version writes into a layout is beyond an older
- * one so far. The first that is will need such a step (docs/internals/decisions.md). An older
- * build may refuse a directory that a
- * newer one has opened.
+ * Versions 1 and 2 (release 0.1) are no longer supported. Such a cluster must upgrade to release 0.2 first.
+ *
+ * There is no cluster-wide version, because every supported version can read every layout. The first incompatible
+ * layout change will need one (docs/internals/decisions.md). A rollback can still fail if the newer build has upgraded
+ * the format of the data directory.
  */
 
-/** Both ends included. */
+/** An inclusive range of versions. */
 export interface VersionSpan {
   readonly min: number;
   readonly max: number;
 }
 
-/** What this build can speak. */
-export const PROTOCOL_VERSIONS: VersionSpan = { min: 1, max: 6 };
+/** The versions that this build supports. */
+export const PROTOCOL_VERSIONS: VersionSpan = { min: 3, max: 6 };

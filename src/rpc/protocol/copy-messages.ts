@@ -206,7 +206,7 @@ function readReceiptEntry(reader: BinaryReader): ReceiptsRequest['entries'][numb
 export const COPY_MESSAGES = {
   'body-fetch': request<BodyFetchRequest, BodyFetchReply>({
     channel: 'body',
-    since: 1,
+    since: 3,
     replies: { 'body-fetch-reply': true },
     ...HEAD_ONLY,
     type: 0x50,
@@ -226,7 +226,7 @@ export const COPY_MESSAGES = {
     }),
   }),
   'body-fetch-reply': reply<BodyFetchReply>({
-    since: 1,
+    since: 3,
     ...WITH_BODY,
     isBodyDone: true,
     type: 0x51,
@@ -239,7 +239,7 @@ export const COPY_MESSAGES = {
   }),
   page: request<PageRequest, PageReply | StaleEpochReply>({
     channel: 'data',
-    since: 1,
+    since: 3,
     replies: { 'page-reply': true, 'stale-epoch': true },
     ...HEAD_ONLY,
     type: 0x52,
@@ -261,7 +261,7 @@ export const COPY_MESSAGES = {
     }),
   }),
   'page-reply': reply<PageReply>({
-    since: 1,
+    since: 3,
     ...WITH_BODY,
     type: 0x53,
     write: (w, m) => {
@@ -285,7 +285,7 @@ export const COPY_MESSAGES = {
   }),
   records: request<RecordsRequest, RecordsReply | StaleEpochReply>({
     channel: 'data',
-    since: 1,
+    since: 3,
     replies: { 'records-reply': true, 'stale-epoch': true },
     ...WITH_BODY,
     type: 0x54,
@@ -300,7 +300,7 @@ export const COPY_MESSAGES = {
     }),
   }),
   'records-reply': reply<RecordsReply>({
-    since: 1,
+    since: 3,
     ...WITH_BODY,
     type: 0x55,
     write: (w, m) => {
@@ -323,7 +323,7 @@ export const COPY_MESSAGES = {
   }),
   receipts: request<ReceiptsRequest, ReceiptsReply | StaleEpochReply>({
     channel: 'data',
-    since: 1,
+    since: 3,
     replies: { 'receipts-reply': true, 'stale-epoch': true },
     ...WITH_BODY,
     type: 0x56,
@@ -341,7 +341,7 @@ export const COPY_MESSAGES = {
     }),
   }),
   'receipts-reply': reply<ReceiptsReply>({
-    since: 1,
+    since: 3,
     ...HEAD_ONLY,
     type: 0x57,
     write: (w, m) => {
@@ -359,7 +359,7 @@ export const COPY_MESSAGES = {
   }),
   inspect: request<InspectRequest, InspectReply>({
     channel: 'data',
-    since: 1,
+    since: 3,
     replies: { 'inspect-reply': true },
     ...HEAD_ONLY,
     type: 0x58,
@@ -370,7 +370,7 @@ export const COPY_MESSAGES = {
     read: (r) => ({ kind: 'inspect', name: readName(r) }),
   }),
   'inspect-reply': reply<InspectReply>({
-    since: 1,
+    since: 3,
     ...HEAD_ONLY,
     type: 0x59,
     write: (w, m) => {
@@ -393,7 +393,7 @@ export const COPY_MESSAGES = {
     }),
   }),
   fault: reply<FaultReply>({
-    since: 1,
+    since: 3,
     ...HEAD_ONLY,
     type: 0x5f,
     write: (w, m) => {

@@ -66,7 +66,7 @@ function readEntries(body: Buffer): readonly Entry[] {
 export const ERASURE_MESSAGES = {
   tombstones: request<TombstonesRequest, TombstonesReply | StaleEpochReply>({
     channel: 'data',
-    since: 2,
+    since: 3,
     replies: { 'tombstones-reply': true, 'stale-epoch': true },
     ...WITH_BODY,
     type: 0x80,
@@ -77,7 +77,7 @@ export const ERASURE_MESSAGES = {
     read: (r, body) => ({ kind: 'tombstones', epoch: r.u64(), entries: readEntries(body) }),
   }),
   'tombstones-reply': reply<TombstonesReply>({
-    since: 2,
+    since: 3,
     ...HEAD_ONLY,
     type: 0x81,
     write: (w, m) => {
@@ -91,7 +91,7 @@ export const ERASURE_MESSAGES = {
   }),
   erase: request<EraseRequest, EraseReply | StaleEpochReply>({
     channel: 'data',
-    since: 2,
+    since: 3,
     replies: { 'erase-reply': true, 'stale-epoch': true },
     ...WITH_BODY,
     type: 0x82,
@@ -102,7 +102,7 @@ export const ERASURE_MESSAGES = {
     read: (r, body) => ({ kind: 'erase', epoch: r.u64(), entries: readEntries(body) }),
   }),
   'erase-reply': reply<EraseReply>({
-    since: 2,
+    since: 3,
     ...HEAD_ONLY,
     type: 0x83,
     write: (w, m) => {

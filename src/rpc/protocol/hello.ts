@@ -137,9 +137,10 @@ export type HelloVerdict =
 export function judgeHello(own: Hello, theirs: Hello): HelloVerdict {
   const version = Math.min(own.versionMax, theirs.versionMax);
   if (version < own.versionMin || version < theirs.versionMin) {
+    const [older, newer] = version < own.versionMin ? [theirs, own] : [own, theirs];
     const detail =
-      `${theirs.identity.name} speaks versions ${theirs.versionMin} to ${theirs.versionMax}, ${own.identity.name} ` +
-      `${own.versionMin} to ${own.versionMax}`;
+      `${older.identity.name} supports peer protocol versions up to ${older.versionMax}, but ${newer.identity.name} ` +
+      `requires at least version ${newer.versionMin}; upgrade ${older.identity.name} one minor release at a time`;
     return { kind: 'refused', refusal: { code: 'DHT_ERR_PEER_VERSION', detail } };
   }
   if (own.clusterId !== null && theirs.clusterId !== null && own.clusterId !== theirs.clusterId) {

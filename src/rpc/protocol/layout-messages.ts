@@ -101,7 +101,7 @@ const oneLayout = (body: Buffer): Layout => readLayout(new BinaryReader(body));
 export const LAYOUT_MESSAGES = {
   'layout-fetch': request<LayoutFetchRequest, LayoutReply>({
     channel: 'control',
-    since: 1,
+    since: 3,
     replies: { 'layout-reply': true },
     ...SMALL_HEAD,
     type: 0x30,
@@ -110,7 +110,7 @@ export const LAYOUT_MESSAGES = {
     read: () => ({ kind: 'layout-fetch' }),
   }),
   'layout-reply': reply<LayoutReply>({
-    since: 1,
+    since: 3,
     ...SMALL_HEAD,
     type: 0x31,
     write: (_w, m) => (m.layout === null ? NO_BODY : layoutBody(m.layout)),
@@ -118,7 +118,7 @@ export const LAYOUT_MESSAGES = {
   }),
   'layout-announce': request<LayoutAnnounceRequest, LayoutReply>({
     channel: 'control',
-    since: 1,
+    since: 3,
     replies: { 'layout-reply': true },
     ...SMALL_HEAD,
     type: 0x32,
@@ -127,7 +127,7 @@ export const LAYOUT_MESSAGES = {
   }),
   'layout-prepare': request<LayoutPrepareRequest, LayoutPrepareReply | LayoutReply>({
     channel: 'control',
-    since: 1,
+    since: 3,
     replies: { 'layout-prepare-reply': true, 'layout-reply': true },
     ...SMALL_HEAD,
     type: 0x33,
@@ -138,7 +138,7 @@ export const LAYOUT_MESSAGES = {
     read: (r, body) => ({ kind: 'layout-prepare', layout: oneLayout(body), ballot: r.ballot() }),
   }),
   'layout-prepare-reply': reply<LayoutPrepareReply>({
-    since: 1,
+    since: 3,
     ...SMALL_HEAD,
     type: 0x34,
     write: (w, m) => {
@@ -158,7 +158,7 @@ export const LAYOUT_MESSAGES = {
   }),
   'layout-accept': request<LayoutAcceptRequest, LayoutAcceptReply | LayoutReply>({
     channel: 'control',
-    since: 1,
+    since: 3,
     replies: { 'layout-accept-reply': true, 'layout-reply': true },
     ...SMALL_HEAD,
     type: 0x35,
@@ -173,7 +173,7 @@ export const LAYOUT_MESSAGES = {
   }),
   'recover-prepare': request<RecoverPrepareRequest, RecoverPrepareReply | LayoutReply>({
     channel: 'control',
-    since: 2,
+    since: 3,
     replies: { 'recover-prepare-reply': true, 'layout-reply': true },
     headBytesMax: FRAME_HEAD_BYTES_MAX,
     bodyBytesMax: FRAME_BODY_BYTES_MAX,
@@ -191,7 +191,7 @@ export const LAYOUT_MESSAGES = {
     }),
   }),
   'recover-prepare-reply': reply<RecoverPrepareReply>({
-    since: 2,
+    since: 3,
     ...SMALL_HEAD,
     type: 0x91,
     bodyBytesMax: 0,
@@ -210,7 +210,7 @@ export const LAYOUT_MESSAGES = {
   }),
   'recover-adopt': request<RecoverAdoptRequest, RecoverAdoptReply>({
     channel: 'control',
-    since: 2,
+    since: 3,
     replies: { 'recover-adopt-reply': true },
     ...SMALL_HEAD,
     type: 0x92,
@@ -221,7 +221,7 @@ export const LAYOUT_MESSAGES = {
     read: (r, body) => ({ kind: 'recover-adopt', layout: oneLayout(body), ballot: r.ballot() }),
   }),
   'recover-adopt-reply': reply<RecoverAdoptReply>({
-    since: 2,
+    since: 3,
     ...SMALL_HEAD,
     type: 0x93,
     bodyBytesMax: 0,
@@ -233,7 +233,7 @@ export const LAYOUT_MESSAGES = {
     read: (r) => ({ kind: 'recover-adopt-reply', state: readWord(r, ADOPT_STATES), detail: r.text() }),
   }),
   'layout-accept-reply': reply<LayoutAcceptReply>({
-    since: 1,
+    since: 3,
     ...SMALL_HEAD,
     type: 0x36,
     bodyBytesMax: 0,

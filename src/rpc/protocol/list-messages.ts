@@ -106,7 +106,7 @@ function readEntry(reader: BinaryReader): ListedEntry {
 export const LIST_MESSAGES = {
   list: request<ListRequest, ListReply | StaleEpochReply>({
     channel: 'data',
-    since: 1,
+    since: 3,
     replies: { 'list-reply': true, 'stale-epoch': true },
     headBytesMax: FRAME_HEAD_BYTES_MAX,
     bodyBytesMax: 0,
@@ -135,7 +135,7 @@ export const LIST_MESSAGES = {
     }),
   }),
   'list-reply': reply<ListReply>({
-    since: 1,
+    since: 3,
     headBytesMax: FRAME_HEAD_BYTES_MAX,
     bodyBytesMax: FRAME_BODY_BYTES_MAX,
     type: 0x67,

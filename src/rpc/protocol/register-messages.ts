@@ -139,7 +139,7 @@ const ACCEPT_STATES: readonly AcceptReply['state'][] = ['accepted', 'refused', '
 export const REGISTER_MESSAGES = {
   prepare: request<PrepareRequest, PrepareReply | StaleEpochReply>({
     channel: 'data',
-    since: 1,
+    since: 3,
     replies: { 'prepare-reply': true, 'stale-epoch': true },
     ...WITH_INLINE_BODY,
     type: 0x40,
@@ -171,7 +171,7 @@ export const REGISTER_MESSAGES = {
     },
   }),
   'prepare-reply': reply<PrepareReply>({
-    since: 1,
+    since: 3,
     ...HEAD_ONLY,
     type: 0x41,
     write: (w, m) => {
@@ -195,7 +195,7 @@ export const REGISTER_MESSAGES = {
   }),
   accept: request<AcceptRequest, AcceptReply | StaleEpochReply>({
     channel: 'data',
-    since: 1,
+    since: 3,
     replies: { 'accept-reply': true, 'stale-epoch': true },
     ...HEAD_ONLY,
     type: 0x42,
@@ -217,7 +217,7 @@ export const REGISTER_MESSAGES = {
     }),
   }),
   'accept-reply': reply<AcceptReply>({
-    since: 1,
+    since: 3,
     ...HEAD_ONLY,
     type: 0x43,
     write: (w, m) => {
@@ -236,7 +236,7 @@ export const REGISTER_MESSAGES = {
   }),
   read: request<ReadRequest, ReadReply | StaleEpochReply>({
     channel: 'data',
-    since: 1,
+    since: 3,
     replies: { 'read-reply': true, 'stale-epoch': true },
     ...HEAD_ONLY,
     type: 0x44,
@@ -249,7 +249,7 @@ export const REGISTER_MESSAGES = {
     read: (r) => ({ kind: 'read', epoch: r.u64(), name: readName(r), wantBody: r.bool() }),
   }),
   'read-reply': reply<ReadReply>({
-    since: 1,
+    since: 3,
     ...WITH_INLINE_BODY,
     type: 0x45,
     write: (w, m) => {
@@ -297,7 +297,7 @@ export const REGISTER_MESSAGES = {
     }),
   }),
   'stale-epoch': reply<StaleEpochReply>({
-    since: 1,
+    since: 3,
     headBytesMax: 1024,
     bodyBytesMax: FRAME_BODY_BYTES_MAX,
     type: 0x46,

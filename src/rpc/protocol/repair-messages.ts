@@ -71,7 +71,7 @@ const CAUSES: readonly MissedRequest['cause'][] = ['write', 'read'];
 export const REPAIR_MESSAGES = {
   digests: request<DigestsRequest, DigestsReply | StaleEpochReply>({
     channel: 'data',
-    since: 2,
+    since: 3,
     replies: { 'digests-reply': true, 'stale-epoch': true },
     headBytesMax: FRAME_HEAD_BYTES_MAX,
     bodyBytesMax: 0,
@@ -94,7 +94,7 @@ export const REPAIR_MESSAGES = {
     }),
   }),
   'digests-reply': reply<DigestsReply>({
-    since: 2,
+    since: 3,
     headBytesMax: FRAME_HEAD_BYTES_MAX,
     bodyBytesMax: FRAME_BODY_BYTES_MAX,
     type: 0x71,
@@ -107,7 +107,7 @@ export const REPAIR_MESSAGES = {
   }),
   missed: request<MissedRequest, MissedReply>({
     channel: 'data',
-    since: 2,
+    since: 3,
     replies: { 'missed-reply': true },
     headBytesMax: FRAME_HEAD_BYTES_MAX,
     bodyBytesMax: FRAME_BODY_BYTES_MAX,
@@ -131,7 +131,7 @@ export const REPAIR_MESSAGES = {
     },
   }),
   'missed-reply': reply<MissedReply>({
-    since: 2,
+    since: 3,
     headBytesMax: FRAME_HEAD_BYTES_MAX,
     bodyBytesMax: 0,
     type: 0x73,

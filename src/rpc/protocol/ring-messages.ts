@@ -249,7 +249,7 @@ function readWeight(reader: BinaryReader): number {
 export const RING_MESSAGES = {
   ping: request<PingRequest, PingReply>({
     channel: 'control',
-    since: 1,
+    since: 3,
     replies: { 'ping-reply': true },
     ...HEAD_ONLY,
     type: 0x10,
@@ -269,7 +269,7 @@ export const RING_MESSAGES = {
     }),
   }),
   'ping-reply': reply<PingReply>({
-    since: 1,
+    since: 3,
     ...HEAD_ONLY,
     type: 0x11,
     write: (w, m) => {
@@ -293,7 +293,7 @@ export const RING_MESSAGES = {
   }),
   probe: request<ProbeRequest, ProbeReply>({
     channel: 'control',
-    since: 1,
+    since: 3,
     replies: { 'probe-reply': true },
     ...HEAD_ONLY,
     type: 0x12,
@@ -304,7 +304,7 @@ export const RING_MESSAGES = {
     read: (r) => ({ kind: 'probe', target: readNodeRef(r) }),
   }),
   'probe-reply': reply<ProbeReply>({
-    since: 1,
+    since: 3,
     ...HEAD_ONLY,
     type: 0x13,
     write: (w, m) => {
@@ -315,7 +315,7 @@ export const RING_MESSAGES = {
   }),
   'who-are-you': request<WhoAreYouRequest, WhoAreYouReply>({
     channel: 'control',
-    since: 1,
+    since: 3,
     replies: { 'who-are-you-reply': true },
     ...HEAD_ONLY,
     type: 0x14,
@@ -326,7 +326,7 @@ export const RING_MESSAGES = {
     read: (r) => ({ kind: 'who-are-you', from: readNodeRef(r) }),
   }),
   'who-are-you-reply': reply<WhoAreYouReply>({
-    since: 1,
+    since: 3,
     ...HEAD_ONLY,
     type: 0x15,
     write: (w, m) => {
@@ -352,7 +352,7 @@ export const RING_MESSAGES = {
   }),
   'find-successor': request<FindSuccessorRequest, FindSuccessorReply>({
     channel: 'control',
-    since: 1,
+    since: 3,
     replies: { 'find-successor-reply': true },
     ...HEAD_ONLY,
     type: 0x16,
@@ -364,7 +364,7 @@ export const RING_MESSAGES = {
     read: (r) => ({ kind: 'find-successor', position: readPosition(r), hops: r.u16() }),
   }),
   'find-successor-reply': reply<FindSuccessorReply>({
-    since: 1,
+    since: 3,
     ...HEAD_ONLY,
     type: 0x17,
     write: (w, m) => {
@@ -376,7 +376,7 @@ export const RING_MESSAGES = {
   }),
   join: request<JoinRequest, JoinReply>({
     channel: 'control',
-    since: 1,
+    since: 3,
     replies: { 'join-reply': true },
     ...HEAD_ONLY,
     type: 0x18,
@@ -394,7 +394,7 @@ export const RING_MESSAGES = {
     },
   }),
   'join-reply': reply<JoinReply>({
-    since: 1,
+    since: 3,
     ...HEAD_ONLY,
     type: 0x19,
     write: (w, m) => {
@@ -406,7 +406,7 @@ export const RING_MESSAGES = {
   }),
   leave: request<LeaveRequest, LeaveReply>({
     channel: 'control',
-    since: 1,
+    since: 3,
     replies: { 'leave-reply': true },
     ...HEAD_ONLY,
     type: 0x1a,
@@ -417,7 +417,7 @@ export const RING_MESSAGES = {
     read: (r) => ({ kind: 'leave', nodeId: readNodeId(r) }),
   }),
   'leave-reply': reply<LeaveReply>({
-    since: 1,
+    since: 3,
     ...HEAD_ONLY,
     type: 0x1b,
     write: (w, m) => {
@@ -428,7 +428,7 @@ export const RING_MESSAGES = {
   }),
   notify: request<NotifyRequest, NotifyReply>({
     channel: 'control',
-    since: 1,
+    since: 3,
     replies: { 'notify-reply': true },
     ...HEAD_ONLY,
     type: 0x1c,
@@ -440,7 +440,7 @@ export const RING_MESSAGES = {
     read: (r) => ({ kind: 'notify', leaver: readNodeRef(r), successor: readNodeRef(r) }),
   }),
   'notify-reply': reply<NotifyReply>({
-    since: 1,
+    since: 3,
     ...HEAD_ONLY,
     type: 0x1d,
     write: () => NO_BODY,
@@ -448,7 +448,7 @@ export const RING_MESSAGES = {
   }),
   caught: request<CaughtRequest, CaughtReply>({
     channel: 'control',
-    since: 1,
+    since: 3,
     replies: { 'caught-reply': true },
     ...HEAD_ONLY,
     type: 0x1e,
@@ -466,7 +466,7 @@ export const RING_MESSAGES = {
     }),
   }),
   'caught-reply': reply<CaughtReply>({
-    since: 1,
+    since: 3,
     ...HEAD_ONLY,
     type: 0x1f,
     write: () => NO_BODY,
@@ -474,7 +474,7 @@ export const RING_MESSAGES = {
   }),
   'position-check': request<PositionCheckRequest, PositionCheckReply>({
     channel: 'control',
-    since: 1,
+    since: 3,
     replies: { 'position-check-reply': true },
     ...HEAD_ONLY,
     type: 0x20,
@@ -486,7 +486,7 @@ export const RING_MESSAGES = {
     read: (r) => ({ kind: 'position-check', nodeId: readNodeId(r), boot: readBoot(r) }),
   }),
   'position-check-reply': reply<PositionCheckReply>({
-    since: 1,
+    since: 3,
     ...HEAD_ONLY,
     type: 0x21,
     write: (w, m) => {

@@ -60,7 +60,7 @@ const STAGE_END_STATES: readonly StageEndReply['state'][] = ['held', 'mismatch',
 export const STAGE_MESSAGES = {
   stage: request<StageRequest, StageReply>({
     channel: 'body',
-    since: 1,
+    since: 3,
     replies: { 'stage-reply': true },
     lane: (m) => m.bodyId,
     isBodyDone: true,
@@ -75,7 +75,7 @@ export const STAGE_MESSAGES = {
     read: (r, body) => ({ kind: 'stage', name: readName(r), bodyId: r.hex(16) as BodyId, offset: r.u64(), body }),
   }),
   'stage-reply': reply<StageReply>({
-    since: 1,
+    since: 3,
     ...HEAD_ONLY,
     type: 0x61,
     write: (w, m) => {
@@ -87,7 +87,7 @@ export const STAGE_MESSAGES = {
   }),
   'stage-end': request<StageEndRequest, StageEndReply>({
     channel: 'body',
-    since: 1,
+    since: 3,
     replies: { 'stage-end-reply': true },
     lane: (m) => m.bodyId,
     ...HEAD_ONLY,
@@ -108,7 +108,7 @@ export const STAGE_MESSAGES = {
     }),
   }),
   'stage-end-reply': reply<StageEndReply>({
-    since: 1,
+    since: 3,
     ...HEAD_ONLY,
     type: 0x63,
     write: (w, m) => {
@@ -119,7 +119,7 @@ export const STAGE_MESSAGES = {
   }),
   'stage-abort': request<StageAbortRequest, StageAbortReply>({
     channel: 'body',
-    since: 1,
+    since: 3,
     replies: { 'stage-abort-reply': true },
     lane: (m) => m.bodyId,
     ...HEAD_ONLY,
@@ -132,7 +132,7 @@ export const STAGE_MESSAGES = {
     read: (r) => ({ kind: 'stage-abort', name: readName(r), bodyId: r.hex(16) as BodyId }),
   }),
   'stage-abort-reply': reply<StageAbortReply>({
-    since: 1,
+    since: 3,
     ...HEAD_ONLY,
     type: 0x65,
     write: () => NO_BODY,

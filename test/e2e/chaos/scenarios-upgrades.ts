@@ -71,7 +71,6 @@ export const UPGRADES: readonly Scenario[] = [
           LOOSE,
         );
       }
-      // Replicas are compared by digests only between nodes of the newer version, so that it is whole only now.
       const ms = await ring.untilWhole(WHOLE_MS_MAX);
       stage.say(`whole ${(ms / 1000).toFixed(1)} s after the last upgrade`);
     },

@@ -43,8 +43,8 @@ function dial(): Promise<Socket> {
 
 function hello(channel: Channel): Buffer {
   return encodeHello({
-    versionMin: 1,
-    versionMax: 1,
+    versionMin: 3,
+    versionMax: 3,
     features: 0,
     clusterId,
     identity: { nodeId: '9'.repeat(32) as NodeId, name: 'evil:1', advertise: '127.0.0.1:1', incarnation: 1 },

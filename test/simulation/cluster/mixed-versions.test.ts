@@ -6,20 +6,17 @@ import { describe, expect, test } from '@jest/globals';
 import { must } from '../../../src/common/domain/assert.ts';
 import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
-import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 import { Scenario } from '../../support/scenario.ts';
 
 const NAMES = ['node:1', 'node:2', 'node:3'];
-const AGE_MS = 2_000;
-const OLD = 1;
-const erasure = { ...NODE_TUNING.erasure, ageMs: AGE_MS, settledMs: 500, turnMs: 1_000, passMs: 300, stepMs: 5 };
+const { min: OLD, max: NEW } = PROTOCOL_VERSIONS;
 
 async function play(
   old: readonly string[],
   steps: (scenario: Scenario, nodes: readonly [SimNode, SimNode, SimNode]) => Promise<void>,
 ): Promise<void> {
-  const scenario = new Scenario(ALL_RULES, { erasure });
+  const scenario = new Scenario(ALL_RULES);
   for (const name of old) scenario.protocolMax.set(name, OLD);
   expect(
     await scenario.run(async () => {
@@ -28,9 +25,6 @@ async function play(
     }),
   ).toEqual([]);
 }
-
-const tombstones = (scenario: Scenario, nodes: readonly SimNode[]): readonly number[] =>
-  nodes.map((node) => scenario.program(node).store.totals().tombstones);
 
 /** As an operator would: end the process, start the other build. */
 async function restartAs(scenario: Scenario, node: SimNode, version: number): Promise<void> {
@@ -74,31 +68,16 @@ describe.each([
   });
 });
 
-test("a tombstone stays while one replica can't be asked for it, and goes after the last upgrade", async () => {
-  await play(['node:2'], async (scenario, nodes) => {
-    await scenario.put(nodes[0], 'file', 'gone soon');
-    await scenario.remove(nodes[0], 'file');
-    await scenario.sleep(10 * AGE_MS);
-    expect(tombstones(scenario, nodes)).toEqual([1, 1, 1]);
-    await restartAs(scenario, nodes[1], PROTOCOL_VERSIONS.max);
-    await scenario.until(
-      () => tombstones(scenario, nodes).every((count) => count === 0),
-      () => 'it is erased',
-    );
-    expect(await scenario.get(nodes[1], 'file')).toBe(null);
-  });
-});
-
 test('nodes are upgraded one by one and one is set back, and each operation works in between', async () => {
   await play(NAMES, async (scenario, nodes) => {
     const [a, b, c] = nodes;
     let version = 0;
     for (const [node, to] of [
-      [a, 2],
-      [b, 2],
-      [a, 1],
-      [c, 2],
-      [a, 2],
+      [a, NEW],
+      [b, NEW],
+      [a, OLD],
+      [c, NEW],
+      [a, NEW],
     ] as const) {
       version++;
       await scenario.put(a, 'file', `version ${version}`);

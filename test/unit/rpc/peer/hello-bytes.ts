@@ -6,8 +6,8 @@ import { CLUSTER } from './sim-world.ts';
 
 export function helloBytes(channel: Channel = 'data'): Buffer {
   return encodeHello({
-    versionMin: 1,
-    versionMax: 1,
+    versionMin: 3,
+    versionMax: 3,
     features: 0,
     clusterId: CLUSTER,
     identity: { nodeId: '9'.repeat(32) as NodeId, name: 'evil:1', advertise: 'evil:1', incarnation: 1 },

@@ -42,19 +42,19 @@ function prepare(bytes: number): PrepareRequest {
 }
 
 describe("between a node of the build before and one of today's", () => {
-  const DIGESTS = { kind: 'digests', epoch: 1, root: '0'.repeat(16), pages: null } as const;
+  const NEWER_REQUEST = { kind: 'capacity' } as const;
 
   test("what the older doesn't know is not sent, either way, and everything else is", async () => {
     await inWorld(31, {}, async ({ node }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
-      a.self.versions = { min: 1, max: 1 };
+      a.self.versions = { min: 3, max: 3 };
       for (const [from, to] of [
         [a, B],
         [b, A],
       ] as const) {
-        expect(await from.client.call(at(to), DIGESTS, 1000)).toMatchObject({
+        expect(await from.client.call(at(to), NEWER_REQUEST, 1000)).toMatchObject({
           kind: 'not-sent',
-          detail: expect.stringContaining('version 1'),
+          detail: expect.stringContaining('version 3'),
         });
         expect(await from.client.call(at(to), ASK, 1000)).toMatchObject({ kind: 'reply' });
       }
@@ -84,7 +84,7 @@ describe("between a node of the build before and one of today's", () => {
         },
       });
       stream.write([helloBytes()]);
-      for (const [i, request] of ([DIGESTS, ASK] as const).entries()) {
+      for (const [i, request] of ([NEWER_REQUEST, ASK] as const).entries()) {
         const encoded = encodeMessage(request, { reqId: i + 1, epoch: 1, deadlineMs: 1000 });
         if (encoded.kind === 'encoded') stream.write(encoded.chunks);
       }

@@ -1,5 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import { fc } from '../../../support/property-testing.ts';
+import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/protocol-versions.ts';
 import type { ClusterId, NodeId } from '../../../../src/common/domain/ids.ts';
 import { FRAME_LIMITS } from '../../../../src/rpc/protocol/codec.ts';
 import { FrameDecoder, type Frame } from '../../../../src/rpc/protocol/frame.ts';
@@ -18,8 +19,8 @@ function frameOf(bytes: Buffer): Frame {
 }
 
 const hello = (change: Partial<Hello>): Hello => ({
-  versionMin: 1,
-  versionMax: 1,
+  versionMin: PROTOCOL_VERSIONS.min,
+  versionMax: PROTOCOL_VERSIONS.max,
   features: 0,
   clusterId: CLUSTER_A,
   identity: { nodeId: '1'.repeat(32) as NodeId, name: 'a:1', advertise: 'a:1', incarnation: 1 },
@@ -66,5 +67,16 @@ describe('HELLO', () => {
     );
     if (version === null) expect(verdict).toMatchObject({ kind: 'refused', refusal: { code: 'DHT_ERR_PEER_VERSION' } });
     else expect(verdict).toEqual({ kind: 'accepted', version });
+  });
+
+  test('rejects a release 0.1 peer and names the node to upgrade, on both sides', () => {
+    const current = hello({});
+    const outdated = hello({ versionMin: 1, versionMax: 2, identity: { ...current.identity, name: 'old:1' } });
+    const detail =
+      'old:1 supports peer protocol versions up to 2, but a:1 requires at least version 3; ' +
+      'upgrade old:1 one minor release at a time';
+    const expected = { kind: 'refused', refusal: { code: 'DHT_ERR_PEER_VERSION', detail } };
+    expect(judgeHello(current, outdated)).toEqual(expected);
+    expect(judgeHello(outdated, current)).toEqual(expected);
   });
 });
