@@ -148,7 +148,7 @@ export class ListingRing {
       ballots: new HybridClock(),
       accepted: new AcceptedBallots(clock, this.#caller(), OPTIONS.callTimeoutMs),
       timers: new OperationTimers(clock),
-      large: { pauses: new Pauses(clock), ahead: new AheadBudget(0) },
+      large: { pauses: new Pauses(clock), readAheadBudget: new AheadBudget(0) },
       options: OPTIONS,
       repair: { missed: () => undefined, readRepaired: () => undefined },
     };

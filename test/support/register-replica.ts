@@ -64,7 +64,7 @@ export class RegisterReplica {
       watermark: this.watermark,
     };
     const decision = decideAccept(state, b, true, ALL_RULES);
-    if (decision === 'refuse') return 'refused';
+    if (decision === 'reject') return 'refused';
     this.promised = b;
     this.accepted = { ballot: b, record };
     return 'accepted';

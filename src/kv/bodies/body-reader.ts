@@ -1,14 +1,12 @@
 /**
- * Body stream: a range of an immutable body, in order, from whoever holds it. A few pieces are on their way while the
- * reader works on the one before; a piece that a holder can't give is asked of the next one, so reading goes on at the
- * chunk where a replica failed. The same id means the same bytes, so pieces of different replicas never mix versions.
+ * Streams a byte range of an immutable body from its replicas, with read-ahead and per-chunk failover. A body ID always
+ * identifies the same bytes, so chunks from different replicas never mix versions.
  *
- * Every piece but the first begins at a chunk boundary. When all holders say that the body is gone it ends at once: its
- * object was replaced. While one of them merely doesn't answer it is asked again until `progressMs` are over.
+ * Every fetch but the first starts at a chunk boundary. If every replica reports the body missing, the object was
+ * replaced and the stream fails immediately. Unresponsive replicas are retried for up to `progressMs`.
  *
- * Cost: at most `aheadBytes` and one chunk a stream; all streams together at most the budget and one chunk each, so
- * that many slow readers don't fill the memory.
- * Source: protocol#reads, R8.
+ * Memory: at most `aheadBytes` plus one chunk per stream. A shared budget bounds the total read-ahead, so many slow
+ * readers cannot exhaust memory. Source: protocol#reads, R8.
  */
 import { DhtError } from '../../common/domain/error-catalogue.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
@@ -18,62 +16,64 @@ import type { BodyReader, ByteRange } from '../../common/domain/object-operation
 import type { PeerCaller, PeerTarget } from '../../rpc/peer/peer-caller.ts';
 import type { Pauses } from '../../common/pacing/pauses.ts';
 
-/** Bytes that all streams of one kind may read ahead together. */
+/** Read-ahead memory budget, in bytes, shared by a group of streams. */
 export class AheadBudget {
-  #leftBytes: number;
+  #availableBytes: number;
 
-  constructor(bytesMax: number) {
-    this.#leftBytes = bytesMax;
+  constructor(maxBytes: number) {
+    this.#availableBytes = maxBytes;
   }
 
   take(bytes: number): boolean {
-    if (bytes > this.#leftBytes) return false;
-    this.#leftBytes -= bytes;
+    if (bytes > this.#availableBytes) return false;
+    this.#availableBytes -= bytes;
     return true;
   }
 
   giveBack(bytes: number): void {
-    this.#leftBytes += bytes;
+    this.#availableBytes += bytes;
   }
 }
 
 export interface RemoteBodyReaderDeps {
   readonly caller: PeerCaller;
   readonly pauses: Pauses;
-  readonly ahead: AheadBudget;
+  readonly readAheadBudget: AheadBudget;
 }
 
 export interface RemoteBodyReaderOptions {
   readonly chunkBytes: number;
   /**
-   * Bytes of one fetch: a multiple of `chunkBytes`, at most a frame's body. Larger: fewer calls. A single chunk lies in
-   * memory that is used again (domain/body-memory.ts).
+   * Bytes per fetch: a multiple of `chunkBytes`, at most one frame body. Larger fetches need fewer RPCs, but only
+   * single-chunk fetches use pooled buffers (domain/body-memory.ts).
    */
   readonly fetchBytes: number;
-  /** Bytes on their way or waiting for one reader. At least `fetchBytes`. */
+  /** Maximum bytes in flight or buffered per reader. At least `fetchBytes`. */
   readonly aheadBytes: number;
-  /** Milliseconds that one holder is given for a piece. */
+  /** Timeout for one fetch from one replica. */
   readonly callTimeoutMs: number;
-  /** Milliseconds without a piece after which the stream fails. */
+  /** The stream fails if no chunk arrives for this long. */
   readonly progressMs: number;
 }
 
 export interface RemoteBodyReaderTask {
   readonly name: string;
   readonly bodyId: BodyId;
-  /** Of the whole body. */
+  /** Size of the whole body in bytes. */
   readonly size: number;
   readonly range: ByteRange;
-  /** A large body: its pieces come from the disk. Others may come from a replica's cache, which keeps them. */
+  /**
+   * True for a body stored in its own file. Chunks of other bodies may be shared with a cache and must not be freed.
+   */
   readonly isInFile: boolean;
-  /** Whom to ask, best first; looked up for every piece. */
+  /** Returns the replicas to fetch from, in preference order. Called for every chunk. */
   readonly holders: () => readonly PeerTarget[];
 }
 
-/** Milliseconds between two rounds through all holders. */
-const ROUND_PAUSE_MS = 200;
+/** Delay before retrying after every replica has failed. */
+const RETRY_DELAY_MS = 200;
 
-interface Piece {
+interface PendingChunk {
   readonly bytes: Promise<Buffer | null>;
   readonly budgetBytes: number;
 }
@@ -84,12 +84,12 @@ export class RemoteBodyReader implements BodyReader {
   readonly #task: RemoteBodyReaderTask;
   readonly #end: number;
   #offset: number;
-  #window: Piece[] = [];
+  #window: PendingChunk[] = [];
   #aheadBytes = 0;
-  /** Holders that failed since they last gave a piece: asked last. */
-  readonly #failed = new Set<NodeId | null>();
+  /** Replicas whose last fetch failed. They are tried last. */
+  readonly #failedHolders = new Set<NodeId | null>();
   #failure: string | null = null;
-  #isCancelled = false;
+  #isCanceled = false;
 
   constructor(deps: RemoteBodyReaderDeps, options: RemoteBodyReaderOptions, task: RemoteBodyReaderTask) {
     this.#deps = deps;
@@ -99,108 +99,112 @@ export class RemoteBodyReader implements BodyReader {
     this.#end = Math.min(task.range.offset + task.range.length, task.size);
   }
 
-  /** Rejects with DHT_ERR_NO_QUORUM when no holder can give the next piece. */
+  /**
+   * Returns the next chunk, or null at the end of the range.
+   *
+   * @throws DHT_ERR_NO_QUORUM if no replica can supply it.
+   */
   async next(): Promise<Buffer | null> {
-    if (this.#isCancelled) return null;
+    if (this.#isCanceled) return null;
     this.#fill({ isReaderWaiting: true });
-    const piece = this.#window.shift();
-    if (piece === undefined) return null;
-    const bytes = await piece.bytes;
-    // Also when it was cancelled meanwhile: this piece is no longer in the window.
-    this.#giveBack(piece);
-    if (this.#isCancelled) return this.#discard(bytes);
+    const chunk = this.#window.shift();
+    if (chunk === undefined) return null;
+    const bytes = await chunk.bytes;
+    // Release even if the read was canceled meanwhile, because this chunk has already left the window.
+    this.#releaseBudget(chunk);
+    if (this.#isCanceled) return this.#discard(bytes);
     if (bytes === null) {
       this.cancel();
-      throw new DhtError('DHT_ERR_NO_QUORUM', this.#failure ?? 'no replica gives the body');
+      throw new DhtError('DHT_ERR_NO_QUORUM', this.#failure ?? 'no replica could serve the object data');
     }
     this.#fill({ isReaderWaiting: false });
     return bytes;
   }
 
-  free(piece: Buffer): void {
-    if (this.#task.isInFile) freeBody(piece);
+  free(chunk: Buffer): void {
+    if (this.#task.isInFile) freeBody(chunk);
   }
 
   cancel(): void {
-    this.#isCancelled = true;
-    for (const piece of this.#window) {
-      this.#giveBack(piece);
-      void piece.bytes.then((bytes) => this.#discard(bytes));
+    this.#isCanceled = true;
+    for (const chunk of this.#window) {
+      this.#releaseBudget(chunk);
+      void chunk.bytes.then((bytes) => this.#discard(bytes));
     }
     this.#window = [];
   }
 
-  /** Frees a chunk that will never be delivered: no budget counts it while it waits for the garbage collector. */
+  /** Frees an undelivered chunk now, because no budget accounts for it while it awaits garbage collection. */
   #discard(bytes: Buffer | null): null {
     if (bytes !== null) this.free(bytes);
     return null;
   }
 
-  #giveBack(piece: Piece): void {
-    this.#aheadBytes -= piece.budgetBytes;
-    this.#deps.ahead.giveBack(piece.budgetBytes);
+  #releaseBudget(chunk: PendingChunk): void {
+    this.#aheadBytes -= chunk.budgetBytes;
+    this.#deps.readAheadBudget.giveBack(chunk.budgetBytes);
   }
 
   /** Fetches ahead within the budget. Beyond it, fetches only the chunk that the reader is waiting for. */
   #fill({ isReaderWaiting }: { readonly isReaderWaiting: boolean }): void {
     const { chunkBytes, fetchBytes, aheadBytes } = this.#options;
-    while (!this.#isCancelled && this.#offset < this.#end) {
-      const bytes = this.#pieceBytes(fetchBytes);
-      const isAhead = this.#aheadBytes + bytes <= aheadBytes && this.#deps.ahead.take(bytes);
+    while (!this.#isCanceled && this.#offset < this.#end) {
+      const bytes = this.#nextFetchLength(fetchBytes);
+      const isAhead = this.#aheadBytes + bytes <= aheadBytes && this.#deps.readAheadBudget.take(bytes);
       if (isAhead) this.#aheadBytes += bytes;
       else if (!isReaderWaiting || this.#window.length > 0) return;
-      const length = isAhead ? bytes : this.#pieceBytes(chunkBytes);
+      const length = isAhead ? bytes : this.#nextFetchLength(chunkBytes);
       this.#window.push({ bytes: this.#fetch(this.#offset, length), budgetBytes: isAhead ? bytes : 0 });
       this.#offset += length;
     }
   }
 
-  /** Bytes up to the last chunk boundary within `most`, or to the end. */
-  #pieceBytes(most: number): number {
+  /** Returns the distance to the last chunk boundary within `maxBytes`, or to the end of the range. */
+  #nextFetchLength(maxBytes: number): number {
     const { chunkBytes } = this.#options;
-    const boundary = Math.floor((this.#offset + most) / chunkBytes) * chunkBytes;
+    const boundary = Math.floor((this.#offset + maxBytes) / chunkBytes) * chunkBytes;
     return Math.min(boundary, this.#end) - this.#offset;
   }
 
-  /** Never rejects; null: no holder gives it. */
+  /** Resolves to null if no replica can supply the range. Never rejects. */
   async #fetch(offset: number, length: number): Promise<Buffer | null> {
     const { caller, pauses } = this.#deps;
     const { callTimeoutMs, progressMs } = this.#options;
     const { name, bodyId, size } = this.#task;
-    const beginAt = pauses.clock.monotonicNow();
+    const startedAt = pauses.clock.monotonicNow();
     for (;;) {
       let isGone = true;
-      for (const target of this.#order()) {
+      for (const target of this.#rankHolders()) {
         const outcome = await caller.call<'body-fetch'>(
           target,
           { kind: 'body-fetch', bodyId, name, offset, length },
           callTimeoutMs,
         );
         const reply = outcome.kind === 'reply' && outcome.reply.kind === 'body-fetch-reply' ? outcome.reply : null;
-        if (this.#isCancelled) return this.#discard(reply?.body ?? null);
+        if (this.#isCanceled) return this.#discard(reply?.body ?? null);
         if (reply?.isHeld === true && reply.size === size && reply.body?.length === length) {
-          this.#failed.delete(target.nodeId);
+          this.#failedHolders.delete(target.nodeId);
           return reply.body;
         }
         if (reply?.isHeld !== false) isGone = false;
-        this.#failed.add(target.nodeId);
+        this.#failedHolders.add(target.nodeId);
       }
-      if (isGone) this.#failure = 'the body is no longer there: its object was replaced or deleted';
-      else if (elapsedMs(beginAt, pauses.clock.monotonicNow()) >= progressMs)
-        this.#failure = 'no replica that holds the body answers';
-      else if (pauses.isStopped) this.#failure = 'the node is stopping';
+      if (isGone) this.#failure = 'the object was replaced or deleted during the read';
+      else if (elapsedMs(startedAt, pauses.clock.monotonicNow()) >= progressMs)
+        this.#failure = 'no replica that holds the object data responded';
+      else if (pauses.isStopped) this.#failure = 'the node is shutting down';
       if (this.#failure !== null) return null;
-      await pauses.wait(ROUND_PAUSE_MS);
-      if (this.#isCancelled) return null;
+      await pauses.wait(RETRY_DELAY_MS);
+      if (this.#isCanceled) return null;
     }
   }
 
-  #order(): readonly PeerTarget[] {
+  #rankHolders(): readonly PeerTarget[] {
     const holders = this.#task.holders();
-    if (this.#failed.size === 0) return holders;
+    if (this.#failedHolders.size === 0) return holders;
     return [
-      ...holders.filter((h) => !this.#failed.has(h.nodeId)),
-      ...holders.filter((h) => this.#failed.has(h.nodeId)),
+      ...holders.filter((h) => !this.#failedHolders.has(h.nodeId)),
+      ...holders.filter((h) => this.#failedHolders.has(h.nodeId)),
     ];
   }
 }

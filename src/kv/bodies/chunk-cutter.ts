@@ -1,39 +1,39 @@
-/** Chunk cutter: pieces of any length in, chunks of one length out, the last one shorter. Chunks are copies. */
+/** Copies buffers of any length into fixed-size chunks. The last chunk may be shorter. */
 import { chunkMemory, freeBody } from '../../common/domain/body-memory.ts';
 
 export class ChunkCutter {
   readonly #chunkBytes: number;
   #partial: Buffer | null = null;
-  #filled = 0;
+  #filledBytes = 0;
 
   constructor(chunkBytes: number) {
     this.#chunkBytes = chunkBytes;
   }
 
-  /** The chunks that this piece completes. */
-  *cut(piece: Buffer): Generator<Buffer> {
-    for (let at = 0; at < piece.length;) {
+  /** Appends a buffer and yields the chunks that it completes. */
+  *cut(buffer: Buffer): Generator<Buffer> {
+    for (let offset = 0; offset < buffer.length;) {
       this.#partial ??= chunkMemory(this.#chunkBytes);
-      const copied = piece.copy(this.#partial, this.#filled, at);
-      this.#filled += copied;
-      at += copied;
-      if (this.#filled < this.#chunkBytes) continue;
+      const copied = buffer.copy(this.#partial, this.#filledBytes, offset);
+      this.#filledBytes += copied;
+      offset += copied;
+      if (this.#filledBytes < this.#chunkBytes) continue;
       const full = this.#partial;
       this.#partial = null;
-      this.#filled = 0;
+      this.#filledBytes = 0;
       yield full;
     }
   }
 
-  /** What is left at the end; null: nothing. */
+  /** Returns the final partial chunk, or null if there is none. */
   rest(): Buffer | null {
     const partial = this.#partial;
     if (partial === null) return null;
-    const rest = Buffer.allocUnsafeSlow(this.#filled);
-    partial.copy(rest, 0, 0, this.#filled);
+    const rest = Buffer.allocUnsafeSlow(this.#filledBytes);
+    partial.copy(rest, 0, 0, this.#filledBytes);
     freeBody(partial);
     this.#partial = null;
-    this.#filled = 0;
+    this.#filledBytes = 0;
     return rest;
   }
 }

@@ -1,47 +1,48 @@
 /**
- * Body arrival: what the replicas said, over all rounds of one write, about the large body that they lack. Only bytes
- * that nobody had reported before are progress: a replica that says in every round anew that it has nothing yet would
- * otherwise keep the write, and all that wait behind it, alive for ever. When everyone who could have the body lacks
- * it, waiting is useless: what one replica downloads must come from another one.
+ * Tracks, across all rounds of one write, the progress of replicas that are downloading its large body.
+ *
+ * Only an increase in a replica's byte count is progress. Otherwise a replica that reports zero bytes in every round
+ * would keep the write, and those queued behind it, alive forever. Replicas download from each other, so waiting is
+ * pointless once all of them lack the body.
  */
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 
-interface Arrival {
+interface ReplicaProgress {
   readonly bytes: number;
-  /** When the bytes last grew, or the replica was first asked. */
+  /** Time of the last increase in `bytes`, or of the first report. */
   readonly at: MonotonicMs;
 }
 
 export class DownloadProgress {
   readonly #progressMs: number;
-  readonly #arrivals = new Map<NodeId, Arrival>();
-  readonly #lacking = new Set<NodeId>();
+  readonly #progressByNode = new Map<NodeId, ReplicaProgress>();
+  readonly #nodesMissingBody = new Set<NodeId>();
 
   constructor(progressMs: number) {
     this.#progressMs = progressMs;
   }
 
-  /** The body is on its way to the replica. stalled: for too long nothing came. */
+  /** Records a progress report. Returns `stalled` after `progressMs` without progress. */
   onDownloading(nodeId: NodeId, bytes: number, now: MonotonicMs): 'progress' | 'waiting' | 'stalled' {
-    const last = this.#arrivals.get(nodeId) ?? { bytes: 0, at: now };
+    const last = this.#progressByNode.get(nodeId) ?? { bytes: 0, at: now };
     if (bytes > last.bytes) {
-      this.#arrivals.set(nodeId, { bytes, at: now });
-      this.#lacking.delete(nodeId);
+      this.#progressByNode.set(nodeId, { bytes, at: now });
+      this.#nodesMissingBody.delete(nodeId);
       return 'progress';
     }
-    this.#arrivals.set(nodeId, last);
-    this.#lacking.add(nodeId);
+    this.#progressByNode.set(nodeId, last);
+    this.#nodesMissingBody.add(nodeId);
     return elapsedMs(last.at, now) >= this.#progressMs ? 'stalled' : 'waiting';
   }
 
-  /** The replica couldn't get the body. */
+  /** Records that the replica failed to download the body. */
   onMissing(nodeId: NodeId): void {
-    this.#lacking.add(nodeId);
+    this.#nodesMissingBody.add(nodeId);
   }
 
-  /** Every one of these nodes last said that it lacks the body, and to none of them more of it came since. */
+  /** Returns whether all of these nodes have reported the body missing and made no progress since. */
   isLackedBy(nodeIds: readonly NodeId[]): boolean {
-    return nodeIds.every((id) => this.#lacking.has(id));
+    return nodeIds.every((id) => this.#nodesMissingBody.has(id));
   }
 }

@@ -1,14 +1,10 @@
 /**
- * Downloads large bodies from the nodes that hold them, piece by piece into a staging file. Used by an ACCEPT whose
- * body isn't here yet (rule R6) and by every copy of a record (rule R10). A download that breaks off leaves what it
- * has, and the next one goes on there. Length and SHA-256 are checked before the body counts as held.
+ * Downloads large bodies from other replicas into staging files. Used when an ACCEPT arrives before its body (R6) and
+ * when repair copies a record (R10). An interrupted download keeps its partial file, and the next attempt resumes from
+ * it. Length and SHA-256 are verified before the body counts as stored.
  *
- *   waiting (at most downloadsMax run) --> open staging file --> pieces in order --> finish: held | mismatch: failed
- *                                                                 no holder left --> failed, kept for the next attempt
- *
- * Invariants: one download a body, whoever asks for it; more holders may be added while it runs.
- * Cost: `aheadBytes` and the pieces being written for each of at most `downloadsMax` downloads.
- * Source: protocol#catch-up, R6, R10.
+ * Concurrent requests for the same body share one download and may add sources to it. At most `downloadsMax` downloads
+ * run at a time, each holding `aheadBytes` plus the chunks being written. Source: protocol#catch-up, R6, R10.
  */
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
@@ -25,16 +21,16 @@ export interface BodyDownloadDeps {
   readonly store: RegisterStore;
   readonly views: ViewSource;
   readonly pauses: Pauses;
-  /** Resolves when background work may move more than these bytes, which it has moved. */
+  /** Charges transferred bytes to the background rate limit. Resolves when the transfer may continue. */
   readonly pace: (bytes: number) => Promise<void>;
-  /** Bytes that arrived, for metrics and progress. */
+  /** Reports received bytes, for metrics and progress. */
   readonly onBytes: (bytes: number) => void;
 }
 
 export interface BodyDownloadOptions extends RemoteBodyReaderOptions {
-  /** Bodies downloaded side by side: more is faster and takes more from client requests. */
+  /** Maximum concurrent downloads. Higher values finish sooner but compete with client requests. */
   readonly downloadsMax: number;
-  /** Bodies that wait for their turn; more are refused. */
+  /** Maximum queued downloads. Further downloads fail immediately. */
   readonly waitingMax: number;
 }
 
@@ -42,14 +38,15 @@ export interface BodyDownloadTask {
   readonly key: ObjectKey;
   readonly name: string;
   readonly body: Pick<RecordBody, 'bodyId' | 'size' | 'sha256'>;
-  /** Who is known or likely to hold it, best first. */
+  /** Nodes known or likely to hold the body, in preference order. */
   readonly holders: readonly NodeId[];
-  /** Nobody waits for it: it gives way to clients. */
+  /** Background downloads are throttled in favor of client traffic. */
   readonly isBackground: boolean;
 }
 
 /**
- * held: durable here. failed: no holder gave it, there is no room, or someone else writes it just now; ask again later.
+ * `held`: the body is durable locally. `failed`: no replica supplied it, the disk is full, or another writer has it
+ * open. The caller should retry later.
  */
 export type BodyDownloadEnd = 'held' | 'failed';
 
@@ -60,67 +57,67 @@ interface Download {
   readonly end: Promise<BodyDownloadEnd>;
 }
 
-/** Pieces of one body that the disk writes while the next ones arrive. */
-const WRITES_MAX = 4;
+/** Maximum disk writes in flight per download. */
+const MAX_CONCURRENT_WRITES = 4;
 
 export class BodyDownloads {
   readonly #deps: BodyDownloadDeps;
   readonly #options: BodyDownloadOptions;
   readonly #downloads = new Map<BodyId, Download>();
-  readonly #waiting: (() => void)[] = [];
-  readonly #ahead: AheadBudget;
-  #running = 0;
+  readonly #slotWaiters: (() => void)[] = [];
+  readonly #readAheadBudget: AheadBudget;
+  #activeCount = 0;
 
   constructor(deps: BodyDownloadDeps, options: BodyDownloadOptions) {
     this.#deps = deps;
     this.#options = options;
-    this.#ahead = new AheadBudget(options.downloadsMax * options.aheadBytes);
+    this.#readAheadBudget = new AheadBudget(options.downloadsMax * options.aheadBytes);
   }
 
-  /** Bytes here of a body that is being downloaded; null: it isn't. */
+  /** Returns the bytes downloaded so far, or null if the body is not being downloaded. */
   progress(bodyId: BodyId): number | null {
     return this.#downloads.get(bodyId)?.bytes ?? null;
   }
 
-  /** Downloads the body, or joins the download that runs. Never rejects. */
+  /** Downloads the body, or joins a download in progress. Never rejects. */
   download(task: BodyDownloadTask): Promise<BodyDownloadEnd> {
     const { bodyId } = task.body;
     if (this.#deps.store.holdsBody(task.key, bodyId)) return Promise.resolve('held');
-    const running = this.#downloads.get(bodyId);
-    if (running !== undefined) {
-      running.holders = [...new Set([...task.holders, ...running.holders])];
-      running.isBackground &&= task.isBackground;
-      return running.end;
+    const existing = this.#downloads.get(bodyId);
+    if (existing !== undefined) {
+      existing.holders = [...new Set([...task.holders, ...existing.holders])];
+      existing.isBackground &&= task.isBackground;
+      return existing.end;
     }
-    if (this.#deps.pauses.isStopped || this.#waiting.length >= this.#options.waitingMax)
+    if (this.#deps.pauses.isStopped || this.#slotWaiters.length >= this.#options.waitingMax)
       return Promise.resolve('failed');
-    const turn = this.#turn();
+    const slot = this.#acquireSlot();
     const download: Download = {
       holders: task.holders,
       bytes: 0,
       isBackground: task.isBackground,
-      end: turn
+      end: slot
         .then(() => this.#run(task, download))
         .finally(() => {
           this.#downloads.delete(bodyId);
-          this.#running--;
-          this.#waiting.shift()?.();
+          this.#activeCount--;
+          this.#slotWaiters.shift()?.();
         }),
     };
     this.#downloads.set(bodyId, download);
     return download.end;
   }
 
-  #turn(): Promise<void> {
+  #acquireSlot(): Promise<void> {
     const begin = (): void => {
-      this.#running++;
+      this.#activeCount++;
     };
-    if (this.#running < this.#options.downloadsMax) {
+    if (this.#activeCount < this.#options.downloadsMax) {
       begin();
       return Promise.resolve();
     }
     return new Promise((resolve) => {
-      this.#waiting.push(() => {
+      this.#slotWaiters.push(() => {
         begin();
         resolve();
       });
@@ -130,40 +127,40 @@ export class BodyDownloads {
   async #run({ key, name, body }: BodyDownloadTask, download: Download): Promise<BodyDownloadEnd> {
     const { store, caller, pauses } = this.#deps;
     if (pauses.isStopped) return 'failed';
-    // A write that fails costs this attempt; whether the disk as a whole has failed is for the store to say.
+    // An I/O error fails only this attempt. The store decides whether the disk itself has failed.
     const writer = await store.openBody(key, body.bodyId, 'sha256').catch(() => 'busy' as const);
     if (writer === 'busy') return 'failed';
     download.bytes = writer.length;
     const range = { offset: writer.length, length: Math.max(0, body.size - writer.length) };
-    const stream = new RemoteBodyReader({ caller, pauses, ahead: this.#ahead }, this.#options, {
+    const stream = new RemoteBodyReader({ caller, pauses, readAheadBudget: this.#readAheadBudget }, this.#options, {
       name,
       bodyId: body.bodyId,
       size: body.size,
       range,
       isInFile: true,
-      holders: () => this.#targets(download.holders),
+      holders: () => this.#resolveTargets(download.holders),
     });
     const isComplete = await this.#copy(stream, writer, download);
     if (!isComplete) {
       await writer.abort('keep');
       return 'failed';
     }
-    const end = await writer.finish({ size: body.size, sha256: body.sha256 }).catch(() => 'failed' as const);
-    return end === 'held' ? 'held' : 'failed';
+    const result = await writer.finish({ size: body.size, sha256: body.sha256 }).catch(() => 'failed' as const);
+    return result === 'held' ? 'held' : 'failed';
   }
 
-  /** False: no holder gives the next piece, or it can't be written. */
+  /** Returns false if a chunk cannot be fetched or written. */
   async #copy(stream: RemoteBodyReader, writer: BodyWriter, download: Download): Promise<boolean> {
-    /** The oldest first. */
+    /** Oldest first. */
     const writes: Promise<void>[] = [];
     try {
-      for (let piece = await stream.next(); piece !== null; piece = await stream.next()) {
-        const { length } = piece;
-        const write = this.#write(piece, stream, writer, download);
-        // It is waited for later.
+      for (let chunk = await stream.next(); chunk !== null; chunk = await stream.next()) {
+        const { length } = chunk;
+        const write = this.#write(chunk, stream, writer, download);
+        // Awaited below; avoid an unhandled rejection until then.
         write.catch(() => undefined);
         writes.push(write);
-        if (writes.length >= WRITES_MAX) await writes.shift();
+        if (writes.length >= MAX_CONCURRENT_WRITES) await writes.shift();
         if (download.isBackground) await this.#deps.pace(length);
       }
       await Promise.all(writes);
@@ -174,15 +171,15 @@ export class BodyDownloads {
     }
   }
 
-  async #write(piece: Buffer, stream: RemoteBodyReader, writer: BodyWriter, download: Download): Promise<void> {
-    const { length } = piece;
-    await writer.append(piece);
-    stream.free(piece);
+  async #write(chunk: Buffer, stream: RemoteBodyReader, writer: BodyWriter, download: Download): Promise<void> {
+    const { length } = chunk;
+    await writer.append(chunk);
+    stream.free(chunk);
     download.bytes += length;
     this.#deps.onBytes(length);
   }
 
-  #targets(holders: readonly NodeId[]): readonly PeerTarget[] {
+  #resolveTargets(holders: readonly NodeId[]): readonly PeerTarget[] {
     const view = this.#deps.views.current();
     if (view === null) return [];
     const targets: PeerTarget[] = [];

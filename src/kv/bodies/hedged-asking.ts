@@ -1,46 +1,45 @@
 /**
- * Hedged asking: asks candidates in order for the same immutable thing, the next one as soon as one can't give it, and
- * also when one is silent for the grace: a peer that was cut off without a word costs the grace, not a call's whole
- * time-out. At most two are asked at a time, so that a slow network doubles the requests at worst.
- * Source: [TailAtScale] "Hedged requests".
+ * Hedged requests for immutable data. Candidates are tried in order, moving to the next when one fails or has not
+ * replied within `graceMs`. A partitioned peer therefore costs `graceMs` instead of a full RPC timeout. At most two
+ * requests are in flight, so a slow network at worst doubles the load. Source: [TailAtScale] "Hedged requests".
  */
 import type { Clock } from '../../common/ports/clock.ts';
 
-const AT_ONCE_MAX = 2;
+const MAX_IN_FLIGHT = 2;
 
-/** What the first candidate to have it gives; null: none has it. `ask` never rejects. */
+/** Returns the first non-null result, or null if every candidate fails. `request` must not reject. */
 export function askHedged<C, T>(
   clock: Pick<Clock, 'after'>,
   candidates: readonly C[],
   graceMs: number,
-  ask: (candidate: C) => Promise<T | null>,
+  request: (candidate: C) => Promise<T | null>,
 ): Promise<T | null> {
   return new Promise((resolve) => {
-    let next = 0;
-    let open = 0;
-    let isOver = false;
-    const end = (value: T | null): void => {
-      isOver = true;
+    let nextIndex = 0;
+    let inFlight = 0;
+    let isDone = false;
+    const finish = (value: T | null): void => {
+      isDone = true;
       resolve(value);
     };
-    const askNext = (): void => {
-      const candidate = candidates[next++];
+    const tryNext = (): void => {
+      const candidate = candidates[nextIndex++];
       if (candidate === undefined) {
-        if (open === 0) end(null);
+        if (inFlight === 0) finish(null);
         return;
       }
-      open++;
-      const grace = clock.after(graceMs, () => {
-        if (!isOver && open < AT_ONCE_MAX) askNext();
+      inFlight++;
+      const hedgeTimer = clock.after(graceMs, () => {
+        if (!isDone && inFlight < MAX_IN_FLIGHT) tryNext();
       });
-      void ask(candidate).then((value) => {
-        grace.cancel();
-        open--;
-        if (isOver) return;
-        if (value !== null) end(value);
-        else askNext();
+      void request(candidate).then((value) => {
+        hedgeTimer.cancel();
+        inFlight--;
+        if (isDone) return;
+        if (value !== null) finish(value);
+        else tryNext();
       });
     };
-    askNext();
+    tryNext();
   });
 }

@@ -1,37 +1,37 @@
 /**
- * Reads a body up to the inline limit, to learn whether it is a small one. A large one goes on as a
- * source that gives the collected pieces first, so nothing is copied and nothing is read twice.
+ * Result of buffering a body up to the inline limit to classify it as small or large. A large body is returned as a
+ * source that replays the buffered chunks first, so nothing is copied or read twice.
  */
 import type { BodySource } from '../../common/domain/object-operation.ts';
 
 export type CollectedBody =
   | { readonly kind: 'small'; readonly bytes: Buffer }
   | { readonly kind: 'large'; readonly source: BodySource }
-  /** The sender broke off. */
-  | { readonly kind: 'broken' };
+  /** The client aborted the upload. */
+  | { readonly kind: 'aborted' };
 
 export async function readInline(source: BodySource, inlineBytesMax: number): Promise<CollectedBody> {
-  const pieces: Buffer[] = [];
+  const chunks: Buffer[] = [];
   let size = 0;
   while (size <= inlineBytesMax) {
-    const piece = await source.next().catch(() => 'broken' as const);
-    if (piece === 'broken') return { kind: 'broken' };
-    if (piece === null)
+    const chunk = await source.next().catch(() => 'aborted' as const);
+    if (chunk === 'aborted') return { kind: 'aborted' };
+    if (chunk === null)
       return {
         kind: 'small',
-        bytes: pieces.length === 1 && pieces[0] !== undefined ? pieces[0] : Buffer.concat(pieces),
+        bytes: chunks.length === 1 && chunks[0] !== undefined ? chunks[0] : Buffer.concat(chunks),
       };
-    pieces.push(piece);
-    size += piece.length;
+    chunks.push(chunk);
+    size += chunk.length;
   }
   return {
     kind: 'large',
     source: {
       next: () => {
-        const piece = pieces.shift();
-        return piece === undefined ? source.next() : Promise.resolve(piece);
+        const chunk = chunks.shift();
+        return chunk === undefined ? source.next() : Promise.resolve(chunk);
       },
-      free: (piece) => source.free?.(piece),
+      free: (chunk) => source.free?.(chunk),
     },
   };
 }

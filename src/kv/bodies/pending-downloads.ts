@@ -1,11 +1,11 @@
 /**
- * Pending downloads: what a replica does with an ACCEPT whose large body isn't here. It downloads the body in the
- * background (or waits for a sender that is still at it), tells the proposer how far it is, and evaluates the ACCEPT
- * again once the body is durable, as if the message had only now arrived: so a slow replica ends up with the record
- * even when its quorum was met without it. If the body can't be had, the register is left to the repair queue.
+ * Handles an ACCEPT whose large body is not yet stored locally. The replica downloads the body in the background (or
+ * waits for an upload in progress) and reports progress to the proposer. Once the body is durable, the ACCEPT is
+ * evaluated again as if it had just arrived, so a slow replica gets the record even if the quorum formed without it. If
+ * the download fails, the key is queued for repair.
  *
- * Invariants: one task a body, the highest ballot's ACCEPT counts; at most `tasksMax` tasks.
- * Source: protocol#large-bodies, R6.
+ * Invariants: one task per body, holding the ACCEPT with the highest ballot; at most `tasksMax` tasks. Source:
+ * protocol#large-bodies, R6.
  */
 import { compareBallots } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalogue.ts';
@@ -23,15 +23,15 @@ export interface PendingDownloadsDeps {
   readonly staging: UploadSessions;
   readonly downloads: BodyDownloads;
   readonly pauses: Pauses;
-  /** Evaluates the ACCEPT; its reply goes nowhere. */
+  /** Re-evaluates the ACCEPT. The reply is discarded. */
   readonly acceptAgain: (request: AcceptRequest) => Promise<unknown>;
-  /** The body of this name couldn't be had: to be repaired later. */
+  /** Called when the download fails, to queue the key for repair. */
   readonly onLacking: (name: string) => void;
 }
 
 export interface PendingDownloadsOptions {
   readonly tasksMax: number;
-  /** Milliseconds that a proposer waits for one answer, at most. */
+  /** Maximum time to wait for the download before replying to the proposer. */
   readonly waitMs: number;
 }
 
@@ -51,8 +51,9 @@ export class PendingDownloads {
   }
 
   /**
-   * Begins to download the body, or goes on, and waits for it a moment, at most half of `deadlineMs`. Gives the bytes
-   * that are here while it is on its way; null: it is here, or can't be had.
+   * Starts or joins the download and waits for it briefly, at most half of `deadlineMs`.
+   *
+   * @returns The bytes received so far, or null if the download has completed or failed.
    */
   async await(
     key: ObjectKey,
@@ -72,25 +73,25 @@ export class PendingDownloads {
     } else if (compareBallots(request.ballot, task.request.ballot) > 0) {
       task.request = request;
     }
-    const isOver = await pauses.within(task.arrived, Math.min(this.#options.waitMs, deadlineMs / 2));
-    return isOver === null ? (staging.progress(bodyId) ?? downloads.progress(bodyId) ?? 0) : null;
+    const result = await pauses.within(task.arrived, Math.min(this.#options.waitMs, deadlineMs / 2));
+    return result === null ? (staging.progress(bodyId) ?? downloads.progress(bodyId) ?? 0) : null;
   }
 
   async #download(key: ObjectKey, name: string, body: RecordBody, holders: readonly NodeId[]): Promise<boolean> {
     const { store, staging, downloads } = this.#deps;
-    for (let sent = staging.ended(body.bodyId); sent !== null; sent = staging.ended(body.bodyId)) await sent;
+    for (let upload = staging.ended(body.bodyId); upload !== null; upload = staging.ended(body.bodyId)) await upload;
     if (store.holdsBody(key, body.bodyId)) return true;
     return (await downloads.download({ key, name, body, holders, isBackground: false })) === 'held';
   }
 
   async #finish(bodyId: BodyId, task: Task): Promise<void> {
     try {
-      const isHere = await task.arrived;
+      const isStored = await task.arrived;
       this.#tasks.delete(bodyId);
-      if (isHere) await this.#deps.acceptAgain(task.request);
+      if (isStored) await this.#deps.acceptAgain(task.request);
       else if (!this.#deps.pauses.isStopped) this.#deps.onLacking(task.request.name);
     } catch (error) {
-      // The store failed: the node ends.
+      // A store failure terminates the node, so there is nothing more to do here.
       this.#tasks.delete(bodyId);
       if (!(error instanceof DhtError)) throw error;
     }

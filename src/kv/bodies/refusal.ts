@@ -1,4 +1,4 @@
-/** Refusals: why a write ends before anything was proposed, as its client is told. */
+/** The error returned to the client for a write that was rejected before anything was proposed. */
 import { ERRORS, type DhtError, type ErrorCode } from '../../common/domain/error-catalogue.ts';
 import type { FaultReply, PeerReply } from '../../rpc/protocol/message.ts';
 
@@ -7,25 +7,27 @@ export interface Refusal {
   readonly detail: string;
 }
 
-/** Status of all errors that say that a node has no room. */
-const NO_ROOM_STATUS = 507;
+/** HTTP status shared by all out-of-space errors. */
+const INSUFFICIENT_STORAGE_STATUS = 507;
 
-/** A replica's answer that says why it doesn't do it. */
+/** Converts an error to an RPC fault reply. */
 export function faultOf({ code, message }: DhtError): FaultReply {
   return { kind: 'fault', code, detail: message };
 }
 
-/** What a replica says that has no room for the object; null: it says something else. */
+/** Returns the out-of-space rejection in a replica's reply, or null for any other reply. */
 export function noRoomIn(reply: PeerReply | null): Refusal | null {
-  if (reply?.kind === 'fault' && ERRORS[reply.code].status === NO_ROOM_STATUS)
+  if (reply?.kind === 'fault' && ERRORS[reply.code].status === INSUFFICIENT_STORAGE_STATUS)
     return { code: reply.code, detail: reply.detail };
-  // Nodes of version 0.1 don't say more.
+  // Version 0.1 nodes send no error code or detail.
   if (reply?.kind === 'stage-reply' && reply.state === 'full')
     return { code: 'DHT_ERR_DISK_FULL', detail: 'the volume is nearly full' };
   return null;
 }
 
-/** For the client, once too many replicas have no room: `name` is one of them, and `refusal` what it said. */
+/**
+ * Builds the client error for a write that too many replicas rejected for lack of space. `name` is one of those nodes.
+ */
 export function noRoomAt(name: string, { code, detail }: Refusal): Refusal {
-  return { code, detail: `too many of the replicas have no room; reads and deletes go on. ${name}: ${detail}` };
+  return { code, detail: `too many replicas are out of space; reads and deletes are unaffected. ${name}: ${detail}` };
 }

@@ -1,8 +1,6 @@
 /**
- * Body source: the bytes of a body by its id from whoever still holds it. Holders are asked one after the other,
- * without waiting long for one that is silent (hedged-asking.ts), each for a bounded time; bytes count only when their
- * length and SHA-256 are those of the record, so a corrupt copy is passed over like an absent one.
- * Source: protocol R6, R8.
+ * Fetches a small body by ID from any replica that has it, using hedged requests (hedged-asking.ts). Length and SHA-256
+ * must match the record, so a corrupt replica is skipped like a missing one. Source: protocol R6, R8.
  */
 import { hash } from 'node:crypto';
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -17,16 +15,16 @@ import { askHedged } from './hedged-asking.ts';
 export interface BodySourceDeps {
   readonly caller: PeerCaller;
   readonly clock: Pick<Clock, 'after'>;
-  /** Milliseconds of silence after which the next holder is asked too. */
+  /** Delay before a hedged request goes to the next replica. */
   readonly graceMs: number;
 }
 
-/** Whether these are the bytes that the record names. */
+/** Returns whether the bytes match the record's size and SHA-256. */
 export function isBodyOf(body: RecordBody, bytes: Buffer): boolean {
   return bytes.length === body.size && hash('sha256', bytes, 'hex') === body.sha256;
 }
 
-/** Null: none of the holders gave it. Bodies of more than one chunk aren't fetched this way. */
+/** Fetches a body of at most one chunk. Resolves to null if it is larger or no replica supplies it. */
 export function fetchBody(
   { caller, clock, graceMs }: BodySourceDeps,
   layout: Layout,

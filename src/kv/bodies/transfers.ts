@@ -1,6 +1,6 @@
 /**
- * What all background transfers between replicas share: downloads of large bodies, the rate, the count of bytes, and
- * the pauses that end when the node stops.
+ * State shared by all background transfers between replicas: large-body downloads, the rate limiter, byte counters, and
+ * delays that are canceled on shutdown.
  */
 import type { BodyLimits } from '../../common/domain/body-limits.ts';
 import { FRAME_BODY_BYTES_MAX } from '../../common/domain/limits.ts';
@@ -25,7 +25,7 @@ export interface TransfersDeps {
 export interface TransfersOptions extends BackgroundRateOptions {
   readonly bodies: BodyLimits;
   readonly downloads: Omit<BodyDownloadOptions, keyof RemoteBodyReaderOptions>;
-  /** Milliseconds until a copy call counts as lost. */
+  /** Timeout for one replication RPC. */
   readonly copyTimeoutMs: number;
 }
 
@@ -34,7 +34,7 @@ export class Transfers {
   readonly pauses: Pauses;
   readonly rate: BackgroundRate;
   readonly downloads: BodyDownloads;
-  /** How large bodies are read from other nodes. */
+  /** Options for streaming large bodies from other nodes. */
   readonly streams: RemoteBodyReaderOptions;
 
   constructor({ clock, meter, caller, store, views }: TransfersDeps, options: TransfersOptions) {
@@ -42,8 +42,8 @@ export class Transfers {
     this.#bytes = meter.counter({
       name: 'dht_rebalance_transferred_bytes_total',
       help:
-        'Body bytes copied between replicas. in: copied here. out: given, without large bodies, which a client may ' +
-        'read as well.',
+        'Object bytes transferred between replicas. in: received. out: sent, excluding large bodies, whose ' +
+        'fetches are indistinguishable from client reads.',
       labelNames: ['direction'],
       initial: ['in', 'out'].map((direction) => ({ direction })),
     });
@@ -58,7 +58,7 @@ export class Transfers {
     };
     this.downloads = new BodyDownloads(
       { caller, store, views, pauses: this.pauses, onBytes: this.received, pace: this.rate.mayReceive },
-      // The disk takes a body chunk by chunk.
+      // The store writes one chunk at a time.
       { ...this.streams, ...options.downloads, fetchBytes: bodies.chunkBytes },
     );
   }

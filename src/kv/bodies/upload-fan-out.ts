@@ -1,20 +1,17 @@
 /**
- * Body fan-out: the coordinator's side of staging a large body. It reads the source, cuts chunks, hashes the whole once
- * and hands every chunk to one sender for each replica of old ∪ new, this node included.
+ * Coordinator side of staging a large body. Splits the source into chunks, hashes it once, and passes each chunk to one
+ * sender per replica in old ∪ new, including this node.
  *
- * Pace: the source is read on while the slowest member of the *fastest joint quorum* has less than `windowBytes`
- * outstanding, so with three replicas the client goes as fast as the second fastest. Whoever is more than `lagBytes`
- * behind is cut and gets the body later. So at most `lagBytes` and what the source gives at once are in memory,
- * whatever the size. A cut costs a download of the rest, so a replica that is only a little slower, or paused a
- * moment, is waited for: as long as it makes progress, and in all for at most GRACE_SHARE of the time so far.
+ * Flow control: the source is read while the slowest member of the fastest joint quorum has fewer than `windowBytes`
+ * unacknowledged. With three replicas, the second fastest sets the rate. A replica more than `lagBytes` behind is
+ * dropped and downloads the rest later, which bounds memory regardless of object size. Because that download is
+ * expensive, a lagging replica that still makes progress is waited for, up to GRACE_SHARE of the elapsed time.
  *
- *   reading --end, verified--> ending --quorum holds--> staged        (slower replicas go on in the background)
- *      |  source breaks off, not verified: all replicas drop it       --> refused
- *      '--no quorum can be had any more                               --> refused
+ * The upload succeeds once a quorum holds the verified body; slower replicas finish in the background. It is aborted on
+ * all replicas if the source fails, verification fails, or no quorum remains.
  *
- * The replicas are those of the layout at the beginning: staging needs no epoch, and a replica that a later layout adds
- * downloads the body when it gets the ACCEPT (rule R6).
- * Source: protocol#large-bodies, R4.
+ * The replica set is fixed at the start. Staging needs no epoch, and a replica added by a later layout downloads the
+ * body when it receives the ACCEPT (R6). Source: protocol#large-bodies, R4.
  */
 import { createHash } from 'node:crypto';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
@@ -38,21 +35,21 @@ export interface UploadFanOutDeps {
 
 export interface UploadFanOutOptions extends UploadSenderOptions {
   readonly chunkBytes: number;
-  /** Bytes by which the fastest quorum may be behind the source. */
+  /** Maximum bytes by which the fastest quorum may trail the source. */
   readonly windowBytes: number;
-  /** Bytes by which any replica may be behind before it is cut. */
+  /** Maximum bytes by which a replica may trail the source before it is dropped from the upload. */
   readonly lagBytes: number;
 }
 
 export type FanOutEnd =
-  /** `holders` grows while slower replicas finish. */
+  /** `holders` grows as slower replicas finish. */
   | { readonly kind: 'staged'; readonly body: RecordBody; readonly holders: readonly NodeId[] }
-  /** Nothing was proposed, and the replicas were told to drop it. */
+  /** Nothing was proposed, and the upload was aborted on all replicas. */
   | ({ readonly kind: 'refused' } & Refusal);
 
-/** Milliseconds that are always there for waiting, and the longest wait without any progress. */
-const GRACE_MIN_MS = 250;
-/** Part of the upload's time that may be spent waiting for replicas beyond the quorum. */
+/** Initial time budget for waiting on lagging replicas, and also the longest single wait without progress. */
+const BASE_GRACE_MS = 250;
+/** Fraction of the elapsed upload time that may be spent waiting for replicas outside the quorum. */
 const GRACE_SHARE = 0.25;
 
 interface Replica {
@@ -68,11 +65,11 @@ export class UploadFanOut {
   readonly #bodyId: BodyId;
   readonly #replicas: readonly Replica[];
   readonly #holders: NodeId[] = [];
-  /** Chunks that a replica hasn't written yet, each with the bytes up to its end. */
+  /** Chunks not yet written by every replica, each with its end offset. */
   #chunks: { readonly bytes: Buffer; readonly endBytes: number }[] = [];
   #readBytes = 0;
   #wake: (() => void) | null = null;
-  readonly #beginAt: MonotonicMs;
+  readonly #startedAt: MonotonicMs;
   #waitedMs = 0;
 
   constructor(
@@ -84,7 +81,7 @@ export class UploadFanOut {
     bodyId: BodyId,
   ) {
     this.#pauses = deps.pauses;
-    this.#beginAt = deps.pauses.clock.monotonicNow();
+    this.#startedAt = deps.pauses.clock.monotonicNow();
     this.#options = options;
     this.#sets = sets;
     this.#bodyId = bodyId;
@@ -102,10 +99,14 @@ export class UploadFanOut {
     });
   }
 
-  /** `check`: asked after the last byte with size and SHA-256; null to go on. Never rejects. */
+  /**
+   * Stages the body on a quorum. Never rejects.
+   *
+   * @param check - Validates size and SHA-256 after the last byte; returns null if they are valid.
+   */
   async run(source: BodySource, check: (size: number, sha256: () => string) => Refusal | null): Promise<FanOutEnd> {
     const { chunkBytes } = this.#options;
-    const cutter = new ChunkCutter(chunkBytes);
+    const splitter = new ChunkCutter(chunkBytes);
     const digest = createHash('sha256');
     const push = (chunk: Buffer): void => {
       digest.update(chunk);
@@ -115,24 +116,24 @@ export class UploadFanOut {
         this.#chunks.push({ bytes: chunk, endBytes: this.#readBytes });
     };
     for (;;) {
-      const piece = await source.next().catch(() => 'broken' as const);
-      if (piece === 'broken')
-        return this.#refuse({ code: 'DHT_ERR_REQUEST_INVALID', detail: 'the sender of the body broke off' });
-      if (piece === null) break;
-      for (const chunk of cutter.cut(piece)) {
+      const buffer = await source.next().catch(() => 'aborted' as const);
+      if (buffer === 'aborted')
+        return this.#reject({ code: 'DHT_ERR_REQUEST_INVALID', detail: 'the client aborted the upload' });
+      if (buffer === null) break;
+      for (const chunk of splitter.cut(buffer)) {
         push(chunk);
-        if (!(await this.#untilRoom())) return this.#tooFew();
+        if (!(await this.#waitForWindow())) return this.#rejectWithoutQuorum();
       }
-      source.free?.(piece);
+      source.free?.(buffer);
     }
-    const rest = cutter.rest();
+    const rest = splitter.rest();
     if (rest !== null) push(rest);
     const size = this.#readBytes;
     const sha256 = digest.digest('hex');
-    const refusal = check(size, () => sha256);
-    if (refusal !== null) return this.#refuse(refusal);
+    const rejection = check(size, () => sha256);
+    if (rejection !== null) return this.#reject(rejection);
     for (const { sender } of this.#replicas) sender.end(size, sha256);
-    if (!(await this.#untilQuorum(({ state }) => state === 'held'))) return this.#tooFew();
+    if (!(await this.#waitForQuorum(({ state }) => state === 'held'))) return this.#rejectWithoutQuorum();
     return {
       kind: 'staged',
       body: { bodyId: this.#bodyId, size, sha256, where: 'file', chunkCrcs: [] },
@@ -140,44 +141,46 @@ export class UploadFanOut {
     };
   }
 
-  /** Tells all replicas to drop the body: nothing will name it. */
+  /** Aborts the upload on all replicas, which discard the staged data. */
   abort(): void {
     for (const { sender } of this.#replicas) sender.abort();
   }
 
-  #tooFew(): FanOutEnd {
+  #rejectWithoutQuorum(): FanOutEnd {
     for (const { name, sender } of this.#replicas)
-      if (sender.noRoom !== null) return this.#refuse(noRoomAt(name, sender.noRoom));
-    return this.#refuse({ code: 'DHT_ERR_NO_QUORUM', detail: 'too few replicas take the body' });
+      if (sender.noRoom !== null) return this.#reject(noRoomAt(name, sender.noRoom));
+    return this.#reject({ code: 'DHT_ERR_NO_QUORUM', detail: 'too few replicas accepted the object data' });
   }
 
-  #refuse({ code, detail }: Refusal): FanOutEnd {
+  #reject({ code, detail }: Refusal): FanOutEnd {
     this.abort();
     return { kind: 'refused', code, detail };
   }
 
-  /** Waits until a quorum has room in its window, and a little for the others; false: no quorum can be had. */
-  async #untilRoom(): Promise<boolean> {
+  /**
+   * Waits until a quorum has window space, then briefly for lagging replicas. Returns false if no quorum is possible.
+   */
+  async #waitForWindow(): Promise<boolean> {
     const { windowBytes, lagBytes } = this.#options;
     const { clock } = this.#pauses;
     for (;;) {
-      if (!(await this.#untilQuorum(({ ackedBytes }) => this.#readBytes - ackedBytes < windowBytes))) return false;
+      if (!(await this.#waitForQuorum(({ ackedBytes }) => this.#readBytes - ackedBytes < windowBytes))) return false;
       const laggards = this.#replicas.filter(
         ({ sender }) => sender.state === 'sending' && this.#readBytes - sender.ackedBytes > lagBytes,
       );
       if (laggards.length === 0) return true;
       const now = clock.monotonicNow();
       const graceMs = Math.min(
-        GRACE_MIN_MS,
-        GRACE_MIN_MS + GRACE_SHARE * elapsedMs(this.#beginAt, now) - this.#waitedMs,
+        BASE_GRACE_MS,
+        BASE_GRACE_MS + GRACE_SHARE * elapsedMs(this.#startedAt, now) - this.#waitedMs,
       );
-      const hasMoved = graceMs <= 0 ? null : await this.#pauses.within(this.#nextChange(), graceMs);
+      const change = graceMs <= 0 ? null : await this.#pauses.within(this.#waitForChange(), graceMs);
       this.#waitedMs += elapsedMs(now, clock.monotonicNow());
-      if (hasMoved === null) for (const { sender } of laggards) sender.cut();
+      if (change === null) for (const { sender } of laggards) sender.cut();
     }
   }
 
-  /** Frees what all replicas have written. Once one of them failed, that is left to the garbage collector. */
+  /** Frees chunks that all replicas have written. After any send failure, they are left to the garbage collector. */
   #freeChunks(): void {
     if (this.#replicas.some(({ sender }) => sender.hasFailed)) this.#chunks = [];
     const writtenBytes = Math.min(...this.#replicas.map(({ sender }) => sender.ackedBytes));
@@ -187,25 +190,25 @@ export class UploadFanOut {
     }
   }
 
-  #nextChange(): Promise<'moved'> {
+  #waitForChange(): Promise<'changed'> {
     return new Promise((resolve) => {
       this.#wake = () => {
-        resolve('moved');
+        resolve('changed');
       };
     });
   }
 
-  /** Waits until a joint quorum of senders is as wanted; false when too many are cut. */
-  async #untilQuorum(isAsWanted: (sender: UploadSender) => boolean): Promise<boolean> {
+  /** Waits until a joint quorum of senders satisfies the predicate. Returns false if too many were dropped. */
+  async #waitForQuorum(predicate: (sender: UploadSender) => boolean): Promise<boolean> {
     for (;;) {
       const quorum = new JointQuorum(this.#sets);
       for (const { nodeId, sender } of this.#replicas) {
-        if (sender.state === 'cut') quorum.fail(nodeId);
-        else if (isAsWanted(sender)) quorum.add(nodeId);
+        if (sender.state === 'dropped') quorum.fail(nodeId);
+        else if (predicate(sender)) quorum.add(nodeId);
       }
       if (quorum.isMet) return true;
       if (quorum.isImpossible()) return false;
-      await this.#nextChange();
+      await this.#waitForChange();
     }
   }
 

@@ -1,14 +1,12 @@
 /**
- * Body sender: one replica's stream of a large body, at the coordinator. Chunks leave at once, without waiting for the
- * replies before; they are kept until the replica has written them, so that after a lost message or connection the
- * sender asks where to go on and repeats from there.
+ * Streams a large body from the coordinator to one replica. Chunks are pipelined and retained until acknowledged, so
+ * the stream can resume after a lost message or connection.
  *
- *   open --no reply, out of order--> draining --all replies in--> pause --> probing (the first chunk kept) --ok--> open
- *   open --end: stage-end--> held
- *   any  --refused, full, no progress for giveUpMs, too far behind--> cut: repaired later, it counts no more
+ * After a failure the sender drains its in-flight requests, waits `retryMs`, and probes with the first unacknowledged
+ * chunk. If the probe succeeds, it resends the rest. The replica is dropped from the upload, and repaired later, if it
+ * rejects the body, is out of space, lags too far, or makes no progress before the retry timeout.
  *
- * Bytes of a chunk are shared by all senders of the body and never changed.
- * Source: protocol#large-bodies.
+ * Chunk buffers are shared by all senders of the body and must not be modified. Source: protocol#large-bodies.
  */
 import type { BodyId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
@@ -21,16 +19,16 @@ import { noRoomIn, type Refusal } from './refusal.ts';
 export interface UploadSenderDeps {
   readonly caller: PeerCaller;
   readonly pauses: Pauses;
-  /** Something moved: bytes were written there, or the sender came to its end. */
+  /** Called when the replica acknowledges more bytes or the sender reaches a final state. */
   readonly onChange: () => void;
 }
 
 export interface UploadSenderOptions {
-  /** Milliseconds that one message may take: a whole window may be written before it. */
+  /** Timeout per RPC. Must allow for a full window of earlier chunks to be written first. */
   readonly callTimeoutMs: number;
-  /** Milliseconds of failures without progress after which the replica is cut. */
+  /** The replica is dropped after failing for this long without progress. */
   readonly giveUpMs: number;
-  /** Milliseconds between two attempts. */
+  /** Delay between attempts. */
   readonly retryMs: number;
 }
 
@@ -39,7 +37,7 @@ interface Chunk {
   readonly bytes: Buffer;
 }
 
-interface Ending {
+interface Trailer {
   readonly size: number;
   readonly sha256: string;
 }
@@ -50,17 +48,17 @@ export class UploadSender {
   readonly #options: UploadSenderOptions;
   readonly #name: string;
   readonly #bodyId: BodyId;
-  #state: 'sending' | 'held' | 'cut' = 'sending';
+  #state: 'sending' | 'held' | 'dropped' = 'sending';
   #flow: 'open' | 'draining' | 'probing' = 'open';
-  /** Sent, or to be sent, and not known to be written: in order. */
-  #kept: Chunk[] = [];
+  /** In offset order, including chunks not yet sent. */
+  #unackedChunks: Chunk[] = [];
   #ackedBytes = 0;
   #inFlight = 0;
-  #ending: Ending | null = null;
-  /** Since when nothing but failures came; null: it goes well. */
+  #trailer: Trailer | null = null;
+  /** Start of the current run of failures, or null while healthy. */
   #failingSince: MonotonicMs | null = null;
-  #noRoom: Refusal | null = null;
-  /** Chunks may have been sent more than once, and may lie in the queue of a connection. */
+  #outOfSpace: Refusal | null = null;
+  /** If true, chunks may have been sent twice and may still be queued on a connection. */
   #hasFailed = false;
 
   constructor(deps: UploadSenderDeps, options: UploadSenderOptions, target: PeerTarget, name: string, bodyId: BodyId) {
@@ -71,13 +69,13 @@ export class UploadSender {
     this.#bodyId = bodyId;
   }
 
-  get state(): 'sending' | 'held' | 'cut' {
+  get state(): 'sending' | 'held' | 'dropped' {
     return this.#state;
   }
 
-  /** It was cut because the replica has no room, for this reason; null: it wasn't. */
+  /** The rejection, if the replica was dropped for lack of space. */
   get noRoom(): Refusal | null {
-    return this.#noRoom;
+    return this.#outOfSpace;
   }
 
   /** Bytes that the replica has written. */
@@ -85,7 +83,7 @@ export class UploadSender {
     return this.#ackedBytes;
   }
 
-  /** Whether bytes may be in use after they were acknowledged. */
+  /** Whether chunk buffers may still be referenced after they were acknowledged. */
   get hasFailed(): boolean {
     return this.#hasFailed;
   }
@@ -93,26 +91,26 @@ export class UploadSender {
   push(offset: number, bytes: Buffer): void {
     if (this.#state !== 'sending') return;
     const chunk = { offset, bytes };
-    this.#kept.push(chunk);
+    this.#unackedChunks.push(chunk);
     if (this.#flow === 'open') this.#send(chunk);
   }
 
-  /** The body is complete: asks the replica to check it and make it durable. */
+  /** Marks the body complete, so that the replica verifies it and makes it durable. */
   end(size: number, sha256: string): void {
-    this.#ending = { size, sha256 };
-    if (this.#state === 'sending' && this.#flow === 'open') this.#sendEnd(this.#ending);
+    this.#trailer = { size, sha256 };
+    if (this.#state === 'sending' && this.#flow === 'open') this.#sendEnd(this.#trailer);
   }
 
-  /** Gives the replica up; what it has may serve a later download. */
+  /** Drops the replica from the upload. It keeps its partial data, from which a later download can resume. */
   cut(): void {
     if (this.#state !== 'sending') return;
-    this.#state = 'cut';
+    this.#state = 'dropped';
     this.#hasFailed = true;
-    this.#kept = [];
+    this.#unackedChunks = [];
     this.#deps.onChange();
   }
 
-  /** Gives the body up: the replica drops what it has. */
+  /** Aborts the upload. The replica discards its partial data. */
   abort(): void {
     this.cut();
     const { caller } = this.#deps;
@@ -129,19 +127,19 @@ export class UploadSender {
     void this.#deps.caller.call<'stage'>(this.target, request, this.#options.callTimeoutMs).then((outcome) => {
       this.#inFlight--;
       if (this.#state !== 'sending') return;
-      if (this.#isRefused(outcome)) return;
-      this.#take(outcome.kind === 'reply' && outcome.reply.kind === 'stage-reply' ? outcome.reply : null);
+      if (this.#dropIfOutOfSpace(outcome)) return;
+      this.#handleReply(outcome.kind === 'reply' && outcome.reply.kind === 'stage-reply' ? outcome.reply : null);
     });
   }
 
-  /** The replica has no room: more attempts make none. */
-  #isRefused(outcome: CallOutcome<'stage' | 'stage-end'>): boolean {
-    this.#noRoom = noRoomIn(outcome.kind === 'reply' ? outcome.reply : null);
-    if (this.#noRoom !== null) this.cut();
-    return this.#noRoom !== null;
+  /** Drops a replica that is out of space, because retrying cannot help. Returns whether it was dropped. */
+  #dropIfOutOfSpace(outcome: CallOutcome<'stage' | 'stage-end'>): boolean {
+    this.#outOfSpace = noRoomIn(outcome.kind === 'reply' ? outcome.reply : null);
+    if (this.#outOfSpace !== null) this.cut();
+    return this.#outOfSpace !== null;
   }
 
-  #take(reply: StageReply | null): void {
+  #handleReply(reply: StageReply | null): void {
     if (reply?.state === 'refused') {
       this.cut();
       return;
@@ -150,8 +148,8 @@ export class UploadSender {
     if (this.#state !== 'sending') return;
     if (reply?.state === 'ok' && this.#flow === 'probing') {
       this.#flow = 'open';
-      for (const chunk of this.#kept) this.#send(chunk);
-      if (this.#ending !== null) this.#sendEnd(this.#ending);
+      for (const chunk of this.#unackedChunks) this.#send(chunk);
+      if (this.#trailer !== null) this.#sendEnd(this.#trailer);
     } else if (reply?.state !== 'ok') {
       this.#fail();
     } else if (this.#flow === 'draining') {
@@ -160,36 +158,36 @@ export class UploadSender {
     if (isAcknowledged) this.#deps.onChange();
   }
 
-  /** The replica has written `length` bytes. True when that is progress. */
+  /** Records that the replica has written `length` bytes. Returns whether that is progress. */
   #acknowledge(length: number): boolean {
     if (length <= this.#ackedBytes) {
-      // It restarted and lost bytes that are no longer kept here.
+      // The replica restarted and lost bytes that are no longer buffered here.
       if (length < this.#ackedBytes && this.#flow === 'probing') this.cut();
       return false;
     }
     let count = 0;
-    for (const { offset, bytes } of this.#kept) {
+    for (const { offset, bytes } of this.#unackedChunks) {
       if (offset + bytes.length > length) break;
       this.#ackedBytes = offset + bytes.length;
       count++;
     }
-    this.#kept.splice(0, count);
+    this.#unackedChunks.splice(0, count);
     this.#failingSince = null;
     return true;
   }
 
-  #sendEnd({ size, sha256 }: Ending): void {
+  #sendEnd({ size, sha256 }: Trailer): void {
     this.#inFlight++;
     const request = { kind: 'stage-end', name: this.#name, bodyId: this.#bodyId, size, sha256 } as const;
     void this.#deps.caller.call<'stage-end'>(this.target, request, this.#options.callTimeoutMs).then((outcome) => {
       this.#inFlight--;
       if (this.#state !== 'sending') return;
-      if (this.#isRefused(outcome)) return;
+      if (this.#dropIfOutOfSpace(outcome)) return;
       const reply = outcome.kind === 'reply' && outcome.reply.kind === 'stage-end-reply' ? outcome.reply : null;
       if (reply?.state === 'held') {
         this.#state = 'held';
         this.#ackedBytes = size;
-        this.#kept = [];
+        this.#unackedChunks = [];
         this.#deps.onChange();
       } else if (reply?.state === 'mismatch') {
         this.cut();
@@ -205,7 +203,7 @@ export class UploadSender {
     this.#recover();
   }
 
-  /** Once nothing is in flight any more, asks again with the first chunk that is kept. */
+  /** Once nothing is in flight, retries with the first unacknowledged chunk. */
   #recover(): void {
     if (this.#inFlight > 0) return;
     const { pauses } = this.#deps;
@@ -217,10 +215,10 @@ export class UploadSender {
     }
     void pauses.wait(this.#options.retryMs).then(() => {
       if (this.#state !== 'sending') return;
-      const first = this.#kept[0];
+      const first = this.#unackedChunks[0];
       this.#flow = first === undefined ? 'open' : 'probing';
       if (first !== undefined) this.#send(first);
-      else if (this.#ending !== null) this.#sendEnd(this.#ending);
+      else if (this.#trailer !== null) this.#sendEnd(this.#trailer);
     });
   }
 }

@@ -1,15 +1,14 @@
 /**
- * Body staging: a replica's side of a large body on its way here. Each body has one session, which feeds the messages
- * to the store one after the other; a reply follows the write, so the sender's window is the back-pressure.
+ * Replica side of staging a large body. Each body has one session, which applies its messages to the store in order.
+ * Replies are sent after the write, so the sender's window provides backpressure.
  *
- *   stage --openBody--> open --stage in order--> open --stage-end--> held | mismatch   (session over)
- *                        |  out-of-order: tells where to go on; kept bytes of an earlier attempt count
- *                        |--stage-abort--> dropped
- *                        '--silent for progressMs (wantedSilenceMs once a download wants it)--> kept for later
+ * The reply to an out-of-order chunk carries the offset to resume from, which includes data kept from an earlier
+ * attempt. `stage-end` verifies the body and `stage-abort` discards it. An idle session is closed, and its partial file
+ * is kept.
  *
- * Needs no epoch: a body is immutable and named by a random id, and counts for nothing until a record names it.
- * Invariants: at most `sessionsMax` open writers; a session ends by itself.
- * Source: protocol#large-bodies, protocol#connections, R3, R6.
+ * Staging needs no epoch: a body is immutable, has a random ID, and has no effect until a record references it.
+ * Invariants: at most `sessionsMax` open writers; every session eventually closes. Source: protocol#large-bodies,
+ * protocol#connections, R3, R6.
  */
 import { DhtError } from '../../common/domain/error-catalogue.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
@@ -38,27 +37,29 @@ export interface UploadSessionsDeps {
 }
 
 export interface UploadSessionsOptions {
-  /** Bytes of every piece but the last. */
+  /** Size of every chunk but the last. */
   readonly chunkBytes: number;
-  /** Bodies received at the same time; more are refused. */
+  /** Maximum concurrent sessions. Further uploads are rejected. */
   readonly sessionsMax: number;
-  /** Milliseconds of silence after which a session is given up. */
+  /** Idle timeout of a session. */
   readonly progressMs: number;
-  /** The same once the body is wanted by a download: its sender has probably cut this replica. */
+  /**
+   * Shorter idle timeout that applies once a download is waiting, since the sender has probably dropped this replica.
+   */
   readonly wantedSilenceMs: number;
 }
 
-/** Milliseconds between two looks for silent sessions. */
-const SWEEP_MS = 500;
+/** Interval between checks for idle sessions. */
+const IDLE_CHECK_INTERVAL_MS = 500;
 
 interface Session {
   readonly key: ObjectKey;
-  /** held: nothing to write. busy: someone else writes it. An error: why it isn't taken. */
+  /** `held`: the body is already stored. `busy`: another writer has it open. An error: why the body was rejected. */
   writer: BodyWriter | DhtError | 'held' | 'busy';
   length: number;
-  /** Everything of this session begins behind this. */
+  /** Tail of the promise chain that orders the session's steps. */
   tail: Promise<void>;
-  /** Messages that wait or run. */
+  /** Number of queued or running messages. */
   open: number;
   lastAt: MonotonicMs;
   isWanted: boolean;
@@ -71,30 +72,30 @@ export class UploadSessions {
   readonly #deps: UploadSessionsDeps;
   readonly #options: UploadSessionsOptions;
   readonly #sessions = new Map<BodyId, Session>();
-  #sweep: Timer | null = null;
+  #idleTimer: Timer | null = null;
 
   constructor(deps: UploadSessionsDeps, options: UploadSessionsOptions) {
     this.#deps = deps;
     this.#options = options;
   }
 
-  /** Appends; resolves when the disk took the bytes. */
+  /** Appends a chunk. Resolves once it is written. */
   stage({ name, bodyId, offset, body }: StageRequest): Promise<StageReply | FaultReply> {
     const { chunkBytes } = this.#options;
-    const refused: StageReply | FaultReply = { kind: 'stage-reply', state: 'refused', length: 0 };
-    return this.#inOrder(name, bodyId, refused, 'overlap', async (session) => {
+    const rejection: StageReply | FaultReply = { kind: 'stage-reply', state: 'refused', length: 0 };
+    return this.#enqueue(name, bodyId, rejection, 'overlap', async (session) => {
       const { writer } = session;
       if (writer === 'held') return { kind: 'stage-reply', state: 'out-of-order', length: offset + body.length };
       if (writer instanceof DhtError) return faultOf(writer);
-      if (writer === 'busy' || body.length > chunkBytes || session.length % chunkBytes !== 0) return refused;
+      if (writer === 'busy' || body.length > chunkBytes || session.length % chunkBytes !== 0) return rejection;
       if (offset !== session.length) return { kind: 'stage-reply', state: 'out-of-order', length: session.length };
-      const written = writer.append(body);
+      const append = writer.append(body);
       session.length += body.length;
       const { length } = session;
       try {
-        await written;
+        await append;
       } catch (error) {
-        // What is sent again goes on where the file is good.
+        // A retry resumes from the end of the valid data.
         this.#close(bodyId, session, 'keep');
         throw error;
       }
@@ -102,17 +103,17 @@ export class UploadSessions {
     });
   }
 
-  /** `held` only once file, directories and the log know it (rule R1). */
+  /** Verifies the body. Replies `held` only after the file, its directories and the log record are durable (R1). */
   stageEnd({ name, bodyId, size, sha256 }: StageEndRequest): Promise<StageEndReply | FaultReply> {
-    const refused: StageEndReply | FaultReply = { kind: 'stage-end-reply', state: 'refused' };
-    return this.#inOrder(name, bodyId, refused, 'alone', async (session) => {
+    const rejection: StageEndReply | FaultReply = { kind: 'stage-end-reply', state: 'refused' };
+    return this.#enqueue(name, bodyId, rejection, 'exclusive', async (session) => {
       const { writer } = session;
       if (writer === 'held') {
         await this.#deps.store.settled(session.key);
         return { kind: 'stage-end-reply', state: 'held' };
       }
       if (writer instanceof DhtError) return faultOf(writer);
-      if (writer === 'busy' || session.length !== size) return refused;
+      if (writer === 'busy' || session.length !== size) return rejection;
       session.writer = 'busy';
       const state = await writer.finish({ size, sha256 });
       this.#end(bodyId, session);
@@ -120,21 +121,21 @@ export class UploadSessions {
     });
   }
 
-  /** What is here of the body is of no use to anyone. */
+  /** Discards the partial body. */
   stageAbort({ bodyId }: StageAbortRequest): Promise<StageAbortReply> {
     const session = this.#sessions.get(bodyId);
     if (session !== undefined) this.#close(bodyId, session, 'drop');
     return Promise.resolve({ kind: 'stage-abort-reply' });
   }
 
-  /** Bytes here of a body that is being received; null: none is. */
+  /** Returns the bytes received so far, or null if the body has no session. */
   progress(bodyId: BodyId): number | null {
     return this.#sessions.get(bodyId)?.length ?? null;
   }
 
   /**
-   * Null: the body isn't being received. Otherwise resolves when that is over, one way or the other: soon, if nothing
-   * comes any more.
+   * Returns a promise that resolves when the body's session closes, or null if it has none. Also switches the session
+   * to the shorter idle timeout.
    */
   ended(bodyId: BodyId): Promise<void> | null {
     const session = this.#sessions.get(bodyId);
@@ -143,39 +144,39 @@ export class UploadSessions {
     return session.ended;
   }
 
-  /** Closes all sessions; what is here stays for later. Resolves when no writer is open. */
+  /** Closes all sessions and keeps their partial files. Resolves when no writer is open. */
   async stop(): Promise<void> {
-    this.#sweep?.cancel();
-    this.#sweep = null;
+    this.#idleTimer?.cancel();
+    this.#idleTimer = null;
     const sessions = [...this.#sessions];
     for (const [bodyId, session] of sessions) this.#close(bodyId, session, 'keep');
     await Promise.all(sessions.map(([, session]) => session.tail));
   }
 
   /**
-   * Runs a step of the body's session behind all earlier ones; `refused` when there can be no session. overlap: the
-   * next one may begin before this has ended.
+   * Runs `step` after the session's earlier steps. Resolves to `rejection` if no session can be opened. In `overlap`
+   * mode, the next step may start before this one completes.
    */
-  #inOrder<R>(
+  #enqueue<R>(
     name: string,
     bodyId: BodyId,
-    refused: R,
-    mayOverlap: 'overlap' | 'alone',
+    rejection: R,
+    mode: 'overlap' | 'exclusive',
     step: (session: Session) => Promise<R>,
   ): Promise<R> {
     const layout = this.#deps.views.current()?.layout;
-    if (layout === undefined || this.#deps.pauses.isStopped) return Promise.resolve(refused);
+    if (layout === undefined || this.#deps.pauses.isStopped) return Promise.resolve(rejection);
     const session = this.#sessions.get(bodyId) ?? this.#begin(objectKey(name, layout.keyBits), bodyId);
-    if (session === null) return Promise.resolve(refused);
+    if (session === null) return Promise.resolve(rejection);
     session.open++;
-    const begun = session.tail.then(() => ({ end: session.isOver ? Promise.resolve(refused) : step(session) }));
-    session.tail = begun
-      .then(({ end }) => (mayOverlap === 'overlap' ? undefined : end))
+    const started = session.tail.then(() => ({ end: session.isOver ? Promise.resolve(rejection) : step(session) }));
+    session.tail = started
+      .then(({ end }) => (mode === 'overlap' ? undefined : end))
       .then(
         () => undefined,
         () => undefined,
       );
-    return begun
+    return started
       .then(({ end }) => end)
       .finally(() => {
         session.open--;
@@ -201,8 +202,8 @@ export class UploadSessions {
     };
     this.#sessions.set(bodyId, session);
     session.tail = this.#open(store, bodyId, session);
-    this.#sweep ??= pauses.clock.after(SWEEP_MS, () => {
-      this.#sweepNow();
+    this.#idleTimer ??= pauses.clock.after(IDLE_CHECK_INTERVAL_MS, () => {
+      this.#closeIdleSessions();
     });
     return session;
   }
@@ -211,17 +212,18 @@ export class UploadSessions {
     if (store.holdsBody(session.key, bodyId)) session.writer = 'held';
     else
       session.writer =
-        store.noRoom(session.key, 'client') ?? (await store.openBody(session.key, bodyId, 'size').catch(refusalOf));
+        store.noRoom(session.key, 'client') ??
+        (await store.openBody(session.key, bodyId, 'size').catch(requireDhtError));
     if (isOpen(session.writer)) session.length = session.writer.length;
   }
 
-  /** Ends the session behind what is in work. */
-  #close(bodyId: BodyId, session: Session, keep: 'keep' | 'drop'): void {
+  /** Closes the session after its pending steps. */
+  #close(bodyId: BodyId, session: Session, disposition: 'keep' | 'drop'): void {
     session.tail = session.tail
       .then(async () => {
         if (session.isOver) return;
         session.isOver = true;
-        if (isOpen(session.writer)) await session.writer.abort(keep);
+        if (isOpen(session.writer)) await session.writer.abort(disposition);
         this.#end(bodyId, session);
       })
       .catch(() => {
@@ -235,20 +237,20 @@ export class UploadSessions {
     session.resolveEnded();
   }
 
-  #sweepNow(): void {
+  #closeIdleSessions(): void {
     const { clock } = this.#deps.pauses;
     const { progressMs, wantedSilenceMs } = this.#options;
     const now = clock.monotonicNow();
     for (const [bodyId, session] of this.#sessions) {
-      const silenceMs = session.open > 0 ? 0 : elapsedMs(session.lastAt, now);
+      const idleMs = session.open > 0 ? 0 : elapsedMs(session.lastAt, now);
       const limitMs = !isOpen(session.writer) ? 0 : session.isWanted ? wantedSilenceMs : progressMs;
-      if (session.open === 0 && silenceMs >= limitMs) this.#close(bodyId, session, 'keep');
+      if (session.open === 0 && idleMs >= limitMs) this.#close(bodyId, session, 'keep');
     }
-    this.#sweep =
+    this.#idleTimer =
       this.#sessions.size === 0
         ? null
-        : clock.after(SWEEP_MS, () => {
-            this.#sweepNow();
+        : clock.after(IDLE_CHECK_INTERVAL_MS, () => {
+            this.#closeIdleSessions();
           });
   }
 }
@@ -257,7 +259,7 @@ function isOpen(writer: Session['writer']): writer is BodyWriter {
   return typeof writer !== 'string' && !(writer instanceof DhtError);
 }
 
-function refusalOf(error: unknown): DhtError {
+function requireDhtError(error: unknown): DhtError {
   if (error instanceof DhtError) return error;
   throw error;
 }

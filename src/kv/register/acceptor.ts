@@ -1,40 +1,41 @@
 /**
- * Acceptor: what one replica answers to PREPARE and ACCEPT, as a function of its state for the key. The shell evaluates
- * it in the same synchronous step in which it applies the change, and again from the start after every wait.
+ * Paxos acceptor logic: a replica's reply to PREPARE and ACCEPT as a pure function of its state for the key. Callers
+ * must decide and apply in one synchronous step, and decide again after any await.
  *
- * - PREPARE needs a ballot *strictly* above the promise: so a ballot gets at most one quorum of promises, and a node
- *   that restarts with its clock set back can't use one of its ballots twice.
- * - ACCEPT needs a ballot at or above the promise; where no value is, also one above the watermark of erased tombstones
- *   (a promise alone doesn't lift the watermark); and the record's body on the same disk. So every accepted record has
- *   its body beside it, and votes need not be counted apart from bodies.
+ * PREPARE requires a ballot strictly above the promise. A ballot therefore gains at most one quorum of promises, even
+ * if a node restarts with its clock set back and reuses it.
  *
- * Source: [CASPaxos] "Acceptor"; protocol R5, R6.
+ * ACCEPT requires a ballot at or above the promise and, for a key without a value, above the tombstone watermark. It
+ * also requires the body to be stored locally, so a quorum of records is always a quorum of bodies. Source: [CASPaxos]
+ * "Acceptor"; protocol R5, R6.
  */
 import { compareBallots, equalBallots, isZeroBallot, maxBallot, type Ballot } from '../../common/domain/ballot.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 
 export interface AcceptorState {
   readonly promised: Ballot;
-  /** ZERO_BALLOT: no value. */
+  /** ZERO_BALLOT if the key has no value. */
   readonly accepted: Ballot;
-  /** Of the key's bucket: no ballot at or below it may start a value here. */
+  /** Tombstone watermark of the key's index bucket. A key without a value accepts only higher ballots. */
   readonly watermark: Ballot;
 }
 
-export type PrepareDecision = 'promise' | 'refuse';
+export type PrepareDecision = 'promise' | 'reject';
 
-/** repeat: this very ballot is accepted already, and its body is here. fetch-body: get the body, then decide again. */
-export type AcceptDecision = 'accept' | 'repeat' | 'refuse' | 'fetch-body';
+/**
+ * `repeat`: this ballot is already accepted and its body is stored. `fetch-body`: fetch the body, then decide again.
+ */
+export type AcceptDecision = 'accept' | 'repeat' | 'reject' | 'fetch-body';
 
 export function decidePrepare(state: AcceptorState, ballot: Ballot, rules: Rules): PrepareDecision {
   const order = compareBallots(ballot, state.promised);
-  return order > 0 || (order === 0 && !rules.promiseStrictlyAbove) ? 'promise' : 'refuse';
+  return order > 0 || (order === 0 && !rules.promiseStrictlyAbove) ? 'promise' : 'reject';
 }
 
 export function decideAccept(state: AcceptorState, ballot: Ballot, isBodyHeld: boolean, rules: Rules): AcceptDecision {
-  if (compareBallots(ballot, state.promised) < 0) return 'refuse';
+  if (compareBallots(ballot, state.promised) < 0) return 'reject';
   if (isZeroBallot(state.accepted)) {
-    if (rules.watermarkStopsAccept && compareBallots(ballot, state.watermark) <= 0) return 'refuse';
+    if (rules.watermarkStopsAccept && compareBallots(ballot, state.watermark) <= 0) return 'reject';
   } else if (isBodyHeld && equalBallots(ballot, state.accepted)) {
     return 'repeat';
   }
@@ -42,9 +43,9 @@ export function decideAccept(state: AcceptorState, ballot: Ballot, isBodyHeld: b
 }
 
 /**
- * What a refused proposer has to outbid here: the promise, and the watermark too where no value is. Without the
- * watermark a proposer would come back below it until its clock has passed it, hours perhaps after a tombstone of a
- * wild clock was erased.
+ * Returns the ballot that a rejected proposer must exceed: the promise and, for a key without a value, also the
+ * watermark. Otherwise the proposer would retry below the watermark until its clock caught up, which can take hours if
+ * the purged tombstone came from a badly skewed clock.
  */
 export function ballotToOutbid(state: AcceptorState): Ballot {
   return isZeroBallot(state.accepted) ? maxBallot(state.promised, state.watermark) : state.promised;

@@ -1,9 +1,9 @@
 /**
- * Hybrid logical clock of one node: the clock part of its ballots. Follows wall time, never repeats a value, and jumps
- * ahead of a refused ballot. A refused ballot more than HLC_SKEW_MAX_MS ahead is outbid for its key only and not taken
- * into this clock, so a wild clock costs one retry a key and spreads nowhere.
+ * Hybrid logical clock that supplies the timestamp of a node's ballots. It follows wall time, never repeats a value,
+ * and advances past any ballot that caused a rejection. A ballot more than HLC_SKEW_MAX_MS ahead is exceeded for that
+ * key only, without advancing the clock, so a skewed clock costs one retry per key and does not spread.
  *
- * Not durable: PREPARE's strictness makes a ballot used twice harmless (see acceptor.ts).
+ * The clock is not persisted: the strict comparison in PREPARE makes a reused ballot harmless (see acceptor.ts).
  * Source: [HLC] "Hybrid Logical Clocks"; protocol R2.
  */
 import { HLC_STEPS_PER_MS } from '../../common/domain/ballot.ts';
@@ -12,14 +12,14 @@ import { HLC_SKEW_MAX_MS } from '../../common/domain/limits.ts';
 export class HybridClock {
   #last = 0;
 
-  /** A value above every one before and above `refused` (0: none was refused). */
-  next(wallMs: number, refused: number): number {
+  /** Returns a timestamp above all previous ones and above `conflictingHlc` (0 if there was no conflict). */
+  next(wallMs: number, conflictingHlc: number): number {
     const now = Math.floor(wallMs) * HLC_STEPS_PER_MS;
-    if (refused <= now + HLC_SKEW_MAX_MS * HLC_STEPS_PER_MS) {
-      this.#last = Math.max(now, this.#last + 1, refused + 1);
+    if (conflictingHlc <= now + HLC_SKEW_MAX_MS * HLC_STEPS_PER_MS) {
+      this.#last = Math.max(now, this.#last + 1, conflictingHlc + 1);
       return this.#last;
     }
     this.#last = Math.max(now, this.#last + 1);
-    return refused + 1;
+    return conflictingHlc + 1;
   }
 }

@@ -1,15 +1,14 @@
 /**
- * Joint quorum: a majority of the old replica set and, while the arc moves, a majority of the new one too. So any two
- * quorums of neighbouring epochs share a replica, and a move needs no pause of reads and writes.
+ * Joint quorum: a majority of the old replica set and, while the token range is moving, also a majority of the new one.
+ * Any two quorums of adjacent epochs intersect, so reads and writes continue during a rebalance.
  *
- * Invariants: a node counts once, whatever arrives twice; nodes outside both sets never count. Cost: O(n) a reply, n <=
- * 6.
- * Source: [Raft] "Cluster membership changes" (joint consensus); protocol R4, L7.
+ * Duplicate votes count once, and nodes outside both sets never count. Cost: O(n) per reply, with n <= 6. Source:
+ * [Raft] "Cluster membership changes" (joint consensus); protocol R4, L7.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 
-/** Who votes on a key: `old` alone in a stable layout, both lists while the arc moves. */
+/** The replicas that vote on a key: `old` in a stable layout, and both sets while the token range is moving. */
 export interface ReplicaSets {
   readonly old: readonly NodeId[];
   readonly new: readonly NodeId[];
@@ -20,13 +19,13 @@ export function majorityOf(count: number): number {
   return Math.floor(count / 2) + 1;
 }
 
-/** old ∪ new, without doubles: old first, each in preference order. */
+/** Returns old ∪ new: the old replicas first, each set in preference order. */
 export function replicasOf(sets: ReplicaSets): readonly NodeId[] {
   if (!sets.isMoving) return sets.old;
   return [...sets.old, ...sets.new.filter((id) => !sets.old.includes(id))];
 }
 
-/** The sets that count under these rules: without one of the two, a move looks at the new or the old set alone. */
+/** Returns the sets that vote. Only tests change them, by disabling a rule so that one set decides alone. */
 export function votingSets(sets: ReplicaSets, rules: Rules): ReplicaSets {
   if ((rules.jointQuorum && rules.newSetCounts) || !sets.isMoving) return sets;
   return { old: rules.jointQuorum ? sets.old : sets.new, new: sets.new, isMoving: false };
@@ -34,53 +33,56 @@ export function votingSets(sets: ReplicaSets, rules: Rules): ReplicaSets {
 
 export class JointQuorum {
   readonly #sets: ReplicaSets;
-  readonly #yes: NodeId[] = [];
-  readonly #no: NodeId[] = [];
+  readonly #voters: NodeId[] = [];
+  readonly #failedNodes: NodeId[] = [];
 
   constructor(sets: ReplicaSets) {
     this.#sets = sets;
   }
 
-  /** Counts a vote for; a node that failed before may still vote (a repeated call). */
+  /** Records a vote in favor. A node that failed earlier may still vote on a retry. */
   add(nodeId: NodeId): void {
-    if (!this.#yes.includes(nodeId)) this.#yes.push(nodeId);
+    if (!this.#voters.includes(nodeId)) this.#voters.push(nodeId);
   }
 
-  /** This node won't vote, as far as this round knows. */
+  /** Records that the node is not expected to vote in this round. */
   fail(nodeId: NodeId): void {
-    if (!this.#no.includes(nodeId)) this.#no.push(nodeId);
+    if (!this.#failedNodes.includes(nodeId)) this.#failedNodes.push(nodeId);
   }
 
-  /** Who voted for, in the order of arrival. */
+  /** Nodes that voted in favor, in arrival order. */
   get voters(): readonly NodeId[] {
-    return this.#yes;
+    return this.#voters;
   }
 
   get isMet(): boolean {
     const { old, new: next, isMoving } = this.#sets;
-    return this.#votes(old) >= majorityOf(old.length) && (!isMoving || this.#votes(next) >= majorityOf(next.length));
-  }
-
-  /** No outstanding vote can complete it, counting out the `doubtful` nodes that haven't voted. */
-  isImpossible(doubtful: ReadonlySet<NodeId> | null = null): boolean {
-    if (this.#no.length === 0 && doubtful === null) return false;
-    const { old, new: next, isMoving } = this.#sets;
     return (
-      this.#possible(old, doubtful) < majorityOf(old.length) ||
-      (isMoving && this.#possible(next, doubtful) < majorityOf(next.length))
+      this.#countVotes(old) >= majorityOf(old.length) &&
+      (!isMoving || this.#countVotes(next) >= majorityOf(next.length))
     );
   }
 
-  #votes(set: readonly NodeId[]): number {
+  /** Returns whether a quorum can no longer be reached. `suspected` nodes that have not voted count as failed. */
+  isImpossible(suspected: ReadonlySet<NodeId> | null = null): boolean {
+    if (this.#failedNodes.length === 0 && suspected === null) return false;
+    const { old, new: next, isMoving } = this.#sets;
+    return (
+      this.#countPossibleVotes(old, suspected) < majorityOf(old.length) ||
+      (isMoving && this.#countPossibleVotes(next, suspected) < majorityOf(next.length))
+    );
+  }
+
+  #countVotes(set: readonly NodeId[]): number {
     let count = 0;
-    for (const id of this.#yes) if (set.includes(id)) count++;
+    for (const id of this.#voters) if (set.includes(id)) count++;
     return count;
   }
 
-  #possible(set: readonly NodeId[], doubtful: ReadonlySet<NodeId> | null): number {
+  #countPossibleVotes(set: readonly NodeId[], suspected: ReadonlySet<NodeId> | null): number {
     let count = 0;
     for (const id of set) {
-      if (this.#yes.includes(id) || !(this.#no.includes(id) || doubtful?.has(id) === true)) count++;
+      if (this.#voters.includes(id) || !(this.#failedNodes.includes(id) || suspected?.has(id) === true)) count++;
     }
     return count;
   }

@@ -1,32 +1,33 @@
 /**
- * Operation history: the latest operations on one name, oldest first and without gaps. A record keeps OPS_KEPT_MAX of
- * them, which on a busy name is less than a second. A replica that saw the records before knows further back: each
- * record's operations are added to those it saw, as long as the two overlap.
+ * Operation history: the most recent operations on one key, oldest first and without gaps. A record keeps OPS_KEPT_MAX
+ * of them, which covers less than a second on a hot key. A replica builds a longer history by joining the overlapping
+ * histories of successive records.
  */
 import { equalBallots } from '../../common/domain/ballot.ts';
 import type { OpResult } from '../../common/domain/stored-object.ts';
 
 /**
- * Makes `seen` end with `ops`, and returns how many operations it has more than before. What `seen` has beyond the
- * latest operation that both know was accepted somewhere, but lost against another write. Without an operation that
- * both know there is a gap between them, and `seen` starts anew.
+ * Extends `history` in place so that it ends with `ops`. Entries after the last common operation lost to a competing
+ * write and are dropped. If no operation is common, there is a gap and `history` is replaced.
+ *
+ * @returns The change in length.
  */
-export function appendOperations(seen: OpResult[], ops: readonly OpResult[]): number {
-  const before = seen.length;
-  for (let latest = seen.at(-1); latest !== undefined; latest = seen.at(-1)) {
+export function appendOperations(history: OpResult[], ops: readonly OpResult[]): number {
+  const initialLength = history.length;
+  for (let latest = history.at(-1); latest !== undefined; latest = history.at(-1)) {
     const { version } = latest;
-    const at = ops.findLastIndex((op) => equalBallots(op.version, version));
-    if (at >= 0) {
-      for (let i = at + 1; i < ops.length; i++) seen.push(ops[i] as OpResult);
-      return seen.length - before;
+    const index = ops.findLastIndex((op) => equalBallots(op.version, version));
+    if (index >= 0) {
+      for (let i = index + 1; i < ops.length; i++) history.push(ops[i] as OpResult);
+      return history.length - initialLength;
     }
-    seen.pop();
+    history.pop();
   }
-  seen.push(...ops);
-  return seen.length - before;
+  history.push(...ops);
+  return history.length - initialLength;
 }
 
-/** `ops` with everything that the longest of the `others` knows from before them. */
+/** Extends `ops` backward with whichever of `others` reaches furthest. */
 export function longestHistory(
   ops: readonly OpResult[],
   others: readonly (readonly OpResult[])[],

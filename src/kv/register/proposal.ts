@@ -1,11 +1,11 @@
 /**
- * Proposal: the change function of a CASPaxos round. From the highest accepted value it decides whether the write may
- * happen, and what record it makes.
+ * The change function of a CASPaxos round. Given the highest accepted value, it evaluates the write's precondition and
+ * builds the new record.
  *
- * Invariants: `version` is the ballot of the round that proposes the record; `ops` keeps the latest OPS_KEPT_MAX
- * operations, through tombstones too; `historyWatermark` is set when a record arises from an absent key and copied ever
- * after, so that a retry can tell that history was erased in between (rule R9).
- * Source: [CASPaxos] "Change functions"; protocol#registers, protocol#retries.
+ * Invariants: `version` is the ballot of the round that proposes the record. `ops` keeps the last OPS_KEPT_MAX
+ * operations, even across deletes. `historyWatermark` is set when an absent key is created and is inherited by later
+ * records, so that a retry can detect purged history (R9). Source: [CASPaxos] "Change functions"; protocol#registers,
+ * protocol#retries.
  */
 import { hash } from 'node:crypto';
 import { ballotWallMs, equalBallots, type Ballot } from '../../common/domain/ballot.ts';
@@ -17,7 +17,7 @@ import type { OnReplace, WriteCondition } from '../../common/domain/object-opera
 export interface PutIntent {
   readonly kind: 'put';
   readonly opId: OpId;
-  /** The id under which a node of version 0.1 may have applied the same write. */
+  /** The ID under which a version 0.1 node may have applied the same write. */
   readonly opIdInVersion1?: OpId | undefined;
   readonly condition: WriteCondition;
   readonly body: RecordBody;
@@ -34,7 +34,9 @@ export interface DeleteIntent {
   readonly onReplace?: OnReplace | undefined;
 }
 
-/** Chooses again whatever is there: settles a read, an unknown outcome, a promise in the way. */
+/**
+ * A write-back: re-proposes the current value to resolve a divergent read, an unknown outcome or a blocking promise.
+ */
 export interface IdentityIntent {
   readonly kind: 'identity';
 }
@@ -45,7 +47,7 @@ type OpIds = 'opId' | 'opIdInVersion1' | 'onReplace';
 
 type PutWrite = Omit<PutIntent, OpIds | 'body'> & { readonly body: Pick<RecordBody, 'sha256'> };
 
-/** Hex digits that differ when two writes of a name differ in what they store or in their condition. */
+/** Returns a hex digest of a write's content and precondition. */
 export function fingerprintOf(write: PutWrite | Omit<DeleteIntent, OpIds>): string {
   const stored = write.kind === 'put' ? [write.body.sha256, write.contentType, write.meta] : [];
   return hash('sha256', JSON.stringify([write.kind, write.condition, ...stored]), 'hex');
@@ -71,12 +73,15 @@ export function isConditionMet(condition: WriteCondition, current: ObjectRecord 
   }
 }
 
-/** What the operation did, when the record's history still knows it. */
+/** Returns the operation's result if it is still in the record's history. */
 export function findOp(record: ObjectRecord | null, opId: OpId): OpResult | null {
   return record?.ops.find((op) => op.opId === opId) ?? null;
 }
 
-/** The record that the write makes of `base`. `watermark`: the highest watermark reported by the quorum. */
+/**
+ * Builds the record that results from applying the write to `base`. `watermark` is the highest that the quorum
+ * reported.
+ */
 export function buildRecord(
   intent: PutIntent | DeleteIntent,
   base: ObjectRecord | null,

@@ -1,9 +1,9 @@
 /**
- * Read decision: whether the replies so far settle a read in one round. They do when a quorum reports one equal
- * *accepted ballot* and nobody a higher one: that value is chosen. The same version under different ballots isn't
- * enough: the later ballot may be a re-accept that never reached a quorum, beneath which another write still wins.
+ * Decides whether a read can complete in one round. It can if a quorum reports the same accepted ballot and no replica
+ * reports a higher one, because that value is then chosen. Equal versions under different ballots are not enough: the
+ * later ballot may be an incomplete write-back, and a write with a ballot between the two can still win.
  *
- * Cost: O(n) a reply. Source: [CASPaxos] "Optimizations" (one-round reads); protocol R8.
+ * Cost: O(n) per reply. Source: [CASPaxos] "Optimizations" (one-round reads); protocol R8.
  */
 import { compareBallots, equalBallots, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
@@ -16,35 +16,35 @@ export interface AcceptedValue {
   readonly record: ObjectRecord;
 }
 
-/** split: a quorum answered, but a re-accept round has to choose the value first. */
+/** `split`: a quorum replied but disagrees, so a write-back is required first. */
 export type ReadDecision = 'wait' | 'settled' | 'split' | 'impossible';
 
 export class ReadTally {
   readonly #sets: ReplicaSets;
   readonly #rules: Rules;
-  readonly #answered: JointQuorum;
-  #atHighest: JointQuorum;
+  readonly #responders: JointQuorum;
+  #highestValueQuorum: JointQuorum;
   #highest: AcceptedValue | null = null;
 
   constructor(sets: ReplicaSets, rules: Rules) {
     this.#sets = votingSets(sets, rules);
     this.#rules = rules;
-    this.#answered = new JointQuorum(this.#sets);
-    this.#atHighest = new JointQuorum(this.#sets);
+    this.#responders = new JointQuorum(this.#sets);
+    this.#highestValueQuorum = new JointQuorum(this.#sets);
   }
 
-  /** The value that the read returns once settled; null: absent. */
+  /** The value to return once the read is settled, or null if the key is absent. */
   get highest(): AcceptedValue | null {
     return this.#highest;
   }
 
-  /** Who reported exactly the highest value: these hold its body. */
+  /** Replicas that reported the highest value and therefore hold its body. */
   get holders(): readonly NodeId[] {
-    return this.#atHighest.voters;
+    return this.#highestValueQuorum.voters;
   }
 
   add(nodeId: NodeId, accepted: AcceptedValue | null): ReadDecision {
-    this.#answered.add(nodeId);
+    this.#responders.add(nodeId);
     const order = compareBallots(accepted?.ballot ?? ZERO_BALLOT, this.#highest?.ballot ?? ZERO_BALLOT);
     const isSameVersion =
       !this.#rules.readEqualBallots &&
@@ -53,25 +53,25 @@ export class ReadTally {
       equalBallots(accepted.record.version, this.#highest.record.version);
     if (order > 0) {
       this.#highest = accepted;
-      if (!isSameVersion) this.#atHighest = new JointQuorum(this.#sets);
+      if (!isSameVersion) this.#highestValueQuorum = new JointQuorum(this.#sets);
     }
-    if (order >= 0 || isSameVersion) this.#atHighest.add(nodeId);
+    if (order >= 0 || isSameVersion) this.#highestValueQuorum.add(nodeId);
     return this.decision;
   }
 
   fail(nodeId: NodeId): ReadDecision {
-    this.#answered.fail(nodeId);
+    this.#responders.fail(nodeId);
     return this.decision;
   }
 
   get decision(): ReadDecision {
-    if (this.#atHighest.isMet) return 'settled';
-    if (this.#answered.isMet) return this.#rules.readWriteBack ? 'split' : 'settled';
-    return this.#answered.isImpossible() ? 'impossible' : 'wait';
+    if (this.#highestValueQuorum.isMet) return 'settled';
+    if (this.#responders.isMet) return this.#rules.readWriteBack ? 'split' : 'settled';
+    return this.#responders.isImpossible() ? 'impossible' : 'wait';
   }
 }
 
-/** Body of the record, or null for tombstones and absent keys. */
+/** Returns the record's body ID, or null for a tombstone or an absent key. */
 export function bodyIdOf(record: ObjectRecord | null | undefined): BodyId | null {
   return record?.kind === 'object' ? record.body.bodyId : null;
 }

@@ -1,25 +1,23 @@
 /**
- * Retry decision: what a new round may conclude about earlier ACCEPTs of the same operation, from the highest accepted
- * value that its quorum reports. To retry blindly is the commonest bug of all: the first one may have been chosen, and
- * overwritten, before.
+ * Determines, from the highest accepted value of a quorum, whether an earlier attempt of the same operation was
+ * applied. A blind retry is unsafe, because the first attempt may have been chosen and then overwritten.
  *
- * Earlier ACCEPTs of this round's own run are judged by `decideRetry`. Those of another node, which the client asked
- * before, are judged by `earlierTry`: nobody here knows their ballots, but none is below the time at which the client
- * first sent the write, because every coordinator goes at least that high and versions of a name only rise.
+ * `decideRetry` covers ACCEPTs sent by this coordinator. `checkEarlierAttempt` covers attempts that the client sent
+ * through other nodes. Their ballots are unknown, but none is below the time at which the client first sent the write:
+ * every coordinator proposes at or above that time, and the versions of a key only increase.
  *
- * `not-applied` allows to propose again; it isn't final until that proposal is chosen, because a replica outside the
- * quorum may still hold the earlier one.
- * Source: protocol R9.
+ * `not-applied` permits a new proposal. It is not final until that proposal is chosen, because a replica outside the
+ * quorum may still hold the earlier one. Source: protocol R9.
  */
 import { compareBallots, equalBallots, type Ballot } from '../../common/domain/ballot.ts';
 import type { OpId } from '../../common/domain/ids.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import { OPS_KEPT_MAX, type ObjectRecord, type OpResult } from '../../common/domain/stored-object.ts';
 
-/** What this operation sent: the ballot of its first ACCEPT, and the version its latest proposal was built on. */
+/** The ballot of the operation's first ACCEPT, and the version on which its latest proposal was based. */
 export interface SentProposal {
   readonly firstBallot: Ballot;
-  /** Null: the key was absent. */
+  /** Null if the key was absent. */
   readonly baseVersion: Ballot | null;
 }
 
@@ -30,8 +28,11 @@ const NOT_APPLIED: RetryDecision = { kind: 'not-applied' };
 const UNKNOWN: RetryDecision = { kind: 'unknown' };
 
 /**
- * `current`: highest accepted value of the quorum; `ops`: the latest operations on the name up to it, without gaps;
- * `watermark`: the highest watermark the quorum reported.
+ * Determines whether the operation's earlier ACCEPTs took effect.
+ *
+ * @param current - The quorum's highest accepted value.
+ * @param ops - The operations leading up to `current`, without gaps.
+ * @param watermark - The highest watermark that the quorum reported.
  */
 export function decideRetry(
   opId: OpId,
@@ -41,40 +42,40 @@ export function decideRetry(
   watermark: Ballot,
   rules: Rules,
 ): RetryDecision {
-  const op = ops.find((known) => known.opId === opId);
+  const op = ops.find((entry) => entry.opId === opId);
   if (op !== undefined) return { kind: 'applied', op };
   if (rules.retryAsksErased && compareBallots(current?.historyWatermark ?? watermark, sent.firstBallot) >= 0)
     return UNKNOWN;
   if (current === null) return sent.baseVersion === null ? NOT_APPLIED : UNKNOWN;
   if (sent.baseVersion !== null && equalBallots(current.version, sent.baseVersion)) return NOT_APPLIED;
-  return isKnownSince(ops, sent.firstBallot) ? NOT_APPLIED : UNKNOWN;
+  return isCompleteSince(ops, sent.firstBallot) ? NOT_APPLIED : UNKNOWN;
 }
 
-/**
- * Whether older operations may have been dropped from the history. A name that was written often has a full one for
- * good.
- */
+/** Returns whether the history is at capacity, in which case older operations may have been evicted. */
 export function isHistoryFull(ops: readonly OpResult[]): boolean {
   return ops.length >= OPS_KEPT_MAX;
 }
 
-/** Whether `ops` hold every operation since `ballot`: none was dropped yet, or the oldest that is left is older. */
-function isKnownSince(ops: readonly OpResult[], ballot: Ballot): boolean {
+/** Returns whether `ops` contains every operation since `ballot`. */
+function isCompleteSince(ops: readonly OpResult[], ballot: Ballot): boolean {
   const [oldest] = ops;
   return !isHistoryFull(ops) || (oldest !== undefined && compareBallots(oldest.version, ballot) < 0);
 }
 
 /**
- * Whether an operation that isn't among `ops` may have been applied at `sinceHlc` or later, and its trace dropped from
- * the history or erased with an earlier one. `erasedTo`: the watermark above which the name's present history began.
+ * Checks whether an operation missing from `ops` could still have been applied at or after `sinceHlc`.
+ *
+ * @param historyWatermark - The watermark above which the key's current history began.
+ * @returns `dropped` if it may have been evicted from the history, `erased` if it may have been purged with a
+ *   tombstone, and otherwise `none`.
  */
 export function earlierTry(
   ops: readonly OpResult[],
-  erasedTo: Ballot,
+  historyWatermark: Ballot,
   sinceHlc: number,
   rules: Rules,
 ): 'none' | 'dropped' | 'erased' {
-  if (rules.retryAsksErased && erasedTo.hlc >= sinceHlc) return 'erased';
+  if (rules.retryAsksErased && historyWatermark.hlc >= sinceHlc) return 'erased';
   const [oldest] = ops;
   return isHistoryFull(ops) && oldest !== undefined && oldest.version.hlc > sinceHlc ? 'dropped' : 'none';
 }

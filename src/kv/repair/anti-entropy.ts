@@ -1,22 +1,17 @@
 /**
- * Anti-entropy: finds what two replicas hold differently, and copies what this one lacks. With every other member that
- * shares arcs: at once after a return (a boot, the end of a cut or a freeze), and again and again at `intervalMs`, in
- * random order.
+ * Anti-entropy: compares this replica with every peer that shares a token range and pulls the records that it lacks. A
+ * pass runs immediately after a restart, partition or process pause, and otherwise every `intervalMs`. Peers are
+ * compared one at a time, in random order, and failed comparisons are retried with exponential backoff.
  *
- *   root equal? --yes--> done, one exchange of a hundred bytes
- *      no: digests of 256 pages --> of the buckets of those that differ --> key lists of those buckets (ArcCopy)
+ * A comparison descends a hash tree: the root, then 256 page digests, then the bucket digests of differing pages, and
+ * finally the keys of differing buckets (RangeSync). Copies honor promises and watermarks (R12), with a write-back as
+ * the fallback. Moving token ranges are left to catch-up. A new layout cancels the current pass and restarts it.
  *
- * It only ever copies to this node: the other side does the same and finds what it lacks. Copying obeys promises and
- * watermarks (rule R12); what they forbid is chosen again by a re-accept round above both. In one epoch, and only in
- * arcs that don't move: what moves is catch-up's, which compares every key, because there a whole quorum's state has to
- * be merged whatever the digests say. A newer layout ends what runs; a return that isn't through begins again in it.
+ * Unlike catch-up, anti-entropy does not need to merge a quorum: a node with an intact disk still has all its promises
+ * and accepted values, so it is safe while it lags.
  *
- * A comparison that fails (the peer is down) is tried again with growing pauses; one peer after the other, so that it
- * never takes more than one peer's attention. Why not the merge of a quorum that catch-up makes: a node that kept its
- * disk has every promise and vote it ever gave, so nothing is unsafe while it lags; comparing with each peer in turn
- * costs bytes only for what is different. Cost: 100 bytes for each peer that is equal; for k differences about 2 KiB +
- * 2 KiB a page and 1.5 KiB a bucket touched.
- * Source: [Dynamo07] "Handling permanent failures: Replica synchronization"; protocol#anti-entropy, R12.
+ * Cost: about 100 bytes per identical peer; otherwise 2 KiB, plus 2 KiB per differing page and 1.5 KiB per differing
+ * bucket. Source: [Dynamo07] "Handling permanent failures: Replica synchronization"; protocol#anti-entropy, R12.
  */
 import { DhtError } from '../../common/domain/error-catalogue.ts';
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
@@ -39,36 +34,36 @@ export interface AntiEntropyDeps extends ArcCopyDeps {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
-  /** Whether this node may store copies: not while its disk is full. Then it compares later. */
+  /** Returns false while the disk is too full to store repaired data, which postpones the comparison. */
   readonly mayCopy: () => boolean;
-  /** A comparison with one peer ended. */
+  /** Called after each comparison with a peer. */
   readonly onRun: (result: 'ok' | 'failed', seconds: number) => void;
-  /** All peers were compared since the last pass began. */
+  /** Called when a pass over all peers completes. */
   readonly onPass: () => void;
 }
 
 export interface AntiEntropyOptions extends ArcCopyOptions {
-  /** Milliseconds between two passes over all peers, and up to a quarter more. Higher: less traffic, later found. */
+  /** Interval between passes, plus up to 25% jitter. Higher values reduce traffic but delay repair. */
   readonly intervalMs: number;
-  /** Milliseconds before failed comparisons are tried again; doubles up to `retryMaxMs`. */
+  /** Initial backoff after a failed comparison. Doubles up to `retryMaxMs`. */
   readonly retryMs: number;
   readonly retryMaxMs: number;
-  /** Stretches that differ copied side by side. */
+  /** Number of differing key ranges repaired concurrently. */
   readonly arcsAtOnce: number;
 }
 
 export class AntiEntropy {
   readonly #deps: AntiEntropyDeps;
   readonly #options: AntiEntropyOptions;
-  /** Peers still to compare with in this pass. */
-  readonly #due = new Set<NodeId>();
+  /** Peers not yet compared in this pass. */
+  readonly #pendingPeers = new Set<NodeId>();
   #epoch: Epoch = 0;
-  /** Counts runs, so that one of an older layout ends when it wakes up. */
-  #run = 0;
+  /** Incremented to invalidate the pass in progress. */
+  #generation = 0;
   #timer: Timer | null = null;
   #retryMs: number;
-  /** This node may lack writes since it was away. */
-  #isReturning = false;
+  /** True after an outage, while this node may be missing writes. */
+  #isRecovering = false;
   #isStopped = false;
 
   constructor(deps: AntiEntropyDeps, options: AntiEntropyOptions) {
@@ -77,129 +72,129 @@ export class AntiEntropy {
     this.#retryMs = options.retryMs;
   }
 
-  /** Peers that this node still has to be compared with after a return; null: it isn't behind, as far as it knows. */
+  /** Returns the number of peers still to compare after an outage, or null if the node is not known to be behind. */
   progress(): { readonly peersLeft: number } | null {
-    return this.#isReturning && this.#due.size > 0 ? { peersLeft: this.#due.size } : null;
+    return this.#isRecovering && this.#pendingPeers.size > 0 ? { peersLeft: this.#pendingPeers.size } : null;
   }
 
-  /** A newer layout is durable and current. */
+  /** Called once a newer layout is durable and in effect. */
   onLayout(layout: Layout): void {
     if (this.#isStopped || layout.epoch <= this.#epoch) return;
     const isFirst = this.#epoch === 0;
     this.#epoch = layout.epoch;
-    const wasUnfinished = this.#due.size > 0;
+    const wasUnfinished = this.#pendingPeers.size > 0;
     this.#cancel();
-    if (wasUnfinished) this.#begin(this.#isReturning);
-    else if (isFirst || this.#timer === null) this.#beginLater();
+    if (wasUnfinished) this.#startPass(this.#isRecovering);
+    else if (isFirst || this.#timer === null) this.#scheduleNextPass();
   }
 
-  /** This node may have missed writes: it was down, cut off or frozen. */
+  /** Starts a pass immediately, because the node may have missed writes while down, partitioned or paused. */
   returned(): void {
     if (this.#isStopped) return;
     this.#cancel();
-    this.#begin(true);
+    this.#startPass(true);
   }
 
   stop(): void {
     this.#isStopped = true;
     this.#cancel();
-    this.#due.clear();
+    this.#pendingPeers.clear();
   }
 
   #cancel(): void {
-    this.#run += 1;
+    this.#generation += 1;
     this.#timer?.cancel();
     this.#timer = null;
   }
 
-  #beginLater(): void {
+  #scheduleNextPass(): void {
     const delayMs = this.#options.intervalMs * (1 + this.#deps.random.float() / 4);
     this.#timer = this.#deps.clock.after(delayMs, () => {
-      this.#begin(false);
+      this.#startPass(false);
     });
   }
 
-  #begin(isReturning: boolean): void {
+  #startPass(isRecovering: boolean): void {
     const view = this.#deps.views.current();
-    this.#isReturning = isReturning;
+    this.#isRecovering = isRecovering;
     this.#retryMs = this.#options.retryMs;
-    this.#due.clear();
+    this.#pendingPeers.clear();
     for (const { nodeId } of view?.layout.members ?? []) {
       if (nodeId !== view?.self && view !== null && arcsSharedBy(view.layout, view.self, nodeId).length > 0)
-        this.#due.add(nodeId);
+        this.#pendingPeers.add(nodeId);
     }
-    this.#work(this.#run).catch((error: unknown) => {
-      // The store failed: the node ends.
+    this.#comparePendingPeers(this.#generation).catch((error: unknown) => {
+      // A store failure terminates the node, so there is nothing more to do here.
       if (!(error instanceof DhtError)) throw error;
     });
   }
 
-  async #work(run: number): Promise<void> {
+  async #comparePendingPeers(generation: number): Promise<void> {
     const { clock, random, onRun, onPass, log } = this.#deps;
-    const waiting = [...this.#due];
-    while (waiting.length > 0) {
-      const [peer] = waiting.splice(random.below(waiting.length), 1) as [NodeId];
-      const beginAt = clock.monotonicNow();
+    const remainingPeers = [...this.#pendingPeers];
+    while (remainingPeers.length > 0) {
+      const [peer] = remainingPeers.splice(random.below(remainingPeers.length), 1) as [NodeId];
+      const startedAt = clock.monotonicNow();
       const outcome = await this.#compare(peer);
-      if (run !== this.#run) return;
+      if (generation !== this.#generation) return;
       if (outcome === 'superseded') break;
-      onRun(outcome === 'done' ? 'ok' : 'failed', elapsedMs(beginAt, clock.monotonicNow()) / 1000);
-      if (outcome === 'done') this.#due.delete(peer);
+      onRun(outcome === 'done' ? 'ok' : 'failed', elapsedMs(startedAt, clock.monotonicNow()) / 1000);
+      if (outcome === 'done') this.#pendingPeers.delete(peer);
     }
-    if (this.#due.size > 0) {
+    if (this.#pendingPeers.size > 0) {
       this.#timer = clock.after(this.#retryMs * (1 + random.float() / 4), () => {
-        this.#begunAgain();
+        this.#retryPendingPeers();
       });
       this.#retryMs = Math.min(2 * this.#retryMs, this.#options.retryMaxMs);
       return;
     }
-    if (this.#isReturning) log.info('compared with all other replicas', { epoch: this.#epoch });
-    this.#isReturning = false;
+    if (this.#isRecovering) log.info('Anti-entropy completed with all peers', { epoch: this.#epoch });
+    this.#isRecovering = false;
     onPass();
-    this.#beginLater();
+    this.#scheduleNextPass();
   }
 
-  #begunAgain(): void {
-    this.#work(this.#run).catch((error: unknown) => {
+  #retryPendingPeers(): void {
+    this.#comparePendingPeers(this.#generation).catch((error: unknown) => {
       if (!(error instanceof DhtError)) throw error;
     });
   }
 
-  /** Copies what `peer` has above ours, in the epoch in which it begins. */
+  /** Pulls the records that are newer on `peer`. The comparison is valid only within the current epoch. */
   async #compare(peer: NodeId): Promise<CopyOutcome> {
     const { views, store } = this.#deps;
     const view = views.current();
     if (view === null || views.gate() !== null || !this.#deps.mayCopy()) return 'failed';
     const { layout, self } = view;
     const member = memberById(layout, peer);
-    const arcs = arcsSharedBy(layout, self, peer);
-    if (member === undefined || arcs.length === 0) return 'done';
+    const ranges = arcsSharedBy(layout, self, peer);
+    if (member === undefined || ranges.length === 0) return 'done';
     const target = { nodeId: peer, advertise: member.advertise };
-    const own = store.digests(arcs, null);
-    const reply = await this.#digests(target, layout.epoch, rootOf(own), null);
+    const localDigests = store.digests(ranges, null);
+    const reply = await this.#fetchDigests(target, layout.epoch, rootOf(localDigests), null);
     if (reply === 'equal') return 'done';
-    const pages = reply === null ? null : differing([own], reply);
+    const pages = reply === null ? null : differing([localDigests], reply);
     if (pages === null) return this.#isCurrent(layout.epoch) ? 'failed' : 'superseded';
     const buckets: number[] = [];
-    for (let at = 0; at < pages.length; at += DIGEST_PAGES_MAX) {
-      const asked = pages.slice(at, at + DIGEST_PAGES_MAX);
-      const theirs = await this.#digests(target, layout.epoch, rootOf(own), asked);
+    for (let offset = 0; offset < pages.length; offset += DIGEST_PAGES_MAX) {
+      const pageBatch = pages.slice(offset, offset + DIGEST_PAGES_MAX);
+      const remoteDigests = await this.#fetchDigests(target, layout.epoch, rootOf(localDigests), pageBatch);
       if (!this.#isCurrent(layout.epoch)) return 'superseded';
-      const found =
-        theirs === null || theirs === 'equal'
+      const differingChildren =
+        remoteDigests === null || remoteDigests === 'equal'
           ? null
           : differing(
-              asked.map((page) => store.digests(arcs, page)),
-              theirs,
+              pageBatch.map((page) => store.digests(ranges, page)),
+              remoteDigests,
             );
-      if (found === null) return 'failed';
-      for (const child of found)
-        buckets.push((asked[Math.floor(child / PAGE_BUCKETS)] ?? 0) * PAGE_BUCKETS + (child % PAGE_BUCKETS));
+      if (differingChildren === null) return 'failed';
+      for (const child of differingChildren)
+        buckets.push((pageBatch[Math.floor(child / PAGE_BUCKETS)] ?? 0) * PAGE_BUCKETS + (child % PAGE_BUCKETS));
     }
-    return this.#copy(target, layout.epoch, arcsOfBuckets(buckets, arcs, layout.keyBits));
+    return this.#syncRanges(target, layout.epoch, arcsOfBuckets(buckets, ranges, layout.keyBits));
   }
 
-  async #digests(
+  async #fetchDigests(
     target: PeerTarget,
     epoch: Epoch,
     root: string,
@@ -218,15 +213,15 @@ export class AntiEntropy {
     return reply.isEqual ? 'equal' : reply.body;
   }
 
-  async #copy(source: PeerTarget, epoch: Epoch, arcs: readonly RingArc[]): Promise<CopyOutcome> {
-    const queue = [...arcs];
+  async #syncRanges(source: PeerTarget, epoch: Epoch, ranges: readonly RingArc[]): Promise<CopyOutcome> {
+    const queue = [...ranges];
     const outcomes: CopyOutcome[] = [];
     const worker = async (): Promise<void> => {
-      for (let arc = queue.shift(); arc !== undefined; arc = queue.shift()) {
+      for (let range = queue.shift(); range !== undefined; range = queue.shift()) {
         const outcome = await new ArcCopy(this.#deps, this.#options, {
           epoch,
           isMoving: false,
-          arc,
+          arc: range,
           sources: [source],
           needed: 1,
         }).run();
@@ -235,7 +230,7 @@ export class AntiEntropy {
       }
     };
     await Promise.all(Array.from({ length: Math.min(this.#options.arcsAtOnce, queue.length) }, worker));
-    return (['superseded', 'failed', 'short'] as const).find((outcome) => outcomes.includes(outcome)) ?? 'done';
+    return (['superseded', 'failed', 'partial'] as const).find((outcome) => outcomes.includes(outcome)) ?? 'done';
   }
 
   #isCurrent(epoch: Epoch): boolean {

@@ -1,21 +1,19 @@
 /**
- * Copies one arc: merges the registers of a quorum of sources into the local store, page by page in key order.
+ * Synchronizes one token range by merging the registers of a quorum of sources into the local store, in key order.
  *
- * Each step asks every reachable source for its next page, waits for enough of them, and handles the keys that all of
- * these pages cover. A key whose highest accepted ballot among the sources is above ours is copied with its body (rule
- * R10: same epoch, above our accepted, not below a promise of ours or, while the layout moves, of the sources), or,
- * when a promise stands in the way, settled by a re-accept round on that key. In a stable layout the watermark of an
- * absent key stands in the way too (register/copy-decision.ts). A large body comes first, by a download of its own
- * (bodies/download.ts). Keys that are already here are only compared, so a copy that was broken off goes on where it
- * stood without a stored cursor, and a retained member moves no bytes for what it has. A name for which the index has
- * no memory is left out, and the others come in all the same; then nobody may say that this replica has them all.
+ * Each step requests the next page from every source, waits for enough replies, and processes the keys that all pages
+ * cover. A record newer than the local one is copied with its body (R10), unless a promise or watermark blocks it and a
+ * write-back is required (register/copy-decision.ts). Large bodies are downloaded first (bodies/download.ts).
  *
- * Promises that a crash took are in no page. So all that a replica can have promised before a crash counts as promised,
- * here and, while the layout moves, at the sources. Only a record that a majority has is copied all the same: whoever
- * got a higher promise saw it.
+ * Up-to-date keys are only compared, so an interrupted sync resumes cheaply without a stored cursor. If the index is
+ * full, new keys are skipped, existing keys are still updated, and the sync is reported as partial.
  *
- * Every reply has to be of the epoch in which the copying began; when our own epoch moves on, it ends.
- * Source: protocol#catch-up, L8, R10, R11.
+ * Promises lost in a crash appear in no page, so the promise ceiling counts as a promise, both locally and, during a
+ * rebalance, on the sources. A record held by a majority is copied regardless, because any proposer with a higher
+ * ballot must have seen it.
+ *
+ * All replies must come from the task's epoch, and the sync stops if the local epoch advances. Source:
+ * protocol#catch-up, L8, R10, R11.
  */
 import { hash } from 'node:crypto';
 import {
@@ -47,65 +45,62 @@ export interface ArcCopyDeps {
   readonly views: ViewSource;
   readonly rules: Rules;
   /**
-   * Re-accepts the highest value of a name with a ballot above every promise and above `above`; true when that was
+   * Writes back the key's highest value with a ballot above all promises and `above`. Resolves to true if it was
    * chosen.
    */
   readonly reaccept: (name: string, above: Ballot) => Promise<boolean>;
   /** Downloads large bodies. */
   readonly downloads: Pick<BodyDownloads, 'download'>;
-  /** Resolves when background work may move more than these bytes, which it has moved. */
+  /** Charges transferred bytes to the background rate limit. Resolves when the transfer may continue. */
   readonly pace: (bytes: number) => Promise<void>;
-  /** So many registers were copied. */
+  /** Reports the number of registers copied. */
   readonly onCopied: (count: number) => void;
-  /** Bytes of a small body that arrived, for metrics; `downloads` counts those of large ones. */
+  /** Reports received inline body bytes, for metrics. `downloads` counts large bodies itself. */
   readonly onBytes: (bytes: number) => void;
 }
 
 export interface ArcCopyOptions {
   readonly pageEntriesMax: number;
-  /** Keys asked for in one `records` request. */
+  /** Maximum keys per `records` request. */
   readonly recordKeysMax: number;
   readonly callTimeoutMs: number;
 }
 
 export interface ArcCopyTask {
   readonly epoch: Epoch;
-  /**
-   * The layout of that epoch is moving: then nothing is erased, and records are copied whatever the watermark (rule
-   * R11).
-   */
+  /** Whether the epoch's layout is transitional. No tombstones are purged then, so watermarks are ignored (R11). */
   readonly isMoving: boolean;
-  /** Must not wrap over 0 (see linearArcs), so that key order is clockwise order. */
+  /** Must not wrap around zero (see `splitWrappingRange`), so that key order matches ring order. */
   readonly arc: RingArc;
-  /** Whom to copy from: other members of the set, reachable ones first. */
+  /** The other replicas to copy from, reachable ones first. */
   readonly sources: readonly PeerTarget[];
-  /** How many of them have to answer each step. 0: the local state alone is a quorum. */
+  /** Number of sources that must reply at each step. 0 if this node alone is a quorum. */
   readonly needed: number;
 }
 
 /**
- * done: a quorum was merged. short: so it was, but for names for which the index has no memory; retry later. failed:
- * broken off, retry later. superseded: our epoch moved on.
+ * `done`: a quorum was merged. `partial`: keys were skipped because the index is full; retry later. `failed`: the sync
+ * was interrupted; retry later. `superseded`: the local epoch advanced.
  */
-export type CopyOutcome = 'done' | 'short' | 'failed' | 'superseded';
+export type CopyOutcome = 'done' | 'partial' | 'failed' | 'superseded';
 
 interface SourcePage {
-  /** Null: this node itself. */
+  /** Null for the local node. */
   readonly source: PeerTarget | null;
   readonly page: Pick<PageReply, 'entries' | 'isLast' | 'watermark'>;
 }
 
-/** The highest record of a key among the sources, who has it, and the highest promise among them. */
-interface Shown {
+/** Merged state of a key across the sources: the highest accepted ballot, its source, and the highest promise. */
+interface MergedEntry {
   readonly key: ObjectKey;
   readonly accepted: Ballot;
   readonly promised: Ballot;
   readonly source: PeerTarget | null;
-  /** So many have this very record. */
+  /** Number of sources that hold this exact record. */
   readonly heldBy: number;
 }
 
-/** About what a register takes on the wire besides its body, and an entry of a page. */
+/** Approximate wire sizes of a record (excluding its body) and of a page entry. */
 const RECORD_BYTES = 500;
 const PAGE_ENTRY_BYTES = 92;
 
@@ -113,11 +108,11 @@ export class ArcCopy {
   readonly #deps: ArcCopyDeps;
   readonly #options: ArcCopyOptions;
   readonly #task: ArcCopyTask;
-  /** Keys were left out because the index has no memory for them. */
-  #isShort = false;
-  /** The highest of the sources. */
+  /** Whether keys were skipped because the index is full. */
+  #isPartial = false;
+  /** Highest watermark among the sources. */
   #watermark = ZERO_BALLOT;
-  /** Of the old set. */
+  /** Majority size of the old replica set. */
   #majority = 0;
 
   constructor(deps: ArcCopyDeps, options: ArcCopyOptions, task: ArcCopyTask) {
@@ -136,53 +131,55 @@ export class ArcCopy {
     for (;;) {
       if (!this.#isCurrent()) return 'superseded';
       if (this.#task.needed === 0) return 'done';
-      const pages = await this.#pages(after);
+      const pages = await this.#fetchPages(after);
       if (!this.#isCurrent()) return 'superseded';
       if (pages === null) return 'failed';
       await this.#deps.pace(pages.reduce((sum, { page }) => sum + page.entries.length * PAGE_ENTRY_BYTES, 0));
       if (!this.#isCurrent()) return 'superseded';
       for (const { page } of pages) this.#watermark = maxBallot(this.#watermark, page.watermark);
-      const merged = isRetained ? [...pages, this.#ownPage(after)] : pages;
-      const end = coveredEnd(merged.map(({ page }) => page));
-      const copied = await this.#copyAll(this.#shown(merged, end));
-      if (copied !== 'done') return copied;
+      const merged = isRetained ? [...pages, this.#readLocalPage(after)] : pages;
+      const end = findLastCoveredKey(merged.map(({ page }) => page));
+      const outcome = await this.#copyAll(this.#mergePages(merged, end));
+      if (outcome !== 'done') return outcome;
       if (end === null) break;
       after = end;
     }
-    if (this.#isShort) return 'short';
+    if (this.#isPartial) return 'partial';
     if (compareBallots(this.#watermark, this.#deps.store.watermarkOf(this.#task.arc)) > 0)
       await this.#deps.store.raiseWatermark(this.#task.arc, this.#watermark);
     await this.#deps.store.flushed();
     return this.#isCurrent() ? 'done' : 'superseded';
   }
 
-  /** Still in the epoch of the task, and no newer layout is being made durable. */
+  /** Returns whether the task's epoch is still in effect and no newer layout is being persisted. */
   #isCurrent(): boolean {
     const { views } = this.#deps;
     return views.gate() === null && views.current()?.layout.epoch === this.#task.epoch;
   }
 
-  /** One page of each of the first `needed` sources that answer, or of some more; null when fewer do. */
-  async #pages(after: ObjectKey | null): Promise<readonly SourcePage[] | null> {
+  /** Fetches the next page from at least `needed` sources. Resolves to null if too few reply. */
+  async #fetchPages(after: ObjectKey | null): Promise<readonly SourcePage[] | null> {
     const { sources, needed } = this.#task;
-    const wanted = Math.max(needed, this.#wanted());
+    const targetCount = Math.max(needed, this.#getPreferredSourceCount());
     const pages: SourcePage[] = [];
-    let left = sources.length;
+    let outstanding = sources.length;
     return new Promise((resolve) => {
-      if (left < needed) resolve(null);
+      if (outstanding < needed) resolve(null);
       for (const source of sources) {
-        void this.#page(source, after).then((page) => {
-          left -= 1;
-          if (page !== null && pages.length < wanted) pages.push({ source, page });
-          if (pages.length === wanted || (left === 0 && pages.length >= needed)) resolve(pages);
-          else if (pages.length + left < needed) resolve(null);
+        void this.#fetchPage(source, after).then((page) => {
+          outstanding -= 1;
+          if (page !== null && pages.length < targetCount) pages.push({ source, page });
+          if (pages.length === targetCount || (outstanding === 0 && pages.length >= needed)) resolve(pages);
+          else if (pages.length + outstanding < needed) resolve(null);
         });
       }
     });
   }
 
-  /** After a crash a majority of the others, if it can be reached: what they all have is copied as it is. */
-  #wanted(): number {
+  /**
+   * After a local crash, prefers a majority of reachable peers, because records that they all hold need no write-back.
+   */
+  #getPreferredSourceCount(): number {
     const { store, views } = this.#deps;
     if (isZeroBallot(store.promiseFloor)) return 0;
     const unreachable = views.current()?.unreachable;
@@ -190,19 +187,19 @@ export class ArcCopy {
     return Math.min(this.#majority, reachable.length);
   }
 
-  /** Of this node, which is one of the majority while it is in the old set. */
-  #ownPage(after: ObjectKey | null): SourcePage {
+  /** Reads the local page. This node counts toward the majority if it is in the old replica set. */
+  #readLocalPage(after: ObjectKey | null): SourcePage {
     const page = this.#deps.store.scan(this.#task.arc, after, this.#options.pageEntriesMax);
     return { source: null, page: { ...page, watermark: ZERO_BALLOT } };
   }
 
-  async #page(source: PeerTarget, after: ObjectKey | null): Promise<PageReply | null> {
-    const { arc, epoch } = this.#task;
+  async #fetchPage(source: PeerTarget, after: ObjectKey | null): Promise<PageReply | null> {
+    const { arc: range, epoch } = this.#task;
     const request = {
       kind: 'page',
       epoch,
-      from: arc.from,
-      to: arc.to,
+      from: range.from,
+      to: range.to,
       after,
       limit: this.#options.pageEntriesMax,
     } as const;
@@ -213,125 +210,129 @@ export class ArcCopy {
     return outcome.reply.kind === 'page-reply' && outcome.reply.epoch === epoch ? outcome.reply : null;
   }
 
-  /** What the sources together show of each key up to `end`. */
-  #shown(pages: readonly SourcePage[], end: ObjectKey | null): Shown[] {
-    const shown = new Map<ObjectKey, Shown>();
+  /** Merges the pages' entries for each key up to `end`. */
+  #mergePages(pages: readonly SourcePage[], end: ObjectKey | null): MergedEntry[] {
+    const merged = new Map<ObjectKey, MergedEntry>();
     for (const { source, page } of pages) {
       for (const { key, accepted, promised } of page.entries) {
         if (end !== null && key > end) break;
-        const known = shown.get(key);
-        const order = known === undefined ? 1 : compareBallots(accepted, known.accepted);
-        if (known === undefined || order > 0)
-          shown.set(key, {
+        const existing = merged.get(key);
+        const order = existing === undefined ? 1 : compareBallots(accepted, existing.accepted);
+        if (existing === undefined || order > 0)
+          merged.set(key, {
             key,
             accepted,
-            promised: maxBallot(promised, known?.promised ?? ZERO_BALLOT),
+            promised: maxBallot(promised, existing?.promised ?? ZERO_BALLOT),
             source,
             heldBy: 1,
           });
         else
-          shown.set(key, {
-            ...known,
-            promised: maxBallot(promised, known.promised),
-            heldBy: known.heldBy + (order === 0 ? 1 : 0),
+          merged.set(key, {
+            ...existing,
+            promised: maxBallot(promised, existing.promised),
+            heldBy: existing.heldBy + (order === 0 ? 1 : 0),
           });
       }
     }
-    return [...shown.values()];
+    return [...merged.values()];
   }
 
-  /** `accepted`: of the record that the source has now. */
-  #decide(shown: Shown, accepted: Ballot, recordKind: ObjectRecord['kind']): CatchUpDecision {
+  /** Decides how to handle a key. `accepted` is the ballot of the source's current record. */
+  #decide(merged: MergedEntry, accepted: Ballot, recordKind: ObjectRecord['kind']): CatchUpDecision {
     const { store, rules } = this.#deps;
-    const head = store.head(shown.key);
-    const isChosen = shown.heldBy >= this.#majority && equalBallots(accepted, shown.accepted);
-    const mayBeBuried = !isChosen && !isZeroBallot(accepted);
-    const own = {
-      promised: maxBallot(head?.promised ?? ZERO_BALLOT, mayBeBuried ? store.promiseFloor : ZERO_BALLOT),
+    const head = store.head(merged.key);
+    const isChosen = merged.heldBy >= this.#majority && equalBallots(accepted, merged.accepted);
+    const mayBeSuperseded = !isChosen && !isZeroBallot(accepted);
+    const local = {
+      promised: maxBallot(head?.promised ?? ZERO_BALLOT, mayBeSuperseded ? store.promiseFloor : ZERO_BALLOT),
       accepted: head?.accepted ?? ZERO_BALLOT,
-      watermark: store.watermark(shown.key),
+      watermark: store.watermark(merged.key),
     };
-    if (!this.#task.isMoving) return decideRepair(own, accepted, recordKind, rules);
-    const promised = maxBallot(shown.promised, mayBeBuried ? this.#watermark : ZERO_BALLOT);
-    return decideCatchUp(own, { accepted, promised }, this.#task.epoch, rules);
+    if (!this.#task.isMoving) return decideRepair(local, accepted, recordKind, rules);
+    const promised = maxBallot(merged.promised, mayBeSuperseded ? this.#watermark : ZERO_BALLOT);
+    return decideCatchUp(local, { accepted, promised }, this.#task.epoch, rules);
   }
 
-  async #copyAll(shown: readonly Shown[]): Promise<CopyOutcome> {
-    const bySource = new Map<PeerTarget, Shown[]>();
-    const own: Shown[] = [];
+  async #copyAll(merged: readonly MergedEntry[]): Promise<CopyOutcome> {
+    const bySource = new Map<PeerTarget, MergedEntry[]>();
+    const local: MergedEntry[] = [];
     const promises: Promise<void>[] = [];
-    for (const entry of shown) {
-      // Tombstones are told from objects only once the record is here.
+    for (const entry of merged) {
+      // The record kind is unknown until the record is fetched, so assume an object.
       const decision = this.#decide(entry, entry.accepted, 'object');
-      if (decision.kind === 'already-higher' || decision.kind === 'leave') continue;
+      if (decision.kind === 'already-higher' || decision.kind === 'skip') continue;
       if (this.#deps.store.noRoom(entry.key, 'replica')?.code === 'DHT_ERR_INDEX_FULL') {
-        this.#isShort = true;
+        this.#isPartial = true;
         continue;
       }
       if (decision.kind === 'promise') {
         promises.push(this.#deps.store.promise(entry.key, '', decision.ballot, null));
         continue;
       }
-      const entries = entry.source === null ? own : bySource.get(entry.source);
+      const entries = entry.source === null ? local : bySource.get(entry.source);
       if (entries !== undefined) entries.push(entry);
       else if (entry.source !== null) bySource.set(entry.source, [entry]);
     }
     await Promise.all(promises);
-    while (own.length > 0) {
+    while (local.length > 0) {
       const results = await Promise.all(
-        own.splice(0, this.#options.recordKeysMax).map((entry) => this.#chooseOwn(entry)),
+        local.splice(0, this.#options.recordKeysMax).map((entry) => this.#writeBackLocal(entry)),
       );
       if (!this.#isCurrent()) return 'superseded';
       if (results.includes('failed')) return 'failed';
     }
-    // While some records are being written the next ones are on their way.
-    let writing: Promise<CopyOutcome> = Promise.resolve('done');
+    // Fetch the next batch while the previous one is being written.
+    let pendingWrite: Promise<CopyOutcome> = Promise.resolve('done');
     for (const [source, entries] of bySource) {
-      for (let at = 0; at < entries.length;) {
-        const asked = entries.slice(at, at + this.#options.recordKeysMax);
-        const reply = await this.#records(
+      for (let offset = 0; offset < entries.length;) {
+        const batch = entries.slice(offset, offset + this.#options.recordKeysMax);
+        const reply = await this.#fetchRecords(
           source,
-          asked.map(({ key }) => key),
+          batch.map(({ key }) => key),
         );
-        const written = await writing;
+        const writeOutcome = await pendingWrite;
         if (!this.#isCurrent()) return 'superseded';
-        if (written !== 'done') return written;
+        if (writeOutcome !== 'done') return writeOutcome;
         if (reply === null || reply.answered === 0) return 'failed';
-        at += reply.answered;
-        writing = this.#copyReply(reply, asked, source);
-        // Whoever waits for it sees its failure.
-        writing.catch(() => undefined);
+        offset += reply.answered;
+        pendingWrite = this.#copyReply(reply, batch, source);
+        // Awaited later; avoid an unhandled rejection until then.
+        pendingWrite.catch(() => undefined);
         await this.#deps.pace((reply.body?.length ?? 0) + reply.records.length * RECORD_BYTES);
       }
     }
-    return writing;
+    return pendingWrite;
   }
 
-  async #copyReply({ records, body }: RecordsReply, asked: readonly Shown[], source: PeerTarget): Promise<CopyOutcome> {
-    const shown = new Map(asked.map((entry) => [entry.key, entry]));
+  async #copyReply(
+    { records, body }: RecordsReply,
+    batch: readonly MergedEntry[],
+    source: PeerTarget,
+  ): Promise<CopyOutcome> {
+    const merged = new Map(batch.map((entry) => [entry.key, entry]));
     const results = await Promise.all(
       records.flatMap((record) => {
-        const entry = shown.get(record.key);
+        const entry = merged.get(record.key);
         return entry === undefined ? [] : [this.#copy(record, entry, body, source)];
       }),
     );
     this.#deps.onCopied(results.filter((result) => result === 'done').length);
-    if (results.includes('short')) this.#isShort = true;
+    if (results.includes('partial')) this.#isPartial = true;
     if (results.includes('superseded')) return 'superseded';
     return results.includes('failed') ? 'failed' : 'done';
   }
 
-  /** The highest record is this node's own, and may have been buried. One that can't be read counts nowhere. */
-  async #chooseOwn(shown: Shown): Promise<CopyOutcome> {
-    const { store, reaccept } = this.#deps;
-    const head = store.head(shown.key);
-    const loaded = head === null ? null : await store.load(shown.key, head).catch(() => null);
+  /** Writes back a local record that is the highest but may be superseded by a promise. Skips an unreadable record. */
+  async #writeBackLocal(merged: MergedEntry): Promise<CopyOutcome> {
+    const { store, reaccept: writeBack } = this.#deps;
+    const head = store.head(merged.key);
+    const loaded = head === null ? null : await store.load(merged.key, head).catch(() => null);
     if (loaded === null) return 'done';
-    const decision = this.#decide(shown, shown.accepted, loaded.record.kind);
-    return decision.kind !== 'choose-again' || (await reaccept(loaded.name, decision.above)) ? 'done' : 'failed';
+    const decision = this.#decide(merged, merged.accepted, loaded.record.kind);
+    return decision.kind !== 'write-back' || (await writeBack(loaded.name, decision.above)) ? 'done' : 'failed';
   }
 
-  async #records(source: PeerTarget, keys: readonly ObjectKey[]): Promise<RecordsReply | null> {
+  async #fetchRecords(source: PeerTarget, keys: readonly ObjectKey[]): Promise<RecordsReply | null> {
     const { epoch } = this.#task;
     const outcome = await this.#deps.caller.call<'records'>(
       source,
@@ -343,37 +344,39 @@ export class ArcCopy {
     return outcome.reply;
   }
 
-  /** Rule R10: body first, same epoch, above our accepted and not below a promise, all in one synchronous step. */
+  /**
+   * Stores one record under R10: the body first, then the epoch and ballot checks and the accept in one synchronous
+   * step.
+   */
   async #copy(
     transferred: TransferredRecord,
-    shown: Shown,
+    merged: MergedEntry,
     frameBody: Buffer | null,
     source: PeerTarget,
   ): Promise<CopyOutcome> {
     const { store, rules } = this.#deps;
     const { key, name, ballot, record } = transferred;
-    const large = record.kind === 'object' && record.body.where === 'file' ? record.body : null;
+    const largeBody = record.kind === 'object' && record.body.where === 'file' ? record.body : null;
     for (;;) {
-      const decision = this.#decide(shown, ballot, record.kind);
-      if (decision.kind === 'choose-again')
-        return (await this.#deps.reaccept(name, decision.above)) ? 'done' : 'failed';
+      const decision = this.#decide(merged, ballot, record.kind);
+      if (decision.kind === 'write-back') return (await this.#deps.reaccept(name, decision.above)) ? 'done' : 'failed';
       if (decision.kind !== 'copy') return 'done';
-      if (large === null || !rules.copyObeysPromise || store.holdsBody(key, large.bodyId)) break;
+      if (largeBody === null || !rules.copyObeysPromise || store.holdsBody(key, largeBody.bodyId)) break;
       if (
         (await this.#deps.downloads.download({
           key,
           name,
-          body: large,
-          holders: this.#holders(source),
+          body: largeBody,
+          holders: this.#listHolders(source),
           isBackground: true,
         })) !== 'held'
       )
         return 'failed';
-      // Everything may have changed in the meantime.
+      // The epoch and the register may have changed during the download.
       if (!this.#isCurrent()) return 'superseded';
     }
     const staged: Promise<void>[] = [];
-    if (large === null && record.kind === 'object' && !store.holdsBody(key, record.body.bodyId)) {
+    if (largeBody === null && record.kind === 'object' && !store.holdsBody(key, record.body.bodyId)) {
       const bytes = (frameBody ?? Buffer.alloc(0)).subarray(
         transferred.bodyOffset,
         transferred.bodyOffset + transferred.bodyLength,
@@ -382,31 +385,31 @@ export class ArcCopy {
       this.#deps.onBytes(bytes.length);
       staged.push(store.stage(key, record.body.bodyId, bytes));
     }
-    // A volume that is nearly full refuses the body but not the record, which takes no room: a record without its body
-    // must not be accepted (rule R6). What was accepted is held at once, what was refused isn't.
-    const isRefused = staged.length > 0 && record.kind === 'object' && !store.holdsBody(key, record.body.bodyId);
+    // A nearly full volume rejects the body but would accept the record, violating R6. `holdsBody` reflects the result
+    // of `stage` synchronously, so check it first.
+    const isBodyRejected = staged.length > 0 && record.kind === 'object' && !store.holdsBody(key, record.body.bodyId);
     try {
-      await Promise.all(isRefused ? staged : [...staged, store.accept(key, name, ballot, record)]);
+      await Promise.all(isBodyRejected ? staged : [...staged, store.accept(key, name, ballot, record)]);
     } catch (error) {
-      // Nothing was changed; there may be room, or less to do, later.
+      // Nothing was changed, and these conditions may clear before the next attempt.
       const code = error instanceof DhtError ? error.code : null;
-      if (code === 'DHT_ERR_INDEX_FULL') return 'short';
+      if (code === 'DHT_ERR_INDEX_FULL') return 'partial';
       if (code === 'DHT_ERR_DISK_FULL' || code === 'DHT_ERR_OVERLOADED') return 'failed';
       throw error;
     }
     return this.#isCurrent() ? 'done' : 'superseded';
   }
 
-  /** Who showed the record, then the other sources. */
-  #holders(source: PeerTarget): readonly NodeId[] {
+  /** Lists the nodes to download from, starting with the record's source. */
+  #listHolders(source: PeerTarget): readonly NodeId[] {
     return [source, ...this.#task.sources.filter((other) => other !== source)].flatMap(({ nodeId }) =>
       nodeId === null ? [] : [nodeId],
     );
   }
 }
 
-/** The last key that every page covers; null when all pages are their source's last. */
-function coveredEnd(pages: readonly SourcePage['page'][]): ObjectKey | null {
+/** Returns the last key covered by every page, or null if all sources are exhausted. */
+function findLastCoveredKey(pages: readonly SourcePage['page'][]): ObjectKey | null {
   let end: ObjectKey | null = null;
   for (const page of pages) {
     const last = page.entries.at(-1)?.key;

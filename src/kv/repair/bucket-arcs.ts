@@ -1,10 +1,10 @@
-/** Buckets of the hash tree as arcs of the ring: what has to be compared key by key where digests differ. */
+/** Maps hash tree buckets to token ranges, which anti-entropy compares key by key when digests differ. */
 import { KEY_BITS_MAX, ringSize, type Position, type RingArc } from '../../common/domain/ring-position.ts';
 import { spansOf, type Span } from '../../storage/index/bucket-table.ts';
 
 const BUCKET_SPAN = 2 ** 32;
 
-/** Parts of the arcs that lie in the buckets (sorted), neighbouring buckets together; none of them wraps over 0. */
+/** Intersects the sorted `buckets` with the `within` ranges, merging adjacent buckets. No result wraps around zero. */
 export function arcsOfBuckets(
   buckets: readonly number[],
   within: readonly RingArc[],
@@ -12,25 +12,25 @@ export function arcsOfBuckets(
 ): readonly RingArc[] {
   const runs: { first: number; last: number }[] = [];
   for (const bucket of buckets) {
-    const before = runs.at(-1);
-    if (before?.last === bucket - 1) before.last = bucket;
+    const previous = runs.at(-1);
+    if (previous?.last === bucket - 1) previous.last = bucket;
     else runs.push({ first: bucket, last: bucket });
   }
-  const spans = within.flatMap((arc) => spansOf(arc, keyBits));
-  const arcs: RingArc[] = [];
+  const spans = within.flatMap((range) => spansOf(range, keyBits));
+  const ranges: RingArc[] = [];
   for (const run of runs) {
     for (const span of spans) {
       const first = Math.max(span.first, run.first * BUCKET_SPAN);
       const last = Math.min(span.last, (run.last + 1) * BUCKET_SPAN - 1);
-      const arc = first <= last ? arcOf({ first, last }, keyBits) : null;
-      if (arc !== null) arcs.push(arc);
+      const range = first <= last ? toTokenRange({ first, last }, keyBits) : null;
+      if (range !== null) ranges.push(range);
     }
   }
-  return arcs;
+  return ranges;
 }
 
-/** The positions inside a span of aligned ones; null: none. (N - 1, to] is [0, to]. */
-function arcOf({ first, last }: Span, keyBits: number): RingArc | null {
+/** Converts a span of left-aligned positions to a token range, or null if it is empty. (N - 1, to] denotes [0, to]. */
+function toTokenRange({ first, last }: Span, keyBits: number): RingArc | null {
   const step = 2 ** (KEY_BITS_MAX - keyBits);
   const from = Math.ceil(first / step);
   const to = Math.floor(last / step);

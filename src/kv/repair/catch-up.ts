@@ -1,20 +1,15 @@
 /**
- * Catch-up: brings this node's share of the ring up to date, in the background, while reads and writes go on.
+ * Catch-up: streams this node's token ranges from other replicas in the background while reads and writes continue. It
+ * compares every key (RangeSync), because a quorum's full state must be merged. It handles two kinds of range.
  *
- * Two reasons, one mechanism (ArcCopy):
- * - *moved arcs* of a moving layout: every member of `new`, the retained ones too, merges a majority of `old`; what is
- *   done is saved and reported, and a majority of such reports lets the layout become stable (L5, L8);
- * - *unfinished arcs*: what this node had not caught up in when the layout became stable; it merges a majority of the
- *   present replicas.
+ * Moving ranges of a transitional layout: every member of `new`, including retained replicas, merges a majority of
+ * `old`. Completion is persisted and reported, and a majority of reports lets the layout become stable (L5, L8).
  *
- *   idle --layout adopted--> copying --all arcs done--> idle
- *                            copying --failed--> waiting --retryMs--> copying
- *                            any     --newer layout--> copying (of that layout)
+ * Unfinished ranges: if the layout became stable before this node finished, it merges a majority of the current
+ * replicas.
  *
- * Both compare every key: a quorum's state has to be merged. What a node misses while it is away is no work for it but
- * for anti-entropy.
- *
- * Source: protocol#anti-entropy, protocol#catch-up, L4, L5, L8, R11.
+ * Failed ranges are retried after `retryMs`, and a new layout restarts planning. Writes missed during an outage are
+ * repaired by anti-entropy instead. Source: protocol#anti-entropy, protocol#catch-up, L4, L5, L8, R11.
  */
 import { DhtError } from '../../common/domain/error-catalogue.ts';
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
@@ -33,31 +28,31 @@ export interface CatchUpDeps extends ArcCopyDeps {
   readonly clock: Clock;
   readonly log: Log;
   readonly state: NodeStateStore;
-  /** The copy of an arc ended; one that a newer layout made needless counts for none. */
+  /** Called when a range transfer ends, unless a newer layout superseded it. */
   readonly onTransfer: (result: 'ok' | 'failed') => void;
-  /** The arcs (by their ends) of the epoch that this node has caught up in all: told to the stewards. */
+  /** Reports to the layout leader all ranges, identified by end token, that this node has completed in the epoch. */
   readonly onCaught: (epoch: Epoch, arcEnds: readonly Position[]) => void;
 }
 
 export interface CatchUpOptions extends ArcCopyOptions {
-  /** Arcs copied side by side: more is faster and takes more from client requests. */
+  /** Number of ranges streamed concurrently. Higher values finish sooner but compete with client requests. */
   readonly arcsAtOnce: number;
-  /** Pause before the arcs that failed are tried again. */
+  /** Delay before failed ranges are retried. */
   readonly retryMs: number;
 }
 
-/** Bytes copied below which a catch-up says nothing of the pace: it was over before it had one. */
-const PACE_BYTES_MIN = 8 * 2 ** 20;
+/** A catch-up that transfers less than this is too short to measure throughput. */
+const MIN_THROUGHPUT_SAMPLE_BYTES = 8 * 2 ** 20;
 
 export interface CatchUpProgress {
   readonly arcsLeft: number;
-  /** Body bytes still to come, by the mean of the arcs done so far; 0 before the first is done. */
+  /** Remaining body bytes, extrapolated from the completed ranges. 0 until the first completes. */
   readonly bytesLeft: number;
-  /** By the pace of the arcs done so far; null before the first is done. */
+  /** Remaining time, extrapolated from the completed ranges. Null until the first completes. */
   readonly estimatedSeconds: number | null;
 }
 
-interface ArcTask {
+interface RangeTask {
   readonly end: Position;
   readonly pieces: readonly RingArc[];
   readonly sources: readonly PeerTarget[];
@@ -69,20 +64,20 @@ interface ArcTask {
 export class CatchUp {
   readonly #deps: CatchUpDeps;
   readonly #options: CatchUpOptions;
-  /** Arcs of the present layout still to copy, by their end. */
-  #left = new Map<Position, ArcTask>();
+  /** Ranges still to stream in the current layout, by end token. */
+  #pendingRanges = new Map<Position, RangeTask>();
   #epoch: Epoch = 0;
-  /** A layout ended before its arcs were caught up here; cleared when all arcs of this node were merged. */
+  /** Set if the layout changed before catch-up finished. Cleared once all of this node's ranges are merged. */
   #isBehind = false;
-  /** Counts runs, so that a run of an older layout ends when it wakes up. */
-  #run = 0;
-  #retry: Timer | null = null;
+  /** Incremented to invalidate the run in progress. */
+  #generation = 0;
+  #retryTimer: Timer | null = null;
   #startedAt: MonotonicMs | null = null;
-  #arcsDone = 0;
+  #rangesDone = 0;
   #bytesCopied = 0;
-  /** bytesCopied when the present work began. */
+  /** Value of `#bytesCopied` when the current catch-up started. */
   #bytesBefore = 0;
-  #pace: number | null = null;
+  #throughput: number | null = null;
   #isStopped = false;
 
   constructor(deps: CatchUpDeps, options: CatchUpOptions) {
@@ -93,37 +88,37 @@ export class CatchUp {
         deps.onBytes(bytes);
       },
       downloads: {
-        download: (wanted) => {
-          const arrived = deps.downloads.download(wanted);
-          void arrived.then((end) => {
-            if (end === 'held') this.#bytesCopied += wanted.body.size;
+        download: (task) => {
+          const download = deps.downloads.download(task);
+          void download.then((result) => {
+            if (result === 'held') this.#bytesCopied += task.body.size;
           });
-          return arrived;
+          return download;
         },
       },
     };
     this.#options = options;
   }
 
-  /** Bytes a second of the last catch-up that was long enough to tell; null: there was none. */
+  /** Throughput of the last measurable catch-up in bytes per second, or null if there was none. */
   get pace(): number | null {
-    return this.#pace;
+    return this.#throughput;
   }
 
-  /** Null when nothing is left to do. */
+  /** Returns null if no ranges remain. */
   progress(): CatchUpProgress | null {
-    if (this.#left.size === 0 || this.#startedAt === null) return null;
+    if (this.#pendingRanges.size === 0 || this.#startedAt === null) return null;
     const runningMs = elapsedMs(this.#startedAt, this.#deps.clock.monotonicNow());
-    const arcsLeft = this.#left.size;
-    if (this.#arcsDone === 0) return { arcsLeft, bytesLeft: 0, estimatedSeconds: null };
-    const bytesLeft = Math.round(((this.#bytesCopied - this.#bytesBefore) / this.#arcsDone) * arcsLeft);
-    return { arcsLeft, bytesLeft, estimatedSeconds: ((runningMs / this.#arcsDone) * arcsLeft) / 1000 };
+    const rangesLeft = this.#pendingRanges.size;
+    if (this.#rangesDone === 0) return { arcsLeft: rangesLeft, bytesLeft: 0, estimatedSeconds: null };
+    const bytesLeft = Math.round(((this.#bytesCopied - this.#bytesBefore) / this.#rangesDone) * rangesLeft);
+    return { arcsLeft: rangesLeft, bytesLeft, estimatedSeconds: ((runningMs / this.#rangesDone) * rangesLeft) / 1000 };
   }
 
-  /** A newer layout is durable and current. What was left of an older one is planned anew. */
+  /** Called once a newer layout is durable and in effect. Replans any unfinished work. */
   onLayout(layout: Layout): void {
     if (this.#isStopped || layout.epoch <= this.#epoch) return;
-    const wasUnfinished = this.#left.size > 0;
+    const wasUnfinished = this.#pendingRanges.size > 0;
     this.#epoch = layout.epoch;
     if (wasUnfinished) this.#isBehind = true;
     this.#plan();
@@ -131,135 +126,138 @@ export class CatchUp {
 
   stop(): void {
     this.#isStopped = true;
-    this.#run += 1;
-    this.#retry?.cancel();
-    this.#retry = null;
-    this.#left.clear();
+    this.#generation += 1;
+    this.#retryTimer?.cancel();
+    this.#retryTimer = null;
+    this.#pendingRanges.clear();
   }
 
   #plan(): void {
     const view = this.#deps.views.current();
     if (view === null) return;
     const { layout, self } = view;
-    const caught = layout.epoch === this.#deps.state.layout()?.epoch ? this.#deps.state.caught() : new Set<Position>();
+    const completedRanges =
+      layout.epoch === this.#deps.state.layout()?.epoch ? this.#deps.state.caught() : new Set<Position>();
     const addresses = new Map(layout.members.map((m) => [m.nodeId, m.advertise]));
     const toTargets = (ids: readonly NodeId[]): PeerTarget[] =>
       ids
         .filter((id) => id !== self)
         .sort((a, b) => Number(view.unreachable.has(a)) - Number(view.unreachable.has(b)))
         .map((nodeId) => ({ nodeId, advertise: addresses.get(nodeId) ?? '' }));
-    this.#left = new Map();
-    if (!this.#deps.rules.retainedCatchUp) this.#takeForCaught(layout, self);
-    for (const arc of allReplicaSets(layout)) {
+    this.#pendingRanges = new Map();
+    if (!this.#deps.rules.retainedCatchUp) this.#markRetainedCaughtUp(layout, self);
+    for (const range of allReplicaSets(layout)) {
       const isMoved =
-        arc.isMoving && arc.new.includes(self) && (this.#deps.rules.retainedCatchUp || !arc.old.includes(self));
-      const isUnfinished = this.#isBehind && arc.old.includes(self);
-      if (!(isMoved && !caught.has(arc.end)) && !isUnfinished) continue;
-      this.#left.set(arc.end, {
-        end: arc.end,
-        pieces: linearArcs({ from: arc.from, to: arc.end }, layout.keyBits),
-        sources: toTargets(arc.old),
-        needed: Math.floor(arc.old.length / 2) + 1 - (arc.old.includes(self) ? 1 : 0),
+        range.isMoving && range.new.includes(self) && (this.#deps.rules.retainedCatchUp || !range.old.includes(self));
+      const isUnfinished = this.#isBehind && range.old.includes(self);
+      if (!(isMoved && !completedRanges.has(range.end)) && !isUnfinished) continue;
+      this.#pendingRanges.set(range.end, {
+        end: range.end,
+        pieces: linearArcs({ from: range.from, to: range.end }, layout.keyBits),
+        sources: toTargets(range.old),
+        needed: Math.floor(range.old.length / 2) + 1 - (range.old.includes(self) ? 1 : 0),
         isMoved,
         isLayoutMoving: layout.phase === 'moving',
       });
     }
-    if (this.#left.size === 0) this.#isBehind = false;
+    if (this.#pendingRanges.size === 0) this.#isBehind = false;
     this.#begin();
   }
 
-  /** What a node without rule R11 would say: who held the arc before has nothing to catch up. */
-  #takeForCaught(layout: Layout, self: NodeId): void {
+  /** Test only: with R11 disabled, retained replicas report completion without streaming anything. */
+  #markRetainedCaughtUp(layout: Layout, self: NodeId): void {
     const retained = allReplicaSets(layout).filter(
-      (arc) => arc.isMoving && arc.old.includes(self) && arc.new.includes(self),
+      (range) => range.isMoving && range.old.includes(self) && range.new.includes(self),
     );
     const { state } = this.#deps;
     if (retained.length > 0)
-      void state.saveCaught(layout.epoch, new Set([...state.caught(), ...retained.map((arc) => arc.end)]));
+      void state.saveCaught(layout.epoch, new Set([...state.caught(), ...retained.map((range) => range.end)]));
   }
 
   #begin(): void {
-    this.#retry?.cancel();
-    this.#retry = null;
-    this.#run += 1;
-    // Also with nothing left: in a moving layout "all caught" has to be told, and arcs that only others gain are no
-    // work.
+    this.#retryTimer?.cancel();
+    this.#retryTimer = null;
+    this.#generation += 1;
+    // Report even if there is nothing to stream, because a transitional layout waits for this node's report.
     this.#report();
-    if (this.#left.size === 0) return;
+    if (this.#pendingRanges.size === 0) return;
     this.#startedAt ??= this.#deps.clock.monotonicNow();
-    const run = this.#run;
-    this.#work(run).catch((error: unknown) => {
-      // The store failed: the node ends.
+    const generation = this.#generation;
+    this.#syncPendingRanges(generation).catch((error: unknown) => {
+      // Store errors are expected here. A fatal one terminates the node separately.
       if (!(error instanceof DhtError)) throw error;
-      // It could not right now, for want of space say.
-      if (run !== this.#run) return;
+      // Retry after a transient failure such as a full disk.
+      if (generation !== this.#generation) return;
       this.#deps.onTransfer('failed');
-      this.#planLater();
+      this.#scheduleRetry();
     });
   }
 
-  #planLater(): void {
-    this.#retry = this.#deps.clock.after(this.#options.retryMs, () => {
+  #scheduleRetry(): void {
+    this.#retryTimer = this.#deps.clock.after(this.#options.retryMs, () => {
       this.#plan();
     });
   }
 
-  async #work(run: number): Promise<void> {
-    // The layout may not serve yet, and until then nothing can be copied for it.
+  async #syncPendingRanges(generation: number): Promise<void> {
+    // Nothing can be streamed until the new layout is in effect.
     for (let gate = this.#deps.views.gate(); gate !== null; gate = this.#deps.views.gate()) await gate;
-    if (run !== this.#run) return;
-    const queue = [...this.#left.values()];
+    if (generation !== this.#generation) return;
+    const queue = [...this.#pendingRanges.values()];
     const worker = async (): Promise<void> => {
-      for (let task = queue.shift(); task !== undefined && run === this.#run; task = queue.shift())
-        await this.#copy(task, run);
+      for (let task = queue.shift(); task !== undefined && generation === this.#generation; task = queue.shift())
+        await this.#syncRange(task, generation);
     };
     await Promise.all(Array.from({ length: Math.min(this.#options.arcsAtOnce, queue.length) }, worker));
-    if (run !== this.#run) return;
-    if (this.#left.size === 0) {
+    if (generation !== this.#generation) return;
+    if (this.#pendingRanges.size === 0) {
       this.#isBehind = false;
-      this.#measurePace();
+      this.#measureThroughput();
       this.#startedAt = null;
-      this.#arcsDone = 0;
+      this.#rangesDone = 0;
       this.#bytesBefore = this.#bytesCopied;
-      this.#deps.log.info('catch-up complete', { epoch: this.#epoch, bytesCopied: this.#bytesCopied });
+      this.#deps.log.info('Catch-up complete', { epoch: this.#epoch, bytesCopied: this.#bytesCopied });
       return;
     }
-    this.#deps.log.debug('catch-up waits before it tries again', { epoch: this.#epoch, arcsLeft: this.#left.size });
-    this.#planLater();
+    this.#deps.log.debug('Catch-up incomplete; retry scheduled', {
+      epoch: this.#epoch,
+      arcsLeft: this.#pendingRanges.size,
+    });
+    this.#scheduleRetry();
   }
 
-  #measurePace(): void {
+  #measureThroughput(): void {
     const bytes = this.#bytesCopied - this.#bytesBefore;
     const runningMs = this.#startedAt === null ? 0 : elapsedMs(this.#startedAt, this.#deps.clock.monotonicNow());
-    if (bytes >= PACE_BYTES_MIN && runningMs > 0) this.#pace = (bytes / runningMs) * 1000;
+    if (bytes >= MIN_THROUGHPUT_SAMPLE_BYTES && runningMs > 0) this.#throughput = (bytes / runningMs) * 1000;
   }
 
-  async #copy(task: ArcTask, run: number): Promise<void> {
+  async #syncRange(task: RangeTask, generation: number): Promise<void> {
     const { sources, needed } = task;
-    let isIntact = true;
-    for (const arc of task.pieces) {
+    let isComplete = true;
+    for (const range of task.pieces) {
       const outcome = await new ArcCopy(this.#deps, this.#options, {
         epoch: this.#epoch,
         isMoving: task.isLayoutMoving,
-        arc,
+        arc: range,
         sources,
         needed,
       }).run();
-      if (run !== this.#run) return;
+      if (generation !== this.#generation) return;
       if (outcome === 'superseded') return;
-      if (outcome !== 'done') isIntact = false;
+      if (outcome !== 'done') isComplete = false;
       if (outcome === 'failed') break;
     }
-    if (!isIntact) {
+    if (!isComplete) {
       this.#deps.onTransfer('failed');
       return;
     }
-    this.#left.delete(task.end);
-    this.#arcsDone += 1;
+    this.#pendingRanges.delete(task.end);
+    this.#rangesDone += 1;
     if (task.isMoved) {
-      const caught = new Set(this.#deps.state.caught()).add(task.end);
-      await this.#deps.state.saveCaught(this.#epoch, caught);
-      if (run === this.#run) this.#report();
+      const completedRanges = new Set(this.#deps.state.caught()).add(task.end);
+      await this.#deps.state.saveCaught(this.#epoch, completedRanges);
+      if (generation === this.#generation) this.#report();
     }
     this.#deps.onTransfer('ok');
   }

@@ -1,9 +1,8 @@
 /**
- * The giving side of every copy: pages of registers, whole records, and confirmations. Nothing is pushed: who lacks
- * something asks for it, in its own epoch, and nobody ever sends what it once owned by itself (that is how deleted
- * files come back). A reply shows many registers, so it follows the fsync of everything applied before it (rule R1).
- *
- * Source: protocol#release, R1, R3, R15; [Dynamo07] "Adding/Removing Storage Nodes".
+ * Serves repair requests for register pages, full records and acknowledgments. Repair is pull-only and confined to one
+ * epoch, because a previous replica that pushed its data could resurrect deleted objects. A reply exposes many
+ * registers, so it waits until all earlier changes are durable (R1). Source: protocol#release, R1, R3, R15; [Dynamo07]
+ * "Adding/Removing Storage Nodes".
  */
 import { compareBallots, maxBallot, ZERO_BALLOT } from '../../common/domain/ballot.ts';
 import { FRAME_BODY_BYTES_MAX } from '../../common/domain/limits.ts';
@@ -25,9 +24,9 @@ import type { RegisterStore } from '../../storage/register-store.ts';
 import { epochMismatch } from './epoch-mismatch.ts';
 
 export interface CopySourceDeps {
-  /** Resolves when more than these bytes may be sent. */
+  /** Charges outgoing bytes to the background rate limit. Resolves when they may be sent. */
   readonly pace: (bytes: number) => Promise<void>;
-  /** Bytes of inline bodies that leave this node. */
+  /** Reports the inline body bytes sent. */
   readonly onSent: (bytes: number) => void;
   readonly store: RegisterStore;
   readonly views: ViewSource;
@@ -35,16 +34,16 @@ export interface CopySourceDeps {
 }
 
 export interface CopySourceOptions {
-  /** Entries of one page at most: 84 bytes each, so 512 stay below a frame's head. */
+  /** Maximum entries per page. At 84 bytes each, 512 entries fit in a frame head. */
   readonly pageEntriesMax: number;
 }
 
-interface FoundRecord extends Omit<TransferredRecord, 'bodyOffset' | 'bodyLength'> {
+interface StoredRecord extends Omit<TransferredRecord, 'bodyOffset' | 'bodyLength'> {
   readonly bytes: Buffer;
 }
 
-/** Records read side by side: one after the other, each would wait twice for the disk. */
-const READS_MAX = 32;
+/** Records are read concurrently because each needs two sequential disk reads. */
+const READ_CONCURRENCY = 32;
 const NO_BYTES = Buffer.alloc(0);
 
 export class CopySource {
@@ -56,15 +55,15 @@ export class CopySource {
     this.#options = options;
   }
 
-  /** Registers of an arc in key order. Stale when the epochs differ. */
+  /** Returns a page of a token range's registers in key order, or `stale-epoch` if the epochs differ. */
   async page(request: PageRequest): Promise<PageReply | StaleEpochReply> {
     const { store, views, rules } = this.#deps;
     for (let gate = views.gate(); gate !== null; gate = views.gate()) await gate;
     const stale = epochMismatch(views, request.epoch, rules);
     if (stale !== null) return stale;
-    const arc = { from: request.from, to: request.to };
+    const range = { from: request.from, to: request.to };
     const { entries, isLast } = store.scan(
-      arc,
+      range,
       request.after,
       Math.min(Math.max(request.limit, 1), this.#options.pageEntriesMax),
     );
@@ -74,14 +73,14 @@ export class CopySource {
       epoch: request.epoch,
       entries: entries.map((e) => ({ key: e.key, promised: e.promised, accepted: e.accepted, size: e.size })),
       isLast,
-      // New replicas take over promises too, also those that were forgotten here (rule R11).
-      watermark: maxBallot(store.watermarkOf(arc), isMoving ? store.promiseFloor : ZERO_BALLOT),
+      // New replicas also inherit promises, including those that this node lost in a crash (R11).
+      watermark: maxBallot(store.watermarkOf(range), isMoving ? store.promiseFloor : ZERO_BALLOT),
     };
     await store.flushed();
     return reply;
   }
 
-  /** Whole records with their inline bodies, as many of the asked keys as fit one frame. */
+  /** Returns records with their inline bodies for as many of the requested keys as fit in one frame. */
   async records(request: RecordsRequest): Promise<RecordsReply | StaleEpochReply> {
     const { store, views, rules } = this.#deps;
     for (let gate = views.gate(); gate !== null; gate = views.gate()) await gate;
@@ -89,15 +88,15 @@ export class CopySource {
     if (stale !== null) return stale;
     const records: TransferredRecord[] = [];
     const bodies: Buffer[] = [];
-    let answered = 0;
+    let processedCount = 0;
     let headBytes = 0;
     let bodyBytes = 0;
     let isFull = false;
-    while (!isFull && answered < request.keys.length) {
-      const some = request.keys.slice(answered, answered + READS_MAX);
-      for (const found of await Promise.all(some.map((key) => this.#read(key)))) {
-        if (found !== null) {
-          const { bytes, ...record } = found;
+    while (!isFull && processedCount < request.keys.length) {
+      const batch = request.keys.slice(processedCount, processedCount + READ_CONCURRENCY);
+      for (const stored of await Promise.all(batch.map((key) => this.#read(key)))) {
+        if (stored !== null) {
+          const { bytes, ...record } = stored;
           const item: TransferredRecord = { ...record, bodyOffset: bodyBytes, bodyLength: bytes.length };
           headBytes += transferredRecordBytes(item);
           isFull =
@@ -108,24 +107,24 @@ export class CopySource {
           if (bytes.length > 0) bodies.push(bytes);
           bodyBytes += bytes.length;
         }
-        answered += 1;
+        processedCount += 1;
       }
     }
     await this.#deps.pace(bodyBytes + headBytes);
     await store.flushed();
-    const left = epochMismatch(views, request.epoch, rules);
-    if (left !== null) return left;
+    const staleAfterRead = epochMismatch(views, request.epoch, rules);
+    if (staleAfterRead !== null) return staleAfterRead;
     if (bodyBytes > 0) this.#deps.onSent(bodyBytes);
     return {
       kind: 'records-reply',
       epoch: request.epoch,
       records,
-      answered,
+      answered: processedCount,
       body: bodies.length === 0 ? null : Buffer.concat(bodies),
     };
   }
 
-  /** Whether each record, or a later one of its key, is durable here with its body, or was erased. */
+  /** Reports for each key whether the given record or a newer one is durable here with its body, or was purged. */
   async confirm(request: ReceiptsRequest): Promise<ReceiptsReply | StaleEpochReply> {
     const { store, views, rules } = this.#deps;
     for (let gate = views.gate(); gate !== null; gate = views.gate()) await gate;
@@ -143,15 +142,15 @@ export class CopySource {
     return { kind: 'receipts-reply', epoch: request.epoch, states };
   }
 
-  /** The accepted record with its inline body; null: there is none. */
-  async #read(key: ObjectKey): Promise<FoundRecord | null> {
+  /** Reads the accepted record and its inline body. Resolves to null if there is none. */
+  async #read(key: ObjectKey): Promise<StoredRecord | null> {
     const { store } = this.#deps;
     const head = store.head(key);
     const loaded = head === null || head.kind === 'none' ? null : await store.load(key, head);
     if (head === null || loaded === null) return null;
     const { name, record } = loaded;
     const isInline = record.kind === 'object' && record.body.where === 'inline';
-    const found = isInline ? await store.readBody(key, record.body.bodyId, 0, record.body.size) : null;
-    return { key, name, ballot: head.accepted, record, bytes: found?.bytes ?? NO_BYTES };
+    const stored = isInline ? await store.readBody(key, record.body.bodyId, 0, record.body.size) : null;
+    return { key, name, ballot: head.accepted, record, bytes: stored?.bytes ?? NO_BYTES };
   }
 }

@@ -1,17 +1,14 @@
 /**
- * CorruptionRepair: makes registers intact again of which this replica can't read the record, or no longer has the
- * body.
+ * Repairs registers whose local record is unreadable or whose body is missing.
  *
- * Such a register isn't forgotten: its promise and its accepted ballot are in the index, so the replica refuses what it
- * has to refuse. It only can't say what it accepted, and therefore answers no PREPARE and no READ of it: never "no
- * value". A re-accept round on the name is all that is needed. A quorum of the others shows the highest value, it is
- * chosen again above every promise, and this replica's ACCEPT takes the whole record and, by rule R6, has to have the
- * body first.
+ * The ballots of such a register remain in the index, so the replica still rejects lower ballots. It cannot report its
+ * value, so it fails PREPARE and READ for the key instead of replying "no value". A write-back repairs it: the other
+ * replicas supply the highest value, and the resulting ACCEPT restores the record and, by R6, the body. A value that
+ * only this replica had accepted was never chosen and may be lost.
  *
- *   corrupt --re-accept round--> looked at again, past the caches: whole | corrupt: again, with growing pauses
- *
- * A value that only this replica had accepted was never chosen, and may go. The queue is bounded: what it forgets the
- * scrub finds again. Source: protocol#corruption, R5, R6, R8, R16; [Amnesia17].
+ * After each attempt the register is verified on disk, bypassing caches, and retried with exponential backoff if it is
+ * still corrupt. The queue is bounded; the scrub rediscovers anything that it drops. Source: protocol#corruption, R5,
+ * R6, R8, R16; [Amnesia17].
  */
 import { DhtError } from '../../common/domain/error-catalogue.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
@@ -21,19 +18,19 @@ import type { Log } from '../../common/ports/log.ts';
 export interface CorruptionRepairDeps {
   readonly clock: Clock;
   readonly log: Log;
-  /** Null: nothing of that key is here any more. */
+  /** Resolves to the object name, or null if the register no longer exists locally. */
   readonly nameOf: (key: ObjectKey) => Promise<string | null>;
   readonly isIntact: (key: ObjectKey) => Promise<boolean>;
   readonly reaccept: (name: string) => Promise<boolean>;
   readonly onRepaired: () => void;
-  /** Nothing waits any more. */
+  /** Called when the queue becomes empty. */
   readonly onAllIntact: () => void;
 }
 
 export interface CorruptionRepairOptions {
-  /** Registers that wait. */
+  /** Maximum queued registers. */
   readonly pendingMax: number;
-  /** Milliseconds before the first attempt; doubles up to `delayMaxMs`. */
+  /** Delay before the first attempt. Doubles up to `delayMaxMs`. */
   readonly delayMinMs: number;
   readonly delayMaxMs: number;
 }
@@ -41,7 +38,7 @@ export interface CorruptionRepairOptions {
 export class CorruptionRepair {
   readonly #deps: CorruptionRepairDeps;
   readonly #options: CorruptionRepairOptions;
-  /** Null: an attempt is running. */
+  /** The timer is null while an attempt is running. */
   readonly #pending = new Map<ObjectKey, Timer | null>();
   #isStopped = false;
 
@@ -72,19 +69,19 @@ export class CorruptionRepair {
         this.#pending.set(key, null);
         void this.#attempt(key).then((isIntact) => {
           if (this.#isStopped) return;
-          if (isIntact) this.#done(key);
+          if (isIntact) this.#complete(key);
           else this.#schedule(key, Math.min(delayMs * 2, this.#options.delayMaxMs));
         });
       }),
     );
   }
 
-  #done(key: ObjectKey): void {
+  #complete(key: ObjectKey): void {
     this.#pending.delete(key);
     if (this.#pending.size === 0) this.#deps.onAllIntact();
   }
 
-  /** Never rejects with an error of the store: it has told its owner, who ends the node. */
+  /** Resolves to true if no further attempt is needed. Never rejects: the store reports fatal errors itself. */
   async #attempt(key: ObjectKey): Promise<boolean> {
     const { nameOf, isIntact, reaccept, log, onRepaired } = this.#deps;
     try {
@@ -93,12 +90,12 @@ export class CorruptionRepair {
       if (name === null || this.#isStopped) return true;
       await reaccept(name);
       if (this.#isStopped || !(await isIntact(key))) return false;
-      log.info('a damaged object is intact again', { key });
+      log.info('Repaired corrupt object', { key });
       onRepaired();
       return true;
     } catch (error) {
       if (error instanceof DhtError) return false;
-      log.warn('a damaged object could not be read', { key, error: String(error) });
+      log.warn('Failed to read corrupt object', { key, error: String(error) });
       return false;
     }
   }

@@ -1,10 +1,10 @@
 /**
- * The giving side of anti-entropy: digests of what is accepted here, in the arcs that the asking node and this one
- * share in the layout of the epoch. From memory; they show many registers, so they follow the fsync of everything
- * applied before (rule R1): otherwise a peer could take its copy for the second one while this one is lost by a crash.
+ * Serves anti-entropy digests for the token ranges that this node shares with the requester. Digests come from memory,
+ * but the reply waits until all earlier changes are durable (R1). Otherwise a peer could count on a record that a crash
+ * then loses.
  *
- * Cost: 256 additions for each page asked for, and a look at the few registers of buckets that an arc cuts in two.
- * Source: protocol#anti-entropy, R1, R3, R12.
+ * Cost: 256 additions per requested page, plus a scan of the buckets that straddle a range boundary. Source:
+ * protocol#anti-entropy, R1, R3, R12.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Rules } from '../../common/domain/rules.ts';
@@ -35,44 +35,45 @@ export class DigestSource {
     const view = views.current();
     const stale = epochMismatch(views, epoch, rules);
     if (stale !== null || view === null) return stale ?? { kind: 'stale-epoch', epoch: 0, layout: null };
-    const arcs = arcsSharedBy(view.layout, view.self, from);
+    const ranges = arcsSharedBy(view.layout, view.self, from);
     const digests =
       pages === null
-        ? [store.digests(arcs, null)]
-        : pages.slice(0, DIGEST_PAGES_MAX).map((page) => store.digests(arcs, page));
+        ? [store.digests(ranges, null)]
+        : pages.slice(0, DIGEST_PAGES_MAX).map((page) => store.digests(ranges, page));
     const isEqual = pages === null && digests.every((part) => rootOf(part) === root);
     await store.flushed();
-    return { kind: 'digests-reply', epoch, isEqual, body: isEqual ? null : digestBytes(digests) };
+    return { kind: 'digests-reply', epoch, isEqual, body: isEqual ? null : encodeDigests(digests) };
   }
 }
 
-/** The XOR of the digests, as hex: that of all they stand for. */
+/** Returns the root digest, the XOR of all given digests, in hex. */
 export function rootOf(digests: Uint32Array): string {
   let [high, low] = [0, 0];
-  for (let at = 0; at < digests.length; at += DIGEST_WORDS) {
-    high ^= digests[at] ?? 0;
-    low ^= digests[at + 1] ?? 0;
+  for (let offset = 0; offset < digests.length; offset += DIGEST_WORDS) {
+    high ^= digests[offset] ?? 0;
+    low ^= digests[offset + 1] ?? 0;
   }
   return [high, low].map((word) => (word >>> 0).toString(16).padStart(8, '0')).join('');
 }
 
-function digestBytes(parts: readonly Uint32Array[]): Buffer {
+function encodeDigests(parts: readonly Uint32Array[]): Buffer {
   const bytes = Buffer.alloc(parts.reduce((sum, part) => sum + part.byteLength, 0));
-  let at = 0;
-  for (const part of parts) for (const word of part) at = bytes.writeUInt32BE(word, at);
+  let offset = 0;
+  for (const part of parts) for (const word of part) offset = bytes.writeUInt32BE(word, offset);
   return bytes;
 }
 
-/** Children from `first` on whose digests in the reply aren't ours; null: the reply has another length. */
-export function differing(own: readonly Uint32Array[], body: Buffer): readonly number[] | null {
-  if (body.length !== own.reduce((sum, part) => sum + part.byteLength, 0)) return null;
-  const found: number[] = [];
+/** Returns the indexes of the digests in `body` that differ from the local ones, or null if the lengths differ. */
+export function differing(localDigests: readonly Uint32Array[], body: Buffer): readonly number[] | null {
+  if (body.length !== localDigests.reduce((sum, part) => sum + part.byteLength, 0)) return null;
+  const indexes: number[] = [];
   let child = 0;
-  for (const part of own) {
-    for (let at = 0; at < part.length; at += DIGEST_WORDS, child++) {
+  for (const part of localDigests) {
+    for (let offset = 0; offset < part.length; offset += DIGEST_WORDS, child++) {
       const from = child * DIGEST_WORDS * 4;
-      if (body.readUInt32BE(from) !== part[at] || body.readUInt32BE(from + 4) !== part[at + 1]) found.push(child);
+      if (body.readUInt32BE(from) !== part[offset] || body.readUInt32BE(from + 4) !== part[offset + 1])
+        indexes.push(child);
     }
   }
-  return found;
+  return indexes;
 }

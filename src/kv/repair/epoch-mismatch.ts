@@ -1,8 +1,8 @@
 /**
- * The epoch fence of copy messages: they are answered only in the epoch of the sender, while the gate is open. Callers
- * wait for the gate in a loop and ask this in the same synchronous step in which they look at the store: a layout may
- * be adopted during any wait. Null when the epochs agree, otherwise the reply that tells the sender so (with our layout
- * when ours is newer). Source: protocol R3, R14.
+ * Epoch fence for repair requests. A layout can be adopted during any await, so callers must wait for the layout gate
+ * to open, then call this and read the store in one synchronous step. Source: protocol R3, R14.
+ *
+ * @returns Null if the epochs match. Otherwise a `stale-epoch` reply, which includes the local layout if it is newer.
  */
 import type { Epoch } from '../../common/domain/ids.ts';
 import type { Rules } from '../../common/domain/rules.ts';

@@ -1,14 +1,11 @@
 /**
- * Hints: keys of writes that a replica missed, remembered for it until it can be told. Keys and ballots only; a hint
- * never counts towards a quorum and holds no data, so losing one costs time, never a write: the replica's next
- * comparison with the others finds the same (anti-entropy). That is why they are in memory, why the coordinator alone
- * keeps them, and why there may be an end to them: beyond `entriesMax`, after `ageMaxMs`, or when the node is no member
- * any more, they are dropped and counted.
+ * In-memory store for hinted handoff. A hint records the key and ballot of a write that a replica missed. It holds no
+ * data and never counts toward a quorum, so losing one only delays repair until the next anti-entropy pass. Hints are
+ * dropped, and counted, when the store is full, after `ageMaxMs`, or when their node leaves the cluster.
  *
- * Cost: about 250 bytes for each key and absent node; the newest ballot of a key replaces the ones before.
- * Rejected: hinted hand-off with bodies (a second store to keep right); a log of hints on disk (an fsync for each write
- * while a node is away, to save a comparison that costs seconds).
- * Source: [Dynamo07] "Hinted handoff"; protocol#hints.
+ * Cost: about 250 bytes per key and node; only the newest ballot is kept. Rejected alternatives: hints with bodies (a
+ * second store to keep consistent), and an on-disk hint log (an fsync per write during an outage, to save a comparison
+ * that takes seconds). Source: [Dynamo07] "Hinted handoff"; protocol#hints.
  */
 import type { Ballot } from '../../common/domain/ballot.ts';
 import { compareBallots } from '../../common/domain/ballot.ts';
@@ -22,9 +19,9 @@ export type HintDrop = 'expired' | 'full' | 'left';
 export const HINT_DROPS: readonly HintDrop[] = ['expired', 'full', 'left'];
 
 export interface HintBookOptions {
-  /** Hints of all nodes together. */
+  /** Maximum hints across all nodes. */
   readonly entriesMax: number;
-  /** Milliseconds after which a node that stayed away is left to its comparison. */
+  /** Age at which a hint expires, leaving the repair to anti-entropy. */
   readonly ageMaxMs: number;
 }
 
@@ -33,7 +30,7 @@ export interface Hint {
   readonly accepted: Ballot;
 }
 
-interface Note {
+interface StoredHint {
   readonly accepted: Ballot;
   readonly cause: HintCause;
   readonly at: WallMs;
@@ -42,8 +39,8 @@ interface Note {
 export class HintBook {
   readonly #options: HintBookOptions;
   readonly #onDrop: (reason: HintDrop, count: number) => void;
-  /** By node, oldest first. */
-  readonly #notes = new Map<NodeId, Map<ObjectKey, Note>>();
+  /** Hints by target node, oldest first. */
+  readonly #hints = new Map<NodeId, Map<ObjectKey, StoredHint>>();
   #count = 0;
 
   constructor(onDrop: (reason: HintDrop, count: number) => void, options: HintBookOptions) {
@@ -55,75 +52,75 @@ export class HintBook {
     return this.#count;
   }
 
-  /** Nodes that have hints. */
+  /** Returns the nodes that have pending hints. */
   nodes(): readonly NodeId[] {
-    return [...this.#notes.keys()];
+    return [...this.#hints.keys()];
   }
 
   countOf(nodeId: NodeId): number {
-    return this.#notes.get(nodeId)?.size ?? 0;
+    return this.#hints.get(nodeId)?.size ?? 0;
   }
 
-  /** When the oldest hint was written; null: there are none. */
+  /** Creation time of the oldest hint, or null if there are none. */
   get oldestAt(): WallMs | null {
     let oldest: WallMs | null = null;
-    for (const notes of this.#notes.values()) {
-      const [first] = notes.values();
+    for (const hints of this.#hints.values()) {
+      const [first] = hints.values();
       if (first !== undefined && (oldest === null || first.at < oldest)) oldest = first.at;
     }
     return oldest;
   }
 
   add(nodeId: NodeId, key: ObjectKey, accepted: Ballot, cause: HintCause, now: WallMs): void {
-    const notes = this.#notes.get(nodeId) ?? new Map<ObjectKey, Note>();
-    const known = notes.get(key);
-    if (known !== undefined && compareBallots(known.accepted, accepted) >= 0) return;
-    if (known === undefined && this.#count >= this.#options.entriesMax) {
+    const hints = this.#hints.get(nodeId) ?? new Map<ObjectKey, StoredHint>();
+    const existing = hints.get(key);
+    if (existing !== undefined && compareBallots(existing.accepted, accepted) >= 0) return;
+    if (existing === undefined && this.#count >= this.#options.entriesMax) {
       this.#onDrop('full', 1);
       return;
     }
-    if (known === undefined) this.#count++;
-    // Its place among the oldest stays.
-    notes.set(key, { accepted, cause: known?.cause ?? cause, at: known?.at ?? now });
-    this.#notes.set(nodeId, notes);
+    if (existing === undefined) this.#count++;
+    // Keep the original timestamp so that the hints stay ordered by age.
+    hints.set(key, { accepted, cause: existing?.cause ?? cause, at: existing?.at ?? now });
+    this.#hints.set(nodeId, hints);
   }
 
-  /** The oldest hints of the node that have one cause. */
-  oldest(nodeId: NodeId, countMax: number): { readonly cause: HintCause; readonly entries: readonly Hint[] } | null {
+  /** Returns the node's oldest hints, stopping at the first one with a different cause. */
+  oldest(nodeId: NodeId, maxCount: number): { readonly cause: HintCause; readonly entries: readonly Hint[] } | null {
     const entries: Hint[] = [];
     let cause: HintCause | null = null;
-    for (const [key, note] of this.#notes.get(nodeId) ?? []) {
-      if (entries.length === countMax || (cause !== null && note.cause !== cause)) break;
-      cause = note.cause;
-      entries.push({ key, accepted: note.accepted });
+    for (const [key, hint] of this.#hints.get(nodeId) ?? []) {
+      if (entries.length === maxCount || (cause !== null && hint.cause !== cause)) break;
+      cause = hint.cause;
+      entries.push({ key, accepted: hint.accepted });
     }
     return cause === null ? null : { cause, entries };
   }
 
-  /** The node knows these now. One with a newer ballot since stays. */
+  /** Removes delivered hints, except those that have since been updated to a newer ballot. */
   delivered(nodeId: NodeId, entries: readonly Hint[]): void {
-    const notes = this.#notes.get(nodeId);
-    if (notes === undefined) return;
+    const hints = this.#hints.get(nodeId);
+    if (hints === undefined) return;
     for (const { key, accepted } of entries) {
-      const note = notes.get(key);
-      if (note !== undefined && compareBallots(note.accepted, accepted) <= 0 && notes.delete(key)) this.#count--;
+      const hint = hints.get(key);
+      if (hint !== undefined && compareBallots(hint.accepted, accepted) <= 0 && hints.delete(key)) this.#count--;
     }
-    if (notes.size === 0) this.#notes.delete(nodeId);
+    if (hints.size === 0) this.#hints.delete(nodeId);
   }
 
-  /** Drops what is too old, and what was kept for nodes that are no members any more. */
+  /** Drops expired hints and hints for nodes that have left the cluster. */
   tidy(isMember: (nodeId: NodeId) => boolean, now: WallMs): void {
-    for (const [nodeId, notes] of this.#notes) {
+    for (const [nodeId, hints] of this.#hints) {
       const isGone = !isMember(nodeId);
-      let dropped = 0;
-      for (const [key, { at }] of notes) {
+      let droppedCount = 0;
+      for (const [key, { at }] of hints) {
         if (!isGone && now - at <= this.#options.ageMaxMs) break;
-        notes.delete(key);
-        dropped++;
+        hints.delete(key);
+        droppedCount++;
       }
-      this.#count -= dropped;
-      if (dropped > 0) this.#onDrop(isGone ? 'left' : 'expired', dropped);
-      if (notes.size === 0) this.#notes.delete(nodeId);
+      this.#count -= droppedCount;
+      if (droppedCount > 0) this.#onDrop(isGone ? 'left' : 'expired', droppedCount);
+      if (hints.size === 0) this.#hints.delete(nodeId);
     }
   }
 }

@@ -1,8 +1,8 @@
 /**
- * Delivers hints: as soon as a node that missed writes is reachable it is told their keys, the oldest first, and copies
- * them itself. What it accepted is forgotten here; when it has no room it is told the rest later. Cost: no timer while
- * there are no hints; one call of at most 52 KiB at a time for each node.
- * Source: protocol#hints.
+ * Replays hints, oldest first, once their target node is reachable. The target pulls the records itself. Hints that do
+ * not fit in its repair queue are retried later.
+ *
+ * Cost: no timer while there are no hints, and one RPC of at most 52 KiB in flight per node. Source: protocol#hints.
  */
 import type { Ballot } from '../../common/domain/ballot.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -19,12 +19,12 @@ export interface HintSenderDeps {
   readonly caller: PeerCaller;
   readonly views: ViewSource;
   readonly book: HintBook;
-  /** So many hints were delivered. */
+  /** Reports the number of hints delivered. */
   readonly onDelivered: (count: number) => void;
 }
 
 export interface HintSenderOptions {
-  /** Milliseconds between two looks for nodes that can be told. Higher: fewer calls, later. */
+  /** Interval between delivery attempts. Higher values send fewer RPCs but delay repair. */
   readonly lookMs: number;
   readonly callTimeoutMs: number;
 }
@@ -32,7 +32,7 @@ export interface HintSenderOptions {
 export class HintSender {
   readonly #deps: HintSenderDeps;
   readonly #options: HintSenderOptions;
-  readonly #calling = new Set<NodeId>();
+  readonly #nodesInFlight = new Set<NodeId>();
   #timer: Timer | null = null;
   #isStopped = false;
 
@@ -41,13 +41,13 @@ export class HintSender {
     this.#options = options;
   }
 
-  /** The node lacks at least this ballot of the name. */
-  missed(nodeId: NodeId, name: string, accepted: Ballot, cause: HintCause): void {
+  /** Stores a hint that the node missed the write with this ballot. */
+  missed(nodeId: NodeId, name: string, acceptedCount: Ballot, cause: HintCause): void {
     const { views, book, clock } = this.#deps;
     const layout = views.current()?.layout;
     if (this.#isStopped || layout === undefined) return;
-    book.add(nodeId, objectKey(name, layout.keyBits), accepted, cause, clock.wallNow());
-    this.#lookLater();
+    book.add(nodeId, objectKey(name, layout.keyBits), acceptedCount, cause, clock.wallNow());
+    this.#scheduleDelivery();
   }
 
   stop(): void {
@@ -56,29 +56,29 @@ export class HintSender {
     this.#timer = null;
   }
 
-  #lookLater(): void {
+  #scheduleDelivery(): void {
     if (this.#isStopped) return;
     this.#timer ??= this.#deps.clock.after(this.#options.lookMs, () => {
       this.#timer = null;
-      this.#look();
-      if (this.#deps.book.count > 0) this.#lookLater();
+      this.#deliverAll();
+      if (this.#deps.book.count > 0) this.#scheduleDelivery();
     });
   }
 
-  #look(): void {
+  #deliverAll(): void {
     const { views, book, clock } = this.#deps;
     const view = views.current();
     if (view === null) return;
     book.tidy((nodeId) => memberById(view.layout, nodeId) !== undefined, clock.wallNow());
     for (const nodeId of book.nodes()) {
-      if (!view.unreachable.has(nodeId) && !this.#calling.has(nodeId))
-        void this.#tell(nodeId, memberById(view.layout, nodeId)?.advertise ?? '');
+      if (!view.unreachable.has(nodeId) && !this.#nodesInFlight.has(nodeId))
+        void this.#deliver(nodeId, memberById(view.layout, nodeId)?.advertise ?? '');
     }
   }
 
-  async #tell(nodeId: NodeId, advertise: string): Promise<void> {
+  async #deliver(nodeId: NodeId, advertise: string): Promise<void> {
     const { caller, book, onDelivered } = this.#deps;
-    this.#calling.add(nodeId);
+    this.#nodesInFlight.add(nodeId);
     for (
       let batch = book.oldest(nodeId, MISSED_MAX);
       batch !== null && !this.#isStopped;
@@ -90,14 +90,14 @@ export class HintSender {
         { kind: 'missed', cause, entries },
         this.#options.callTimeoutMs,
       );
-      const accepted =
+      const acceptedCount =
         outcome.kind === 'reply' && outcome.reply.kind === 'missed-reply'
           ? Math.min(outcome.reply.taken, entries.length)
           : 0;
-      book.delivered(nodeId, entries.slice(0, accepted));
-      onDelivered(accepted);
-      if (accepted < entries.length) break;
+      book.delivered(nodeId, entries.slice(0, acceptedCount));
+      onDelivered(acceptedCount);
+      if (acceptedCount < entries.length) break;
     }
-    this.#calling.delete(nodeId);
+    this.#nodesInFlight.delete(nodeId);
   }
 }

@@ -1,20 +1,15 @@
 /**
- * Key repair: registers of which this replica knows, or was told, that it lacks something.
+ * Repair queue for individual keys that are known to be stale or incomplete on this replica.
  *
- *   why it waits here                          known from
- *   body:  the newest record couldn't be accepted: its large body couldn't be had in time         this node
- *          the body of an accepted record isn't held any more (corrupt, lost)                     a scan of the index
- *   write: it did not answer when a write was accepted                                            a hint
- *   read:  a reader saw that it lags behind                                                       a hint
+ * A key is queued with one of three causes. `body`: a large body could not be downloaded in time, or a scan found a
+ * record without its body. `write`: a hint reported a missed write. `read`: a hint reported that a read found this
+ * replica stale.
  *
- *   ready --one of workersMax--> copied from a quorum of the key's replicas --> done: forgotten
- *     ^                                    failed                               body missing: from any holder
- *     +---- later: due after a pause that doubles, with jitter <----+
+ * Each key is synchronized from a quorum as a single-position range (RangeSync), and a missing body is then downloaded
+ * from any replica. Failures are retried with exponential backoff and jitter.
  *
- * The record is copied exactly as catch-up does for a whole arc (ArcCopy), here for the one position. The queue is in
- * memory and bounded; a restart loses nothing by it: bodies that are lacking are found again by the scan at start,
- * records by the comparison with the other replicas, which an overflow is left to as well. A queue on disk would have
- * to be kept in step with the index through every crash, and this one is *derived* from it.
+ * The queue is bounded and in memory. After a restart or overflow, the body scan rediscovers missing bodies and
+ * anti-entropy rediscovers missing records. A persistent queue would have to be kept crash-consistent with the index.
  * Source: protocol#large-bodies, protocol#hints, protocol#anti-entropy, R10, R12.
  */
 import type { Ballot } from '../../common/domain/ballot.ts';
@@ -45,25 +40,25 @@ export interface KeyRepairDeps extends ArcCopyDeps {
   readonly clock: Clock;
   readonly random: Random;
   readonly pauses: Pauses;
-  /** Whether this node may store copies: not while its disk is full. Then keys wait. */
+  /** Returns false while the disk is too full to store repaired data. Keys then stay queued. */
   readonly mayCopy: () => boolean;
-  /** An attempt ended; failed ones are made again. */
+  /** Called after each attempt. Failed attempts are retried. */
   readonly onAttempt: (cause: RepairCause, result: 'ok' | 'failed') => void;
 }
 
 export interface KeyRepairOptions extends ArcCopyOptions {
-  /** Keys that wait. Higher: more memory, about 300 bytes each; lower: more is left to the next comparison. */
+  /** Maximum queued keys, at about 300 bytes each. Overflow is left to anti-entropy. */
   readonly pendingMax: number;
-  /** Keys copied side by side: more is faster and takes more from clients. */
+  /** Number of keys repaired concurrently. Higher values finish sooner but compete with client requests. */
   readonly workersMax: number;
-  /** Milliseconds before a second attempt; doubles up to `delayMaxMs`. */
+  /** Initial retry delay. Doubles up to `delayMaxMs`. */
   readonly delayMinMs: number;
   readonly delayMaxMs: number;
-  /** Registers looked at in one go by the scan for missing bodies: below a millisecond. */
+  /** Registers per batch of the missing-body scan, sized to take less than a millisecond. */
   readonly scanEntries: number;
 }
 
-interface Waiting {
+interface QueuedKey {
   readonly cause: RepairCause;
   readonly since: MonotonicMs;
   delayMs: number;
@@ -71,17 +66,17 @@ interface Waiting {
 }
 
 const WHOLE_RING: RingArc = { from: 0 as Position, to: 0 as Position };
-/** Looks for keys that are due again, for each shortest pause. */
-const LOOKS_PER_PAUSE = 4;
+/** Number of checks for due retries per `delayMinMs`. */
+const POLLS_PER_MIN_DELAY = 4;
 
 export class KeyRepair {
   readonly #deps: KeyRepairDeps;
   readonly #options: KeyRepairOptions;
-  /** All keys, oldest first. */
-  readonly #waiting = new Map<ObjectKey, Waiting>();
-  readonly #ready = new Set<ObjectKey>();
-  readonly #later = new Set<ObjectKey>();
-  #running = 0;
+  /** All queued keys, oldest first. */
+  readonly #queue = new Map<ObjectKey, QueuedKey>();
+  readonly #readyKeys = new Set<ObjectKey>();
+  readonly #delayedKeys = new Set<ObjectKey>();
+  #activeCount = 0;
   #timer: Timer | null = null;
   #isScanning = false;
   #isStopped = false;
@@ -92,32 +87,32 @@ export class KeyRepair {
   }
 
   get pendingCount(): number {
-    return this.#waiting.size;
+    return this.#queue.size;
   }
 
-  /** Milliseconds that the oldest key has waited; null: none waits. */
+  /** Age of the oldest queued key in milliseconds, or null if the queue is empty. */
   get oldestMs(): number | null {
-    const [oldest] = this.#waiting.values();
+    const [oldest] = this.#queue.values();
     return oldest === undefined ? null : elapsedMs(oldest.since, this.#deps.clock.monotonicNow());
   }
 
-  /** The newest record of the name couldn't be accepted: its body is still on its way. */
+  /** Queues a key whose newest record could not be accepted because its body is missing. */
   addLacking(name: string): void {
     const layout = this.#deps.views.current()?.layout;
     if (layout !== undefined) this.#add(objectKey(name, layout.keyBits), 'body', this.#options.delayMinMs);
   }
 
-  /** A hint: takes what it can remember of it. */
+  /** Queues hinted keys until the queue is full, and replies with the number consumed. */
   missed({ cause, entries }: MissedRequest): MissedReply {
-    let taken = 0;
+    let consumedCount = 0;
     for (const { key, accepted } of entries) {
-      if (this.#lacks(key, accepted) && !this.#add(key, cause, 0)) break;
-      taken++;
+      if (this.#isStale(key, accepted) && !this.#add(key, cause, 0)) break;
+      consumedCount++;
     }
-    return { kind: 'missed-reply', taken };
+    return { kind: 'missed-reply', taken: consumedCount };
   }
 
-  /** Looks for accepted records whose bodies aren't held here any more. */
+  /** Queues every accepted record whose body is missing locally. */
   async scanBodies(): Promise<void> {
     const { store, pauses } = this.#deps;
     if (this.#isScanning) return;
@@ -138,81 +133,81 @@ export class KeyRepair {
     this.#isStopped = true;
     this.#timer?.cancel();
     this.#timer = null;
-    for (const keys of [this.#waiting, this.#ready, this.#later]) keys.clear();
+    for (const keys of [this.#queue, this.#readyKeys, this.#delayedKeys]) keys.clear();
   }
 
-  #lacks(key: ObjectKey, accepted: Ballot): boolean {
+  #isStale(key: ObjectKey, accepted: Ballot): boolean {
     const { views, store } = this.#deps;
     const view = views.current();
     if (view === null || compareBallots(store.head(key)?.accepted ?? ZERO_BALLOT, accepted) >= 0) return false;
     return replicaSets(view.layout, positionOfKey(key, view.layout.keyBits)).all.includes(view.self);
   }
 
-  /** False: there is no room. */
+  /** Returns false if the queue is full or stopped. */
   #add(key: ObjectKey, cause: RepairCause, delayMs: number): boolean {
-    if (this.#waiting.has(key)) return true;
-    if (this.#isStopped || this.#waiting.size >= this.#options.pendingMax) return false;
+    if (this.#queue.has(key)) return true;
+    if (this.#isStopped || this.#queue.size >= this.#options.pendingMax) return false;
     const now = this.#deps.clock.monotonicNow();
-    this.#waiting.set(key, { cause, since: now, delayMs: this.#options.delayMinMs, dueAt: plusMs(now, delayMs) });
-    if (delayMs === 0) this.#ready.add(key);
-    else this.#later.add(key);
-    this.#go();
+    this.#queue.set(key, { cause, since: now, delayMs: this.#options.delayMinMs, dueAt: plusMs(now, delayMs) });
+    if (delayMs === 0) this.#readyKeys.add(key);
+    else this.#delayedKeys.add(key);
+    this.#dispatch();
     return true;
   }
 
-  #go(): void {
-    for (const key of this.#ready) {
-      if (this.#running >= this.#options.workersMax) break;
-      this.#ready.delete(key);
-      this.#running++;
-      void this.#tried(key).then((outcome) => {
-        this.#running--;
-        this.#ended(key, outcome);
-        this.#go();
+  #dispatch(): void {
+    for (const key of this.#readyKeys) {
+      if (this.#activeCount >= this.#options.workersMax) break;
+      this.#readyKeys.delete(key);
+      this.#activeCount++;
+      void this.#tryRepair(key).then((outcome) => {
+        this.#activeCount--;
+        this.#finishAttempt(key, outcome);
+        this.#dispatch();
       });
     }
-    if (this.#later.size === 0 || this.#isStopped) return;
-    this.#timer ??= this.#deps.clock.after(this.#options.delayMinMs / LOOKS_PER_PAUSE, () => {
+    if (this.#delayedKeys.size === 0 || this.#isStopped) return;
+    this.#timer ??= this.#deps.clock.after(this.#options.delayMinMs / POLLS_PER_MIN_DELAY, () => {
       this.#timer = null;
-      this.#wake();
-      this.#go();
+      this.#promoteDueKeys();
+      this.#dispatch();
     });
   }
 
-  #wake(): void {
+  #promoteDueKeys(): void {
     const now = this.#deps.clock.monotonicNow();
-    for (const key of this.#later) {
-      if ((this.#waiting.get(key)?.dueAt ?? 0) > now) continue;
-      this.#later.delete(key);
-      this.#ready.add(key);
+    for (const key of this.#delayedKeys) {
+      if ((this.#queue.get(key)?.dueAt ?? 0) > now) continue;
+      this.#delayedKeys.delete(key);
+      this.#readyKeys.add(key);
     }
   }
 
-  #ended(key: ObjectKey, outcome: CopyOutcome): void {
-    const waiting = this.#waiting.get(key);
-    if (waiting === undefined) return;
-    this.#deps.onAttempt(waiting.cause, outcome === 'done' ? 'ok' : 'failed');
+  #finishAttempt(key: ObjectKey, outcome: CopyOutcome): void {
+    const entry = this.#queue.get(key);
+    if (entry === undefined) return;
+    this.#deps.onAttempt(entry.cause, outcome === 'done' ? 'ok' : 'failed');
     if (outcome === 'done') {
-      this.#waiting.delete(key);
+      this.#queue.delete(key);
       return;
     }
     const { clock, random } = this.#deps;
-    waiting.dueAt = plusMs(clock.monotonicNow(), waiting.delayMs * (0.5 + random.float() / 2));
-    waiting.delayMs = Math.min(2 * waiting.delayMs, this.#options.delayMaxMs);
-    this.#later.add(key);
+    entry.dueAt = plusMs(clock.monotonicNow(), entry.delayMs * (0.5 + random.float() / 2));
+    entry.delayMs = Math.min(2 * entry.delayMs, this.#options.delayMaxMs);
+    this.#delayedKeys.add(key);
   }
 
-  /** What the store can't read, or hasn't room for, now is tried again. Anything else that throws is a bug. */
-  async #tried(key: ObjectKey): Promise<CopyOutcome> {
+  /** Treats store errors, such as corruption or a full disk, as retryable. Any other exception is a bug. */
+  async #tryRepair(key: ObjectKey): Promise<CopyOutcome> {
     try {
-      return await this.#attempt(key);
+      return await this.#repair(key);
     } catch (error) {
       if (error instanceof DhtError) return 'failed';
       throw error;
     }
   }
 
-  async #attempt(key: ObjectKey): Promise<CopyOutcome> {
+  async #repair(key: ObjectKey): Promise<CopyOutcome> {
     const view = this.#deps.views.current();
     if (view === null || !this.#deps.mayCopy()) return 'failed';
     const { layout, self } = view;
@@ -223,22 +218,22 @@ export class KeyRepair {
       .filter((id) => id !== self)
       .sort((a, b) => Number(view.unreachable.has(a)) - Number(view.unreachable.has(b)))
       .map((nodeId) => ({ nodeId, advertise: memberById(layout, nodeId)?.advertise ?? '' }));
-    const needed = majorityOf(old.length) - (old.includes(self) ? 1 : 0);
-    const before = (position === 0 ? ringSize(layout.keyBits) - 1 : position - 1) as Position;
-    for (const arc of linearArcs({ from: before, to: position }, layout.keyBits)) {
+    const requiredReplies = majorityOf(old.length) - (old.includes(self) ? 1 : 0);
+    const previousPosition = (position === 0 ? ringSize(layout.keyBits) - 1 : position - 1) as Position;
+    for (const range of linearArcs({ from: previousPosition, to: position }, layout.keyBits)) {
       const outcome = await new ArcCopy(this.#deps, this.#options, {
         epoch: layout.epoch,
         isMoving: layout.phase === 'moving',
-        arc,
+        arc: range,
         sources,
-        needed,
+        needed: requiredReplies,
       }).run();
       if (outcome !== 'done') return outcome;
     }
     return this.#downloadBody(key);
   }
 
-  /** The body of what is accepted here, from whoever of the replicas holds it. */
+  /** Downloads the body of the locally accepted record from any replica, if it is missing. */
   async #downloadBody(key: ObjectKey): Promise<CopyOutcome> {
     const { store, downloads, views } = this.#deps;
     const head = store.head(key);

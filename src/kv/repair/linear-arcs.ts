@@ -1,14 +1,14 @@
 /**
- * An arc as one or two pieces that don't wrap over 0, so that within a piece the order of keys is the order of their
- * bytes and a cursor is a plain comparison.
+ * Splits a token range that wraps around zero into two that do not. Within each result, ring order matches the byte
+ * order of keys, so a cursor needs only a plain comparison.
  */
 import { ringSize, type Position, type RingArc } from '../../common/domain/ring-position.ts';
 
-export function linearArcs(arc: RingArc, keyBits: number): readonly RingArc[] {
+export function linearArcs(range: RingArc, keyBits: number): readonly RingArc[] {
   const last = (ringSize(keyBits) - 1) as Position;
-  if (arc.from < arc.to || arc.from === last) return [arc];
+  if (range.from < range.to || range.from === last) return [range];
   return [
-    { from: arc.from, to: last },
-    { from: last, to: arc.to },
+    { from: range.from, to: last },
+    { from: last, to: range.to },
   ];
 }

@@ -1,15 +1,14 @@
 /**
- * Release: a former owner deletes registers that it no longer has to hold, each only after *all* members of the arc's
- * replica set confirmed it (that record or a later one, durable, with its body). Without every confirmation it keeps
- * the copy and asks again later: an unfinished release costs space, never data. Only in a stable layout. A
- * tombstone may have been erased there meanwhile (rule R13): a replica with no value and a watermark that high has no
- * more use for it. For an object that counts only when all say so, because a watermark is that of a whole bucket and
- * may be another key's.
+ * Cleanup after a rebalance: deletes registers in token ranges that this node no longer replicates. It runs only in a
+ * stable layout, and deletes a register only after all current replicas acknowledge that they durably hold that record
+ * or a newer one, with its body. Otherwise it retries later, so an incomplete cleanup wastes space but never loses
+ * data.
  *
- * Where all answer and no majority of them holds anything as high, they are asked to choose again (minority-record.ts).
+ * For a tombstone, a replica that has already purged it (R13) counts as an acknowledgment. For an object, that counts
+ * only if all replicas report it purged, because a watermark covers a whole index bucket and may come from another key.
+ * If all replicas reply but no majority holds the record, a write-back resolves it (minority-record.ts).
  *
- * A leaver waits for exactly this: when nothing is left here, every copy it had is elsewhere.
- * Source: protocol#release, R15, I19.
+ * A leaving node exits once cleanup is complete. Source: protocol#release, R15, I19.
  */
 import { isZeroBallot } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalogue.ts';
@@ -34,31 +33,31 @@ export interface ReleaseDeps {
   readonly views: ViewSource;
   readonly rules: Rules;
   readonly settle: Settle;
-  /** Nothing is held any more that this node doesn't have to hold. */
+  /** Called when nothing is left to clean up. */
   readonly onDone: () => void;
 }
 
 export interface ReleaseOptions {
   readonly pageEntriesMax: number;
   readonly callTimeoutMs: number;
-  /** Records settled by a re-accept round in one pass. Higher: sooner over, more rounds at once. */
+  /** Maximum minority records resolved per pass. Higher values finish sooner but run more concurrent write-backs. */
   readonly minorityRecordsMax: number;
-  /** Pause before registers without all confirmations are tried again. */
+  /** Delay before unacknowledged registers are retried. */
   readonly retryMs: number;
 }
 
 /**
- * all: every replica confirmed it. minority: all answered, and no majority holds it. waits: some aren't there or aren't
- * through yet.
+ * `all`: every replica acknowledged the record. `minority`: all replied, but no majority holds it. `pending`: some
+ * replicas did not reply or are still catching up.
  */
-type Confirmed = 'all' | 'minority' | 'waits';
+type AckStatus = 'all' | 'minority' | 'pending';
 
 export class Release {
   readonly #deps: ReleaseDeps;
   readonly #options: ReleaseOptions;
-  #run = 0;
-  #retry: Timer | null = null;
-  /** Rounds for records without a majority that this pass may still make. */
+  #generation = 0;
+  #retryTimer: Timer | null = null;
+  /** Remaining write-backs for minority records in this pass. */
   #roundsLeft = 0;
   #keysLeft = 0;
   #bytesLeft = 0;
@@ -69,138 +68,158 @@ export class Release {
     this.#options = options;
   }
 
-  /** A whole pass in the present layout found nothing to release any more. */
+  /** Whether a full pass in the current layout left nothing to clean up. */
   get isDone(): boolean {
     return this.#isDone;
   }
 
-  /** What the last pass found still waiting for confirmations. */
+  /** Returns what the last pass left unacknowledged, or null if nothing. */
   progress(): { readonly keysLeft: number; readonly bytesLeft: number } | null {
     return this.#keysLeft === 0 ? null : { keysLeft: this.#keysLeft, bytesLeft: this.#bytesLeft };
   }
 
-  /** A newer layout is current. */
+  /** Called once a newer layout is in effect. */
   onLayout(layout: Layout): void {
     this.stop();
     this.#isDone = false;
-    if (layout.phase === 'stable') this.#begin(this.#run, layout);
+    if (layout.phase === 'stable') this.#begin(this.#generation, layout);
   }
 
   stop(): void {
-    this.#run += 1;
-    this.#retry?.cancel();
-    this.#retry = null;
+    this.#generation += 1;
+    this.#retryTimer?.cancel();
+    this.#retryTimer = null;
   }
 
-  #begin(run: number, layout: Layout): void {
-    this.#pass(run, layout).catch((error: unknown) => {
-      // The store failed: the node ends.
+  #begin(generation: number, layout: Layout): void {
+    this.#runPass(generation, layout).catch((error: unknown) => {
+      // Store errors are expected here. A fatal one terminates the node separately.
       if (!(error instanceof DhtError)) throw error;
-      // It could not right now, for want of space say.
-      if (run === this.#run) this.#passLater(run, layout);
+      // Retry after a transient failure such as a full disk.
+      if (generation === this.#generation) this.#scheduleRetry(generation, layout);
     });
   }
 
-  #passLater(run: number, layout: Layout): void {
-    this.#retry = this.#deps.clock.after(this.#options.retryMs, () => {
-      this.#begin(run, layout);
+  #scheduleRetry(generation: number, layout: Layout): void {
+    this.#retryTimer = this.#deps.clock.after(this.#options.retryMs, () => {
+      this.#begin(generation, layout);
     });
   }
 
-  async #pass(run: number, layout: Layout): Promise<void> {
+  async #runPass(generation: number, layout: Layout): Promise<void> {
     const self = this.#deps.views.current()?.self;
     let keysLeft = 0;
     this.#roundsLeft = this.#options.minorityRecordsMax;
     let bytesLeft = 0;
     let released = 0;
-    for (const arc of allReplicaSets(layout)) {
-      if (self === undefined || arc.new.includes(self)) continue;
-      for (const piece of linearArcs({ from: arc.from, to: arc.end }, layout.keyBits)) {
-        const kept = await this.#releaseArc(run, layout, arc, piece);
-        if (kept === null) return;
-        keysLeft += kept.keys;
-        bytesLeft += kept.bytes;
-        released += kept.released;
+    for (const range of allReplicaSets(layout)) {
+      if (self === undefined || range.new.includes(self)) continue;
+      for (const subrange of linearArcs({ from: range.from, to: range.end }, layout.keyBits)) {
+        const counts = await this.#cleanUpRange(generation, layout, range, subrange);
+        if (counts === null) return;
+        keysLeft += counts.keys;
+        bytesLeft += counts.bytes;
+        released += counts.released;
       }
     }
-    if (run !== this.#run) return;
+    if (generation !== this.#generation) return;
     this.#keysLeft = keysLeft;
     this.#bytesLeft = bytesLeft;
     if (released > 0)
-      this.#deps.log.info('released registers of other owners', { released, keysLeft, epoch: layout.epoch });
+      this.#deps.log.info('Cleaned up registers that this node no longer replicates', {
+        released,
+        keysLeft,
+        epoch: layout.epoch,
+      });
     this.#isDone = keysLeft === 0;
     if (this.#isDone) this.#deps.onDone();
-    else this.#passLater(run, layout);
+    else this.#scheduleRetry(generation, layout);
   }
 
-  /** Null: a newer layout came, this pass is over. */
-  async #releaseArc(
-    run: number,
+  /** Resolves to null if a newer layout superseded the pass. */
+  async #cleanUpRange(
+    generation: number,
     layout: Layout,
-    arc: ReplicaSets,
-    piece: RingArc,
+    range: ReplicaSets,
+    subrange: RingArc,
   ): Promise<{ keys: number; bytes: number; released: number } | null> {
     const { store } = this.#deps;
-    const kept = { keys: 0, bytes: 0, released: 0 };
+    const counts = { keys: 0, bytes: 0, released: 0 };
     let after: ObjectKey | null = null;
     for (;;) {
-      if (run !== this.#run) return null;
-      const { entries, isLast } = store.scan(piece, after, this.#options.pageEntriesMax);
+      if (generation !== this.#generation) return null;
+      const { entries, isLast } = store.scan(subrange, after, this.#options.pageEntriesMax);
       if (entries.length > 0) {
-        const confirmed = await this.#confirmed(layout, arc, entries);
-        const isFree = confirmed.map((by) => by === 'all' || !this.#deps.rules.releaseNeedsConfirmations);
-        const isKept = await this.#settleMinority(layout, entries, confirmed, isFree);
-        // A newer layout may have made this node an owner again, with this very copy.
-        if (run !== this.#run) return null;
-        const free = entries.filter((_, i) => isFree[i] === true);
-        if (free.length > 0) await store.release(free.map(({ key, accepted }) => ({ key, accepted })));
-        kept.released += free.length;
+        const ackStatuses = await this.#collectAcks(layout, range, entries);
+        const isDeletable = ackStatuses.map(
+          (status) => status === 'all' || !this.#deps.rules.releaseNeedsConfirmations,
+        );
+        const isKept = await this.#settleMinority(layout, entries, ackStatuses, isDeletable);
+        // A newer layout may have made this node a replica of these keys again.
+        if (generation !== this.#generation) return null;
+        const deletable = entries.filter((_, i) => isDeletable[i] === true);
+        if (deletable.length > 0) await store.release(deletable.map(({ key, accepted }) => ({ key, accepted })));
+        counts.released += deletable.length;
         for (const [i, { size }] of entries.entries()) {
-          if (isFree[i] === true || isKept[i] === true) continue;
-          kept.keys += 1;
-          kept.bytes += size;
+          if (isDeletable[i] === true || isKept[i] === true) continue;
+          counts.keys += 1;
+          counts.bytes += size;
         }
       }
-      if (isLast) return kept;
+      if (isLast) return counts;
       after = entries.at(-1)?.key ?? null;
     }
   }
 
-  /** Marks those free that may be dropped; which ones are kept without holding up a leave. */
+  /**
+   * Resolves minority records and sets `isDeletable` for those that can be dropped.
+   *
+   * @returns For each entry, whether it is retained permanently without blocking cleanup.
+   */
   async #settleMinority(
     layout: Layout,
     entries: readonly ScanEntry[],
-    confirmed: readonly Confirmed[],
-    isFree: boolean[],
+    ackStatuses: readonly AckStatus[],
+    isDeletable: boolean[],
   ): Promise<readonly boolean[]> {
     const isKept = entries.map(() => false);
     await Promise.all(
       entries.map(async (entry, i) => {
-        if (confirmed[i] !== 'minority' || this.#roundsLeft === 0) return;
+        if (ackStatuses[i] !== 'minority' || this.#roundsLeft === 0) return;
         this.#roundsLeft -= 1;
         const end = await settleMinorityRecord(this.#deps.store, this.#deps.settle, layout, entry);
-        if (end === 'droppable') isFree[i] = true;
+        if (end === 'droppable') isDeletable[i] = true;
         if (end === 'kept') isKept[i] = true;
         if (end !== 'failed')
-          this.#deps.log.warn('a record was accepted here alone', { key: entry.key, end, epoch: layout.epoch });
+          this.#deps.log.warn('Resolved a record that no majority of replicas held', {
+            key: entry.key,
+            end,
+            epoch: layout.epoch,
+          });
       }),
     );
     return isKept;
   }
 
-  /** For each entry what the replicas say. A bare promise needs none: this node has no vote here. */
-  async #confirmed(layout: Layout, arc: ReplicaSets, entries: readonly ScanEntry[]): Promise<readonly Confirmed[]> {
-    const asked = entries.filter((e) => !isZeroBallot(e.accepted));
-    const held = new Map<ObjectKey, number>();
-    const erased = new Map<ObjectKey, number>();
-    let answers = 0;
-    if (asked.length > 0) {
+  /**
+   * Requests acknowledgments for the entries. A promise without a record needs none, since this node no longer votes.
+   */
+  async #collectAcks(layout: Layout, range: ReplicaSets, entries: readonly ScanEntry[]): Promise<readonly AckStatus[]> {
+    const acceptedEntries = entries.filter((e) => !isZeroBallot(e.accepted));
+    const heldCounts = new Map<ObjectKey, number>();
+    const purgedCounts = new Map<ObjectKey, number>();
+    let replyCount = 0;
+    if (acceptedEntries.length > 0) {
       const addresses = new Map(layout.members.map((m) => [m.nodeId, m.advertise]));
       await Promise.all(
-        arc.new.map(async (nodeId) => {
+        range.new.map(async (nodeId) => {
           const outcome = await this.#deps.caller.call<'receipts'>(
             { nodeId, advertise: addresses.get(nodeId) ?? '' },
-            { kind: 'receipts', epoch: layout.epoch, entries: asked.map(({ key, accepted }) => ({ key, accepted })) },
+            {
+              kind: 'receipts',
+              epoch: layout.epoch,
+              entries: acceptedEntries.map(({ key, accepted }) => ({ key, accepted })),
+            },
             this.#options.callTimeoutMs,
           );
           if (
@@ -209,23 +228,28 @@ export class Release {
             outcome.reply.epoch !== layout.epoch
           )
             return;
-          answers += 1;
+          replyCount += 1;
           for (const [i, state] of outcome.reply.states.entries()) {
-            const key = asked[i]?.key;
+            const key = acceptedEntries[i]?.key;
             if (key === undefined || state === 'lacking') continue;
-            const counted = state === 'held' ? held : erased;
-            counted.set(key, (counted.get(key) ?? 0) + 1);
+            const counts = state === 'held' ? heldCounts : purgedCounts;
+            counts.set(key, (counts.get(key) ?? 0) + 1);
           }
         }),
       );
     }
     return entries.map(({ key, kind, accepted }) => {
       if (isZeroBallot(accepted)) return 'all';
-      const [heldBy, erasedBy] = [held.get(key) ?? 0, erased.get(key) ?? 0];
-      const all = arc.new.length;
-      if (heldBy === all || erasedBy === all || (kind === 'tombstone' && heldBy + erasedBy === all)) return 'all';
-      // What a majority holds was copied by the move, and the others are on their way to it.
-      return answers === all && heldBy < majorityOf(all) ? 'minority' : 'waits';
+      const [heldBy, purgedBy] = [heldCounts.get(key) ?? 0, purgedCounts.get(key) ?? 0];
+      const replicaCount = range.new.length;
+      if (
+        heldBy === replicaCount ||
+        purgedBy === replicaCount ||
+        (kind === 'tombstone' && heldBy + purgedBy === replicaCount)
+      )
+        return 'all';
+      // A record on a majority was copied by the rebalance, and the remaining replicas will catch up.
+      return replyCount === replicaCount && heldBy < majorityOf(replicaCount) ? 'minority' : 'pending';
     });
   }
 }

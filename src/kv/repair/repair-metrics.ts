@@ -1,4 +1,4 @@
-/** Numbers about repair for Prometheus: copies, hints, comparisons, single keys, corrupt objects, erased tombstones. */
+/** Prometheus metrics for catch-up, hinted handoff, anti-entropy, key repair, corruption repair and tombstone GC. */
 import type { Counter, Histogram, Meter } from '../../common/ports/meter.ts';
 import { HINT_DROPS, type HintDrop } from './hint-book.ts';
 import { REPAIR_CAUSES, type RepairCause } from './key-repair.ts';
@@ -8,86 +8,86 @@ type Result = (typeof RESULTS)[number];
 const RUN_BUCKETS_SECONDS = [0.01, 0.05, 0.1, 0.5, 1, 5, 10, 60, 300, 1800];
 
 export class RepairMetrics {
-  readonly #delivered: Counter;
-  readonly #dropped: Counter;
+  readonly #hintsDelivered: Counter;
+  readonly #hintsDropped: Counter;
   readonly #readRepairs: Counter;
   readonly #attempts: Counter;
   readonly #runs: Counter;
-  readonly #repaired: Counter;
+  readonly #objectsRepaired: Counter;
   readonly #runSeconds: Histogram;
   readonly #transfers: Counter;
-  readonly #repairedCorrupt: Counter;
-  readonly #erased: Counter;
-  #passedAtSeconds: number;
+  readonly #corruptionsRepaired: Counter;
+  readonly #tombstonesPurged: Counter;
+  #lastPassSeconds: number;
 
   constructor(meter: Meter, nowMs: number) {
-    this.#passedAtSeconds = nowMs / 1000;
-    this.#delivered = meter.counter({
+    this.#lastPassSeconds = nowMs / 1000;
+    this.#hintsDelivered = meter.counter({
       name: 'dht_hints_replayed_total',
-      help: 'Keys of missed writes that absent members were told.',
+      help: 'Hints delivered to replicas that missed writes.',
     });
-    this.#dropped = meter.counter({
+    this.#hintsDropped = meter.counter({
       name: 'dht_hints_dropped_total',
-      help: 'Keys of missed writes that were given up; comparisons find them.',
+      help: 'Hints dropped before delivery. Anti-entropy repairs the affected keys.',
       labelNames: ['reason'],
       initial: HINT_DROPS.map((reason) => ({ reason })),
     });
     this.#readRepairs = meter.counter({
       name: 'dht_read_repairs_total',
-      help: 'Values chosen or copied again after a read found replicas different.',
+      help: 'Read repairs triggered by reads that found divergent replicas.',
       labelNames: ['result'],
       initial: RESULTS.map((result) => ({ result })),
     });
     this.#attempts = meter.counter({
       name: 'dht_resync_attempts_total',
-      help: 'Attempts to copy single registers and bodies to this node.',
+      help: 'Attempts to repair individual keys on this node.',
       labelNames: ['cause', 'result'],
       initial: REPAIR_CAUSES.flatMap((cause) => RESULTS.map((result) => ({ cause, result }))),
     });
     this.#runs = meter.counter({
       name: 'dht_anti_entropy_runs_total',
-      help: 'Comparisons with one other replica.',
+      help: 'Anti-entropy comparisons with a peer.',
       labelNames: ['result'],
       initial: RESULTS.map((result) => ({ result })),
     });
-    this.#repaired = meter.counter({
+    this.#objectsRepaired = meter.counter({
       name: 'dht_anti_entropy_repaired_objects_total',
-      help: 'Registers copied because a comparison found them different.',
+      help: 'Registers repaired by anti-entropy.',
     });
     this.#runSeconds = meter.histogram({
       name: 'dht_anti_entropy_run_duration_seconds',
-      help: 'Duration of a comparison with one other replica.',
+      help: 'Duration of an anti-entropy comparison with a peer.',
       buckets: RUN_BUCKETS_SECONDS,
     });
     this.#transfers = meter.counter({
       name: 'dht_rebalance_transfers_total',
-      help: 'Attempts to copy an arc of the ring that have ended here; failed ones are repeated.',
+      help: 'Finished attempts to stream a token range to this node. Failed attempts are retried.',
       labelNames: ['result'],
       initial: RESULTS.map((result) => ({ result })),
     });
-    this.#repairedCorrupt = meter.counter({
+    this.#corruptionsRepaired = meter.counter({
       name: 'dht_storage_healed_objects_total',
-      help: 'Objects with corrupt bytes that were repaired.',
+      help: 'Corrupt objects repaired.',
     });
-    this.#erased = meter.counter({
+    this.#tombstonesPurged = meter.counter({
       name: 'dht_storage_tombstones_erased_total',
-      help: 'Delete markers that this node has forgotten, because every replica had the same one.',
+      help: 'Tombstones purged on this node.',
     });
-    const passed = meter.gauge({
+    const lastPassGauge = meter.gauge({
       name: 'dht_anti_entropy_last_success_timestamp_seconds',
-      help: 'When all replicas were last compared with; process start until then.',
+      help: 'Time of the last complete anti-entropy pass, or the process start time if there has been none.',
     });
     meter.onScrape(() => {
-      passed.set(this.#passedAtSeconds);
+      lastPassGauge.set(this.#lastPassSeconds);
     });
   }
 
   readonly deliveredHints = (count: number): void => {
-    this.#delivered.add(count);
+    this.#hintsDelivered.add(count);
   };
 
   readonly droppedHints = (reason: HintDrop, count: number): void => {
-    this.#dropped.add(count, { reason });
+    this.#hintsDropped.add(count, { reason });
   };
 
   readonly readRepaired = (isOk: boolean): void => {
@@ -105,11 +105,11 @@ export class RepairMetrics {
   };
 
   readonly repaired = (count: number): void => {
-    this.#repaired.add(count);
+    this.#objectsRepaired.add(count);
   };
 
   readonly passed = (nowMs: number): void => {
-    this.#passedAtSeconds = nowMs / 1000;
+    this.#lastPassSeconds = nowMs / 1000;
   };
 
   readonly transferred = (result: Result): void => {
@@ -117,10 +117,10 @@ export class RepairMetrics {
   };
 
   readonly repairedCorrupt = (): void => {
-    this.#repairedCorrupt.add(1);
+    this.#corruptionsRepaired.add(1);
   };
 
   readonly erased = (count: number): void => {
-    this.#erased.add(count);
+    this.#tombstonesPurged.add(count);
   };
 }

@@ -1,4 +1,4 @@
-/** What other replicas ask for to repair theirs: registers, digests, and whether tombstones may be erased. */
+/** Repair requests from other replicas. `receipts` (acknowledgments) and `erase` (purge) are the wire names. */
 import { assertNever } from '../../common/domain/assert.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { PeerReply, RequestOf } from '../../rpc/protocol/message.ts';
@@ -8,31 +8,32 @@ import { TombstoneSource, type TombstoneSourceDeps, type TombstoneSourceOptions 
 
 export type SourceRequest = RequestOf<'page' | 'records' | 'receipts' | 'digests' | 'tombstones' | 'erase'>;
 
+/** Routes repair requests from other replicas to their handlers. */
 export class RepairSource {
-  readonly #copies: CopySource;
-  readonly #digests: DigestSource;
-  readonly #tombstones: TombstoneSource;
+  readonly #syncSource: CopySource;
+  readonly #digestSource: DigestSource;
+  readonly #tombstoneSource: TombstoneSource;
 
   constructor(deps: CopySourceDeps & TombstoneSourceDeps, options: CopySourceOptions & TombstoneSourceOptions) {
-    this.#copies = new CopySource(deps, options);
-    this.#digests = new DigestSource(deps);
-    this.#tombstones = new TombstoneSource(deps, options);
+    this.#syncSource = new CopySource(deps, options);
+    this.#digestSource = new DigestSource(deps);
+    this.#tombstoneSource = new TombstoneSource(deps, options);
   }
 
   answer(from: NodeId, request: SourceRequest): PeerReply | Promise<PeerReply> {
     switch (request.kind) {
       case 'page':
-        return this.#copies.page(request);
+        return this.#syncSource.page(request);
       case 'records':
-        return this.#copies.records(request);
+        return this.#syncSource.records(request);
       case 'receipts':
-        return this.#copies.confirm(request);
+        return this.#syncSource.confirm(request);
       case 'digests':
-        return this.#digests.digests(from, request);
+        return this.#digestSource.digests(from, request);
       case 'tombstones':
-        return this.#tombstones.tombstones(request);
+        return this.#tombstoneSource.tombstones(request);
       case 'erase':
-        return this.#tombstones.erase(request);
+        return this.#tombstoneSource.erase(request);
       default:
         return assertNever(request);
     }

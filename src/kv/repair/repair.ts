@@ -1,12 +1,10 @@
 /**
- * Entry point of repair: everything that makes the replicas of an arc hold the same. It builds the parts, owns their
- * metrics, answers their messages and stops them.
+ * Entry point of the repair subsystem, which keeps replicas consistent. Builds its components, owns their metrics and
+ * routes their RPCs.
  *
- *   a layout changed         catch-up copies what this node lacks, release deletes what it needn't hold any more
- *   it was away, or 10 min   anti-entropy compares with the other replicas
- *   a single key lacks       key repair, asked by hints of other nodes, by reads, and by the scan for missing bodies
- *   stored bytes are corrupt corruption repair replaces them from another replica
- *   a delete is old          the eraser forgets its tombstone once all replicas hold it
+ * After a layout change, catch-up streams new token ranges and cleanup deletes old ones. Anti-entropy runs after an
+ * outage and every 10 minutes. Key repair handles single keys reported by hints, reads and the missing-body scan.
+ * Corruption repair restores corrupt data from other replicas. Tombstone GC purges old tombstones.
  */
 import type { Transfers } from '../bodies/transfers.ts';
 import { ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
@@ -37,14 +35,14 @@ import { RepairMetrics } from './repair-metrics.ts';
 import { RepairSource, type SourceRequest } from './repair-source.ts';
 import { TombstoneEraser, type TombstoneEraserOptions } from './tombstone-eraser.ts';
 
-/** Beside the registers what only corruption and full disks ask for. */
+/** The register store, plus the operations needed to handle corruption and full disks. */
 export interface RepairStore extends RegisterStore, NodeStateStore {
   spaceView(): { readonly level: SpaceLevel };
-  /** The name of an accepted register, also when its record can't be read. */
+  /** Returns the object name of an accepted register, even if its record is unreadable. */
   nameOf(key: ObjectKey): Promise<string | null>;
-  /** Reads everything of the register from the disk. */
+  /** Verifies the register's record and body on disk. */
   verify(key: ObjectKey, pause: () => Promise<void>): Promise<Verified>;
-  /** What was corrupt in the log is healed. */
+  /** Requests a checkpoint, so that recovery no longer depends on corrupt log records. */
   checkpointSoon(): void;
 }
 
@@ -59,30 +57,30 @@ export interface RepairDeps {
   readonly views: ViewSource;
   readonly transfers: Transfers;
   readonly coordinator: {
-    /** Chooses the current value of a name again, above this ballot and every promise; true when that succeeded. */
+    /**
+     * Writes back the key's current value with a ballot above `above` and all promises. Resolves to true on success.
+     */
     reaccept(name: string, above: Ballot): Promise<boolean>;
     settle: Settle;
   };
-  /** The arcs (by their ends) of the epoch that this node has caught up in all. */
+  /** Reports all ranges, identified by end token, that this node has caught up on in the epoch. */
   readonly onCaught: (epoch: Epoch, arcEnds: readonly Position[]) => void;
-  /** Nothing is held any more that this node doesn't have to hold. */
+  /** Called when nothing is left to clean up. */
   readonly onReleased: () => void;
 }
 
 export interface RepairOptions {
-  /** Entries of a page of registers: 92 bytes each, so that a page fits a frame's head. */
+  /** Maximum entries per register page. At 92 bytes each, a page must fit in a frame head. */
   readonly pageEntriesMax: number;
-  /** Keys of one request for records. */
+  /** Maximum keys per `records` request. */
   readonly recordKeysMax: number;
-  /** Arcs copied side by side: more is faster and takes more from clients. */
+  /** Number of ranges streamed concurrently. Higher values finish sooner but compete with client requests. */
   readonly arcsAtOnce: number;
-  /** Milliseconds until a copy call counts as lost. */
+  /** Timeout for one repair RPC. */
   readonly copyTimeoutMs: number;
-  /** Milliseconds before failed arcs or missing confirmations are tried again. */
+  /** Delay before failed ranges and missing acknowledgments are retried. */
   readonly repairRetryMs: number;
-  /**
-   * Records that only a former owner has, settled in one pass of its release. They are rare; a flood must not be one.
-   */
+  /** Maximum minority records resolved per cleanup pass. They are rare; the limit prevents a burst of write-backs. */
   readonly minorityRecordsMax: number;
   readonly keyRepair: Omit<KeyRepairOptions, keyof ArcCopyOptions>;
   readonly antiEntropy: Pick<AntiEntropyOptions, 'intervalMs' | 'retryMs' | 'retryMaxMs'>;
@@ -102,15 +100,15 @@ export class Repair {
   readonly corruptions: CorruptionRepair;
   readonly #metrics: RepairMetrics;
   readonly #hintSender: HintSender;
-  readonly #eraser: TombstoneEraser;
+  readonly #tombstoneGc: TombstoneEraser;
   readonly #source: RepairSource;
 
   constructor(deps: RepairDeps, options: RepairOptions) {
     const { clock, log, random, caller, store, views, transfers } = deps;
     const metrics = new RepairMetrics(deps.meter, clock.wallNow());
     const { copyTimeoutMs: callTimeoutMs, repairRetryMs: retryMs, arcsAtOnce, pageEntriesMax, recordKeysMax } = options;
-    const pages = { pageEntriesMax, recordKeysMax, callTimeoutMs };
-    const copying = copyingDeps(deps);
+    const pageOptions = { pageEntriesMax, recordKeysMax, callTimeoutMs };
+    const syncDeps = buildSyncDeps(deps);
     const mayCopy = (): boolean => takesCopies(store.spaceView().level);
     this.#metrics = metrics;
     this.hints = new HintBook(metrics.droppedHints, options.hints);
@@ -119,39 +117,39 @@ export class Repair {
       { lookMs: options.hints.lookMs, callTimeoutMs },
     );
     this.keys = new KeyRepair(
-      { ...copying, mayCopy, random: random.fork('key repair'), onAttempt: metrics.attempted },
-      { ...pages, ...options.keyRepair },
+      { ...syncDeps, mayCopy, random: random.fork('key repair'), onAttempt: metrics.attempted },
+      { ...pageOptions, ...options.keyRepair },
     );
     this.catchUp = new CatchUp(
-      { ...copying, log, state: store, onTransfer: metrics.transferred, onCaught: deps.onCaught },
-      { ...pages, retryMs, arcsAtOnce },
+      { ...syncDeps, log, state: store, onTransfer: metrics.transferred, onCaught: deps.onCaught },
+      { ...pageOptions, retryMs, arcsAtOnce },
     );
     const onPass = (): void => {
       metrics.passed(clock.wallNow());
       void this.keys.scanBodies();
     };
-    const onCompared = { onCopied: metrics.repaired, onRun: metrics.compared, onPass };
+    const antiEntropyCallbacks = { onCopied: metrics.repaired, onRun: metrics.compared, onPass };
     this.antiEntropy = new AntiEntropy(
-      { ...copying, ...onCompared, mayCopy, log, random: random.fork('anti-entropy') },
-      { ...pages, ...options.antiEntropy, arcsAtOnce },
+      { ...syncDeps, ...antiEntropyCallbacks, mayCopy, log, random: random.fork('anti-entropy') },
+      { ...pageOptions, ...options.antiEntropy, arcsAtOnce },
     );
     this.release = new Release(
-      { ...copying, log, settle: (name, epoch) => deps.coordinator.settle(name, epoch), onDone: deps.onReleased },
-      { ...pages, retryMs, minorityRecordsMax: options.minorityRecordsMax },
+      { ...syncDeps, log, settle: (name, epoch) => deps.coordinator.settle(name, epoch), onDone: deps.onReleased },
+      { ...pageOptions, retryMs, minorityRecordsMax: options.minorityRecordsMax },
     );
-    this.corruptions = corruptionRepair(deps, options.corruptions, metrics.repairedCorrupt);
-    this.#eraser = new TombstoneEraser(copying, { ...options.erasure, callTimeoutMs });
+    this.corruptions = createCorruptionRepair(deps, options.corruptions, metrics.repairedCorrupt);
+    this.#tombstoneGc = new TombstoneEraser(syncDeps, { ...options.erasure, callTimeoutMs });
     this.#source = new RepairSource(
-      { ...copying, pace: transfers.rate.maySend, onSent: transfers.sent, onErased: metrics.erased },
-      { ...pages, ...options.erasure },
+      { ...syncDeps, pace: transfers.rate.maySend, onSent: transfers.sent, onErased: metrics.erased },
+      { ...pageOptions, ...options.erasure },
     );
   }
 
   start(): void {
-    this.#eraser.start();
+    this.#tombstoneGc.start();
   }
 
-  /** The node is back with what it had: it may have missed writes, and may still hold what others own now. */
+  /** Resumes after a restart. The node may have missed writes and may hold ranges that it no longer replicates. */
   resume(layout: Layout): void {
     this.catchUp.onLayout(layout);
     this.antiEntropy.onLayout(layout);
@@ -166,22 +164,22 @@ export class Repair {
     this.release.onLayout(layout);
   }
 
-  /** The replica lacks this chosen write of the name. */
+  /** Stores a hint for a replica that missed a chosen write. */
   readonly missed = (nodeId: NodeId, name: string, accepted: Ballot, cause: HintCause): void => {
     this.#hintSender.missed(nodeId, name, accepted, cause);
   };
 
-  /** A read had to choose the value again, and did, or could not. */
+  /** Records the result of a write-back triggered by a read. */
   readonly readRepaired = (isOk: boolean): void => {
     this.#metrics.readRepaired(isOk);
   };
 
-  /** This replica lacks the newest record of the name. */
+  /** Queues a key whose newest record this replica could not accept for lack of its body. */
   readonly lacking = (name: string): void => {
     this.keys.addLacking(name);
   };
 
-  /** Stored bytes of the register aren't what was written. */
+  /** Queues a corrupt register for repair. */
   readonly corrupt = (key: ObjectKey): void => {
     this.corruptions.add(key);
   };
@@ -190,7 +188,7 @@ export class Repair {
     return request.kind === 'missed' ? this.keys.missed(request) : this.#source.answer(from, request);
   }
 
-  /** Begins nothing any more. The eraser ends with the pauses of the transfers. */
+  /** Stops scheduling work. Tombstone GC stops separately, when `transfers.pauses` is stopped. */
   stop(): void {
     this.corruptions.stop();
     this.catchUp.stop();
@@ -201,8 +199,8 @@ export class Repair {
   }
 }
 
-/** What every part needs that copies registers to this node. */
-function copyingDeps({
+/** Builds the dependencies shared by all components that copy registers to this node. */
+function buildSyncDeps({
   caller,
   clock,
   store,
@@ -226,7 +224,7 @@ function copyingDeps({
   };
 }
 
-function corruptionRepair(
+function createCorruptionRepair(
   { clock, log, store, coordinator }: RepairDeps,
   options: CorruptionRepairOptions,
   onRepaired: () => void,

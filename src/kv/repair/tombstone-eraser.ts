@@ -1,21 +1,18 @@
 /**
- * Tombstone eraser: walks this node's tombstones, a page at a time, and has those erased that are old enough and that
- * all replicas hold in the same way; what differs is made equal by a re-accept round and goes at a later pass.
+ * Tombstone GC: scans this node's tombstones page by page and purges those that are old enough and identical on all
+ * replicas. If the replicas differ, a write-back reconciles them for a later pass. If one does not reply, the tombstone
+ * is skipped.
  *
- *   rest --passMs--> page of tombstones --due ones--> ask all replicas --all equal--> tell all to erase
- *    ^                  ^                                             --differ-----> re-accept round (a few each pass)
- *    '--no page left----'--stepMs--                                   --no answer--> next pass
+ * The first replica of a token range normally does the work. Each later replica waits an additional `staggerMs`, and
+ * takes over if the first purged its own tombstone but its purge requests were lost.
  *
- * The first replica of an arc does it. The others would find the same, so each waits `turnMs` longer for each place it
- * is behind; they do it all the same, because the first one may have erased its own and lost the messages to the
- * others. Age is counted by the wall clock and only for the sake of retries, which find their history as long as the
- * tombstone is there (rule R9). After that, or by a wrong clock, a retry costs an "unknown", never data. Only an
- * `Idempotency-Key` that doesn't say when it was made is forgotten with the tombstone: such a retry is applied as a new
- * write. The ballot too has to be of some age: it becomes a watermark, and every write that began below it would have
- * to end as unknown.
+ * The minimum age uses the wall clock and exists only so that retries can find their history (R9). A late retry or a
+ * skewed clock yields an unknown outcome, never data loss. The exception is an `Idempotency-Key` without a timestamp:
+ * after the purge, its retry is applied as a new write. The accepted ballot needs a minimum age too, because it becomes
+ * a watermark, and any write that started below it would end as unknown.
  *
- * Bounded: one page in work, `looksPerStep` registers a step, `reconciledPerPass` re-accept rounds a pass; nothing at
- * all while there is no tombstone. Source: protocol R13.
+ * Cost: one page in flight, a bounded number of write-backs per pass, and no scan while there are no tombstones.
+ * Source: protocol R13.
  */
 import { ballotWallMs, type Ballot } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalogue.ts';
@@ -41,20 +38,18 @@ export interface TombstoneEraserDeps {
 }
 
 export interface TombstoneEraserOptions {
-  /** Milliseconds since the delete, at least: as long a retry of it, or of a write before it, finds its result. */
+  /** Minimum time since the delete. Within it, a retry of the delete or of an earlier write can find its result. */
   readonly ageMs: number;
-  /** Milliseconds since the tombstone was accepted, at least: longer than any operation takes. */
+  /** Minimum time since the tombstone was last accepted. Must exceed the duration of any operation. */
   readonly settledMs: number;
-  /** Milliseconds by which a replica lets the one before it go first. */
+  /** Additional delay for each position in the replica set, so that the first replica normally purges. */
   readonly turnMs: number;
-  /** Milliseconds between two passes. */
+  /** Interval between passes. */
   readonly passMs: number;
-  /**
-   * Milliseconds between two steps of a pass, and registers looked at in one. More: faster and more of the processor.
-   */
+  /** Delay between the batches of a pass. With the batch size below, it trades scan speed against CPU use. */
   readonly stepMs: number;
   readonly looksPerStep: number;
-  /** Re-accept rounds in one pass. */
+  /** Maximum write-backs per pass. */
   readonly reconciledPerPass: number;
   readonly callTimeoutMs: number;
 }
@@ -69,10 +64,10 @@ export class TombstoneEraser {
     this.#options = options;
   }
 
-  /** Runs until the node's pauses end. */
+  /** Runs in the background until the node shuts down. */
   start(): void {
     this.#run().catch((error: unknown) => {
-      // The store failed: the node ends.
+      // A store failure terminates the node, so there is nothing more to do here.
       if (!(error instanceof DhtError)) throw error;
     });
   }
@@ -82,42 +77,42 @@ export class TombstoneEraser {
     for (;;) {
       await pauses.wait(this.#options.passMs);
       if (pauses.isStopped) return;
-      if (store.totals().tombstones > 0) await this.#pass();
+      if (store.totals().tombstones > 0) await this.#runPass();
     }
   }
 
-  async #pass(): Promise<void> {
+  async #runPass(): Promise<void> {
     const view = this.#deps.views.current();
     if (view?.layout.phase !== 'stable') return;
     const { layout, self } = view;
     this.#reconciliationsLeft = this.#options.reconciledPerPass;
     for (const sets of allReplicaSets(layout)) {
-      const turn = sets.old.indexOf(self);
-      // Without every replica nothing can go: not worth asking.
-      if (turn < 0 || this.#isIncomplete(sets)) continue;
-      for (const arc of linearArcs({ from: sets.from, to: sets.end }, layout.keyBits)) {
-        if (!(await this.#walk(layout, sets, arc, turn))) return;
+      const replicaIndex = sets.old.indexOf(self);
+      // A purge requires every replica, so skip ranges with an unreachable one.
+      if (replicaIndex < 0 || this.#hasUnreachableReplica(sets)) continue;
+      for (const range of linearArcs({ from: sets.from, to: sets.end }, layout.keyBits)) {
+        if (!(await this.#scanRange(layout, sets, range, replicaIndex))) return;
       }
     }
   }
 
-  #isIncomplete({ old }: ReplicaSets): boolean {
+  #hasUnreachableReplica({ old }: ReplicaSets): boolean {
     const unreachable = this.#deps.views.current()?.unreachable;
     return old.some((id) => unreachable?.has(id) !== false);
   }
 
-  /** False: the layout is another one now, or the node stops. */
-  async #walk(layout: Layout, sets: ReplicaSets, arc: RingArc, turn: number): Promise<boolean> {
+  /** Resolves to false if the layout changed or the node is shutting down. */
+  async #scanRange(layout: Layout, sets: ReplicaSets, range: RingArc, replicaIndex: number): Promise<boolean> {
     const { store, pauses } = this.#deps;
-    let page = store.scanTombstones(arc, null, this.#options.looksPerStep);
+    let page = store.scanTombstones(range, null, this.#options.looksPerStep);
     for (;;) {
-      const due = page.entries.filter((entry) => this.#isDue(entry, turn));
-      if (due.length > 0) await this.#handle(layout, sets, due);
+      const dueEntries = page.entries.filter((entry) => this.#isDue(entry, replicaIndex));
+      if (dueEntries.length > 0) await this.#purgeBatch(layout, sets, dueEntries);
       if (!this.#isCurrent(layout)) return false;
       if (page.next === null) return true;
       await pauses.wait(this.#options.stepMs);
       if (pauses.isStopped || !this.#isCurrent(layout)) return false;
-      page = store.scanTombstones(arc, page.next, this.#options.looksPerStep);
+      page = store.scanTombstones(range, page.next, this.#options.looksPerStep);
     }
   }
 
@@ -126,22 +121,22 @@ export class TombstoneEraser {
     return views.gate() === null && views.current()?.layout.epoch === layout.epoch;
   }
 
-  #isDue({ version, accepted }: TombstoneEntry, turn: number): boolean {
+  #isDue({ version, accepted }: TombstoneEntry, replicaIndex: number): boolean {
     const { ageMs, settledMs, turnMs } = this.#options;
     const now = this.#deps.pauses.clock.wallNow();
-    return now - ballotWallMs(version) >= ageMs + turn * turnMs && now - ballotWallMs(accepted) >= settledMs;
+    return now - ballotWallMs(version) >= ageMs + replicaIndex * turnMs && now - ballotWallMs(accepted) >= settledMs;
   }
 
-  async #handle(layout: Layout, sets: ReplicaSets, due: readonly TombstoneEntry[]): Promise<void> {
+  async #purgeBatch(layout: Layout, sets: ReplicaSets, dueEntries: readonly TombstoneEntry[]): Promise<void> {
     const { caller, rules } = this.#deps;
     const { callTimeoutMs } = this.#options;
     const { epoch } = layout;
-    const entries = due.map(({ key, accepted }) => ({ key, ballot: accepted }));
-    const tallies = due.map(() => new ErasureTally(sets, rules));
+    const entries = dueEntries.map(({ key, accepted }) => ({ key, ballot: accepted }));
+    const tallies = dueEntries.map(() => new ErasureTally(sets, rules));
     await Promise.all(
       sets.old.map(async (nodeId) => {
         const outcome = await caller.call<'tombstones'>(
-          targetOf(layout, nodeId),
+          toPeerTarget(layout, nodeId),
           { kind: 'tombstones', epoch, entries },
           callTimeoutMs,
         );
@@ -156,16 +151,20 @@ export class TombstoneEraser {
         }
       }),
     );
-    const erasable = entries.filter((_, i) => tallies[i]?.decision === 'erase');
-    if (erasable.length > 0) {
+    const purgeable = entries.filter((_, i) => tallies[i]?.decision === 'erase');
+    if (purgeable.length > 0) {
       await Promise.all(
         sets.old.map((nodeId) =>
-          caller.call<'erase'>(targetOf(layout, nodeId), { kind: 'erase', epoch, entries: erasable }, callTimeoutMs),
+          caller.call<'erase'>(
+            toPeerTarget(layout, nodeId),
+            { kind: 'erase', epoch, entries: purgeable },
+            callTimeoutMs,
+          ),
         ),
       );
     }
-    for (const [i, entry] of due.entries()) {
-      if (tallies[i]?.decision !== 'even-out') continue;
+    for (const [i, entry] of dueEntries.entries()) {
+      if (tallies[i]?.decision !== 'reconcile') continue;
       if (this.#reconciliationsLeft === 0 || this.#deps.pauses.isStopped) return;
       this.#reconciliationsLeft--;
       await this.#reconcile(entry);
@@ -175,12 +174,12 @@ export class TombstoneEraser {
   async #reconcile({ key, accepted }: TombstoneEntry): Promise<void> {
     const { store, reaccept } = this.#deps;
     const head = store.head(key);
-    // A record that can't be read is for the repair of damage to mend first.
+    // Leave an unreadable record to corruption repair.
     const loaded = head === null ? null : await store.load(key, head).catch(() => null);
     if (loaded !== null) await reaccept(loaded.name, accepted);
   }
 }
 
-function targetOf(layout: Layout, nodeId: NodeId): PeerTarget {
+function toPeerTarget(layout: Layout, nodeId: NodeId): PeerTarget {
   return { nodeId, advertise: memberById(layout, nodeId)?.advertise ?? '' };
 }

@@ -1,12 +1,10 @@
 /**
- * A replica's side of erasing tombstones: shows what it holds, and erases when told that all replicas showed the same.
- * It never believes the teller: in the step in which it erases it looks again at its own state, its epoch and its
- * layout, which has to be stable. Replies follow the sync (rule R1).
+ * Replica side of tombstone GC: compares tombstones on request and purges them. It rechecks its own register, epoch and
+ * layout in the same step as the purge instead of trusting the requester. Replies wait for fsync (R1).
  *
- * A tombstone has to be old by this node's clock too, of which half the time is enough, because clocks differ a little.
- * So no single clock that is ahead lets a delete be forgotten while clients still retry, or leaves a watermark in the
- * future, below which no write with a time of its own could begin.
- * Source: protocol R13; register/erasure.ts.
+ * A tombstone must also have reached half the minimum age by this node's clock, which tolerates normal skew. A single
+ * fast clock therefore cannot purge a delete while clients still retry, or set a future watermark that would block
+ * timestamped writes. Source: protocol R13; register/erasure.ts.
  */
 import { ballotWallMs, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
 import type { Rules } from '../../common/domain/rules.ts';
@@ -32,22 +30,22 @@ export interface TombstoneSourceDeps {
   readonly views: ViewSource;
   readonly rules: Rules;
   readonly clock: Clock;
-  /** So many tombstones were erased here. */
+  /** Reports the number of tombstones purged locally. */
   readonly onErased: (count: number) => void;
 }
 
-/** Part of the eraser's times that has to have passed by this node's clock. */
-const AGE_PART = 0.5;
+/** Fraction of the minimum ages that must have elapsed by this node's clock. */
+const MIN_AGE_FRACTION = 0.5;
 
 export type TombstoneSourceOptions = Pick<TombstoneEraserOptions, 'ageMs' | 'settledMs'>;
 
 export class TombstoneSource {
   readonly #deps: TombstoneSourceDeps;
-  readonly #ages: TombstoneSourceOptions;
+  readonly #minAges: TombstoneSourceOptions;
 
-  constructor(deps: TombstoneSourceDeps, ages: TombstoneSourceOptions) {
+  constructor(deps: TombstoneSourceDeps, minAges: TombstoneSourceOptions) {
     this.#deps = deps;
-    this.#ages = ages;
+    this.#minAges = minAges;
   }
 
   async tombstones({ epoch, entries }: TombstonesRequest): Promise<TombstonesReply | StaleEpochReply> {
@@ -55,11 +53,11 @@ export class TombstoneSource {
     for (let gate = views.gate(); gate !== null; gate = views.gate()) await gate;
     const stale = epochMismatch(views, epoch, rules);
     if (stale !== null) return stale;
-    // The asker's clock is wrong, or this one: another replica asks later.
-    if (!entries.every(({ key, ballot }) => this.#isOld(key, ballot)))
+    // The clocks disagree. Another replica will retry later.
+    if (!entries.every(({ key, ballot }) => this.#isOldEnough(key, ballot)))
       return { kind: 'tombstones-reply', epoch, isEqual: [] };
     const isEqual = entries.map(
-      ({ key, ballot }) => this.#isReplicaInRest(key) && viewTombstone(this.#stateOf(key), ballot) === 'equal',
+      ({ key, ballot }) => this.#isStableReplica(key) && viewTombstone(this.#getAcceptorState(key), ballot) === 'equal',
     );
     await store.flushed();
     return { kind: 'tombstones-reply', epoch, isEqual };
@@ -70,49 +68,51 @@ export class TombstoneSource {
     for (let gate = views.gate(); gate !== null; gate = views.gate()) await gate;
     const stale = epochMismatch(views, epoch, rules);
     if (stale !== null) return stale;
-    const mine = entries.filter(
+    const purgeable = entries.filter(
       ({ key, ballot }) =>
-        this.#isReplicaInRest(key) &&
-        this.#isOld(key, ballot) &&
-        (!rules.eraseChecksAgain || decideErase(this.#stateOf(key), ballot) === 'erase'),
+        this.#isStableReplica(key) &&
+        this.#isOldEnough(key, ballot) &&
+        (!rules.eraseChecksAgain || decideErase(this.#getAcceptorState(key), ballot) === 'erase'),
     );
-    if (!rules.eraseChecksAgain) await this.#eraseUnseen(mine);
-    if (!rules.eraseRaisesWatermark) await store.release(mine.map(({ key, ballot }) => ({ key, accepted: ballot })));
-    const erased = await store.erase(mine);
+    if (!rules.eraseChecksAgain) await this.#purgeUnchecked(purgeable);
+    if (!rules.eraseRaisesWatermark)
+      await store.release(purgeable.map(({ key, ballot }) => ({ key, accepted: ballot })));
+    const erased = await store.erase(purgeable);
     if (erased > 0) onErased(erased);
     return { kind: 'erase-reply', epoch, erased };
   }
 
-  /** Whatever is there now: what rule R13 forbids. */
-  async #eraseUnseen(entries: EraseRequest['entries']): Promise<void> {
+  /** Test only: purges without rechecking the register, in violation of R13. */
+  async #purgeUnchecked(entries: EraseRequest['entries']): Promise<void> {
     const { store, views } = this.#deps;
     const keyBits = views.current()?.layout.keyBits ?? 0;
     for (const { key, ballot } of entries) {
       const to = positionOfKey(key, keyBits);
       const from = ((to + ringSize(keyBits) - 1) % ringSize(keyBits)) as Position;
       await store.raiseWatermark({ from, to }, ballot);
-      await store.release([{ key, accepted: this.#stateOf(key).accepted }]);
+      await store.release([{ key, accepted: this.#getAcceptorState(key).accepted }]);
     }
   }
 
-  #isOld(key: ObjectKey, ballot: Ballot): boolean {
+  #isOldEnough(key: ObjectKey, ballot: Ballot): boolean {
     const head = this.#deps.store.head(key);
     const now = this.#deps.clock.wallNow();
-    const { ageMs, settledMs } = this.#ages;
+    const { ageMs, settledMs } = this.#minAges;
     return (
       head?.kind !== 'tombstone' ||
-      (now - ballotWallMs(head.version) >= AGE_PART * ageMs && now - ballotWallMs(ballot) >= AGE_PART * settledMs)
+      (now - ballotWallMs(head.version) >= MIN_AGE_FRACTION * ageMs &&
+        now - ballotWallMs(ballot) >= MIN_AGE_FRACTION * settledMs)
     );
   }
 
-  /** The layout is stable, and this node is a replica of the key in it. */
-  #isReplicaInRest(key: ObjectKey): boolean {
+  /** Returns whether the layout is stable and this node is a replica of the key. */
+  #isStableReplica(key: ObjectKey): boolean {
     const view = this.#deps.views.current();
     if (view?.layout.phase !== 'stable') return false;
     return replicaSets(view.layout, positionOfKey(key, view.layout.keyBits)).old.includes(view.self);
   }
 
-  #stateOf(key: ObjectKey): AcceptorState {
+  #getAcceptorState(key: ObjectKey): AcceptorState {
     const { store } = this.#deps;
     const head = store.head(key);
     return {

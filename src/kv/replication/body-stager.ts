@@ -1,6 +1,6 @@
 /**
- * Body stager: uploads large bodies of client requests to their replicas, a bounded number at a time. All of them share
- * one budget of bytes in memory: the more there are, the less each may be ahead of its slowest replica.
+ * Uploads the large bodies of client requests to their replicas, with bounded concurrency. All uploads share one memory
+ * budget, so the permitted replica lag shrinks as concurrency grows.
  */
 import type { BodyId } from '../../common/domain/ids.ts';
 import type { PutStreamRequest } from '../../common/domain/object-operation.ts';
@@ -11,30 +11,27 @@ import type { OperationContext } from './operation-context.ts';
 import type { Refusal } from '../bodies/refusal.ts';
 
 export interface BodyStagerOptions {
-  /** Large bodies on their way to the replicas at the same time; more are refused with DHT_ERR_OVERLOADED. */
+  /** Maximum concurrent uploads. Further ones are rejected with DHT_ERR_OVERLOADED. */
   readonly fanOutsMax: number;
-  /**
-   * Bytes that all of them together may be ahead of their slowest replicas: many at once get less than `lagBytesMax`
-   * each.
-   */
+  /** Total bytes buffered for lagging replicas across all uploads. Each upload gets at most `lagBytesMax`. */
   readonly fanOutBytesMax: number;
-  /** Milliseconds of failures without progress after which a replica is cut. */
+  /** A replica is dropped from an upload after failing for this long without progress. */
   readonly senderGiveUpMs: number;
-  /** Milliseconds between two attempts to go on with a replica. */
+  /** Delay between attempts to resume sending to a replica. */
   readonly senderRetryMs: number;
 }
 
 export class BodyStager {
   readonly #context: OperationContext;
   readonly #options: BodyStagerOptions;
-  #inWork = 0;
+  #inFlight = 0;
 
   constructor(context: OperationContext, options: BodyStagerOptions) {
     this.#context = context;
     this.#options = options;
   }
 
-  /** Stages the body on a quorum of the name's replicas, or says why not. */
+  /** Stages the body on a quorum of the key's replicas, or resolves to a rejection. */
   async stage(request: PutStreamRequest): Promise<FanOutEnd> {
     const { name, source } = request;
     const {
@@ -46,13 +43,14 @@ export class BodyStager {
     } = this.#context;
     const { fanOutsMax, fanOutBytesMax, senderGiveUpMs, senderRetryMs } = this.#options;
     const view = views.current();
-    if (view === null) return { kind: 'refused', code: 'DHT_ERR_NOT_READY', detail: 'this node is in no ring yet' };
-    if (this.#inWork >= fanOutsMax)
-      return { kind: 'refused', code: 'DHT_ERR_OVERLOADED', detail: 'too many large bodies on their way' };
-    this.#inWork++;
+    if (view === null)
+      return { kind: 'refused', code: 'DHT_ERR_NOT_READY', detail: 'this node has not joined a cluster yet' };
+    if (this.#inFlight >= fanOutsMax)
+      return { kind: 'refused', code: 'DHT_ERR_OVERLOADED', detail: 'too many concurrent large uploads' };
+    this.#inFlight++;
     const lagBytes = Math.max(
       2 * bodies.chunkBytes,
-      Math.min(bodies.lagBytesMax, Math.floor(fanOutBytesMax / this.#inWork)),
+      Math.min(bodies.lagBytesMax, Math.floor(fanOutBytesMax / this.#inFlight)),
     );
     const fanOut = new UploadFanOut(
       { caller, pauses: large.pauses },
@@ -69,18 +67,18 @@ export class BodyStager {
       name,
       random.hex(16) as BodyId,
     );
-    const end = await fanOut.run(source, (size, sha256) => refusalOf(request, size, sha256));
-    this.#inWork--;
-    return end;
+    const result = await fanOut.run(source, (size, sha256) => refusalOf(request, size, sha256));
+    this.#inFlight--;
+    return result;
   }
 }
 
-/** Asked once the whole body is known, before anything is committed; null: go on. */
+/** Validates the size and checksums of a complete body before it is committed. Returns null if they are valid. */
 export function refusalOf(
   { expectedSize, verify }: PutStreamRequest,
   size: number,
   sha256: () => string,
 ): Refusal | null {
   if (expectedSize === null || expectedSize === size) return verify(sha256);
-  return { code: 'DHT_ERR_REQUEST_INVALID', detail: `the body has ${size} bytes, ${expectedSize} were announced` };
+  return { code: 'DHT_ERR_REQUEST_INVALID', detail: `expected ${expectedSize} bytes but received ${size}` };
 }

@@ -1,11 +1,10 @@
 /**
- * Coordinator: every node takes every request and carries it to the key's replicas. It gives each operation its id, its
- * body's id and digest and its turn in the key's queue, runs it (write-run, read-run), and says how it ended.
+ * Coordinates client requests with a key's replicas. Any node can coordinate any request. The coordinator assigns
+ * operation and body IDs, serializes writes per key, runs the operation (WriteRun, ReadRun) and reports its outcome.
  *
- * Invariants: `not-applied` only when certain, that is when nothing was proposed or a proof is chosen; everything else
- * that found no end is `unknown`, and goes on being resolved in the background. At most `operationsMax` operations are
- * in work; more are refused before anything is sent.
- * Source: protocol#writes; [CASPaxos] "The protocol".
+ * Invariants: a write is reported as `not-applied` only if nothing was proposed or a chosen value proves it. Any other
+ * incomplete write is `unknown` and is resolved in the background. At most `operationsMax` operations are in flight;
+ * further ones are rejected before anything is sent. Source: protocol#writes; [CASPaxos] "The protocol".
  */
 import { hash } from 'node:crypto';
 import { ballotText, HLC_STEPS_PER_MS, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
@@ -70,28 +69,28 @@ export interface CoordinatorDeps {
   readonly caller: PeerCaller;
   readonly views: ViewSource;
   readonly clock: Clock;
-  /** A stream of its own: operation ids, body ids, back-off. */
+  /** Dedicated random stream for operation IDs, body IDs and backoff. */
   readonly random: Random;
   readonly rules: Rules;
   readonly repair: RepairNotes;
   readonly onRetry: (op: RetriedOp) => void;
-  /** A client's write came to its end. */
+  /** Called once with the result of each client write. */
   readonly onWrite: (result: WriteCount) => void;
 }
 
 export interface CoordinatorOptions extends OperationOptions, BodyStagerOptions {
-  /** Operations in work at the same time; more are refused with DHT_ERR_OVERLOADED. */
+  /** Maximum operations in flight. Further ones are rejected with DHT_ERR_OVERLOADED. */
   readonly operationsMax: number;
-  /** Writes that wait for their turn on one key. */
+  /** Maximum queued writes per key. */
   readonly keyWaitingMax: number;
-  /** Pages of listings in work at the same time. Higher: more memory, up to 2 MiB each. */
+  /** Maximum concurrent listing pages, at up to 2 MiB of memory each. */
   readonly listingsMax: number;
   readonly resolver: OutcomeResolverOptions;
-  /** Bytes that all clients together read ahead. */
+  /** Total read-ahead bytes across all client reads. */
   readonly readAheadBytesMax: number;
 }
 
-/** What a client says of a write that it may send again. */
+/** The request fields that identify a write across client retries. */
 type ClientWrite = WriteIdentity & Pick<DeleteRequest, 'isAwaited'>;
 
 export class Coordinator {
@@ -100,12 +99,12 @@ export class Coordinator {
   readonly #queue: KeyQueue;
   readonly #resolver: OutcomeResolver;
   readonly #stager: BodyStager;
-  #inWork = 0;
-  #listings = 0;
+  #inFlight = 0;
+  #activeListings = 0;
 
   constructor(deps: CoordinatorDeps, options: CoordinatorOptions) {
     const timers = new OperationTimers(deps.clock);
-    const large = { pauses: new Pauses(deps.clock), ahead: new AheadBudget(options.readAheadBytesMax) };
+    const large = { pauses: new Pauses(deps.clock), readAheadBudget: new AheadBudget(options.readAheadBytesMax) };
     this.#context = {
       ...deps,
       ballots: new HybridClock(),
@@ -121,12 +120,12 @@ export class Coordinator {
     this.#resolver = new OutcomeResolver(deps.clock, (name) => this.reaccept(name, ZERO_BALLOT), options.resolver);
   }
 
-  /** Operations in work, and names whose outcome is being resolved. */
+  /** Returns the number of operations in flight and of keys whose outcome is still being resolved. */
   load(): { readonly inWork: number; readonly unresolved: number } {
-    return { inWork: this.#inWork, unresolved: this.#resolver.pendingCount };
+    return { inWork: this.#inFlight, unresolved: this.#resolver.pendingCount };
   }
 
-  /** Ends everything that waits; operations end as if their time were up. */
+  /** Wakes all waiting operations, which then finish as if their deadline had passed. */
   stop(): void {
     this.#resolver.stop();
     this.#context.timers.stop();
@@ -134,17 +133,17 @@ export class Coordinator {
   }
 
   /**
-   * Stores the body under the name. Fails with DHT_ERR_TOO_LARGE above the inline limit, DHT_ERR_OVERLOADED,
-   * DHT_ERR_NOT_READY, DHT_ERR_NO_QUORUM.
+   * Stores an object with an inline body. Failure codes: DHT_ERR_TOO_LARGE (above the inline limit),
+   * DHT_ERR_OVERLOADED, DHT_ERR_NOT_READY, DHT_ERR_NO_QUORUM.
    */
   put(request: PutRequest): Promise<PutOutcome> {
-    const refusal = this.#noRoomFor(request.name);
-    if (refusal !== null) return Promise.resolve(this.#failed({ kind: 'not-applied', ...refusal }));
+    const rejection = this.#checkCapacity(request.name);
+    if (rejection !== null) return Promise.resolve(this.#recordFailure({ kind: 'not-applied', ...rejection }));
     const { body: bytes } = request;
     const { inlineBytesMax } = this.#options.bodies;
     if (bytes.length > inlineBytesMax) {
-      const detail = `the body has ${bytes.length} bytes, more than ${inlineBytesMax} have to be streamed`;
-      return Promise.resolve(this.#failed({ kind: 'not-applied', code: 'DHT_ERR_TOO_LARGE', detail }));
+      const detail = `the body is ${bytes.length} bytes; bodies over ${inlineBytesMax} bytes must be streamed`;
+      return Promise.resolve(this.#recordFailure({ kind: 'not-applied', code: 'DHT_ERR_TOO_LARGE', detail }));
     }
     const body: RecordBody = {
       bodyId: this.#context.random.hex(16) as BodyId,
@@ -157,34 +156,36 @@ export class Coordinator {
   }
 
   /**
-   * Stores a body of any length. A large one is staged on the replicas first, at their pace; then its record is written
-   * like any other. Fails as `put` does, and with DHT_ERR_REQUEST_INVALID when the sender breaks off or announced
-   * another length, DHT_ERR_DISK_FULL, or the code that `verify` gives. May answer before the source is read to its
-   * end.
+   * Stores an object of any size. A large body is staged on the replicas, with backpressure, before its record is
+   * written. May resolve before the source is fully read.
+   *
+   * Failure codes: those of `put`, DHT_ERR_REQUEST_INVALID (aborted upload or length mismatch), DHT_ERR_DISK_FULL, and
+   * any code returned by `verify`.
    */
   async putStream(request: PutStreamRequest): Promise<PutOutcome> {
-    if (this.#inWork >= this.#options.operationsMax) return this.#failed(overloaded('too many operations in work'));
-    // Before a byte of the body is read.
-    const noRoom = this.#noRoomFor(request.name);
-    if (noRoom !== null) return this.#failed({ kind: 'not-applied', ...noRoom });
-    const ahead = this.#aheadOfClock(request);
-    if (ahead !== null) return this.#failed(ahead);
-    this.#inWork++;
+    if (this.#inFlight >= this.#options.operationsMax)
+      return this.#recordFailure(toOverloadFailure('too many concurrent operations'));
+    // Check before reading any of the body.
+    const capacityError = this.#checkCapacity(request.name);
+    if (capacityError !== null) return this.#recordFailure({ kind: 'not-applied', ...capacityError });
+    const clockError = this.#checkClientClock(request);
+    if (clockError !== null) return this.#recordFailure(clockError);
+    this.#inFlight++;
     const collected = await readInline(request.source, this.#options.bodies.inlineBytesMax);
-    this.#inWork--;
+    this.#inFlight--;
     switch (collected.kind) {
-      case 'broken':
-        return this.#failed({
+      case 'aborted':
+        return this.#recordFailure({
           kind: 'not-applied',
           code: 'DHT_ERR_REQUEST_INVALID',
-          detail: 'the sender of the body broke off',
+          detail: 'the client aborted the upload',
         });
       case 'small': {
         const { bytes } = collected;
-        const refusal = refusalOf(request, bytes.length, () => hash('sha256', bytes, 'hex'));
-        return refusal === null
-          ? this.put({ ...request, meta: wholeMeta(request), body: bytes })
-          : this.#failed({ kind: 'not-applied', ...refusal });
+        const rejection = refusalOf(request, bytes.length, () => hash('sha256', bytes, 'hex'));
+        return rejection === null
+          ? this.put({ ...request, meta: mergeMetadata(request), body: bytes })
+          : this.#recordFailure({ kind: 'not-applied', ...rejection });
       }
       case 'large':
         return this.#putLarge({ ...request, source: collected.source });
@@ -194,56 +195,59 @@ export class Coordinator {
   }
 
   async #putLarge(request: PutStreamRequest): Promise<PutOutcome> {
-    const failed = await this.#failedCondition(request);
-    if (failed !== null) return this.#failed(failed);
+    const failure = await this.#checkPrecondition(request);
+    if (failure !== null) return this.#recordFailure(failure);
     const end = await this.#stager.stage(request);
-    if (end.kind === 'refused') return this.#failed({ kind: 'not-applied', code: end.code, detail: end.detail });
-    return this.#putRecord({ ...request, meta: wholeMeta(request) }, end.body, end.holders);
+    if (end.kind === 'refused') return this.#recordFailure({ kind: 'not-applied', code: end.code, detail: end.detail });
+    return this.#putRecord({ ...request, meta: mergeMetadata(request) }, end.body, end.holders);
   }
 
-  /** Gives the object other metadata. The record is a new version; the body stays where it is. */
+  /** Replaces an object's metadata by writing a new record that references the existing body. */
   amend(request: AmendRequest): Promise<PutOutcome> {
     const { current } = request;
     const condition = { kind: 'version', versions: [current.version] } as const;
     return this.#putRecord({ ...request, condition }, current.body, null);
   }
 
-  /** Saves sending a large body whose condition fails now; it is decided inside the round all the same. Null: go on. */
-  async #failedCondition(request: PutStreamRequest): Promise<WriteFailure | null> {
+  /**
+   * Avoids uploading a large body whose precondition already fails. Resolves to null if the upload should proceed. The
+   * Paxos round evaluates the precondition again.
+   */
+  async #checkPrecondition(request: PutStreamRequest): Promise<WriteFailure | null> {
     const { name, condition } = request;
     if (condition.kind === 'none') return null;
-    const found = await this.get({ name, consistency: 'linearizable', wantBody: false });
-    if (found.kind === 'unavailable') return null;
-    const record = found.kind === 'found' ? found.record : null;
+    const outcome = await this.get({ name, consistency: 'linearizable', wantBody: false });
+    if (outcome.kind === 'unavailable') return null;
+    const record = outcome.kind === 'found' ? outcome.record : null;
     if (isConditionMet(condition, record)) return null;
-    // Whatever was written since it was first sent may have been this very write: then the round has the answer.
-    const { firstSent } = this.#askerOf(request);
-    const isFirstTry =
+    // On a retry, the current record may be this write's own. Only the Paxos round can determine that.
+    const { firstSent } = this.#getRequester(request);
+    const isFirstAttempt =
       firstSent === null || (firstSent.isCertain && record !== null && record.version.hlc < firstSent.hlc);
-    if (!isFirstTry) return null;
+    if (!isFirstAttempt) return null;
     return { kind: 'precondition-failed', current: record?.version ?? null };
   }
 
   #putRecord(request: Omit<PutRequest, 'body' | 'sha256'>, body: RecordBody, staged: WriteBody): Promise<PutOutcome> {
     const { name, condition, contentType, meta, onReplace } = request;
-    const ahead = this.#aheadOfClock(request);
-    if (ahead !== null) return Promise.resolve(this.#failed(ahead));
+    const clockError = this.#checkClientClock(request);
+    if (clockError !== null) return Promise.resolve(this.#recordFailure(clockError));
     const write = { kind: 'put', condition, body, contentType, meta } as const;
-    const intent: WriteIntent = { ...write, ...this.#opIds(request, write), onReplace };
+    const intent: WriteIntent = { ...write, ...this.#assignOpIds(request, write), onReplace };
     return new Promise((resolve) => {
       this.#write(
         name,
         intent,
         staged,
-        this.#askerOf(request),
+        this.#getRequester(request),
         (end) => {
-          const op = appliedOp(end);
-          if (op === null || end.kind !== 'settled') resolve(this.#failed(this.#failure(name, end)));
+          const op = getAppliedOp(end);
+          if (op === null || end.kind !== 'settled') resolve(this.#recordFailure(this.#toWriteFailure(name, end)));
           else
             resolve({
               kind: 'stored',
               isCreated: op.kind === 'created',
-              receipt: receiptOf(name, body, op, end.round),
+              receipt: buildReceipt(name, body, op, end.round),
             });
         },
         resolve,
@@ -251,23 +255,23 @@ export class Coordinator {
     });
   }
 
-  /** Deletes; a name without an object is a success that changes nothing. */
+  /** Deletes an object. Deleting an absent key succeeds without writing. */
   delete(request: DeleteRequest): Promise<DeleteOutcome> {
     const { name, condition } = request;
-    const ahead = this.#aheadOfClock(request);
-    if (ahead !== null) return Promise.resolve(this.#failed(ahead));
+    const clockError = this.#checkClientClock(request);
+    if (clockError !== null) return Promise.resolve(this.#recordFailure(clockError));
     const write = { kind: 'delete', condition } as const;
     return new Promise((resolve) => {
       this.#write(
         name,
-        { ...write, ...this.#opIds(request, write), onReplace: request.onReplace },
+        { ...write, ...this.#assignOpIds(request, write), onReplace: request.onReplace },
         null,
-        this.#askerOf(request),
+        this.#getRequester(request),
         (end) => {
-          if (appliedOp(end) !== null) resolve({ kind: 'deleted', wasPresent: true });
+          if (getAppliedOp(end) !== null) resolve({ kind: 'deleted', wasPresent: true });
           else if (end.kind === 'settled' && end.result.kind === 'unchanged')
             resolve({ kind: 'deleted', wasPresent: false });
-          else resolve(this.#failed(this.#failure(name, end)));
+          else resolve(this.#recordFailure(this.#toWriteFailure(name, end)));
         },
         resolve,
       );
@@ -276,18 +280,18 @@ export class Coordinator {
 
   get(request: GetRequest): Promise<GetOutcome> {
     const { name, wantBody } = request;
-    if (this.#inWork >= this.#options.operationsMax) {
+    if (this.#inFlight >= this.#options.operationsMax) {
       return Promise.resolve({
         kind: 'unavailable',
         code: 'DHT_ERR_OVERLOADED',
-        detail: 'too many operations in work',
+        detail: 'too many concurrent operations',
       });
     }
-    this.#inWork++;
-    const deadline = this.#deadline();
+    this.#inFlight++;
+    const deadline = this.#newDeadline();
     return new Promise((resolve) => {
       const done = (outcome: GetOutcome): void => {
-        this.#inWork--;
+        this.#inFlight--;
         resolve(outcome);
       };
       if (request.consistency === 'one') {
@@ -299,38 +303,40 @@ export class Coordinator {
   }
 
   /**
-   * One page of the names of the whole ring. Fails with DHT_ERR_REQUEST_INVALID, DHT_ERR_OVERLOADED, DHT_ERR_NOT_READY,
-   * DHT_ERR_NO_QUORUM.
+   * Returns one page of a cluster-wide listing. Failure codes: DHT_ERR_REQUEST_INVALID, DHT_ERR_OVERLOADED,
+   * DHT_ERR_NOT_READY, DHT_ERR_NO_QUORUM.
    */
   async list(request: ListRequest): Promise<ListOutcome> {
-    if (this.#listings >= this.#options.listingsMax)
-      return { kind: 'failed', code: 'DHT_ERR_OVERLOADED', detail: 'too many listings in work' };
-    this.#listings++;
+    if (this.#activeListings >= this.#options.listingsMax)
+      return { kind: 'failed', code: 'DHT_ERR_OVERLOADED', detail: 'too many concurrent listings' };
+    this.#activeListings++;
     const read: ReadName = (name, deadline) =>
       new Promise((resolve) => {
         this.#read(name, false, deadline, resolve);
       });
-    const outcome = await listNames(this.#context, read, request, this.#deadline());
-    this.#listings--;
+    const outcome = await listNames(this.#context, read, request, this.#newDeadline());
+    this.#activeListings--;
     return outcome;
   }
 
   /**
-   * Chooses again whatever the name has, above every promise and above `above`; true when a value, or its absence, is
-   * settled. Never rejects.
+   * Writes back the key's current value with a ballot above `above` and all promises. Resolves to true once a value, or
+   * its absence, is chosen. Never rejects.
    */
   reaccept(name: string, above: Ballot): Promise<boolean> {
     return new Promise((resolve) => {
-      this.#identity(name, above, this.#deadline(), (end) => {
+      this.#runWriteBack(name, above, this.#newDeadline(), (end) => {
         resolve(end.kind === 'settled' && end.result.kind === 'unchanged');
       });
     });
   }
 
-  /** The same for a question about one epoch: failed when it was answered in another. */
+  /**
+   * Writes back the key's current value and reports whether it has one. Fails if the round ran in a different epoch.
+   */
   settle(name: string, epoch: Epoch): Promise<'chosen' | 'absent' | 'failed'> {
     return new Promise((resolve) => {
-      this.#identity(name, ZERO_BALLOT, this.#deadline(), (end) => {
+      this.#runWriteBack(name, ZERO_BALLOT, this.#newDeadline(), (end) => {
         if (end.kind !== 'settled' || end.result.kind !== 'unchanged' || end.round.view.layout.epoch !== epoch)
           resolve('failed');
         else resolve(end.result.current === null ? 'absent' : 'chosen');
@@ -339,17 +345,14 @@ export class Coordinator {
   }
 
   #read(name: string, wantBody: boolean, deadline: MonotonicMs, done: (outcome: GetOutcome) => void): void {
-    const identity = (end: (end: WriteEnd) => void): void => {
-      this.#identity(name, ZERO_BALLOT, deadline, end);
+    const writeBack = (end: (end: WriteEnd) => void): void => {
+      this.#runWriteBack(name, ZERO_BALLOT, deadline, end);
     };
-    new ReadRun(this.#context, name, wantBody, deadline, identity, done).begin();
+    new ReadRun(this.#context, name, wantBody, deadline, writeBack, done).begin();
   }
 
-  /**
-   * So many of the name's replicas said that their volumes are nearly full that no quorum would take a body; null: they
-   * didn't.
-   */
-  #noRoomFor(name: string): Refusal | null {
+  /** Returns a rejection if so many of the key's replicas are nearly full that no quorum could store a body. */
+  #checkCapacity(name: string): Refusal | null {
     const view = this.#context.views.current();
     if (view === null || view.overload.full.size === 0) return null;
     const sets = replicaSets(view.layout, positionOfName(name, view.layout.keyBits));
@@ -358,10 +361,10 @@ export class Coordinator {
       .filter((id) => view.overload.full.has(id))
       .map((id) => memberById(view.layout, id)?.name ?? id)
       .join(', ');
-    return noRoomAt(names, { code: 'DHT_ERR_DISK_FULL', detail: 'the volume is nearly full, of bytes or of inodes' });
+    return noRoomAt(names, { code: 'DHT_ERR_DISK_FULL', detail: 'the volume is nearly out of space or inodes' });
   }
 
-  #opIds(
+  #assignOpIds(
     { opId, opIdInVersion1, fingerprint }: ClientWrite,
     write: Parameters<typeof fingerprintOf>[0],
   ): Pick<DeleteIntent, 'opId' | 'opIdInVersion1'> {
@@ -369,7 +372,7 @@ export class Coordinator {
     return { opId: withFingerprint(opId, fingerprint ?? fingerprintOf(write)), opIdInVersion1 };
   }
 
-  #askerOf({ opId, firstSentMs = null, isAwaited = ALWAYS_AWAITED }: ClientWrite): Asker {
+  #getRequester({ opId, firstSentMs = null, isAwaited = ALWAYS_AWAITED }: ClientWrite): Asker {
     const { clock, ballots } = this.#context;
     if (opId === null) return { isAwaited, firstSent: null };
     const isCertain = firstSentMs !== null;
@@ -379,85 +382,83 @@ export class Coordinator {
     };
   }
 
-  /**
-   * A write is applied with a version no lower than the time at which it was first sent, so that time can't be ahead.
-   */
-  #aheadOfClock({ firstSentMs = null }: ClientWrite): WriteFailure | null {
+  /** Rejects a first-sent time in the future, because the write's version may not be lower than that time. */
+  #checkClientClock({ firstSentMs = null }: ClientWrite): WriteFailure | null {
     const aheadMs = (firstSentMs ?? 0) - this.#context.clock.wallNow();
     if (aheadMs <= CLIENT_CLOCK_AHEAD_MAX_MS) return null;
-    const detail = `the time in the Idempotency-Key is ${Math.round(aheadMs / 1000)} s ahead of this node's clock`;
+    const detail = `the Idempotency-Key timestamp is ${Math.round(aheadMs / 1000)} s ahead of this node's clock`;
     return { kind: 'not-applied', code: 'DHT_ERR_KEY_TIME_AHEAD', detail };
   }
 
-  #deadline(): MonotonicMs {
+  #newDeadline(): MonotonicMs {
     return plusMs(this.#context.clock.monotonicNow(), this.#options.operationDeadlineMs);
   }
 
-  #identity(name: string, above: Ballot, deadline: MonotonicMs, done: (end: WriteEnd) => void): void {
-    const isQueued = this.#inTurn(name, { kind: 'identity' }, null, above, deadline, NOBODY_ASKED, done);
-    if (!isQueued) done({ kind: 'gave-up', isProposed: false, reason: 'no-quorum' });
+  #runWriteBack(name: string, above: Ballot, deadline: MonotonicMs, done: (end: WriteEnd) => void): void {
+    const isQueued = this.#enqueue(name, { kind: 'identity' }, null, above, deadline, INTERNAL_REQUESTER, done);
+    if (!isQueued) done({ kind: 'aborted', isProposed: false, reason: 'no-quorum' });
   }
 
   #write(
     name: string,
     intent: WriteIntent,
     body: WriteBody,
-    asker: Asker,
+    requester: Asker,
     done: (end: WriteEnd) => void,
-    refuse: (failure: WriteFailure) => void,
+    onRejected: (failure: WriteFailure) => void,
   ): void {
-    if (this.#inWork >= this.#options.operationsMax) {
-      refuse(this.#failed(overloaded('too many operations in work')));
+    if (this.#inFlight >= this.#options.operationsMax) {
+      onRejected(this.#recordFailure(toOverloadFailure('too many concurrent operations')));
       return;
     }
-    this.#inWork++;
-    const isQueued = this.#inTurn(name, intent, body, ZERO_BALLOT, this.#deadline(), asker, (end) => {
-      this.#inWork--;
+    this.#inFlight++;
+    const isQueued = this.#enqueue(name, intent, body, ZERO_BALLOT, this.#newDeadline(), requester, (end) => {
+      this.#inFlight--;
       done(end);
     });
     if (isQueued) return;
-    this.#inWork--;
-    refuse(this.#failed(overloaded('too many writes of this name wait')));
+    this.#inFlight--;
+    onRejected(this.#recordFailure(toOverloadFailure('too many queued writes for this key')));
   }
 
-  #inTurn(
+  #enqueue(
     name: string,
     intent: WriteIntent,
     body: WriteBody,
     above: Ballot,
     deadline: MonotonicMs,
-    asker: Asker,
+    requester: Asker,
     done: (end: WriteEnd) => void,
   ): boolean {
     return this.#queue.enter(name, () => {
-      new WriteRun(this.#context, name, intent, body, deadline, asker, (end) => {
+      new WriteRun(this.#context, name, intent, body, deadline, requester, (end) => {
         done(end);
         this.#queue.leave(name);
       }).begin(above);
     });
   }
 
-  #failure(name: string, end: WriteEnd): WriteFailure {
-    if (end.kind === 'refused') return { kind: 'not-applied', ...end.refusal };
-    if (end.kind === 'gave-up') {
+  #toWriteFailure(name: string, end: WriteEnd): WriteFailure {
+    if (end.kind === 'refused') return { kind: 'not-applied', ...end.rejection };
+    if (end.kind === 'aborted') {
       if (end.isProposed) {
-        return this.#unknown(
+        return this.#resolveInBackground(
           name,
           end.reason === 'body-lost'
-            ? 'the write was proposed, but no replica has its body any more'
-            : 'the write was proposed, but no majority of the replicas confirmed it in time',
+            ? 'the write was proposed, but its data is no longer on any replica'
+            : 'the write was proposed, but a quorum did not acknowledge it before the deadline',
         );
       }
       if (end.reason === 'abandoned')
         return {
           kind: 'not-applied',
           code: 'DHT_ERR_NO_QUORUM',
-          detail: 'the client ended the connection before enough replicas had answered',
+          detail: 'the client disconnected before a quorum replied',
         };
       const [code, detail]: [ErrorCode, string] =
         end.reason === 'no-layout'
-          ? ['DHT_ERR_NOT_READY', 'this node is in no ring yet']
-          : ['DHT_ERR_NO_QUORUM', 'too few replicas answered within the deadline'];
+          ? ['DHT_ERR_NOT_READY', 'this node has not joined a cluster yet']
+          : ['DHT_ERR_NO_QUORUM', 'too few replicas replied before the deadline'];
       return { kind: 'not-applied', code, detail };
     }
     const { result } = end;
@@ -468,60 +469,61 @@ export class Coordinator {
         return {
           kind: 'not-applied',
           code: 'DHT_ERR_KEY_REUSED',
-          detail: 'another write of this object was sent under the same Idempotency-Key',
+          detail: 'the Idempotency-Key was already used for a different write to this object',
         };
-      case 'earlier-try-unknown':
+      case 'earlier-attempt-unknown':
         return {
           kind: 'unknown',
           code: 'DHT_ERR_EARLIER_TRY_UNKNOWN',
           detail:
-            'by the time in its Idempotency-Key the write may have been sent before, and the object was written ' +
-            'too often since, or deleted too long ago, to know what became of that',
+            "an earlier attempt with this Idempotency-Key may have been applied, but the object's history no " +
+            "longer reaches back to the key's timestamp",
         };
       case 'unknown':
-        return this.#unknown(
+        return this.#resolveInBackground(
           name,
-          'this object was written so often since the write was proposed that nobody knows whether it was applied',
+          'the write was proposed, but too many later writes have replaced the history needed to determine its ' +
+            'outcome',
         );
       case 'applied':
       case 'unchanged':
-        return this.#unknown(name, 'the operation ended in an unexpected way');
+        return this.#resolveInBackground(name, 'the operation ended with an unexpected result');
       default:
         return assertNever(result);
     }
   }
 
-  #failed(failure: WriteFailure): WriteFailure {
+  #recordFailure(failure: WriteFailure): WriteFailure {
     this.#context.onWrite(failure.kind === 'unknown' ? 'unknown' : 'not_applied');
     return failure;
   }
 
-  #unknown(name: string, detail: string): WriteFailure {
+  #resolveInBackground(name: string, detail: string): WriteFailure {
     this.#resolver.add(name);
     return { kind: 'unknown', code: 'DHT_ERR_OUTCOME_UNKNOWN', detail };
   }
 }
 
-function wholeMeta({ meta, metaOfBody }: PutStreamRequest): Meta {
+function mergeMetadata({ meta, metaOfBody }: PutStreamRequest): Meta {
   return metaOfBody === undefined ? meta : [...meta, ...metaOfBody()];
 }
 
-const NOBODY_ASKED: Asker = { isAwaited: ALWAYS_AWAITED, firstSent: null };
+const INTERNAL_REQUESTER: Asker = { isAwaited: ALWAYS_AWAITED, firstSent: null };
 
-function overloaded(detail: string): WriteFailure {
+function toOverloadFailure(detail: string): WriteFailure {
   return { kind: 'not-applied', code: 'DHT_ERR_OVERLOADED', detail };
 }
 
-function appliedOp(end: WriteEnd): OpResult | null {
+function getAppliedOp(end: WriteEnd): OpResult | null {
   return end.kind === 'settled' && end.result.kind === 'applied' ? end.result.op : null;
 }
 
-function receiptOf(name: string, body: RecordBody, op: OpResult, round: ChosenIn): Receipt {
+function buildReceipt(name: string, body: RecordBody, op: OpResult, round: ChosenIn): Receipt {
   const { view, sets, position, chosenBy } = round;
   const version = ballotText(op.version);
-  const nameOf = (nodeId: NodeId): string => memberById(view.layout, nodeId)?.name ?? nodeId;
+  const getNodeName = (nodeId: NodeId): string => memberById(view.layout, nodeId)?.name ?? nodeId;
   const owner = ownerOf(view, position) ?? sets.old[0];
-  const replicas = sets.all.map((nodeId) => ({ node: nameOf(nodeId), durable: chosenBy.includes(nodeId) }));
+  const replicas = sets.all.map((nodeId) => ({ node: getNodeName(nodeId), durable: chosenBy.includes(nodeId) }));
   return {
     name,
     key: position,
@@ -529,7 +531,7 @@ function receiptOf(name: string, body: RecordBody, op: OpResult, round: ChosenIn
     sha256: body.sha256,
     etag: `"${version}"`,
     version,
-    owner: owner === undefined ? '' : nameOf(owner),
+    owner: owner === undefined ? '' : getNodeName(owner),
     replicas,
     replicationFactor: effectiveReplicas(view.layout),
     durableCopies: replicas.filter((replica) => replica.durable).length,

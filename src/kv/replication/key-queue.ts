@@ -1,37 +1,39 @@
 /**
- * Key queue: at one coordinator the writes of a key run one after the other, so that they don't outbid each other's
- * ballots. Others' coordinators still may; random back-off settles that. Bounded: beyond `waitingMax` a key is refused.
- * Source: protocol#writes.
+ * Serializes the writes to each key on one coordinator, so that they do not preempt each other's ballots. Contention
+ * between coordinators is resolved by randomized backoff. Source: protocol#writes.
  */
 export class KeyQueue {
-  readonly #waitingMax: number;
-  /** Null: one runs and nobody waits. */
-  readonly #waiting = new Map<string, (() => void)[] | null>();
+  readonly #maxQueueLength: number;
+  /** Null means that one write is running and none are queued. */
+  readonly #queues = new Map<string, (() => void)[] | null>();
 
-  constructor(waitingMax: number) {
-    this.#waitingMax = waitingMax;
+  constructor(maxQueueLength: number) {
+    this.#maxQueueLength = maxQueueLength;
   }
 
-  /** Runs it now or when its turn comes; it has to end with `leave`. False: too many wait for this key. */
+  /**
+   * Runs `run` now or after the key's earlier writes. It must call `leave` when done. Returns false if the queue is
+   * full.
+   */
   enter(key: string, run: () => void): boolean {
-    const waiting = this.#waiting.get(key);
-    if (waiting === undefined) {
-      this.#waiting.set(key, null);
+    const queue = this.#queues.get(key);
+    if (queue === undefined) {
+      this.#queues.set(key, null);
       run();
       return true;
     }
-    if (waiting === null) {
-      this.#waiting.set(key, [run]);
+    if (queue === null) {
+      this.#queues.set(key, [run]);
       return true;
     }
-    if (waiting.length >= this.#waitingMax) return false;
-    waiting.push(run);
+    if (queue.length >= this.#maxQueueLength) return false;
+    queue.push(run);
     return true;
   }
 
   leave(key: string): void {
-    const next = this.#waiting.get(key)?.shift();
-    if (next === undefined) this.#waiting.delete(key);
+    const next = this.#queues.get(key)?.shift();
+    if (next === undefined) this.#queues.delete(key);
     else next();
   }
 }

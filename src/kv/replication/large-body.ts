@@ -1,9 +1,9 @@
 /**
- * Reading large bodies for clients: finds a replica that really has the body before the answer begins, then streams
- * from the nearest one. Replicas check each chunk before they send it, so a client never gets a wrong body.
+ * Reads large bodies for clients. A replica that holds the body is located before the response starts, and the body is
+ * then streamed from the nearest one. Replicas verify each chunk's checksum before sending it.
  *
- * A body that no replica has any more was replaced after its record was read: then the record has to be read again.
- * Source: protocol#reads, R8.
+ * If no replica has the body, the object was replaced after its record was read, and the caller must read the record
+ * again. Source: protocol#reads, R8.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { BodyReader, ByteRange } from '../../common/domain/object-operation.ts';
@@ -18,15 +18,15 @@ import type { OperationContext } from './operation-context.ts';
 
 export type OpenBody = (range: ByteRange) => BodyReader;
 
-/** Opens a body whose bytes are at hand. */
+/** Opens a body that is already in memory. */
 export function openBytes(bytes: Buffer): OpenBody {
   return ({ offset, length }) => {
     let rest: Buffer | null = length === 0 ? null : bytes.subarray(offset, offset + length);
     return {
       next: () => {
-        const piece = rest;
+        const chunk = rest;
         rest = null;
-        return Promise.resolve(piece);
+        return Promise.resolve(chunk);
       },
       cancel: () => {
         rest = null;
@@ -35,7 +35,7 @@ export function openBytes(bytes: Buffer): OpenBody {
   };
 }
 
-/** Opens a body on its replicas: `holders` are asked before the others, this node and reachable ones first. */
+/** Opens a body stored on its replicas, preferring this node and then reachable `holders`. */
 export function openStored(
   context: OperationContext,
   name: string,
@@ -44,19 +44,19 @@ export function openStored(
 ): OpenBody {
   const { large, caller, options } = context;
   return (range) =>
-    new RemoteBodyReader({ caller, pauses: large.pauses, ahead: large.ahead }, options.streams, {
+    new RemoteBodyReader({ caller, pauses: large.pauses, readAheadBudget: large.readAheadBudget }, options.streams, {
       name,
       bodyId: body.bodyId,
       size: body.size,
       range,
       isInFile: body.where === 'file',
-      holders: () => targetsOf(context, name, holders),
+      holders: () => rankTargets(context, name, holders),
     });
 }
 
 /**
- * The replica of the order that really has the body comes first in the result; null: nobody has it any more, or nobody
- * answers. Asking also keeps a replaced body readable for a while.
+ * Finds a replica that has the body and returns `holders` with that replica first, or null if none is found. The probe
+ * also keeps a replaced body readable for a short time.
  */
 export function locateBody(
   context: OperationContext,
@@ -67,7 +67,7 @@ export function locateBody(
 ): Promise<readonly NodeId[] | null> {
   const { body } = record;
   const { timers, options } = context;
-  return askHedged(timers, targetsOf(context, name, holders), options.readGraceMs, async (target) => {
+  return askHedged(timers, rankTargets(context, name, holders), options.readGraceMs, async (target) => {
     const request = { kind: 'body-fetch', bodyId: body.bodyId, name, offset: 0, length: 1 } as const;
     const outcome = await context.caller.call<'body-fetch'>(target, request, callTimeoutMs);
     if (
@@ -82,22 +82,19 @@ export function locateBody(
   });
 }
 
-/**
- * This node first if it is a replica, then the holders, then the other replicas of the present layout; unreachable ones
- * last.
- */
-function targetsOf(context: OperationContext, name: string, holders: readonly NodeId[]): readonly PeerTarget[] {
+/** Ranks the replicas: this node, known holders, other replicas, slow nodes, and finally unreachable nodes. */
+function rankTargets(context: OperationContext, name: string, holders: readonly NodeId[]): readonly PeerTarget[] {
   const view = context.views.current();
   if (view === null) return [];
   const { layout } = view;
   const { all } = replicaSets(layout, positionOfName(name, layout.keyBits));
   const candidates = [...holders, ...all.filter((id) => !holders.includes(id))];
-  const rankOf = (id: NodeId): number =>
+  const getRank = (id: NodeId): number =>
     view.unreachable.has(id) ? 4 : view.overload.slow.has(id) ? 3 : id === view.self ? 0 : holders.includes(id) ? 1 : 2;
-  return candidates.toSorted((a, b) => rankOf(a) - rankOf(b)).flatMap((nodeId) => targetOf(view, nodeId));
+  return candidates.toSorted((a, b) => getRank(a) - getRank(b)).flatMap((nodeId) => resolveTarget(view, nodeId));
 }
 
-function targetOf({ layout }: ClusterView, nodeId: NodeId): readonly PeerTarget[] {
+function resolveTarget({ layout }: ClusterView, nodeId: NodeId): readonly PeerTarget[] {
   const member = memberById(layout, nodeId);
   return member === undefined ? [] : [{ nodeId, advertise: member.advertise }];
 }

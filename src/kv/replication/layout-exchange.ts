@@ -1,7 +1,6 @@
 /**
- * Layout exchange: what a coordinator does when a replica answers from another epoch. Whoever has the older layout gets
- * the newer one; the operation goes on under its own deadline.
- * Source: protocol R3.
+ * Resolves an epoch mismatch between a coordinator and a replica by giving the newer layout to the node that is behind.
+ * The operation then continues under its original deadline. Source: protocol R3.
  */
 import type { Epoch } from '../../common/domain/ids.ts';
 import type { PeerTarget } from '../../common/domain/peer-identity.ts';
@@ -9,11 +8,12 @@ import type { StaleEpochReply } from '../../rpc/protocol/message.ts';
 import type { OperationContext } from './operation-context.ts';
 
 /**
- * moved-on: this node has a newer layout now, begin again. told: the replica has ours now, ask again. failed: neither.
+ * `superseded`: this node now has a newer layout; restart the round. `peer-updated`: the replica received this node's
+ * layout; resend the request. `failed`: neither.
  */
-export type ExchangeOutcome = 'moved-on' | 'told' | 'failed';
+export type ExchangeOutcome = 'superseded' | 'peer-updated' | 'failed';
 
-/** `epoch`: that of the message which the replica refused. Never rejects. */
+/** Exchanges layouts with a replica that rejected a request sent in `epoch`. Never rejects. */
 export async function exchangeLayouts(
   context: OperationContext,
   epoch: Epoch,
@@ -24,14 +24,14 @@ export async function exchangeLayouts(
   if (reply.layout !== null && reply.layout.epoch > epoch) await views.adopt(reply.layout);
   const layout = views.current()?.layout ?? null;
   if (layout === null) return 'failed';
-  if (layout.epoch > epoch) return 'moved-on';
+  if (layout.epoch > epoch) return 'superseded';
   if (reply.epoch >= epoch) return 'failed';
   const outcome = await caller.call<'layout-announce'>(
     target,
     { kind: 'layout-announce', layout },
     options.callTimeoutMs,
   );
-  const isTold = outcome.kind === 'reply' && outcome.reply.kind === 'layout-reply';
-  if ((views.current()?.layout.epoch ?? 0) > epoch) return 'moved-on';
-  return isTold ? 'told' : 'failed';
+  const isPeerUpdated = outcome.kind === 'reply' && outcome.reply.kind === 'layout-reply';
+  if ((views.current()?.layout.epoch ?? 0) > epoch) return 'superseded';
+  return isPeerUpdated ? 'peer-updated' : 'failed';
 }

@@ -1,15 +1,10 @@
 /**
- * List run: one page of a listing. Reads the names of the ring in order until the page is full, and shows each live
- * object under its name, or once for all names with the same common prefix. A name on which the replicas don't agree is
- * read like an object first, some such names at a time.
+ * Produces one page of a listing. Reads keys in order until the page is full, returning each live object or its common
+ * prefix. Keys on which the replicas disagree are resolved with linearizable reads, in batches.
  *
- *   read names in the present epoch --full, or no more--> page
- *      |-- newer layout -----> go on in it behind the last name decided
- *      |-- no quorum --------> back off, go on there, for some seconds
- *      `-- time is over -----> what there is so far, if anything was decided; else failed
- *
- * Every name is decided by a quorum of an epoch that was the present one meanwhile, so a change of the layout costs
- * nothing that is already on the page. The cursor names the last decided name: in a page that ended early too.
+ * After a layout change, or a backoff for lack of a quorum, the scan resumes after the last resolved key. At the
+ * deadline it returns a partial page with a cursor, or fails if no key was resolved. Every key is resolved by a quorum
+ * of the epoch in effect at the time, so a layout change does not invalidate earlier entries.
  */
 import { ballotText, ballotWallMs } from '../../common/domain/ballot.ts';
 import type { ErrorCode } from '../../common/domain/error-catalogue.ts';
@@ -26,21 +21,21 @@ import { backOffMs, leftMs, type OperationContext } from './operation-context.ts
 import { recordsOf, type ReadName } from './listed-records.ts';
 import { RingNames, type RingName } from './ring-names.ts';
 
-/** more: the cursor leads on. end: nothing follows. */
-type Reading =
+/** `more`: the page is full and more keys may follow. `end`: the listing is complete. */
+type ScanResult =
   | { readonly kind: 'more' }
   | { readonly kind: 'end' }
-  | { readonly kind: 'moved-on' }
+  | { readonly kind: 'superseded' }
   | { readonly kind: 'failed'; readonly detail: string };
 
-/** Names read side by side: enough that a page with many of them takes no longer than some tens of reads. */
-const READS_MAX = 32;
+/** Enough concurrency that a page of unresolved keys takes only a few dozen sequential reads. */
+const READ_CONCURRENCY = 32;
 
-/** Records that all listings of a node load at a time. With its user metadata, one takes up to 100 KiB of heap. */
-const LOADING_RECORDS_MAX = 2000;
+/** Limit on records being loaded by all listings on a node. With user metadata, each takes up to 100 KiB of heap. */
+const MAX_LOADING_RECORDS = 2000;
 const loadingRecords = new WeakMap<OperationContext, FairSemaphore>();
 
-/** One page. Never rejects. DHT_ERR_REQUEST_INVALID, DHT_ERR_NOT_READY, DHT_ERR_NO_QUORUM. */
+/** Returns one page. Never rejects. Failure codes: DHT_ERR_REQUEST_INVALID, DHT_ERR_NOT_READY, DHT_ERR_NO_QUORUM. */
 export async function listNames(
   context: OperationContext,
   read: ReadName,
@@ -48,13 +43,12 @@ export async function listNames(
   deadline: MonotonicMs,
 ): Promise<ListOutcome> {
   const { prefix, delimiter, cursor } = request;
-  if (!isNamePart(prefix))
-    return failed('DHT_ERR_REQUEST_INVALID', `the prefix is no UTF-8 text of at most ${NAME_BYTES_MAX} bytes`);
-  if (delimiter !== null && (delimiter === '' || !isNamePart(delimiter)))
-    return failed('DHT_ERR_REQUEST_INVALID', `the delimiter is no UTF-8 text of 1 to ${NAME_BYTES_MAX} bytes`);
+  if (!isValidKeyPart(prefix))
+    return toFailure('DHT_ERR_REQUEST_INVALID', `the prefix must be valid UTF-8 of at most ${NAME_BYTES_MAX} bytes`);
+  if (delimiter !== null && (delimiter === '' || !isValidKeyPart(delimiter)))
+    return toFailure('DHT_ERR_REQUEST_INVALID', `the delimiter must be valid UTF-8 of 1 to ${NAME_BYTES_MAX} bytes`);
   const point = cursor === null ? null : parseCursor(cursor);
-  if (cursor !== null && point === null)
-    return failed('DHT_ERR_REQUEST_INVALID', 'the cursor is none that this service gave');
+  if (cursor !== null && point === null) return toFailure('DHT_ERR_REQUEST_INVALID', 'the cursor is invalid');
   return await new ListRun(context, read, request, point, deadline).run();
 }
 
@@ -63,9 +57,9 @@ class ListRun {
   readonly #readName: ReadName;
   readonly #request: ListRequest;
   readonly #deadline: MonotonicMs;
-  readonly #begin: ListPoint | null;
-  /** The last of what is decided, shown or not. */
-  #reached: ListPoint | null;
+  readonly #start: ListPoint | null;
+  /** The last resolved key or prefix, whether or not it is on the page. */
+  #position: ListPoint | null;
   readonly #objects: ListedEntry[] = [];
   readonly #commonPrefixes: string[] = [];
 
@@ -73,114 +67,117 @@ class ListRun {
     context: OperationContext,
     readName: ReadName,
     request: ListRequest,
-    begin: ListPoint | null,
+    start: ListPoint | null,
     deadline: MonotonicMs,
   ) {
     this.#context = context;
     this.#readName = readName;
     this.#request = request;
-    this.#begin = begin;
-    this.#reached = begin;
+    this.#start = start;
+    this.#position = start;
     this.#deadline = deadline;
   }
 
   async run(): Promise<ListOutcome> {
     const { clock, options, views } = this.#context;
-    const giveUpAt = plusMs(clock.monotonicNow(), options.unreachableDeadlineMs);
+    const retryDeadline = plusMs(clock.monotonicNow(), options.unreachableDeadlineMs);
     for (let attempt = 1; ; attempt++) {
       const view = views.current();
-      if (view === null) return failed('DHT_ERR_NOT_READY', 'this node is in no ring yet');
-      const reading = await this.#read(view);
-      if (reading.kind === 'more' || reading.kind === 'end') return await this.#page(reading.kind);
-      if (this.#leftMs === 0 || (reading.kind === 'failed' && isAtOrAfter(clock.monotonicNow(), giveUpAt))) {
-        if (this.#reached !== this.#begin) return await this.#page('more');
-        return failed(
+      if (view === null) return toFailure('DHT_ERR_NOT_READY', 'this node has not joined a cluster yet');
+      const scan = await this.#scan(view);
+      if (scan.kind === 'more' || scan.kind === 'end') return await this.#buildPage(scan.kind);
+      if (this.#remainingMs === 0 || (scan.kind === 'failed' && isAtOrAfter(clock.monotonicNow(), retryDeadline))) {
+        if (this.#position !== this.#start) return await this.#buildPage('more');
+        return toFailure(
           'DHT_ERR_NO_QUORUM',
-          reading.kind === 'failed' ? reading.detail : 'the layout of the ring kept changing',
+          scan.kind === 'failed' ? scan.detail : 'the cluster layout changed repeatedly during the listing',
         );
       }
-      if (reading.kind === 'failed') await this.#pause(attempt);
+      if (scan.kind === 'failed') await this.#backOff(attempt);
     }
   }
 
-  async #read(view: ClusterView): Promise<Reading> {
+  async #scan(view: ClusterView): Promise<ScanResult> {
     const { prefix, delimiter, limit } = this.#request;
-    const from = this.#reached === null ? (this.#request.from ?? null) : behind(this.#reached);
-    const isBefore = from !== null && compareNames(from.name, prefix) < 0;
-    const isBehind = from === null ? this.#reached !== null : !isBefore && !from.name.startsWith(prefix);
-    if (isBehind) return { kind: 'end' };
-    const names = new RingNames(this.#context, view, { prefix, delimiter }, isBefore ? null : from);
+    const from = this.#position === null ? (this.#request.from ?? null) : behind(this.#position);
+    const isBeforePrefix = from !== null && compareNames(from.name, prefix) < 0;
+    const isPastPrefix = from === null ? this.#position !== null : !isBeforePrefix && !from.name.startsWith(prefix);
+    if (isPastPrefix) return { kind: 'end' };
+    const names = new RingNames(this.#context, view, { prefix, delimiter }, isBeforePrefix ? null : from);
     for (;;) {
       while (!names.isOpen) {
-        const { stretch, isLast } = this.#take(names);
-        const unread = stretch.every(({ isSettled }) => isSettled) ? '' : await this.#settle(stretch);
-        for (const next of stretch) {
-          if (!next.isSettled) return { kind: 'failed', detail: unread };
-          if (this.#decide(names, next) === 'no-room') return { kind: 'more' };
+        const { batch, isLast } = this.#takeBatch(names);
+        const readError = batch.every(({ isSettled }) => isSettled) ? '' : await this.#resolveBatch(batch);
+        for (const next of batch) {
+          if (!next.isSettled) return { kind: 'failed', detail: readError };
+          if (this.#addToPage(names, next) === 'page-full') return { kind: 'more' };
         }
         if (isLast) return { kind: 'end' };
       }
       if (this.#count === limit) return { kind: 'more' };
-      if (this.#leftMs === 0) return { kind: 'failed', detail: 'too few nodes answered within the deadline' };
-      const filled = await names.fill(
+      if (this.#remainingMs === 0) return { kind: 'failed', detail: 'too few nodes replied before the deadline' };
+      const fillOutcome = await names.fill(
         limit - this.#count + 1,
-        Math.min(this.#context.options.callTimeoutMs, this.#leftMs),
+        Math.min(this.#context.options.callTimeoutMs, this.#remainingMs),
       );
-      if (filled.kind !== 'filled') return filled;
+      if (fillOutcome.kind !== 'filled') return fillOutcome;
     }
   }
 
-  /** The next names, as many as can be decided together: what follows a group depends on whether it is shown. */
-  #take(names: RingNames): { readonly stretch: RingName[]; readonly isLast: boolean } {
+  /**
+   * Takes the next batch of keys. A batch ends at a common prefix, because what follows depends on whether it is
+   * listed.
+   */
+  #takeBatch(names: RingNames): { readonly batch: RingName[]; readonly isLast: boolean } {
     const { prefix, delimiter, limit } = this.#request;
-    const stretch: RingName[] = [];
-    let shown = this.#count;
+    const batch: RingName[] = [];
+    let projectedCount = this.#count;
     let reads = 0;
-    while (!names.isOpen && shown <= limit && reads < READS_MAX) {
+    while (!names.isOpen && projectedCount <= limit && reads < READ_CONCURRENCY) {
       const next = names.next();
-      if (next === null) return { stretch, isLast: true };
-      stretch.push(next);
+      if (next === null) return { batch, isLast: true };
+      batch.push(next);
       if (!next.isSettled) reads += 1;
-      if (!next.isSettled || next.entry?.recordKind === 'object') shown += 1;
+      if (!next.isSettled || next.entry?.recordKind === 'object') projectedCount += 1;
       if (commonPrefix(next.name, prefix, delimiter) !== null) break;
     }
-    return { stretch, isLast: false };
+    return { batch, isLast: false };
   }
 
-  /** Settles the names of the stretch, in place, as far as they can be read; says why one could not. */
-  async #settle(stretch: RingName[]): Promise<string> {
-    let unread = '';
+  /** Resolves the batch's unsettled keys in place. Returns an error message if a read failed, and otherwise ''. */
+  async #resolveBatch(batch: RingName[]): Promise<string> {
+    let readError = '';
     await Promise.all(
-      stretch.map(async ({ name, isSettled }, i) => {
+      batch.map(async ({ name, isSettled }, i) => {
         if (isSettled) return;
         const outcome = await this.#readName(name, this.#deadline);
-        if (outcome.kind === 'unavailable') unread = `"${name}" can't be read: ${outcome.detail}`;
+        if (outcome.kind === 'unavailable') readError = `cannot read "${name}": ${outcome.detail}`;
         else
-          stretch[i] = {
+          batch[i] = {
             name,
-            entry: outcome.kind === 'found' ? listedEntry(name, outcome.record) : null,
+            entry: outcome.kind === 'found' ? toListedEntry(name, outcome.record) : null,
             isSettled: true,
           };
       }),
     );
-    return unread;
+    return readError;
   }
 
-  /** Shows the name, or passes it by when it is no live object. */
-  #decide(names: RingNames, { name, entry }: RingName): 'decided' | 'no-room' {
+  /** Adds the key or its common prefix to the page, or skips the key if it is not a live object. */
+  #addToPage(names: RingNames, { name, entry }: RingName): 'decided' | 'page-full' {
     const { prefix, delimiter, limit } = this.#request;
     if (entry?.recordKind !== 'object') {
-      this.#reached = { kind: 'name', text: name };
+      this.#position = { kind: 'name', text: name };
       return 'decided';
     }
-    if (this.#count === limit) return 'no-room';
+    if (this.#count === limit) return 'page-full';
     const group = commonPrefix(name, prefix, delimiter);
     if (group === null) {
       this.#objects.push(entry);
-      this.#reached = { kind: 'name', text: name };
+      this.#position = { kind: 'name', text: name };
     } else {
       this.#commonPrefixes.push(group);
-      this.#reached = { kind: 'prefix', text: group };
+      this.#position = { kind: 'prefix', text: group };
       names.skip(group);
     }
     return 'decided';
@@ -190,27 +187,27 @@ class ListRun {
     return this.#objects.length + this.#commonPrefixes.length;
   }
 
-  get #leftMs(): number {
+  get #remainingMs(): number {
     return leftMs(this.#context, this.#deadline);
   }
 
-  async #page(kind: 'more' | 'end'): Promise<ListOutcome> {
-    const cursor = kind === 'end' || this.#reached === null ? null : cursorText(this.#reached);
+  async #buildPage(kind: 'more' | 'end'): Promise<ListOutcome> {
+    const cursor = kind === 'end' || this.#position === null ? null : cursorText(this.#position);
     const { records = 'none' } = this.#request;
-    const wanted = this.#objects.filter(({ size }) => records === 'all' || (records === 'empty' && size === 0));
-    const found = wanted.length === 0 ? new Map<string, null>() : await this.#loadRecords(wanted);
-    if (typeof found === 'string') return failed('DHT_ERR_NO_QUORUM', found);
+    const entriesToLoad = this.#objects.filter(({ size }) => records === 'all' || (records === 'empty' && size === 0));
+    const loadedRecords = entriesToLoad.length === 0 ? new Map<string, null>() : await this.#loadRecords(entriesToLoad);
+    if (typeof loadedRecords === 'string') return toFailure('DHT_ERR_NO_QUORUM', loadedRecords);
     const objects = this.#objects.flatMap((entry) => {
-      const record = found.get(entry.name);
-      if (record === undefined) return [listedObject(entry)];
-      // Deleted since.
-      return record === null ? [] : [{ ...listedObject(listedEntry(entry.name, record)), record }];
+      const record = loadedRecords.get(entry.name);
+      if (record === undefined) return [toListedObject(entry)];
+      // Null means that the object was deleted after the scan.
+      return record === null ? [] : [{ ...toListedObject(toListedEntry(entry.name, record)), record }];
     });
     return { kind: 'page', objects, commonPrefixes: this.#commonPrefixes, cursor };
   }
 
   #loadRecords(entries: readonly ListedEntry[]): ReturnType<typeof recordsOf> {
-    const semaphore = loadingRecords.get(this.#context) ?? new FairSemaphore(this.#context.clock, LOADING_RECORDS_MAX);
+    const semaphore = loadingRecords.get(this.#context) ?? new FairSemaphore(this.#context.clock, MAX_LOADING_RECORDS);
     loadingRecords.set(this.#context, semaphore);
     // Queued by prefix, so that a flood of one listing does not delay the lookups of writes to other keys.
     return semaphore.run(this.#request.prefix, entries.length, () =>
@@ -218,25 +215,25 @@ class ListRun {
     );
   }
 
-  #pause(attempt: number): Promise<void> {
+  #backOff(attempt: number): Promise<void> {
     return new Promise((resolve) => {
-      this.#context.timers.after(Math.min(backOffMs(this.#context, attempt, 'list'), this.#leftMs), resolve);
+      this.#context.timers.after(Math.min(backOffMs(this.#context, attempt, 'list'), this.#remainingMs), resolve);
     });
   }
 }
 
-function isNamePart(text: string): boolean {
+function isValidKeyPart(text: string): boolean {
   return text.isWellFormed() && Buffer.byteLength(text) <= NAME_BYTES_MAX;
 }
 
-function listedEntry(name: string, { version, body }: LiveRecord): ListedEntry {
+function toListedEntry(name: string, { version, body }: LiveRecord): ListedEntry {
   return { name, accepted: version, version, recordKind: 'object', size: body.size };
 }
 
-function listedObject({ name, size, version }: ListedEntry): ListedObject {
+function toListedObject({ name, size, version }: ListedEntry): ListedObject {
   return { name, size, etag: `"${ballotText(version)}"`, modified: new Date(ballotWallMs(version)).toISOString() };
 }
 
-function failed(code: ErrorCode, detail: string): ListOutcome {
+function toFailure(code: ErrorCode, detail: string): ListOutcome {
   return { kind: 'failed', code, detail };
 }

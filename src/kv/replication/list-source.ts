@@ -1,12 +1,12 @@
 /**
- * The giving side of a listing: names of registers that this node holds as a replica, tombstones too, in order. The
- * coordinator counts them against quorums, so they obey the fence of epochs, and the reply follows the fsync of
- * everything applied before it.
+ * Replica side of a listing: returns this replica's keys in order, including tombstones. The coordinator counts the
+ * replies toward quorums, so they are fenced by epoch and wait until all earlier changes are durable.
  *
- * What a former owner still has is left out, with one exception: the last name looked at is always given when more may
- * follow, so that every reply tells how far it went. With a grouping, names beyond the first few of a group are jumped
- * over, whatever their number.
- * Cost: `looksMax` entries in one turn of the event loop at most. Source: protocol R1, R3.
+ * Keys that this node no longer replicates are omitted, except that the last scanned key is returned to mark the scan
+ * position. With a delimiter, only the first few keys of each common prefix are returned and the rest are skipped by a
+ * seek.
+ *
+ * Cost: a bounded number of index entries per event-loop tick. Source: protocol R1, R3.
  */
 import { equalBallots } from '../../common/domain/ballot.ts';
 import type { Epoch } from '../../common/domain/ids.ts';
@@ -41,20 +41,20 @@ export interface ListSourceDeps {
 }
 
 export interface ListSourceOptions {
-  /** Entries of one reply at most. */
+  /** Maximum entries per reply. */
   readonly entriesMax: number;
-  /** Registers looked at for one reply. Higher: fewer replies where many are left out; lower: shorter turns. */
+  /** Maximum registers scanned per reply. Higher values need fewer replies but block the event loop longer. */
   readonly looksMax: number;
 }
 
 /**
- * Registers looked at between two jumps over a group, beyond those wanted of it: few after a jump, twice as many each
- * time that none was needed. A look costs about 1 microsecond and a jump 3, so neither large nor small groups are slow.
+ * Extra registers scanned per batch before seeking past a common prefix. The number resets after a seek and otherwise
+ * doubles. Scanning an entry costs about 1 µs and a seek 3 µs, so this suits both large and small prefixes.
  */
-const GROUP_LOOKS_MIN = 1;
-const GROUP_LOOKS_MAX = 64;
-/** Records read from the log side by side. */
-const LOADS_AT_ONCE = 64;
+const MIN_EXTRA_SCAN = 1;
+const MAX_EXTRA_SCAN = 64;
+/** Number of records read from the log concurrently. */
+const LOAD_CONCURRENCY = 64;
 
 export class ListSource {
   readonly #deps: ListSourceDeps;
@@ -65,24 +65,25 @@ export class ListSource {
     this.#options = options;
   }
 
-  /** The next names. Stale when the epochs differ. */
+  /** Returns the next keys, or `stale-epoch` if the epochs differ. */
   async list(request: ListRequest): Promise<ListReply | StaleEpochReply> {
     const { store, views, operations } = this.#deps;
     for (let gate = views.gate(); gate !== null; gate = views.gate()) await gate;
     const view = views.current();
-    if (view?.layout.epoch !== request.epoch) return staleEpoch(view?.layout ?? null, request.epoch);
-    const holds = ({ key }: NamedEntry): boolean =>
+    if (view?.layout.epoch !== request.epoch) return buildStaleEpochReply(view?.layout ?? null, request.epoch);
+    const isReplicatedHere = ({ key }: NamedEntry): boolean =>
       replicaSets(view.layout, positionOfKey(key, view.layout.keyBits)).all.includes(view.self);
-    const beginAt = operations.begin();
-    const stretch = this.#collect(request, holds);
+    const startedAt = operations.begin();
+    const page = this.#collect(request, isReplicatedHere);
     await store.flushed();
-    operations.end('list', beginAt, true);
-    return { kind: 'list-reply', epoch: request.epoch, ...stretch };
+    operations.end('list', startedAt, true);
+    return { kind: 'list-reply', epoch: request.epoch, ...page };
   }
 
   /**
-   * Records without their history. Needs no epoch: what was accepted at a ballot is always the same. One that can't be
-   * read counts as replaced, and its reader asks a quorum.
+   * Returns the records accepted at the given ballots, without their histories. Needs no epoch, because a ballot
+   * identifies one value. A replaced or unreadable record is returned as null, and the caller falls back to a quorum
+   * read.
    */
   async describe({ entries }: DescribeRequest): Promise<DescribeReply> {
     const { store, views } = this.#deps;
@@ -96,12 +97,12 @@ export class ListSource {
     };
     const records: (ObjectRecord | null)[] = [];
     let bytesLeft = DESCRIBED_BYTES_MAX;
-    for (let at = 0; at < entries.length; at += LOADS_AT_ONCE) {
-      for (const record of await Promise.all(entries.slice(at, at + LOADS_AT_ONCE).map(load))) {
-        const described = record === null ? null : withoutHistory(record);
-        bytesLeft -= describedBytes(described);
+    for (let offset = 0; offset < entries.length; offset += LOAD_CONCURRENCY) {
+      for (const record of await Promise.all(entries.slice(offset, offset + LOAD_CONCURRENCY).map(load))) {
+        const summary = record === null ? null : withoutHistory(record);
+        bytesLeft -= describedBytes(summary);
         if (bytesLeft < 0) return { kind: 'describe-reply', records };
-        records.push(described);
+        records.push(summary);
       }
     }
     return { kind: 'describe-reply', records };
@@ -109,53 +110,53 @@ export class ListSource {
 
   #collect(
     { prefix, from, limit, grouping }: ListRequest,
-    holds: (entry: NamedEntry) => boolean,
+    isReplicatedHere: (entry: NamedEntry) => boolean,
   ): Pick<ListReply, 'entries' | 'isLast'> {
     const entriesMax = Math.min(Math.max(limit, 1), this.#options.entriesMax);
     const entries: ListedEntry[] = [];
     const group: { text: string | null; count: number } = { text: null, count: 0 };
     let bytesLeft = LISTED_BYTES_MAX;
-    let looksLeft = this.#options.looksMax;
-    /** Looked at and left out since the last one given. */
-    let passed: NamedEntry | null = null;
+    let scanBudget = this.#options.looksMax;
+    /** The last entry omitted since one was returned. */
+    let lastOmitted: NamedEntry | null = null;
     let next: ListFrom = from;
-    let spareLooks = GROUP_LOOKS_MIN;
+    let extraScan = MIN_EXTRA_SCAN;
     for (;;) {
       const batch = this.#deps.store.scanNames(
         prefix,
         next,
-        Math.min(looksLeft, grouping === null ? entriesMax - entries.length : grouping.namesMax + spareLooks),
+        Math.min(scanBudget, grouping === null ? entriesMax - entries.length : grouping.namesMax + extraScan),
       );
-      let isJumping = false;
+      let isSkippingGroup = false;
       for (const entry of batch.entries) {
-        looksLeft -= 1;
+        scanBudget -= 1;
         next = { name: entry.name, isInclusive: false };
-        isJumping =
+        isSkippingGroup =
           grouping !== null &&
           group.text !== null &&
           group.count >= grouping.namesMax &&
           entry.name.startsWith(group.text);
-        if (isJumping) continue;
-        if (!holds(entry)) {
-          passed = entry;
+        if (isSkippingGroup) continue;
+        if (!isReplicatedHere(entry)) {
+          lastOmitted = entry;
           continue;
         }
-        const listed = listedEntry(entry);
-        bytesLeft -= listedEntryBytes(listed);
+        const listEntry = toListedEntry(entry);
+        bytesLeft -= listedEntryBytes(listEntry);
         if (bytesLeft < 0) return { entries, isLast: false };
-        entries.push(listed);
-        passed = null;
+        entries.push(listEntry);
+        lastOmitted = null;
         if (entries.length === entriesMax) return { entries, isLast: batch.isLast && entry === batch.entries.at(-1) };
-        const shownUnder = commonPrefix(entry.name, prefix, grouping?.delimiter ?? null);
-        group.count = shownUnder !== null && shownUnder === group.text ? group.count + 1 : 1;
-        group.text = shownUnder;
+        const entryPrefix = commonPrefix(entry.name, prefix, grouping?.delimiter ?? null);
+        group.count = entryPrefix !== null && entryPrefix === group.text ? group.count + 1 : 1;
+        group.text = entryPrefix;
       }
-      spareLooks = isJumping ? GROUP_LOOKS_MIN : Math.min(2 * spareLooks, GROUP_LOOKS_MAX);
-      if (isJumping && group.text !== null && !batch.isLast) next = behind({ kind: 'prefix', text: group.text });
+      extraScan = isSkippingGroup ? MIN_EXTRA_SCAN : Math.min(2 * extraScan, MAX_EXTRA_SCAN);
+      if (isSkippingGroup && group.text !== null && !batch.isLast) next = behind({ kind: 'prefix', text: group.text });
       if (batch.isLast || next === null) return { entries, isLast: true };
-      if (looksLeft <= 0) break;
+      if (scanBudget <= 0) break;
     }
-    if (passed !== null && listedEntryBytes(passed) <= bytesLeft) entries.push(listedEntry(passed));
+    if (lastOmitted !== null && listedEntryBytes(lastOmitted) <= bytesLeft) entries.push(toListedEntry(lastOmitted));
     return { entries, isLast: false };
   }
 }
@@ -166,11 +167,11 @@ function withoutHistory(record: ObjectRecord): ObjectRecord {
     : { ...record, ops: [] };
 }
 
-function listedEntry({ name, accepted, version, kind, size }: NamedEntry): ListedEntry {
+function toListedEntry({ name, accepted, version, kind, size }: NamedEntry): ListedEntry {
   return { name, accepted, version, recordKind: kind, size };
 }
 
-function staleEpoch(layout: Layout | null, epoch: Epoch): StaleEpochReply {
+function buildStaleEpochReply(layout: Layout | null, epoch: Epoch): StaleEpochReply {
   return {
     kind: 'stale-epoch',
     epoch: layout?.epoch ?? 0,

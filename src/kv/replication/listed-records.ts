@@ -1,7 +1,6 @@
 /**
- * The records of listed objects. One replica of each name is asked for the record that a quorum accepted, many names in
- * one call; this node first. What it doesn't have any more, because it was replaced since or the replica is too old to
- * know the question, is read like an object.
+ * Loads the full records of listed objects in batches, each from one replica and preferably from this node. Falls back
+ * to a linearizable read if the record has been replaced or the replica does not support the RPC.
  */
 import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -14,53 +13,54 @@ import { positionOfName } from '../../common/domain/hasher.ts';
 import { memberById, replicaSets } from '../../cluster/ring/placement.ts';
 import { leftMs, type OperationContext } from './operation-context.ts';
 
-type Asked = Pick<ListedEntry, 'name' | 'accepted'>;
-/** Null: deleted since. */
+type RecordRef = Pick<ListedEntry, 'name' | 'accepted'>;
+/** Records by name. Null if the object was deleted after it was listed. */
 type Records = Map<string, LiveRecord | null>;
 
-/** A linearizable read without the body, which ends by the deadline. */
+/** Performs a linearizable read of a record, without its body, within the deadline. */
 export type ReadName = (name: string, deadline: MonotonicMs) => Promise<GetOutcome>;
 
-/** Names read side by side. */
-const READS_MAX = 32;
+const READ_CONCURRENCY = 32;
 
-/** A record, or null, for each of the names; or why one of them can't be read. */
+/** Resolves to a record or null for every entry, or to an error message if one cannot be read. */
 export async function recordsOf(
   context: OperationContext,
   read: ReadName,
-  entries: readonly Asked[],
+  entries: readonly RecordRef[],
   deadline: MonotonicMs,
 ): Promise<Records | string> {
-  const found: Records = new Map();
+  const recordsByName: Records = new Map();
   const view = context.views.current();
-  if (entries.length === 0 || view === null) return found;
-  const byNode = Map.groupBy(entries, ({ name }) => nearestReplica(view, name));
-  await Promise.all([...byNode].map(([nodeId, asked]) => describe(context, view, nodeId, asked, found, deadline)));
-  const left = entries.filter(({ name }) => !found.has(name));
-  let unread = '';
+  if (entries.length === 0 || view === null) return recordsByName;
+  const byNode = Map.groupBy(entries, ({ name }) => findNearestReplica(view, name));
+  await Promise.all(
+    [...byNode].map(([nodeId, refs]) => fetchFromReplica(context, view, nodeId, refs, recordsByName, deadline)),
+  );
+  const remaining = entries.filter(({ name }) => !recordsByName.has(name));
+  let readError = '';
   const reader = async (): Promise<void> => {
-    for (let next = left.pop(); next !== undefined && unread === ''; next = left.pop()) {
+    for (let next = remaining.pop(); next !== undefined && readError === ''; next = remaining.pop()) {
       const outcome = await read(next.name, deadline);
-      if (outcome.kind === 'unavailable') unread = `"${next.name}" can't be read: ${outcome.detail}`;
-      else found.set(next.name, outcome.kind === 'found' ? outcome.record : null);
+      if (outcome.kind === 'unavailable') readError = `cannot read "${next.name}": ${outcome.detail}`;
+      else recordsByName.set(next.name, outcome.kind === 'found' ? outcome.record : null);
     }
   };
-  await Promise.all(Array.from({ length: Math.min(READS_MAX, left.length) }, reader));
-  return unread === '' ? found : unread;
+  await Promise.all(Array.from({ length: Math.min(READ_CONCURRENCY, remaining.length) }, reader));
+  return readError === '' ? recordsByName : readError;
 }
 
-/** Asks one replica until it gives no more. */
-async function describe(
+/** Fetches records from one replica in batches, stopping at the first failed or empty reply. */
+async function fetchFromReplica(
   context: OperationContext,
   { layout }: ClusterView,
   nodeId: NodeId,
-  asked: readonly Asked[],
-  found: Records,
+  refs: readonly RecordRef[],
+  recordsByName: Records,
   deadline: MonotonicMs,
 ): Promise<void> {
   const target = { nodeId, advertise: memberById(layout, nodeId)?.advertise ?? '' };
-  for (let at = 0; at < asked.length;) {
-    const entries = asked.slice(at, at + DESCRIBED_NAMES_MAX).map(({ name, accepted }) => ({ name, accepted }));
+  for (let offset = 0; offset < refs.length;) {
+    const entries = refs.slice(offset, offset + DESCRIBED_NAMES_MAX).map(({ name, accepted }) => ({ name, accepted }));
     const timeoutMs = Math.max(1, Math.min(context.options.callTimeoutMs, leftMs(context, deadline)));
     const outcome = await context.caller.call<'describe'>(target, { kind: 'describe', entries }, timeoutMs);
     if (outcome.kind !== 'reply' || outcome.reply.kind !== 'describe-reply') return;
@@ -68,14 +68,14 @@ async function describe(
     if (records.length === 0) return;
     for (const [i, record] of records.entries()) {
       const entry = entries[i];
-      if (entry !== undefined && record?.kind === 'object') found.set(entry.name, record);
+      if (entry !== undefined && record?.kind === 'object') recordsByName.set(entry.name, record);
     }
-    at += records.length;
+    offset += records.length;
   }
 }
 
-function nearestReplica(view: ClusterView, name: string): NodeId {
+function findNearestReplica(view: ClusterView, name: string): NodeId {
   const { all } = replicaSets(view.layout, positionOfName(name, view.layout.keyBits));
-  const isGood = (id: NodeId): boolean => !view.unreachable.has(id) && !view.overload.slow.has(id);
-  return all.find((id) => id === view.self) ?? all.find(isGood) ?? all[0] ?? view.self;
+  const isHealthy = (id: NodeId): boolean => !view.unreachable.has(id) && !view.overload.slow.has(id);
+  return all.find((id) => id === view.self) ?? all.find(isHealthy) ?? all[0] ?? view.self;
 }

@@ -1,11 +1,8 @@
 /**
- * Names of one node, in order, as a listing reads them: one reply is held at a time, and the next one is asked for when
- * it is used up. A stream is *open* while it can't tell which name comes next.
+ * An ordered stream of one node's keys for a listing. It buffers one reply at a time and needs a refill when that is
+ * exhausted. It also needs one after the sampled keys of a common prefix are consumed, unless the prefix is skipped.
  *
- *   open --fill--> names at hand --take the last--> open, or at its end
- *                       `--take the last that was wanted of a group--> open, unless the group is skipped
- *
- * The names come from another machine: a reply that isn't in order, or makes no progress, is refused.
+ * Replies come from another node and are validated: one that is out of order or makes no progress is rejected.
  */
 import { compareNames } from '../../common/domain/name-order.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -17,28 +14,28 @@ export interface NameSelection {
   readonly delimiter: string | null;
 }
 
-/** Names wanted of each group: the first live one shows that the group is there, and a few may be tombstones. */
-const GROUP_NAMES = 2;
-/** Names asked for beyond this node's likely part, so that chance rarely costs another round. */
-const SPARE_NAMES = 16;
-const SPARE_FACTOR = 1.2;
+/** Keys sampled per common prefix. One live key proves that the prefix exists, but the first may be a tombstone. */
+const KEYS_PER_PREFIX = 2;
+/** Margin over the node's expected share of the keys, so that random variation rarely costs another round trip. */
+const OVERFETCH_KEYS = 16;
+const OVERFETCH_FACTOR = 1.2;
 
 export class NameStream {
   readonly nodeId: NodeId;
   readonly #selection: NameSelection;
-  /** Part of the ring's names that the node holds, 0 to 1. */
+  /** Fraction of the cluster's keys that the node holds, from 0 to 1. */
   readonly #share: number;
   #entries: readonly ListedEntry[] = [];
-  #at = 0;
+  #index = 0;
   #isLast = false;
-  /** Where the next reply begins. */
+  /** Start position of the next request. */
   #from: ListFrom;
   #isGrouped: boolean;
-  /** Of the group that the last taken name is in: how many of this reply were taken. */
+  /** The common prefix of the last consumed key, and the number of its keys consumed from this reply. */
   #group: string | null = null;
   #groupCount = 0;
-  /** More of the present group may follow than the reply shows. */
-  #isCut = false;
+  /** Whether the reply may omit further keys of the current common prefix. */
+  #isGroupTruncated = false;
 
   constructor(nodeId: NodeId, share: number, selection: NameSelection, from: ListFrom) {
     this.nodeId = nodeId;
@@ -49,67 +46,67 @@ export class NameStream {
   }
 
   get isOpen(): boolean {
-    return this.#isCut || (this.#at === this.#entries.length && !this.#isLast);
+    return this.#isGroupTruncated || (this.#index === this.#entries.length && !this.#isLast);
   }
 
-  /** The next name; null when the stream is open or at its end. */
+  /** The next entry, or null if the stream has ended or needs a refill. */
   get head(): ListedEntry | null {
-    return this.#isCut ? null : (this.#entries[this.#at] ?? null);
+    return this.#isGroupTruncated ? null : (this.#entries[this.#index] ?? null);
   }
 
-  /** What to ask for, so that about `wanted` names of the ring follow. */
-  request(epoch: number, wanted: number): ListRequest {
-    // A group of which the first names didn't tell whether it is there is read as it is.
-    this.#isGrouped = this.#selection.delimiter !== null && !this.#isCut;
+  /** Builds a request sized for this node's share of the next `keyCount` keys in the cluster. */
+  request(epoch: number, keyCount: number): ListRequest {
+    // If the sampled keys did not prove that the prefix exists, read it without sampling.
+    this.#isGrouped = this.#selection.delimiter !== null && !this.#isGroupTruncated;
     const { prefix, delimiter } = this.#selection;
-    const grouping = this.#isGrouped && delimiter !== null ? { delimiter, namesMax: GROUP_NAMES } : null;
-    const names = Math.ceil(Math.min(1, this.#share * SPARE_FACTOR) * wanted) + SPARE_NAMES;
+    const grouping = this.#isGrouped && delimiter !== null ? { delimiter, namesMax: KEYS_PER_PREFIX } : null;
+    const limit = Math.ceil(Math.min(1, this.#share * OVERFETCH_FACTOR) * keyCount) + OVERFETCH_KEYS;
     return {
       kind: 'list',
       epoch,
       prefix,
       from: this.#from,
-      limit: grouping === null ? names : names * GROUP_NAMES,
+      limit: grouping === null ? limit : limit * KEYS_PER_PREFIX,
       grouping,
     };
   }
 
-  /** Takes the reply to `request`; false: it can't be one, give this node up. */
+  /** Buffers the reply to `request`. Returns false if the reply is invalid, in which case the node must be dropped. */
   fill({ entries, isLast }: ListReply): boolean {
-    let before = this.#from;
+    let previous = this.#from;
     for (const { name } of entries) {
-      const order = before === null ? 1 : compareNames(name, before.name);
-      if (!name.startsWith(this.#selection.prefix) || order < 0 || (order === 0 && before?.isInclusive !== true))
+      const order = previous === null ? 1 : compareNames(name, previous.name);
+      if (!name.startsWith(this.#selection.prefix) || order < 0 || (order === 0 && previous?.isInclusive !== true))
         return false;
-      before = { name, isInclusive: false };
+      previous = { name, isInclusive: false };
     }
     if (entries.length === 0 && !isLast) return false;
     this.#entries = entries;
-    this.#at = 0;
+    this.#index = 0;
     this.#isLast = isLast;
     this.#group = null;
     this.#groupCount = 0;
-    this.#isCut = false;
+    this.#isGroupTruncated = false;
     return true;
   }
 
-  /** Goes on behind the head. */
+  /** Consumes the head entry. */
   take(): void {
     const entry = this.head;
     if (entry === null) return;
-    this.#at += 1;
+    this.#index += 1;
     this.#from = { name: entry.name, isInclusive: false };
     if (!this.#isGrouped) return;
     const group = commonPrefix(entry.name, this.#selection.prefix, this.#selection.delimiter);
     this.#groupCount = group === this.#group ? this.#groupCount + 1 : 1;
     this.#group = group;
-    this.#isCut = group !== null && this.#groupCount >= GROUP_NAMES;
+    this.#isGroupTruncated = group !== null && this.#groupCount >= KEYS_PER_PREFIX;
   }
 
-  /** Goes on behind all names of the group; the head is in it or behind it. */
+  /** Skips all keys with the common prefix. The head must be within or after that prefix. */
   skip(group: string): void {
-    while (this.#entries[this.#at]?.name.startsWith(group) === true) this.#at += 1;
-    this.#isCut = false;
+    while (this.#entries[this.#index]?.name.startsWith(group) === true) this.#index += 1;
+    this.#isGroupTruncated = false;
     const next = behind({ kind: 'prefix', text: group });
     if (next === null) this.#isLast = true;
     else if (this.#from === null || compareNames(next.name, this.#from.name) > 0) this.#from = next;

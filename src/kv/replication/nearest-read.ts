@@ -1,7 +1,6 @@
 /**
- * Nearest read (`consistency=one`): the copy of one replica, this node's own when it has one. It may be stale, and the
- * outcome says so. It answers while a single replica is reachable.
- * Source: protocol#reads.
+ * Read at `consistency=one`: returns one replica's value, preferring the local replica. It succeeds as long as any
+ * replica is reachable, and the result is marked as possibly stale. Source: protocol#reads.
  */
 import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type { GetOutcome } from '../../common/domain/object-operation.ts';
@@ -13,8 +12,8 @@ import { locateBody, openBytes, openStored } from './large-body.ts';
 import { exchangeLayouts } from './layout-exchange.ts';
 import { askingOrder, bodySource, leftMs, type OperationContext } from './operation-context.ts';
 
-/** Asks each replica once, one after the other; after a newer layout showed up, once more. */
-const PASSES_MAX = 3;
+/** Maximum passes over the replicas. Each pass tries them in sequence, using the latest layout. */
+const MAX_PASSES = 3;
 
 export async function readNearest(
   context: OperationContext,
@@ -23,20 +22,24 @@ export async function readNearest(
   deadline: MonotonicMs,
 ): Promise<GetOutcome> {
   const { caller, views, options } = context;
-  for (let pass = 0; pass < PASSES_MAX; pass++) {
+  for (let pass = 0; pass < MAX_PASSES; pass++) {
     const view = views.current();
-    if (view === null) return { kind: 'unavailable', code: 'DHT_ERR_NOT_READY', detail: 'this node is in no ring yet' };
+    if (view === null)
+      return { kind: 'unavailable', code: 'DHT_ERR_NOT_READY', detail: 'this node has not joined a cluster yet' };
     const { layout, self } = view;
     const order = askingOrder(view, replicaSets(layout, positionOfName(name, layout.keyBits)));
     const nearestFirst = order.includes(self) ? [self, ...order.filter((id) => id !== self)] : order;
     const request: ReadRequest = { kind: 'read', epoch: layout.epoch, name, wantBody };
     for (const nodeId of nearestFirst) {
-      const callMs = Math.min(options.callTimeoutMs, leftMs(context, deadline));
-      if (callMs === 0) return noAnswer();
+      const timeoutMs = Math.min(options.callTimeoutMs, leftMs(context, deadline));
+      if (timeoutMs === 0) return buildUnavailableOutcome();
       const target = { advertise: memberById(layout, nodeId)?.advertise ?? '', nodeId };
-      const outcome = await caller.call<'read'>(target, request, callMs);
+      const outcome = await caller.call<'read'>(target, request, timeoutMs);
       const reply = outcome.kind === 'reply' ? outcome.reply : null;
-      if (reply?.kind === 'stale-epoch' && (await exchangeLayouts(context, layout.epoch, target, reply)) === 'moved-on')
+      if (
+        reply?.kind === 'stale-epoch' &&
+        (await exchangeLayouts(context, layout.epoch, target, reply)) === 'superseded'
+      )
         break;
       if (reply?.kind !== 'read-reply') continue;
       const record = reply.accepted?.record ?? null;
@@ -44,26 +47,26 @@ export async function readNearest(
       const open = openStored(context, name, record.body, [nodeId]);
       if (!wantBody) return { kind: 'found', record, body: null, open, isStalePossible: true };
       if (record.body.where === 'file') {
-        const located = await locateBody(context, name, record, [nodeId], callMs);
-        if (located === null) continue;
+        const holders = await locateBody(context, name, record, [nodeId], timeoutMs);
+        if (holders === null) continue;
         return {
           kind: 'found',
           record,
           body: null,
-          open: openStored(context, name, record.body, located),
+          open: openStored(context, name, record.body, holders),
           isStalePossible: true,
         };
       }
-      const sent = reply.body ?? Buffer.alloc(0);
-      const body = isBodyOf(record.body, sent)
-        ? sent
-        : await fetchBody(bodySource(context), layout, name, record.body, nearestFirst, callMs);
+      const inlineBytes = reply.body ?? Buffer.alloc(0);
+      const body = isBodyOf(record.body, inlineBytes)
+        ? inlineBytes
+        : await fetchBody(bodySource(context), layout, name, record.body, nearestFirst, timeoutMs);
       if (body !== null) return { kind: 'found', record, body, open: openBytes(body), isStalePossible: true };
     }
   }
-  return noAnswer();
+  return buildUnavailableOutcome();
 }
 
-function noAnswer(): GetOutcome {
-  return { kind: 'unavailable', code: 'DHT_ERR_NO_QUORUM', detail: 'no replica of the object answered' };
+function buildUnavailableOutcome(): GetOutcome {
+  return { kind: 'unavailable', code: 'DHT_ERR_NO_QUORUM', detail: 'no replica of the object replied' };
 }

@@ -1,6 +1,6 @@
 /**
- * What every run of an operation needs: the adapters, the node's one ballot clock, and how long to wait for what.
- * Handed down as one value so that a run costs a single object.
+ * Dependencies and timeouts shared by all operations. They are passed as one context object to keep per-operation
+ * allocation low.
  */
 import type { Ballot } from '../../common/domain/ballot.ts';
 import type { BodyLimits } from '../../common/domain/body-limits.ts';
@@ -22,50 +22,50 @@ import type { OperationTimers } from './operation-timers.ts';
 import type { RetryBudget, RetryBudgetOptions } from './retry-budget.ts';
 
 export interface OperationOptions {
-  /** Milliseconds an operation may take in all; then it ends as not applied or unknown. */
+  /** Overall timeout of an operation. A write that exceeds it ends as not applied or unknown. */
   readonly operationDeadlineMs: number;
   /**
-   * Milliseconds one call may take. Higher: slow replicas still count; lower: a lost message costs less. A dead replica
-   * delays nothing while a majority answers.
+   * Timeout per RPC. Higher values tolerate slow replicas; lower values recover sooner from a lost message. A dead
+   * replica causes no delay while a quorum replies.
    */
   readonly callTimeoutMs: number;
-  /** Milliseconds of the first back-off after a refusal, at most; doubles up to `backOffMaxMs`. */
+  /** Upper bound of the first backoff after a rejection. Doubles up to `backOffMaxMs`. */
   readonly backOffMinMs: number;
   readonly backOffMaxMs: number;
   readonly retries: RetryBudgetOptions;
-  /** Milliseconds a read waits for a third opinion before a re-accept round, and for the body from the first choice. */
+  /** How long a read waits for further replies before a write-back, and for the body from the preferred replica. */
   readonly readGraceMs: number;
-  /** Milliseconds after which an operation gives up when a majority can't even be dialled and nothing was proposed. */
+  /** Shorter timeout that applies when a quorum is unreachable and nothing has been proposed. */
   readonly unreachableDeadlineMs: number;
   readonly bodies: BodyLimits;
-  /** How large bodies are read for clients. */
+  /** Options for streaming large bodies to clients. */
   readonly streams: RemoteBodyReaderOptions;
 }
 
-/** What begins a round again. */
+/** The `op` label of the retry metric. `identity` is a write-back. */
 export type RetriedOp = 'put' | 'delete' | 'identity' | 'get' | 'list';
 /**
- * How a client's write ended. full, quorum: it is applied, and all replicas confirmed it, or some had not when their
- * calls ended; the answer to the client waits for neither. not_applied: it certainly changed nothing, failed conditions
- * included. unknown: it may have. A delete of what isn't there is no write.
+ * The `result` label of the write metric. `full`: applied and acknowledged by all replicas. `quorum`: applied, but some
+ * replicas never acknowledged it. `not_applied`: definitely changed nothing, including failed preconditions. `unknown`:
+ * may have been applied. Deletes of absent keys are not counted.
  */
 export const WRITE_COUNTS = ['full', 'quorum', 'not_applied', 'unknown'] as const;
 export type WriteCount = (typeof WRITE_COUNTS)[number];
 
 export const RETRIED_OPS: readonly RetriedOp[] = ['put', 'delete', 'identity', 'get', 'list'];
 
-/** What the transfers of large bodies share. */
+/** State shared by all client transfers of large bodies. */
 export interface LargeBodies {
   readonly pauses: Pauses;
-  /** Bytes read ahead for all clients together. */
-  readonly ahead: AheadBudget;
+  /** Read-ahead budget shared by all client reads. */
+  readonly readAheadBudget: AheadBudget;
 }
 
-/** What operations notice that repair should know. Must be quick and never throw. */
+/** Callbacks that report replica divergence to the repair subsystem. They must be fast and must not throw. */
 export interface RepairNotes {
-  /** The replica lacks this chosen write of the name: it did not accept it, or a read saw that it lags behind. */
+  /** Reports that a replica did not accept a chosen write, or that a read found it stale. */
   readonly missed: (nodeId: NodeId, name: string, accepted: Ballot, cause: 'write' | 'read') => void;
-  /** A read had to choose the value again, and did, or could not. */
+  /** Reports the result of a write-back triggered by a read. */
   readonly readRepaired: (isOk: boolean) => void;
 }
 
@@ -81,27 +81,27 @@ export interface OperationContext {
   readonly timers: OperationTimers;
   readonly large: LargeBodies;
   readonly retries: RetryBudget;
-  /** A round begins again. */
+  /** Called for each retried round. */
   readonly onRetry: (op: RetriedOp) => void;
-  /** Once for each write of a client. */
+  /** Called once for each client write. */
   readonly onWrite: (result: WriteCount) => void;
   readonly options: OperationOptions;
 }
 
-/** How a body is asked for. */
+/** Builds the dependencies of `fetchBody`. */
 export function bodySource({ caller, timers, options }: OperationContext): BodySourceDeps {
   return { caller, clock: timers, graceMs: options.readGraceMs };
 }
 
-/** Whom to ask: reachable nodes first, slow ones after the others, each group in preference order. */
+/** Orders the replicas as healthy, slow, then unreachable, keeping preference order within each group. */
 export function askingOrder(view: ClusterView, sets: ReplicaSets): readonly NodeId[] {
   const { unreachable, overload } = view;
   if (unreachable.size + overload.slow.size === 0) return sets.all;
-  const rankOf = (id: NodeId): number => (unreachable.has(id) ? 2 : overload.slow.has(id) ? 1 : 0);
-  return sets.all.toSorted((a, b) => rankOf(a) - rankOf(b));
+  const getRank = (id: NodeId): number => (unreachable.has(id) ? 2 : overload.slow.has(id) ? 1 : 0);
+  return sets.all.toSorted((a, b) => getRank(a) - getRank(b));
 }
 
-/** Too many of the name's replicas said that they take no clients' bodies: no quorum would. */
+/** Returns whether so many replicas are too full for client uploads that no quorum remains. */
 export function isTooFull({ overload }: ClusterView, sets: ReplicaSets, alsoFull: readonly NodeId[]): boolean {
   if (overload.full.size + alsoFull.length === 0) return false;
   const quorum = new JointQuorum(sets);
@@ -110,9 +110,8 @@ export function isTooFull({ overload }: ClusterView, sets: ReplicaSets, alsoFull
 }
 
 /**
- * Milliseconds before the round after attempt `attempt` (1, 2, ...): full jitter below an exponentially growing bound,
- * and what the retry budget wants beside. To be asked once for each retry.
- * Source: [Backoff].
+ * Returns the delay in milliseconds after the given attempt (starting at 1): exponential backoff with full jitter, plus
+ * any wait for the retry budget. Consumes a retry token, so call it once per retry. Source: [Backoff].
  */
 export function backOffMs(context: OperationContext, attempt: number, op: RetriedOp): number {
   const { backOffMinMs, backOffMaxMs } = context.options;
@@ -121,26 +120,25 @@ export function backOffMs(context: OperationContext, attempt: number, op: Retrie
   return bound * context.random.float() + context.retries.take(context.clock.monotonicNow());
 }
 
-/** Milliseconds left until the deadline; 0 when it is over, or the node stops. */
+/** Returns the milliseconds until the deadline, or 0 if it has passed or the node is shutting down. */
 export function leftMs(context: OperationContext, deadline: MonotonicMs): number {
   return context.timers.isStopped ? 0 : Math.max(0, elapsedMs(context.clock.monotonicNow(), deadline));
 }
 
 /**
- * The deadline of an operation that has proposed nothing, after a round in which the calls to `unsent` never left:
- * sooner than its own when the others are no quorum, because waiting longer rarely helps and ending is certain to
- * change nothing.
+ * Shortens the deadline if no quorum is possible without the `unsent` replicas, to which no request could be sent. Only
+ * for operations that have proposed nothing: waiting rarely helps, and failing early is safe.
  */
 export function deadlineWithout(
   context: OperationContext,
   unsent: readonly NodeId[],
   sets: ReplicaSets,
-  beginAt: MonotonicMs,
+  startedAt: MonotonicMs,
   deadline: MonotonicMs,
 ): MonotonicMs {
   const quorum = new JointQuorum(sets);
   for (const id of unsent) quorum.fail(id);
   if (!quorum.isImpossible()) return deadline;
-  const sooner = plusMs(beginAt, context.options.unreachableDeadlineMs);
-  return sooner < deadline ? sooner : deadline;
+  const shortDeadline = plusMs(startedAt, context.options.unreachableDeadlineMs);
+  return shortDeadline < deadline ? shortDeadline : deadline;
 }

@@ -1,13 +1,13 @@
 /**
- * The timers of running operations. When the node stops, every waiting operation is woken at once and finds that its
- * time is up, so that no timer outlives the node and nobody waits for an answer that never comes.
+ * Timers of in-flight operations. On shutdown all of them fire immediately and their operations time out, so no timer
+ * outlives the node and no caller is left waiting.
  */
 import { SlotMap } from '../../common/domain/slot-map.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 
 export class OperationTimers {
   readonly #clock: Clock;
-  #waiting = new SlotMap<{ readonly timer: Timer; readonly fn: () => void }>();
+  #pending = new SlotMap<{ readonly timer: Timer; readonly fn: () => void }>();
   #isStopped = false;
 
   constructor(clock: Clock) {
@@ -20,13 +20,13 @@ export class OperationTimers {
 
   after(delayMs: number, fn: () => void): Timer {
     const timer = this.#clock.after(this.#isStopped ? 0 : delayMs, () => {
-      this.#waiting.delete(number);
+      this.#pending.delete(slot);
       fn();
     });
-    const number = this.#waiting.add({ timer, fn });
+    const slot = this.#pending.add({ timer, fn });
     return {
       cancel: () => {
-        this.#waiting.delete(number);
+        this.#pending.delete(slot);
         timer.cancel();
       },
     };
@@ -34,9 +34,9 @@ export class OperationTimers {
 
   stop(): void {
     this.#isStopped = true;
-    const waiting = this.#waiting.values();
-    this.#waiting = new SlotMap();
-    for (const { timer, fn } of waiting) {
+    const pending = this.#pending.values();
+    this.#pending = new SlotMap();
+    for (const { timer, fn } of pending) {
       timer.cancel();
       fn();
     }

@@ -1,29 +1,29 @@
 /**
- * Outcome resolver: after an answer "unknown" the write may lie accepted on a minority and come up days later. So the
- * coordinator goes on in the background, with back-off, until a re-accept round has chosen one value or the other.
- * Bounded: beyond `pendingMax` names new ones are dropped (a later read or write of the name settles it as well).
- * Source: protocol#writes.
+ * Resolves writes with an unknown outcome in the background. Such a write may be accepted on a minority and could
+ * otherwise surface days later, so a write-back is retried with backoff until some value is chosen.
+ *
+ * Keys beyond `pendingMax` are dropped; the next read or write of the key resolves them too. Source: protocol#writes.
  */
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 
 export interface OutcomeResolverOptions {
   readonly pendingMax: number;
-  /** Milliseconds before the first attempt; doubles up to `delayMaxMs`. */
+  /** Delay before the first attempt. Doubles up to `delayMaxMs`. */
   readonly delayMinMs: number;
   readonly delayMaxMs: number;
 }
 
 export class OutcomeResolver {
   readonly #clock: Clock;
-  readonly #reaccept: (name: string) => Promise<boolean>;
+  readonly #writeBack: (name: string) => Promise<boolean>;
   readonly #options: OutcomeResolverOptions;
-  /** Null: an attempt is running. */
+  /** The timer is null while an attempt is running. */
   readonly #pending = new Map<string, Timer | null>();
   #isStopped = false;
 
-  constructor(clock: Clock, reaccept: (name: string) => Promise<boolean>, options: OutcomeResolverOptions) {
+  constructor(clock: Clock, writeBack: (name: string) => Promise<boolean>, options: OutcomeResolverOptions) {
     this.#clock = clock;
-    this.#reaccept = reaccept;
+    this.#writeBack = writeBack;
     this.#options = options;
   }
 
@@ -47,7 +47,7 @@ export class OutcomeResolver {
       name,
       this.#clock.after(delayMs, () => {
         this.#pending.set(name, null);
-        void this.#reaccept(name).then((isChosen) => {
+        void this.#writeBack(name).then((isChosen) => {
           if (this.#isStopped) return;
           if (isChosen) this.#pending.delete(name);
           else this.#schedule(name, Math.min(delayMs * 2, this.#options.delayMaxMs));

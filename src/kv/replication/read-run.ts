@@ -1,18 +1,14 @@
 /**
- * Read run: one get. Asks one replica (this node if it is one) for the record with its inline body, and as many others,
- * chosen by lot, as make a quorum for the ballot that they accepted. Answers after one round when the ballots are
- * equal. When they don't agree, or one is late or fails, the other replicas are asked too; then it waits a moment for
- * the missing replies and has a re-accept round choose the value.
+ * Runs one linearizable read. It requests the record and inline body from one replica (this node if possible), and only
+ * the accepted ballot from enough random others to form a quorum. If the ballots match, the read completes in one round
+ * trip, which for n = 3 is a single remote RPC when this node is a replica.
  *
- *   ask a quorum --settled--> body at hand? --> found | absent   (large: some replica has it? --> found, streamed)
- *      |                        no: fetch it from who reported the record; nobody has it: begin again
- *      +--split, a failure, readGraceMs over---> ask the others
- *      |        +----split---> wait readGraceMs ---> re-accept round ---> its value
- *      +--impossible, stale--> back off, begin again
+ * If the ballots differ, or a replica fails or exceeds `readGraceMs`, the remaining replicas are queried. If they still
+ * disagree after another `readGraceMs`, a write-back chooses the value. Without a quorum the read backs off and
+ * restarts.
  *
- * Asking a quorum first makes a read cost one call to another node where n = 3 and this node is a replica.
- *
- * Source: protocol#reads, R8.
+ * A body that did not arrive with the record is fetched from a replica that reported the record. If no replica has it,
+ * the read restarts. Source: protocol#reads, R8.
  */
 import { assertNever } from '../../common/domain/assert.ts';
 import { compareBallots, equalBallots, isZeroBallot, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
@@ -46,25 +42,25 @@ interface Round {
   readonly view: ClusterView;
   readonly sets: ReplicaSets;
   readonly tally: ReadTally;
-  /** Asked for the body too. */
+  /** The replica from which the body was requested. */
   readonly bodyFrom: NodeId | null;
   bodyReply: ReadReply | null;
-  /** Replicas that weren't asked yet. */
+  /** Replicas not yet queried. */
   unasked: readonly NodeId[];
-  /** Records that were asked for and haven't come. */
+  /** Number of READ requests in flight. */
   asked: number;
-  /** Ballots that replicas reported without a record. */
+  /** Ballot-only replies not yet matched to a record. */
   readonly compared: { readonly id: NodeId; readonly accepted: Ballot }[];
-  /** Replies still out. */
+  /** Number of outstanding replies. */
   open: number;
   isBodyOpen: boolean;
   told: NodeId[] | null;
-  /** Who reported what. */
+  /** The accepted ballot that each replica reported. */
   readonly replies: { readonly id: NodeId; readonly accepted: Ballot }[];
-  /** Replicas to which no call could be sent. */
+  /** Replicas to which the request could not be sent. */
   unsent: NodeId[] | null;
   grace: Timer | null;
-  /** The grace is over: act on what is there. */
+  /** Set when the grace period expires, so the read proceeds with the replies that it has. */
   isPressed: boolean;
 }
 
@@ -72,28 +68,31 @@ export class ReadRun {
   readonly #context: OperationContext;
   readonly #name: string;
   readonly #wantBody: boolean;
-  readonly #beginAt: MonotonicMs;
+  readonly #startedAt: MonotonicMs;
   #deadline: MonotonicMs;
-  readonly #identity: (done: (end: WriteEnd) => void) => void;
+  readonly #writeBack: (done: (end: WriteEnd) => void) => void;
   readonly #done: (outcome: GetOutcome) => void;
   #round: Round | null = null;
   #attempt = 0;
 
-  /** `identity` runs a re-accept round of this name in its turn. `done` is called exactly once. */
+  /**
+   * @param writeBack - Queues a write-back for this key.
+   * @param done - Called exactly once.
+   */
   constructor(
     context: OperationContext,
     name: string,
     wantBody: boolean,
     deadline: MonotonicMs,
-    identity: (done: (end: WriteEnd) => void) => void,
+    writeBack: (done: (end: WriteEnd) => void) => void,
     done: (outcome: GetOutcome) => void,
   ) {
     this.#context = context;
     this.#name = name;
     this.#wantBody = wantBody;
-    this.#beginAt = context.clock.monotonicNow();
+    this.#startedAt = context.clock.monotonicNow();
     this.#deadline = deadline;
-    this.#identity = identity;
+    this.#writeBack = writeBack;
     this.#done = done;
   }
 
@@ -103,14 +102,14 @@ export class ReadRun {
     if (view === null || leftMs(this.#context, this.#deadline) === 0) {
       this.#done(
         view === null
-          ? { kind: 'unavailable', code: 'DHT_ERR_NOT_READY', detail: 'this node is in no ring yet' }
-          : { kind: 'unavailable', code: 'DHT_ERR_NO_QUORUM', detail: 'too few replicas answered within the deadline' },
+          ? { kind: 'unavailable', code: 'DHT_ERR_NOT_READY', detail: 'this node has not joined a cluster yet' }
+          : { kind: 'unavailable', code: 'DHT_ERR_NO_QUORUM', detail: 'too few replicas replied before the deadline' },
       );
       return;
     }
     const { layout } = view;
     const sets = replicaSets(layout, positionOfName(this.#name, layout.keyBits));
-    const order = this.#askingOrder(view, sets);
+    const order = this.#rankReplicas(view, sets);
     const quorum = sets.isMoving || this.#attempt > 0 ? order.length : majorityOf(order.length);
     const bodyFrom = this.#wantBody ? (order[0] ?? null) : null;
     const round: Round = {
@@ -132,79 +131,77 @@ export class ReadRun {
     };
     this.#round = round;
     this.#attempt++;
-    const isUsual = quorum < order.length;
+    const isFastPath = quorum < order.length;
     order.slice(0, quorum).forEach((id, i) => {
-      if (i === 0 || !isUsual || !this.#context.accepted.mayAsk(id)) this.#ask(round, id, this.#wantBody && i === 0);
-      else this.#compare(round, id);
+      if (i === 0 || !isFastPath || !this.#context.accepted.mayAsk(id))
+        this.#requestRecord(round, id, this.#wantBody && i === 0);
+      else this.#requestBallot(round, id);
     });
-    if (round.unasked.length > 0) this.#grace(round);
+    if (round.unasked.length > 0) this.#startGraceTimer(round);
   }
 
-  /**
-   * This node, then the other reachable replicas by lot, then those with slow disks, then those that probably don't
-   * answer.
-   */
-  #askingOrder(view: ClusterView, sets: ReplicaSets): readonly NodeId[] {
+  /** Orders the replicas: this node, other healthy replicas from a random offset, slow ones, then unreachable ones. */
+  #rankReplicas(view: ClusterView, sets: ReplicaSets): readonly NodeId[] {
     const order = askingOrder(view, sets);
-    const isLast = (id: NodeId): boolean => view.unreachable.has(id) || view.overload.slow.has(id);
-    const reachable = order.filter((id) => id !== view.self && !isLast(id));
+    const isDegraded = (id: NodeId): boolean => view.unreachable.has(id) || view.overload.slow.has(id);
+    const reachable = order.filter((id) => id !== view.self && !isDegraded(id));
     const first = reachable.length > 1 ? this.#context.random.below(reachable.length) : 0;
     return [
-      ...(order.includes(view.self) && !isLast(view.self) ? [view.self] : []),
+      ...(order.includes(view.self) && !isDegraded(view.self) ? [view.self] : []),
       ...reachable.slice(first),
       ...reachable.slice(0, first),
-      ...order.filter(isLast),
+      ...order.filter(isDegraded),
     ];
   }
 
-  /** Asks the replicas that weren't asked yet. */
-  #widen(round: Round): void {
+  /** Queries the remaining replicas. */
+  #queryRemaining(round: Round): void {
     const { unasked } = round;
     round.unasked = [];
     round.open += unasked.length;
-    for (const id of unasked) this.#ask(round, id, false);
+    for (const id of unasked) this.#requestRecord(round, id, false);
   }
 
-  /** Asks the replica only which ballot it accepted: the record comes from the first. */
-  #compare(round: Round, id: NodeId): void {
+  /** Requests only the accepted ballot. The record comes from the first replica. */
+  #requestBallot(round: Round, id: NodeId): void {
     const { layout } = round.view;
     const key = objectKey(this.#name, layout.keyBits);
-    this.#context.accepted.ask(targetOf(layout, id), layout.epoch, key, (accepted) => {
+    this.#context.accepted.ask(toPeerTarget(layout, id), layout.epoch, key, (accepted) => {
       if (round !== this.#round) return;
-      if (accepted === null) return this.#ask(round, id, false);
+      if (accepted === null) return this.#requestRecord(round, id, false);
       round.compared.push({ id, accepted });
-      this.#match(round);
+      this.#matchBallots(round);
     });
   }
 
   /**
-   * A replica that accepted the highest ballot so far has its record; of any other the record is wanted, too. They wait
-   * for the first reply.
+   * Counts ballot-only replies that match the highest known record, and requests the full record from replicas that
+   * differ. Replies are held until the first record arrives.
    */
-  #match(round: Round): void {
+  #matchBallots(round: Round): void {
     const compared = round.compared.splice(0);
     for (const { id, accepted } of compared) {
       if (round !== this.#round) return;
       const { highest } = round.tally;
-      if (isZeroBallot(accepted)) this.#close(round, id, null);
-      else if (highest !== null && equalBallots(highest.ballot, accepted)) this.#close(round, id, highest);
-      else if (round.replies.length > 0 || round.asked === 0) this.#ask(round, id, false);
+      if (isZeroBallot(accepted)) this.#recordReply(round, id, null);
+      else if (highest !== null && equalBallots(highest.ballot, accepted)) this.#recordReply(round, id, highest);
+      else if (round.replies.length > 0 || round.asked === 0) this.#requestRecord(round, id, false);
       else round.compared.push({ id, accepted });
     }
   }
 
-  #ask(round: Round, id: NodeId, wantBody: boolean): void {
+  #requestRecord(round: Round, id: NodeId, wantBody: boolean): void {
     round.asked++;
     const request: ReadRequest = { kind: 'read', epoch: round.view.layout.epoch, name: this.#name, wantBody };
-    const target = targetOf(round.view.layout, id);
-    const callMs = Math.max(1, Math.min(this.#context.options.callTimeoutMs, leftMs(this.#context, this.#deadline)));
-    void this.#context.caller.call<'read'>(target, request, callMs).then((outcome) => {
+    const target = toPeerTarget(round.view.layout, id);
+    const timeoutMs = Math.max(1, Math.min(this.#context.options.callTimeoutMs, leftMs(this.#context, this.#deadline)));
+    void this.#context.caller.call<'read'>(target, request, timeoutMs).then((outcome) => {
       if (round !== this.#round) return;
       round.asked--;
       const reply = outcome.kind === 'reply' ? outcome.reply : null;
       if (reply?.kind === 'stale-epoch') {
         this.#onStale(round, id, reply, () => {
-          this.#ask(round, id, wantBody);
+          this.#requestRecord(round, id, wantBody);
         });
         return;
       }
@@ -213,26 +210,26 @@ export class ReadRun {
         round.isBodyOpen = false;
         round.bodyReply = reply?.kind === 'read-reply' ? reply : null;
       }
-      this.#close(round, id, reply?.kind === 'read-reply' ? reply.accepted : 'failed');
+      this.#recordReply(round, id, reply?.kind === 'read-reply' ? reply.accepted : 'failed');
     });
   }
 
-  #close(round: Round, id: NodeId, accepted: AcceptedValue | null | 'failed'): void {
+  #recordReply(round: Round, id: NodeId, accepted: AcceptedValue | null | 'failed'): void {
     round.open--;
     if (accepted === 'failed') round.tally.fail(id);
     else {
       round.replies.push({ id, accepted: accepted?.ballot ?? ZERO_BALLOT });
       round.tally.add(id, accepted);
     }
-    this.#look(round);
-    this.#match(round);
+    this.#evaluate(round);
+    this.#matchBallots(round);
   }
 
-  #look(round: Round): void {
+  #evaluate(round: Round): void {
     const { tally } = round;
     const { decision } = tally;
     if (decision !== 'settled' && round.unasked.length > 0 && (round.open === 0 || decision === 'split')) {
-      this.#widen(round);
+      this.#queryRemaining(round);
       return;
     }
     switch (decision) {
@@ -240,17 +237,17 @@ export class ReadRun {
         return;
       case 'impossible':
         if (round.unsent !== null)
-          this.#deadline = deadlineWithout(this.#context, round.unsent, round.sets, this.#beginAt, this.#deadline);
-        this.#again(round);
+          this.#deadline = deadlineWithout(this.#context, round.unsent, round.sets, this.#startedAt, this.#deadline);
+        this.#retry(round);
         return;
       case 'split':
-        if (round.open > 0 && !round.isPressed) this.#grace(round);
-        else this.#settleByIdentity(round);
+        if (round.open > 0 && !round.isPressed) this.#startGraceTimer(round);
+        else this.#settleByWriteBack(round);
         return;
       case 'settled':
-        if (this.#needsBody(tally.highest) && round.isBodyOpen && !round.isPressed) this.#grace(round);
+        if (this.#needsBody(tally.highest) && round.isBodyOpen && !round.isPressed) this.#startGraceTimer(round);
         else {
-          this.#tellLagging(round, tally.highest);
+          this.#hintStaleReplicas(round, tally.highest);
           this.#deliver(round, tally.highest, tally.holders);
         }
         return;
@@ -259,8 +256,8 @@ export class ReadRun {
     }
   }
 
-  /** Replicas that were seen below the value that is chosen: they are told, and copy it themselves. */
-  #tellLagging(round: Round, highest: AcceptedValue | null): void {
+  /** Stores hints for replicas that reported a ballot below the chosen one. */
+  #hintStaleReplicas(round: Round, highest: AcceptedValue | null): void {
     if (highest === null) return;
     for (const { id, accepted } of round.replies) {
       if (compareBallots(accepted, highest.ballot) < 0)
@@ -277,47 +274,47 @@ export class ReadRun {
     );
   }
 
-  /** After readGraceMs the others are asked; after as long again it acts on what is there. */
-  #grace(round: Round): void {
+  /** Queries the remaining replicas after `readGraceMs`. After a second period, proceeds with the replies received. */
+  #startGraceTimer(round: Round): void {
     round.grace ??= this.#context.timers.after(this.#context.options.readGraceMs, () => {
       round.grace = null;
       if (round !== this.#round) return;
       if (round.unasked.length > 0) {
-        this.#widen(round);
-        this.#grace(round);
+        this.#queryRemaining(round);
+        this.#startGraceTimer(round);
         return;
       }
       round.isPressed = true;
-      this.#look(round);
+      this.#evaluate(round);
     });
   }
 
-  #end(round: Round): void {
+  #endRound(round: Round): void {
     round.grace?.cancel();
     this.#round = null;
   }
 
-  #again(round: Round): void {
-    this.#end(round);
+  #retry(round: Round): void {
+    this.#endRound(round);
     const delayMs = Math.min(backOffMs(this.#context, this.#attempt, 'get'), leftMs(this.#context, this.#deadline));
     this.#context.timers.after(delayMs, () => {
       this.begin();
     });
   }
 
-  #settleByIdentity(round: Round): void {
-    this.#end(round);
-    this.#identity((end) => {
+  #settleByWriteBack(round: Round): void {
+    this.#endRound(round);
+    this.#writeBack((end) => {
       this.#context.repair.readRepaired(end.kind === 'settled');
       if (end.kind === 'settled' && end.result.kind === 'unchanged')
         this.#deliver(round, end.result.current, end.result.holders);
-      else this.#again(round);
+      else this.#retry(round);
     });
   }
 
-  /** Answers with a value that is chosen. */
+  /** Completes the read with a chosen value. */
   #deliver(round: Round, value: AcceptedValue | null, holders: readonly NodeId[]): void {
-    this.#end(round);
+    this.#endRound(round);
     if (value === null || value.record.kind === 'tombstone') {
       this.#context.retries.succeeded();
       this.#done({ kind: 'absent' });
@@ -325,77 +322,76 @@ export class ReadRun {
     }
     const { record } = value;
     if (!this.#wantBody) {
-      this.#found(record, openStored(this.#context, this.#name, record.body, holders));
+      this.#completeStreamed(record, openStored(this.#context, this.#name, record.body, holders));
       return;
     }
     if (record.body.where === 'file') {
       this.#deliverLarge(round, record, holders);
       return;
     }
-    const sent = round.bodyReply;
-    const isSame = sent?.accepted?.record.kind === 'object' && sent.accepted.record.body.bodyId === record.body.bodyId;
-    const bytes = isSame ? sent.body : record.body.size === 0 ? Buffer.alloc(0) : null;
+    const bodyReply = round.bodyReply;
+    const isSame =
+      bodyReply?.accepted?.record.kind === 'object' && bodyReply.accepted.record.body.bodyId === record.body.bodyId;
+    const bytes = isSame ? bodyReply.body : record.body.size === 0 ? Buffer.alloc(0) : null;
     if (bytes !== null && isBodyOf(record.body, bytes)) {
-      this.#foundInline(record, bytes);
+      this.#completeInline(record, bytes);
       return;
     }
     const { options } = this.#context;
     const others = round.sets.all.filter((id) => !holders.includes(id));
-    const callMs = Math.max(1, Math.min(options.callTimeoutMs, leftMs(this.#context, this.#deadline)));
+    const timeoutMs = Math.max(1, Math.min(options.callTimeoutMs, leftMs(this.#context, this.#deadline)));
     void fetchBody(
       bodySource(this.#context),
       round.view.layout,
       this.#name,
       record.body,
       [...holders, ...others],
-      callMs,
-    ).then((fetched) => {
-      if (fetched !== null) this.#foundInline(record, fetched);
-      else this.#again(round);
+      timeoutMs,
+    ).then((fetchedBytes) => {
+      if (fetchedBytes !== null) this.#completeInline(record, fetchedBytes);
+      else this.#retry(round);
     });
   }
 
-  /**
-   * Answers only with a body that some replica has just now: otherwise its object was replaced, and the record is read
-   * again.
-   */
+  /** Completes only if a replica still has the body. Otherwise the object was replaced, and the read restarts. */
   #deliverLarge(round: Round, record: LiveRecord, holders: readonly NodeId[]): void {
-    const callMs = Math.max(1, Math.min(this.#context.options.callTimeoutMs, leftMs(this.#context, this.#deadline)));
-    void locateBody(this.#context, this.#name, record, holders, callMs).then((located) => {
-      if (located !== null) this.#found(record, openStored(this.#context, this.#name, record.body, located));
-      else this.#again(round);
+    const timeoutMs = Math.max(1, Math.min(this.#context.options.callTimeoutMs, leftMs(this.#context, this.#deadline)));
+    void locateBody(this.#context, this.#name, record, holders, timeoutMs).then((rankedHolders) => {
+      if (rankedHolders !== null)
+        this.#completeStreamed(record, openStored(this.#context, this.#name, record.body, rankedHolders));
+      else this.#retry(round);
     });
   }
 
-  #found(record: LiveRecord, open: OpenBody): void {
+  #completeStreamed(record: LiveRecord, open: OpenBody): void {
     this.#context.retries.succeeded();
     this.#done({ kind: 'found', record, body: null, open, isStalePossible: false });
   }
 
-  #foundInline(record: LiveRecord, body: Buffer): void {
+  #completeInline(record: LiveRecord, body: Buffer): void {
     this.#context.retries.succeeded();
     this.#done({ kind: 'found', record, body, open: openBytes(body), isStalePossible: false });
   }
 
-  #onStale(round: Round, id: NodeId, reply: StaleEpochReply, askAgain: () => void): void {
+  #onStale(round: Round, id: NodeId, reply: StaleEpochReply, resend: () => void): void {
     const { layout } = round.view;
     if (round.told?.includes(id) === true) {
-      this.#close(round, id, 'failed');
+      this.#recordReply(round, id, 'failed');
       return;
     }
     round.told = [...(round.told ?? []), id];
-    const target = targetOf(layout, id);
+    const target = toPeerTarget(layout, id);
     void exchangeLayouts(this.#context, layout.epoch, target, reply).then((outcome) => {
       if (round !== this.#round) return;
-      if (outcome === 'moved-on') {
-        this.#end(round);
+      if (outcome === 'superseded') {
+        this.#endRound(round);
         this.begin();
-      } else if (outcome === 'told') askAgain();
-      else this.#close(round, id, 'failed');
+      } else if (outcome === 'peer-updated') resend();
+      else this.#recordReply(round, id, 'failed');
     });
   }
 }
 
-function targetOf(layout: Layout, nodeId: NodeId): PeerTarget {
+function toPeerTarget(layout: Layout, nodeId: NodeId): PeerTarget {
   return { nodeId, advertise: memberById(layout, nodeId)?.advertise ?? '' };
 }

@@ -1,15 +1,14 @@
 /**
- * Replica side: answers PREPARE, ACCEPT, READ, body fetches and `inspect` for the keys this node holds. Each handler
- * waits for the gate, then checks the epoch, decides and applies in the step that saw it open, and replies once what
- * the reply shows is durable. After any other wait it starts again from the epoch, because everything may have changed.
+ * Replica-side handlers for PREPARE, ACCEPT, READ, body fetches and `inspect`.
  *
- *   gate open? --> same epoch, a replica of the key? --> decide (register/) --> apply --> durable --> reply
- *                    no: stale-epoch                      body missing: fetch it, from the start; a large one
- *                                                         comes in the background: "body-pulling", ask again
+ * A register handler waits for the layout gate, which is closed while a new layout is being persisted. It then checks
+ * the epoch, decides (see register/) and applies the change in one synchronous step, and replies once the state it
+ * reports is durable. After any other await, such as fetching a missing body, it starts over from the epoch check. A
+ * large body is downloaded in the background while the replica replies `body-pulling`.
  *
- * A request whose caller gave up while the gate was closed ends there, before it touches the disk.
- * A volume that is nearly full refuses clients' bodies in PREPARE, and later every body, but never what takes no room.
- * Source: protocol#overload, R1, R3, R5, R6, R14; [CASPaxos] "Acceptor".
+ * A request that expires at the gate is dropped before any disk I/O. A nearly full volume first rejects client bodies
+ * in PREPARE, then all bodies, but never requests without a body. Source: protocol#overload, R1, R3, R5, R6, R14;
+ * [CASPaxos] "Acceptor".
  */
 import { createHash } from 'node:crypto';
 import { assertNever } from '../../common/domain/assert.ts';
@@ -65,32 +64,30 @@ export interface ReplicaDeps {
   readonly staging: UploadSessions;
   readonly downloads: BodyDownloads;
   readonly operations: StoreOperations;
-  /** This replica lacks the newest record of a name because its body couldn't be had. */
+  /** Called when a record could not be accepted because its body could not be downloaded. */
   readonly onLacking: (name: string) => void;
 }
 
 export interface ReplicaOptions {
-  /** Bytes of a body that travels in a frame. */
+  /** Maximum size of a body that is sent inline in a frame. */
   readonly inlineBytesMax: number;
-  /**
-   * Milliseconds that one holder is given to send a missing body. Higher: more patience; lower: earlier at the next.
-   */
+  /** Timeout for fetching a missing body from one replica. */
   readonly bodyFetchTimeoutMs: number;
-  /** Milliseconds of silence after which the next holder is asked too. */
+  /** Delay before a hedged fetch goes to the next replica. */
   readonly bodyGraceMs: number;
   readonly pendingDownloads: PendingDownloadsOptions;
   readonly busyNames: BusyNamesOptions;
 }
 
-const NOBODY: readonly NodeId[] = [];
-/** The patience of no caller: the ACCEPT is evaluated for its own sake, however long that takes. */
-const NOBODY_WAITS = 0;
+const NO_NODES: readonly NodeId[] = [];
+/** For an ACCEPT that is re-evaluated in the background, with no caller waiting. */
+const NO_DEADLINE = 0;
 
-const HERE = { kind: 'here' } as const;
+const ADMITTED = { kind: 'admitted' } as const;
 
-/** Where a request applies: the key under the layout of its epoch. */
-interface Place {
-  readonly kind: 'here';
+/** The register that a request addresses, resolved in the request's epoch. */
+interface LocalRegister {
+  readonly kind: 'admitted';
   readonly layout: Layout;
   readonly key: ObjectKey;
   readonly head: RegisterHead | null;
@@ -101,42 +98,43 @@ export class Replica {
   readonly #deps: ReplicaDeps;
   readonly #options: ReplicaOptions;
   readonly #pendingDownloads: PendingDownloads;
-  readonly #busyNames: BusyNames;
+  readonly #hotKeyHistory: BusyNames;
 
   constructor(deps: ReplicaDeps, options: ReplicaOptions) {
     this.#deps = deps;
     this.#options = options;
-    this.#busyNames = new BusyNames(options.busyNames);
+    this.#hotKeyHistory = new BusyNames(options.busyNames);
     this.#pendingDownloads = new PendingDownloads(
-      { ...deps, acceptAgain: (request) => this.accept(request, NOBODY_WAITS) },
+      { ...deps, acceptAgain: (request) => this.accept(request, NO_DEADLINE) },
       options.pendingDownloads,
     );
   }
 
   /**
-   * Phase 1, with the inline body in the same batch of the log. `deadlineMs`, here and below: what is left of the
-   * caller's patience.
+   * Paxos phase 1. Stages the inline body in the same log batch as the promise.
+   *
+   * @param deadlineMs - The caller's remaining timeout, as in the other handlers.
    */
   async prepare(request: PrepareRequest, deadlineMs: number): Promise<PrepareReply | StaleEpochReply | FaultReply> {
     const { store, views, rules } = this.#deps;
     const staged =
       request.staged === null ? null : { bodyId: request.staged.bodyId, bytes: request.body ?? Buffer.alloc(0) };
-    while (views.gate() !== null) if (!(await this.#opens(deadlineMs))) return expired();
-    const place = this.#place(request.epoch, request.name);
-    if (place.kind !== 'here') return place;
-    // Only a client's write stages. A record that others choose may still come, by ACCEPT.
-    const refusal = staged === null ? null : store.noRoom(place.key, 'client');
-    if (refusal !== null) return faultOf(refusal);
-    const { key, head, state } = place;
+    while (views.gate() !== null) if (!(await this.#waitForGate(deadlineMs))) return buildExpiredFault();
+    const register = this.#resolveRegister(request.epoch, request.name);
+    if (register.kind !== 'admitted') return register;
+    // Only client writes stage a body here. If the other replicas choose the record, it can still arrive by ACCEPT.
+    const rejection = staged === null ? null : store.noRoom(register.key, 'client');
+    if (rejection !== null) return faultOf(rejection);
+    const { key, head, state } = register;
     const isPromised = decidePrepare(state, request.ballot, rules) === 'promise';
-    // A refused PREPARE doesn't end the staging: the body will be wanted again (rule R5).
+    // Stage the body even if the PREPARE is rejected, because the retry will need it (R5).
     const durable = isPromised
       ? store.promise(key, request.name, request.ballot, staged)
       : staged === null
         ? store.settled(key)
         : store.stage(key, staged.bodyId, staged.bytes);
     const accepted = await this.#load(key, request.name, head, durable);
-    if (accepted === 'unreadable') return unreadable();
+    if (accepted === 'unreadable') return buildUnreadableFault();
     return {
       kind: 'prepare-reply',
       epoch: request.epoch,
@@ -148,50 +146,53 @@ export class Replica {
     };
   }
 
-  /** Phase 2. */
+  /** Paxos phase 2. Fetches the body first if it is missing (R6). */
   async accept(request: AcceptRequest, deadlineMs: number): Promise<AcceptReply | StaleEpochReply | FaultReply> {
     const { store, views, rules } = this.#deps;
     const body = request.record.kind === 'object' ? request.record.body : null;
     let wasFetched = false;
     for (;;) {
-      while (views.gate() !== null) if (!(await this.#opens(deadlineMs))) return expired();
-      const place = this.#place(request.epoch, request.name);
-      if (place.kind !== 'here') return place;
-      const { key, layout, state } = place;
+      while (views.gate() !== null) if (!(await this.#waitForGate(deadlineMs))) return buildExpiredFault();
+      const register = this.#resolveRegister(request.epoch, request.name);
+      if (register.kind !== 'admitted') return register;
+      const { key, layout, state } = register;
       const isHeld = body === null || !rules.acceptNeedsBody || store.holdsBody(key, body.bodyId);
       const decision = decideAccept(state, request.ballot, isHeld, rules);
       switch (decision) {
-        case 'refuse':
-          await this.#durable(store.settled(key));
-          return acceptReply(request.epoch, 'refused', ballotToOutbid(state));
+        case 'reject':
+          await this.#waitDurable(store.settled(key));
+          return buildAcceptReply(request.epoch, 'refused', ballotToOutbid(state));
         case 'repeat':
-          // A body that was corrupt under its record is here again, but only a record names it for good.
-          await this.#durable(
+          // A refetched body stays only staged, and would expire, unless the record is written again to reference it.
+          await this.#waitDurable(
             wasFetched ? store.accept(key, request.name, request.ballot, request.record) : store.settled(key),
           );
-          return acceptReply(request.epoch, 'accepted', state.promised);
+          return buildAcceptReply(request.epoch, 'accepted', state.promised);
         case 'accept':
           await this.#store(key, request);
-          return acceptReply(request.epoch, 'accepted', request.ballot);
+          return buildAcceptReply(request.epoch, 'accepted', request.ballot);
         case 'fetch-body': {
-          const refusal = store.noRoom(key, 'replica');
-          if (refusal !== null) return faultOf(refusal);
+          const rejection = store.noRoom(key, 'replica');
+          if (rejection !== null) return faultOf(rejection);
           if (body?.where === 'file') {
-            if (wasFetched) return acceptReply(request.epoch, 'body-missing', state.promised);
-            const holders = this.#others(request.holders, replicaSets(layout, positionOfKey(key, layout.keyBits)).all);
+            if (wasFetched) return buildAcceptReply(request.epoch, 'body-missing', state.promised);
+            const holders = this.#listPeers(
+              request.holders,
+              replicaSets(layout, positionOfKey(key, layout.keyBits)).all,
+            );
             const pulledBytes = await this.#pendingDownloads.await(key, request, body, holders, deadlineMs);
             if (pulledBytes !== null)
-              return { ...acceptReply(request.epoch, 'body-pulling', state.promised), pulledBytes };
+              return { ...buildAcceptReply(request.epoch, 'body-pulling', state.promised), pulledBytes };
             wasFetched = true;
             break;
           }
           const bytes =
             body === null || wasFetched
               ? null
-              : await this.#fetch(layout, request.name, body, request.holders, deadlineMs);
-          if (body === null || bytes === null) return acceptReply(request.epoch, 'body-missing', state.promised);
+              : await this.#fetchInlineBody(layout, request.name, body, request.holders, deadlineMs);
+          if (body === null || bytes === null) return buildAcceptReply(request.epoch, 'body-missing', state.promised);
           wasFetched = true;
-          // Durable before the record that names it: one log, in order.
+          // The log is ordered, so the body becomes durable before the record that references it.
           await store.stage(key, body.bodyId, bytes);
           break;
         }
@@ -203,23 +204,23 @@ export class Replica {
 
   async read(request: ReadRequest, deadlineMs: number): Promise<ReadReply | StaleEpochReply | FaultReply> {
     const { store, views, operations } = this.#deps;
-    while (views.gate() !== null) if (!(await this.#opens(deadlineMs))) return expired();
-    const place = this.#place(request.epoch, request.name);
-    if (place.kind !== 'here') return place;
-    const { key, head, state } = place;
-    const beginAt = operations.begin();
+    while (views.gate() !== null) if (!(await this.#waitForGate(deadlineMs))) return buildExpiredFault();
+    const register = this.#resolveRegister(request.epoch, request.name);
+    if (register.kind !== 'admitted') return register;
+    const { key, head, state } = register;
+    const startedAt = operations.begin();
     const wantsBody =
       request.wantBody && head?.kind === 'object' && head.bodyId !== null && head.size <= this.#options.inlineBytesMax;
     const body =
       wantsBody && head.bodyId !== null ? store.readBody(key, head.bodyId, 0, head.size).catch(() => null) : null;
     const accepted = await this.#load(key, request.name, head, store.settled(key));
     if (accepted === 'unreadable') {
-      operations.end('read', beginAt, false);
-      return unreadable();
+      operations.end('read', startedAt, false);
+      return buildUnreadableFault();
     }
     const isInline = accepted?.record.kind === 'object' && accepted.record.body.where === 'inline';
     const bytes = body === null ? null : await body;
-    operations.end('read', beginAt, body === null || bytes !== null);
+    operations.end('read', startedAt, body === null || bytes !== null);
     return {
       kind: 'read-reply',
       epoch: request.epoch,
@@ -230,97 +231,97 @@ export class Replica {
     };
   }
 
-  /** For reads that have the record from another replica. Looks at nothing but the index. */
+  /** Returns accepted ballots from the in-memory index, for reads that get the record from another replica. */
   async ballots(
     { epoch, keys }: BallotsRequest,
     deadlineMs: number,
   ): Promise<BallotsReply | StaleEpochReply | FaultReply> {
     const { store, views, rules } = this.#deps;
-    while (views.gate() !== null) if (!(await this.#opens(deadlineMs))) return expired();
+    while (views.gate() !== null) if (!(await this.#waitForGate(deadlineMs))) return buildExpiredFault();
     const accepted: (Ballot | null)[] = [];
     for (const key of keys) {
-      const fence = this.#fence(epoch, key);
+      const fence = this.#checkFence(epoch, key);
       if (fence.kind === 'stale-epoch') return fence;
-      const isKnown = fence.kind === 'here' && (!rules.replyAfterFsync || store.isSettled(key));
+      const isKnown = fence.kind === 'admitted' && (!rules.replyAfterFsync || store.isSettled(key));
       accepted.push(isKnown ? (store.head(key)?.accepted ?? ZERO_BALLOT) : null);
     }
     return { kind: 'ballots-reply', epoch, accepted };
   }
 
-  /** What this replica remembers of the operations on a name that is written often. */
+  /** Returns the extended operation history of a hot key. */
   history(request: HistoryRequest): HistoryReply {
-    return { kind: 'history-reply', ops: this.#busyNames.historyOf(request.name) };
+    return { kind: 'history-reply', ops: this.#hotKeyHistory.historyOf(request.name) };
   }
 
-  /** Needs no epoch: a body is immutable and named by its id. */
+  /** Needs no epoch, because a body is immutable and addressed by ID. */
   async bodyFetch(request: BodyFetchRequest): Promise<BodyFetchReply> {
     const { store, views } = this.#deps;
     const layout = views.current()?.layout;
     if (layout === undefined) return { kind: 'body-fetch-reply', isHeld: false, size: 0, body: null };
-    // Not `holdsBody`: a body that was just replaced is still readable to its end.
+    // Do not check `holdsBody`: a body that was just replaced must remain readable until its readers finish.
     const key = objectKey(request.name, layout.keyBits);
-    const found = await store
+    const stored = await store
       .readBody(key, request.bodyId, request.offset, Math.min(request.length, FRAME_BODY_BYTES_MAX))
       .catch(() => null);
-    return { kind: 'body-fetch-reply', isHeld: found !== null, size: found?.size ?? 0, body: found?.bytes ?? null };
+    return { kind: 'body-fetch-reply', isHeld: stored !== null, size: stored?.size ?? 0, body: stored?.bytes ?? null };
   }
 
   /**
-   * What is really here, digest computed from the stored bytes; in any epoch. A digest that takes longer than the
-   * caller waits is left out.
+   * Reports the local state of a key in any epoch, with a digest computed from the stored bytes. The digest is omitted
+   * if computing it exceeds the deadline.
    */
   async inspect(request: InspectRequest, deadlineMs: number): Promise<InspectReply | FaultReply> {
     const { store, views } = this.#deps;
     const layout = views.current()?.layout;
-    if (layout === undefined) return fault('DHT_ERR_NOT_READY', 'no layout yet');
+    if (layout === undefined) return buildFault('DHT_ERR_NOT_READY', 'this node has no layout yet');
     const key = objectKey(request.name, layout.keyBits);
     const head = store.head(key);
     const accepted = await this.#load(key, request.name, head, store.settled(key));
-    if (accepted === 'unreadable') return unreadable();
+    if (accepted === 'unreadable') return buildUnreadableFault();
     const body = accepted?.record.kind === 'object' ? accepted.record.body : null;
     return {
       kind: 'inspect-reply',
       epoch: layout.epoch,
       promised: head?.promised ?? ZERO_BALLOT,
       accepted,
-      sha256: body === null ? null : await this.#digest(key, body, deadlineMs),
+      sha256: body === null ? null : await this.#computeDigest(key, body, deadlineMs),
       isDurable: accepted !== null,
     };
   }
 
-  async #digest(key: ObjectKey, { bodyId, size }: RecordBody, deadlineMs: number): Promise<string | null> {
+  async #computeDigest(key: ObjectKey, { bodyId, size }: RecordBody, deadlineMs: number): Promise<string | null> {
     const {
       store,
       pauses: { clock },
     } = this.#deps;
-    const beginAt = clock.monotonicNow();
+    const startedAt = clock.monotonicNow();
     const digest = createHash('sha256');
     for (let offset = 0; offset < size; offset += FRAME_BODY_BYTES_MAX) {
-      const found = await store
+      const stored = await store
         .readBody(key, bodyId, offset, Math.min(FRAME_BODY_BYTES_MAX, size - offset))
         .catch(() => null);
-      if (found === null || elapsedMs(beginAt, clock.monotonicNow()) > deadlineMs) return null;
-      digest.update(found.bytes);
+      if (stored === null || elapsedMs(startedAt, clock.monotonicNow()) > deadlineMs) return null;
+      digest.update(stored.bytes);
     }
     return digest.digest('hex');
   }
 
   /**
-   * Waits until the gate opened; it can have closed again since, so look once more. False: longer than the sender
-   * waits.
+   * Waits for the layout gate to open. The caller must recheck it, because it may close again before the caller
+   * resumes. Resolves to false if the deadline has passed.
    */
-  async #opens(deadlineMs: number): Promise<boolean> {
+  async #waitForGate(deadlineMs: number): Promise<boolean> {
     const {
       views,
       pauses: { clock },
     } = this.#deps;
-    const beginAt = clock.monotonicNow();
+    const startedAt = clock.monotonicNow();
     for (let gate = views.gate(); gate !== null; gate = views.gate()) await gate;
-    return deadlineMs === NOBODY_WAITS || elapsedMs(beginAt, clock.monotonicNow()) < deadlineMs;
+    return deadlineMs === NO_DEADLINE || elapsedMs(startedAt, clock.monotonicNow()) < deadlineMs;
   }
 
-  /** The fence (rule R3): only in the epoch of the message, only for keys this node holds in it. */
-  #fence(epoch: Epoch, key: ObjectKey): { readonly kind: 'here' } | StaleEpochReply | FaultReply {
+  /** Epoch fence (R3): admits a request only if the epochs match and this node replicates the key. */
+  #checkFence(epoch: Epoch, key: ObjectKey): { readonly kind: 'admitted' } | StaleEpochReply | FaultReply {
     const view = this.#deps.views.current();
     if (view === null) return { kind: 'stale-epoch', epoch: 0, layout: null };
     const { layout, self } = view;
@@ -328,28 +329,28 @@ export class Replica {
       if (layout.epoch !== epoch)
         return { kind: 'stale-epoch', epoch: layout.epoch, layout: layout.epoch > epoch ? layout : null };
       if (!replicaSets(layout, positionOfKey(key, layout.keyBits)).all.includes(self))
-        return fault('DHT_ERR_CONFLICT', 'this node is no replica of the key in this epoch');
+        return buildFault('DHT_ERR_CONFLICT', 'this node is not a replica of the key in this epoch');
     }
-    return HERE;
+    return ADMITTED;
   }
 
-  #place(epoch: Epoch, name: string): Place | StaleEpochReply | FaultReply {
+  #resolveRegister(epoch: Epoch, name: string): LocalRegister | StaleEpochReply | FaultReply {
     const { store, views, rules } = this.#deps;
     const layout = views.current()?.layout;
     if (layout === undefined) return { kind: 'stale-epoch', epoch: 0, layout: null };
     const key = objectKey(name, layout.keyBits);
-    const fence = this.#fence(epoch, key);
-    if (fence.kind !== 'here') return fence;
+    const fence = this.#checkFence(epoch, key);
+    if (fence.kind !== 'admitted') return fence;
     const head = store.head(key);
     const state = {
       promised: maxBallot(head?.promised ?? ZERO_BALLOT, rules.refusesToCeiling ? store.promiseFloor : ZERO_BALLOT),
       accepted: head?.accepted ?? ZERO_BALLOT,
       watermark: store.watermark(key),
     };
-    return { kind: 'here', layout, key, head, state };
+    return { kind: 'admitted', layout, key, head, state };
   }
 
-  /** The record of the head, once everything it shows is durable. */
+  /** Loads the accepted record and waits for `durable`. */
   async #load(
     key: ObjectKey,
     name: string,
@@ -357,38 +358,38 @@ export class Replica {
     durable: Promise<void>,
   ): Promise<AcceptedValue | null | 'unreadable'> {
     if (head === null || head.kind === 'none') {
-      await this.#durable(durable);
+      await this.#waitDurable(durable);
       return null;
     }
     const loading = this.#deps.store.load(key, head).catch(() => null);
-    await this.#durable(durable);
+    await this.#waitDurable(durable);
     const loaded = await loading;
-    // Another name under the same 160 bits of hash: refused rather than mixed up.
+    // Treat a collision of the 160-bit key hash as unreadable instead of returning another object's record.
     if (loaded === null || loaded.name !== name) return 'unreadable';
     return { ballot: head.accepted, record: loaded.record };
   }
 
   async #store(key: ObjectKey, { name, ballot, record }: AcceptRequest): Promise<void> {
     const { store, operations } = this.#deps;
-    const beginAt = operations.begin();
+    const startedAt = operations.begin();
     let isOk = false;
     try {
-      await this.#durable(store.accept(key, name, ballot, record));
-      this.#busyNames.add(name, record.ops);
+      await this.#waitDurable(store.accept(key, name, ballot, record));
+      this.#hotKeyHistory.add(name, record.ops);
       isOk = true;
     } finally {
-      operations.end(record.kind === 'object' ? 'write' : 'delete', beginAt, isOk);
+      operations.end(record.kind === 'object' ? 'write' : 'delete', startedAt, isOk);
     }
   }
 
-  /** Rule R1. A rejection means that the disk failed: the store ends the process. */
-  #durable(change: Promise<void>): Promise<void> {
+  /** Waits for fsync (R1). A rejection means that the disk failed, and the store terminates the process. */
+  #waitDurable(change: Promise<void>): Promise<void> {
     if (this.#deps.rules.replyAfterFsync) return change;
     change.catch(() => undefined);
     return Promise.resolve();
   }
 
-  #fetch(
+  #fetchInlineBody(
     layout: Layout,
     name: string,
     body: RecordBody,
@@ -405,31 +406,31 @@ export class Replica {
       layout,
       name,
       body,
-      this.#others(holders, NOBODY),
+      this.#listPeers(holders, NO_NODES),
       timeoutMs,
     );
   }
 
-  /** First the holders, then the rest of the replicas, each once, without this node. */
-  #others(holders: readonly NodeId[], replicas: readonly NodeId[]): readonly NodeId[] {
+  /** Lists the holders, then the remaining replicas, excluding this node. */
+  #listPeers(holders: readonly NodeId[], replicas: readonly NodeId[]): readonly NodeId[] {
     const self = this.#deps.views.current()?.self;
     return [...holders, ...replicas.filter((id) => !holders.includes(id))].filter((id) => id !== self);
   }
 }
 
-function acceptReply(epoch: Epoch, state: AcceptReply['state'], promised: Ballot): AcceptReply {
+function buildAcceptReply(epoch: Epoch, state: AcceptReply['state'], promised: Ballot): AcceptReply {
   return { kind: 'accept-reply', epoch, state, pulledBytes: 0, promised };
 }
 
-function fault(code: ErrorCode, detail: string): FaultReply {
+function buildFault(code: ErrorCode, detail: string): FaultReply {
   return { kind: 'fault', code, detail };
 }
 
-/** Nobody reads it: the caller's time is up. */
-function expired(): FaultReply {
-  return fault('DHT_ERR_NOT_READY', 'the time of this request passed while it waited');
+/** The caller has already timed out, so this reply is normally discarded. */
+function buildExpiredFault(): FaultReply {
+  return buildFault('DHT_ERR_NOT_READY', 'the request expired while queued');
 }
 
-function unreadable(): FaultReply {
-  return fault('DHT_ERR_DATA_DAMAGED', 'the stored record of this key cannot be read');
+function buildUnreadableFault(): FaultReply {
+  return buildFault('DHT_ERR_DATA_DAMAGED', 'the stored record for this key is unreadable');
 }

@@ -1,6 +1,6 @@
 /**
- * Entry point of replication: builds the coordinator of client requests and the replica's side, owns their metrics,
- * answers their messages and stops them.
+ * Entry point of the replication subsystem. Builds the coordinator and the replica, owns their metrics and routes their
+ * RPCs.
  */
 import type { Transfers } from '../bodies/transfers.ts';
 import type { PendingDownloadsOptions } from '../bodies/pending-downloads.ts';
@@ -33,9 +33,9 @@ export interface ReplicationDeps {
   readonly views: ViewSource;
   readonly operations: StoreOperations;
   readonly transfers: Transfers;
-  /** Asked when something is noticed that repair should know. */
+  /** Returns the callbacks that report divergence to the repair subsystem. */
   readonly repair: () => RepairNotes & {
-    /** This replica lacks the newest record of the name because its body couldn't be had. */
+    /** Called when a record could not be accepted because its body could not be downloaded. */
     readonly lacking: (name: string) => void;
   };
 }
@@ -47,7 +47,7 @@ export interface ReplicationOptions {
   readonly pendingDownloads: PendingDownloadsOptions;
   readonly busyNames: BusyNamesOptions;
   readonly listing: ListSourceOptions;
-  /** Milliseconds until a copy call counts as lost. */
+  /** Timeout for fetching a body from another replica. */
   readonly copyTimeoutMs: number;
 }
 
@@ -77,15 +77,15 @@ export class Replication {
     const { bodies, copyTimeoutMs } = options;
     const retries = meter.counter({
       name: 'dht_gateway_replica_retries_total',
-      help: 'Rounds with the replicas that operations of this node began again.',
+      help: 'Replica rounds retried by operations that this node coordinated.',
       labelNames: ['op'],
       initial: RETRIED_OPS.map((op) => ({ op })),
     });
     const writes = meter.counter({
       name: 'dht_replication_writes_total',
       help:
-        'Writes of clients by how they ended: confirmed by all replicas or a quorum of them, certainly not ' +
-        'applied, or unknown.',
+        'Client writes by result: acknowledged by all replicas, acknowledged by a quorum, not applied, or ' +
+        'unknown.',
       labelNames: ['result'],
       initial: WRITE_COUNTS.map((result) => ({ result })),
     });
@@ -123,8 +123,8 @@ export class Replication {
         random,
         rules,
         repair: {
-          missed: (...noticed) => {
-            repair().missed(...noticed);
+          missed: (...args) => {
+            repair().missed(...args);
           },
           readRepaired: (isOk) => {
             repair().readRepaired(isOk);
@@ -173,12 +173,12 @@ export class Replication {
     }
   }
 
-  /** Begins nothing any more; what is in work may still answer. */
+  /** Stops starting new rounds. Requests in flight may still complete. */
   stop(): void {
     this.coordinator.stop();
   }
 
-  /** Waits for uploads that are being written. */
+  /** Closes all upload sessions and waits for their pending writes. */
   close(): Promise<void> {
     return this.#staging.stop();
   }

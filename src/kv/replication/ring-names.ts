@@ -1,11 +1,10 @@
 /**
- * The names of the whole ring in order, in one epoch: merges the streams of as many nodes as make a quorum of every
- * arc. Of each name the highest accepted record among its replicas counts. These are a quorum, so nothing that was
- * acknowledged is missed. Where no quorum holds that record the name is not settled: a write that is under way may
- * still come to nothing, and what is beneath it is then what was there all the time.
+ * Merges the key streams of enough nodes to form a quorum of every token range, yielding the cluster's keys in order
+ * within one epoch. For each key the highest accepted record wins, so no acknowledged write is missed. If no quorum
+ * holds that record, the key is unsettled: the write may still fail and leave the previous value in effect.
  *
- * Nodes that aren't needed for a quorum are never waited for: the slowest, or one that is down, costs nothing.
- * Cost: a step for each node and name, one SHA-256 a name; in memory one reply of each node.
+ * Nodes that are not needed for a quorum are never waited for. Cost: O(nodes) and one SHA-256 per key; one buffered
+ * reply per node.
  */
 import { compareBallots, type Ballot } from '../../common/domain/ballot.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -24,21 +23,21 @@ import { RingQuorum } from './ring-quorum.ts';
 
 export interface RingName {
   readonly name: string;
-  /** Its highest accepted record; null: what was given isn't its replicas'. */
+  /** The highest accepted record, or null if only nodes outside the replica set reported the key. */
   readonly entry: ListedEntry | null;
-  /** So it is; otherwise only a read of the name can tell. */
+  /** Whether `entry` is known to be chosen. If not, the key needs a linearizable read. */
   readonly isSettled: boolean;
 }
 
-/** moved-on: there is a newer layout. failed: too few nodes answered. */
+/** `superseded`: a newer layout is in effect. `failed`: too few nodes replied. */
 export type FillOutcome =
-  { readonly kind: 'filled' } | { readonly kind: 'moved-on' } | { readonly kind: 'failed'; readonly detail: string };
+  { readonly kind: 'filled' } | { readonly kind: 'superseded' } | { readonly kind: 'failed'; readonly detail: string };
 
 export class RingNames {
   readonly #context: OperationContext;
   readonly #view: ClusterView;
   readonly #quorum: RingQuorum;
-  /** Of nodes that are still needed. */
+  /** Streams of the nodes that still take part in the merge. */
   #streams: readonly NameStream[];
 
   constructor(context: OperationContext, view: ClusterView, selection: NameSelection, from: ListFrom) {
@@ -50,12 +49,12 @@ export class RingNames {
       .map(([nodeId, { heldShare }]) => new NameStream(nodeId, heldShare, selection, from));
   }
 
-  /** Which name is next can't be told before `fill`. */
+  /** Whether `fill` must be called before `next`. */
   get isOpen(): boolean {
     return this.#streams.some((stream) => stream.isOpen);
   }
 
-  /** The next name; null at the end. Not while open. */
+  /** Returns the next key, or null at the end. Must not be called while a refill is needed. */
   next(): RingName | null {
     let name: string | null = null;
     for (const { head } of this.#streams) {
@@ -79,47 +78,49 @@ export class RingNames {
     return { name, entry: highest, isSettled: highest === null || this.#isSettled(sets, highest.accepted, holders) };
   }
 
-  /** Goes on behind all names that begin with it. */
+  /** Skips all keys with the given prefix. */
   skip(group: string): void {
     for (const stream of this.#streams) stream.skip(group);
   }
 
-  /** Asks who has to be asked for about `wanted` more names; ends as soon as a quorum of every arc can go on. */
-  fill(wanted: number, callTimeoutMs: number): Promise<FillOutcome> {
+  /**
+   * Refills the exhausted streams with about `keyCount` more keys. Resolves as soon as every token range has a quorum.
+   */
+  fill(keyCount: number, callTimeoutMs: number): Promise<FillOutcome> {
     return new Promise((resolve) => {
-      const open = this.#streams.filter((stream) => stream.isOpen);
+      const exhausted = this.#streams.filter((stream) => stream.isOpen);
       const ready = new Set<NodeId>(this.#streams.filter((stream) => !stream.isOpen).map((stream) => stream.nodeId));
-      let left = open.length;
-      let isOver = false;
-      const end = (outcome: FillOutcome): void => {
-        isOver = true;
+      let outstanding = exhausted.length;
+      let isDone = false;
+      const finish = (outcome: FillOutcome): void => {
+        isDone = true;
         resolve(outcome);
       };
-      const look = (): void => {
-        if (isOver) return;
+      const checkQuorum = (): void => {
+        if (isDone) return;
         if (this.#quorum.isMet(ready)) {
           this.#streams = this.#streams.filter((stream) => ready.has(stream.nodeId));
-          end({ kind: 'filled' });
-        } else if (left === 0) {
-          end({ kind: 'failed', detail: this.#missing(ready) });
+          finish({ kind: 'filled' });
+        } else if (outstanding === 0) {
+          finish({ kind: 'failed', detail: this.#describeMissingQuorum(ready) });
         }
       };
-      look();
-      if (isOver) return;
-      for (const stream of open) {
-        void this.#ask(stream, wanted, callTimeoutMs, () => isOver).then((outcome) => {
-          left -= 1;
-          if (outcome === 'moved-on' && !isOver) end({ kind: 'moved-on' });
+      checkQuorum();
+      if (isDone) return;
+      for (const stream of exhausted) {
+        void this.#refill(stream, keyCount, callTimeoutMs, () => isDone).then((outcome) => {
+          outstanding -= 1;
+          if (outcome === 'superseded' && !isDone) finish({ kind: 'superseded' });
           if (outcome === 'filled') ready.add(stream.nodeId);
-          look();
+          checkQuorum();
         });
       }
     });
   }
 
   /**
-   * No lower ballot can be chosen any more, and every later round meets this one. What the old replicas held before the
-   * move began need not be with the new ones yet: they take it over before they count alone (rule R10).
+   * Returns whether the record is chosen. A record from before a range movement needs only a majority of the old
+   * replicas, because the new ones copy it before they vote alone (R10).
    */
   #isSettled(sets: ReplicaSets, accepted: Ballot, holders: readonly NodeId[]): boolean {
     const { layout } = this.#view;
@@ -127,23 +128,23 @@ export class RingNames {
     return hasMajority(old, holders) && (!isMoving || accepted.epoch < layout.epoch || hasMajority(next, holders));
   }
 
-  async #ask(
+  async #refill(
     stream: NameStream,
-    wanted: number,
+    keyCount: number,
     callTimeoutMs: number,
-    isOver: () => boolean,
-  ): Promise<'filled' | 'moved-on' | 'failed'> {
+    isDone: () => boolean,
+  ): Promise<'filled' | 'superseded' | 'failed'> {
     const { layout } = this.#view;
     const target = { advertise: memberById(layout, stream.nodeId)?.advertise ?? '', nodeId: stream.nodeId };
-    const request = stream.request(layout.epoch, wanted);
+    const request = stream.request(layout.epoch, keyCount);
     let outcome = await this.#context.caller.call<'list'>(target, request, callTimeoutMs);
-    if (outcome.kind === 'reply' && outcome.reply.kind === 'stale-epoch' && !isOver()) {
-      const exchanged = await exchangeLayouts(this.#context, layout.epoch, target, outcome.reply);
-      if (exchanged !== 'told') return exchanged;
+    if (outcome.kind === 'reply' && outcome.reply.kind === 'stale-epoch' && !isDone()) {
+      const exchangeOutcome = await exchangeLayouts(this.#context, layout.epoch, target, outcome.reply);
+      if (exchangeOutcome !== 'peer-updated') return exchangeOutcome;
       outcome = await this.#context.caller.call<'list'>(target, request, callTimeoutMs);
     }
     if (
-      isOver() ||
+      isDone() ||
       outcome.kind !== 'reply' ||
       outcome.reply.kind !== 'list-reply' ||
       outcome.reply.epoch !== layout.epoch
@@ -152,18 +153,18 @@ export class RingNames {
     return stream.fill(outcome.reply) ? 'filled' : 'failed';
   }
 
-  #missing(ready: ReadonlySet<NodeId>): string {
+  #describeMissingQuorum(ready: ReadonlySet<NodeId>): string {
     const { layout } = this.#view;
-    const silent = layout.members.filter((member) => !ready.has(member.nodeId)).map((member) => member.name);
+    const unresponsive = layout.members.filter((member) => !ready.has(member.nodeId)).map((member) => member.name);
     return (
-      `${this.#quorum.arcsMissing(ready)} of ${allReplicaSets(layout).length} arcs of the ring have no quorum; no ` +
-      `answer from ${silent.slice(0, NAMES_TOLD).join(', ')}`
+      `${this.#quorum.arcsMissing(ready)} of ${allReplicaSets(layout).length} token ranges have no quorum; no ` +
+      `reply from ${unresponsive.slice(0, MAX_REPORTED_NODES).join(', ')}`
     );
   }
 }
 
-/** Names in an error: enough to look for the cause. */
-const NAMES_TOLD = 5;
+/** Maximum node names listed in an error message. */
+const MAX_REPORTED_NODES = 5;
 
 function hasMajority(set: readonly NodeId[], holders: readonly NodeId[]): boolean {
   return holders.filter((nodeId) => set.includes(nodeId)).length >= majorityOf(set.length);

@@ -1,6 +1,6 @@
 /**
- * Ring quorum: whether the nodes that answered are a joint quorum of every arc, so that together they know every name.
- * Arcs with the same replica sets count as one. Source: protocol R4.
+ * Checks whether a set of nodes forms a joint quorum of every token range and therefore covers every key. Ranges with
+ * identical replica sets are checked once. Source: protocol R4.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
@@ -8,16 +8,16 @@ import type { Rules } from '../../common/domain/rules.ts';
 import { majorityOf, votingSets, type ReplicaSets } from '../register/joint-quorum.ts';
 import { allReplicaSets } from '../../cluster/ring/placement.ts';
 
-interface Group {
+interface RangeGroup {
   readonly sets: ReplicaSets;
   arcs: number;
 }
 
 export class RingQuorum {
-  readonly #groups: readonly Group[];
+  readonly #groups: readonly RangeGroup[];
 
   constructor(layout: Layout, rules: Rules) {
-    const groups = new Map<string, Group>();
+    const groups = new Map<string, RangeGroup>();
     for (const sets of allReplicaSets(layout)) {
       const key = `${sets.old.toSorted().join()};${sets.new.toSorted().join()}`;
       const group = groups.get(key);
@@ -27,22 +27,22 @@ export class RingQuorum {
     this.#groups = [...groups.values()];
   }
 
-  isMet(answered: ReadonlySet<NodeId>): boolean {
-    return this.#groups.every(({ sets }) => hasQuorum(sets, answered));
+  isMet(responders: ReadonlySet<NodeId>): boolean {
+    return this.#groups.every(({ sets }) => hasQuorum(sets, responders));
   }
 
-  /** Number of arcs without a quorum. */
-  arcsMissing(answered: ReadonlySet<NodeId>): number {
-    return this.#groups.reduce((sum, { sets, arcs }) => sum + (hasQuorum(sets, answered) ? 0 : arcs), 0);
+  /** Returns the number of token ranges without a quorum. */
+  arcsMissing(responders: ReadonlySet<NodeId>): number {
+    return this.#groups.reduce((sum, group) => sum + (hasQuorum(group.sets, responders) ? 0 : group.arcs), 0);
   }
 }
 
-function hasQuorum(sets: ReplicaSets, answered: ReadonlySet<NodeId>): boolean {
-  return hasMajority(sets.old, answered) && (!sets.isMoving || hasMajority(sets.new, answered));
+function hasQuorum(sets: ReplicaSets, responders: ReadonlySet<NodeId>): boolean {
+  return hasMajority(sets.old, responders) && (!sets.isMoving || hasMajority(sets.new, responders));
 }
 
-function hasMajority(set: readonly NodeId[], answered: ReadonlySet<NodeId>): boolean {
+function hasMajority(set: readonly NodeId[], responders: ReadonlySet<NodeId>): boolean {
   let count = 0;
-  for (const nodeId of set) if (answered.has(nodeId)) count += 1;
+  for (const nodeId of set) if (responders.has(nodeId)) count += 1;
   return count >= majorityOf(set.length);
 }

@@ -1,15 +1,16 @@
 /**
- * Write run: carries one write operation (register/write-operation.ts) over the network until it ends. The machine
- * decides; this shell sends to all replicas of old ∪ new at once, this node included, hands every reply to the machine
- * in the order of arrival, and begins again with a higher ballot after a random back-off.
+ * Drives the state machine of one write (register/write-operation.ts) over the network. It sends each request to all
+ * replicas in old ∪ new, including this node, feeds replies to the state machine, and retries with a higher ballot
+ * after a randomized backoff.
  *
- * A round acts as soon as its quorum is met: the calls still open go on, and nobody waits for them. Every call ends by
- * its time-out, so a run ends by its deadline without a timer of its own. Replies of earlier rounds are ignored. A
- * replica to which a large body is still on its way is asked again as long as it makes progress, and so long the
- * deadline moves on; if it makes none for `progressMs` it counts as failed. A write whose large body nobody has any
- * more ends at once (download-progress.ts), and so does one that isn't proposed yet when its client has gone. Cost of a
- * put: two calls for each replica and one object for each round.
- * Source: protocol#writes, R2, R3, R9.
+ * A round proceeds as soon as it has a quorum, and replies from earlier rounds are ignored. Every RPC has a timeout, so
+ * the run meets its deadline without a timer of its own.
+ *
+ * A replica that is downloading a large body is polled, and the deadline extended, while it makes progress. It counts
+ * as failed after `progressMs` without progress. The write aborts if no replica has its body (download-progress.ts), or
+ * if the client disconnects before anything is proposed.
+ *
+ * Cost of a put: two RPCs per replica. Source: protocol#writes, R2, R3, R9.
  */
 import { assertNever } from '../../common/domain/assert.ts';
 import type { Ballot } from '../../common/domain/ballot.ts';
@@ -37,7 +38,7 @@ import {
 } from './operation-context.ts';
 import { noRoomAt, noRoomIn, type Refusal } from '../bodies/refusal.ts';
 
-/** The last round, for receipts: what was chosen, by whom, in which view. */
+/** The view and the accepting replicas of the final round, used to build the client's receipt. */
 export interface ChosenIn {
   readonly view: ClusterView;
   readonly sets: ReplicaSets;
@@ -45,100 +46,96 @@ export interface ChosenIn {
   readonly chosenBy: readonly NodeId[];
 }
 
-/** Who asked for a write. */
+/** The originator of a write. */
 export interface Asker {
   readonly isAwaited: IsAwaited;
-  /**
-   * Since when the client may have sent it to other nodes too, if it named the operation itself; null: it can't have.
-   */
+  /** The earliest time at which the client may have sent the write to another node. Null without an idempotency key. */
   readonly firstSent: FirstSent | null;
 }
 
 export type WriteEnd =
   | { readonly kind: 'settled'; readonly result: WriteResult; readonly round: ChosenIn }
   /**
-   * The time is up, there is no layout, the body is nowhere any more, or nobody waits for a write that isn't proposed.
-   * `isProposed`: it may be there.
+   * The write timed out, had no layout, lost its body, or was abandoned by the client before being proposed. If
+   * `isProposed` is true, it may still take effect.
    */
   | {
-      readonly kind: 'gave-up';
+      readonly kind: 'aborted';
       readonly isProposed: boolean;
       readonly reason: 'no-quorum' | 'no-layout' | 'body-lost' | 'abandoned';
     }
-  /** Too many replicas have no room; nothing was proposed. */
-  | { readonly kind: 'refused'; readonly refusal: Refusal };
+  /** Too many replicas are out of space. Nothing was proposed. */
+  | { readonly kind: 'refused'; readonly rejection: Refusal };
 
-/**
- * Bytes that PREPARE stages; or, for a large body, who holds it already: may grow while the run goes on. Null: no body.
- */
+/** An inline body for PREPARE to stage, the nodes that hold a large body (the list may grow), or null for no body. */
 export type WriteBody = Buffer | readonly NodeId[] | null;
 
 interface Round {
-  /** Nothing of this run's own can have been accepted before this round. */
+  /** Whether no earlier round of this run sent an ACCEPT. */
   readonly isFirstProposal: boolean;
   readonly view: ClusterView;
   readonly sets: ReplicaSets;
   readonly position: Position;
   readonly ballot: Ballot;
-  /** Replicas that were told of our layout in this round already: once is enough. */
+  /** Replicas with which layouts were exchanged in this round. Each gets one exchange. */
   told: NodeId[] | null;
-  /** Replicas to which no call could be sent. */
+  /** Replicas to which the request could not be sent. */
   unsent: NodeId[] | null;
-  /** Replicas that did not accept, as far as is known before the value is chosen. */
+  /** Replicas that failed to accept before the value was chosen. They get hints once it is. */
   missed: NodeId[] | null;
   isChosen: boolean;
-  /** ACCEPTs without an answer yet, and replicas that accepted. */
+  /** Number of ACCEPTs in flight. */
   open: number;
   confirmed: number;
-  /** Replicas that said that they have no room. */
-  full: { readonly id: NodeId; readonly refusal: Refusal }[] | null;
+  /** Replicas that reported being out of space. */
+  full: { readonly id: NodeId; readonly rejection: Refusal }[] | null;
 }
 
 export class WriteRun {
   readonly #context: OperationContext;
   readonly #name: string;
   readonly #body: WriteBody;
-  readonly #beginAt: MonotonicMs;
+  readonly #startedAt: MonotonicMs;
   #deadline: MonotonicMs;
   readonly #operation: WriteOperation;
-  readonly #asker: Asker;
+  readonly #requester: Asker;
   readonly #done: (end: WriteEnd) => void;
   #round: Round | null = null;
-  /** Null: no replica lacked a body yet. */
-  #arrival: DownloadProgress | null = null;
+  /** Null until a replica reports the body missing. */
+  #downloadProgress: DownloadProgress | null = null;
   #attempt = 0;
-  #isOver = false;
+  #isDone = false;
   #isApplied = false;
 
-  /** `done` is called exactly once. */
+  /** @param done - Called exactly once. */
   constructor(
     context: OperationContext,
     name: string,
     intent: WriteIntent,
     body: WriteBody,
     deadline: MonotonicMs,
-    asker: Asker,
+    requester: Asker,
     done: (end: WriteEnd) => void,
   ) {
     this.#context = context;
     this.#name = name;
     this.#body = body;
-    this.#beginAt = context.clock.monotonicNow();
+    this.#startedAt = context.clock.monotonicNow();
     this.#deadline = deadline;
     this.#operation = new WriteOperation(intent, context.rules);
-    this.#asker = asker;
+    this.#requester = requester;
     this.#done = done;
   }
 
-  /** With a ballot above `refused`. */
-  begin(refused: Ballot): void {
-    if (this.#isOver) return;
+  /** Starts a round with a ballot above `conflictingBallot`. */
+  begin(conflictingBallot: Ballot): void {
+    if (this.#isDone) return;
     const { views, clock, ballots } = this.#context;
     const view = views.current();
     this.#round = null;
     if (view === null || leftMs(this.#context, this.#deadline) === 0) {
       this.#end({
-        kind: 'gave-up',
+        kind: 'aborted',
         isProposed: this.#operation.hasProposed,
         reason: view === null ? 'no-layout' : 'no-quorum',
       });
@@ -149,7 +146,7 @@ export class WriteRun {
     const { layout } = view;
     const position = positionOfName(this.#name, layout.keyBits);
     const sets = replicaSets(layout, position);
-    const hlc = Math.max(ballots.next(clock.wallNow(), refused.hlc), this.#asker.firstSent?.hlc ?? 0);
+    const hlc = Math.max(ballots.next(clock.wallNow(), conflictingBallot.hlc), this.#requester.firstSent?.hlc ?? 0);
     const ballot = { epoch: layout.epoch, hlc, nodeId: view.self };
     const round: Round = {
       isFirstProposal,
@@ -167,7 +164,7 @@ export class WriteRun {
     };
     this.#round = round;
     this.#attempt++;
-    this.#operation.begin(ballot, sets, view.unreachable, this.#asker.firstSent);
+    this.#operation.begin(ballot, sets, view.unreachable, this.#requester.firstSent);
     const { intent } = this.#operation;
     const body = Buffer.isBuffer(this.#body) ? this.#body : null;
     const staged =
@@ -178,13 +175,13 @@ export class WriteRun {
 
   #prepare(round: Round, id: NodeId, request: PrepareRequest): void {
     const target = { advertise: memberById(round.view.layout, id)?.advertise ?? '', nodeId: id };
-    const lost = (): void => {
-      this.#take(round, this.#operation.onPrepareFailure(id));
+    const onFailure = (): void => {
+      this.#executeStep(round, this.#operation.onPrepareFailure(id));
     };
-    void this.#context.caller.call<'prepare'>(target, request, this.#callMs()).then((outcome) => {
+    void this.#context.caller.call<'prepare'>(target, request, this.#getCallTimeoutMs()).then((outcome) => {
       if (round !== this.#round) return;
       const reply = outcome.kind === 'reply' ? outcome.reply : null;
-      if (reply?.kind === 'prepare-reply') this.#take(round, this.#operation.onPrepareReply(id, reply));
+      if (reply?.kind === 'prepare-reply') this.#executeStep(round, this.#operation.onPrepareReply(id, reply));
       else if (reply?.kind === 'stale-epoch')
         this.#onStale(
           round,
@@ -193,33 +190,33 @@ export class WriteRun {
           () => {
             this.#prepare(round, id, request);
           },
-          lost,
+          onFailure,
           () => undefined,
         );
       else {
         if (outcome.kind === 'not-sent') round.unsent = [...(round.unsent ?? []), id];
-        const refusal = noRoomIn(reply);
-        if (refusal !== null) round.full = [...(round.full ?? []), { id, refusal }];
-        lost();
+        const rejection = noRoomIn(reply);
+        if (rejection !== null) round.full = [...(round.full ?? []), { id, rejection }];
+        onFailure();
       }
     });
   }
 
   #accept(round: Round, id: NodeId, request: AcceptRequest): void {
     const target = { advertise: memberById(round.view.layout, id)?.advertise ?? '', nodeId: id };
-    const lost = (): void => {
-      this.#take(round, this.#operation.onAcceptFailure(id));
+    const onFailure = (): void => {
+      this.#executeStep(round, this.#operation.onAcceptFailure(id));
     };
     round.open++;
-    void this.#context.caller.call<'accept'>(target, request, this.#callMs()).then((outcome) => {
+    void this.#context.caller.call<'accept'>(target, request, this.#getCallTimeoutMs()).then((outcome) => {
       const reply = outcome.kind === 'reply' ? outcome.reply : null;
       round.open--;
       if (reply?.kind === 'accept-reply' && reply.state === 'accepted') round.confirmed++;
-      if (round.isChosen) this.#countConfirmed(round);
-      if (reply?.kind === 'accept-reply' && reply.state === 'body-missing') this.#onMissing(round, id);
+      if (round.isChosen) this.#recordWriteMetric(round);
+      if (reply?.kind === 'accept-reply' && reply.state === 'body-missing') this.#onBodyMissing(round, id);
       const willHold = reply?.kind === 'accept-reply' && (reply.state === 'accepted' || reply.state === 'body-pulling');
-      // While the round lasts, one with another layout may be asked again.
-      if (!willHold && (reply?.kind !== 'stale-epoch' || round !== this.#round)) this.#onMissed(round, id);
+      // A replica in a different epoch may still be retried in this round, so it gets no hint yet.
+      if (!willHold && (reply?.kind !== 'stale-epoch' || round !== this.#round)) this.#hintMissedWrite(round, id);
       if (round !== this.#round) return;
       if (reply?.kind === 'accept-reply') {
         if (reply.state === 'body-pulling')
@@ -230,9 +227,9 @@ export class WriteRun {
             () => {
               this.#accept(round, id, request);
             },
-            lost,
+            onFailure,
           );
-        else this.#take(round, this.#operation.onAcceptReply(id, reply.state, reply.promised));
+        else this.#executeStep(round, this.#operation.onAcceptReply(id, reply.state, reply.promised));
       } else if (reply?.kind === 'stale-epoch')
         this.#onStale(
           round,
@@ -241,16 +238,16 @@ export class WriteRun {
           () => {
             this.#accept(round, id, request);
           },
-          lost,
+          onFailure,
           () => {
-            this.#onMissed(round, id);
+            this.#hintMissedWrite(round, id);
           },
         );
-      else lost();
+      else onFailure();
     });
   }
 
-  #take(round: Round, step: WriteStep): void {
+  #executeStep(round: Round, step: WriteStep): void {
     switch (step.kind) {
       case 'wait':
         return;
@@ -263,20 +260,20 @@ export class WriteRun {
           name: this.#name,
           ballot: round.ballot,
           record: step.record,
-          holders: this.#holders(step.record, step.holders),
+          holders: this.#listHolders(step.record, step.holders),
         };
         for (const id of askingOrder(round.view, round.sets)) this.#accept(round, id, request);
         return;
       }
-      case 'ask-history':
-        this.#askHistory(round);
+      case 'fetch-history':
+        this.#fetchHistories(round);
         return;
       case 'retry': {
         this.#round = null;
-        // More time makes no room.
-        const [full] = round.full ?? [];
+        // Retrying cannot help if too many replicas are out of space.
+        const [fullReplica] = round.full ?? [];
         if (
-          full !== undefined &&
+          fullReplica !== undefined &&
           !this.#operation.hasProposed &&
           isTooFull(
             round.view,
@@ -286,12 +283,15 @@ export class WriteRun {
         ) {
           this.#end({
             kind: 'refused',
-            refusal: noRoomAt(memberById(round.view.layout, full.id)?.name ?? full.id, full.refusal),
+            rejection: noRoomAt(
+              memberById(round.view.layout, fullReplica.id)?.name ?? fullReplica.id,
+              fullReplica.rejection,
+            ),
           });
           return;
         }
         if (round.unsent !== null && !this.#operation.hasProposed) {
-          this.#deadline = deadlineWithout(this.#context, round.unsent, round.sets, this.#beginAt, this.#deadline);
+          this.#deadline = deadlineWithout(this.#context, round.unsent, round.sets, this.#startedAt, this.#deadline);
         }
         const delayMs = Math.min(
           backOffMs(this.#context, this.#attempt, this.#operation.intent.kind),
@@ -307,8 +307,8 @@ export class WriteRun {
         round.isChosen = true;
         this.#isApplied = this.#operation.intent.kind !== 'identity' && step.result.kind === 'applied';
         this.#context.retries.succeeded();
-        this.#countConfirmed(round);
-        for (const id of round.missed ?? []) this.#onMissed(round, id);
+        this.#recordWriteMetric(round);
+        for (const id of round.missed ?? []) this.#hintMissedWrite(round, id);
         this.#end({
           kind: 'settled',
           result: step.result,
@@ -321,125 +321,127 @@ export class WriteRun {
     }
   }
 
-  /** Goes on with what a majority of the replicas remembers, or with less when others don't answer. */
-  #askHistory(round: Round): void {
+  /** Collects extended histories from a quorum, or from fewer replicas if the rest fail. */
+  #fetchHistories(round: Round): void {
     const { all } = round.sets;
-    const answered = new JointQuorum(round.sets);
+    const responders = new JointQuorum(round.sets);
     const histories: (readonly OpResult[])[] = [];
-    let open = all.length;
+    let outstanding = all.length;
     for (const id of all) {
       const target = { advertise: memberById(round.view.layout, id)?.advertise ?? '', nodeId: id };
       void this.#context.caller
-        .call<'history'>(target, { kind: 'history', name: this.#name }, this.#callMs())
+        .call<'history'>(target, { kind: 'history', name: this.#name }, this.#getCallTimeoutMs())
         .then((outcome) => {
-          open--;
+          outstanding--;
           if (outcome.kind === 'reply' && outcome.reply.kind === 'history-reply') {
             histories.push(outcome.reply.ops);
-            answered.add(id);
+            responders.add(id);
           }
-          if (round === this.#round && (answered.isMet || open === 0))
-            this.#take(round, this.#operation.onHistories(histories));
+          if (round === this.#round && (responders.isMet || outstanding === 0))
+            this.#executeStep(round, this.#operation.onHistories(histories));
         });
     }
   }
 
-  /** Who has the record's body: as reported in this round, or, when it is this run's own, who took it before. */
-  #holders(record: ObjectRecord, reported: readonly NodeId[]): readonly NodeId[] {
+  /**
+   * Lists the nodes that hold the record's body: those that staged this run's upload, and those reported in this round.
+   */
+  #listHolders(record: ObjectRecord, reportedHolders: readonly NodeId[]): readonly NodeId[] {
     const { intent } = this.#operation;
     const isOwn = intent.kind === 'put' && record.kind === 'object' && record.body.bodyId === intent.body.bodyId;
-    if (!isOwn || this.#body === null || Buffer.isBuffer(this.#body)) return reported;
-    return [...this.#body, ...reported];
+    if (!isOwn || this.#body === null || Buffer.isBuffer(this.#body)) return reportedHolders;
+    return [...this.#body, ...reportedHolders];
   }
 
-  /** The replica lacks what this round chose, or will choose. */
-  #onMissed(round: Round, id: NodeId): void {
+  /** Stores a hint for the replica, deferred until the value is chosen. */
+  #hintMissedWrite(round: Round, id: NodeId): void {
     if (round.isChosen) this.#context.repair.missed(id, this.#name, round.ballot, 'write');
     else round.missed = [...(round.missed ?? []), id];
   }
 
-  /** Once all replicas have answered, or their calls have ended: after the answer to the client, as a rule. */
-  #countConfirmed(round: Round): void {
+  /** Updates the write metric once every ACCEPT has completed, which is usually after the client has its response. */
+  #recordWriteMetric(round: Round): void {
     if (round.open > 0 || !this.#isApplied) return;
     this.#context.onWrite(round.confirmed === round.sets.all.length ? 'full' : 'quorum');
   }
 
-  /** Counts also when the round was over before: two of three are enough to end it, and the third may know most. */
-  #onMissing(round: Round, id: NodeId): void {
-    this.#arrival ??= new DownloadProgress(this.#context.options.bodies.progressMs);
-    this.#arrival.onMissing(id);
+  /** Applies even after the round has ended, because a late reply may show that no replica has the body. */
+  #onBodyMissing(round: Round, id: NodeId): void {
+    this.#downloadProgress ??= new DownloadProgress(this.#context.options.bodies.progressMs);
+    this.#downloadProgress.onMissing(id);
     this.#endIfBodyLost(round);
   }
 
-  /** The replica waited a moment before it answered so: asked again at once, it waits again. */
-  #onDownloading(round: Round, id: NodeId, pulledBytes: number, askAgain: () => void, lost: () => void): void {
+  /** Polls a replica that is downloading the body. The replica delays each reply, so this is not a busy loop. */
+  #onDownloading(round: Round, id: NodeId, pulledBytes: number, resend: () => void, onFailure: () => void): void {
     const { clock, timers, options } = this.#context;
     const now = clock.monotonicNow();
-    this.#arrival ??= new DownloadProgress(options.bodies.progressMs);
-    const state = this.#arrival.onDownloading(id, pulledBytes, now);
+    this.#downloadProgress ??= new DownloadProgress(options.bodies.progressMs);
+    const state = this.#downloadProgress.onDownloading(id, pulledBytes, now);
     this.#endIfBodyLost(round);
     if (round !== this.#round) return;
     if (state === 'stalled') {
-      lost();
+      onFailure();
       return;
     }
-    const later = plusMs(now, options.bodies.progressMs);
-    if (state === 'progress' && later > this.#deadline) this.#deadline = later;
+    const extendedDeadline = plusMs(now, options.bodies.progressMs);
+    if (state === 'progress' && extendedDeadline > this.#deadline) this.#deadline = extendedDeadline;
     timers.after(options.backOffMinMs, () => {
-      if (round === this.#round) askAgain();
+      if (round === this.#round) resend();
     });
   }
 
-  /** Ends the run when nobody has its own body any more: neither those who took it, nor any replica. */
+  /** Aborts the run if its body is missing from every node that staged it and from every current replica. */
   #endIfBodyLost(round: Round): void {
-    if (this.#isOver || this.#body === null || Buffer.isBuffer(this.#body)) return;
-    if (this.#arrival?.isLackedBy(this.#body) === true && this.#arrival.isLackedBy(round.sets.all)) {
-      this.#end({ kind: 'gave-up', isProposed: this.#operation.hasProposed, reason: 'body-lost' });
+    if (this.#isDone || this.#body === null || Buffer.isBuffer(this.#body)) return;
+    if (this.#downloadProgress?.isLackedBy(this.#body) === true && this.#downloadProgress.isLackedBy(round.sets.all)) {
+      this.#end({ kind: 'aborted', isProposed: this.#operation.hasProposed, reason: 'body-lost' });
     }
   }
 
   /**
-   * No ACCEPT has left, and the client has gone: it may have written elsewhere meanwhile, so this must not come after
-   * that.
+   * Aborts if the client disconnected before any ACCEPT was sent. The client may have issued a newer write through
+   * another node, which this one must not overwrite.
    */
   #endIfAbandoned(isFirstProposal: boolean): boolean {
-    if (!isFirstProposal || this.#asker.isAwaited()) return false;
-    this.#end({ kind: 'gave-up', isProposed: false, reason: 'abandoned' });
+    if (!isFirstProposal || this.#requester.isAwaited()) return false;
+    this.#end({ kind: 'aborted', isProposed: false, reason: 'abandoned' });
     return true;
   }
 
   #end(end: WriteEnd): void {
-    this.#isOver = true;
+    this.#isDone = true;
     this.#round = null;
     this.#done(end);
   }
 
-  /** `notAgain`: the replica won't be asked again in this round, whether that goes on or is over. */
+  /** Handles a `stale-epoch` reply. Calls `onNotResent` if the request will not be resent in this round. */
   #onStale(
     round: Round,
     id: NodeId,
     reply: StaleEpochReply,
-    askAgain: () => void,
-    lost: () => void,
-    notAgain: () => void,
+    resend: () => void,
+    onFailure: () => void,
+    onNotResent: () => void,
   ): void {
     const { layout } = round.view;
     if (round.told?.includes(id) === true) {
-      notAgain();
-      lost();
+      onNotResent();
+      onFailure();
       return;
     }
     round.told = [...(round.told ?? []), id];
     const target = { advertise: memberById(layout, id)?.advertise ?? '', nodeId: id };
     void exchangeLayouts(this.#context, layout.epoch, target, reply).then((outcome) => {
-      if (outcome !== 'told' || round !== this.#round) notAgain();
+      if (outcome !== 'peer-updated' || round !== this.#round) onNotResent();
       if (round !== this.#round) return;
-      if (outcome === 'moved-on') this.begin(round.ballot);
-      else if (outcome === 'told') askAgain();
-      else lost();
+      if (outcome === 'superseded') this.begin(round.ballot);
+      else if (outcome === 'peer-updated') resend();
+      else onFailure();
     });
   }
 
-  #callMs(): number {
+  #getCallTimeoutMs(): number {
     return Math.max(1, Math.min(this.#context.options.callTimeoutMs, leftMs(this.#context, this.#deadline)));
   }
 }

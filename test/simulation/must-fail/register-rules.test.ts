@@ -155,7 +155,7 @@ describe('a record that one replica accepted, below a promise of the others', ()
   });
   test('is left to a re-accept round under the rule', () => {
     const { decision, history } = readAfterMove(ALL_RULES);
-    expect(decision).toBe('choose-again');
+    expect(decision).toBe('write-back');
     expect(checkLinearizability(history, OBJECT_MODEL, 1000).kind).toBe('linearizable');
   });
 });

@@ -54,7 +54,7 @@ export class AcceptorCells {
         return grown(cell, { ...cell, promised: value.ballot, accepted: value });
       case 'repeat':
         return cell;
-      case 'refuse':
+      case 'reject':
         return null;
       case 'fetch-body':
         return null;
@@ -79,7 +79,7 @@ export class AcceptorCells {
       epoch,
       this.#rules,
     );
-    if (decision.kind === 'choose-again') return null;
+    if (decision.kind === 'write-back') return null;
     const merged =
       decision.kind === 'copy' && value !== null
         ? taken(cell, value)

@@ -287,7 +287,7 @@ export class ActorCells {
       case 'precondition-failed':
         return { kind: 'precondition-failed' };
       case 'key-reused':
-      case 'earlier-try-unknown':
+      case 'earlier-attempt-unknown':
       case 'unknown':
         return null;
     }

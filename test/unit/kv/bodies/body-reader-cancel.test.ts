@@ -9,7 +9,7 @@ const SIZE = 3 * CHUNK;
 test.each([
   ['frees the undelivered chunks of a file', true, [CHUNK, 0, 0]],
   ['keeps chunks that a cache may share', false, [CHUNK, CHUNK, CHUNK]],
-])('cancelling a read %s', async (_name, isInFile, lengths) => {
+])('canceling a read %s', async (_name, isInFile, lengths) => {
   const chunks: Buffer[] = [];
   const replies: (() => void)[] = [];
   const call = () =>
@@ -19,7 +19,11 @@ test.each([
       const reply = { kind: 'body-fetch-reply', isHeld: true, size: SIZE, body };
       replies.push(() => resolve({ kind: 'reply', reply }));
     });
-  const deps = { caller: { call }, pauses: { clock: { monotonicNow: () => 0 } }, ahead: new AheadBudget(SIZE) };
+  const deps = {
+    caller: { call },
+    pauses: { clock: { monotonicNow: () => 0 } },
+    readAheadBudget: new AheadBudget(SIZE),
+  };
   const reader = new RemoteBodyReader(
     deps as unknown as RemoteBodyReaderDeps,
     { chunkBytes: CHUNK, fetchBytes: CHUNK, aheadBytes: SIZE, callTimeoutMs: 1000, progressMs: 1000 },

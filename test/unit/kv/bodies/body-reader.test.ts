@@ -10,7 +10,7 @@ test.each([0, 2])('a stalled reader holds one chunk beyond a read-ahead budget o
   const deps = {
     caller: { call },
     pauses: { clock: { monotonicNow: () => 0 } },
-    ahead: new AheadBudget(budgetChunks * chunkBytes),
+    readAheadBudget: new AheadBudget(budgetChunks * chunkBytes),
   };
   const reader = new RemoteBodyReader(
     deps as unknown as RemoteBodyReaderDeps,

@@ -12,47 +12,47 @@ const state = (promised: Ballot, accepted: Ballot, watermark: Ballot): AcceptorS
   watermark,
 });
 
-describe('a copy offered by repair in a stable layout', () => {
+describe('repair in a stable layout', () => {
   test.each([
-    ['is copied where nothing is', state(ZERO_BALLOT, ZERO_BALLOT, ZERO_BALLOT), 'object', { kind: 'copy' }],
-    ['is copied above the watermark', state(ZERO_BALLOT, ZERO_BALLOT, ballot(4)), 'object', { kind: 'copy' }],
+    ['copies a record for an absent key', state(ZERO_BALLOT, ZERO_BALLOT, ZERO_BALLOT), 'object', { kind: 'copy' }],
+    ['copies a record above the watermark', state(ZERO_BALLOT, ZERO_BALLOT, ballot(4)), 'object', { kind: 'copy' }],
     [
-      'is chosen again, above the watermark, when it lies below it: it may have been deleted and erased meanwhile',
+      'writes back an object below the watermark, since it may have been deleted and purged',
       state(ZERO_BALLOT, ZERO_BALLOT, ballot(7)),
       'object',
-      { kind: 'choose-again', above: ballot(7) },
+      { kind: 'write-back', above: ballot(7) },
     ],
     [
-      'is left alone below the watermark when it is a tombstone',
+      'skips a tombstone at or below the watermark',
       state(ballot(9), ZERO_BALLOT, OFFERED),
       'tombstone',
-      { kind: 'leave' },
+      { kind: 'skip' },
     ],
     [
-      'is copied over an older value whatever the watermark',
+      'replaces an older value regardless of the watermark',
       state(ballot(3), ballot(3), ballot(7)),
       'object',
       { kind: 'copy' },
     ],
     [
-      'is chosen again above a promise in the way',
+      'writes back a record that is blocked by a promise',
       state(ballot(6), ballot(3), ballot(7)),
       'object',
-      { kind: 'choose-again', above: ballot(7) },
+      { kind: 'write-back', above: ballot(7) },
     ],
     [
-      'is nothing new when as much is here',
+      'ignores a record that is already accepted',
       state(OFFERED, OFFERED, ZERO_BALLOT),
       'tombstone',
       { kind: 'already-higher' },
     ],
-  ] as const)('%s', (_title, here, kind, decision) => {
-    expect(decideRepair(here, OFFERED, kind, ALL_RULES)).toEqual(decision);
+  ] as const)('%s', (_title, local, kind, decision) => {
+    expect(decideRepair(local, OFFERED, kind, ALL_RULES)).toEqual(decision);
   });
-  test('in a move the watermark does not count, because nothing is erased then', () => {
+  test('ignores the watermark during a rebalance, when nothing is purged', () => {
     expect(decideCopy(state(ZERO_BALLOT, ZERO_BALLOT, ballot(7)), OFFERED, ALL_RULES)).toBe('copy');
   });
-  test('is copied below the watermark only without the rule', () => {
+  test('copies below the watermark if the rule is disabled', () => {
     expect(
       decideRepair(state(ZERO_BALLOT, ZERO_BALLOT, ballot(7)), OFFERED, 'object', {
         ...ALL_RULES,
@@ -62,57 +62,65 @@ describe('a copy offered by repair in a stable layout', () => {
   });
 });
 
-describe('what catch-up in the layout of epoch 2 does with what a majority shows', () => {
-  const NOTHING = state(ZERO_BALLOT, ZERO_BALLOT, ballot(7));
-  const shown = (promised: Ballot, accepted: Ballot): { readonly promised: Ballot; readonly accepted: Ballot } => ({
+describe('catch-up in epoch 2', () => {
+  const EMPTY_REGISTER = state(ZERO_BALLOT, ZERO_BALLOT, ballot(7));
+  const remoteState = (
+    promised: Ballot,
+    accepted: Ballot,
+  ): { readonly promised: Ballot; readonly accepted: Ballot } => ({
     promised,
     accepted,
   });
   test.each([
     [
-      'a record at the highest promise is copied, whatever the watermark',
-      NOTHING,
-      shown(OFFERED, OFFERED),
+      'copies a record at the highest promise regardless of the watermark',
+      EMPTY_REGISTER,
+      remoteState(OFFERED, OFFERED),
       { kind: 'copy' },
     ],
     [
-      'a record below a promise of theirs is chosen again',
-      NOTHING,
-      shown(ballot(6), OFFERED),
-      { kind: 'choose-again', above: ballot(6) },
+      'writes back a record below a remote promise',
+      EMPTY_REGISTER,
+      remoteState(ballot(6), OFFERED),
+      { kind: 'write-back', above: ballot(6) },
     ],
     [
-      'a record below a promise of ours is chosen again',
+      'writes back a record below a local promise',
       state(ballot(8), ballot(3), ZERO_BALLOT),
-      shown(ballot(6), OFFERED),
-      { kind: 'choose-again', above: ballot(8) },
+      remoteState(ballot(6), OFFERED),
+      { kind: 'write-back', above: ballot(8) },
     ],
     [
-      'a record that is here is chosen again below a promise of theirs',
+      'writes back a local record below a remote promise',
       state(OFFERED, OFFERED, ZERO_BALLOT),
-      shown(ballot(6), OFFERED),
-      { kind: 'choose-again', above: ballot(6) },
+      remoteState(ballot(6), OFFERED),
+      { kind: 'write-back', above: ballot(6) },
     ],
     [
-      'a record of the same epoch is copied: majorities of old and new promised it',
-      NOTHING,
-      shown(ballot(9, 2), ballot(8, 2)),
+      'copies a record of the current epoch, which a joint quorum promised',
+      EMPTY_REGISTER,
+      remoteState(ballot(9, 2), ballot(8, 2)),
       { kind: 'copy' },
     ],
     [
-      'a record that is here is nothing new',
+      'ignores a record that is already accepted',
       state(OFFERED, OFFERED, ZERO_BALLOT),
-      shown(OFFERED, OFFERED),
+      remoteState(OFFERED, OFFERED),
       { kind: 'already-higher' },
     ],
-    ['a bare promise is copied', NOTHING, shown(ballot(6), ZERO_BALLOT), { kind: 'promise', ballot: ballot(6) }],
     [
-      'a bare promise below ours is nothing new',
-      state(ballot(8), ZERO_BALLOT, ZERO_BALLOT),
-      shown(ballot(6), ZERO_BALLOT),
-      { kind: 'leave' },
+      'copies a promise without a record',
+      EMPTY_REGISTER,
+      remoteState(ballot(6), ZERO_BALLOT),
+      { kind: 'promise', ballot: ballot(6) },
     ],
-  ] as const)('%s', (_title, here, there, decision) => {
-    expect(decideCatchUp(here, there, 2, ALL_RULES)).toEqual(decision);
+    [
+      'skips a promise below the local promise',
+      state(ballot(8), ZERO_BALLOT, ZERO_BALLOT),
+      remoteState(ballot(6), ZERO_BALLOT),
+      { kind: 'skip' },
+    ],
+  ] as const)('%s', (_title, local, remote, decision) => {
+    expect(decideCatchUp(local, remote, 2, ALL_RULES)).toEqual(decision);
   });
 });

@@ -6,7 +6,7 @@ import { decideErase, ErasureTally, viewTombstone } from '../../../../src/kv/reg
 import type { ReplicaSets } from '../../../../src/kv/register/joint-quorum.ts';
 import { ballot, nodeId } from '../../../support/register-replica.ts';
 
-const B = ballot(5);
+const TOMBSTONE_BALLOT = ballot(5);
 const LOWER = ballot(4);
 const HIGHER = ballot(6);
 const [a, b, c] = [nodeId('a'), nodeId('b'), nodeId('c')];
@@ -18,28 +18,46 @@ const state = (promised: Ballot, accepted: Ballot, watermark: Ballot = ZERO_BALL
   watermark,
 });
 
-describe('a replica asked for the tombstone at a ballot', () => {
+describe('tombstone comparison on a replica', () => {
   test.each([
-    ['that holds exactly it', state(B, B), 'equal', 'erase'],
-    ['that holds it under a watermark as high, taken over by catch-up', state(B, B, B), 'equal', 'erase'],
-    ['that erased it before', state(ZERO_BALLOT, ZERO_BALLOT, B), 'equal', 'keep'],
-    ['that erased it before and has promised something since', state(HIGHER, ZERO_BALLOT, B), 'equal', 'keep'],
-    ['that never had a value and a lower watermark', state(ZERO_BALLOT, ZERO_BALLOT, LOWER), 'differs', 'keep'],
-    ['that has only promised it', state(B, ZERO_BALLOT, LOWER), 'differs', 'keep'],
-    ['that holds it and has promised a later ballot', state(HIGHER, B), 'differs', 'keep'],
+    ['that holds the same tombstone', state(TOMBSTONE_BALLOT, TOMBSTONE_BALLOT), 'equal', 'erase'],
+    [
+      'that holds it with an equal watermark inherited during catch-up',
+      state(TOMBSTONE_BALLOT, TOMBSTONE_BALLOT, TOMBSTONE_BALLOT),
+      'equal',
+      'erase',
+    ],
+    ['that has already purged it', state(ZERO_BALLOT, ZERO_BALLOT, TOMBSTONE_BALLOT), 'equal', 'keep'],
+    [
+      'that has purged it and then promised a higher ballot',
+      state(HIGHER, ZERO_BALLOT, TOMBSTONE_BALLOT),
+      'equal',
+      'keep',
+    ],
+    ['that has no value and a lower watermark', state(ZERO_BALLOT, ZERO_BALLOT, LOWER), 'differs', 'keep'],
+    [
+      'that has promised its ballot but not accepted it',
+      state(TOMBSTONE_BALLOT, ZERO_BALLOT, LOWER),
+      'differs',
+      'keep',
+    ],
+    ['that holds it and has promised a higher ballot', state(HIGHER, TOMBSTONE_BALLOT), 'differs', 'keep'],
     ['that holds an older value', state(LOWER, LOWER), 'differs', 'keep'],
     ['that holds a newer value', state(HIGHER, HIGHER), 'differs', 'keep'],
-    ['that holds an older value under a watermark as high', state(LOWER, LOWER, B), 'differs', 'keep'],
-  ] as const)('%s', (_title, shown, view, decision) => {
-    expect([viewTombstone(shown, B), decideErase(shown, B)]).toEqual([view, decision]);
+    ['that holds an older value and an equal watermark', state(LOWER, LOWER, TOMBSTONE_BALLOT), 'differs', 'keep'],
+  ] as const)('%s', (_title, replicaState, comparison, decision) => {
+    expect([viewTombstone(replicaState, TOMBSTONE_BALLOT), decideErase(replicaState, TOMBSTONE_BALLOT)]).toEqual([
+      comparison,
+      decision,
+    ]);
   });
-  test('with nothing at all keeps nothing erased at the zero ballot', () => {
+  test('that is empty does not purge at the zero ballot', () => {
     expect(decideErase(state(ZERO_BALLOT, ZERO_BALLOT), ZERO_BALLOT)).toBe('keep');
   });
 });
 
-describe('the tally of a tombstone', () => {
-  test('erases when every replica is equal, not at a majority', () => {
+describe('purge tally', () => {
+  test('purges only when every replica matches, not just a majority', () => {
     const tally = new ErasureTally(STABLE, ALL_RULES);
     expect([tally.add(a, 'equal'), tally.add(b, 'equal'), tally.add(b, 'equal'), tally.add(c, 'equal')]).toEqual([
       'wait',
@@ -48,39 +66,39 @@ describe('the tally of a tombstone', () => {
       'erase',
     ]);
   });
-  test('reconcile when all answered and one differs', () => {
+  test('reconciles when all replicas reply and one differs', () => {
     const tally = new ErasureTally(STABLE, ALL_RULES);
     expect([tally.add(a, 'equal'), tally.add(b, 'differs'), tally.add(c, 'equal')]).toEqual([
       'wait',
       'wait',
-      'even-out',
+      'reconcile',
     ]);
   });
-  test('gives up when one replica does not answer, whatever the others say', () => {
+  test('aborts when any replica does not reply', () => {
     const tally = new ErasureTally(STABLE, ALL_RULES);
-    expect([tally.add(a, 'equal'), tally.add(b, 'equal'), tally.fail(c)]).toEqual(['wait', 'wait', 'give-up']);
-    expect(tally.fail(a)).toBe('give-up');
+    expect([tally.add(a, 'equal'), tally.add(b, 'equal'), tally.fail(c)]).toEqual(['wait', 'wait', 'abort']);
+    expect(tally.fail(a)).toBe('abort');
   });
-  test('gives up while the arc moves', () => {
+  test('aborts while the token range is moving', () => {
     const moving: ReplicaSets = { old: [a, b, c], new: [b, c, nodeId('d')], isMoving: true };
     const tally = new ErasureTally(moving, ALL_RULES);
     for (const id of [a, b, c]) tally.add(id, 'equal');
-    expect(tally.decision).toBe('give-up');
+    expect(tally.decision).toBe('abort');
   });
-  test('a node that is no replica does not count', () => {
+  test('ignores nodes outside the replica set', () => {
     const tally = new ErasureTally(STABLE, ALL_RULES);
     for (const id of [a, b, nodeId('d'), nodeId('e')]) tally.add(id, 'equal');
     expect(tally.decision).toBe('wait');
   });
-  test('of one member alone erases by its own word', () => {
+  test('purges on a single vote in a one-node cluster', () => {
     expect(new ErasureTally({ old: [a], new: [a], isMoving: false }, ALL_RULES).add(a, 'equal')).toBe('erase');
   });
 });
 
-describe('a refusal names', () => {
-  test('the watermark too where no value is, so that the next ballot passes it', () => {
-    expect(ballotToOutbid(state(LOWER, ZERO_BALLOT, B))).toEqual(B);
-    expect(ballotToOutbid(state(HIGHER, ZERO_BALLOT, B))).toEqual(HIGHER);
-    expect(ballotToOutbid(state(LOWER, LOWER, B))).toEqual(LOWER);
+describe('the ballot reported in a rejection', () => {
+  test('includes the watermark if the key has no value', () => {
+    expect(ballotToOutbid(state(LOWER, ZERO_BALLOT, TOMBSTONE_BALLOT))).toEqual(TOMBSTONE_BALLOT);
+    expect(ballotToOutbid(state(HIGHER, ZERO_BALLOT, TOMBSTONE_BALLOT))).toEqual(HIGHER);
+    expect(ballotToOutbid(state(LOWER, LOWER, TOMBSTONE_BALLOT))).toEqual(LOWER);
   });
 });

@@ -12,9 +12,9 @@ import { nodeId } from '../../../support/register-replica.ts';
 const ids = (text: string): ReturnType<typeof nodeId>[] => [...text].map(nodeId);
 const sets = (old: string, next = old): ReplicaSets => ({ old: ids(old), new: ids(next), isMoving: old !== next });
 
-function quorumOf(of: ReplicaSets, yes: string): boolean {
-  const quorum = new JointQuorum(of);
-  for (const id of ids(yes)) quorum.add(id);
+function isQuorum(replicaSets: ReplicaSets, voters: string): boolean {
+  const quorum = new JointQuorum(replicaSets);
+  for (const id of ids(voters)) quorum.add(id);
   return quorum.isMet;
 }
 
@@ -28,15 +28,15 @@ test.each([
   expect(majorityOf(count)).toBe(majority);
 });
 
-describe('a quorum', () => {
+describe('JointQuorum', () => {
   test.each([
     ['a', false],
     ['ab', true],
     ['aa', false],
     ['ad', false],
     ['abc', true],
-  ])('of abc with votes of %s: %p', (yes, isMet) => {
-    expect(quorumOf(sets('abc'), yes)).toBe(isMet);
+  ])('replica set abc with votes from %s: %p', (voters, isMet) => {
+    expect(isQuorum(sets('abc'), voters)).toBe(isMet);
   });
   test.each([
     ['ab', false],
@@ -45,26 +45,26 @@ describe('a quorum', () => {
     ['ac', false],
     ['ace', true],
     ['bcd', true],
-  ])('of abc moving to cde with votes of %s: %p', (yes, isMet) => {
-    expect(quorumOf(sets('abc', 'cde'), yes)).toBe(isMet);
+  ])('replica set abc moving to cde with votes from %s: %p', (voters, isMet) => {
+    expect(isQuorum(sets('abc', 'cde'), voters)).toBe(isMet);
   });
-  test('a joint quorum shares a node with every quorum of old and every quorum of new', () => {
+  test('intersects every quorum of the old set and every quorum of the new set', () => {
     const all = 'abcde';
     const subsets = Array.from({ length: 32 }, (_, mask) => [...all].filter((_c, i) => (mask >> i) % 2 === 1).join(''));
-    for (const joint of subsets.filter((s) => quorumOf(sets('abc', 'cde'), s))) {
-      for (const stable of subsets.filter((s) => quorumOf(sets('abc'), s) || quorumOf(sets('cde'), s))) {
+    for (const joint of subsets.filter((s) => isQuorum(sets('abc', 'cde'), s))) {
+      for (const stable of subsets.filter((s) => isQuorum(sets('abc'), s) || isQuorum(sets('cde'), s))) {
         expect([...joint].some((c) => stable.includes(c))).toBe(true);
       }
     }
   });
-  test('is impossible once too many of one set failed', () => {
+  test('is impossible once too many nodes of either set have failed', () => {
     const quorum = new JointQuorum(sets('abc', 'cde'));
     quorum.fail(nodeId('d'));
     expect(quorum.isImpossible()).toBe(false);
     quorum.fail(nodeId('e'));
     expect(quorum.isImpossible()).toBe(true);
   });
-  test('a doubtful node that has voted counts, one that has not does not', () => {
+  test('counts a suspected node only if it has voted', () => {
     const quorum = new JointQuorum(sets('abc'));
     quorum.fail(nodeId('a'));
     expect(quorum.isImpossible(new Set(ids('c')))).toBe(true);
@@ -73,12 +73,12 @@ describe('a quorum', () => {
   });
 });
 
-test('whom to ask: old first, nobody twice', () => {
+test('lists the old replicas first and without duplicates', () => {
   expect(replicasOf(sets('abc', 'cda'))).toEqual(ids('abcd'));
 });
 
-test('without the rule a move counts only the new set', () => {
-  const voting = votingSets(sets('abc', 'cde'), { ...ALL_RULES, jointQuorum: false });
-  expect(quorumOf(voting, 'de')).toBe(true);
+test('only the new set votes if joint quorums are disabled', () => {
+  const votingReplicas = votingSets(sets('abc', 'cde'), { ...ALL_RULES, jointQuorum: false });
+  expect(isQuorum(votingReplicas, 'de')).toBe(true);
   expect(votingSets(sets('abc', 'cde'), ALL_RULES)).toEqual(sets('abc', 'cde'));
 });

@@ -24,26 +24,26 @@ describe('acceptor', () => {
   test.each([
     [0, 5, 'promise'],
     [4, 5, 'promise'],
-    [5, 5, 'refuse'],
-    [6, 5, 'refuse'],
-  ])('promised %d, PREPARE %d: %s', (promised, asked, decision) => {
-    expect(decidePrepare(state(promised, 0), ballot(asked), ALL_RULES)).toBe(decision);
+    [5, 5, 'reject'],
+    [6, 5, 'reject'],
+  ])('promised %d, PREPARE %d: %s', (promised, requestedHlc, decision) => {
+    expect(decidePrepare(state(promised, 0), ballot(requestedHlc), ALL_RULES)).toBe(decision);
   });
   test.each([
     ['at the promise', state(5, 0), 5, true, 'accept'],
-    ['below the promise', state(6, 0), 5, true, 'refuse'],
+    ['below the promise', state(6, 0), 5, true, 'reject'],
     ['above the promise', state(4, 3), 5, true, 'accept'],
-    ['at the watermark, with no value here', state(5, 0, 5), 5, true, 'refuse'],
-    ['at the watermark, though only promised above it', state(6, 0, 7), 6, true, 'refuse'],
-    ['below the watermark, with a value here', state(5, 3, 9), 5, true, 'accept'],
+    ['at the watermark, without a local value', state(5, 0, 5), 5, true, 'reject'],
+    ['at the promise but below the watermark', state(6, 0, 7), 6, true, 'reject'],
+    ['below the watermark, with a local value', state(5, 3, 9), 5, true, 'accept'],
     ['without the body', state(5, 0), 5, false, 'fetch-body'],
-    ['without the body, below the promise', state(6, 0), 5, false, 'refuse'],
-    ['again', state(5, 5), 5, true, 'repeat'],
-    ['again, when its body has rotted meanwhile', state(5, 5), 5, false, 'fetch-body'],
-  ])('ACCEPT %s', (_title, at, asked, isHeld, decision) => {
-    expect(decideAccept(at, ballot(asked), isHeld, ALL_RULES)).toBe(decision);
+    ['without the body, below the promise', state(6, 0), 5, false, 'reject'],
+    ['repeated', state(5, 5), 5, true, 'repeat'],
+    ['repeated after its body was corrupted', state(5, 5), 5, false, 'fetch-body'],
+  ])('ACCEPT %s', (_title, at, requestedHlc, isHeld, decision) => {
+    expect(decideAccept(at, ballot(requestedHlc), isHeld, ALL_RULES)).toBe(decision);
   });
-  test('a newer epoch outranks every clock', () => {
+  test('a newer epoch outranks any timestamp', () => {
     expect(decidePrepare({ ...state(1_000_000, 0) }, ballot(1, 2), ALL_RULES)).toBe('promise');
   });
 });
@@ -52,7 +52,7 @@ describe('copy', () => {
   test.each([
     [3, 2, 5, 'copy'],
     [5, 2, 5, 'copy'],
-    [6, 2, 5, 'promise-in-the-way'],
+    [6, 2, 5, 'blocked-by-promise'],
     [6, 5, 5, 'already-higher'],
     [6, 6, 5, 'already-higher'],
   ])('promised %d, accepted %d, offered %d: %s', (promised, accepted, offered, decision) => {
@@ -61,16 +61,16 @@ describe('copy', () => {
 });
 
 describe('conditions', () => {
-  const here = live(ballot(5));
+  const existing = live(ballot(5));
   const table: readonly [WriteCondition, ObjectRecord | null, boolean][] = [
     [{ kind: 'none' }, null, true],
     [{ kind: 'absent' }, null, true],
-    [{ kind: 'absent' }, here, false],
+    [{ kind: 'absent' }, existing, false],
     [{ kind: 'absent' }, tombstone(ballot(5)), true],
-    [{ kind: 'present' }, here, true],
+    [{ kind: 'present' }, existing, true],
     [{ kind: 'present' }, tombstone(ballot(5)), false],
-    [{ kind: 'version', versions: [ballot(4), ballot(5)] }, here, true],
-    [{ kind: 'version', versions: [ballot(4)] }, here, false],
+    [{ kind: 'version', versions: [ballot(4), ballot(5)] }, existing, true],
+    [{ kind: 'version', versions: [ballot(4)] }, existing, false],
     [{ kind: 'version', versions: [ballot(5)] }, tombstone(ballot(5)), false],
   ];
   test.each(table)('%j on %j: %p', (condition, current, isMet) => {
@@ -87,7 +87,7 @@ describe('records', () => {
     contentType: '',
     meta: [],
   };
-  test('the latest operations are kept, through tombstones too', () => {
+  test('keeps the most recent operations, even across deletes', () => {
     let record: ObjectRecord | null = null;
     for (let i = 1; i <= 12; i++) {
       const op = opId(i.toString(16));
@@ -102,27 +102,27 @@ describe('records', () => {
     expect(findOp(record, opId('5'))).toMatchObject({ kind: 'created', version: ballot(5) });
     expect(findOp(record, opId('4'))).toBeNull();
   });
-  test('the watermark is taken when the key was absent, and copied afterwards', () => {
+  test('sets the history watermark when the key is created and inherits it afterward', () => {
     const first = buildRecord(intent, null, ballot(5), ballot(3));
     expect(first.historyWatermark).toEqual(ballot(3));
     expect(buildRecord(intent, first, ballot(8), ballot(7)).historyWatermark).toEqual(ballot(3));
   });
-  test('the version is the ballot of the write, the creation time that of the first', () => {
+  test("uses the write's ballot as the version and preserves the creation time", () => {
     const first = buildRecord(intent, null, ballot(5 * HLC_STEPS_PER_MS), ZERO_BALLOT);
     const second = buildRecord(intent, first, ballot(9 * HLC_STEPS_PER_MS), ZERO_BALLOT);
     expect(second).toMatchObject({ version: ballot(9 * HLC_STEPS_PER_MS), createdMs: 5 });
-    const reborn = buildRecord(intent, tombstone(ballot(9)), ballot(20 * HLC_STEPS_PER_MS), ZERO_BALLOT);
-    expect(reborn).toMatchObject({ createdMs: 20, ops: [{ kind: 'created' }] });
+    const recreated = buildRecord(intent, tombstone(ballot(9)), ballot(20 * HLC_STEPS_PER_MS), ZERO_BALLOT);
+    expect(recreated).toMatchObject({ createdMs: 20, ops: [{ kind: 'created' }] });
   });
 });
 
 describe('retry', () => {
-  const mine = opId('1');
-  const others = (count: number): ReturnType<typeof opId>[] =>
+  const ownOpId = opId('1');
+  const otherOpIds = (count: number): ReturnType<typeof opId>[] =>
     Array.from({ length: count }, (_, i) => opId((i + 2).toString(16)));
   const sent = { firstBallot: ballot(10), baseVersion: ballot(5) };
-  /** One operation a ballot, from `oldest` on. */
-  const written = (ids: readonly ReturnType<typeof opId>[], oldest: number): ObjectRecord => {
+  /** Builds a record with one operation per ballot, starting at `oldest`. */
+  const buildHistory = (ids: readonly ReturnType<typeof opId>[], oldest: number): ObjectRecord => {
     const record = live(ballot(oldest + ids.length - 1), ids);
     return { ...record, ops: record.ops.map((op, i) => ({ ...op, version: ballot(oldest + i) })) };
   };
@@ -131,41 +131,63 @@ describe('retry', () => {
     historyWatermark: watermark,
   });
   test.each<readonly [string, ObjectRecord | null, Ballot, string]>([
-    ['own id in the history', live(ballot(20), [opId('3'), mine]), ZERO_BALLOT, 'applied'],
+    ['applied if the operation is in the history', live(ballot(20), [opId('3'), ownOpId]), ZERO_BALLOT, 'applied'],
     [
-      'own id in the history, even in one that began later',
-      withWatermark(live(ballot(20), [mine]), ballot(11)),
+      'applied if the operation is in a history that began after the first ACCEPT',
+      withWatermark(live(ballot(20), [ownOpId]), ballot(11)),
       ZERO_BALLOT,
       'applied',
     ],
-    ['history erased since', withWatermark(live(ballot(20), others(1)), ballot(10)), ZERO_BALLOT, 'unknown'],
-    ['absent under a watermark that high', null, ballot(10), 'unknown'],
-    ['base unchanged', live(ballot(5), others(8)), ZERO_BALLOT, 'not-applied'],
-    ['another version, history complete', live(ballot(20), others(7)), ZERO_BALLOT, 'not-applied'],
-    ['another version, history full of younger operations', written(others(8), 11), ZERO_BALLOT, 'unknown'],
-    ['another version, history full from the first ACCEPT on', written(others(8), 10), ZERO_BALLOT, 'unknown'],
     [
-      'another version, history full but older than the first ACCEPT',
-      written(others(8), 9),
+      'unknown if the history was purged after the first ACCEPT',
+      withWatermark(live(ballot(20), otherOpIds(1)), ballot(10)),
+      ZERO_BALLOT,
+      'unknown',
+    ],
+    ['unknown if the key is absent and the watermark has reached the first ACCEPT', null, ballot(10), 'unknown'],
+    ['not applied if the base version is unchanged', live(ballot(5), otherOpIds(8)), ZERO_BALLOT, 'not-applied'],
+    [
+      'not applied if the version changed and the history is complete',
+      live(ballot(20), otherOpIds(7)),
       ZERO_BALLOT,
       'not-applied',
     ],
-    ['own id in a full history', written([...others(7), mine], 9), ZERO_BALLOT, 'applied'],
     [
-      'history full and older, but erased since',
-      withWatermark(written(others(8), 9), ballot(10)),
+      'unknown if a full history starts after the first ACCEPT',
+      buildHistory(otherOpIds(8), 11),
+      ZERO_BALLOT,
+      'unknown',
+    ],
+    ['unknown if a full history starts at the first ACCEPT', buildHistory(otherOpIds(8), 10), ZERO_BALLOT, 'unknown'],
+    [
+      'not applied if a full history starts before the first ACCEPT',
+      buildHistory(otherOpIds(8), 9),
+      ZERO_BALLOT,
+      'not-applied',
+    ],
+    [
+      'applied if the operation is in a full history',
+      buildHistory([...otherOpIds(7), ownOpId], 9),
+      ZERO_BALLOT,
+      'applied',
+    ],
+    [
+      'unknown if a full history starts earlier but was purged after the first ACCEPT',
+      withWatermark(buildHistory(otherOpIds(8), 9), ballot(10)),
       ZERO_BALLOT,
       'unknown',
     ],
   ])('%s', (_title, current, watermark, kind) => {
-    expect(decideRetry(mine, sent, current, current?.ops ?? [], watermark, ALL_RULES).kind).toBe(kind);
+    expect(decideRetry(ownOpId, sent, current, current?.ops ?? [], watermark, ALL_RULES).kind).toBe(kind);
   });
-  test('still absent', () => {
-    expect(decideRetry(mine, { ...sent, baseVersion: null }, null, [], ballot(9), ALL_RULES).kind).toBe('not-applied');
+  test('not applied if the key is still absent', () => {
+    expect(decideRetry(ownOpId, { ...sent, baseVersion: null }, null, [], ballot(9), ALL_RULES).kind).toBe(
+      'not-applied',
+    );
   });
 });
 
-describe('hybrid clock', () => {
+describe('hybrid logical clock', () => {
   const now = 1_000_000;
   test('follows wall time and never repeats', () => {
     const clock = new HybridClock();
@@ -174,17 +196,17 @@ describe('hybrid clock', () => {
     expect(clock.next(now - 5000, 0)).toBe(now * HLC_STEPS_PER_MS + 2);
     expect(clock.next(now + 1, 0)).toBe((now + 1) * HLC_STEPS_PER_MS);
   });
-  test('jumps above a refused ballot and stays there', () => {
+  test('advances past a conflicting ballot', () => {
     const clock = new HybridClock();
-    const refused = (now + 59_000) * HLC_STEPS_PER_MS;
-    expect(clock.next(now, refused)).toBe(refused + 1);
-    expect(clock.next(now, 0)).toBe(refused + 2);
+    const conflictingHlc = (now + 59_000) * HLC_STEPS_PER_MS;
+    expect(clock.next(now, conflictingHlc)).toBe(conflictingHlc + 1);
+    expect(clock.next(now, 0)).toBe(conflictingHlc + 2);
   });
-  test('a wild clock is outbid once and not followed', () => {
+  test('exceeds a far-future ballot once without advancing the clock', () => {
     const clock = new HybridClock();
-    const refused = (now + 61_000) * HLC_STEPS_PER_MS;
-    expect(clock.next(now, refused)).toBe(refused + 1);
-    expect(clock.next(now, 0)).toBeLessThan(refused);
+    const conflictingHlc = (now + 61_000) * HLC_STEPS_PER_MS;
+    expect(clock.next(now, conflictingHlc)).toBe(conflictingHlc + 1);
+    expect(clock.next(now, 0)).toBeLessThan(conflictingHlc);
   });
 });
 
@@ -194,26 +216,26 @@ describe('read', () => {
     ballot: ballot(hlc),
     record: live(ballot(version)),
   });
-  test('is settled by a quorum at one accepted ballot', () => {
+  test('is settled by a quorum with the same accepted ballot', () => {
     const tally = new ReadTally(sets, ALL_RULES);
     expect(tally.add(nodeId('a'), at(5))).toBe('wait');
     expect(tally.add(nodeId('b'), at(5))).toBe('settled');
     expect(tally.holders).toEqual([nodeId('a'), nodeId('b')]);
   });
-  test('is split by different ballots, even of one version, until a third agrees', () => {
+  test('is split by different ballots of the same version until a third replica agrees', () => {
     const tally = new ReadTally(sets, ALL_RULES);
     tally.add(nodeId('a'), at(5, 5));
     expect(tally.add(nodeId('b'), at(8, 5))).toBe('split');
     expect(tally.add(nodeId('c'), at(8, 5))).toBe('settled');
     expect(tally.highest?.ballot).toEqual(ballot(8));
   });
-  test('is not settled by a majority below a higher ballot', () => {
+  test('is not settled by a majority if another replica has a higher ballot', () => {
     const tally = new ReadTally(sets, ALL_RULES);
     tally.add(nodeId('a'), at(8));
     tally.add(nodeId('b'), at(5));
     expect(tally.add(nodeId('c'), at(5))).toBe('split');
   });
-  test('of a name that no quorum member has is absent', () => {
+  test('returns absent if no quorum member has the key', () => {
     const tally = new ReadTally(sets, ALL_RULES);
     tally.add(nodeId('a'), null);
     expect(tally.add(nodeId('b'), null)).toBe('settled');

@@ -11,7 +11,7 @@ import { SimRandom } from '../../../simulation/harness/sim-random.ts';
 import { drained, layoutOf, ReplicaRing } from '../../../support/replica-ring.ts';
 import { silentLog } from '../../../support/silent-log.ts';
 
-interface Rig {
+interface Fixture {
   readonly ring: ReplicaRing;
   readonly antiEntropy: AntiEntropy;
   readonly asked: PeerRequest['kind'][];
@@ -21,15 +21,15 @@ interface Rig {
   passes: number;
 }
 
-/** Anti-entropy at node c; the other two answer directly. */
-function rig(): Rig {
-  const ring = new ReplicaRing(3, (ids) => layoutOf(1, ids, ids));
-  const node = ring.node(2);
+/** Runs anti-entropy on node c, calling the other two nodes' handlers directly. */
+function createFixture(): Fixture {
+  const cluster = new ReplicaRing(3, (ids) => layoutOf(1, ids, ids));
+  const node = cluster.node(2);
   const call = async (target: { readonly nodeId: never }, request: PeerRequest): Promise<unknown> => {
-    const peer = ring.nodes.find(({ id }) => id === target.nodeId);
-    made.asked.push(request.kind);
-    if (peer === undefined || made.isCut) return { kind: 'not-sent', detail: 'cut' };
-    const copies = new CopySource(
+    const peer = cluster.nodes.find(({ id }) => id === target.nodeId);
+    fixture.asked.push(request.kind);
+    if (peer === undefined || fixture.isCut) return { kind: 'not-sent', detail: 'partitioned' };
+    const syncSource = new CopySource(
       {
         store: peer.store,
         views: peer.views,
@@ -43,8 +43,8 @@ function rig(): Rig {
       request.kind === 'digests'
         ? await new DigestSource({ ...peer, rules: ALL_RULES }).digests(node.id, request)
         : request.kind === 'page'
-          ? await copies.page(request)
-          : await copies.records(request as never);
+          ? await syncSource.page(request)
+          : await syncSource.records(request as never);
     return { kind: 'reply', from: target.nodeId, reply };
   };
   const antiEntropy = new AntiEntropy(
@@ -54,19 +54,19 @@ function rig(): Rig {
       views: node.views,
       rules: ALL_RULES,
       downloads: node.downloads,
-      clock: ring.clock,
+      clock: cluster.clock,
       reaccept: (name, above) => node.coordinator.reaccept(name, above),
       onBytes: () => undefined,
       onCopied: () => undefined,
       pace: () => Promise.resolve(),
       random: new SimRandom('anti-entropy'),
       log: silentLog,
-      mayCopy: () => made.hasRoom,
+      mayCopy: () => fixture.hasRoom,
       onRun: (result) => {
-        made.results.push(result);
+        fixture.results.push(result);
       },
       onPass: () => {
-        made.passes += 1;
+        fixture.passes += 1;
       },
     },
     {
@@ -79,12 +79,20 @@ function rig(): Rig {
       arcsAtOnce: 4,
     },
   );
-  const made: Rig = { ring, antiEntropy, asked: [], results: [], isCut: false, hasRoom: true, passes: 0 };
-  return made;
+  const fixture: Fixture = {
+    ring: cluster,
+    antiEntropy,
+    asked: [],
+    results: [],
+    isCut: false,
+    hasRoom: true,
+    passes: 0,
+  };
+  return fixture;
 }
 
-async function put(ring: ReplicaRing, name: string): Promise<void> {
-  const put = ring.node(0).coordinator.put({
+async function put(cluster: ReplicaRing, name: string): Promise<void> {
+  const put = cluster.node(0).coordinator.put({
     name,
     body: Buffer.from(name),
     contentType: 'text/plain',
@@ -92,94 +100,94 @@ async function put(ring: ReplicaRing, name: string): Promise<void> {
     condition: { kind: 'none' },
     opId: null,
   });
-  expect((await ring.clock.until(put)).kind).toBe('stored');
+  expect((await cluster.clock.until(put)).kind).toBe('stored');
   await drained();
 }
 
-async function finished(made: Rig): Promise<void> {
-  for (let i = 0; i < 100 && made.antiEntropy.progress() !== null; i++) {
+async function runToCompletion(fixture: Fixture): Promise<void> {
+  for (let i = 0; i < 100 && fixture.antiEntropy.progress() !== null; i++) {
     await drained();
-    if (made.antiEntropy.progress() !== null && made.ring.clock.timerCount > 0) made.ring.clock.step();
+    if (fixture.antiEntropy.progress() !== null && fixture.ring.clock.timerCount > 0) fixture.ring.clock.step();
   }
   await drained();
 }
 
-describe('a replica that returns', () => {
-  test('and lacks nothing asks each other one question', async () => {
-    const made = rig();
-    for (const name of ['one', 'two', 'three']) await put(made.ring, name);
-    made.antiEntropy.returned();
-    await finished(made);
-    expect([made.asked, made.results, made.passes]).toEqual([['digests', 'digests'], ['ok', 'ok'], 1]);
-    made.antiEntropy.stop();
+describe('anti-entropy after an outage', () => {
+  test('sends one request per peer if the replicas are identical', async () => {
+    const fixture = createFixture();
+    for (const name of ['one', 'two', 'three']) await put(fixture.ring, name);
+    fixture.antiEntropy.returned();
+    await runToCompletion(fixture);
+    expect([fixture.asked, fixture.results, fixture.passes]).toEqual([['digests', 'digests'], ['ok', 'ok'], 1]);
+    fixture.antiEntropy.stop();
   });
 
-  test('downloads the one record that it lacks, and is equal afterwards', async () => {
-    const made = rig();
-    await put(made.ring, 'one');
-    made.ring.interfere = (_from, to) => (to === made.ring.node(2).id ? 'lose-request' : undefined);
-    await put(made.ring, 'two');
-    made.antiEntropy.returned();
-    await finished(made);
-    expect(made.asked.slice(0, 4)).toEqual(['digests', 'digests', 'page', 'records']);
-    expect(made.asked.slice(4)).toEqual(['digests']);
-    expect(made.ring.node(2).store.digests([], null)).toEqual(made.ring.node(0).store.digests([], null));
-    made.antiEntropy.stop();
+  test('pulls only the missing record', async () => {
+    const fixture = createFixture();
+    await put(fixture.ring, 'one');
+    fixture.ring.interfere = (_from, to) => (to === fixture.ring.node(2).id ? 'lose-request' : undefined);
+    await put(fixture.ring, 'two');
+    fixture.antiEntropy.returned();
+    await runToCompletion(fixture);
+    expect(fixture.asked.slice(0, 4)).toEqual(['digests', 'digests', 'page', 'records']);
+    expect(fixture.asked.slice(4)).toEqual(['digests']);
+    expect(fixture.ring.node(2).store.digests([], null)).toEqual(fixture.ring.node(0).store.digests([], null));
+    fixture.antiEntropy.stop();
   });
 
-  test('accepts no record whose body its disk refuses, and takes both once there is room', async () => {
-    const made = rig();
-    const { store } = made.ring.node(2);
-    made.ring.interfere = (_from, to) => (to === made.ring.node(2).id ? 'lose-request' : undefined);
-    await put(made.ring, 'one');
+  test('does not accept a record whose body does not fit on disk, and repairs it once there is space', async () => {
+    const fixture = createFixture();
+    const { store } = fixture.ring.node(2);
+    fixture.ring.interfere = (_from, to) => (to === fixture.ring.node(2).id ? 'lose-request' : undefined);
+    await put(fixture.ring, 'one');
     const stage = jest
       .spyOn(store, 'stage')
-      .mockImplementation(() => Promise.reject(new DhtError('DHT_ERR_DISK_FULL', 'no room')));
-    made.antiEntropy.returned();
+      .mockImplementation(() => Promise.reject(new DhtError('DHT_ERR_DISK_FULL', 'out of space')));
+    fixture.antiEntropy.returned();
     await drained();
     expect(stage).toHaveBeenCalled();
     const { entries } = store.scan({ from: 0 as Position, to: 0 as Position }, null, 10);
     expect(entries.filter(({ kind }) => kind === 'object')).toEqual([]);
     stage.mockRestore();
-    await finished(made);
-    expect(store.digests([], null)).toEqual(made.ring.node(0).store.digests([], null));
-    const taken = store.scan({ from: 0 as Position, to: 0 as Position }, null, 10).entries;
-    expect(taken.map(({ key, bodyId }) => bodyId !== null && store.holdsBody(key, bodyId))).toEqual([true]);
-    made.antiEntropy.stop();
+    await runToCompletion(fixture);
+    expect(store.digests([], null)).toEqual(fixture.ring.node(0).store.digests([], null));
+    const repairedEntries = store.scan({ from: 0 as Position, to: 0 as Position }, null, 10).entries;
+    expect(repairedEntries.map(({ key, bodyId }) => bodyId !== null && store.holdsBody(key, bodyId))).toEqual([true]);
+    fixture.antiEntropy.stop();
   });
 
-  test('brings what it has up to date while its index has no memory for the names that it lacks', async () => {
-    const made = rig();
-    const [{ store: full }, c] = [made.ring.node(0), made.ring.node(2)];
-    await put(made.ring, 'old');
-    made.ring.interfere = (_from, to) => (to === c.id ? 'lose-request' : undefined);
-    for (let n = 0; n < 30; n++) await put(made.ring, `new ${n}`);
-    await put(made.ring, 'old');
+  test('updates existing keys while the index is too full for new ones', async () => {
+    const fixture = createFixture();
+    const [{ store: sourceStore }, c] = [fixture.ring.node(0), fixture.ring.node(2)];
+    await put(fixture.ring, 'old');
+    fixture.ring.interfere = (_from, to) => (to === c.id ? 'lose-request' : undefined);
+    for (let n = 0; n < 30; n++) await put(fixture.ring, `new ${n}`);
+    await put(fixture.ring, 'old');
     c.store.isIndexFull = true;
-    made.antiEntropy.returned();
+    fixture.antiEntropy.returned();
     await drained();
-    const all = { from: 0 as Position, to: 0 as Position };
-    const [own] = c.store.scan(all, null, 100).entries;
-    expect(c.store.scan(all, null, 100).entries).toHaveLength(1);
-    expect(own?.accepted).toEqual(full.head(own?.key ?? ('' as never))?.accepted);
-    expect([made.antiEntropy.progress(), made.passes]).toEqual([{ peersLeft: 2 }, 0]);
+    const wholeRing = { from: 0 as Position, to: 0 as Position };
+    const [localEntry] = c.store.scan(wholeRing, null, 100).entries;
+    expect(c.store.scan(wholeRing, null, 100).entries).toHaveLength(1);
+    expect(localEntry?.accepted).toEqual(sourceStore.head(localEntry?.key ?? ('' as never))?.accepted);
+    expect([fixture.antiEntropy.progress(), fixture.passes]).toEqual([{ peersLeft: 2 }, 0]);
     c.store.isIndexFull = false;
-    await finished(made);
-    expect(c.store.digests([], null)).toEqual(full.digests([], null));
-    made.antiEntropy.stop();
+    await runToCompletion(fixture);
+    expect(c.store.digests([], null)).toEqual(sourceStore.digests([], null));
+    fixture.antiEntropy.stop();
   });
 
-  test('is not through while nobody answers or its disk fills up', async () => {
-    for (const trouble of ['cut', 'full']) {
-      const made = rig();
-      made.isCut = trouble === 'cut';
-      made.hasRoom = trouble !== 'full';
-      await put(made.ring, 'one');
-      made.antiEntropy.returned();
+  test('does not complete while peers are unreachable or the disk is full', async () => {
+    for (const fault of ['partitioned', 'full']) {
+      const fixture = createFixture();
+      fixture.isCut = fault === 'partitioned';
+      fixture.hasRoom = fault !== 'full';
+      await put(fixture.ring, 'one');
+      fixture.antiEntropy.returned();
       await drained();
-      expect([made.antiEntropy.progress(), made.passes]).toEqual([{ peersLeft: 2 }, 0]);
-      made.antiEntropy.stop();
-      expect(made.ring.clock.timerCount).toBe(0);
+      expect([fixture.antiEntropy.progress(), fixture.passes]).toEqual([{ peersLeft: 2 }, 0]);
+      fixture.antiEntropy.stop();
+      expect(fixture.ring.clock.timerCount).toBe(0);
     }
   });
 });

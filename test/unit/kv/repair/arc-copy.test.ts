@@ -10,29 +10,29 @@ import { layoutOf, ReplicaRing, type RingNode } from '../../../support/replica-r
 
 const KEY = 'ab'.repeat(20) as ObjectKey;
 
-interface Copied {
+interface SyncResult {
   readonly ring: ReplicaRing;
   readonly outcome: CopyOutcome;
-  /** Kinds of the requests to the sources, in their order. */
+  /** Kinds of the requests sent to the sources, in order. */
   readonly requests: readonly string[];
-  /** What re-accept rounds were asked for. */
+  /** The write-backs that the sync requested. */
   readonly rounds: readonly { readonly name: string; readonly above: Ballot }[];
 }
 
-type Prepare = (ring: ReplicaRing, requests: readonly string[]) => Promise<void>;
+type Prepare = (cluster: ReplicaRing, requests: readonly string[]) => Promise<void>;
 
-/** The set abc becomes acd; d downloads from a and b, a majority of the old set, what `prepare` put there. */
-const copyToD = (prepare: Prepare, options?: Partial<ArcCopyOptions>): Promise<Copied> =>
+/** Moves replica set abc to acd. After `prepare` seeds the stores, d syncs from a and b, a majority of the old set. */
+const copyToD = (prepare: Prepare, options?: Partial<ArcCopyOptions>): Promise<SyncResult> =>
   copyTo(3, [0, 1], prepare, options);
 
-/** By the number of the node that downloads, and of those from which it does. */
+/** Syncs the node at index `self` from the nodes at the `from` indexes. */
 async function copyTo(
   self: number,
   from: readonly number[],
   prepare: Prepare,
   { pageEntriesMax = 10, recordKeysMax = 4 }: Partial<ArcCopyOptions> = {},
-): Promise<Copied> {
-  const ring = new ReplicaRing(4, (ids) =>
+): Promise<SyncResult> {
+  const cluster = new ReplicaRing(4, (ids) =>
     layoutOf(
       2,
       ids,
@@ -41,9 +41,9 @@ async function copyTo(
     ),
   );
   const requests: string[] = [];
-  await prepare(ring, requests);
-  const here = ring.node(self);
-  const others = from.map((index) => ring.node(index));
+  await prepare(cluster, requests);
+  const localNode = cluster.node(self);
+  const others = from.map((index) => cluster.node(index));
   const sources = new Map(
     others.map(({ id, store, views }) => [
       id,
@@ -64,10 +64,10 @@ async function copyTo(
   const copy = new ArcCopy(
     {
       caller: { call: call as unknown as PeerCaller['call'] },
-      store: here.store,
-      views: here.views,
+      store: localNode.store,
+      views: localNode.views,
       rules: ALL_RULES,
-      downloads: here.downloads,
+      downloads: localNode.downloads,
       reaccept: (name, above) => {
         rounds.push({ name, above });
         return Promise.resolve(true);
@@ -85,62 +85,78 @@ async function copyTo(
       needed: others.length,
     },
   );
-  return { ring, outcome: await copy.run(), rounds, requests };
+  return { ring: cluster, outcome: await copy.run(), rounds, requests };
 }
 
-test('a record at the highest promise is taken', async () => {
-  const { ring, outcome, rounds } = await copyToD(async ({ nodes: [a, b] }) => {
+test('copies a record at the highest promise', async () => {
+  const {
+    ring: cluster,
+    outcome,
+    rounds,
+  } = await copyToD(async ({ nodes: [a, b] }) => {
     for (const node of [a, b]) await node?.store.accept(KEY, 'n', ballot(5), tombstone(ballot(5)));
   });
   expect([outcome, rounds]).toEqual(['done', []]);
-  expect(ring.node(3).store.head(KEY)?.accepted).toEqual(ballot(5));
+  expect(cluster.node(3).store.head(KEY)?.accepted).toEqual(ballot(5));
 });
 
-test("a record below a promise of another source isn't taken: a round above the promise decides", async () => {
-  const { ring, outcome, rounds } = await copyToD(async ({ nodes: [a, b] }) => {
+test("writes back a record that is below another source's promise instead of copying it", async () => {
+  const {
+    ring: cluster,
+    outcome,
+    rounds,
+  } = await copyToD(async ({ nodes: [a, b] }) => {
     await a?.store.accept(KEY, 'n', ballot(5), tombstone(ballot(5)));
     await b?.store.accept(KEY, 'n', ballot(3), tombstone(ballot(3)));
     await b?.store.promise(KEY, 'n', ballot(6), null);
   });
   expect([outcome, rounds]).toEqual(['done', [{ name: 'n', above: ballot(6) }]]);
-  expect(ring.node(3).store.head(KEY)).toBe(null);
+  expect(cluster.node(3).store.head(KEY)).toBe(null);
 });
 
-test('a promise comes over where no source has a record', async () => {
-  const { ring, outcome, rounds } = await copyToD(async ({ nodes: [a] }) => {
+test('copies a promise if no source has a record', async () => {
+  const {
+    ring: cluster,
+    outcome,
+    rounds,
+  } = await copyToD(async ({ nodes: [a] }) => {
     await a?.store.promise(KEY, 'n', ballot(6), null);
   });
   expect([outcome, rounds]).toEqual(['done', []]);
-  expect(ring.node(3).store.head(KEY)).toMatchObject({ promised: ballot(6), accepted: ZERO_BALLOT });
+  expect(cluster.node(3).store.head(KEY)).toMatchObject({ promised: ballot(6), accepted: ZERO_BALLOT });
 });
 
-test('without memory for new names what is here is brought up to date, and the copy is to be repeated', async () => {
-  const known = 'ff'.repeat(20) as ObjectKey;
-  const { ring, outcome } = await copyToD(async ({ nodes: [a, b, , d] }) => {
+test('updates existing keys and reports a partial sync if the index is full', async () => {
+  const existingKey = 'ff'.repeat(20) as ObjectKey;
+  const { ring: cluster, outcome } = await copyToD(async ({ nodes: [a, b, , d] }) => {
     for (const node of [a, b])
-      for (const key of [KEY, known]) await node?.store.accept(key, 'n', ballot(5), tombstone(ballot(5)));
-    await d?.store.accept(known, 'n', ballot(3), tombstone(ballot(3)));
+      for (const key of [KEY, existingKey]) await node?.store.accept(key, 'n', ballot(5), tombstone(ballot(5)));
+    await d?.store.accept(existingKey, 'n', ballot(3), tombstone(ballot(3)));
     if (d !== undefined) d.store.isIndexFull = true;
   });
-  expect(outcome).toBe('short');
-  expect(ring.node(3).store.head(KEY)).toBe(null);
-  expect(ring.node(3).store.head(known)?.accepted).toEqual(ballot(5));
+  expect(outcome).toBe('partial');
+  expect(cluster.node(3).store.head(KEY)).toBe(null);
+  expect(cluster.node(3).store.head(existingKey)?.accepted).toEqual(ballot(5));
 });
 
-test('many small records cost few round trips, and none waits alone for the disk of its source', async () => {
+test('batches small records and reads them concurrently on the source', async () => {
   const keys = Array.from({ length: 100 }, (_, i) => i.toString(16).padStart(40, '0') as ObjectKey);
-  let reading = 0;
-  let readingMost = 0;
-  const { ring, outcome, requests } = await copyToD(
+  let activeReads = 0;
+  let peakReads = 0;
+  const {
+    ring: cluster,
+    outcome,
+    requests,
+  } = await copyToD(
     async ({ nodes: [a, b] }) => {
       for (const node of [a, b]) {
         if (node === undefined) continue;
         for (const key of keys) await node.store.accept(key, 'n', ballot(5), tombstone(ballot(5)));
         const load = node.store.load.bind(node.store);
         node.store.load = async (key, head) => {
-          readingMost = Math.max(readingMost, ++reading);
+          peakReads = Math.max(peakReads, ++activeReads);
           await Promise.resolve();
-          reading--;
+          activeReads--;
           return load(key, head);
         };
       }
@@ -148,12 +164,12 @@ test('many small records cost few round trips, and none waits alone for the disk
     { pageEntriesMax: 100, recordKeysMax: 50 },
   );
   expect(outcome).toBe('done');
-  expect(keys.every((key) => ring.node(3).store.head(key) !== null)).toBe(true);
+  expect(keys.every((key) => cluster.node(3).store.head(key) !== null)).toBe(true);
   expect(requests).toEqual(['page', 'page', 'records', 'records']);
-  expect(readingMost).toBeGreaterThan(10);
+  expect(peakReads).toBeGreaterThan(10);
 });
 
-test('the next records are on their way while the last ones are written', async () => {
+test('fetches the next batch while the previous one is being written', async () => {
   const keys = Array.from({ length: 8 }, (_, i) => i.toString(16).padStart(40, '0') as ObjectKey);
   const requestsAtWrite: number[] = [];
   await copyToD(async ({ nodes: [a, b, , d] }, requests) => {
@@ -162,7 +178,7 @@ test('the next records are on their way while the last ones are written', async 
     if (d === undefined) return;
     const accept = d.store.accept.bind(d.store);
     d.store.accept = async (...record) => {
-      for (let turns = 0; turns < 100; turns++) await Promise.resolve();
+      for (let ticks = 0; ticks < 100; ticks++) await Promise.resolve();
       requestsAtWrite.push(requests.filter((kind) => kind === 'records').length);
       return accept(...record);
     };
@@ -170,53 +186,53 @@ test('the next records are on their way while the last ones are written', async 
   expect(requestsAtWrite[0]).toBe(2);
 });
 
-describe('of a source that may have forgotten promises', () => {
-  const FLOOR = ceilingOf(ballot(8));
+describe('with a source that may have lost promises in a crash', () => {
+  const CEILING = ceilingOf(ballot(8));
   const accept = (node: RingNode | undefined, hlc: number): Promise<void> | undefined =>
     node?.store.accept(KEY, 'n', ballot(hlc), tombstone(ballot(hlc)));
-  const forget = (node: RingNode | undefined): void => {
-    if (node !== undefined) node.store.promiseFloor = FLOOR;
+  const simulateCrash = (node: RingNode | undefined): void => {
+    if (node !== undefined) node.store.promiseFloor = CEILING;
   };
 
   test.each([['nothing', null] as const, ['an older record', 3] as const])(
-    'with %s, a record is chosen again above them',
-    async (_title, older) => {
+    'writes back above the promise ceiling if that source has %s',
+    async (_title, olderHlc) => {
       const { rounds } = await copyToD(async ({ nodes: [a, b] }) => {
-        forget(b);
+        simulateCrash(b);
         await accept(a, 5);
-        if (older !== null) await accept(b, older);
+        if (olderHlc !== null) await accept(b, olderHlc);
       });
-      expect(rounds).toEqual([{ name: 'n', above: FLOOR }]);
+      expect(rounds).toEqual([{ name: 'n', above: CEILING }]);
     },
   );
 
-  test('what it has too is copied: it promised nothing higher before it had that', async () => {
-    const { ring, rounds } = await copyToD(async ({ nodes: [a, b] }) => {
-      forget(b);
+  test('copies a record that a majority, including that source, holds', async () => {
+    const { ring: cluster, rounds } = await copyToD(async ({ nodes: [a, b] }) => {
+      simulateCrash(b);
       for (const node of [a, b]) await accept(node, 5);
     });
     expect(rounds).toEqual([]);
-    expect(ring.node(3).store.head(KEY)?.accepted).toEqual(ballot(5));
+    expect(cluster.node(3).store.head(KEY)?.accepted).toEqual(ballot(5));
   });
 
-  test('what only this replica of the old set has is chosen again', async () => {
+  test('writes back a record that only the local replica holds', async () => {
     const { rounds } = await copyTo(0, [1], async ({ nodes: [a, b] }) => {
-      forget(b);
+      simulateCrash(b);
       await accept(a, 5);
     });
-    expect(rounds).toEqual([{ name: 'n', above: FLOOR }]);
+    expect(rounds).toEqual([{ name: 'n', above: CEILING }]);
   });
 
-  test('the new replica learns of them', async () => {
-    const { ring } = await copyToD(({ nodes: [a] }) => {
-      forget(a);
+  test('passes the promise ceiling to the new replica', async () => {
+    const { ring: cluster } = await copyToD(({ nodes: [a] }) => {
+      simulateCrash(a);
       return Promise.resolve();
     });
-    expect(ring.node(3).store.watermarkOfAll).toEqual(FLOOR);
+    expect(cluster.node(3).store.watermarkOfAll).toEqual(CEILING);
   });
 });
 
-test('a record that only this replica has, below a bare promise of a source, is chosen again', async () => {
+test("writes back a local record that is below a source's promise", async () => {
   const { rounds } = await copyTo(0, [1], async ({ nodes: [a, b] }) => {
     await a?.store.accept(KEY, 'n', ballot(5), tombstone(ballot(5)));
     await b?.store.promise(KEY, 'n', ballot(6), null);

@@ -9,37 +9,37 @@ import type { NodeStateStore } from '../../../../src/storage/register-store.ts';
 import { drained, layoutOf, ReplicaRing } from '../../../support/replica-ring.ts';
 import { silentLog } from '../../../support/silent-log.ts';
 
-test('a catch-up of a layout that does not serve yet begins once it does, not at the next attempt', async () => {
-  const { catchUp, joiner, transfers } = joining();
-  const serving = Promise.withResolvers<undefined>();
-  joiner.views.closed = serving.promise;
-  catchUp.onLayout(joiner.views.view.layout);
+test('starts as soon as the layout takes effect, without waiting for the retry delay', async () => {
+  const { catchUp, joiner: joiningNode, transfers } = createFixture();
+  const layoutGate = Promise.withResolvers<undefined>();
+  joiningNode.views.closed = layoutGate.promise;
+  catchUp.onLayout(joiningNode.views.view.layout);
   await drained();
   expect(transfers).toEqual([]);
-  joiner.views.closed = null;
-  serving.resolve(undefined);
+  joiningNode.views.closed = null;
+  layoutGate.resolve(undefined);
   await drained();
   expect(transfers).toEqual(['ok']);
 });
 
-test('a catch-up that a full volume broke off is tried again after a pause', async () => {
-  const { catchUp, joiner, transfers, ring, disk } = joining();
+test('retries after a delay if the volume is full', async () => {
+  const { catchUp, joiner: joiningNode, transfers, ring: cluster, disk } = createFixture();
   disk.isFull = true;
-  catchUp.onLayout(joiner.views.view.layout);
+  catchUp.onLayout(joiningNode.views.view.layout);
   await drained();
   expect(disk.caught.size).toBe(0);
   expect(transfers).toEqual(['failed']);
   disk.isFull = false;
-  ring.clock.step();
+  cluster.clock.step();
   await drained();
   expect(disk.caught.size).toBe(1);
   expect(transfers).toEqual(['failed', 'ok']);
   expect(catchUp.progress()).toBe(null);
 });
 
-/** The set abc becomes acd; d catches up. */
-function joining() {
-  const ring = new ReplicaRing(4, (ids) =>
+/** Moves replica set abc to acd, with d catching up. */
+function createFixture() {
+  const cluster = new ReplicaRing(4, (ids) =>
     layoutOf(
       2,
       ids,
@@ -47,9 +47,9 @@ function joining() {
       ids.filter((_, i) => i !== 1),
     ),
   );
-  const joiner = ring.node(3);
+  const joiningNode = cluster.node(3);
   const sources = new Map(
-    ring.nodes.map(({ id, store, views }) => [
+    cluster.nodes.map(({ id, store, views }) => [
       id,
       new CopySource(
         { store, views, rules: ALL_RULES, pace: () => Promise.resolve(), onSent: () => undefined },
@@ -64,11 +64,11 @@ function joining() {
   });
   const disk = { isFull: false, caught: new Set<Position>() };
   const state = {
-    layout: () => joiner.views.view.layout,
+    layout: () => joiningNode.views.view.layout,
     caught: () => disk.caught,
-    saveCaught: (_epoch: number, ends: Set<Position>) => {
+    saveCaught: (_epoch: number, rangeEnds: Set<Position>) => {
       if (disk.isFull) return Promise.reject(new DhtError('DHT_ERR_DISK_FULL', 'no space'));
-      disk.caught = ends;
+      disk.caught = rangeEnds;
       return Promise.resolve();
     },
   } as unknown as NodeStateStore;
@@ -76,11 +76,11 @@ function joining() {
   const catchUp = new CatchUp(
     {
       caller: { call: call as unknown as PeerCaller['call'] },
-      store: joiner.store,
-      views: joiner.views,
+      store: joiningNode.store,
+      views: joiningNode.views,
       rules: ALL_RULES,
-      downloads: joiner.downloads,
-      clock: ring.clock,
+      downloads: joiningNode.downloads,
+      clock: cluster.clock,
       log: silentLog,
       state,
       reaccept: () => Promise.resolve(true),
@@ -94,5 +94,5 @@ function joining() {
     },
     { pageEntriesMax: 10, recordKeysMax: 4, callTimeoutMs: 500, arcsAtOnce: 2, retryMs: 1_000 },
   );
-  return { catchUp, joiner, transfers, ring, disk };
+  return { catchUp, joiner: joiningNode, transfers, ring: cluster, disk };
 }

@@ -10,11 +10,11 @@ import { bodyIdAt, bytesOf, KEY, largeRing, putBytes, until } from '../../../sup
 
 const BYTES = bytesOf(330);
 
-/** A resync at node c; copies are asked of the other nodes directly, everything else goes through the ring. */
-function resyncAt(ring: ReplicaRing): KeyRepair {
-  const node = ring.node(2);
+/** Creates key repair on node c. Sync requests call the sources directly; all others use the simulated network. */
+function createKeyRepair(cluster: ReplicaRing): KeyRepair {
+  const node = cluster.node(2);
   const sources = new Map(
-    ring.nodes.map(({ id, store, views }) => [
+    cluster.nodes.map(({ id, store, views }) => [
       id,
       new CopySource(
         { store, views, rules: ALL_RULES, pace: () => Promise.resolve(), onSent: () => undefined },
@@ -24,15 +24,15 @@ function resyncAt(ring: ReplicaRing): KeyRepair {
   );
   const call = async (target: { readonly nodeId: never }, request: { readonly kind: string }): Promise<unknown> => {
     const source = sources.get(target.nodeId);
-    if (source === undefined || isCut) return { kind: 'not-sent', detail: 'cut' };
+    if (source === undefined || isPartitioned) return { kind: 'not-sent', detail: 'partitioned' };
     const reply =
       request.kind === 'page' ? await source.page(request as never) : await source.records(request as never);
     return { kind: 'reply', from: target.nodeId, reply };
   };
-  let isCut = false;
-  ring.interfere = () => (isCut ? 'lose-request' : undefined);
-  cut = (value) => {
-    isCut = value;
+  let isPartitioned = false;
+  cluster.interfere = () => (isPartitioned ? 'lose-request' : undefined);
+  setPartitioned = (value) => {
+    isPartitioned = value;
   };
   return new KeyRepair(
     {
@@ -41,11 +41,11 @@ function resyncAt(ring: ReplicaRing): KeyRepair {
       views: node.views,
       rules: ALL_RULES,
       downloads: node.downloads,
-      clock: ring.clock,
+      clock: cluster.clock,
       reaccept: (name, above) => node.coordinator.reaccept(name, above),
       onBytes: () => undefined,
       onCopied: () => undefined,
-      mayCopy: () => hasRoom,
+      mayCopy: () => hasSpace,
       pace: () => Promise.resolve(),
       random: new SimRandom('repair'),
       pauses: node.pauses,
@@ -63,90 +63,92 @@ function resyncAt(ring: ReplicaRing): KeyRepair {
     },
   );
 }
-let hasRoom = true;
-let cut: (isCut: boolean) => void = () => undefined;
+let hasSpace = true;
+let setPartitioned: (isPartitioned: boolean) => void = () => undefined;
 
-async function ringWithout(): Promise<ReplicaRing> {
-  const ring = largeRing();
-  ring.interfere = (_from, to, request) =>
-    to === ring.node(2).id && request.kind !== 'read' ? 'lose-request' : undefined;
-  expect((await putBytes(ring, ring.node(0), BYTES)).kind).toBe('stored');
+async function createClusterWithStaleReplica(): Promise<ReplicaRing> {
+  const cluster = largeRing();
+  cluster.interfere = (_from, to, request) =>
+    to === cluster.node(2).id && request.kind !== 'read' ? 'lose-request' : undefined;
+  expect((await putBytes(cluster, cluster.node(0), BYTES)).kind).toBe('stored');
   await drained();
-  expect(ring.node(2).store.head(KEY)).toBe(null);
-  return ring;
+  expect(cluster.node(2).store.head(KEY)).toBe(null);
+  return cluster;
 }
 
-describe('a register that a replica lacks', () => {
-  test('is taken later, record and body', async () => {
-    const ring = await ringWithout();
-    const resync = resyncAt(ring);
-    resync.addLacking('n');
-    await until(ring, () => resync.pendingCount === 0);
-    expect(ring.node(2).store.head(KEY)?.accepted).toEqual(ring.node(0).store.head(KEY)?.accepted);
-    expect((await ring.node(2).store.readBody(KEY, bodyIdAt(ring.node(0)), 0, 400))?.bytes.equals(BYTES)).toBe(true);
+describe('key repair', () => {
+  test('restores a missing record and its body', async () => {
+    const cluster = await createClusterWithStaleReplica();
+    const repair = createKeyRepair(cluster);
+    repair.addLacking('n');
+    await until(cluster, () => repair.pendingCount === 0);
+    expect(cluster.node(2).store.head(KEY)?.accepted).toEqual(cluster.node(0).store.head(KEY)?.accepted);
+    expect((await cluster.node(2).store.readBody(KEY, bodyIdAt(cluster.node(0)), 0, 400))?.bytes.equals(BYTES)).toBe(
+      true,
+    );
   });
 
-  test('is tried again, ever more slowly, until its holders are back', async () => {
-    const ring = await ringWithout();
-    const resync = resyncAt(ring);
-    cut(true);
-    resync.addLacking('n');
-    await until(ring, () => ring.clock.nowMs > 20_000);
-    expect(resync.pendingCount).toBe(1);
-    cut(false);
-    await until(ring, () => resync.pendingCount === 0);
-    expect(ring.node(2).store.head(KEY)?.kind).toBe('object');
+  test('retries with backoff until the other replicas are reachable', async () => {
+    const cluster = await createClusterWithStaleReplica();
+    const repair = createKeyRepair(cluster);
+    setPartitioned(true);
+    repair.addLacking('n');
+    await until(cluster, () => cluster.clock.nowMs > 20_000);
+    expect(repair.pendingCount).toBe(1);
+    setPartitioned(false);
+    await until(cluster, () => repair.pendingCount === 0);
+    expect(cluster.node(2).store.head(KEY)?.kind).toBe('object');
   });
 
-  test('waits while the disk is filling up', async () => {
-    const ring = await ringWithout();
-    const resync = resyncAt(ring);
-    hasRoom = false;
-    resync.addLacking('n');
-    await until(ring, () => ring.clock.nowMs > 20_000);
-    expect(ring.node(2).store.head(KEY)).toBe(null);
-    hasRoom = true;
-    await until(ring, () => resync.pendingCount === 0);
-    expect(ring.node(2).store.head(KEY)?.kind).toBe('object');
+  test('waits while the disk is nearly full', async () => {
+    const cluster = await createClusterWithStaleReplica();
+    const repair = createKeyRepair(cluster);
+    hasSpace = false;
+    repair.addLacking('n');
+    await until(cluster, () => cluster.clock.nowMs > 20_000);
+    expect(cluster.node(2).store.head(KEY)).toBe(null);
+    hasSpace = true;
+    await until(cluster, () => repair.pendingCount === 0);
+    expect(cluster.node(2).store.head(KEY)?.kind).toBe('object');
   });
 
-  test('is left to a re-accept round where a promise is in the way', async () => {
-    const ring = await ringWithout();
-    const resync = resyncAt(ring);
-    const accepted = ring.node(0).store.head(KEY)?.accepted;
+  test('uses a write-back if a promise blocks the copy', async () => {
+    const cluster = await createClusterWithStaleReplica();
+    const repair = createKeyRepair(cluster);
+    const accepted = cluster.node(0).store.head(KEY)?.accepted;
     if (accepted === undefined) throw new Error('nothing accepted');
-    await ring.node(2).store.promise(KEY, 'n', { ...accepted, hlc: accepted.hlc + 1 }, null);
-    resync.addLacking('n');
-    await until(ring, () => resync.pendingCount === 0);
-    await until(ring, () => ring.node(2).store.head(KEY)?.kind === 'object');
-    expect(ring.node(2).store.holdsBody(KEY, bodyIdAt(ring.node(0)))).toBe(true);
+    await cluster.node(2).store.promise(KEY, 'n', { ...accepted, hlc: accepted.hlc + 1 }, null);
+    repair.addLacking('n');
+    await until(cluster, () => repair.pendingCount === 0);
+    await until(cluster, () => cluster.node(2).store.head(KEY)?.kind === 'object');
+    expect(cluster.node(2).store.holdsBody(KEY, bodyIdAt(cluster.node(0)))).toBe(true);
   });
 
-  test('that the store can not read now is tried again, and holds up no other', async () => {
-    const ring = await ringWithout();
-    const node = ring.node(2);
+  test('retries a key that the store cannot read', async () => {
+    const cluster = await createClusterWithStaleReplica();
+    const node = cluster.node(2);
     const { load } = node.store;
     let failures = 0;
-    const resync = resyncAt(ring);
-    resync.addLacking('n');
-    await until(ring, () => node.store.head(KEY)?.kind === 'object' && resync.pendingCount === 0);
+    const repair = createKeyRepair(cluster);
+    repair.addLacking('n');
+    await until(cluster, () => node.store.head(KEY)?.kind === 'object' && repair.pendingCount === 0);
     node.store.load = () => Promise.reject(new DhtError('DHT_ERR_DATA_DAMAGED', `failure ${++failures}`));
     const holdsBody = node.store.holdsBody;
     node.store.holdsBody = () => false;
-    resync.addLacking('n');
-    await until(ring, () => failures >= 5);
-    expect(resync.pendingCount).toBe(1);
+    repair.addLacking('n');
+    await until(cluster, () => failures >= 5);
+    expect(repair.pendingCount).toBe(1);
     node.store.load = load;
     node.store.holdsBody = holdsBody;
-    await until(ring, () => resync.pendingCount === 0);
+    await until(cluster, () => repair.pendingCount === 0);
   });
 
-  test('waits in a bounded queue, which ends with the node', async () => {
-    const ring = await ringWithout();
-    const resync = resyncAt(ring);
-    for (const name of ['x', 'y', 'z', 'x']) resync.addLacking(name);
-    expect(resync.pendingCount).toBe(2);
-    resync.stop();
-    expect(resync.pendingCount).toBe(0);
+  test('bounds its queue and clears it on shutdown', async () => {
+    const cluster = await createClusterWithStaleReplica();
+    const repair = createKeyRepair(cluster);
+    for (const name of ['x', 'y', 'z', 'x']) repair.addLacking(name);
+    expect(repair.pendingCount).toBe(2);
+    repair.stop();
+    expect(repair.pendingCount).toBe(0);
   });
 });

@@ -1,4 +1,4 @@
-/** A former owner lets go of a copy only when every owner of today has it, in the layout in which they said so. */
+/** A previous replica deletes a record only after all current replicas acknowledge it within the same layout. */
 import { describe, expect, test } from '@jest/globals';
 import { ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/ballot.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
@@ -18,38 +18,38 @@ const EPOCH = 5;
 const RETRY_MS = 1_000;
 const BODY = Buffer.from('the body');
 
-type Kind = 'object' | 'tombstone';
+type RecordKind = 'object' | 'tombstone';
 
-/** Nodes a, b and c own everything since this epoch; d still has a copy of one record, and lets go of it. */
-class Stage {
+/** Nodes a, b and c are the current replicas. Node d is a previous replica that still holds one record. */
+class Fixture {
   readonly ring = new ReplicaRing(4, (ids) => layoutOf(EPOCH, ids, ids.slice(0, 3)));
   readonly formerOwner = this.ring.node(3);
   readonly owners = this.ring.nodes.slice(0, 3);
   readonly ballot: Ballot = { epoch: EPOCH - 1, hlc: 7, nodeId: this.formerOwner.id };
   readonly release: Release;
-  /** Called when all confirmations are there and none has arrived. */
+  /** Called after all acknowledgments have been produced but before they are delivered. */
   beforeConfirmations: () => void = () => undefined;
   replyEpoch = EPOCH;
   silent: RingNode | null = null;
   settled: 'chosen' | 'absent' | 'failed' = 'failed';
   doneCount = 0;
 
-  constructor(kind: Kind = 'object') {
-    const { formerOwner, ring } = this;
+  constructor(kind: RecordKind = 'object') {
+    const { formerOwner, ring: cluster } = this;
     const call = async (target: { readonly nodeId: never }, request: never): Promise<unknown> => {
-      const owner = ring.nodes.find(({ id }) => id === target.nodeId);
-      if (owner === undefined || owner === this.silent) return { kind: 'not-sent', detail: 'nobody there' };
-      const { store, views } = owner;
+      const replica = cluster.nodes.find(({ id }) => id === target.nodeId);
+      if (replica === undefined || replica === this.silent) return { kind: 'not-sent', detail: 'unreachable' };
+      const { store, views } = replica;
       const deps = { store, views, rules: ALL_RULES, pace: () => Promise.resolve(), onSent: () => undefined };
       const source = new CopySource(deps, { pageEntriesMax: 9 });
       const reply = (await source.confirm(request)) as ReceiptsReply;
-      if (owner === this.owners.at(-1)) this.beforeConfirmations();
-      return { kind: 'reply', from: owner.id, reply: { ...reply, epoch: this.replyEpoch } };
+      if (replica === this.owners.at(-1)) this.beforeConfirmations();
+      return { kind: 'reply', from: replica.id, reply: { ...reply, epoch: this.replyEpoch } };
     };
     this.release = new Release(
       {
         caller: { call: call as unknown as PeerCaller['call'] },
-        clock: ring.clock,
+        clock: cluster.clock,
         log: silentLog,
         store: formerOwner.store,
         views: formerOwner.views,
@@ -61,17 +61,17 @@ class Stage {
       },
       { pageEntriesMax: 10, callTimeoutMs: 500, minorityRecordsMax: 5, retryMs: RETRY_MS },
     );
-    for (const node of ring.nodes) this.give(node, kind);
+    for (const node of cluster.nodes) this.give(node, kind);
   }
 
-  give({ store }: RingNode, kind: Kind): void {
+  give({ store }: RingNode, kind: RecordKind): void {
     const { ballot } = this;
     if (kind === 'object') void store.stage(KEY, bodyId(1), BODY);
     const record = kind === 'object' ? liveRecord(ballot, bodyId(1), BODY.length) : tombstone(ballot);
     void store.accept(KEY, NAME, ballot, record);
   }
 
-  /** The owner has no value, and a watermark as high as that of an erased tombstone. */
+  /** Leaves the replica with no value and a raised watermark, as after a tombstone purge. */
   async erase({ store }: RingNode): Promise<void> {
     await store.release([{ key: KEY }]);
     await store.raiseWatermark({ from: 0 as never, to: 0 as never }, this.ballot);
@@ -84,117 +84,117 @@ class Stage {
   }
 }
 
-describe('a copy of a former owner', () => {
-  test('goes when every owner has it', async () => {
-    const stage = new Stage();
-    expect(await stage.pass()).toBe('released');
-    expect([stage.release.isDone, stage.doneCount]).toEqual([true, 1]);
+describe('cleanup on a previous replica', () => {
+  test('deletes a record that every current replica holds', async () => {
+    const fixture = new Fixture();
+    expect(await fixture.pass()).toBe('released');
+    expect([fixture.release.isDone, fixture.doneCount]).toEqual([true, 1]);
   });
 
-  test('stays when a newer layout came after the confirmations: the node may own it again', async () => {
-    const stage = new Stage();
-    const { ring, formerOwner, release } = stage;
-    const ids = ring.nodes.map(({ id }) => id);
+  test('keeps a record if the layout changes after the acknowledgments', async () => {
+    const fixture = new Fixture();
+    const { ring: cluster, formerOwner, release } = fixture;
+    const ids = cluster.nodes.map(({ id }) => id);
     const next = layoutOf(EPOCH + 1, ids, ids.slice(0, 3), ids.slice(1));
-    stage.beforeConfirmations = () => {
+    fixture.beforeConfirmations = () => {
       void formerOwner.views.adopt(next);
       release.onLayout(next);
     };
-    expect(await stage.pass()).toBe('kept');
+    expect(await fixture.pass()).toBe('kept');
     expect(release.isDone).toBe(false);
   });
 
-  test('stays while an owner lacks the record, and goes once it has it', async () => {
-    const stage = new Stage();
-    const [owner] = stage.owners;
-    if (owner === undefined) throw new Error('no owner');
-    await owner.store.release([{ key: KEY }]);
-    expect(await stage.pass()).toBe('kept');
-    expect(stage.release.isDone).toBe(false);
-    expect(stage.release.progress()).not.toBeNull();
-    stage.give(owner, 'object');
-    stage.ring.clock.step();
+  test('keeps a record until a replica that lacks it has received it', async () => {
+    const fixture = new Fixture();
+    const [replica] = fixture.owners;
+    if (replica === undefined) throw new Error('no replica');
+    await replica.store.release([{ key: KEY }]);
+    expect(await fixture.pass()).toBe('kept');
+    expect(fixture.release.isDone).toBe(false);
+    expect(fixture.release.progress()).not.toBeNull();
+    fixture.give(replica, 'object');
+    fixture.ring.clock.step();
     await drained();
-    expect(stage.formerOwner.store.head(KEY)).toBeNull();
+    expect(fixture.formerOwner.store.head(KEY)).toBeNull();
   });
 
-  test('stays while an owner has an older record', async () => {
-    const stage = new Stage();
-    const older = { ...stage.ballot, hlc: stage.ballot.hlc - 1 };
-    await stage.owners[1]?.store.accept(KEY, NAME, older, liveRecord(older, bodyId(1), BODY.length));
-    expect(await stage.pass()).toBe('kept');
+  test('keeps a record while a replica has an older version', async () => {
+    const fixture = new Fixture();
+    const older = { ...fixture.ballot, hlc: fixture.ballot.hlc - 1 };
+    await fixture.owners[1]?.store.accept(KEY, NAME, older, liveRecord(older, bodyId(1), BODY.length));
+    expect(await fixture.pass()).toBe('kept');
   });
 
-  test('stays while an owner has lost the body of the record', async () => {
-    const stage = new Stage();
-    stage.owners[1]?.store.spoil(bodyId(1), null);
-    expect(await stage.pass()).toBe('kept');
+  test('keeps a record while a replica is missing its body', async () => {
+    const fixture = new Fixture();
+    fixture.owners[1]?.store.spoil(bodyId(1), null);
+    expect(await fixture.pass()).toBe('kept');
   });
 
-  test('stays when the owners answer in another layout', async () => {
-    const stage = new Stage();
-    stage.replyEpoch = EPOCH + 1;
-    expect(await stage.pass()).toBe('kept');
+  test('keeps a record if the replicas reply from another epoch', async () => {
+    const fixture = new Fixture();
+    fixture.replyEpoch = EPOCH + 1;
+    expect(await fixture.pass()).toBe('kept');
   });
 
-  test('stays while an owner does not answer', async () => {
-    const stage = new Stage();
-    stage.silent = stage.owners[1] ?? null;
-    expect(await stage.pass()).toBe('kept');
+  test('keeps a record while a replica does not reply', async () => {
+    const fixture = new Fixture();
+    fixture.silent = fixture.owners[1] ?? null;
+    expect(await fixture.pass()).toBe('kept');
   });
 
-  test('stays while the layout moves', async () => {
-    const stage = new Stage();
-    const ids = stage.ring.nodes.map(({ id }) => id);
-    expect(await stage.pass(layoutOf(EPOCH, ids, ids.slice(0, 3), [...ids.slice(0, 3)]))).toBe('kept');
+  test('keeps a record during a rebalance', async () => {
+    const fixture = new Fixture();
+    const ids = fixture.ring.nodes.map(({ id }) => id);
+    expect(await fixture.pass(layoutOf(EPOCH, ids, ids.slice(0, 3), [...ids.slice(0, 3)]))).toBe('kept');
   });
 
-  test.each<readonly [string, Kind, number, 'kept' | 'released']>([
-    ['a tombstone that some owners have erased goes', 'tombstone', 2, 'released'],
-    ['an object that all owners have erased goes', 'object', 3, 'released'],
-    ['an object below the watermark of some owners alone stays', 'object', 1, 'kept'],
-  ])('%s', async (_, kind, erased, end) => {
-    const stage = new Stage(kind);
-    for (const owner of stage.owners.slice(0, erased)) await stage.erase(owner);
-    expect(await stage.pass()).toBe(end);
+  test.each<readonly [string, RecordKind, number, 'kept' | 'released']>([
+    ['deletes a tombstone that some replicas have purged', 'tombstone', 2, 'released'],
+    ['deletes an object that all replicas have purged', 'object', 3, 'released'],
+    ['keeps an object that is below the watermark on only some replicas', 'object', 1, 'kept'],
+  ])('%s', async (_, kind, purgedCount, expected) => {
+    const fixture = new Fixture(kind);
+    for (const replica of fixture.owners.slice(0, purgedCount)) await fixture.erase(replica);
+    expect(await fixture.pass()).toBe(expected);
   });
 
-  test('that is a bare promise needs no confirmation', async () => {
-    const stage = new Stage();
-    await stage.formerOwner.store.release([{ key: KEY }]);
-    await stage.formerOwner.store.promise(KEY, NAME, stage.ballot, null);
-    for (const { store } of stage.owners) await store.release([{ key: KEY }]);
-    expect(stage.formerOwner.store.head(KEY)?.accepted).toEqual(ZERO_BALLOT);
-    expect(await stage.pass()).toBe('released');
+  test('deletes a promise without a record and needs no acknowledgment', async () => {
+    const fixture = new Fixture();
+    await fixture.formerOwner.store.release([{ key: KEY }]);
+    await fixture.formerOwner.store.promise(KEY, NAME, fixture.ballot, null);
+    for (const { store } of fixture.owners) await store.release([{ key: KEY }]);
+    expect(fixture.formerOwner.store.head(KEY)?.accepted).toEqual(ZERO_BALLOT);
+    expect(await fixture.pass()).toBe('released');
   });
 });
 
-describe('a record that a former owner alone has', () => {
-  const alone = async (settled: Stage['settled'], lacking = 3): Promise<Stage> => {
-    const stage = new Stage();
-    stage.settled = settled;
-    for (const { store } of stage.owners.slice(0, lacking)) await store.release([{ key: KEY }]);
-    return stage;
+describe('a record that only a previous replica holds', () => {
+  const createMinorityFixture = async (settleResult: Fixture['settled'], missingCount = 3): Promise<Fixture> => {
+    const fixture = new Fixture();
+    fixture.settled = settleResult;
+    for (const { store } of fixture.owners.slice(0, missingCount)) await store.release([{ key: KEY }]);
+    return fixture;
   };
 
   test.each([
     ['absent', 'released'],
     ['chosen', 'kept'],
     ['failed', 'kept'],
-  ] as const)('when a quorum of the owners says %s is %s', async (settled, end) => {
-    expect(await (await alone(settled)).pass()).toBe(end);
+  ] as const)('after a write-back with result %s is %s', async (settleResult, expected) => {
+    expect(await (await createMinorityFixture(settleResult)).pass()).toBe(expected);
   });
 
-  test('is kept where an operator gave up members for lost, and holds up no leave', async () => {
-    const stage = await alone('absent');
-    const { views } = stage.formerOwner;
+  test('is kept after a forced recovery but does not block cleanup', async () => {
+    const fixture = await createMinorityFixture('absent');
+    const { views } = fixture.formerOwner;
     const recovery = { epoch: EPOCH, lost: [] } as never;
     views.view = { ...views.view, layout: { ...views.view.layout, recoveries: [recovery] } };
-    expect(await stage.pass()).toBe('kept');
-    expect(stage.release.isDone).toBe(true);
+    expect(await fixture.pass()).toBe('kept');
+    expect(fixture.release.isDone).toBe(true);
   });
 
-  test('is not settled while a majority of the owners has it: the others are on their way to it', async () => {
-    expect(await (await alone('absent', 1)).pass()).toBe('kept');
+  test('is not written back if a majority of the current replicas holds it', async () => {
+    expect(await (await createMinorityFixture('absent', 1)).pass()).toBe('kept');
   });
 });

@@ -1,4 +1,4 @@
-/** A replica that is told to erase a tombstone looks first whether that is still all it has (rule R13). */
+/** A replica rechecks its register before it purges a tombstone (R13). */
 import { expect, test } from '@jest/globals';
 import type { Ballot } from '../../../../src/common/domain/ballot.ts';
 import { ALL_RULES, type Rules } from '../../../../src/common/domain/rules.ts';
@@ -10,23 +10,23 @@ import { bodyId, liveRecord, tombstone } from '../../storage/store-fixture.ts';
 const KEY = objectKey('n', 48);
 const EPOCH = 5;
 
-async function leftAfterErase(rules: Rules): Promise<string | null> {
-  const ring = new ReplicaRing(3, (ids) => layoutOf(EPOCH, ids, ids));
-  const { store, views, id } = ring.node(0);
-  const at = (hlc: number): Ballot => ({ epoch: EPOCH, hlc, nodeId: id });
-  await store.accept(KEY, 'n', at(7), tombstone(at(7)));
-  // Written again after all replicas had shown the tombstone.
-  await store.promise(KEY, 'n', at(8), { bodyId: bodyId(8), bytes: Buffer.from('new') });
-  await store.accept(KEY, 'n', at(8), liveRecord(at(8), bodyId(8), 3));
+async function getRecordKindAfterPurge(rules: Rules): Promise<string | null> {
+  const cluster = new ReplicaRing(3, (ids) => layoutOf(EPOCH, ids, ids));
+  const { store, views, id } = cluster.node(0);
+  const ballotAt = (hlc: number): Ballot => ({ epoch: EPOCH, hlc, nodeId: id });
+  await store.accept(KEY, 'n', ballotAt(7), tombstone(ballotAt(7)));
+  // The key is rewritten after all replicas have reported the tombstone.
+  await store.promise(KEY, 'n', ballotAt(8), { bodyId: bodyId(8), bytes: Buffer.from('new') });
+  await store.accept(KEY, 'n', ballotAt(8), liveRecord(ballotAt(8), bodyId(8), 3));
   const source = new TombstoneSource(
-    { store, views, rules, clock: ring.clock, onErased: () => undefined },
+    { store, views, rules, clock: cluster.clock, onErased: () => undefined },
     { ageMs: 0, settledMs: 0 },
   );
-  await source.erase({ kind: 'erase', epoch: EPOCH, entries: [{ key: KEY, ballot: at(7) }] });
+  await source.erase({ kind: 'erase', epoch: EPOCH, entries: [{ key: KEY, ballot: ballotAt(7) }] });
   return store.head(KEY)?.kind ?? null;
 }
 
-test('what was written since stays, and only because the replica looks again', async () => {
-  expect(await leftAfterErase(ALL_RULES)).toBe('object');
-  expect(await leftAfterErase({ ...ALL_RULES, eraseChecksAgain: false })).toBeNull();
+test('a purge preserves a newer write unless the recheck is disabled', async () => {
+  expect(await getRecordKindAfterPurge(ALL_RULES)).toBe('object');
+  expect(await getRecordKindAfterPurge({ ...ALL_RULES, eraseChecksAgain: false })).toBeNull();
 });

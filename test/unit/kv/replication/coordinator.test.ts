@@ -8,16 +8,16 @@ import { parseBallot } from '../../../../src/common/domain/ballot.ts';
 import { drained, layoutOf, OPTIONS, ReplicaRing, type RingNode } from '../../../support/replica-ring.ts';
 import { opId } from '../../../support/register-replica.ts';
 
-const three = (): ReplicaRing => new ReplicaRing(4, (ids) => layoutOf(1, ids, ids.slice(0, 3)));
+const createCluster = (): ReplicaRing => new ReplicaRing(4, (ids) => layoutOf(1, ids, ids.slice(0, 3)));
 
 function put(
-  ring: ReplicaRing,
+  cluster: ReplicaRing,
   node: RingNode,
   text: string,
   condition: WriteCondition = { kind: 'none' },
   op: OpId | null = null,
 ): Promise<PutOutcome> {
-  return ring.clock.until(
+  return cluster.clock.until(
     node.coordinator.put({
       name: 'n',
       body: Buffer.from(text),
@@ -30,46 +30,49 @@ function put(
 }
 
 function get(
-  ring: ReplicaRing,
+  cluster: ReplicaRing,
   node: RingNode,
   consistency: 'linearizable' | 'one' = 'linearizable',
 ): Promise<GetOutcome> {
-  return ring.clock.until(node.coordinator.get({ name: 'n', consistency, wantBody: true }));
+  return cluster.clock.until(node.coordinator.get({ name: 'n', consistency, wantBody: true }));
 }
 
 const WRITE = { contentType: '', meta: [], condition: { kind: 'none' }, opId: null } as const;
-const bodyOf = (outcome: GetOutcome): string | null =>
+const getBodyText = (outcome: GetOutcome): string | null =>
   outcome.kind === 'found' ? (outcome.body?.toString() ?? null) : null;
-const cutOff =
+const isolate =
   (...ids: readonly NodeId[]) =>
   (from: NodeId, to: NodeId) =>
     from !== to && (ids.includes(from) || ids.includes(to)) ? ('lose-request' as const) : undefined;
 
 describe('put and get', () => {
-  test('what one node stores every node answers, replica or not', async () => {
-    const ring = three();
-    const outcome = await put(ring, ring.node(3), 'hello');
+  test('an object written through one node is readable through every node', async () => {
+    const cluster = createCluster();
+    const outcome = await put(cluster, cluster.node(3), 'hello');
     expect(outcome).toMatchObject({
       kind: 'stored',
       isCreated: true,
       receipt: { name: 'n', size: 5, replicationFactor: 3 },
     });
-    for (const node of ring.nodes) expect(bodyOf(await get(ring, node))).toBe('hello');
+    for (const node of cluster.nodes) expect(getBodyText(await get(cluster, node))).toBe('hello');
   });
-  test('a put takes a PREPARE and an ACCEPT for each replica, a get one READ and one ballot', async () => {
-    const ring = three();
-    await put(ring, ring.node(0), 'hello');
+  test('a put sends one PREPARE and one ACCEPT per replica; a get sends one READ and one ballot query', async () => {
+    const cluster = createCluster();
+    await put(cluster, cluster.node(0), 'hello');
     await drained();
-    expect([ring.sent('prepare'), ring.sent('accept')]).toEqual([3, 3]);
-    await get(ring, ring.node(0));
-    expect([ring.sent('read'), ring.sent('ballots'), ring.sent('prepare'), ring.sent('body-fetch')]).toEqual([
-      1, 1, 3, 0,
-    ]);
+    expect([cluster.sent('prepare'), cluster.sent('accept')]).toEqual([3, 3]);
+    await get(cluster, cluster.node(0));
+    expect([
+      cluster.sent('read'),
+      cluster.sent('ballots'),
+      cluster.sent('prepare'),
+      cluster.sent('body-fetch'),
+    ]).toEqual([1, 1, 3, 0]);
   });
-  test('the receipt names the replicas that confirmed', async () => {
-    const ring = three();
-    ring.interfere = cutOff(ring.node(2).id);
-    const outcome = await put(ring, ring.node(0), 'hello');
+  test('the receipt lists the replicas that acknowledged the write', async () => {
+    const cluster = createCluster();
+    cluster.interfere = isolate(cluster.node(2).id);
+    const outcome = await put(cluster, cluster.node(0), 'hello');
     if (outcome.kind !== 'stored') throw new Error(outcome.kind);
     expect(outcome.receipt.replicas).toEqual([
       { node: 'node:0', durable: true },
@@ -79,10 +82,10 @@ describe('put and get', () => {
     expect(outcome.receipt.durableCopies).toBe(2);
     expect(outcome.receipt.etag).toBe(`"${outcome.receipt.version}"`);
   });
-  test('a dead replica delays nothing', async () => {
-    const ring = three();
-    ring.interfere = (from, to) => (from !== to && to === ring.node(2).id ? 'hang' : undefined);
-    const outcome = ring.node(0).coordinator.put({
+  test('an unresponsive replica adds no latency', async () => {
+    const cluster = createCluster();
+    cluster.interfere = (from, to) => (from !== to && to === cluster.node(2).id ? 'hang' : undefined);
+    const outcome = cluster.node(0).coordinator.put({
       name: 'n',
       body: Buffer.from('x'),
       contentType: '',
@@ -92,51 +95,54 @@ describe('put and get', () => {
     });
     await drained();
     expect((await outcome).kind).toBe('stored');
-    expect(ring.clock.nowMs).toBe(0);
+    expect(cluster.clock.nowMs).toBe(0);
   });
-  test('the third replica gets the write in the background', async () => {
-    const ring = three();
-    await put(ring, ring.node(0), 'hello');
+  test('the third replica receives the write in the background', async () => {
+    const cluster = createCluster();
+    await put(cluster, cluster.node(0), 'hello');
     await drained();
-    for (const node of ring.nodes.slice(0, 3)) expect(node.store.head(objectKey('n', 48))?.kind).toBe('object');
+    for (const node of cluster.nodes.slice(0, 3)) expect(node.store.head(objectKey('n', 48))?.kind).toBe('object');
   });
-  test('without a majority nothing is applied, and the answer says so', async () => {
-    const ring = three();
-    ring.interfere = cutOff(ring.node(1).id, ring.node(2).id);
-    expect(await put(ring, ring.node(0), 'x')).toMatchObject({ kind: 'not-applied', code: 'DHT_ERR_NO_QUORUM' });
-    expect(ring.clock.nowMs).toBeLessThanOrEqual(OPTIONS.operationDeadlineMs + 1);
-    expect(await get(ring, ring.node(0))).toMatchObject({ kind: 'unavailable', code: 'DHT_ERR_NO_QUORUM' });
+  test('a write without a quorum is reported as not applied', async () => {
+    const cluster = createCluster();
+    cluster.interfere = isolate(cluster.node(1).id, cluster.node(2).id);
+    expect(await put(cluster, cluster.node(0), 'x')).toMatchObject({ kind: 'not-applied', code: 'DHT_ERR_NO_QUORUM' });
+    expect(cluster.clock.nowMs).toBeLessThanOrEqual(OPTIONS.operationDeadlineMs + 1);
+    expect(await get(cluster, cluster.node(0))).toMatchObject({ kind: 'unavailable', code: 'DHT_ERR_NO_QUORUM' });
   });
-  test('with a majority that cannot be dialled an operation ends sooner; while calls hang it waits', async () => {
-    for (const [how, atLeastMs, atMostMs] of [
+  test('fails early if a quorum is unreachable, but waits for the full deadline if RPCs hang', async () => {
+    for (const [fault, atLeastMs, atMostMs] of [
       ['lose-request', 9_000, 11_000],
       ['hang', 29_000, 30_001],
     ] as const) {
-      const ring = three();
-      ring.interfere = (from, to) => (from !== to ? how : undefined);
-      expect(await put(ring, ring.node(0), 'x')).toMatchObject({ kind: 'not-applied', code: 'DHT_ERR_NO_QUORUM' });
-      const putMs = ring.clock.nowMs;
-      expect(await get(ring, ring.node(0))).toMatchObject({ kind: 'unavailable', code: 'DHT_ERR_NO_QUORUM' });
-      for (const ms of [putMs, ring.clock.nowMs - putMs])
+      const cluster = createCluster();
+      cluster.interfere = (from, to) => (from !== to ? fault : undefined);
+      expect(await put(cluster, cluster.node(0), 'x')).toMatchObject({
+        kind: 'not-applied',
+        code: 'DHT_ERR_NO_QUORUM',
+      });
+      const putMs = cluster.clock.nowMs;
+      expect(await get(cluster, cluster.node(0))).toMatchObject({ kind: 'unavailable', code: 'DHT_ERR_NO_QUORUM' });
+      for (const ms of [putMs, cluster.clock.nowMs - putMs])
         expect([ms >= atLeastMs, ms <= atMostMs]).toEqual([true, true]);
     }
   });
-  test('a write that was proposed is not given up sooner', async () => {
-    const ring = three();
-    ring.interfere = (from, to, request) =>
-      from !== to && (request.kind === 'accept' || ring.sent('accept') > 0) ? 'lose-request' : undefined;
-    expect((await put(ring, ring.node(0), 'x')).kind).toBe('unknown');
-    expect(ring.clock.nowMs).toBeGreaterThan(29_000);
+  test('a proposed write waits for the full deadline', async () => {
+    const cluster = createCluster();
+    cluster.interfere = (from, to, request) =>
+      from !== to && (request.kind === 'accept' || cluster.sent('accept') > 0) ? 'lose-request' : undefined;
+    expect((await put(cluster, cluster.node(0), 'x')).kind).toBe('unknown');
+    expect(cluster.clock.nowMs).toBeGreaterThan(29_000);
   });
-  test('what the client no longer waits for is not applied later, unless it was proposed', async () => {
+  test('a write is abandoned when the client disconnects, unless it was already proposed', async () => {
     for (const [lost, isApplied] of [
       ['prepare', false],
       ['accept', true],
     ] as const) {
-      const ring = three();
+      const cluster = createCluster();
       let isAwaited = true;
-      ring.interfere = (from, to, request) => (from !== to && request.kind === lost ? 'lose-request' : undefined);
-      const outcome = ring.node(0).coordinator.put({
+      cluster.interfere = (from, to, request) => (from !== to && request.kind === lost ? 'lose-request' : undefined);
+      const outcome = cluster.node(0).coordinator.put({
         name: 'n',
         body: Buffer.from('x'),
         contentType: '',
@@ -147,11 +153,11 @@ describe('put and get', () => {
       });
       await drained();
       isAwaited = false;
-      ring.interfere = () => undefined;
-      expect(await ring.clock.until(outcome)).toMatchObject(
+      cluster.interfere = () => undefined;
+      expect(await cluster.clock.until(outcome)).toMatchObject(
         isApplied ? { kind: 'stored' } : { kind: 'not-applied', code: 'DHT_ERR_NO_QUORUM' },
       );
-      expect(bodyOf(await get(ring, ring.node(1)))).toBe(isApplied ? 'x' : null);
+      expect(getBodyText(await get(cluster, cluster.node(1)))).toBe(isApplied ? 'x' : null);
     }
   });
   test.each([
@@ -159,13 +165,13 @@ describe('put and get', () => {
     [8, 'unknown'],
     [30, 'unknown'],
   ] as const)(
-    'a try that waited while the same write succeeded elsewhere and %i others followed is not applied a second time',
-    async (others, kind) => {
-      const ring = three();
-      ring.interfere = (from, to, request) =>
-        from === ring.node(0).id && from !== to && request.kind === 'prepare' ? 'lose-request' : undefined;
-      const again = (at: number, body: string, id: string): Promise<PutOutcome> =>
-        ring.node(at).coordinator.put({
+    'a delayed attempt is not reapplied after the same write succeeded elsewhere and %i others followed',
+    async (laterWrites, kind) => {
+      const cluster = createCluster();
+      cluster.interfere = (from, to, request) =>
+        from === cluster.node(0).id && from !== to && request.kind === 'prepare' ? 'lose-request' : undefined;
+      const again = (nodeIndex: number, body: string, id: string): Promise<PutOutcome> =>
+        cluster.node(nodeIndex).coordinator.put({
           name: 'n',
           body: Buffer.from(body),
           contentType: '',
@@ -173,28 +179,28 @@ describe('put and get', () => {
           condition: { kind: 'none' },
           opId: opId(id),
         });
-      const early = again(0, 'early', 'a');
-      while (ring.clock.nowMs < 1_500) {
+      const delayedAttempt = again(0, 'early', 'a');
+      while (cluster.clock.nowMs < 1_500) {
         await drained();
-        ring.clock.step();
+        cluster.clock.step();
       }
-      expect((await ring.clock.until(again(1, 'early', 'a'))).kind).toBe('stored');
-      for (let i = 0; i < others; i++)
-        expect((await ring.clock.until(put(ring, ring.node(1), `other ${i}`))).kind).toBe('stored');
-      ring.interfere = () => undefined;
-      expect((await ring.clock.until(early)).kind).toBe(kind);
-      expect(bodyOf(await get(ring, ring.node(1)))).toBe(`other ${others - 1}`);
-      // Sent again, it is a new write.
-      expect((await ring.clock.until(again(0, 'early', 'a'))).kind).toBe('stored');
+      expect((await cluster.clock.until(again(1, 'early', 'a'))).kind).toBe('stored');
+      for (let i = 0; i < laterWrites; i++)
+        expect((await cluster.clock.until(put(cluster, cluster.node(1), `other ${i}`))).kind).toBe('stored');
+      cluster.interfere = () => undefined;
+      expect((await cluster.clock.until(delayedAttempt)).kind).toBe(kind);
+      expect(getBodyText(await get(cluster, cluster.node(1)))).toBe(`other ${laterWrites - 1}`);
+      // The operation has left the history, so resending it is a new write.
+      expect((await cluster.clock.until(again(0, 'early', 'a'))).kind).toBe('stored');
     },
   );
-  test('one that waited just for its turn is applied however often the key is written meanwhile', async () => {
-    const ring = three();
-    for (let i = 0; i < 20; i++) await put(ring, ring.node(1), `before ${i}`);
-    ring.clock.nowMs += 10;
-    ring.interfere = (from, to, request) =>
-      from === ring.node(0).id && from !== to && request.kind === 'prepare' ? 'lose-request' : undefined;
-    const waiting = ring.node(0).coordinator.put({
+  test('a delayed first attempt is applied regardless of how many writes preceded it', async () => {
+    const cluster = createCluster();
+    for (let i = 0; i < 20; i++) await put(cluster, cluster.node(1), `before ${i}`);
+    cluster.clock.nowMs += 10;
+    cluster.interfere = (from, to, request) =>
+      from === cluster.node(0).id && from !== to && request.kind === 'prepare' ? 'lose-request' : undefined;
+    const delayedPut = cluster.node(0).coordinator.put({
       name: 'n',
       body: Buffer.from('x'),
       contentType: '',
@@ -202,97 +208,99 @@ describe('put and get', () => {
       condition: { kind: 'none' },
       opId: opId('a'),
     });
-    while (ring.clock.nowMs < 5_000) {
+    while (cluster.clock.nowMs < 5_000) {
       await drained();
-      ring.clock.step();
+      cluster.clock.step();
     }
-    ring.interfere = () => undefined;
-    expect((await ring.clock.until(waiting)).kind).toBe('stored');
-    expect(bodyOf(await get(ring, ring.node(1)))).toBe('x');
+    cluster.interfere = () => undefined;
+    expect((await cluster.clock.until(delayedPut)).kind).toBe('stored');
+    expect(getBodyText(await get(cluster, cluster.node(1)))).toBe('x');
   });
-  test('a client that goes between the two rounds of its write leaves nothing behind', async () => {
-    const ring = three();
-    const outcome = ring.clock.until(
-      ring.node(0).coordinator.put({
+  test('sends no ACCEPT if the client disconnects after PREPARE', async () => {
+    const cluster = createCluster();
+    const outcome = cluster.clock.until(
+      cluster.node(0).coordinator.put({
         name: 'n',
         body: Buffer.from('x'),
         contentType: '',
         meta: [],
         condition: { kind: 'none' },
         opId: null,
-        isAwaited: () => ring.sent('prepare') === 0,
+        isAwaited: () => cluster.sent('prepare') === 0,
       }),
     );
     expect((await outcome).kind).toBe('not-applied');
-    expect([ring.sent('prepare'), ring.sent('accept')]).toEqual([3, 0]);
+    expect([cluster.sent('prepare'), cluster.sent('accept')]).toEqual([3, 0]);
   });
-  test('an empty body is stored and read', async () => {
-    const ring = three();
-    await put(ring, ring.node(0), '');
-    expect(bodyOf(await get(ring, ring.node(3)))).toBe('');
+  test('stores and reads an empty body', async () => {
+    const cluster = createCluster();
+    await put(cluster, cluster.node(0), '');
+    expect(getBodyText(await get(cluster, cluster.node(3)))).toBe('');
   });
-  test('a body above the inline limit is refused before anything is sent', async () => {
-    const ring = three();
+  test('rejects a body above the inline limit before sending anything', async () => {
+    const cluster = createCluster();
     const body = Buffer.alloc(INLINE_BODY_BYTES_MAX + 1);
-    const outcome = await ring
+    const outcome = await cluster
       .node(0)
       .coordinator.put({ name: 'n', body, contentType: '', meta: [], condition: { kind: 'none' }, opId: null });
     expect(outcome).toMatchObject({ kind: 'not-applied', code: 'DHT_ERR_TOO_LARGE' });
-    expect(ring.calls).toEqual([]);
+    expect(cluster.calls).toEqual([]);
   });
 });
 
 describe('conditions and deletes', () => {
-  test('create-only fails on an existing object and tells its version', async () => {
-    const ring = three();
-    const first = await put(ring, ring.node(0), 'a');
-    const second = await put(ring, ring.node(1), 'b', { kind: 'absent' });
+  test('a create-only write fails on an existing object and reports its version', async () => {
+    const cluster = createCluster();
+    const first = await put(cluster, cluster.node(0), 'a');
+    const second = await put(cluster, cluster.node(1), 'b', { kind: 'absent' });
     if (first.kind !== 'stored' || second.kind !== 'precondition-failed')
       throw new Error(`${first.kind} ${second.kind}`);
     expect(second.current).toEqual(parseBallot(first.receipt.version));
-    expect(bodyOf(await get(ring, ring.node(2)))).toBe('a');
+    expect(getBodyText(await get(cluster, cluster.node(2)))).toBe('a');
   });
-  test('a write with the version of its base replaces it once', async () => {
-    const ring = three();
-    const first = await put(ring, ring.node(0), 'a');
+  test('only one of two writes conditional on the same version succeeds', async () => {
+    const cluster = createCluster();
+    const first = await put(cluster, cluster.node(0), 'a');
     if (first.kind !== 'stored') throw new Error(first.kind);
     const version = parseBallot(first.receipt.version);
     if (version === null) throw new Error('version');
     const condition: WriteCondition = { kind: 'version', versions: [version] };
-    expect(await put(ring, ring.node(1), 'b', condition)).toMatchObject({ kind: 'stored', isCreated: false });
-    expect(await put(ring, ring.node(2), 'c', condition)).toMatchObject({ kind: 'precondition-failed' });
-    expect(bodyOf(await get(ring, ring.node(0)))).toBe('b');
+    expect(await put(cluster, cluster.node(1), 'b', condition)).toMatchObject({ kind: 'stored', isCreated: false });
+    expect(await put(cluster, cluster.node(2), 'c', condition)).toMatchObject({ kind: 'precondition-failed' });
+    expect(getBodyText(await get(cluster, cluster.node(0)))).toBe('b');
   });
-  test('a delete makes the object absent, a second one changes nothing', async () => {
-    const ring = three();
-    await put(ring, ring.node(0), 'a');
+  test('a delete removes the object, and a second delete is a no-op', async () => {
+    const cluster = createCluster();
+    await put(cluster, cluster.node(0), 'a');
     const remove = (): Promise<unknown> =>
-      ring.clock.until(ring.node(1).coordinator.delete({ name: 'n', condition: { kind: 'none' }, opId: null }));
+      cluster.clock.until(cluster.node(1).coordinator.delete({ name: 'n', condition: { kind: 'none' }, opId: null }));
     expect(await remove()).toEqual({ kind: 'deleted', wasPresent: true });
     expect(await remove()).toEqual({ kind: 'deleted', wasPresent: false });
-    expect(await get(ring, ring.node(2))).toEqual({ kind: 'absent' });
+    expect(await get(cluster, cluster.node(2))).toEqual({ kind: 'absent' });
   });
-  test('a delete of a name that never was writes nothing', async () => {
-    const ring = three();
+  test('deleting a key that never existed writes nothing', async () => {
+    const cluster = createCluster();
     expect(
-      await ring.clock.until(ring.node(0).coordinator.delete({ name: 'n', condition: { kind: 'none' }, opId: null })),
+      await cluster.clock.until(
+        cluster.node(0).coordinator.delete({ name: 'n', condition: { kind: 'none' }, opId: null }),
+      ),
     ).toEqual({ kind: 'deleted', wasPresent: false });
-    expect(ring.sent('accept')).toBe(0);
+    expect(cluster.sent('accept')).toBe(0);
   });
-  test('the same operation id is applied once', async () => {
-    const ring = three();
-    const first = await put(ring, ring.node(0), 'a', { kind: 'absent' }, opId('1'));
-    const again = await put(ring, ring.node(1), 'a', { kind: 'absent' }, opId('1'));
+  test('writes with the same operation ID are applied once', async () => {
+    const cluster = createCluster();
+    const first = await put(cluster, cluster.node(0), 'a', { kind: 'absent' }, opId('1'));
+    const again = await put(cluster, cluster.node(1), 'a', { kind: 'absent' }, opId('1'));
     if (first.kind !== 'stored' || again.kind !== 'stored') throw new Error(again.kind);
     expect(again.isCreated).toBe(true);
     expect(again.receipt.version).toBe(first.receipt.version);
   });
 });
 
-describe('writes are counted by how they ended', () => {
-  test('confirmed by a quorum, not applied because a condition failed, and unknown', async () => {
-    const ring = three();
-    const { coordinator } = ring.node(0);
+describe('write metrics', () => {
+  test('count full, quorum, not-applied and unknown results', async () => {
+    const cluster = createCluster();
+    const { coordinator } = cluster.node(0);
     const request = {
       name: 'name',
       body: Buffer.from('x'),
@@ -301,43 +309,43 @@ describe('writes are counted by how they ended', () => {
       condition: { kind: 'none' } as const,
       opId: null,
     };
-    await ring.clock.until(coordinator.put(request));
+    await cluster.clock.until(coordinator.put(request));
     await drained();
-    ring.interfere = cutOff(ring.node(1).id);
-    await ring.clock.until(coordinator.put(request));
-    await ring.clock.until(coordinator.put({ ...request, condition: { kind: 'absent' } }));
-    await ring.clock.until(coordinator.delete({ name: 'name', condition: { kind: 'none' }, opId: null }));
+    cluster.interfere = isolate(cluster.node(1).id);
+    await cluster.clock.until(coordinator.put(request));
+    await cluster.clock.until(coordinator.put({ ...request, condition: { kind: 'absent' } }));
+    await cluster.clock.until(coordinator.delete({ name: 'name', condition: { kind: 'none' }, opId: null }));
     await drained();
-    expect(ring.writes).toEqual(['full', 'quorum', 'not_applied', 'quorum']);
-    ring.interfere = cutOff(ring.node(1).id, ring.node(2).id);
-    await ring.clock.until(coordinator.put(request));
-    expect(ring.writes.at(-1)).toBe('not_applied');
-    ring.interfere = (from, to, message) => (from !== to && message.kind === 'accept' ? 'lose-request' : undefined);
-    await ring.clock.until(coordinator.put(request));
-    expect(ring.writes.at(-1)).toBe('unknown');
+    expect(cluster.writes).toEqual(['full', 'quorum', 'not_applied', 'quorum']);
+    cluster.interfere = isolate(cluster.node(1).id, cluster.node(2).id);
+    await cluster.clock.until(coordinator.put(request));
+    expect(cluster.writes.at(-1)).toBe('not_applied');
+    cluster.interfere = (from, to, message) => (from !== to && message.kind === 'accept' ? 'lose-request' : undefined);
+    await cluster.clock.until(coordinator.put(request));
+    expect(cluster.writes.at(-1)).toBe('unknown');
   });
 });
 
-describe('rounds that begin again', () => {
-  const without = (ring: ReplicaRing): void => {
-    ring.interfere = cutOff(ring.node(1).id, ring.node(2).id);
+describe('retries', () => {
+  const isolateMajority = (cluster: ReplicaRing): void => {
+    cluster.interfere = isolate(cluster.node(1).id, cluster.node(2).id);
   };
 
-  test('are counted by operation, and none is when nothing fails', async () => {
-    const ring = three();
-    await put(ring, ring.node(0), 'a');
-    await get(ring, ring.node(0));
-    expect(ring.retried).toEqual([]);
-    without(ring);
-    await put(ring, ring.node(0), 'b');
-    await get(ring, ring.node(0));
-    expect(new Set(ring.retried)).toEqual(new Set(['put', 'get']));
+  test('are counted by operation type, and only after a failure', async () => {
+    const cluster = createCluster();
+    await put(cluster, cluster.node(0), 'a');
+    await get(cluster, cluster.node(0));
+    expect(cluster.retried).toEqual([]);
+    isolateMajority(cluster);
+    await put(cluster, cluster.node(0), 'b');
+    await get(cluster, cluster.node(0));
+    expect(new Set(cluster.retried)).toEqual(new Set(['put', 'get']));
   });
-  test('wait for the budget when many fail at once, and none of them fails for it', async () => {
-    const ring = three();
-    without(ring);
+  test('are delayed by the retry budget without failing the operations', async () => {
+    const cluster = createCluster();
+    isolateMajority(cluster);
     const names = Array.from({ length: 90 }, (_, i) => `n${i}`);
-    const { coordinator } = ring.node(0);
+    const { coordinator } = cluster.node(0);
     const puts = names.map((name) =>
       coordinator.put({
         name,
@@ -349,106 +357,106 @@ describe('rounds that begin again', () => {
       }),
     );
     await drained();
-    while (ring.clock.nowMs < 3_000) {
-      ring.clock.step();
+    while (cluster.clock.nowMs < 3_000) {
+      cluster.clock.step();
       await drained();
     }
-    // 100 at once, 100 a second, and each once in the two seconds that a retry waits at most; without a budget a
-    // thousand.
-    expect(ring.retried.length).toBeLessThan(100 + 3 * 100 + 2 * 90);
-    ring.interfere = () => undefined;
-    for (const end of puts) expect(await ring.clock.until(end)).toMatchObject({ kind: 'stored' });
+    // A burst of 100, then 100 per second, plus one per operation for each 2 s maximum wait. Without the budget there
+    // would be about 1,000.
+    expect(cluster.retried.length).toBeLessThan(100 + 3 * 100 + 2 * 90);
+    cluster.interfere = () => undefined;
+    for (const result of puts) expect(await cluster.clock.until(result)).toMatchObject({ kind: 'stored' });
   });
 });
 
 describe('unknown outcomes', () => {
-  test('a write whose confirmations are lost is unknown, and is resolved in the background', async () => {
-    const ring = three();
-    ring.interfere = (from, to, request) =>
+  test('a write whose acknowledgments are lost is unknown and is resolved in the background', async () => {
+    const cluster = createCluster();
+    cluster.interfere = (from, to, request) =>
       request.kind === 'accept' && from !== to
         ? 'lose-reply'
-        : request.kind === 'prepare' && ring.sent('accept') > 0 && from !== to
+        : request.kind === 'prepare' && cluster.sent('accept') > 0 && from !== to
           ? 'lose-request'
           : undefined;
-    expect(await put(ring, ring.node(0), 'ghost')).toMatchObject({ kind: 'unknown' });
-    expect(ring.node(0).coordinator.load().unresolved).toBe(1);
-    ring.interfere = () => undefined;
-    while (ring.node(0).coordinator.load().unresolved > 0) {
+    expect(await put(cluster, cluster.node(0), 'ghost')).toMatchObject({ kind: 'unknown' });
+    expect(cluster.node(0).coordinator.load().unresolved).toBe(1);
+    cluster.interfere = () => undefined;
+    while (cluster.node(0).coordinator.load().unresolved > 0) {
       await drained();
-      if (ring.node(0).coordinator.load().unresolved > 0 && ring.clock.timerCount > 0) ring.clock.step();
+      if (cluster.node(0).coordinator.load().unresolved > 0 && cluster.clock.timerCount > 0) cluster.clock.step();
     }
-    expect(bodyOf(await get(ring, ring.node(1)))).toBe('ghost');
+    expect(getBodyText(await get(cluster, cluster.node(1)))).toBe('ghost');
   });
-  test('a lost confirmation is found again by the operation id', async () => {
-    const ring = three();
+  test('a retry recognizes its own write by operation ID after a lost acknowledgment', async () => {
+    const cluster = createCluster();
     let lost = 0;
-    ring.interfere = (from, to, request) =>
+    cluster.interfere = (from, to, request) =>
       request.kind === 'accept' && from !== to && lost++ < 2 ? 'lose-reply' : undefined;
-    expect(await put(ring, ring.node(0), 'a')).toMatchObject({ kind: 'stored', isCreated: true });
+    expect(await put(cluster, cluster.node(0), 'a')).toMatchObject({ kind: 'stored', isCreated: true });
     expect(lost).toBeGreaterThanOrEqual(2);
-    expect(bodyOf(await get(ring, ring.node(1)))).toBe('a');
+    expect(getBodyText(await get(cluster, cluster.node(1)))).toBe('a');
   });
-  test('without the rule the retry takes its own first try for another write', async () => {
-    const ring = new ReplicaRing(4, (ids) => layoutOf(1, ids, ids.slice(0, 3)), {
+  test('with idempotent retries disabled, a retry mistakes its first attempt for another write', async () => {
+    const cluster = new ReplicaRing(4, (ids) => layoutOf(1, ids, ids.slice(0, 3)), {
       ...ALL_RULES,
       idempotentRetry: false,
     });
     let lost = 0;
-    ring.interfere = (from, to, request) =>
+    cluster.interfere = (from, to, request) =>
       request.kind === 'accept' && from !== to && lost++ < 2 ? 'lose-reply' : undefined;
-    expect(await put(ring, ring.node(0), 'a', { kind: 'absent' })).toMatchObject({ kind: 'precondition-failed' });
+    expect(await put(cluster, cluster.node(0), 'a', { kind: 'absent' })).toMatchObject({ kind: 'precondition-failed' });
   });
 });
 
 describe('reads', () => {
-  test('a value on a minority is chosen again before it is shown', async () => {
-    const ring = three();
-    await put(ring, ring.node(0), 'old');
-    ring.interfere = (from, to, request) =>
+  test('write back a value held by a minority before returning it', async () => {
+    const cluster = createCluster();
+    await put(cluster, cluster.node(0), 'old');
+    cluster.interfere = (from, to, request) =>
       request.kind === 'accept' && from !== to
         ? 'lose-request'
-        : request.kind === 'prepare' && ring.sent('accept') > 3 && from !== to
+        : request.kind === 'prepare' && cluster.sent('accept') > 3 && from !== to
           ? 'lose-request'
           : undefined;
-    expect(await put(ring, ring.node(0), 'new')).toMatchObject({ kind: 'unknown' });
-    ring.interfere = cutOff(ring.node(2).id);
-    expect(bodyOf(await get(ring, ring.node(1)))).toBe('new');
-    ring.interfere = cutOff(ring.node(0).id);
-    expect(bodyOf(await get(ring, ring.node(1)))).toBe('new');
+    expect(await put(cluster, cluster.node(0), 'new')).toMatchObject({ kind: 'unknown' });
+    cluster.interfere = isolate(cluster.node(2).id);
+    expect(getBodyText(await get(cluster, cluster.node(1)))).toBe('new');
+    cluster.interfere = isolate(cluster.node(0).id);
+    expect(getBodyText(await get(cluster, cluster.node(1)))).toBe('new');
   });
-  test('a replica that accepted something else is asked for its record', async () => {
-    const ring = three();
-    await put(ring, ring.node(0), 'old');
+  test('request the full record from a replica with a different ballot', async () => {
+    const cluster = createCluster();
+    await put(cluster, cluster.node(0), 'old');
     await drained();
-    ring.interfere = cutOff(ring.node(0).id);
-    await put(ring, ring.node(1), 'new');
+    cluster.interfere = isolate(cluster.node(0).id);
+    await put(cluster, cluster.node(1), 'new');
     await drained();
-    ring.interfere = () => undefined;
-    expect(bodyOf(await get(ring, ring.node(0)))).toBe('new');
-    expect([ring.sent('ballots'), ring.sent('read')]).toEqual([1, 3]);
+    cluster.interfere = () => undefined;
+    expect(getBodyText(await get(cluster, cluster.node(0)))).toBe('new');
+    expect([cluster.sent('ballots'), cluster.sent('read')]).toEqual([1, 3]);
   });
-  test('a replica that is too old to be asked for ballots is asked for its record', async () => {
-    const ring = three();
-    await put(ring, ring.node(0), 'x');
-    ring.interfere = (_from, _to, request) => (request.kind === 'ballots' ? 'lose-request' : undefined);
-    expect(bodyOf(await get(ring, ring.node(0)))).toBe('x');
-    expect([ring.sent('ballots'), ring.sent('read')]).toEqual([1, 2]);
-    expect(bodyOf(await get(ring, ring.node(0)))).toBe('x');
-    expect(ring.sent('ballots')).toBeLessThanOrEqual(2);
+  test('fall back to READ if a replica does not support ballot queries', async () => {
+    const cluster = createCluster();
+    await put(cluster, cluster.node(0), 'x');
+    cluster.interfere = (_from, _to, request) => (request.kind === 'ballots' ? 'lose-request' : undefined);
+    expect(getBodyText(await get(cluster, cluster.node(0)))).toBe('x');
+    expect([cluster.sent('ballots'), cluster.sent('read')]).toEqual([1, 2]);
+    expect(getBodyText(await get(cluster, cluster.node(0)))).toBe('x');
+    expect(cluster.sent('ballots')).toBeLessThanOrEqual(2);
   });
-  test('reads of one turn ask for ballots together, and each gets its own', async () => {
-    const ring = three();
+  test('batch ballot queries issued in the same tick', async () => {
+    const cluster = createCluster();
     const names = ['a', 'b', 'c', 'missing'];
     for (const name of names.slice(0, 3))
-      await ring.clock.until(ring.node(0).coordinator.put({ ...WRITE, name, body: Buffer.from(name) }));
+      await cluster.clock.until(cluster.node(0).coordinator.put({ ...WRITE, name, body: Buffer.from(name) }));
     await drained();
     const gets = names.map((name) =>
-      ring.node(0).coordinator.get({ name, consistency: 'linearizable', wantBody: true }),
+      cluster.node(0).coordinator.get({ name, consistency: 'linearizable', wantBody: true }),
     );
-    expect((await ring.clock.until(Promise.all(gets))).map(bodyOf)).toEqual(['a', 'b', 'c', null]);
-    expect(ring.sent('ballots')).toBeLessThanOrEqual(2);
+    expect((await cluster.clock.until(Promise.all(gets))).map(getBodyText)).toEqual(['a', 'b', 'c', null]);
+    expect(cluster.sent('ballots')).toBeLessThanOrEqual(2);
   });
-  test('a replica that hangs holds nobody up who differs from the others', async () => {
+  test('are not stalled by a hung replica when the other two disagree', async () => {
     for (const [lagging, hanging] of [
       [0, 1],
       [0, 2],
@@ -457,97 +465,97 @@ describe('reads', () => {
       [2, 0],
       [2, 1],
     ] as const) {
-      const ring = three();
-      const reader = ring.node(3).coordinator;
-      ring.interfere = cutOff(ring.node(lagging).id);
-      await ring.clock.until(reader.put({ ...WRITE, name: 'n', body: Buffer.from('x') }));
+      const cluster = createCluster();
+      const reader = cluster.node(3).coordinator;
+      cluster.interfere = isolate(cluster.node(lagging).id);
+      await cluster.clock.until(reader.put({ ...WRITE, name: 'n', body: Buffer.from('x') }));
       await drained();
-      ring.interfere = (_from, to) => (to === ring.node(hanging).id ? 'hang' : undefined);
+      cluster.interfere = (_from, to) => (to === cluster.node(hanging).id ? 'hang' : undefined);
       for (let i = 0; i < 6; i++) {
-        const beginAt = ring.clock.nowMs;
-        expect(bodyOf(await get(ring, ring.node(3)))).toBe('x');
-        expect(ring.clock.nowMs - beginAt).toBeLessThan(5 * OPTIONS.readGraceMs);
+        const startedAt = cluster.clock.nowMs;
+        expect(getBodyText(await get(cluster, cluster.node(3)))).toBe('x');
+        expect(cluster.clock.nowMs - startedAt).toBeLessThan(5 * OPTIONS.readGraceMs);
       }
     }
   });
-  test('a corrupt copy of the body is passed over', async () => {
-    const ring = three();
-    await put(ring, ring.node(0), 'good');
+  test('skip a replica with a corrupt body', async () => {
+    const cluster = createCluster();
+    await put(cluster, cluster.node(0), 'good');
     await drained();
-    const head = ring.node(0).store.head(objectKey('n', 48));
+    const head = cluster.node(0).store.head(objectKey('n', 48));
     if (head === null || head.bodyId === null) throw new Error('no body');
-    ring.node(0).store.spoil(head.bodyId, Buffer.from('evil'));
-    expect(bodyOf(await get(ring, ring.node(0)))).toBe('good');
-    ring.node(1).store.spoil(head.bodyId, null);
-    expect(bodyOf(await get(ring, ring.node(0)))).toBe('good');
+    cluster.node(0).store.spoil(head.bodyId, Buffer.from('evil'));
+    expect(getBodyText(await get(cluster, cluster.node(0)))).toBe('good');
+    cluster.node(1).store.spoil(head.bodyId, null);
+    expect(getBodyText(await get(cluster, cluster.node(0)))).toBe('good');
   });
-  test('a replica that falls silent after it showed the record delays its body only a little', async () => {
-    const ring = three();
-    await put(ring, ring.node(0), 'x');
+  test('hedge the body fetch if a replica hangs after returning the record', async () => {
+    const cluster = createCluster();
+    await put(cluster, cluster.node(0), 'x');
     await drained();
-    const silent = new Set<NodeId>();
-    ring.interfere = (_from, to, request) => {
-      // The body is wanted from one that never answers, then from another that answered before.
-      if ((request.kind === 'read' && request.wantBody) || (request.kind === 'body-fetch' && silent.size === 1))
-        silent.add(to);
-      return silent.has(to) ? 'hang' : undefined;
+    const hungNodes = new Set<NodeId>();
+    cluster.interfere = (_from, to, request) => {
+      // Hang the replica that receives the READ for the body, then the first one that receives a body fetch.
+      if ((request.kind === 'read' && request.wantBody) || (request.kind === 'body-fetch' && hungNodes.size === 1))
+        hungNodes.add(to);
+      return hungNodes.has(to) ? 'hang' : undefined;
     };
-    const beginAt = ring.clock.nowMs;
-    expect(bodyOf(await get(ring, ring.node(3)))).toBe('x');
-    expect(silent.size).toBe(2);
-    expect(ring.clock.nowMs - beginAt).toBeLessThanOrEqual(3 * OPTIONS.readGraceMs);
-    expect(ring.sent('body-fetch')).toBe(2);
+    const startedAt = cluster.clock.nowMs;
+    expect(getBodyText(await get(cluster, cluster.node(3)))).toBe('x');
+    expect(hungNodes.size).toBe(2);
+    expect(cluster.clock.nowMs - startedAt).toBeLessThanOrEqual(3 * OPTIONS.readGraceMs);
+    expect(cluster.sent('body-fetch')).toBe(2);
   });
-  test('a read of the nearest copy is answered by one replica and labelled', async () => {
-    const ring = three();
-    await put(ring, ring.node(0), 'x');
-    ring.interfere = cutOff(ring.node(1).id, ring.node(2).id);
-    expect(await get(ring, ring.node(0), 'one')).toMatchObject({ kind: 'found', isStalePossible: true });
-    expect(bodyOf(await get(ring, ring.node(3), 'one'))).toBe('x');
+  test('at consistency one need a single replica and are marked as possibly stale', async () => {
+    const cluster = createCluster();
+    await put(cluster, cluster.node(0), 'x');
+    cluster.interfere = isolate(cluster.node(1).id, cluster.node(2).id);
+    expect(await get(cluster, cluster.node(0), 'one')).toMatchObject({ kind: 'found', isStalePossible: true });
+    expect(getBodyText(await get(cluster, cluster.node(3), 'one'))).toBe('x');
   });
-  test('a wrong digest never reaches the reader, however the copy is read', async () => {
-    const ring = three();
-    await put(ring, ring.node(0), 'good');
+  test('at consistency one never return a corrupt body', async () => {
+    const cluster = createCluster();
+    await put(cluster, cluster.node(0), 'good');
     await drained();
-    const head = ring.node(0).store.head(objectKey('n', 48));
+    const head = cluster.node(0).store.head(objectKey('n', 48));
     if (head === null || head.bodyId === null) throw new Error('no body');
-    ring.node(0).store.spoil(head.bodyId, Buffer.from('evil'));
-    expect(bodyOf(await get(ring, ring.node(0), 'one'))).toBe('good');
+    cluster.node(0).store.spoil(head.bodyId, Buffer.from('evil'));
+    expect(getBodyText(await get(cluster, cluster.node(0), 'one'))).toBe('good');
   });
 });
 
 describe('epochs', () => {
-  test('a coordinator with an old layout takes over the newer one and goes on', async () => {
-    const ring = three();
-    const ids = ring.nodes.map((node) => node.id);
+  test('a coordinator with a stale layout adopts the newer one and continues', async () => {
+    const cluster = createCluster();
+    const ids = cluster.nodes.map((node) => node.id);
     const newer = layoutOf(2, ids, ids.slice(1));
-    for (const node of ring.nodes.slice(1)) await node.views.adopt(newer);
-    expect(await put(ring, ring.node(0), 'x')).toMatchObject({ kind: 'stored' });
-    expect(ring.node(0).views.view.layout.epoch).toBe(2);
-    expect(ring.node(0).store.head(objectKey('n', 48))?.kind).toBe('none');
+    for (const node of cluster.nodes.slice(1)) await node.views.adopt(newer);
+    expect(await put(cluster, cluster.node(0), 'x')).toMatchObject({ kind: 'stored' });
+    expect(cluster.node(0).views.view.layout.epoch).toBe(2);
+    expect(cluster.node(0).store.head(objectKey('n', 48))?.kind).toBe('none');
   });
-  test('replicas with an old layout are told of the newer one', async () => {
-    const ring = three();
-    const ids = ring.nodes.map((node) => node.id);
-    await ring.node(0).views.adopt(layoutOf(2, ids, ids.slice(1)));
-    expect(await put(ring, ring.node(0), 'x')).toMatchObject({ kind: 'stored' });
-    expect(bodyOf(await get(ring, ring.node(2)))).toBe('x');
-    expect(ring.node(3).views.view.layout.epoch).toBe(2);
+  test('replicas with a stale layout receive the newer one', async () => {
+    const cluster = createCluster();
+    const ids = cluster.nodes.map((node) => node.id);
+    await cluster.node(0).views.adopt(layoutOf(2, ids, ids.slice(1)));
+    expect(await put(cluster, cluster.node(0), 'x')).toMatchObject({ kind: 'stored' });
+    expect(getBodyText(await get(cluster, cluster.node(2)))).toBe('x');
+    expect(cluster.node(3).views.view.layout.epoch).toBe(2);
   });
-  test('while an arc moves a write needs majorities of both sets', async () => {
-    const ring = new ReplicaRing(6, (ids) => layoutOf(2, ids, ids.slice(0, 3), ids.slice(3)));
-    ring.interfere = cutOff(ring.node(4).id, ring.node(5).id);
-    expect(await put(ring, ring.node(0), 'x')).toMatchObject({ kind: 'not-applied' });
-    ring.interfere = cutOff(ring.node(5).id);
-    expect(await put(ring, ring.node(0), 'x')).toMatchObject({ kind: 'stored' });
+  test('a write to a moving token range needs a majority of both replica sets', async () => {
+    const cluster = new ReplicaRing(6, (ids) => layoutOf(2, ids, ids.slice(0, 3), ids.slice(3)));
+    cluster.interfere = isolate(cluster.node(4).id, cluster.node(5).id);
+    expect(await put(cluster, cluster.node(0), 'x')).toMatchObject({ kind: 'not-applied' });
+    cluster.interfere = isolate(cluster.node(5).id);
+    expect(await put(cluster, cluster.node(0), 'x')).toMatchObject({ kind: 'stored' });
   });
 });
 
 describe('bounds', () => {
-  test('writes of one name run one after the other and beyond the queue are refused', async () => {
-    const ring = three();
+  test('writes to one key are serialized, and rejected when its queue is full', async () => {
+    const cluster = createCluster();
     const outcomes = Array.from({ length: OPTIONS.keyWaitingMax + 3 }, (_, i) =>
-      ring.node(0).coordinator.put({
+      cluster.node(0).coordinator.put({
         name: 'n',
         body: Buffer.from(`${i}`),
         contentType: '',
@@ -556,15 +564,17 @@ describe('bounds', () => {
         opId: null,
       }),
     );
-    const ends = await ring.clock.until(Promise.all(outcomes));
-    expect(ends.filter((end) => end.kind === 'stored')).toHaveLength(OPTIONS.keyWaitingMax + 1);
-    expect(ends.filter((end) => end.kind === 'not-applied' && end.code === 'DHT_ERR_OVERLOADED')).toHaveLength(2);
-    // Nobody outbid anybody: one round each.
-    expect(ring.sent('prepare')).toBe(3 * (OPTIONS.keyWaitingMax + 1));
-    expect(bodyOf(await get(ring, ring.node(1)))).toBe(`${OPTIONS.keyWaitingMax}`);
+    const results = await cluster.clock.until(Promise.all(outcomes));
+    expect(results.filter((result) => result.kind === 'stored')).toHaveLength(OPTIONS.keyWaitingMax + 1);
+    expect(
+      results.filter((result) => result.kind === 'not-applied' && result.code === 'DHT_ERR_OVERLOADED'),
+    ).toHaveLength(2);
+    // No write preempted another, so each took one round.
+    expect(cluster.sent('prepare')).toBe(3 * (OPTIONS.keyWaitingMax + 1));
+    expect(getBodyText(await get(cluster, cluster.node(1)))).toBe(`${OPTIONS.keyWaitingMax}`);
   });
-  test('two coordinators that fight for one name both end', async () => {
-    const ring = three();
+  test('concurrent writes to one key through different coordinators all complete', async () => {
+    const cluster = createCluster();
     const write = (node: RingNode, text: string): Promise<PutOutcome> =>
       node.coordinator.put({
         name: 'n',
@@ -574,14 +584,14 @@ describe('bounds', () => {
         condition: { kind: 'none' },
         opId: null,
       });
-    const ends = await ring.clock.until(Promise.all(ring.nodes.map((node, i) => write(node, `${i}`))));
-    expect(ends.map((end) => end.kind)).toEqual(['stored', 'stored', 'stored', 'stored']);
-    expect(ends.filter((end) => end.kind === 'stored' && end.isCreated)).toHaveLength(1);
+    const results = await cluster.clock.until(Promise.all(cluster.nodes.map((node, i) => write(node, `${i}`))));
+    expect(results.map((result) => result.kind)).toEqual(['stored', 'stored', 'stored', 'stored']);
+    expect(results.filter((result) => result.kind === 'stored' && result.isCreated)).toHaveLength(1);
   });
-  test('a stopping node ends what waits and leaves no timer', async () => {
-    const ring = three();
-    ring.interfere = cutOff(ring.node(1).id, ring.node(2).id);
-    const outcome = ring.node(0).coordinator.put({
+  test('shutdown fails waiting operations and leaves no timers', async () => {
+    const cluster = createCluster();
+    cluster.interfere = isolate(cluster.node(1).id, cluster.node(2).id);
+    const outcome = cluster.node(0).coordinator.put({
       name: 'n',
       body: Buffer.from('x'),
       contentType: '',
@@ -590,8 +600,8 @@ describe('bounds', () => {
       opId: null,
     });
     await drained();
-    ring.node(0).coordinator.stop();
+    cluster.node(0).coordinator.stop();
     expect(await outcome).toMatchObject({ kind: 'not-applied' });
-    expect(ring.clock.timerCount).toBe(0);
+    expect(cluster.clock.timerCount).toBe(0);
   });
 });

@@ -8,26 +8,27 @@ import { ballot, nodeId } from '../../../support/register-replica.ts';
 import { layoutOf as arcLayout, OPTIONS, ReplicaRing } from '../../../support/replica-ring.ts';
 import { layoutOf, memberAt } from '../../cluster/ring/ring-fixture.ts';
 
-const SIZES = { entriesMax: 100, looksMax: 200 };
+const LIST_LIMITS = { entriesMax: 100, looksMax: 200 };
 
-/** Three nodes that all hold everything. */
-function ringOf(names: readonly string[], options = SIZES): { ring: ListingRing; first: ListingNode } {
-  const ring = new ListingRing(layoutOf([memberAt('a', [1]), memberAt('b', [90]), memberAt('c', [170])]), options);
-  for (const name of names) for (const { id } of ring.nodes) ring.write(id, name, ballot(1024_000_000), 'object', 7);
-  const [first] = ring.nodes;
+/** Creates three nodes that each hold all of the given keys. */
+function createCluster(names: readonly string[], options = LIST_LIMITS): { ring: ListingRing; first: ListingNode } {
+  const cluster = new ListingRing(layoutOf([memberAt('a', [1]), memberAt('b', [90]), memberAt('c', [170])]), options);
+  for (const name of names)
+    for (const { id } of cluster.nodes) cluster.write(id, name, ballot(1024_000_000), 'object', 7);
+  const [first] = cluster.nodes;
   if (first === undefined) throw new Error('no node');
-  return { ring, first };
+  return { ring: cluster, first };
 }
 
-function page(outcome: ListOutcome): Extract<ListOutcome, { kind: 'page' }> {
+function expectPage(outcome: ListOutcome): Extract<ListOutcome, { kind: 'page' }> {
   if (outcome.kind === 'failed') throw new Error(outcome.detail);
   return outcome;
 }
 
-describe('a page', () => {
-  test('has size, etag and time of each object, and no cursor when nothing follows', async () => {
-    const { ring, first } = ringOf(['b', 'a']);
-    expect(await ring.list(first, {})).toEqual({
+describe('a listing page', () => {
+  test('has the size, ETag and modification time of each object, and no cursor at the end', async () => {
+    const { ring: cluster, first } = createCluster(['b', 'a']);
+    expect(await cluster.list(first, {})).toEqual({
       kind: 'page',
       objects: ['a', 'b'].map((name) => ({
         name,
@@ -40,174 +41,180 @@ describe('a page', () => {
     });
   });
 
-  test('that is full leads on, also when it ends at a common prefix', async () => {
-    const { ring, first } = ringOf(['a/1', 'a/2', 'b', 'c/1', 'd']);
-    const one = page(await ring.list(first, { delimiter: '/', limit: 1 }));
-    expect(one).toMatchObject({ objects: [], commonPrefixes: ['a/'] });
-    const two = page(await ring.list(first, { delimiter: '/', limit: 2, cursor: one.cursor }));
-    expect(two).toMatchObject({ objects: [{ name: 'b' }], commonPrefixes: ['c/'] });
-    const three = page(await ring.list(first, { delimiter: '/', limit: 2, cursor: two.cursor }));
-    expect(three).toMatchObject({ objects: [{ name: 'd' }], commonPrefixes: [], cursor: null });
+  test('has a cursor when it is full, even if it ends with a common prefix', async () => {
+    const { ring: cluster, first } = createCluster(['a/1', 'a/2', 'b', 'c/1', 'd']);
+    const firstPage = expectPage(await cluster.list(first, { delimiter: '/', limit: 1 }));
+    expect(firstPage).toMatchObject({ objects: [], commonPrefixes: ['a/'] });
+    const secondPage = expectPage(await cluster.list(first, { delimiter: '/', limit: 2, cursor: firstPage.cursor }));
+    expect(secondPage).toMatchObject({ objects: [{ name: 'b' }], commonPrefixes: ['c/'] });
+    const thirdPage = expectPage(await cluster.list(first, { delimiter: '/', limit: 2, cursor: secondPage.cursor }));
+    expect(thirdPage).toMatchObject({ objects: [{ name: 'd' }], commonPrefixes: [], cursor: null });
   });
 
-  test('takes one question to each node when nothing is in the way', async () => {
-    const { ring, first } = ringOf(Array.from({ length: 60 }, (_, i) => `n${i}`));
-    expect(page(await ring.list(first, { limit: 50 })).objects).toHaveLength(50);
-    expect(ring.listCalls).toHaveLength(3);
-    expect(ring.reads).toEqual([]);
+  test('needs one request per node if the replicas agree', async () => {
+    const { ring: cluster, first } = createCluster(Array.from({ length: 60 }, (_, i) => `n${i}`));
+    expect(expectPage(await cluster.list(first, { limit: 50 })).objects).toHaveLength(50);
+    expect(cluster.listCalls).toHaveLength(3);
+    expect(cluster.reads).toEqual([]);
   });
 
-  test('of common prefixes asks for a few names of each only', async () => {
+  test('samples only a few keys of each common prefix', async () => {
     const names = Array.from({ length: 40 }, (_, group) =>
       Array.from({ length: 50 }, (__, i) => `g${String(group).padStart(2, '0')}/${i}`),
     ).flat();
-    const { ring, first } = ringOf(names, { entriesMax: 1000, looksMax: 10_000 });
-    expect(page(await ring.list(first, { delimiter: '/', limit: 30 })).commonPrefixes).toHaveLength(30);
-    expect(ring.listCalls).toHaveLength(3);
+    const { ring: cluster, first } = createCluster(names, { entriesMax: 1000, looksMax: 10_000 });
+    expect(expectPage(await cluster.list(first, { delimiter: '/', limit: 30 })).commonPrefixes).toHaveLength(30);
+    expect(cluster.listCalls).toHaveLength(3);
   });
 
-  test('shows a prefix behind any number of tombstones', async () => {
-    const { ring, first } = ringOf(['g/z']);
-    for (let i = 0; i < 500; i++) for (const { id } of ring.nodes) ring.write(id, `g/${i}`, ballot(9), 'tombstone');
-    expect(page(await ring.list(first, { delimiter: '/' }))).toMatchObject({ commonPrefixes: ['g/'], cursor: null });
-    expect(ring.listCalls.length).toBeLessThan(50);
+  test('includes a common prefix whose only live key follows many tombstones', async () => {
+    const { ring: cluster, first } = createCluster(['g/z']);
+    for (let i = 0; i < 500; i++)
+      for (const { id } of cluster.nodes) cluster.write(id, `g/${i}`, ballot(9), 'tombstone');
+    expect(expectPage(await cluster.list(first, { delimiter: '/' }))).toMatchObject({
+      commonPrefixes: ['g/'],
+      cursor: null,
+    });
+    expect(cluster.listCalls.length).toBeLessThan(50);
   });
 
-  test('with a cursor of before its prefix begins at the prefix, and behind it is empty', async () => {
-    const { ring, first } = ringOf(['a', 'm1', 'm2', 'z']);
+  test('starts at the prefix if the cursor precedes it, and is empty if the cursor is past it', async () => {
+    const { ring: cluster, first } = createCluster(['a', 'm1', 'm2', 'z']);
     expect(
-      page(await ring.list(first, { prefix: 'm', cursor: cursorText({ kind: 'name', text: 'a' }) })).objects.map(
-        ({ name }) => name,
-      ),
+      expectPage(
+        await cluster.list(first, { prefix: 'm', cursor: cursorText({ kind: 'name', text: 'a' }) }),
+      ).objects.map(({ name }) => name),
     ).toEqual(['m1', 'm2']);
     expect(
-      page(await ring.list(first, { prefix: 'm', cursor: cursorText({ kind: 'name', text: 'z' }) })),
+      expectPage(await cluster.list(first, { prefix: 'm', cursor: cursorText({ kind: 'name', text: 'z' }) })),
     ).toMatchObject({ objects: [], cursor: null });
   });
 });
 
-describe('a name on which the replicas that answer do not agree', () => {
-  /** A delete of `b` that one replica accepted, above what all three hold; the third doesn't answer. */
-  function halfDeleted(): { ring: ListingRing; first: ListingNode } {
-    const { ring, first } = ringOf(['a', 'b', 'c', 'd']);
-    ring.write(first.id, 'b', ballot(2048_000_000), 'tombstone');
-    ring.interfere = (to) => (to === ring.nodes[2]?.id ? 'lose' : undefined);
-    return { ring, first };
+describe('a key on which the replicas disagree', () => {
+  /** One replica has accepted a delete of `b`, and the third replica does not reply. */
+  function createPartialDelete(): { ring: ListingRing; first: ListingNode } {
+    const { ring: cluster, first } = createCluster(['a', 'b', 'c', 'd']);
+    cluster.write(first.id, 'b', ballot(2048_000_000), 'tombstone');
+    cluster.interfere = (to) => (to === cluster.nodes[2]?.id ? 'lose' : undefined);
+    return { ring: cluster, first };
   }
-  const names = (outcome: ListOutcome): readonly string[] => page(outcome).objects.map(({ name }) => name);
+  const names = (outcome: ListOutcome): readonly string[] => expectPage(outcome).objects.map(({ name }) => name);
 
-  test('is read, and shown when it is there', async () => {
-    const { ring, first } = halfDeleted();
-    ring.found = () => found(ballot(3072_000_000));
-    expect(page(await ring.list(first, {})).objects[1]).toEqual({
+  test('is read, and listed if it exists', async () => {
+    const { ring: cluster, first } = createPartialDelete();
+    cluster.found = () => found(ballot(3072_000_000));
+    expect(expectPage(await cluster.list(first, {})).objects[1]).toEqual({
       name: 'b',
       size: 1,
       etag: `"1-b71b0000-${'a'.repeat(32)}"`,
       modified: '1970-01-01T00:50:00.000Z',
     });
-    expect(ring.reads).toEqual(['b']);
+    expect(cluster.reads).toEqual(['b']);
   });
 
-  test('is passed by when the read finds nothing, and the page is filled with what follows', async () => {
-    const { ring, first } = halfDeleted();
-    expect(names(await ring.list(first, { limit: 3 }))).toEqual(['a', 'c', 'd']);
+  test('is skipped if the read finds nothing, and later keys fill the page', async () => {
+    const { ring: cluster, first } = createPartialDelete();
+    expect(names(await cluster.list(first, { limit: 3 }))).toEqual(['a', 'c', 'd']);
   });
 
-  test('is read too when it is the first that finds no room, and is on the next page', async () => {
-    const { ring, first } = halfDeleted();
-    ring.found = () => found(ballot(3));
-    const one = await ring.list(first, { limit: 1 });
-    expect(names(one)).toEqual(['a']);
-    expect(names(await ring.list(first, { limit: 1, cursor: page(one).cursor }))).toEqual(['b']);
+  test('is listed on the next page if it is the first key that does not fit', async () => {
+    const { ring: cluster, first } = createPartialDelete();
+    cluster.found = () => found(ballot(3));
+    const firstPage = await cluster.list(first, { limit: 1 });
+    expect(names(firstPage)).toEqual(['a']);
+    expect(names(await cluster.list(first, { limit: 1, cursor: expectPage(firstPage).cursor }))).toEqual(['b']);
   });
 
-  test('decides about its common prefix', async () => {
-    const { ring, first } = ringOf(['x/1', 'y/1', 'z']);
-    for (const name of ['x/1', 'y/1']) ring.write(first.id, name, ballot(2048_000_000), 'tombstone');
-    ring.interfere = (to) => (to === ring.nodes[2]?.id ? 'lose' : undefined);
-    ring.found = (name) => (name === 'y/1' ? found(ballot(3)) : { kind: 'absent' });
-    expect(page(await ring.list(first, { delimiter: '/' }))).toMatchObject({
+  test('determines whether its common prefix is listed', async () => {
+    const { ring: cluster, first } = createCluster(['x/1', 'y/1', 'z']);
+    for (const name of ['x/1', 'y/1']) cluster.write(first.id, name, ballot(2048_000_000), 'tombstone');
+    cluster.interfere = (to) => (to === cluster.nodes[2]?.id ? 'lose' : undefined);
+    cluster.found = (name) => (name === 'y/1' ? found(ballot(3)) : { kind: 'absent' });
+    expect(expectPage(await cluster.list(first, { delimiter: '/' }))).toMatchObject({
       objects: [{ name: 'z' }],
       commonPrefixes: ['y/'],
     });
   });
 
-  test('ends the page before it when it can not be read', async () => {
-    const { ring, first } = halfDeleted();
-    ring.found = () => ({ kind: 'unavailable', code: 'DHT_ERR_NO_QUORUM', detail: 'two of three are away' });
-    const half = await ring.list(first, {});
-    expect(names(half)).toEqual(['a']);
-    expect(await ring.list(first, { cursor: page(half).cursor })).toEqual({
+  test('truncates the page if it cannot be read', async () => {
+    const { ring: cluster, first } = createPartialDelete();
+    cluster.found = () => ({
+      kind: 'unavailable',
+      code: 'DHT_ERR_NO_QUORUM',
+      detail: 'two of three replicas are down',
+    });
+    const partialPage = await cluster.list(first, {});
+    expect(names(partialPage)).toEqual(['a']);
+    expect(await cluster.list(first, { cursor: expectPage(partialPage).cursor })).toEqual({
       kind: 'failed',
       code: 'DHT_ERR_NO_QUORUM',
-      detail: '"b" can\'t be read: two of three are away',
+      detail: 'cannot read "b": two of three replicas are down',
     });
   });
 
-  test('is read side by side with others like it, some tens at a time', async () => {
+  test('is resolved in batches with other such keys', async () => {
     const all = Array.from({ length: 100 }, (_, i) => `n${String(i).padStart(3, '0')}`);
-    const { ring, first } = ringOf([], { entriesMax: 1000, looksMax: 1000 });
-    for (const name of all) ring.write(first.id, name, ballot(9), 'object');
-    ring.interfere = (to) => (to === ring.nodes[2]?.id ? 'lose' : undefined);
-    ring.found = () => found(ballot(9));
-    expect(names(await ring.list(first, {}))).toEqual(all);
-    expect(ring.reads).toEqual(all);
+    const { ring: cluster, first } = createCluster([], { entriesMax: 1000, looksMax: 1000 });
+    for (const name of all) cluster.write(first.id, name, ballot(9), 'object');
+    cluster.interfere = (to) => (to === cluster.nodes[2]?.id ? 'lose' : undefined);
+    cluster.found = () => found(ballot(9));
+    expect(names(await cluster.list(first, {}))).toEqual(all);
+    expect(cluster.reads).toEqual(all);
   });
 
-  test(
-    'is read during a move when the write is newer than the move, and not when the old replicas alone have it from ' +
-      'before',
-    async () => {
-      const [a, b, c, d] = ['a', 'b', 'c', 'd'].map(nodeId) as [NodeId, NodeId, NodeId, NodeId];
-      const ring = new ListingRing(arcLayout(4, [a, b, c, d], [a, b, c], [b, c, d]), SIZES);
-      for (const id of [a, b, c]) ring.write(id, 'before', ballot(9, 3), 'object');
-      for (const id of [a, b]) ring.write(id, 'since', ballot(9, 4), 'object');
-      ring.interfere = (to) => (to === c ? 'lose' : undefined);
-      ring.found = () => found(ballot(9, 4));
-      expect(names(await ring.list(ring.node(a), {}))).toEqual(['before', 'since']);
-      expect(ring.reads).toEqual(['since']);
-    },
-  );
+  test('is read during a rebalance only if it was written after the rebalance began', async () => {
+    const [a, b, c, d] = ['a', 'b', 'c', 'd'].map(nodeId) as [NodeId, NodeId, NodeId, NodeId];
+    const cluster = new ListingRing(arcLayout(4, [a, b, c, d], [a, b, c], [b, c, d]), LIST_LIMITS);
+    for (const id of [a, b, c]) cluster.write(id, 'before', ballot(9, 3), 'object');
+    for (const id of [a, b]) cluster.write(id, 'since', ballot(9, 4), 'object');
+    cluster.interfere = (to) => (to === c ? 'lose' : undefined);
+    cluster.found = () => found(ballot(9, 4));
+    expect(names(await cluster.list(cluster.node(a), {}))).toEqual(['before', 'since']);
+    expect(cluster.reads).toEqual(['since']);
+  });
 });
 
 describe('a listing', () => {
-  test('never waits for a node that is not needed', async () => {
-    const { ring, first } = ringOf(['a']);
-    ring.interfere = (to) => (to === ring.nodes[2]?.id ? 'hang' : undefined);
-    expect(page(await ring.list(first, {})).objects).toHaveLength(1);
-    expect(ring.clock.nowMs).toBe(0);
+  test('does not wait for a node outside the quorum', async () => {
+    const { ring: cluster, first } = createCluster(['a']);
+    cluster.interfere = (to) => (to === cluster.nodes[2]?.id ? 'hang' : undefined);
+    expect(expectPage(await cluster.list(first, {})).objects).toHaveLength(1);
+    expect(cluster.clock.nowMs).toBe(0);
   });
 
-  test('without a quorum for an arc fails and says for how many, and who is silent', async () => {
-    const { ring, first } = ringOf(['a']);
-    ring.interfere = (to) => (to === first.id ? undefined : 'lose');
-    expect(await ring.list(first, {})).toEqual({
+  test('reports the token ranges without a quorum and the unresponsive nodes', async () => {
+    const { ring: cluster, first } = createCluster(['a']);
+    cluster.interfere = (to) => (to === first.id ? undefined : 'lose');
+    expect(await cluster.list(first, {})).toEqual({
       kind: 'failed',
       code: 'DHT_ERR_NO_QUORUM',
-      detail: '3 of 3 arcs of the ring have no quorum; no answer from b:7000, c:7000',
+      detail: '3 of 3 token ranges have no quorum; no reply from b:7000, c:7000',
     });
-    expect(ring.clock.nowMs).toBeLessThan(OPTIONS.unreachableDeadlineMs + OPTIONS.backOffMaxMs);
+    expect(cluster.clock.nowMs).toBeLessThan(OPTIONS.unreachableDeadlineMs + OPTIONS.backOffMaxMs);
   });
 
-  test('goes on when nodes come back in time', async () => {
-    const { ring, first } = ringOf(['a', 'b']);
-    ring.interfere = (to) => (to === first.id || ring.clock.nowMs > 100 ? undefined : 'lose');
-    expect(page(await ring.list(first, {})).objects).toHaveLength(2);
+  test('succeeds if nodes recover before the deadline', async () => {
+    const { ring: cluster, first } = createCluster(['a', 'b']);
+    cluster.interfere = (to) => (to === first.id || cluster.clock.nowMs > 100 ? undefined : 'lose');
+    expect(expectPage(await cluster.list(first, {})).objects).toHaveLength(2);
   });
 
-  test('whose quorum is lost half way gives what it has, and a cursor', async () => {
-    const { ring, first } = ringOf(['a', 'b', 'c', 'd'], { entriesMax: 2, looksMax: 9 });
-    ring.interfere = (to) => (to === first.id || ring.listCalls.length < 3 ? undefined : 'lose');
-    const half = page(await ring.list(first, {}));
-    expect(half.objects.map(({ name }) => name)).toEqual(['a', 'b']);
-    ring.interfere = () => undefined;
-    expect(page(await ring.list(first, { cursor: half.cursor })).objects.map(({ name }) => name)).toEqual(['c', 'd']);
+  test('returns a partial page and a cursor if the quorum is lost midway', async () => {
+    const { ring: cluster, first } = createCluster(['a', 'b', 'c', 'd'], { entriesMax: 2, looksMax: 9 });
+    cluster.interfere = (to) => (to === first.id || cluster.listCalls.length < 3 ? undefined : 'lose');
+    const partialPage = expectPage(await cluster.list(first, {}));
+    expect(partialPage.objects.map(({ name }) => name)).toEqual(['a', 'b']);
+    cluster.interfere = () => undefined;
+    expect(
+      expectPage(await cluster.list(first, { cursor: partialPage.cursor })).objects.map(({ name }) => name),
+    ).toEqual(['c', 'd']);
   });
 
-  test('gives up a node whose names are not in order, or that makes no progress', async () => {
-    const { ring, first } = ringOf(['a', 'b']);
+  test('drops a node whose reply is out of order or makes no progress', async () => {
+    const { ring: cluster, first } = createCluster(['a', 'b']);
     const entry = { accepted: ballot(5), version: ballot(5), recordKind: 'object' as const, size: 0 };
-    const bad = ring.nodes[1]?.id;
+    const faultyNode = cluster.nodes[1]?.id;
     for (const entries of [
       [
         { ...entry, name: 'b' },
@@ -219,8 +226,9 @@ describe('a listing', () => {
       ],
       [],
     ]) {
-      ring.interfere = (to) => (to === bad ? { kind: 'list-reply', epoch: 1, entries, isLast: false } : undefined);
-      expect(page(await ring.list(first, {})).objects.map(({ name }) => name)).toEqual(['a', 'b']);
+      cluster.interfere = (to) =>
+        to === faultyNode ? { kind: 'list-reply', epoch: 1, entries, isLast: false } : undefined;
+      expect(expectPage(await cluster.list(first, {})).objects.map(({ name }) => name)).toEqual(['a', 'b']);
     }
   });
 
@@ -232,41 +240,44 @@ describe('a listing', () => {
     'AQD_',
     cursorText({ kind: 'name', text: 'a'.repeat(2000) }),
     `${cursorText({ kind: 'name', text: 'a' })}=`,
-  ])('refuses the cursor "%s"', async (cursor) => {
-    const { ring, first } = ringOf([]);
-    expect(await ring.list(first, { cursor })).toMatchObject({ kind: 'failed', code: 'DHT_ERR_REQUEST_INVALID' });
-    expect(ring.listCalls).toEqual([]);
+  ])('rejects the cursor "%s"', async (cursor) => {
+    const { ring: cluster, first } = createCluster([]);
+    expect(await cluster.list(first, { cursor })).toMatchObject({ kind: 'failed', code: 'DHT_ERR_REQUEST_INVALID' });
+    expect(cluster.listCalls).toEqual([]);
   });
 
-  test('refuses an empty delimiter and a prefix that is no beginning of a name', async () => {
-    const { ring, first } = ringOf([]);
-    for (const wrong of [
+  test('rejects an empty, malformed or oversized delimiter and a malformed or oversized prefix', async () => {
+    const { ring: cluster, first } = createCluster([]);
+    for (const invalidOptions of [
       { delimiter: '' },
       { delimiter: '\udfff' },
       { delimiter: 'x'.repeat(NAME_BYTES_MAX + 1) },
       { prefix: 'x'.repeat(NAME_BYTES_MAX + 1) },
       { prefix: '\ud800' },
     ]) {
-      expect(await ring.list(first, wrong)).toMatchObject({ kind: 'failed', code: 'DHT_ERR_REQUEST_INVALID' });
+      expect(await cluster.list(first, invalidOptions)).toMatchObject({
+        kind: 'failed',
+        code: 'DHT_ERR_REQUEST_INVALID',
+      });
     }
   });
 
-  test('is refused while too many are in work', async () => {
-    const ring = new ReplicaRing(1, (ids) => arcLayout(1, ids, ids));
-    ring.interfere = () => 'hang';
+  test('is rejected above the concurrency limit', async () => {
+    const cluster = new ReplicaRing(1, (ids) => arcLayout(1, ids, ids));
+    cluster.interfere = () => 'hang';
     const request = { prefix: '', delimiter: null, limit: 1, cursor: null };
-    const { coordinator } = ring.node(0);
+    const { coordinator } = cluster.node(0);
     const running = Array.from({ length: OPTIONS.listingsMax }, () => coordinator.list(request));
     expect(await coordinator.list(request)).toMatchObject({ kind: 'failed', code: 'DHT_ERR_OVERLOADED' });
     coordinator.stop();
-    await ring.clock.until(Promise.all(running));
-    expect(await ring.clock.until(coordinator.list(request))).toMatchObject({ code: 'DHT_ERR_NO_QUORUM' });
+    await cluster.clock.until(Promise.all(running));
+    expect(await cluster.clock.until(coordinator.list(request))).toMatchObject({ code: 'DHT_ERR_NO_QUORUM' });
   });
 });
 
-describe('a source', () => {
-  test('answers only in its own epoch, once its gate is open and what it shows is durable', async () => {
-    const { ring, first } = ringOf(['a']);
+describe('ListSource', () => {
+  test('replies only in its own epoch, after the layout gate opens and the log is flushed', async () => {
+    const { ring: cluster, first } = createCluster(['a']);
     const request = { kind: 'list' as const, epoch: 2, prefix: '', from: null, limit: 5, grouping: null };
     expect(await first.source.list(request)).toEqual({ kind: 'stale-epoch', epoch: 1, layout: null });
     expect(await first.source.list({ ...request, epoch: 0 })).toMatchObject({
@@ -285,11 +296,11 @@ describe('a source', () => {
     });
     expect(await first.source.list({ ...request, epoch: 1 })).toMatchObject({ kind: 'list-reply', isLast: true });
     expect(events).toEqual(['open', 'flush']);
-    expect(ring.nodes).toHaveLength(3);
+    expect(cluster.nodes).toHaveLength(3);
   });
 
-  test('fills at most one frame', async () => {
-    const { first } = ringOf(
+  test('limits a reply to one frame', async () => {
+    const { first } = createCluster(
       Array.from({ length: 1000 }, (_, i) => `${i}`.padStart(1024, '0')),
       { entriesMax: 5000, looksMax: 5000 },
     );
@@ -309,7 +320,7 @@ describe('a source', () => {
 });
 
 describe('cursors', () => {
-  test('are read as they were written', () => {
+  test('survive an encode and decode round trip', () => {
     for (const point of [
       { kind: 'name', text: 'ä/\u{1f600}' },
       { kind: 'prefix', text: '' },
@@ -318,7 +329,7 @@ describe('cursors', () => {
       expect(parseCursor(cursorText(point))).toEqual(point);
   });
 
-  test('behind the last possible prefix nothing follows, and behind one of full length only what is no name', () => {
+  test('have no successor after the highest prefix, and resume exclusively after a maximum-length prefix', () => {
     expect(behind({ kind: 'prefix', text: '\u{10ffff}' })).toBeNull();
     const longest = '\x7f'.repeat(NAME_BYTES_MAX);
     expect(behind({ kind: 'prefix', text: longest })).toEqual({ name: longest, isInclusive: false });

@@ -14,7 +14,7 @@ const BODY = Buffer.from('hello');
 const BODY_ID = '1'.repeat(32) as BodyId;
 const SHA = hash('sha256', BODY, 'hex');
 
-const ringOf = (rules: Rules = ALL_RULES): ReplicaRing =>
+const createCluster = (rules: Rules = ALL_RULES): ReplicaRing =>
   new ReplicaRing(4, (ids) => layoutOf(2, ids, ids.slice(0, 3)), rules);
 
 function record(hlc: number): LiveRecord {
@@ -32,13 +32,13 @@ const prepare = (hlc: number, epoch = 2, body: Buffer | null = BODY): PrepareReq
   body,
 });
 
-const accept = (ring: ReplicaRing, hlc: number, epoch = 2): AcceptRequest => ({
+const accept = (cluster: ReplicaRing, hlc: number, epoch = 2): AcceptRequest => ({
   kind: 'accept',
   epoch,
   name: 'n',
   ballot: ballot(hlc, epoch),
   record: record(hlc),
-  holders: ring.nodes.map((node) => node.id),
+  holders: cluster.nodes.map((node) => node.id),
 });
 
 const isSettled = async (promise: Promise<unknown>): Promise<boolean> => {
@@ -50,36 +50,36 @@ const isSettled = async (promise: Promise<unknown>): Promise<boolean> => {
   return isDone;
 };
 
-describe('replies follow the fsync', () => {
-  test('of a promise, of an acceptance, and of what a refusal or a read shows', async () => {
-    const ring = ringOf();
-    const { replica, store } = ring.node(0);
+describe('replies wait for fsync', () => {
+  test('for promises, acceptances, rejections and reads', async () => {
+    const cluster = createCluster();
+    const { replica, store } = cluster.node(0);
     store.hold();
-    const waiting = [
+    const pendingReplies = [
       replica.prepare(prepare(5), 1_000),
       replica.prepare(prepare(4), 1_000),
-      replica.accept(accept(ring, 5), 100),
+      replica.accept(accept(cluster, 5), 100),
     ];
     const read = replica.read({ kind: 'read', epoch: 2, name: 'n', wantBody: false }, 1_000);
-    for (const reply of [...waiting, read]) expect(await isSettled(reply)).toBe(false);
+    for (const reply of [...pendingReplies, read]) expect(await isSettled(reply)).toBe(false);
     store.sync();
-    expect(await Promise.all(waiting)).toMatchObject([
+    expect(await Promise.all(pendingReplies)).toMatchObject([
       { state: 'promised' },
       { state: 'refused' },
       { state: 'accepted' },
     ]);
     expect(await read).toMatchObject({ kind: 'read-reply', accepted: { ballot: ballot(5, 2) } });
   });
-  test('unless that rule is dropped', async () => {
-    const { replica, store } = ringOf({ ...ALL_RULES, replyAfterFsync: false }).node(0);
+  test('unless the rule is disabled', async () => {
+    const { replica, store } = createCluster({ ...ALL_RULES, replyAfterFsync: false }).node(0);
     store.hold();
     expect(await isSettled(replica.prepare(prepare(5), 1_000))).toBe(true);
   });
 });
 
-describe('the fence', () => {
-  test('an older epoch is answered with the layout, a newer one with the number of ours', async () => {
-    const { replica, views } = ringOf().node(0);
+describe('the epoch fence', () => {
+  test('returns the layout to a sender with an older epoch, and only the epoch to one with a newer epoch', async () => {
+    const { replica, views } = createCluster().node(0);
     expect(await replica.prepare(prepare(5, 1), 1_000)).toEqual({
       kind: 'stale-epoch',
       epoch: 2,
@@ -87,88 +87,89 @@ describe('the fence', () => {
     });
     expect(await replica.prepare(prepare(5, 3), 1_000)).toEqual({ kind: 'stale-epoch', epoch: 2, layout: null });
   });
-  test('a node that is no replica of the key refuses', async () => {
-    expect(await ringOf().node(3).replica.prepare(prepare(5), 1_000)).toMatchObject({
+  test('rejects a request for a key that the node does not replicate', async () => {
+    expect(await createCluster().node(3).replica.prepare(prepare(5), 1_000)).toMatchObject({
       kind: 'fault',
       code: 'DHT_ERR_CONFLICT',
     });
   });
-  test('nothing is answered while the gate is closed, and the epoch is checked after it opened', async () => {
-    const ring = ringOf();
-    const { replica, views } = ring.node(0);
+  test('holds requests while the layout gate is closed and checks the epoch after it opens', async () => {
+    const cluster = createCluster();
+    const { replica, views } = cluster.node(0);
     let open = (): void => undefined;
     views.closed = new Promise((resolve) => {
       open = resolve;
     });
     const reply = replica.prepare(prepare(5), 1_000);
     expect(await isSettled(reply)).toBe(false);
-    const ids = ring.nodes.map((node) => node.id);
+    const ids = cluster.nodes.map((node) => node.id);
     await views.adopt(layoutOf(3, ids, ids.slice(0, 3)));
     views.closed = null;
     open();
     expect(await reply).toMatchObject({ kind: 'stale-epoch', epoch: 3 });
   });
   test.each([
-    ['prepare', (ring: ReplicaRing) => ring.node(0).replica.prepare(prepare(5), 1_000)],
+    ['prepare', (cluster: ReplicaRing) => cluster.node(0).replica.prepare(prepare(5), 1_000)],
     [
       'accept',
-      (ring: ReplicaRing) =>
-        ring
+      (cluster: ReplicaRing) =>
+        cluster
           .node(0)
           .replica.accept(
-            { ...accept(ring, 5), record: { ...record(5), body: { ...record(5).body, size: 0 } } },
+            { ...accept(cluster, 5), record: { ...record(5), body: { ...record(5).body, size: 0 } } },
             1_000,
           ),
     ],
     [
       'read',
-      (ring: ReplicaRing) => ring.node(0).replica.read({ kind: 'read', epoch: 2, name: 'n', wantBody: false }, 1_000),
+      (cluster: ReplicaRing) =>
+        cluster.node(0).replica.read({ kind: 'read', epoch: 2, name: 'n', wantBody: false }, 1_000),
     ],
-  ])('a %s whose deadline passed while the gate was closed ends before it touches the store', async (_kind, send) => {
+  ])('drops a %s that expired at the layout gate before it reaches the store', async (_kind, send) => {
     for (const [waitedMs, isExpired] of [
       [999, false],
       [1_000, true],
     ] as const) {
-      const ring = ringOf();
-      const { replica, store, views } = ring.node(0);
-      // The body of the ACCEPT is here: only the gate stands before the record.
+      const cluster = createCluster();
+      const { replica, store, views } = cluster.node(0);
+      // Stage the body first, so that only the gate delays the ACCEPT.
       await replica.prepare(prepare(4), 1_000);
       let open = (): void => undefined;
       views.closed = new Promise((resolve) => {
         open = resolve;
       });
-      const reply = send(ring);
-      ring.clock.nowMs += waitedMs;
+      const reply = send(cluster);
+      cluster.clock.nowMs += waitedMs;
       views.closed = null;
       open();
       expect((await reply).kind === 'fault').toBe(isExpired);
       if (isExpired) expect(store.head(KEY)).toMatchObject({ promised: ballot(4, 2) });
     }
   });
-  test('a gate that closes again as soon as it opened is waited for again', async () => {
-    const ring = ringOf();
-    const { replica, views } = ring.node(0);
+  test('keeps waiting if the gate closes again right after opening', async () => {
+    const cluster = createCluster();
+    const { replica, views } = cluster.node(0);
     let openFirst = (): void => undefined;
     let openSecond = (): void => undefined;
     const second = new Promise<void>((resolve) => {
       openSecond = resolve;
     });
-    let looks = 0;
+    let checkCount = 0;
     const first = new Promise<void>((resolve) => {
       openFirst = resolve;
     });
-    // Open for one look, as for a step of another request that closes it.
+    // The gate is open for a single check, as if another request then closed it.
     const gates = [first, first, null, second, second, null, null];
-    jest.spyOn(views, 'gate').mockImplementation(() => gates[Math.min(looks++, gates.length - 1)] ?? null);
+    jest.spyOn(views, 'gate').mockImplementation(() => gates[Math.min(checkCount++, gates.length - 1)] ?? null);
     const reply = replica.prepare(prepare(5), 1_000);
     openFirst();
     expect(await isSettled(reply)).toBe(false);
     openSecond();
     expect(await reply).toMatchObject({ state: 'promised' });
   });
-  test('is gone when the rule is dropped', async () => {
+  test('admits any epoch if the rule is disabled', async () => {
     expect(
-      await ringOf({ ...ALL_RULES, epochFence: false })
+      await createCluster({ ...ALL_RULES, epochFence: false })
         .node(0)
         .replica.prepare(prepare(5, 1), 1_000),
     ).toMatchObject({ state: 'promised' });
@@ -176,53 +177,53 @@ describe('the fence', () => {
 });
 
 describe('bodies', () => {
-  test('a record whose body is missing is accepted after the body was fetched', async () => {
-    const ring = ringOf();
-    await ring.node(1).store.stage(KEY, BODY_ID, BODY);
-    expect(await ring.node(0).replica.accept(accept(ring, 5), 1_000)).toMatchObject({ state: 'accepted' });
-    expect(ring.node(0).store.holdsBody(KEY, BODY_ID)).toBe(true);
+  test('ACCEPT fetches a missing body before accepting the record', async () => {
+    const cluster = createCluster();
+    await cluster.node(1).store.stage(KEY, BODY_ID, BODY);
+    expect(await cluster.node(0).replica.accept(accept(cluster, 5), 1_000)).toMatchObject({ state: 'accepted' });
+    expect(cluster.node(0).store.holdsBody(KEY, BODY_ID)).toBe(true);
   });
-  test('an accepted record whose body is corrupt gets it again before it counts once more', async () => {
-    const ring = ringOf();
-    const { replica, store } = ring.node(0);
+  test('a repeated ACCEPT refetches a corrupt body before succeeding', async () => {
+    const cluster = createCluster();
+    const { replica, store } = cluster.node(0);
     await store.stage(KEY, BODY_ID, BODY);
-    await replica.accept(accept(ring, 5), 1_000);
+    await replica.accept(accept(cluster, 5), 1_000);
     store.spoil(BODY_ID, null);
-    expect(await replica.accept(accept(ring, 5), 1_000)).toMatchObject({ state: 'body-missing' });
-    await ring.node(1).store.stage(KEY, BODY_ID, BODY);
-    expect(await replica.accept(accept(ring, 5), 1_000)).toMatchObject({ state: 'accepted' });
+    expect(await replica.accept(accept(cluster, 5), 1_000)).toMatchObject({ state: 'body-missing' });
+    await cluster.node(1).store.stage(KEY, BODY_ID, BODY);
+    expect(await replica.accept(accept(cluster, 5), 1_000)).toMatchObject({ state: 'accepted' });
     expect(store.holdsBody(KEY, BODY_ID)).toBe(true);
   });
-  test('it is refused when nobody has the body, and nothing changes', async () => {
-    const ring = ringOf();
-    expect(await ring.node(0).replica.accept(accept(ring, 5), 1_000)).toMatchObject({ state: 'body-missing' });
-    expect(ring.node(0).store.head(KEY)).toBeNull();
+  test('ACCEPT fails and changes nothing if no replica has the body', async () => {
+    const cluster = createCluster();
+    expect(await cluster.node(0).replica.accept(accept(cluster, 5), 1_000)).toMatchObject({ state: 'body-missing' });
+    expect(cluster.node(0).store.head(KEY)).toBeNull();
   });
-  test('a copy with another digest is not taken', async () => {
-    const ring = ringOf();
-    await ring.node(1).store.stage(KEY, BODY_ID, Buffer.from('jello'));
-    expect(await ring.node(0).replica.accept(accept(ring, 5), 1_000)).toMatchObject({ state: 'body-missing' });
+  test('a fetched body with the wrong digest is rejected', async () => {
+    const cluster = createCluster();
+    await cluster.node(1).store.stage(KEY, BODY_ID, Buffer.from('jello'));
+    expect(await cluster.node(0).replica.accept(accept(cluster, 5), 1_000)).toMatchObject({ state: 'body-missing' });
   });
-  test('a promise that was given while the body was fetched counts', async () => {
-    const ring = ringOf();
-    await ring.node(1).store.stage(KEY, BODY_ID, BODY);
-    ring.interfere = (_from, _to, request) => {
-      if (request.kind === 'body-fetch') void ring.node(0).replica.prepare(prepare(9, 2, null), 1_000);
+  test('ACCEPT honors a promise made while the body was being fetched', async () => {
+    const cluster = createCluster();
+    await cluster.node(1).store.stage(KEY, BODY_ID, BODY);
+    cluster.interfere = (_from, _to, request) => {
+      if (request.kind === 'body-fetch') void cluster.node(0).replica.prepare(prepare(9, 2, null), 1_000);
       return undefined;
     };
-    expect(await ring.node(0).replica.accept(accept(ring, 5), 1_000)).toMatchObject({
+    expect(await cluster.node(0).replica.accept(accept(cluster, 5), 1_000)).toMatchObject({
       state: 'refused',
       promised: ballot(9, 2),
     });
   });
-  test('a refused PREPARE still stages its body', async () => {
-    const { replica, store } = ringOf().node(0);
+  test('a rejected PREPARE still stages its body', async () => {
+    const { replica, store } = createCluster().node(0);
     await replica.prepare(prepare(9, 2, null), 1_000);
     expect(await replica.prepare(prepare(5), 1_000)).toMatchObject({ state: 'refused', isStaged: true });
     expect(store.holdsBody(KEY, BODY_ID)).toBe(true);
   });
-  test('bodies are handed out in any epoch', async () => {
-    const { replica, store } = ringOf().node(3);
+  test('bodies are served in any epoch', async () => {
+    const { replica, store } = createCluster().node(3);
     await store.stage(KEY, BODY_ID, BODY);
     const request = { kind: 'body-fetch', bodyId: BODY_ID, name: 'n', offset: 1, length: 3 } as const;
     expect(await replica.bodyFetch(request)).toEqual({
@@ -235,16 +236,16 @@ describe('bodies', () => {
   });
 });
 
-test('inspect shows what is stored, with the digest of the stored bytes', async () => {
-  const ring = ringOf();
-  const { replica, store } = ring.node(0);
+test('inspect reports the stored record and the digest of the stored bytes', async () => {
+  const cluster = createCluster();
+  const { replica, store } = cluster.node(0);
   expect(await replica.inspect({ kind: 'inspect', name: 'n' }, 100)).toMatchObject({
     accepted: null,
     sha256: null,
     promised: ZERO_BALLOT,
   });
   await replica.prepare(prepare(5), 1_000);
-  await replica.accept(accept(ring, 5), 100);
+  await replica.accept(accept(cluster, 5), 100);
   expect(await replica.inspect({ kind: 'inspect', name: 'n' }, 100)).toMatchObject({
     sha256: SHA,
     isDurable: true,
