@@ -329,7 +329,7 @@ describe('a body that is lost between staging and ACCEPT', () => {
     loseBodies(cluster, null);
     expect(await putBytes(cluster, cluster.node(3), BYTES)).toMatchObject({
       kind: 'unknown',
-      detail: expect.stringContaining('body'),
+      detail: expect.stringContaining('no longer on any replica'),
     });
     expect(cluster.clock.nowMs).toBeLessThan(100);
   });
