@@ -1,62 +1,58 @@
 #!/usr/bin/env node
 /**
- * The launcher of the program `dht`.
+ * Launcher for `dht`. It runs on any Node version so that it can report one that is too old. `npx dht` and the npm
+ * scripts use the Node binary that `npm ci` installs in node_modules.
  *
- * It runs on any Node, to say so when this one is too old for the program. `npx dht` and the npm scripts find the Node
- * that `npm ci` has put into node_modules.
+ * The libuv thread pool gets 16 threads, because with the default of 4 a few slow fsyncs block all other file I/O. The
+ * pool reads its size on first use, so it is set before the program loads. An existing value takes precedence.
  *
- * Sixteen threads for libuv's pool, where file operations run: with the default of four, a few slow fsyncs hold up
- * every other read of the node. The pool reads the setting once, at its first use, so it is set before the program is
- * loaded. A setting from outside wins.
- *
- * V8 holds the bytes of buffers against its whole heap, not against a small limit of their own: otherwise a few large
- * files that pass through make it collect garbage all the time. It lets the heap grow by 40 % between two collections,
- * and keeps new objects in 8 MiB instead of 16: a node needs 60 MiB less and is as fast. Of all these only the last has
- * to be known when a process starts, so a node takes the place of its launcher, under the same process id.
- * So has the number of glibc's arenas: with the default of eight for each core, the threads leave holes in memory.
+ * V8 is configured to count buffers against the global heap limit; otherwise streaming large objects triggers constant
+ * garbage collection. A 40% heap growth factor and an 8 MiB semi-space save 60 MiB at the same throughput. glibc is
+ * limited to two malloc arenas to reduce fragmentation. The semi-space size and the arena count are read only at
+ * process start, so `dht node` re-executes itself under the same PID.
  */
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { setFlagsFromString } from 'node:v8';
 
-const NODE_MAJOR_MIN = 24;
+const MIN_NODE_MAJOR = 24;
 const main = new URL('../dist/app/main.js', import.meta.url);
 
-function refuse(message) {
+function fail(message) {
   process.stderr.write(`dht: ${message}\n`);
   process.exit(1);
 }
 
 const nodeMajor = Number.parseInt(process.versions.node, 10);
-if (nodeMajor < NODE_MAJOR_MIN) {
-  refuse(
-    `needs Node ${NODE_MAJOR_MIN} or later, this is ${process.versions.node}. Run it as "npx dht": that uses the ` +
-      'Node which "npm ci" has installed, for which Node 20.19 is enough',
+if (nodeMajor < MIN_NODE_MAJOR) {
+  fail(
+    `Node ${MIN_NODE_MAJOR} or later is required (found ${process.versions.node}). Run "npx dht" to use the ` +
+      'Node binary installed by "npm ci", which itself requires only Node 20.19',
   );
 }
-if (!existsSync(main)) refuse('is not built yet. Run "npm run build" first ("npm start" does it too)');
+if (!existsSync(main)) fail('not built yet. Run "npm run build" or "npm start" first');
 
 process.env.UV_THREADPOOL_SIZE ??= '16';
 process.env.MALLOC_ARENA_MAX ??= '2';
-if (process.argv[2] === 'node' && mayStartAgain()) startAgain('--max-semi-space-size=8');
+if (process.argv[2] === 'node' && canReexec()) reexec('--max-semi-space-size=8');
 if (nodeMajor >= 26) setFlagsFromString('--external-memory-accounted-in-global-limit');
 setFlagsFromString('--heap-growing-percent=40');
 await import(main.href);
 
-/** Not when a user has set the size, a debugger or a parent process is connected, or Node was started by a loader. */
-function mayStartAgain() {
+/** False if the user set the semi-space size, a debugger or IPC channel is attached, or a loader started Node. */
+function canReexec() {
   const { execArgv, env, execPath, connected } = process;
   const options = [...execArgv, env.NODE_OPTIONS ?? ''].join(' ');
   return !/semi.space|--inspect/.test(options) && connected !== true && path.basename(execPath).startsWith('node');
 }
 
-/** Returns only where a process can't do that: then the node needs more memory. */
-function startAgain(flag) {
+/** Replaces this process. Returns only if execve is unavailable, in which case the node uses more memory. */
+function reexec(flag) {
   const { execPath, execArgv, argv, env } = process;
   try {
     process.execve(execPath, [execPath, ...execArgv, flag, fileURLToPath(import.meta.url), ...argv.slice(2)], env);
   } catch {
-    // Windows has no such call.
+    // Windows has no execve.
   }
 }

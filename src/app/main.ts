@@ -1,10 +1,8 @@
 /**
- * The program `dht`: finds the command, opens the adapters on Node, and starts one node with its gateway and admin
- * port.
+ * Entry point of `dht`. Runs either a node or a CLI command.
  *
- * A node's process ends with 0 after a signal (a planned restart) or when it has left the ring, 2 for a wrong setting,
- * 1 when it can't start or its disk fails, 70 for a bug. The ports listen before the node has started, so that probes
- * and clients get an answer that says so.
+ * Exit codes of a node: 0 after a stop signal or after leaving the cluster, 1 for a startup or disk failure, 2 for an
+ * invalid setting, 70 for an internal error.
  */
 import { EXIT } from '../cli/commands/exit-code.ts';
 import { parseSettings } from './config/parse-settings.ts';
@@ -18,17 +16,17 @@ import { ProcessTerminal } from '../platform/runtime/process-terminal.ts';
 async function main(): Promise<void> {
   ignoreUnusedSignals();
   const [command, ...args] = process.argv.slice(2);
-  if (command === 'node') return await nodeCommand(args);
+  if (command === 'node') return await runNodeCommand(args);
   await runCommand();
 }
 
-async function nodeCommand(args: readonly string[]): Promise<void> {
+async function runNodeCommand(args: readonly string[]): Promise<void> {
   const outcome = parseSettings(args, process.env);
   switch (outcome.kind) {
     case 'help':
       new ProcessTerminal().print(settingsHelp());
       return;
-    case 'wrong':
+    case 'invalid':
       process.stderr.write(`dht node: ${outcome.message}\n`);
       process.exitCode = EXIT.USAGE;
       return;

@@ -27,7 +27,7 @@ import type { NodeService } from '../../src/node/status/node-service.ts';
 import type { Clock } from '../../src/common/ports/clock.ts';
 import { HttpServer } from '../../src/platform/runtime/http-server.ts';
 import type { TlsIdentity } from '../../src/platform/runtime/tls-identity.ts';
-import { JsonLog } from '../../src/platform/runtime/json-log.ts';
+import { createLogger } from '../../src/platform/runtime/json-log.ts';
 import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
 import { NodeRandom } from '../../src/platform/runtime/node-random.ts';
 import type { ProgressOptions } from '../../src/platform/runtime/progress-watchdog.ts';
@@ -113,10 +113,7 @@ export class EdgeFixture {
     fixture.tokens = tokens ?? [];
     const meter = new PromMeter({ version: '0', revision: '0', nodeVersion: '0' });
     const requestIds = new RequestIds(new NodeRandom());
-    const log = new JsonLog(
-      { write: (line) => fixture.logLines.push(line) },
-      { level: 'debug', format: 'json', fields: {} },
-    );
+    const log = createLogger((line) => fixture.logLines.push(line), { level: 'debug', format: 'json', fields: {} });
     const node = (): NodeService | null => (fixture.isStarted ? (service ?? fixture.node) : null);
     const serve = {
       host: '127.0.0.1',

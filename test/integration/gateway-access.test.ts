@@ -364,7 +364,7 @@ describe('a gateway with a certificate', () => {
     edge = await EdgeFixture.start({ tls: TLS });
     expect(() => {
       edge.renewTls({ cert: Buffer.from(RENEWED_CERTIFICATE), key: TLS.key });
-    }).toThrow(/can not be used/);
+    }).toThrow(/invalid TLS certificate or key/);
     expect(await get('/v1/openapi.json')).toMatchObject({ status: 200 });
   });
 

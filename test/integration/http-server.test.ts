@@ -22,18 +22,18 @@ let server: HttpServer;
 
 afterEach(() => server.close(0));
 
-interface Held {
+interface PendingRequest {
   readonly url: string;
   readonly answer: () => void;
 }
 
-/** A server whose requests stay under way until the test answers them. */
-async function startHeld(options: Partial<HttpServerOptions> = {}): Promise<Held[]> {
-  const held: Held[] = [];
+/** Starts a server whose requests stay in flight until the test responds to them. */
+async function startManualServer(options: Partial<HttpServerOptions> = {}): Promise<PendingRequest[]> {
+  const pending: PendingRequest[] = [];
   server = await HttpServer.start(
     (req: IncomingMessage, res: ServerResponse) => {
       req.resume();
-      held.push({
+      pending.push({
         url: req.url ?? '',
         answer: () => {
           res.end(`${String(req.url)};`);
@@ -42,7 +42,7 @@ async function startHeld(options: Partial<HttpServerOptions> = {}): Promise<Held
     },
     { ...OPTIONS, ...options },
   );
-  return held;
+  return pending;
 }
 
 interface Client {
@@ -52,8 +52,8 @@ interface Client {
 }
 
 function connect(isTls = false): Client {
-  const to = { port: server.port, host: '127.0.0.1', allowHalfOpen: true };
-  const socket = isTls ? tls.connect({ ...to, ca: [CERTIFICATE] }) : net.connect(to);
+  const address = { port: server.port, host: '127.0.0.1', allowHalfOpen: true };
+  const socket = isTls ? tls.connect({ ...address, ca: [CERTIFICATE] }) : net.connect(address);
   let text = '';
   socket.on('data', (bytes: Buffer) => {
     text += bytes.toString('latin1');
@@ -74,8 +74,8 @@ function connect(isTls = false): Client {
   };
 }
 
-async function until(isTrue: () => boolean): Promise<void> {
-  while (!isTrue()) await new Promise((resolve) => setTimeout(resolve, 1));
+async function until(condition: () => boolean): Promise<void> {
+  while (!condition()) await new Promise((resolve) => setTimeout(resolve, 1));
 }
 
 const get = (path: string, headers = ''): string => `GET ${path} HTTP/1.1\r\nHost: x\r\n${headers}\r\n`;
@@ -83,111 +83,111 @@ const get = (path: string, headers = ''): string => `GET ${path} HTTP/1.1\r\nHos
 describe.each([
   ['HTTP', false],
   ['HTTPS', true],
-])('a connection that sends requests before their answers, by %s,', (_name, isTls) => {
-  test('is served one request at a time, in its order, while others are served', async () => {
-    const held = await startHeld({ tls: isTls ? TLS : null });
+])('pipelining over %s', (_name, isTls) => {
+  test('serves requests sequentially without blocking other connections', async () => {
+    const pending = await startManualServer({ tls: isTls ? TLS : null });
     const client = connect(isTls);
     client.socket.write(get('/a') + get('/b') + get('/c'));
-    await until(() => held.length === 1);
+    await until(() => pending.length === 1);
     const other = connect(isTls);
     other.socket.write(get('/other'));
-    await until(() => held.length === 2);
-    expect(held.map(({ url }) => url)).toEqual(['/a', '/other']);
-    held[1]?.answer();
+    await until(() => pending.length === 2);
+    expect(pending.map(({ url }) => url)).toEqual(['/a', '/other']);
+    pending[1]?.answer();
     await until(() => other.received().includes('/other;'));
     for (const next of ['/b', '/c']) {
-      held.at(next === '/b' ? 0 : -1)?.answer();
-      await until(() => held.at(-1)?.url === next);
+      pending.at(next === '/b' ? 0 : -1)?.answer();
+      await until(() => pending.at(-1)?.url === next);
     }
-    held.at(-1)?.answer();
+    pending.at(-1)?.answer();
     await until(() => client.received().includes('/c;'));
     expect(client.received().match(/\/.;/g)).toEqual(['/a;', '/b;', '/c;']);
   });
 
-  test('gets all answers also when it ends its side behind them', async () => {
-    const held = await startHeld({ tls: isTls ? TLS : null });
+  test('sends all responses after the client half-closes', async () => {
+    const pending = await startManualServer({ tls: isTls ? TLS : null });
     const client = connect(isTls);
     client.socket.end(get('/a') + get('/b'));
-    await until(() => held.length === 1);
+    await until(() => pending.length === 1);
     await new Promise((resolve) => setTimeout(resolve, 20));
-    held[0]?.answer();
-    await until(() => held.length === 2);
-    held[1]?.answer();
+    pending[0]?.answer();
+    await until(() => pending.length === 2);
+    pending[1]?.answer();
     await client.ended;
     expect(client.received().match(/\/.;/g)).toEqual(['/a;', '/b;']);
   });
 
-  test('is read on only as it is served', async () => {
-    const held = await startHeld({ tls: isTls ? TLS : null });
+  test('stops reading while requests are queued', async () => {
+    const pending = await startManualServer({ tls: isTls ? TLS : null });
     const client = connect(isTls);
     const requests = 1_000_000;
     const bytes = Buffer.from(get('/x').repeat(requests));
     client.socket.write(bytes);
-    await until(() => held.length === 1);
+    await until(() => pending.length === 1);
     await new Promise((resolve) => setTimeout(resolve, 200));
-    // The rest is in buffers of the two kernels, or still here.
+    // The remainder is in the kernel buffers or still queued in the client.
     expect(client.socket.writableLength).toBeGreaterThan(0);
-    expect(held).toHaveLength(1);
+    expect(pending).toHaveLength(1);
   });
 });
 
-test('bytes that are no request are answered behind the answer to the request before them', async () => {
-  const held = await startHeld();
+test('the error for malformed input follows the response to the preceding request', async () => {
+  const pending = await startManualServer();
   const client = connect();
   client.socket.write('PUT /a HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\n\r\nhi, more than was announced');
-  await until(() => held.length === 1);
+  await until(() => pending.length === 1);
   await new Promise((resolve) => setTimeout(resolve, 20));
   expect(client.received()).toBe('');
-  held[0]?.answer();
+  pending[0]?.answer();
   await client.ended;
   expect(client.received()).toMatch(/^HTTP\/1\.1 200 OK[^]*\/a;HTTP\/1\.1 400 HPE_\w+\r\n\r\n$/);
 });
 
-test('a request whose body can not be read is answered when its turn comes', async () => {
-  const held = await startHeld();
+test('a pipelined request with a malformed body is rejected in order', async () => {
+  const pending = await startManualServer();
   const client = connect();
   client.socket.write(`${get('/a')}PUT /b HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\nno size\r\n`);
-  await until(() => held.length === 1);
-  held[0]?.answer();
+  await until(() => pending.length === 1);
+  pending[0]?.answer();
   await client.ended;
   expect(client.received()).toMatch(/^HTTP\/1\.1 200 OK[^]*\/a;[^]*HTTP\/1\.1 400 HPE_\w+\r\n\r\n$/);
-  expect(held).toHaveLength(1);
+  expect(pending).toHaveLength(1);
 });
 
-test('a connection is cut that sends more requests than may wait', async () => {
-  const held = await startHeld({ waitingRequestsMax: 2 });
-  const [greedy, modest] = [connect(), connect()];
-  modest.socket.write(get('/modest'));
-  await until(() => held.length === 1);
-  greedy.socket.write(get('/a') + get('/b') + get('/c') + get('/d'));
-  await greedy.ended;
-  expect(greedy.received()).toBe('');
-  modest.socket.write(get('/next'));
-  held[0]?.answer();
-  await until(() => held.at(-1)?.url === '/next');
+test('disconnects a client that exceeds the limit of pipelined requests', async () => {
+  const pending = await startManualServer({ waitingRequestsMax: 2 });
+  const [floodingClient, normalClient] = [connect(), connect()];
+  normalClient.socket.write(get('/modest'));
+  await until(() => pending.length === 1);
+  floodingClient.socket.write(get('/a') + get('/b') + get('/c') + get('/d'));
+  await floodingClient.ended;
+  expect(floodingClient.received()).toBe('');
+  normalClient.socket.write(get('/next'));
+  pending[0]?.answer();
+  await until(() => pending.at(-1)?.url === '/next');
 });
 
-test('an idle connection is kept longer than any proxy keeps its own: 4000 s', async () => {
-  const held = await startHeld();
+test('the keep-alive timeout exceeds the longest proxy idle timeout (4000 s)', async () => {
+  const pending = await startManualServer();
   const client = connect();
   client.socket.write(get('/a'));
-  await until(() => held.length === 1);
-  held[0]?.answer();
+  await until(() => pending.length === 1);
+  pending[0]?.answer();
   await until(() => client.received().includes('/a;'));
   expect(Number(/^keep-alive: timeout=(\d+)/im.exec(client.received())?.[1])).toBeGreaterThan(4000);
 });
 
-test('a server that drains answers a request that was on its way, and ends the connection with it', async () => {
-  const held = await startHeld();
+test('a draining server serves one more request and then closes the connection', async () => {
+  const pending = await startManualServer();
   const client = connect();
   client.socket.write(get('/a'));
-  await until(() => held.length === 1);
-  held[0]?.answer();
+  await until(() => pending.length === 1);
+  pending[0]?.answer();
   await until(() => client.received().includes('/a;'));
   server.drain();
   client.socket.write(get('/b'));
-  await until(() => held.length === 2);
-  held[1]?.answer();
+  await until(() => pending.length === 2);
+  pending[1]?.answer();
   await client.ended;
   expect(client.received()).toContain('/b;');
 });
@@ -195,42 +195,42 @@ test('a server that drains answers a request that was on its way, and ends the c
 describe.each([
   ['HTTP', false],
   ['HTTPS', true],
-])('connections that do nothing, by %s,', (_name, isTls) => {
-  test('make room for those that want something', async () => {
-    const held = await startHeld({ tls: isTls ? TLS : null, connectionsMax: 20 });
-    const silent = Array.from({ length: 60 }, () =>
+])('idle connections over %s', (_name, isTls) => {
+  test('are evicted to admit active clients', async () => {
+    const pending = await startManualServer({ tls: isTls ? TLS : null, connectionsMax: 20 });
+    const idleSockets = Array.from({ length: 60 }, () =>
       net.connect({ port: server.port, host: '127.0.0.1' }).on('error', () => undefined),
     );
-    await until(() => silent.filter(({ closed }) => closed).length >= 40);
+    await until(() => idleSockets.filter(({ closed }) => closed).length >= 40);
     for (let i = 0; i < 5; i++) {
       const client = connect(isTls);
       client.socket.write(get('/wanted'));
-      await until(() => held.length === i + 1);
-      held[i]?.answer();
+      await until(() => pending.length === i + 1);
+      pending[i]?.answer();
       await until(() => client.received().includes('/wanted;'));
     }
-    for (const socket of silent) socket.destroy();
+    for (const socket of idleSockets) socket.destroy();
   });
 });
 
-test('a client whose connections are all in use is told to come back later', async () => {
-  const held = await startHeld({ connectionsMax: 4 });
+test('rejects a client whose connections are all busy', async () => {
+  const pending = await startManualServer({ connectionsMax: 4 });
   const busy = Array.from({ length: 3 }, () => connect());
   for (const { socket } of busy) socket.write(get('/busy'));
-  await until(() => held.length === 3);
-  const refused = connect();
-  refused.socket.write(get('/more'));
-  await refused.ended;
-  expect(refused.received()).toBe('HTTP/1.1 400 ERR_TOO_MANY_CONNECTIONS\r\n\r\n');
-  expect(held).toHaveLength(3);
-  held[0]?.answer();
+  await until(() => pending.length === 3);
+  const rejectedClient = connect();
+  rejectedClient.socket.write(get('/more'));
+  await rejectedClient.ended;
+  expect(rejectedClient.received()).toBe('HTTP/1.1 400 ERR_TOO_MANY_CONNECTIONS\r\n\r\n');
+  expect(pending).toHaveLength(3);
+  pending[0]?.answer();
   await until(() => busy[0]?.received().includes('/busy;') === true);
   const next = connect();
   next.socket.write(get('/next'));
-  await until(() => held.at(-1)?.url === '/next');
+  await until(() => pending.at(-1)?.url === '/next');
 });
 
-test('a request without a body that expects "100 Continue" has an empty one, and keeps its connection', async () => {
+test('a bodyless request with "Expect: 100-continue" gets an empty body and keeps its connection', async () => {
   server = await HttpServer.start((req, res) => {
     void collectBody(req, res, 10).then(({ kind }) => res.end(`${kind}!`));
   }, OPTIONS);
@@ -241,7 +241,7 @@ test('a request without a body that expects "100 Continue" has an empty one, and
   expect(received()).toMatch(/100 Continue.*Connection: keep-alive.*body!$/s);
 });
 
-const manyHeaders = (count: number): string => Array.from({ length: count }, (_, i) => `h${i}: v\r\n`).join('');
+const formatHeaders = (count: number): string => Array.from({ length: count }, (_, i) => `h${i}: v\r\n`).join('');
 
 test.each([
   [256, /^HTTP\/1.1 200/],
@@ -250,7 +250,7 @@ test.each([
 ])('at most 256 headers are accepted: %d', async (count, response) => {
   server = await HttpServer.start((_req, res) => res.end(), OPTIONS);
   const client = connect();
-  client.socket.write(get('/a', manyHeaders(count - 1)));
+  client.socket.write(get('/a', formatHeaders(count - 1)));
   await until(() => client.received() !== '');
   expect(client.received()).toMatch(response);
 });
@@ -276,7 +276,7 @@ test.each([
 ])(
   'parsing stops at the limit of pipelined requests: %s (%#)',
   async (_name, headers, isTls) => {
-    await startHeld({ waitingRequestsMax: 8, tls: isTls ? TLS : null });
+    await startManualServer({ waitingRequestsMax: 8, tls: isTls ? TLS : null });
     let parsed = 0;
     const count = (): void => void parsed++;
     subscribe('http.server.request.start', count);
@@ -290,10 +290,10 @@ test.each([
   5_000,
 );
 
-test('a pipelined request with a large head counts as several', async () => {
-  await startHeld({ waitingRequestsMax: 4 });
+test('a pipelined request with large headers counts as several', async () => {
+  await startManualServer({ waitingRequestsMax: 4 });
   const client = connect();
-  client.socket.write(get('/a') + get('/b', manyHeaders(200)) + get('/c'));
+  client.socket.write(get('/a') + get('/b', formatHeaders(200)) + get('/c'));
   await client.ended;
   expect(client.received()).toBe('');
 });

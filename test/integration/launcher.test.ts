@@ -1,4 +1,4 @@
-/** `bin/dht.js`, the first thing that a user meets: it says what is missing instead of failing with a stack trace. */
+/** Tests that `bin/dht.js` configures the runtime and reports missing prerequisites without a stack trace. */
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
 import { spawnSync } from 'node:child_process';
 import * as fs from 'node:fs';
@@ -46,38 +46,38 @@ function build(): void {
   );
 }
 
-test('a program that is not built says so', () => {
+test('reports a missing build', () => {
   expect(launch()).toMatchObject({
     status: 1,
     stdout: '',
-    stderr: 'dht: is not built yet. Run "npm run build" first ("npm start" does it too)\n',
+    stderr: 'dht: not built yet. Run "npm run build" or "npm start" first\n',
   });
 });
 
-test('a Node that is too old for the program is told, with the way to the right one', () => {
+test('reports an unsupported Node version and suggests npx', () => {
   build();
   const { status, stdout, stderr } = launch(
     '--import',
     'data:text/javascript,Object.defineProperty(process,"versions",{value:{node:"20.20.2"}})',
   );
   expect([status, stdout]).toEqual([1, '']);
-  expect(stderr).toMatch(/^dht: needs Node 24 or later, this is 20\.20\.2\. .*npx dht.*\n$/);
+  expect(stderr).toMatch(/^dht: Node 24 or later is required \(found 20\.20\.2\)\. .*npx dht.*\n$/);
 });
 
-test('everything else is left to the program', () => {
+test('runs CLI commands without re-executing', () => {
   build();
-  const { pid, ...end } = launch();
-  expect(end).toMatchObject({ status: 0, stdout: `status 16 ${pid}\n`, stderr: '' });
+  const { pid, ...result } = launch();
+  expect(result).toMatchObject({ status: 0, stdout: `status 16 ${pid}\n`, stderr: '' });
 });
 
-test('a node keeps new objects in little memory, unless it is told otherwise, and its process id', () => {
+test('re-executes a node under the same PID with a small semi-space, unless the user set its size', () => {
   build();
-  const { pid, ...end } = run('node', ['--no-warnings']);
-  expect(end).toMatchObject({
+  const { pid, ...result } = run('node', ['--no-warnings']);
+  expect(result).toMatchObject({
     status: 0,
     stdout: `node 16 ${pid} --no-warnings --max-semi-space-size=8\n`,
     stderr: '',
   });
-  const told = run('node', [], { NODE_OPTIONS: '--max-semi-space-size=32' });
-  expect(told.stdout).toBe(`node 16 ${told.pid}\n`);
+  const overridden = run('node', [], { NODE_OPTIONS: '--max-semi-space-size=32' });
+  expect(overridden.stdout).toBe(`node 16 ${overridden.pid}\n`);
 });

@@ -8,13 +8,13 @@ import { NodeDisk } from '../../src/platform/runtime/node-disk.ts';
 
 const NODE_DISK = path.resolve(import.meta.dirname, '../../src/platform/runtime/node-disk.ts');
 
-const temporary = mkdtempSync(path.join(tmpdir(), 'dht-lock-'));
+const tempRoot = mkdtempSync(path.join(tmpdir(), 'dht-lock-'));
 afterAll(() => {
-  rmSync(temporary, { recursive: true, force: true });
+  rmSync(tempRoot, { recursive: true, force: true });
 });
 
-/** A process that holds the lock, says so, and waits. */
-async function holder(directory: string): Promise<ReturnType<typeof spawn>> {
+/** Starts a process that acquires the lock and holds it until killed. */
+async function spawnLockHolder(directory: string): Promise<ReturnType<typeof spawn>> {
   const code = `
     import { NodeDisk } from ${JSON.stringify(NODE_DISK)};
     globalThis.lock = await new NodeDisk().lock(${JSON.stringify(directory)});
@@ -25,10 +25,10 @@ async function holder(directory: string): Promise<ReturnType<typeof spawn>> {
   return child;
 }
 
-test('a lock is held against another process until that one is killed', async () => {
-  const directory = path.join(temporary, 'node');
+test('a lock excludes other processes until its holder is killed', async () => {
+  const directory = path.join(tempRoot, 'node');
   mkdirSync(directory);
-  const child = await holder(directory);
+  const child = await spawnLockHolder(directory);
   const disk = new NodeDisk();
   await expect(disk.lock(directory)).rejects.toMatchObject({ code: 'DHT_ERR_DATA_DIR_IN_USE' });
   child.kill('SIGKILL');
@@ -39,33 +39,37 @@ test('a lock is held against another process until that one is killed', async ()
   await lock.release();
 });
 
-test('a directory with a path far longer than a socket may have is locked too', async () => {
-  const directory = path.join(temporary, ...Array.from({ length: 8 }, (_, i) => `${i}`.repeat(40)));
+test('locks a directory whose path exceeds the socket path limit', async () => {
+  const directory = path.join(tempRoot, ...Array.from({ length: 8 }, (_, i) => `${i}`.repeat(40)));
   const disk = new NodeDisk();
   await disk.makeDirectory(directory);
   const lock = await disk.lock(directory);
   await expect(disk.lock(directory)).rejects.toMatchObject({ code: 'DHT_ERR_DATA_DIR_IN_USE' });
   expect(existsSync(path.join(directory, 'lock'))).toBe(true);
   await lock.release();
-  const child = await holder(directory);
+  const child = await spawnLockHolder(directory);
   child.kill('SIGKILL');
   await once(child, 'exit');
   await (await disk.lock(directory)).release();
 });
 
-/** Only root may try to make a socket in sysfs, which refuses it as exFAT does. */
+/** Like exFAT, sysfs does not support sockets. Only root gets past the permission check to see that error. */
 const isRootOnLinux = process.platform === 'linux' && process.getuid?.() === 0;
 
-(isRootOnLinux ? test : test.skip)('a directory on a volume without Unix sockets is refused', async () => {
+(isRootOnLinux ? test : test.skip)('rejects a volume without Unix sockets', async () => {
   await expect(new NodeDisk().lock('/sys/kernel')).rejects.toMatchObject({
     code: 'DHT_ERR_SETTING_INVALID',
-    message: expect.stringMatching(/^the directory can't be locked, .*another volume than \/sys\/kernel$/) as unknown,
+    message: expect.stringMatching(
+      /^the directory cannot be locked .*from \/sys\/kernel to another volume$/,
+    ) as unknown,
   });
 });
 
-(isRootOnLinux ? test : test.skip)('a directory that can not be synced is refused', async () => {
+(isRootOnLinux ? test : test.skip)('rejects a directory that does not support fsync', async () => {
   await expect(new NodeDisk().syncDirectory('/sys/kernel')).rejects.toMatchObject({
     code: 'DHT_ERR_SETTING_INVALID',
-    message: expect.stringMatching(/^the directory can't be synced, .*another volume than \/sys\/kernel$/) as unknown,
+    message: expect.stringMatching(
+      /^the directory does not support fsync, .*from \/sys\/kernel to another volume$/,
+    ) as unknown,
   });
 });

@@ -1,4 +1,4 @@
-/** Peers over real TCP and TLS: who knows the secret gets in, who doesn't gets nothing, and the wire shows nothing. */
+/** Tests authentication and encryption of the peer transport over real TCP and TLS. */
 import { afterEach, describe, expect, test } from '@jest/globals';
 import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
@@ -18,27 +18,27 @@ import {
 import { NodeNetwork } from '../../src/platform/runtime/node-network.ts';
 
 const SECRET = 'the secret of this cluster, 32 bytes and more';
-const OTHER = 'quite another secret, also long enough for us';
+const OTHER_SECRET = 'quite another secret, also long enough for us';
 const CIPHERS = 'TLS_AES_128_GCM_SHA256:TLS_CHACHA20_POLY1305_SHA256';
 
-const closers: (() => unknown)[] = [];
+const cleanups: (() => unknown)[] = [];
 afterEach(async () => {
-  for (const close of closers.splice(0).reverse()) await close();
+  for (const close of cleanups.splice(0).reverse()) await close();
 });
 
-const network = (text: string | null, handshakesMax?: number): NodeNetwork =>
+const createNetwork = (text: string | null, handshakesMax?: number): NodeNetwork =>
   new NodeNetwork({
     secret: text === null ? null : parseClusterSecret(text),
     ...(handshakesMax !== undefined && { handshakesMax }),
   });
 
-async function echoServer(
+async function startEchoServer(
   text: string | null,
   handshakesMax?: number,
 ): Promise<{ readonly port: number; readonly refused: RefusedStream[]; readonly streams: ByteStream[] }> {
-  const refused: RefusedStream[] = [];
+  const rejections: RefusedStream[] = [];
   const streams: ByteStream[] = [];
-  const listener: Listener = await network(text, handshakesMax).listen(
+  const listener: Listener = await createNetwork(text, handshakesMax).listen(
     '127.0.0.1',
     0,
     (stream) => {
@@ -51,24 +51,24 @@ async function echoServer(
         onClose: () => {},
       });
     },
-    (turnedAway) => {
-      refused.push(turnedAway);
+    (rejection) => {
+      rejections.push(rejection);
     },
   );
-  closers.push(() => {
+  cleanups.push(() => {
     for (const stream of streams) stream.destroy();
     return listener.close();
   });
-  return { port: listener.port, refused, streams };
+  return { port: listener.port, refused: rejections, streams };
 }
 
-async function echoed(stream: ByteStream, text: string): Promise<string> {
+async function echo(stream: ByteStream, text: string): Promise<string> {
   const { promise, resolve } = Promise.withResolvers<string>();
-  const pieces: Buffer[] = [];
+  const chunks: Buffer[] = [];
   stream.start({
     onBytes: (bytes) => {
-      pieces.push(Buffer.from(bytes));
-      if (Buffer.concat(pieces).length >= text.length) resolve(Buffer.concat(pieces).toString());
+      chunks.push(Buffer.from(bytes));
+      if (Buffer.concat(chunks).length >= text.length) resolve(Buffer.concat(chunks).toString());
     },
     onDrain: () => {},
     onClose: () => {
@@ -76,78 +76,79 @@ async function echoed(stream: ByteStream, text: string): Promise<string> {
     },
   });
   stream.write([Buffer.from(text)]);
-  const answer = await promise;
+  const reply = await promise;
   stream.destroy();
-  return answer;
+  return reply;
 }
 
-/** A relay that remembers every byte it passes on. */
-async function wiretap(port: number): Promise<{ readonly port: number; readonly bytes: () => Buffer }> {
-  const seen: Buffer[] = [];
-  const server = net.createServer((near) => {
-    const far = net.connect(port, '127.0.0.1');
-    near.on('data', (bytes: Buffer) => {
-      seen.push(bytes);
-      far.write(bytes);
+/** Starts a proxy that records all bytes in both directions. */
+async function startRecordingProxy(port: number): Promise<{ readonly port: number; readonly bytes: () => Buffer }> {
+  const captured: Buffer[] = [];
+  const server = net.createServer((downstream) => {
+    const upstream = net.connect(port, '127.0.0.1');
+    downstream.on('data', (bytes: Buffer) => {
+      captured.push(bytes);
+      upstream.write(bytes);
     });
-    far.on('data', (bytes: Buffer) => {
-      seen.push(bytes);
-      near.write(bytes);
+    upstream.on('data', (bytes: Buffer) => {
+      captured.push(bytes);
+      downstream.write(bytes);
     });
     for (const [one, other] of [
-      [near, far],
-      [far, near],
+      [downstream, upstream],
+      [upstream, downstream],
     ] as const) {
       one.on('close', () => other.destroy());
       one.on('error', () => other.destroy());
     }
   });
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
-  closers.push(() => {
+  cleanups.push(() => {
     server.close();
   });
-  return { port: (server.address() as net.AddressInfo).port, bytes: () => Buffer.concat(seen) };
+  return { port: (server.address() as net.AddressInfo).port, bytes: () => Buffer.concat(captured) };
 }
 
 describe('TLS with the cluster secret', () => {
-  test('lets in who knows it, and the wire shows nothing of what is said', async () => {
-    const { port } = await echoServer(SECRET);
-    const tap = await wiretap(port);
+  test('accepts a peer with the same secret and encrypts the traffic', async () => {
+    const { port } = await startEchoServer(SECRET);
+    const proxy = await startRecordingProxy(port);
     expect(
-      await echoed(await network(SECRET).dial({ host: '127.0.0.1', port: tap.port }, 2000), 'a word to hide'),
-    ).toBe('a word to hide');
-    expect(tap.bytes().length).toBeGreaterThan(100);
-    expect(tap.bytes().includes('a word to hide')).toBe(false);
-    const plain = await echoServer(null);
-    const plainTap = await wiretap(plain.port);
-    await echoed(await network(null).dial({ host: '127.0.0.1', port: plainTap.port }, 2000), 'a word to hide');
-    expect(plainTap.bytes().includes('a word to hide')).toBe(true);
+      await echo(await createNetwork(SECRET).dial({ host: '127.0.0.1', port: proxy.port }, 2000), 'sensitive payload'),
+    ).toBe('sensitive payload');
+    expect(proxy.bytes().length).toBeGreaterThan(100);
+    expect(proxy.bytes().includes('sensitive payload')).toBe(false);
+    const plain = await startEchoServer(null);
+    const plainProxy = await startRecordingProxy(plain.port);
+    await echo(await createNetwork(null).dial({ host: '127.0.0.1', port: plainProxy.port }, 2000), 'sensitive payload');
+    expect(plainProxy.bytes().includes('sensitive payload')).toBe(true);
   });
 
-  test('lets in who knows it, however many others say nothing', async () => {
-    const { port } = await echoServer(SECRET, 10);
-    const known = await network(SECRET).dial({ host: '127.0.0.1', port }, 2000);
-    const silent = Array.from({ length: 50 }, () => net.connect(port, '127.0.0.1').on('error', () => undefined));
-    closers.push(() => {
-      for (const socket of silent) socket.destroy();
+  test('accepts a peer while idle connections fill the handshake slots', async () => {
+    const { port } = await startEchoServer(SECRET, 10);
+    const existingStream = await createNetwork(SECRET).dial({ host: '127.0.0.1', port }, 2000);
+    const idleSockets = Array.from({ length: 50 }, () => net.connect(port, '127.0.0.1').on('error', () => undefined));
+    cleanups.push(() => {
+      for (const socket of idleSockets) socket.destroy();
     });
-    while (silent.filter(({ closed }) => closed).length < 40) await new Promise((resolve) => setTimeout(resolve, 1));
+    while (idleSockets.filter(({ closed }) => closed).length < 40)
+      await new Promise((resolve) => setTimeout(resolve, 1));
     for (let i = 0; i < 20; i++)
-      expect(await echoed(await network(SECRET).dial({ host: '127.0.0.1', port }, 2000), 'new')).toBe('new');
-    expect(await echoed(known, 'as before')).toBe('as before');
+      expect(await echo(await createNetwork(SECRET).dial({ host: '127.0.0.1', port }, 2000), 'new')).toBe('new');
+    expect(await echo(existingStream, 'still open')).toBe('still open');
   });
 
   test('closes a connection whose handshake times out', async () => {
-    const { port } = await echoServer(SECRET);
+    const { port } = await startEchoServer(SECRET);
     const stalled = net.connect(port, '127.0.0.1').on('error', () => undefined);
-    closers.push(() => stalled.destroy());
+    cleanups.push(() => stalled.destroy());
     stalled.resume().write(Buffer.from([0x16, 0x03, 0x01]));
     await new Promise((resolve) => stalled.on('close', resolve));
     expect(stalled.bytesRead).toBe(0);
   }, 10_000);
 
   test('closes an established connection when an invalid record is injected', async () => {
-    const { port } = await echoServer(SECRET);
+    const { port } = await startEchoServer(SECRET);
     const upstream = net.connect(port, '127.0.0.1').on('error', () => undefined);
     const proxy = net.createServer((socket) => {
       socket.on('error', () => undefined);
@@ -155,8 +156,8 @@ describe('TLS with the cluster secret', () => {
     });
     await new Promise<void>((resolve) => proxy.listen(0, '127.0.0.1', resolve));
     const address = { host: '127.0.0.1', port: (proxy.address() as net.AddressInfo).port };
-    const stream = await network(SECRET).dial(address, 2000);
-    closers.push(() => {
+    const stream = await createNetwork(SECRET).dial(address, 2000);
+    cleanups.push(() => {
       stream.destroy();
       upstream.destroy();
       proxy.close();
@@ -170,18 +171,18 @@ describe('TLS with the cluster secret', () => {
     await until(() => upstream.closed);
   });
 
-  test('turns away another secret, on both sides', async () => {
-    const { port, refused, streams } = await echoServer(SECRET);
-    await expect(network(OTHER).dial({ host: '127.0.0.1', port }, 2000)).rejects.toMatchObject({
+  test('rejects a different secret on both sides', async () => {
+    const { port, refused: rejections, streams } = await startEchoServer(SECRET);
+    await expect(createNetwork(OTHER_SECRET).dial({ host: '127.0.0.1', port }, 2000)).rejects.toMatchObject({
       code: 'DHT_ERR_PEER_UNAUTHENTICATED',
     });
-    await until(() => refused.length === 1);
-    expect(refused[0]?.error.code).toBe('DHT_ERR_PEER_UNAUTHENTICATED');
+    await until(() => rejections.length === 1);
+    expect(rejections[0]?.error.code).toBe('DHT_ERR_PEER_UNAUTHENTICATED');
     expect(streams).toEqual([]);
   });
 
-  test('turns away a wrong key under the right name', async () => {
-    const { port, refused, streams } = await echoServer(SECRET);
+  test('rejects a wrong key with a valid PSK identity', async () => {
+    const { port, refused: rejections, streams } = await startEchoServer(SECRET);
     const { identity } = transportKey(Buffer.from(SECRET));
     const error = await new Promise<Error>((resolve) => {
       tls
@@ -196,22 +197,22 @@ describe('TLS with the cluster secret', () => {
         .once('error', resolve);
     });
     expect(error).toMatchObject({ code: 'ERR_SSL_TLSV1_ALERT_DECRYPT_ERROR' });
-    await until(() => refused.length === 1);
+    await until(() => rejections.length === 1);
     expect(streams).toEqual([]);
   });
 
-  test('turns away plain bytes', async () => {
-    const { port, refused, streams } = await echoServer(SECRET);
+  test('rejects plaintext', async () => {
+    const { port, refused: rejections, streams } = await startEchoServer(SECRET);
     expect(
-      await echoed(await network(null).dial({ host: '127.0.0.1', port }, 2000), 'GET / HTTP/1.1\r\n\r\n'),
+      await echo(await createNetwork(null).dial({ host: '127.0.0.1', port }, 2000), 'GET / HTTP/1.1\r\n\r\n'),
     ).not.toContain('GET');
-    await until(() => refused.length === 1);
+    await until(() => rejections.length === 1);
     expect(streams).toEqual([]);
   });
 
-  test('does not believe a server that shows a certificate instead', async () => {
+  test('rejects a server that presents a certificate', async () => {
     const directory = mkdtempSync(path.join(tmpdir(), 'dht-tls-'));
-    closers.push(() => {
+    cleanups.push(() => {
       rmSync(directory, { recursive: true });
     });
     const [keyFile, certFile] = [path.join(directory, 'key'), path.join(directory, 'cert')];
@@ -244,67 +245,74 @@ describe('TLS with the cluster secret', () => {
     );
     server.on('tlsClientError', () => {});
     await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
-    closers.push(() => {
+    cleanups.push(() => {
       server.close();
     });
     const { port } = server.address() as net.AddressInfo;
-    await expect(network(SECRET).dial({ host: '127.0.0.1', port }, 2000)).rejects.toMatchObject({
+    await expect(createNetwork(SECRET).dial({ host: '127.0.0.1', port }, 2000)).rejects.toMatchObject({
       code: 'DHT_ERR_PEER_UNAUTHENTICATED',
     });
   });
 
-  test('lets old and new secret in during a rotation, and the old one no longer afterwards', async () => {
-    const { port } = await echoServer(`${SECRET}\n${OTHER}\n`);
-    for (const text of [SECRET, OTHER, `${OTHER}\n${SECRET}`]) {
-      expect(await echoed(await network(text).dial({ host: '127.0.0.1', port }, 2000), 'hello')).toBe('hello');
+  test('accepts both secrets during a rotation, and only the new one afterward', async () => {
+    const { port } = await startEchoServer(`${SECRET}\n${OTHER_SECRET}\n`);
+    for (const text of [SECRET, OTHER_SECRET, `${OTHER_SECRET}\n${SECRET}`]) {
+      expect(await echo(await createNetwork(text).dial({ host: '127.0.0.1', port }, 2000), 'hello')).toBe('hello');
     }
-    const { port: later } = await echoServer(OTHER);
-    await expect(network(`${SECRET}\n${OTHER}`).dial({ host: '127.0.0.1', port: later }, 2000)).rejects.toMatchObject({
+    const { port: rotatedPort } = await startEchoServer(OTHER_SECRET);
+    await expect(
+      createNetwork(`${SECRET}\n${OTHER_SECRET}`).dial({ host: '127.0.0.1', port: rotatedPort }, 2000),
+    ).rejects.toMatchObject({
       code: 'DHT_ERR_PEER_UNAUTHENTICATED',
     });
   });
 });
 
-describe('a dial', () => {
-  test('finds localhost by name', async () => {
-    const { port } = await echoServer(SECRET);
-    expect(await echoed(await network(SECRET).dial({ host: 'localhost', port }, 2000), 'hello')).toBe('hello');
+describe('dial', () => {
+  test('resolves localhost', async () => {
+    const { port } = await startEchoServer(SECRET);
+    expect(await echo(await createNetwork(SECRET).dial({ host: 'localhost', port }, 2000), 'hello')).toBe('hello');
   });
 
-  test("to a name that nobody knows rejects with the platform's error", async () => {
-    await expect(network(SECRET).dial({ host: 'no-such-host.invalid', port: 1 }, 2000)).rejects.toMatchObject({
+  test('rejects with a system error for an unknown host', async () => {
+    await expect(createNetwork(SECRET).dial({ host: 'no-such-host.invalid', port: 1 }, 2000)).rejects.toMatchObject({
       code: expect.stringMatching(/^E/),
     });
   });
 
-  test('ends in time when nothing answers', async () => {
-    // A server that accepts and says nothing.
+  test('times out if the peer does not respond', async () => {
+    // This server accepts connections but never responds.
     const server = net.createServer(() => {});
     const sockets: net.Socket[] = [];
     server.on('connection', (socket) => {
       sockets.push(socket);
     });
     await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
-    closers.push(() => {
+    cleanups.push(() => {
       for (const socket of sockets) socket.destroy();
       server.close();
     });
     const { port } = server.address() as net.AddressInfo;
-    await expect(network(SECRET).dial({ host: '127.0.0.1', port }, 100)).rejects.toMatchObject({ code: 'ETIMEDOUT' });
+    await expect(createNetwork(SECRET).dial({ host: '127.0.0.1', port }, 100)).rejects.toMatchObject({
+      code: 'ETIMEDOUT',
+    });
   });
 });
 
-describe('the cluster secret', () => {
-  test('may be a phrase that somebody typed: rings that run with one have to start after an upgrade', () => {
+describe('cluster secret', () => {
+  test('accepts a passphrase, so that existing clusters still start after an upgrade', () => {
     expect(parseClusterSecret('team-storage-team-storage-2025-0123456789').accepted).toHaveLength(1);
   });
 
-  test.each(['', '\n', 'x'.repeat(CLUSTER_SECRET_BYTES_MIN - 1), `${SECRET}\nshort`, `${SECRET}\n${OTHER}\n${SECRET}`])(
-    'is refused when it is %p',
-    (text) => {
-      expect(() => parseClusterSecret(text)).toThrow(expect.objectContaining({ code: 'DHT_ERR_SETTING_INVALID' }));
-    },
-  );
+  test.each([
+    '',
+    '\n',
+    'x'.repeat(CLUSTER_SECRET_BYTES_MIN - 1),
+    `${SECRET}\nshort`,
+    `${SECRET}\n${OTHER_SECRET}\n${SECRET}`,
+  ])('rejects %p', (text) => {
+    expect(() => parseClusterSecret(text)).toThrow(expect.objectContaining({ code: 'DHT_ERR_SETTING_INVALID' }));
+  });
 
   test.each([
     'a'.repeat(32),
@@ -313,26 +321,26 @@ describe('the cluster secret', () => {
     '0123456789'.repeat(4),
     'changeme-changeme-with-a-random-secret',
     'an-example-secret-of-32-bytes-or-more',
-  ])('is refused when it can be guessed, as %p, but for a rotation', (text) => {
-    expect(() => parseClusterSecret(text)).toThrow('can be guessed; make one with: openssl rand -hex 32');
-    expect(() => parseClusterSecret(`${text}\n${text}`)).toThrow('can be guessed');
+  ])('rejects the weak secret %p, except during a rotation', (text) => {
+    expect(() => parseClusterSecret(text)).toThrow('is too weak; generate one with: openssl rand -hex 32');
+    expect(() => parseClusterSecret(`${text}\n${text}`)).toThrow('is too weak');
     for (const both of [`${text}\n${SECRET}`, `${SECRET}\n${text}`])
       expect(parseClusterSecret(both).accepted).toHaveLength(2);
   });
 
-  test.each(['hex', 'base64'] as const)('is taken when it is random, as %s', (encoding) => {
+  test.each(['hex', 'base64'] as const)('accepts random %s secrets', (encoding) => {
     for (let i = 0; i < 500; i++) {
       const text = randomBytes(32).toString(encoding).slice(0, 32);
       expect(parseClusterSecret(text).active.length).toBe(32);
     }
   });
 
-  test('gives each purpose a key of its own, the same on every node', () => {
+  test('derives a distinct, deterministic key for each purpose', () => {
     const secret = Buffer.from(SECRET);
     expect(deriveSecret(secret, 'admin')).toEqual(deriveSecret(Buffer.from(SECRET), 'admin'));
     expect(deriveSecret(secret, 'admin')).not.toEqual(deriveSecret(secret, 'transport'));
     expect(adminToken(parseClusterSecret(`${SECRET}\n`))).toBe(deriveSecret(secret, 'admin').toString('hex'));
-    expect(adminToken(parseClusterSecret(OTHER))).not.toBe(adminToken(parseClusterSecret(SECRET)));
+    expect(adminToken(parseClusterSecret(OTHER_SECRET))).not.toBe(adminToken(parseClusterSecret(SECRET)));
   });
 });
 

@@ -1,4 +1,4 @@
-/** The program itself, as processes of their own: settings, life cycle, and a whole ring. */
+/** Runs the real program in child processes to test settings, the node lifecycle and a local cluster. */
 import { randomBytes } from 'node:crypto';
 import * as fs from 'node:fs';
 import * as net from 'node:net';
@@ -15,16 +15,12 @@ import { ANY_PORTS, directory, MAIN, Program, until } from '../support/program.t
 
 describe('dht node', () => {
   test.each([
-    [['--replicas', 'three'], {}, '--replicas is "three": allowed is an integer from 1 to 9'],
+    [['--replicas', 'three'], {}, 'invalid --replicas "three": expected an integer from 1 to 9'],
     [['--relicas', '3'], {}, 'unknown setting --relicas (did you mean --replicas?)'],
-    [[], { DHT_KEY_BITS: '64' }, 'DHT_KEY_BITS is "64"'],
+    [[], { DHT_KEY_BITS: '64' }, 'invalid DHT_KEY_BITS "64"'],
     [[], { DHT_TYPO: 'x' }, 'unknown setting DHT_TYPO="x"'],
-    [
-      ['--port', '7410', '--http-port', '7410'],
-      {},
-      '--port and --http-port are both 7410: give each a port of its own',
-    ],
-  ])('with %j %j ends at once with 2 and one line', async (args, environment, message) => {
+    [['--port', '7410', '--http-port', '7410'], {}, '--port and --http-port are both set to 7410; use different ports'],
+  ])('exits with code 2 and a one-line error for %j %j', async (args, environment, message) => {
     const program = new Program(['node', ...args], environment as Record<string, string>);
     expect(await program.exit).toBe(2);
     expect(program.errors).toContain(`dht node: ${message}`);
@@ -38,9 +34,9 @@ describe('dht node', () => {
     expect(program.output).toContain('--cluster-secret-file FILE  (DHT_CLUSTER_SECRET_FILE)');
   });
 
-  test('takes free ports for 0, says which, and ends with 0 on SIGTERM', async () => {
+  test('binds and logs ephemeral ports, and exits with code 0 on SIGTERM', async () => {
     const program = new Program(['node', ...ANY_PORTS]);
-    const { port, httpPort, adminPort } = await program.logged('The node listens');
+    const { port, httpPort, adminPort } = await program.logged('Node listening');
     expect(await program.logged('Ready')).toMatchObject({ level: 'info' });
     const node = (await (await fetch(`http://127.0.0.1:${String(adminPort)}/v1/node`)).json()) as Record<
       string,
@@ -51,12 +47,12 @@ describe('dht node', () => {
     expect(await program.exit).toBe(0);
   });
 
-  test('goes on after signals that ask nothing of it, opens no debugger, and ends with 0 on SIGQUIT', async () => {
+  test('ignores non-stop signals without starting a debugger, and exits with code 0 on SIGQUIT', async () => {
     const program = new Program(['node', ...ANY_PORTS]);
-    const { adminPort } = await program.logged('The node listens');
+    const { adminPort } = await program.logged('Node listening');
     for (const signal of ['SIGHUP', 'SIGUSR1', 'SIGUSR2', 'SIGPIPE'] as const) program.process.kill(signal);
     await until(
-      () => program.errors.includes('SIGHUP: the node goes on'),
+      () => program.errors.includes('SIGHUP ignored'),
       () => program.errors,
     );
     expect((await fetch(`http://127.0.0.1:${String(adminPort)}/livez`)).status).toBe(200);
@@ -65,16 +61,17 @@ describe('dht node', () => {
     expect(program.errors).not.toContain('Debugger');
   });
 
-  test('serves clients while others hold more connections to all of its ports than it may have files', async () => {
+  test('serves clients while idle connections to all ports exceed the open file limit', async () => {
     const program = new Program(['node', ...ANY_PORTS], {}, 256);
-    const { port, httpPort, adminPort } = await program.logged('The node listens');
+    const { port, httpPort, adminPort } = await program.logged('Node listening');
     await program.logged('Ready');
-    const silent = [port, httpPort, adminPort].flatMap((busy) =>
-      Array.from({ length: 300 }, () => net.connect(Number(busy), '127.0.0.1').on('error', () => undefined)),
+    const idleSockets = [port, httpPort, adminPort].flatMap((targetPort) =>
+      Array.from({ length: 300 }, () => net.connect(Number(targetPort), '127.0.0.1').on('error', () => undefined)),
     );
-    // Each is open, or was closed for a newer one.
+    // Wait until every connection is either open or evicted.
     await until(
-      () => silent.every(({ connecting }) => !connecting) && silent.filter(({ closed }) => closed).length > 700,
+      () =>
+        idleSockets.every(({ connecting }) => !connecting) && idleSockets.filter(({ closed }) => closed).length > 700,
       () => program.errors,
     );
     for (let i = 0; i < 20; i++) {
@@ -87,21 +84,21 @@ describe('dht node', () => {
         (await fetch(`http://127.0.0.1:${String(adminPort)}/livez`, { headers: { connection: 'close' } })).status,
       ).toBe(200);
     }
-    for (const socket of silent) socket.destroy();
+    for (const socket of idleSockets) socket.destroy();
     expect(program.hasExited).toBe(false);
   });
 
-  test('that is in no ring yet is its own successor and predecessor', async () => {
+  test('is its own successor and predecessor before joining a cluster', async () => {
     const program = new Program(['node', ...ANY_PORTS, '--host', '127.0.0.1', '--no-join']);
-    const { port, adminPort } = await program.logged('The node listens');
+    const { port, adminPort } = await program.logged('Node listening');
     const node = await (await fetch(`http://127.0.0.1:${String(adminPort)}/v1/node`)).json();
-    const itself = { host: '127.0.0.1', port, key: (node as { key: number }).key };
-    expect(node).toMatchObject({ epoch: 0, successor: itself, predecessor: itself, successors: [itself] });
+    const self = { host: '127.0.0.1', port, key: (node as { key: number }).key };
+    expect(node).toMatchObject({ epoch: 0, successor: self, predecessor: self, successors: [self] });
   });
 
-  test('refuses to start on a port in use, and says which setting gives another', async () => {
+  test('fails to start on a port in use and names the flag', async () => {
     const first = new Program(['node', ...ANY_PORTS, '--host', '127.0.0.1']);
-    const { httpPort } = await first.logged('The node listens');
+    const { httpPort } = await first.logged('Node listening');
     const flags = ['--port', '--http-port', '--admin-port', '--probe-port'];
     const others = flags.map(
       (flag) =>
@@ -109,44 +106,45 @@ describe('dht node', () => {
     );
     for (const [index, other] of others.entries()) {
       expect(await other.exit).toBe(1);
-      expect(other.errors).toContain(`${flags[index] ?? ''} gives another`);
+      expect(other.errors).toContain(`use ${flags[index] ?? ''} to choose another port`);
     }
   });
 
-  test('waits while its directory belongs to a running process, and starts when that one has ended', async () => {
+  test('waits for a locked data directory and starts when the holder exits', async () => {
     const first = new Program(['node', ...ANY_PORTS, '--host', '127.0.0.1']);
-    const { port } = await first.logged('The node listens');
+    const { port } = await first.logged('Node listening');
     const args = ['node', '--port', String(port), '--http-port', '0', '--admin-port', '0', '--host', '127.0.0.1'];
-    const impatient = new Program(args);
+    const canceled = new Program(args);
     const second = new Program(args);
-    const waiting = 'another process uses the data directory; waiting for it to end';
-    await Promise.all([impatient.logged(waiting), second.logged(waiting)]);
-    impatient.process.kill('SIGTERM');
-    expect(await impatient.exit).toBe(0);
+    const waitMessage = 'another process uses the data directory; waiting for it to end';
+    await Promise.all([canceled.logged(waitMessage), second.logged(waitMessage)]);
+    canceled.process.kill('SIGTERM');
+    expect(await canceled.exit).toBe(0);
     first.process.kill('SIGKILL');
     expect(await second.logged('Ready')).toMatchObject({ level: 'info' });
   });
 
   const onLinux = process.platform === 'linux' ? test : test.skip;
-  // On a network volume each machine has a lock of its own. Here it is taken away, and 127.0.0.2 is the other machine.
-  onLinux('ends when a process that its lock does not keep away has opened its directory', async () => {
+  // On a network volume, the lock does not exclude other machines. Simulate that by deleting the lock and starting a
+  // second node on 127.0.0.2.
+  onLinux('exits if another process opens its data directory despite the lock', async () => {
     const args = ['node', '--host', 'localhost', '--http-port', '0', '--admin-port', '0'];
     const first = new Program([...args, '--port', '0', '--listen', '127.0.0.1']);
-    const { port } = await first.logged('The node listens');
+    const { port } = await first.logged('Node listening');
     await first.logged('Ready');
     fs.unlinkSync(path.join(directory, `data/localhost_${String(port)}/lock`));
     const second = new Program([...args, '--port', String(port), '--listen', '127.0.0.2']);
-    await second.logged('The node listens');
+    await second.logged('Node listening');
     expect(await first.exit).toBe(1);
     expect(first.errors).toContain('another process has opened it, perhaps on another machine');
     expect(second.hasExited).toBe(false);
   });
 
   test.each([
-    ['too-short', 'make one with: openssl rand'],
-    ['a'.repeat(32), 'make one with: openssl rand'],
-    [null, "--cluster-secret-file names a file that can't be read: ENOENT"],
-  ])('with the cluster secret %p does not start', async (text, message) => {
+    ['too-short', 'generate one with: openssl rand'],
+    ['a'.repeat(32), 'generate one with: openssl rand'],
+    [null, 'cannot read --cluster-secret-file: ENOENT'],
+  ])('fails to start with the cluster secret %p', async (text, message) => {
     if (text !== null) fs.writeFileSync(path.join(directory, 'secret'), text);
     const program = new Program(['node', ...ANY_PORTS, '--cluster-secret-file', 'secret']);
     expect(await program.exit).toBe(2);
@@ -157,44 +155,44 @@ describe('dht node', () => {
   });
 });
 
-describe('a ring whose first node was given no secret', () => {
-  const transportOf = async ({ adminPort }: Record<string, unknown>): Promise<unknown> =>
+describe('a cluster started without a configured secret', () => {
+  const fetchTransport = async ({ adminPort }: Record<string, unknown>): Promise<unknown> =>
     ((await (await fetch(`http://127.0.0.1:${String(adminPort)}/v1/node`)).json()) as { transport: unknown }).transport;
 
-  test('has one, which only nodes of the same user find', async () => {
+  test('generates a secret that only the same OS user can read', async () => {
     const first = new Program(['node', ...ANY_PORTS]);
-    const { port } = await first.logged('Ready').then(() => first.logged('The node listens'));
+    const { port } = await first.logged('Ready').then(() => first.logged('Node listening'));
     const file = path.join(directory, 'data/cluster-secret');
-    expect(await first.logged('Made a cluster secret')).toMatchObject({ file });
+    expect(await first.logged('Generated a cluster secret')).toMatchObject({ file });
     expect(fs.statSync(file).mode & 0o777).toBe(0o600);
 
     const join = ['--join', `localhost:${String(port)}`];
-    const stranger = new Program(['node', ...ANY_PORTS, ...join, '--data-dir', 'other']);
-    expect(await stranger.logged('No cluster secret')).toMatchObject({
+    const unauthenticated = new Program(['node', ...ANY_PORTS, ...join, '--data-dir', 'other']);
+    expect(await unauthenticated.logged('No cluster secret')).toMatchObject({
       level: 'warn',
-      detail: expect.stringContaining('Copy the file cluster-secret') as unknown,
+      detail: expect.stringContaining('Copy cluster-secret from') as unknown,
     });
-    expect(stranger.errors).not.toContain('openssl');
+    expect(unauthenticated.errors).not.toContain('openssl');
     const second = new Program(['node', ...ANY_PORTS, ...join]);
     await second.logged('Ready');
-    expect(stranger.errors).not.toContain('"Ready"');
-    const { adminPort } = await first.logged('The node listens');
+    expect(unauthenticated.errors).not.toContain('"Ready"');
+    const { adminPort } = await first.logged('Node listening');
     const ring = (await (await fetch(`http://127.0.0.1:${String(adminPort)}/v1/ring`)).json()) as {
       members: unknown[];
     };
     expect(ring.members).toHaveLength(2);
   });
 
-  test('goes on without one when it has run without, and with the one that it finds', async () => {
+  test('stays on plaintext if it has run without a secret, until a secret file is added', async () => {
     const node = async (...args: string[]): Promise<unknown> => {
       const program = new Program(['node', ...ANY_PORTS, ...args]);
       await program.logged('Ready');
-      const transport = await transportOf(await program.logged('The node listens'));
+      const transport = await fetchTransport(await program.logged('Node listening'));
       program.process.kill('SIGTERM');
       await program.exit;
       return transport;
     };
-    // As nodes without a secret did before there was one by default.
+    // Simulates a cluster created before secrets were generated by default.
     expect(await node('--insecure-transport')).toBe('plaintext');
     expect(await node()).toBe('plaintext');
     expect(fs.existsSync(path.join(directory, 'data/cluster-secret'))).toBe(false);
@@ -204,7 +202,14 @@ describe('a ring whose first node was given no secret', () => {
 });
 
 describe('a gateway with tokens and a certificate', () => {
-  const GUARD = ['--gateway-tokens-file', 'tokens', '--tls-cert-file', 'cert.pem', '--tls-key-file', 'key.pem'];
+  const SECURITY_FLAGS = [
+    '--gateway-tokens-file',
+    'tokens',
+    '--tls-cert-file',
+    'cert.pem',
+    '--tls-key-file',
+    'key.pem',
+  ];
 
   beforeEach(() => {
     fs.writeFileSync(path.join(directory, 'tokens'), 'anna:anna-token-0123456789\n');
@@ -212,9 +217,9 @@ describe('a gateway with tokens and a certificate', () => {
     fs.writeFileSync(path.join(directory, 'key.pem'), CERTIFICATE_KEY);
   });
 
-  test('takes the commands of who has a token and trusts the certificate', async () => {
-    const node = new Program(['node', ...ANY_PORTS, ...GUARD, '--log-level', 'debug']);
-    const { httpPort } = await node.logged('The node listens');
+  test('serves clients that have a token and trust the certificate', async () => {
+    const node = new Program(['node', ...ANY_PORTS, ...SECURITY_FLAGS, '--log-level', 'debug']);
+    const { httpPort } = await node.logged('Node listening');
     await node.logged('Ready');
     const environment = {
       DHT_URL: `https://localhost:${String(httpPort)}`,
@@ -226,27 +231,27 @@ describe('a gateway with tokens and a certificate', () => {
     expect(await put.exit).toBe(0);
     const get = new Program(['get', 'hello.txt', '-o', '-'], environment);
     expect([await get.exit, get.output]).toEqual([0, 'hello\n']);
-    const stranger = new Program(['get', 'hello.txt', '-o', '-'], { ...environment, DHT_TOKEN: '' });
-    expect([await stranger.exit, stranger.output]).toEqual([1, '']);
-    expect(stranger.errors).toContain('DHT_ERR_UNAUTHORIZED');
-    const doubter = new Program(['get', 'hello.txt', '-o', '-'], { ...environment, NODE_EXTRA_CA_CERTS: '' });
-    expect([await doubter.exit, doubter.output]).toEqual([5, '']);
-    expect(doubter.errors).toContain('self-signed certificate');
+    const unauthenticated = new Program(['get', 'hello.txt', '-o', '-'], { ...environment, DHT_TOKEN: '' });
+    expect([await unauthenticated.exit, unauthenticated.output]).toEqual([1, '']);
+    expect(unauthenticated.errors).toContain('DHT_ERR_UNAUTHORIZED');
+    const untrusting = new Program(['get', 'hello.txt', '-o', '-'], { ...environment, NODE_EXTRA_CA_CERTS: '' });
+    expect([await untrusting.exit, untrusting.output]).toEqual([5, '']);
+    expect(untrusting.errors).toContain('self-signed certificate');
     expect(node.errors).toContain('"user":"anna"');
     expect(node.errors).not.toContain('anna-token');
   }, 60_000);
 
-  test('takes replaced tokens and a renewed certificate while it runs', async () => {
-    const node = new Program(['node', ...ANY_PORTS, ...GUARD]);
-    const { httpPort } = await node.logged('The node listens');
+  test('reloads tokens and the certificate without a restart', async () => {
+    const node = new Program(['node', ...ANY_PORTS, ...SECURITY_FLAGS]);
+    const { httpPort } = await node.logged('Node listening');
     await node.logged('Ready');
     fs.writeFileSync(path.join(directory, 'tokens'), 'bert:bert-token-0123456789\n');
     fs.writeFileSync(path.join(directory, 'cert.pem'), RENEWED_CERTIFICATE);
     fs.writeFileSync(path.join(directory, 'key.pem'), RENEWED_CERTIFICATE_KEY);
     fs.writeFileSync(path.join(directory, 'hello.txt'), 'hello\n');
-    const inUse = (): number => node.errors.split('Replaced files are in use').length - 1;
+    const countReloads = (): number => node.errors.split('Reloaded files').length - 1;
     await until(
-      () => inUse() === 2,
+      () => countReloads() === 2,
       () => node.errors,
     );
     const put = new Program(['put', 'hello.txt'], {
@@ -258,15 +263,15 @@ describe('a gateway with tokens and a certificate', () => {
   }, 60_000);
 
   test.each([
-    ['tokens', 'has too short a token', 'anna:short', 'DHT_ERR_SETTING_INVALID'],
+    ['tokens', 'contains a short token', 'anna:short', 'DHT_ERR_SETTING_INVALID'],
     ['tokens', 'is missing', null, 'ENOENT'],
-    ['key.pem', 'belongs to another certificate', OTHER_KEY, 'DHT_ERR_SETTING_INVALID'],
-    ['cert.pem', 'is no certificate', 'nonsense', 'DHT_ERR_SETTING_INVALID'],
+    ['key.pem', 'does not match the certificate', OTHER_KEY, 'DHT_ERR_SETTING_INVALID'],
+    ['cert.pem', 'is not a certificate', 'nonsense', 'DHT_ERR_SETTING_INVALID'],
     ['cert.pem', 'is missing', null, 'ENOENT'],
-  ])('does not start when the file %s %s', async (file, _what, text, message) => {
+  ])('fails to start if the file %s %s', async (file, _problem, text, message) => {
     if (text === null) fs.rmSync(path.join(directory, file));
     else fs.writeFileSync(path.join(directory, file), text);
-    const node = new Program(['node', ...ANY_PORTS, ...GUARD]);
+    const node = new Program(['node', ...ANY_PORTS, ...SECURITY_FLAGS]);
     expect(await node.exit).toBe(2);
     expect(node.errors).toContain(message);
     expect(node.errors).not.toMatch(/anna:short|PRIVATE KEY/);
@@ -274,8 +279,8 @@ describe('a gateway with tokens and a certificate', () => {
 });
 
 describe('dht dev', () => {
-  /** The first of nine ports in a row that are free now. */
-  async function freePorts(): Promise<number> {
+  /** Returns the first of 12 consecutive free ports. */
+  async function findFreePorts(): Promise<number> {
     const isFree = (port: number): Promise<boolean> =>
       new Promise((resolve) => {
         const server = net.createServer().once('error', () => resolve(false));
@@ -287,25 +292,32 @@ describe('dht dev', () => {
     }
   }
 
-  /** Of up to three nodes. */
+  /** Returns the port flags for up to three nodes. */
   const portFlags = (base: number): string[] =>
     ['--port', '--http-port', '--admin-port', '--console-port'].flatMap((flag, i) => [flag, String(base + 3 * i)]);
 
-  test('says why a node did not start', async () => {
-    const base = await freePorts();
+  test('reports why a node failed to start', async () => {
+    const base = await findFreePorts();
     const dev = new Program(['dev', '--nodes', '2', ...portFlags(base), '--', '--replicas', 'three']);
     expect(await dev.exit).toBe(1);
     expect(dev.errors).toContain('the ring did not start: localhost:');
-    expect(dev.errors).toContain('ended (exit code 2: --replicas is "three": allowed is');
+    expect(dev.errors).toContain('ended (exit code 2: invalid --replicas "three": expected');
   });
 
-  test('ends with one line where no directory can be made, and when a log can not be written', async () => {
+  test('fails with a one-line error if the data directory or a log file cannot be created', async () => {
     if (process.platform === 'linux') {
-      const nowhere = new Program(['dev', '--nodes', '3', '--data-dir', '/proc/x', ...portFlags(await freePorts())]);
-      expect(await nowhere.exit).toBe(1);
-      expect(nowhere.errors).toBe('dht: /proc/x: no directory can be made in /proc\n');
+      const unwritable = new Program([
+        'dev',
+        '--nodes',
+        '3',
+        '--data-dir',
+        '/proc/x',
+        ...portFlags(await findFreePorts()),
+      ]);
+      expect(await unwritable.exit).toBe(1);
+      expect(unwritable.errors).toBe('dht: /proc/x: cannot create a directory in /proc\n');
     }
-    const base = await freePorts();
+    const base = await findFreePorts();
     fs.mkdirSync(path.join(directory, `data/logs/localhost_${base + 1}.log`), { recursive: true });
     const dev = new Program(['dev', '--nodes', '2', ...portFlags(base)]);
     expect(await dev.exit).toBe(1);
@@ -313,8 +325,8 @@ describe('dht dev', () => {
     await expect(fetch(`http://localhost:${base + 6}/livez`)).rejects.toThrow('fetch failed');
   });
 
-  test('runs a ring that survives a killed node, takes it back, and ends cleanly on Ctrl-C', async () => {
-    const base = await freePorts();
+  test('runs a cluster that survives a node crash and restart, and exits cleanly on Ctrl-C', async () => {
+    const base = await findFreePorts();
     const dev = new Program(['dev', '--nodes', '3', ...portFlags(base)]);
     await until(
       () => dev.output.includes('Ctrl-C ends all') || dev.hasExited,
@@ -329,7 +341,7 @@ describe('dht dev', () => {
       replicationFactor: 3,
     });
 
-    // As under nohup, when the terminal is closed: its output goes elsewhere.
+    // SIGHUP is ignored when the output is not a terminal, as under nohup.
     dev.process.kill('SIGHUP');
     const run = async (...args: string[]): Promise<{ code: number | string; output: string; errors: string }> => {
       const program = new Program(args);
@@ -364,9 +376,9 @@ describe('dht dev', () => {
       output: 'hello, ring\n',
     });
 
-    const again = / {2}(\S+ .*--bootstrap-expect 3)\n/.exec(dev.errors)?.[1]?.split(' ') ?? [];
-    expect(path.resolve(directory, again[1] ?? '')).toBe(MAIN);
-    new Program(again.slice(2));
+    const restartCommand = / {2}(\S+ .*--bootstrap-expect 3)\n/.exec(dev.errors)?.[1]?.split(' ') ?? [];
+    expect(path.resolve(directory, restartCommand[1] ?? '')).toBe(MAIN);
+    new Program(restartCommand.slice(2));
     await until(
       async () => (await fetch(`${admin(2)}/readyz`).catch(() => null))?.status === 200,
       () => dev.errors,

@@ -119,7 +119,7 @@ const PACKAGE_USERS: Readonly<Record<string, readonly Module[]>> = {
   'prom-client': ['metrics'],
   sax: ['api', 'canary'],
   undici: ['runtime'],
-  zod: ['domain', 'status', 'api', 'commands', 'canary', 'config', 'program', 'kubernetes'],
+  zod: ['domain', 'status', 'api', 'commands', 'canary', 'config', 'program', 'kubernetes', 'runtime'],
 };
 
 /** Node modules that do no I/O. eslint.config.js restricts which of their exports may be used. */

@@ -1,23 +1,23 @@
-/** Whether two ports of one node are the same. */
 interface PortSetting {
   readonly flag: string;
-  /** The interface. */
+  /** The interface to bind. */
   readonly host: string;
-  /** 0: any free one; null: not in use. */
+  /** 0 for an ephemeral port, null if disabled. */
   readonly port: number | null;
 }
 
-/** What is wrong when two ports of one node are the same; null: nothing. */
+/** Returns an error message if two listeners would bind the same port on the same interface, otherwise null. */
 export function portConflict(settings: readonly PortSetting[]): string | null {
-  const isEverywhere = (host: string): boolean => host === '::' || host === '0.0.0.0';
-  for (const [index, one] of settings.entries()) {
+  const isWildcard = (host: string): boolean => host === '::' || host === '0.0.0.0';
+  for (const [index, listener] of settings.entries()) {
     const other = settings
       .slice(index + 1)
       .find(
-        ({ host, port }) => port === one.port && (host === one.host || isEverywhere(host) || isEverywhere(one.host)),
+        ({ host, port }) =>
+          port === listener.port && (host === listener.host || isWildcard(host) || isWildcard(listener.host)),
       );
-    if (other !== undefined && one.port !== null && one.port !== 0)
-      return `${one.flag} and ${other.flag} are both ${one.port}: give each a port of its own`;
+    if (other !== undefined && listener.port !== null && listener.port !== 0)
+      return `${listener.flag} and ${other.flag} are both set to ${listener.port}; use different ports`;
   }
   return null;
 }

@@ -1,5 +1,5 @@
 /** Connects the audit log to its output. */
-import type { NodeSettings } from '../config/node-settings.ts';
+import type { NodeSettings } from '../config/settings-catalogue.ts';
 import { AuditLog } from '../../api/http/audit-log.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -7,7 +7,7 @@ import { auditOutput } from '../../platform/runtime/audit-output.ts';
 
 export interface Audit {
   readonly log: AuditLog;
-  /** Waits briefly for a slow reader to take the buffered entries. */
+  /** Waits briefly for a slow reader to consume the buffered entries. */
   readonly flush: () => Promise<void>;
 }
 

@@ -1,4 +1,4 @@
-/** Every command but `dht node`, with the adapters it works through. */
+/** Runs the CLI commands (all except `dht node`) with the Node.js adapters. */
 import { relative } from 'node:path';
 import { failureOf, runCommandLine } from '../../cli/commands/command-line.ts';
 import { EXIT } from '../../cli/commands/exit-code.ts';
@@ -12,7 +12,7 @@ import type { MetricsServer } from '../../common/ports/metrics-server.ts';
 import { adminToken, parseClusterSecret } from '../../platform/runtime/cluster-secret.ts';
 import { hideArgument } from '../../platform/runtime/hidden-argument.ts';
 import { HttpServer } from '../../platform/runtime/http-server.ts';
-import { JsonLog } from '../../platform/runtime/json-log.ts';
+import { createLogger } from '../../platform/runtime/json-log.ts';
 import { NodeChildProcesses } from '../../platform/runtime/node-child-processes.ts';
 import { NodeClock } from '../../platform/runtime/node-clock.ts';
 import { NodeHttpClient } from '../../platform/runtime/node-http-client.ts';
@@ -23,10 +23,10 @@ import { ProcessTerminal } from '../../platform/runtime/process-terminal.ts';
 import { programBuild, programVersion } from '../../platform/runtime/program-version.ts';
 import { ADMIN_CONNECTIONS_MAX, ADMIN_DRAIN_MS, HTTP_PROGRESS } from './limits.ts';
 
-/** Bytes of an answer that a command takes: the names of a page, at their longest. */
-const COMMAND_ANSWER_BYTES_MAX = 64 * 1024 * 1024;
+/** Large enough for a listing page in which every key has the maximum length. */
+const MAX_RESPONSE_BYTES = 64 * 1024 * 1024;
 
-/** Milliseconds until a body is sent to a server that doesn't answer Expect: a round trip and some patience. */
+/** How long to wait for "100 Continue" before sending the body anyway. */
 const EXPECT_TIMEOUT_MS = 1000;
 
 export async function runCommand(): Promise<void> {
@@ -45,7 +45,7 @@ export async function runCommand(): Promise<void> {
       files: new NodeLocalFiles(),
       input: () => process.stdin,
       http: new NodeHttpClient({
-        bytesMax: COMMAND_ANSWER_BYTES_MAX,
+        bytesMax: MAX_RESPONSE_BYTES,
         expectBytesMin: INLINE_BODY_BYTES_MAX,
         expectTimeoutMs: EXPECT_TIMEOUT_MS,
       }),
@@ -53,25 +53,22 @@ export async function runCommand(): Promise<void> {
       ports: new NodeLocalPorts(),
       clock,
       random,
-      metricsServer: () => metricsServer(clock, random),
+      metricsServer: () => createMetricsServer(clock, random),
       adminToken: (text) => adminToken(parseClusterSecret(text)),
     },
     {
       environment: process.env,
       program: program(),
       version: programVersion(),
-      nodeFlags: Object.values(SETTINGS).flatMap(({ flag }) => (flag === null ? [] : [flag])),
+      nodeFlags: SETTINGS.flatMap(({ flag }) => (flag === null ? [] : [flag])),
     },
   );
 }
 
-function metricsServer(clock: NodeClock, random: NodeRandom): MetricsServer {
+function createMetricsServer(clock: NodeClock, random: NodeRandom): MetricsServer {
   const meter = new PromMeter(programBuild());
   const requestIds = new RequestIds(random);
-  const log = new JsonLog(
-    { write: (line) => process.stderr.write(line) },
-    { level: 'warn', format: 'json', fields: {} },
-  );
+  const log = createLogger((line) => process.stderr.write(line), { level: 'warn', format: 'json', fields: {} });
   return {
     meter,
     listen: async ({ host, port }) => {
@@ -89,12 +86,12 @@ function metricsServer(clock: NodeClock, random: NodeRandom): MetricsServer {
   };
 }
 
-/** How this program is called: `dht` when that is how it was, else the runtime and the script, short where possible. */
+/** Returns the Node binary and script path of this process, relative to the working directory where possible. */
 export function program(): readonly string[] {
   const script = process.argv[1] ?? '';
-  const short = (path: string): string => {
-    const below = relative(process.cwd(), path);
-    return below.startsWith('..') ? path : `./${below}`;
+  const shorten = (path: string): string => {
+    const relativePath = relative(process.cwd(), path);
+    return relativePath.startsWith('..') ? path : `./${relativePath}`;
   };
-  return [short(process.execPath), short(script)];
+  return [shorten(process.execPath), shorten(script)];
 }

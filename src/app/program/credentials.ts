@@ -1,6 +1,6 @@
-/** Secret, tokens and certificate of a node: where they come from, and what happens when they are replaced. */
-import type { NodeSettings } from '../config/node-settings.ts';
-import { SETTINGS } from '../config/settings-catalogue.ts';
+/** Loads a node's cluster secret, root key, gateway tokens and TLS certificate, and reloads the last two on change. */
+import type { NodeSettings } from '../config/settings-catalogue.ts';
+import { ACCESS_KEY, SECRET_KEY } from '../config/value-types.ts';
 import { DhtError } from '../../common/domain/error-catalogue.ts';
 import { type BearerToken, parseBearerTokens } from '../../api/http/bearer-tokens.ts';
 import { Installation } from '../../platform/kubernetes/installation.ts';
@@ -17,17 +17,15 @@ import { SettingFiles } from '../../platform/runtime/setting-files.ts';
 import { inTime, timelyFiles } from '../../platform/runtime/timely-files.ts';
 import type { TlsIdentity } from '../../platform/runtime/tls-identity.ts';
 
-const SECRET_FILE_BYTES_MAX = 4096;
+const MAX_SECRET_FILE_BYTES = 4096;
 
-const TOKENS_FILE_BYTES_MAX = 1024 * 1024;
+const MAX_TOKENS_FILE_BYTES = 1024 * 1024;
 
-/** Bytes of a certificate with its chain, and of a key. */
-const PEM_FILE_BYTES_MAX = 256 * 1024;
+const MAX_PEM_FILE_BYTES = 256 * 1024;
 
-/** Milliseconds for a file with a secret, tokens or a certificate to be read. */
 const FILE_TIMEOUT_MS = 10_000;
 
-/** Who may use the gateway; null: everybody. Nobody before it is known. */
+/** Current gateway tokens. Null if no token is required; empty until the tokens have been loaded. */
 export interface GatewayTokens {
   now: readonly BearerToken[] | null;
 }
@@ -47,7 +45,10 @@ export function settingFiles(
 }
 
 /**
- * From the environment, a file, the installation's Secret, or the data directory, in this order; null: there is none.
+ * Loads the cluster secret from the first available source: the environment, a file, the Kubernetes Secret, or the data
+ * directory.
+ *
+ * @returns Null if the node runs without a secret.
  */
 export async function clusterSecret(
   settings: NodeSettings,
@@ -64,26 +65,23 @@ export async function clusterSecret(
   if (clusterSecretFile !== null) {
     const read =
       installation === null
-        ? files.read(clusterSecretFile, SECRET_FILE_BYTES_MAX)
-        : readIfThere(files, clusterSecretFile, SECRET_FILE_BYTES_MAX);
+        ? files.read(clusterSecretFile, MAX_SECRET_FILE_BYTES)
+        : readIfPresent(files, clusterSecretFile, MAX_SECRET_FILE_BYTES);
     const bytes = await read;
     if (bytes !== null) return parseClusterSecret(bytes.toString('utf8'));
   }
   if (installation !== null) return parseClusterSecret(await installation.secret());
   if (settings.insecureTransport) return null;
-  const own = ownSecret(
+  const localSecret = ownSecret(
     { files: new NodeLocalFiles(), random, log },
     { dataDir, isJoining: noJoin || join.length > 0 },
   );
-  const text = await inTime(own, clock, FILE_TIMEOUT_MS, `${dataDir} can't be used`);
+  const text = await inTime(localSecret, clock, FILE_TIMEOUT_MS, `Cannot access ${dataDir}`);
   return text === null ? null : parseClusterSecret(text);
 }
 
-/**
- * Null: there is no such file, or nothing in it. That is how a mounted Secret looks before the first node has filled
- * it.
- */
-async function readIfThere(
+/** Returns null if the file is missing or empty, as a mounted Secret is until the first node populates it. */
+async function readIfPresent(
   files: Pick<NodeLocalFiles, 'read'>,
   path: string,
   bytesMax: number,
@@ -98,8 +96,9 @@ async function readIfThere(
 }
 
 /**
- * Takes the tokens from their file, and again whenever it is replaced. False: they are the installation's, and the file
- * isn't there yet.
+ * Loads the gateway tokens from their file and reloads them whenever it changes.
+ *
+ * @returns False if the tokens come from the Kubernetes Secret and are not mounted yet.
  */
 export async function useTokensFile(
   { gatewayTokensFile, kubernetesTokens }: NodeSettings,
@@ -107,12 +106,12 @@ export async function useTokensFile(
   tokens: GatewayTokens,
 ): Promise<boolean> {
   if (gatewayTokensFile === null) return true;
-  if (kubernetesTokens && (await readIfThere(deps.files, gatewayTokensFile, TOKENS_FILE_BYTES_MAX)) === null)
+  if (kubernetesTokens && (await readIfPresent(deps.files, gatewayTokensFile, MAX_TOKENS_FILE_BYTES)) === null)
     return false;
   await useRenewed(deps, {
-    what: 'gateway tokens',
+    description: 'gateway tokens',
     paths: [gatewayTokensFile],
-    bytesMax: TOKENS_FILE_BYTES_MAX,
+    bytesMax: MAX_TOKENS_FILE_BYTES,
     use: ([bytes]) => {
       const text = bytes?.toString('utf8') ?? '';
       tokens.now = kubernetesTokens && text.trim() === EVERYBODY ? null : parseBearerTokens(text);
@@ -121,9 +120,7 @@ export async function useTokensFile(
   return true;
 }
 
-/**
- * The tokens in the installation's Secret, until the file has them too: a mounted Secret follows after a minute or so.
- */
+/** Uses the tokens from the Kubernetes API until they appear in the mounted file, which lags by about a minute. */
 export async function useTokensOf(
   installation: Installation,
   settings: NodeSettings,
@@ -132,43 +129,48 @@ export async function useTokensOf(
 ): Promise<void> {
   let last: Buffer = Buffer.from(await installation.tokens(true));
   const read = async (path: string, bytesMax: number): Promise<Buffer> =>
-    (last = (await readIfThere(deps.files, path, bytesMax)) ?? last);
+    (last = (await readIfPresent(deps.files, path, bytesMax)) ?? last);
   await useTokensFile(settings, { ...deps, files: { read } }, tokens);
 }
 
-/** What to begin with; each later one is told to `renew`. */
+/** Returns the initial TLS certificate, or null for plain HTTP. Renewed certificates are passed to `renew`. */
 export async function gatewayTls(
   { tlsCertFile, tlsKeyFile }: NodeSettings,
   deps: RenewedFilesDeps,
   renew: (identity: TlsIdentity) => void,
 ): Promise<TlsIdentity | null> {
   if (tlsCertFile === null || tlsKeyFile === null) return null;
-  let first: TlsIdentity | null = null;
+  let initial: TlsIdentity | null = null;
   await useRenewed(deps, {
-    what: 'gateway certificate',
+    description: 'gateway certificate',
     paths: [tlsCertFile, tlsKeyFile],
-    bytesMax: PEM_FILE_BYTES_MAX,
+    bytesMax: MAX_PEM_FILE_BYTES,
     use: ([cert, key]) => {
       const identity = { cert: cert ?? Buffer.alloc(0), key: key ?? Buffer.alloc(0) };
-      if (first === null) first = identity;
+      if (initial === null) initial = identity;
       else renew(identity);
     },
   });
-  return first;
+  return initial;
 }
 
-/** ACCESS_KEY:SECRET_KEY of a file, as if they stood in the environment. DHT_ERR_SETTING_INVALID. */
+/**
+ * Returns the settings with the root key loaded from --root-key-file, if that is set.
+ *
+ * @throws DhtError DHT_ERR_SETTING_INVALID if the file is unreadable or malformed.
+ */
 export async function withRootKey(settings: NodeSettings, files: SettingFiles): Promise<NodeSettings> {
   if (settings.rootKeyFile === null) return settings;
-  const text = (await files.read(settings.rootKeyFile, SECRET_FILE_BYTES_MAX)).toString('utf8').trim();
-  const at = text.indexOf(':');
-  const rootAccessKey = SETTINGS.rootAccessKey.parse(text.slice(0, Math.max(at, 0)));
-  const rootSecretKey = SETTINGS.rootSecretKey.parse(text.slice(at + 1));
+  const text = (await files.read(settings.rootKeyFile, MAX_SECRET_FILE_BYTES)).toString('utf8').trim();
+  const separator = text.indexOf(':');
+  const rootAccessKey = ACCESS_KEY.schema.safeParse(text.slice(0, Math.max(separator, 0))).data;
+  const rootSecretKey = SECRET_KEY.schema.safeParse(text.slice(separator + 1)).data;
   if (rootAccessKey === undefined || rootSecretKey === undefined)
     throw new DhtError(
       'DHT_ERR_SETTING_INVALID',
-      `--root-key-file is ACCESS_KEY:SECRET_KEY, the key ${SETTINGS.rootAccessKey.allowed}, the secret ` +
-        SETTINGS.rootSecretKey.allowed,
+      `--root-key-file must contain ACCESS_KEY:SECRET_KEY (access key: ${ACCESS_KEY.allowed}; ` +
+        `secret key: ${SECRET_KEY.allowed})` +
+        SECRET_KEY.allowed,
     );
   return { ...settings, rootAccessKey, rootSecretKey };
 }

@@ -1,63 +1,71 @@
-/** Users and keys of a file, made once the ring can be read. Those that are there already stay as they are. */
+/** Creates the users and access keys listed in --users-file. Existing ones are left unchanged. */
+import { z } from 'zod';
 import type { User } from '../../model/access/principal.ts';
 import { DhtError } from '../../common/domain/error-catalogue.ts';
-import type { Body } from '../../api/http/json-requests.ts';
 import { parseUser } from '../../api/v1/user-routes.ts';
 import type { Credential, Identities } from '../../model/identity/identities.ts';
+
+/** `parseUser` validates the remaining fields, as it does for the users API. */
+const usersFileSchema = z.array(
+  z.looseObject({
+    name: z.string(),
+    keys: z.array(z.object({ accessKey: z.string(), secretKey: z.string() })).default([]),
+  }),
+);
 
 export interface FirstUser {
   readonly user: User;
   readonly keys: readonly Credential[];
 }
 
-/** DHT_ERR_SETTING_INVALID, which never shows a secret. */
+/** @throws DhtError DHT_ERR_SETTING_INVALID. The message never includes a secret. */
 export function parseFirstUsers(text: string): readonly FirstUser[] {
-  const invalid = (detail: string): DhtError => new DhtError('DHT_ERR_SETTING_INVALID', `the users file: ${detail}`);
-  let list: unknown;
+  const invalid = (detail: string): DhtError =>
+    new DhtError('DHT_ERR_SETTING_INVALID', `invalid --users-file: ${detail}`);
+  let json: unknown;
   try {
-    list = JSON.parse(text);
+    json = JSON.parse(text);
   } catch {
-    throw invalid('it is not JSON');
+    // The SyntaxError quotes the input, which may contain a secret.
+    throw invalid('not valid JSON');
   }
-  if (!Array.isArray(list)) throw invalid('it is no list of users');
-  return (list as readonly unknown[]).map((value, i) => {
-    const body = (typeof value === 'object' && value !== null ? value : {}) as Body;
-    const { name, keys = [] } = body;
-    if (typeof name !== 'string' || !Array.isArray(keys))
-      throw invalid(`user ${i + 1} needs a name, and a list of keys`);
+  const result = usersFileSchema.safeParse(json);
+  if (!result.success)
+    throw invalid(
+      result.error.issues.map(({ path, message }) => `${z.core.toDotPath(path)} ${message}`.trim()).join('; '),
+    );
+  return result.data.map(({ name, keys, ...fields }) => {
     try {
-      return { user: parseUser(name, body), keys: (keys as readonly unknown[]).map(parseKey) };
+      const credentials = keys.map(({ accessKey, secretKey }) => ({ id: accessKey, secret: secretKey }));
+      return { user: parseUser(name, fields), keys: credentials };
     } catch (error) {
       throw error instanceof DhtError ? invalid(`${name}: ${error.message}`) : error;
     }
   });
 }
 
-function parseKey(value: unknown): Credential {
-  const { accessKey, secretKey } = (typeof value === 'object' && value !== null ? value : {}) as Body;
-  if (typeof accessKey !== 'string' || typeof secretKey !== 'string')
-    throw new DhtError('DHT_ERR_REQUEST_INVALID', 'a key has accessKey and secretKey');
-  return { id: accessKey, secret: secretKey };
-}
-
-/** Rejects with a DhtError when the ring can't tell; then it is to be called again. */
+/**
+ * Creates the missing users and keys. Idempotent.
+ *
+ * @throws DhtError if the cluster is unavailable; the caller should retry.
+ */
 export async function makeFirstUsers(
   identities: Pick<Identities, 'user' | 'saveUser' | 'keysOf' | 'createKey'>,
   users: readonly FirstUser[],
 ): Promise<void> {
   for (const { user, keys } of users) {
-    if ((await identities.user(user.name)) === null) await unlessThere(identities.saveUser(user, 'create'));
-    const present = keys.length === 0 ? [] : await identities.keysOf(user.name);
+    if ((await identities.user(user.name)) === null) await ignoreConflict(identities.saveUser(user, 'create'));
+    const existingKeys = keys.length === 0 ? [] : await identities.keysOf(user.name);
     for (const credential of keys)
-      if (!present.some(({ id }) => id === credential.id))
-        await unlessThere(identities.createKey(user.name, { credential, expiresMs: null }));
+      if (!existingKeys.some(({ id }) => id === credential.id))
+        await ignoreConflict(identities.createKey(user.name, { credential, expiresMs: null }));
   }
 }
 
-/** Every node does this at its start: another one may have been first. */
-async function unlessThere(made: Promise<unknown>): Promise<void> {
+/** Every node creates the same users at startup, so losing the race is not an error. */
+async function ignoreConflict(creation: Promise<unknown>): Promise<void> {
   try {
-    await made;
+    await creation;
   } catch (error) {
     if (!(error instanceof DhtError) || error.code !== 'DHT_ERR_CONFLICT') throw error;
   }

@@ -1,31 +1,33 @@
 /**
- * How nodes are started and ended where this one runs: as processes beside it, on other machines, or as pods of a
- * StatefulSet, which Kubernetes starts again unless their number is lowered.
+ * Builds the commands that add or remove a node in this deployment: local processes, separate machines, or a Kubernetes
+ * StatefulSet (which recreates pods unless it is scaled down).
  */
 import { resolve } from 'node:path';
 import { shellText } from '../../cli/commands/dev-processes.ts';
-import type { NodeSettings } from '../config/node-settings.ts';
 import { isLoopback } from '../config/parse-settings.ts';
-import { SETTINGS } from '../config/settings-catalogue.ts';
+import { DEFAULT_SETTINGS, type NodeSettings } from '../config/settings-catalogue.ts';
 import { addressText, parseAddress } from '../../common/domain/node-address.ts';
 import type { Hosting, NextNode } from '../../api/admin/ring-changes.ts';
 import { ordinalOf } from '../../platform/kubernetes/ordinal.ts';
 
-/** Stands in the command where nobody has said one yet. */
-const NEW_HOST = 'new-node';
+/** Placeholder used when the caller has not specified a host. */
+const PLACEHOLDER_HOST = 'new-node';
 
-/** `program`: how this program is called. `port`: by which this node is in the ring. */
+/**
+ * @param program - The command line that invokes this program.
+ * @param port - Returns this node's bound peer port.
+ */
 export function hostingOf(settings: NodeSettings, program: readonly string[], port: () => number): Hosting {
   const { kubernetesStatefulSet, kubernetesNamespace } = settings;
   if (kubernetesStatefulSet !== null)
-    return kubernetesHosting(kubernetesStatefulSet, kubernetesNamespace ?? 'default', settings.port);
+    return createKubernetesHosting(kubernetesStatefulSet, kubernetesNamespace ?? 'default', settings.port);
   return {
-    next: (host, members) => nextProcess(settings, { program, port: port(), host, members }),
+    next: (host, members) => planNextProcess(settings, { program, port: port(), host, members }),
     removal: () => null,
   };
 }
 
-function nextProcess(
+function planNextProcess(
   settings: NodeSettings,
   {
     program,
@@ -41,17 +43,17 @@ function nextProcess(
 ): NextNode {
   const { keyBits, insecureTransport, clusterSecretFile } = settings;
   const isElsewhere = !isLoopback(settings.host);
-  const newHost = isElsewhere ? host || NEW_HOST : settings.host;
-  const taken = members.flatMap((name) => {
+  const newHost = isElsewhere ? host || PLACEHOLDER_HOST : settings.host;
+  const usedPorts = members.flatMap((name) => {
     const address = parseAddress(name);
     return address?.host === newHost ? [address.port] : [];
   });
-  const address = { host: newHost, port: taken.length === 0 ? SETTINGS.port.default : Math.max(...taken) + 1 };
+  const address = { host: newHost, port: usedPorts.length === 0 ? DEFAULT_SETTINGS.port : Math.max(...usedPorts) + 1 };
   const secret = isElsewhere ? 'secret' : clusterSecretFile === null ? null : resolve(clusterSecretFile);
   const flags = [
     ['--host', newHost],
-    ...(address.port === SETTINGS.port.default ? [] : [['--port', String(address.port)]]),
-    // Others on this machine have the usual ones.
+    ...(address.port === DEFAULT_SETTINGS.port ? [] : [['--port', String(address.port)]]),
+    // The default ports are already in use on this machine.
     ...(isElsewhere
       ? []
       : [
@@ -60,7 +62,7 @@ function nextProcess(
           ['--data-dir', resolve(settings.dataDir)],
         ]),
     ...(insecureTransport ? [['--insecure-transport']] : secret === null ? [] : [['--cluster-secret-file', secret]]),
-    ...(keyBits === SETTINGS.keyBits.default ? [] : [['--key-bits', String(keyBits)]]),
+    ...(keyBits === DEFAULT_SETTINGS.keyBits ? [] : [['--key-bits', String(keyBits)]]),
     ['--join', addressText({ host: settings.host, port })],
   ];
   return {
@@ -70,24 +72,29 @@ function nextProcess(
   };
 }
 
-function kubernetesHosting(statefulSet: string, namespace: string, port: number): Hosting {
-  const lastOf = (members: readonly string[]): number =>
+function createKubernetesHosting(statefulSet: string, namespace: string, port: number): Hosting {
+  const findHighestOrdinal = (members: readonly string[]): number =>
     Math.max(-1, ...members.map((name) => ordinalOf(parseAddress(name)?.host ?? '', statefulSet) ?? -1));
-  const scaled = (count: number): string =>
+  const formatScaleCommand = (count: number): string =>
     `helm upgrade ${statefulSet} ./charts/dht --namespace ${namespace} --reset-then-reuse-values ` +
     `--set replicaCount=${count}`;
   return {
     next: (_, members) => {
-      const ordinal = lastOf(members) + 1;
-      return { name: `${statefulSet}-${ordinal}:${port}`, command: scaled(ordinal + 1), isElsewhere: false };
+      const ordinal = findHighestOrdinal(members) + 1;
+      return {
+        name: `${statefulSet}-${ordinal}:${port}`,
+        command: formatScaleCommand(ordinal + 1),
+        isElsewhere: false,
+      };
     },
     removal: (member, members) => {
-      const last = lastOf(members);
-      if (ordinalOf(parseAddress(member)?.host ?? '', statefulSet) === last) return { command: scaled(last) };
+      const last = findHighestOrdinal(members);
+      if (ordinalOf(parseAddress(member)?.host ?? '', statefulSet) === last)
+        return { command: formatScaleCommand(last) };
       return {
         refusal:
-          'Kubernetes starts this pod again. Only the last one can be taken away, which is ' +
-          `${statefulSet}-${last}.`,
+          `Kubernetes would recreate this pod. Only the pod with the highest ordinal, ${statefulSet}-${last}, ` +
+          'can be removed.',
       };
     },
   };

@@ -1,6 +1,6 @@
-/** What a node has to do with its installation on Kubernetes. */
+/** Connects a node to its Kubernetes installation (its StatefulSet and shared Secret). */
 import { EXIT } from '../../cli/commands/exit-code.ts';
-import type { NodeSettings } from '../config/node-settings.ts';
+import type { NodeSettings } from '../config/settings-catalogue.ts';
 import { Installation } from '../../platform/kubernetes/installation.ts';
 import { KubernetesClusterInfo } from '../../platform/kubernetes/kubernetes-cluster-info.ts';
 import { PromMeter } from '../../platform/metrics/prom-meter.ts';
@@ -10,13 +10,13 @@ import { endProcess } from '../../platform/runtime/end-process.ts';
 import { NodeClock } from '../../platform/runtime/node-clock.ts';
 import { NodeRandom } from '../../platform/runtime/node-random.ts';
 
-/** Milliseconds that a call to the Kubernetes API may take; three of them fit into the drain delay. */
+/** Short enough for three calls to fit within the drain delay. */
 const KUBERNETES_CALL_TIMEOUT_MS = 3_000;
 
-/** Milliseconds between two looks at which ring this node is in, until it is in one. */
-const RING_POLL_MS = 1_000;
+/** Polling interval until the node has joined a cluster. */
+const CLUSTER_ID_POLL_MS = 1_000;
 
-/** Null: this process is no pod of a StatefulSet. */
+/** Returns null unless the Kubernetes settings are set. */
 export async function installationOf(
   settings: NodeSettings,
   deps: { readonly clock: NodeClock; readonly random: NodeRandom; readonly log: Log; readonly meter: PromMeter },
@@ -40,17 +40,17 @@ export async function installationOf(
   );
 }
 
-/** Ends the process when its ring is not the installation's; tells the ring of members that nobody wants any more. */
+/** Exits if the node's cluster ID differs from the one in the Secret, and reports members orphaned by a scale-down. */
 export function keepToInstallation(installation: Installation, node: DhtNode, clock: NodeClock, log: Log): void {
   const check = (): void => {
     const { clusterId } = node.view();
     if (clusterId === null) {
-      clock.after(RING_POLL_MS, check);
+      clock.after(CLUSTER_ID_POLL_MS, check);
       return;
     }
-    void installation.foreignRing(clusterId).then((wrong) => {
-      if (wrong === null) return;
-      log.error('This node is in another ring than its installation', { detail: wrong });
+    void installation.foreignRing(clusterId).then((mismatch) => {
+      if (mismatch === null) return;
+      log.error('Cluster ID does not match the Kubernetes installation', { detail: mismatch });
       endProcess(EXIT.ERROR);
     });
   };

@@ -1,19 +1,19 @@
-/** The delay of the event loop, under the names that dashboards for Node.js know. */
+/** Exports event loop delay under the metric names that standard Node.js dashboards expect. */
 import type { Meter } from '../../common/ports/meter.ts';
 import { LoopDelayMonitor } from '../../platform/runtime/loop-delay-monitor.ts';
 
-/** Scrapes are many seconds apart. */
+/** A coarse interval is enough, because scrapes are many seconds apart. */
 const SAMPLE_MS = 1_000;
 
 export function registerLoopDelayMetrics(meter: Meter): void {
   const monitor = new LoopDelayMonitor(SAMPLE_MS);
   const median = meter.gauge({
     name: 'nodejs_eventloop_lag_p50_seconds',
-    help: 'Median delay of the event loop since the last scrape.',
+    help: 'Median event loop delay since the last scrape.',
   });
   const p99 = meter.gauge({
     name: 'nodejs_eventloop_lag_p99_seconds',
-    help: '99th percentile of the delay of the event loop since the last scrape.',
+    help: '99th percentile of event loop delay since the last scrape.',
   });
   meter.onScrape(() => {
     const { medianMs, p99Ms } = monitor.take();

@@ -1,11 +1,9 @@
-/** Tells who started one node in the directory of a whole ring that the others are missing. */
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 
-/** Milliseconds until other members should have answered. */
-const OTHERS_TIMEOUT_MS = 5_000;
-/** Members that are named. */
-const NAMES_SHOWN = 10;
+/** Time after startup by which the other members should have responded. */
+const STARTUP_GRACE_MS = 5_000;
+const MAX_LISTED_MEMBERS = 10;
 
 interface RingNode {
   view(): { readonly nodeId: string };
@@ -15,29 +13,30 @@ interface RingNode {
 }
 
 /**
- * Warns once when too few members of the node's ring run some seconds after its start. That happens to who starts one
- * node in the directory of a whole ring.
+ * Warns once if the node cannot reach a majority of its cluster shortly after startup. The usual cause is starting a
+ * single node on the data directory of a multi-node cluster.
  */
 export function warnWhenAlone(
   node: RingNode,
   { clock, log }: { readonly clock: Clock; readonly log: Log },
   dataDirectory: string,
 ): void {
-  clock.after(OTHERS_TIMEOUT_MS, () => {
+  clock.after(STARTUP_GRACE_MS, () => {
     const { members } = node.ring();
     const { nodeId } = node.view();
-    const silent = members.filter((member) => member.nodeId !== nodeId && member.liveness !== 'alive');
-    if (silent.length * 2 < members.length || silent.length === 0) return;
-    const names = silent
+    const unreachable = members.filter((member) => member.nodeId !== nodeId && member.liveness !== 'alive');
+    if (unreachable.length * 2 < members.length || unreachable.length === 0) return;
+    const names = unreachable
       .map(({ name }) => name)
       .sort()
-      .slice(0, NAMES_SHOWN);
-    const more = silent.length > names.length ? ` and ${silent.length - names.length} more` : '';
-    const running = silent.length === members.length - 1 ? 'only this one runs' : `${silent.length} do not answer`;
-    log.warn('The other nodes of the ring are missing', {
+      .slice(0, MAX_LISTED_MEMBERS);
+    const overflowSuffix = unreachable.length > names.length ? ` and ${unreachable.length - names.length} more` : '';
+    const summary =
+      unreachable.length === members.length - 1 ? 'only this one is running' : `${unreachable.length} are unreachable`;
+    log.warn('Other cluster members are unreachable', {
       detail:
-        `the data in ${dataDirectory} belongs to a ring of ${members.length} nodes, of which ${running}. Start the ` +
-        `others too: ${names.join(', ')}${more}. For a new ring choose another --data-dir`,
+        `the data in ${dataDirectory} belongs to a cluster of ${members.length} nodes, of which ${summary}. ` +
+        `Start the others: ${names.join(', ')}${overflowSuffix}. To create a new cluster, use a different --data-dir`,
     });
   });
 }

@@ -1,13 +1,13 @@
-/** The settings as a node takes them. */
 import { NODE_TUNING } from '../../node/lifecycle/node-tuning.ts';
 import { resolve } from 'node:path';
-import type { NodeSettings } from '../config/node-settings.ts';
+import type { NodeSettings } from '../config/settings-catalogue.ts';
 import { advertised } from '../config/parse-settings.ts';
 import { addressText } from '../../common/domain/node-address.ts';
 import { PROTOCOL_VERSIONS } from '../../common/domain/protocol-versions.ts';
 import type { NodeOptions } from '../../node/lifecycle/node-options.ts';
 import { indexBytesMax } from '../../platform/runtime/memory-limit.ts';
 
+/** Converts user-facing settings to the options of a DhtNode. */
 export function nodeOptions(
   settings: NodeSettings,
   listenHost: string,

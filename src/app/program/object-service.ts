@@ -1,5 +1,5 @@
-/** What stands behind the gateway: buckets, objects, users and keys over the node's registers. */
-import type { NodeSettings } from '../config/node-settings.ts';
+/** Builds the object, bucket and identity services that the gateway uses, on top of the node's registers. */
+import type { NodeSettings } from '../config/settings-catalogue.ts';
 import { Documents } from '../../model/documents/documents.ts';
 import type { ErrorCode } from '../../common/domain/error-catalogue.ts';
 import type { ObjectService } from '../../common/domain/object-operation.ts';
@@ -19,11 +19,11 @@ import { type ClusterSecret, deriveSecret } from '../../platform/runtime/cluster
 import { SWEEPER_OPTIONS } from '../../model/objects/sweeper.ts';
 
 export interface ObjectServiceDeps {
-  /** Null: it hasn't started. */
+  /** Returns null until the node has started. */
   readonly node: () => DhtNode | null;
-  /** Null: there is none, or it isn't known yet. */
+  /** Returns null if there is no secret or it has not been loaded yet. */
   readonly clusterSecret: () => ClusterSecret | null;
-  /** Of the gateway's file. */
+  /** Returns the tokens from --gateway-tokens-file. */
   readonly tokens: () => readonly BearerToken[];
   readonly clock: Clock;
   readonly random: Random;
@@ -44,7 +44,7 @@ export function objectService(
   settings: NodeSettings,
   { node, clusterSecret, tokens, clock, random, log, audit }: ObjectServiceDeps,
 ): StoredObjects {
-  const registers = whenStarted(node);
+  const registers = createLazyRegisters(node);
   const lifecycleDayMs = settings.lifecycleDay * 1000;
   const { rootAccessKey, rootSecretKey } = settings;
   const rootKey =
@@ -93,19 +93,19 @@ export function objectService(
   };
 }
 
-/** The node's registers, also before there is a node. */
-function whenStarted(node: () => DhtNode | null): ObjectService {
-  const starting: { readonly code: ErrorCode; readonly detail: string } = {
+/** Delegates to the node's registers. Until the node has started, every operation fails with DHT_ERR_NOT_READY. */
+function createLazyRegisters(node: () => DhtNode | null): ObjectService {
+  const notReady: { readonly code: ErrorCode; readonly detail: string } = {
     code: 'DHT_ERR_NOT_READY',
     detail: 'the node is starting',
   };
-  const notApplied = Promise.resolve({ kind: 'not-applied', ...starting } as const);
+  const notApplied = Promise.resolve({ kind: 'not-applied', ...notReady } as const);
   return {
     put: (request) => node()?.objects.put(request) ?? notApplied,
     putStream: (request) => node()?.objects.putStream(request) ?? notApplied,
     amend: (request) => node()?.objects.amend(request) ?? notApplied,
     delete: (request) => node()?.objects.delete(request) ?? notApplied,
-    get: (request) => node()?.objects.get(request) ?? Promise.resolve({ kind: 'unavailable', ...starting }),
-    list: (request) => node()?.objects.list(request) ?? Promise.resolve({ kind: 'failed', ...starting }),
+    get: (request) => node()?.objects.get(request) ?? Promise.resolve({ kind: 'unavailable', ...notReady }),
+    list: (request) => node()?.objects.list(request) ?? Promise.resolve({ kind: 'failed', ...notReady }),
   };
 }

@@ -1,6 +1,6 @@
-/** One node from its first moment to its last: credentials, ports, secret, the node itself, and its end. */
+/** Runs a node from startup to exit: loads credentials, opens the ports, starts the node and shuts it down. */
 import { EXIT } from '../../cli/commands/exit-code.ts';
-import type { NodeSettings } from '../config/node-settings.ts';
+import type { NodeSettings } from '../config/settings-catalogue.ts';
 import { interfaces, isLoopback } from '../config/parse-settings.ts';
 import { assertNever } from '../../common/domain/assert.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -44,36 +44,35 @@ import { makeFirstUsers, parseFirstUsers, type FirstUser } from './first-users.t
 import { Stopping } from './stopping.ts';
 import { warnOfUnknownNames } from './unknown-names.ts';
 
-/** Milliseconds between two looks at whether the node is ready, until it is. */
 const READY_POLL_MS = 50;
-/** Milliseconds until the buckets of the settings are tried again. */
+/** Delay before retrying the creation of initial users and buckets. */
 const RETRY_MS = 2_000;
-/** Milliseconds between two looks at whether the ring has a root key. */
-const LOOK_MS = 30_000;
-/** Milliseconds between two samples of the event loop's delay, by which the node judges its own health. */
+/** Interval between checks of whether authentication has been enabled for the cluster. */
+const AUTH_POLL_MS = 30_000;
+/** Sampling interval for event loop delay, which the node uses to assess its own health. */
 const HEALTH_SAMPLE_MS = 200;
-const USERS_FILE_BYTES_MAX = 1024 * 1024;
+const MAX_USERS_FILE_BYTES = 1024 * 1024;
 
-const NOT_SERVED = { node: null, waitsFor: null, heldUp: null, drains: null, operatorToken: null };
+const INITIAL_STATE = { node: null, waitsFor: null, heldUp: null, drains: null, operatorToken: null };
 
-export async function serve(given: NodeSettings, log: Log): Promise<void> {
+export async function serve(parsedSettings: NodeSettings, log: Log): Promise<void> {
   const version = programVersion();
   const clock = new NodeClock();
   const random = new NodeRandom();
   const meter = new PromMeter(programBuild());
   registerLoopDelayMetrics(meter);
-  const connections = allowedConnections(given, log);
-  const files = settingFiles(given, clock);
+  const connections = allowedConnections(parsedSettings, log);
+  const files = settingFiles(parsedSettings, clock);
   void files.checkPermissions(log);
-  const settings = await withRootKey(given, files);
-  const firstUsers = await usersOfFile(settings, files);
+  const settings = await withRootKey(parsedSettings, files);
+  const initialUsers = await loadUsersFile(settings, files);
   const tokens: GatewayTokens = { now: settings.gatewayTokensFile === null ? null : [] };
-  const areTokensThere = await useTokensFile(settings, { clock, files, log }, tokens);
+  const areTokensLoaded = await useTokensFile(settings, { clock, files, log }, tokens);
   let renewTls: (identity: TlsIdentity) => void = () => undefined;
   const tls = await gatewayTls(settings, { clock, files, log }, (identity) => {
     renewTls(identity);
   });
-  const state: ServedState = { ...NOT_SERVED, tokens };
+  const state: ServedState = { ...INITIAL_STATE, tokens };
   let secret: ClusterSecret | null = null;
   const audit = openAudit(settings, clock, log);
   const objects = objectService(settings, {
@@ -96,21 +95,21 @@ export async function serve(given: NodeSettings, log: Log): Promise<void> {
     servers.console.renewTls(identity);
   };
 
-  // A process that only waits may end at any time.
+  // Until the node has started there is nothing to drain, so exit immediately.
   let onSignal: (signal: string) => void = () => endProcess(EXIT.OK);
   onStopSignal((signal) => {
     onSignal(signal);
   });
 
   const installation = await installationOf(settings, { clock, random, log, meter });
-  state.waitsFor = 'waits for the secret of the installation';
+  state.waitsFor = 'waiting for the cluster secret';
   secret = await clusterSecret(settings, { files, clock, random, log }, installation);
-  if (!areTokensThere && installation !== null)
+  if (!areTokensLoaded && installation !== null)
     await useTokensOf(installation, settings, { clock, files, log }, tokens);
   state.waitsFor = null;
   if (secret !== null) state.operatorToken = adminToken(secret);
   const bootstrapExpect = (await installation?.founderCount()) ?? settings.bootstrapExpect;
-  warnWhenOpen(settings, log, { isOpen: isOpen(settings, tokens, objects.closedRing), hasTls: tls !== null });
+  warnIfInsecure(settings, log, { isOpen: isOpen(settings, tokens, objects.closedRing), hasTls: tls !== null });
 
   const node = await startNode(
     { ...settings, bootstrapExpect },
@@ -122,75 +121,78 @@ export async function serve(given: NodeSettings, log: Log): Promise<void> {
   node.setPorts(ports);
   state.node = node;
   const { host, port, nodeId } = node.view();
-  log.info('The node listens', { host, port, ...ports, gateway: tls === null ? 'http' : 'https', nodeId, version });
-  watchStart(settings, node, { clock, log });
+  log.info('Node listening', { host, port, ...ports, gateway: tls === null ? 'http' : 'https', nodeId, version });
+  monitorStartup(settings, node, { clock, log });
   if (installation !== null) keepToInstallation(installation, node, clock, log);
-  // Not in use, but there: when the setting that takes their place goes, the gateway isn't open.
+  // Generate tokens even though they are unused, so that removing the other credentials later does not leave the
+  // gateway unauthenticated.
   if (!settings.kubernetesTokens) void installation?.tokens(false);
 
-  beginService(settings, node, { objects, firstUsers, hasSecret: secret !== null }, { clock, log });
-  const stopping = new Stopping(settings, { clock, log, node, gateway, installation });
+  startBackgroundWork(
+    settings,
+    node,
+    { objects, firstUsers: initialUsers, hasSecret: secret !== null },
+    { clock, log },
+  );
+  const shutdown = new Stopping(settings, { clock, log, node, gateway, installation });
   onSignal = (signal) => {
-    state.drains = 'draining: the node was told to stop';
-    stopping.begin(signal);
+    state.drains = 'draining: the node received a stop signal';
+    shutdown.begin(signal);
   };
-  await untilEnded(node, { installation, stopping, servers, audit, log });
+  await exitWhenStopped(node, { installation, stopping: shutdown, servers, audit, log });
 }
 
-async function usersOfFile({ usersFile }: NodeSettings, files: SettingFiles): Promise<readonly FirstUser[]> {
+async function loadUsersFile({ usersFile }: NodeSettings, files: SettingFiles): Promise<readonly FirstUser[]> {
   if (usersFile === null) return [];
-  return parseFirstUsers((await files.read(usersFile, USERS_FILE_BYTES_MAX)).toString('utf8'));
+  return parseFirstUsers((await files.read(usersFile, MAX_USERS_FILE_BYTES)).toString('utf8'));
 }
 
-/**
- * What goes on in the background once the ring can be read, beginning with the users and buckets that the settings
- * name.
- */
-function beginService(
+/** Starts background work, and creates the configured users and buckets once the node is ready. */
+function startBackgroundWork(
   { buckets, rootAccessKey, gatewayTokensFile, anonymous }: NodeSettings,
   node: DhtNode,
   {
     objects,
-    firstUsers,
+    firstUsers: initialUsers,
     hasSecret,
   }: { readonly objects: StoredObjects; readonly firstUsers: readonly FirstUser[]; readonly hasSecret: boolean },
   { clock, log }: { readonly clock: NodeClock; readonly log: Log },
 ): void {
   const { store, vault, identities, closedRing } = objects;
-  const begin = async (): Promise<void> => {
+  const provision = async (): Promise<void> => {
     await vault.prepare();
     if (rootAccessKey !== null)
-      await closedRing.close(rootAccessKey, async (earlierId) => {
-        // Without a cluster secret other nodes couldn't open it.
-        if (hasSecret) await identities.shareRootKey(earlierId);
+      await closedRing.close(rootAccessKey, async (previousId) => {
+        // Other nodes need the cluster secret to decrypt the shared root key.
+        if (hasSecret) await identities.shareRootKey(previousId);
       });
-    await makeFirstUsers(identities, firstUsers);
+    await makeFirstUsers(identities, initialUsers);
     for (const name of buckets)
       if ((await store.buckets.find(name)) === null) await store.buckets.create(name, { owner: 'root' }, true);
   };
-  const whenReady = (): void => {
-    if (!node.readiness().isOk) return void clock.after(READY_POLL_MS, whenReady);
-    begin().catch((error: unknown) => {
-      log.warn('The ring can not be asked for users and buckets yet; the node tries again', { detail: String(error) });
-      clock.after(RETRY_MS, whenReady);
+  const provisionWhenReady = (): void => {
+    if (!node.readiness().isOk) return void clock.after(READY_POLL_MS, provisionWhenReady);
+    provision().catch((error: unknown) => {
+      log.warn('Cannot create initial users and buckets yet; retrying', { detail: String(error) });
+      clock.after(RETRY_MS, provisionWhenReady);
     });
   };
-  // Somebody may give the ring a root key later.
-  const look = (): void => {
-    clock.after(LOOK_MS, () => {
+  // Another node may enable authentication later by starting with a root key.
+  const pollAuthMode = (): void => {
+    clock.after(AUTH_POLL_MS, () => {
       closedRing
         .look()
         .catch(() => undefined)
-        .finally(look);
+        .finally(pollAuthMode);
     });
   };
-  if (rootAccessKey === null && gatewayTokensFile === null && !anonymous) look();
+  if (rootAccessKey === null && gatewayTokensFile === null && !anonymous) pollAuthMode();
   store.start();
   void node.ended.then(() => store.stop());
-  whenReady();
+  provisionWhenReady();
 }
 
-interface EndDeps {
+interface ExitDeps {
   readonly installation: Installation | null;
   readonly stopping: Stopping;
   readonly servers: Servers;
@@ -198,15 +200,18 @@ interface EndDeps {
   readonly log: Log;
 }
 
-/** Ends the process when the node is no more. */
-async function untilEnded(node: DhtNode, { installation, stopping, servers, audit, log }: EndDeps): Promise<void> {
+/** Waits for the node to stop, closes the servers and exits the process. */
+async function exitWhenStopped(
+  node: DhtNode,
+  { installation, stopping: shutdown, servers, audit, log }: ExitDeps,
+): Promise<void> {
   const end = await node.ended;
   installation?.stop();
-  // A disk that failed may never answer again; nothing of it is waited for.
-  if (end.kind !== 'failed') await stopping.stop();
+  // Skip the graceful stop after a disk failure, because the disk may never respond.
+  if (end.kind !== 'failed') await shutdown.stop();
   await servers.close();
   await audit?.flush();
-  logEnd(end, log);
+  logExitReason(end, log);
   endProcess(end.kind === 'stopped' || end.kind === 'left' ? EXIT.OK : EXIT.ERROR);
 }
 
@@ -223,7 +228,7 @@ interface StartDeps {
 function startNode(
   settings: NodeSettings,
   { clock, random, log, meter, connections, installation, secret }: StartDeps,
-  onHeldUp: (detail: string | null) => void,
+  onStartupBlocked: (detail: string | null) => void,
 ): Promise<DhtNode> {
   const transportSecret = settings.insecureTransport ? null : secret;
   const loopDelay = new LoopDelayMonitor(HEALTH_SAMPLE_MS);
@@ -241,11 +246,11 @@ function startNode(
   };
   const transport = transportSecret === null ? 'plaintext' : 'tls-psk';
   const options = nodeOptions(settings, interfaces(settings).listen, transport, acceptedConnectionsMax);
-  return listening('--port', DhtNode.start(deps, options, onHeldUp));
+  return listening('--port', DhtNode.start(deps, options, onStartupBlocked));
 }
 
-/** Says when the node is ready, and what may keep it from being. */
-function watchStart(
+/** Logs when the node becomes ready, and warns about common reasons why it does not. */
+function monitorStartup(
   settings: NodeSettings,
   node: DhtNode,
   { clock, log }: { readonly clock: NodeClock; readonly log: Log },
@@ -255,7 +260,7 @@ function watchStart(
   warnOfUnknownNames(settings, { clock, log, resolve: (host) => new NameResolver().resolve(host) });
 }
 
-function warnWhenOpen(
+function warnIfInsecure(
   settings: NodeSettings,
   log: Log,
   { isOpen, hasTls }: { readonly isOpen: boolean; readonly hasTls: boolean },
@@ -263,8 +268,8 @@ function warnWhenOpen(
   if (settings.insecureTransport)
     log.warn('Traffic between nodes is neither encrypted nor authenticated', { reason: '--insecure-transport' });
   if (isLoopback(interfaces(settings).httpListen)) return;
-  if (isOpen) log.warn('Whoever reaches the gateway may read and write', { reason: 'it needs no key' });
-  else if (!hasTls) log.warn('Gateway tokens travel unencrypted', { reason: 'no --tls-cert-file' });
+  if (isOpen) log.warn('Gateway allows anonymous reads and writes', { reason: 'authentication is disabled' });
+  else if (!hasTls) log.warn('Gateway tokens are sent unencrypted', { reason: '--tls-cert-file is not set' });
 }
 
 function logWhenReady(node: DhtNode, clock: NodeClock, log: Log): void {
@@ -273,18 +278,18 @@ function logWhenReady(node: DhtNode, clock: NodeClock, log: Log): void {
   else clock.after(READY_POLL_MS, () => logWhenReady(node, clock, log));
 }
 
-function logEnd(end: NodeEnd, log: Log): void {
+function logExitReason(end: NodeEnd, log: Log): void {
   switch (end.kind) {
     case 'stopped':
-      return log.info('The node has stopped');
+      return log.info('Node stopped');
     case 'left':
-      return log.info('The node has left the ring');
+      return log.info('Node left the cluster');
     case 'identity-lost':
-      return log.error('The node can no longer be who it was; started again, it joins as a new node', {
+      return log.error('Node identity lost; restart to rejoin as a new node', {
         detail: end.detail,
       });
     case 'failed':
-      return log.error('The node failed', { code: end.code, detail: end.detail });
+      return log.error('Node failed', { code: end.code, detail: end.detail });
     default:
       return assertNever(end);
   }

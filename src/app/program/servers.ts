@@ -1,9 +1,9 @@
-/** The ports for clients and operators. They listen before the node has started, so that whoever asks is told. */
-import type { NodeSettings } from '../config/node-settings.ts';
+/** Opens the HTTP ports. They listen before the node starts, so that clients and probes get a "not ready" response. */
+import type { NodeSettings } from '../config/settings-catalogue.ts';
 import { advertised, interfaces, isLoopback } from '../config/parse-settings.ts';
 import { OBJECT_BYTES_MAX } from '../../common/domain/limits.ts';
 import { createAdminApp } from '../../api/admin/admin-app.ts';
-import { healthChecks } from '../../api/admin/health.ts';
+import { healthChecks, type HealthDeps } from '../../api/admin/health.ts';
 import { createProbesApp } from '../../api/admin/probes-app.ts';
 import { createConsoleApp } from '../../api/console/console-app.ts';
 import { SignInLinks } from '../../api/console/sign-in-links.ts';
@@ -27,7 +27,7 @@ import type { Random } from '../../common/ports/random.ts';
 import { requestsWithin, type ConnectionLimits } from '../../platform/runtime/connection-limits.ts';
 import { consolePage } from '../../platform/runtime/console-page.ts';
 import { codeOf } from '../../platform/runtime/error-code.ts';
-import { HttpServer } from '../../platform/runtime/http-server.ts';
+import { HttpServer, type HttpServerOptions } from '../../platform/runtime/http-server.ts';
 import type { TlsIdentity } from '../../platform/runtime/tls-identity.ts';
 import type { GatewayTokens } from './credentials.ts';
 import { program } from './commands.ts';
@@ -35,24 +35,27 @@ import { hostingOf } from './hosting.ts';
 import type { StoredObjects } from './object-service.ts';
 import { ADMIN_DRAIN_MS, HTTP_PROGRESS } from './limits.ts';
 
-/** What the ports answer from; it changes while the process runs. */
+/** Mutable process state that the HTTP apps read. */
 export interface ServedState {
-  /** Null: it hasn't started. */
+  /** Null until the node has started. */
   node: DhtNode | null;
-  /** In words, null: nothing. Before the node can start; while it starts; and why no new requests are wanted. */
+  /** The prerequisite that the process is waiting for before it starts the node, if any. */
   waitsFor: string | null;
+  /** Why the node's startup is blocked, if it is. */
   heldUp: string | null;
+  /** Why the node is draining, if it is. */
   drains: string | null;
   readonly tokens: GatewayTokens;
   operatorToken: string | null;
 }
 
 type App = Parameters<typeof HttpServer.start>[0];
+type Listener = Pick<HttpServerOptions, 'host' | 'port' | 'connectionsMax' | 'tls'>;
 
-/** Of the first node on a machine. */
-const USUAL_CONSOLE_PORT = 9080;
+/** Used if it is free and no console port is configured. */
+const PREFERRED_CONSOLE_PORT = 9080;
 
-/** Whether nobody needs to show anything. */
+/** Whether this node serves requests without credentials. */
 export function isOpen(
   { rootAccessKey, anonymous }: NodeSettings,
   tokens: GatewayTokens,
@@ -68,7 +71,7 @@ export interface ServersDeps {
   readonly meter: PromMeter;
   readonly connections: ConnectionLimits;
   readonly version: string;
-  /** Null: the gateway speaks plain HTTP. */
+  /** Null for plain HTTP. */
   readonly tls: TlsIdentity | null;
   readonly objects: StoredObjects;
   /** Null if auditing is off. */
@@ -84,162 +87,202 @@ export interface Servers {
     readonly probePort?: number;
   };
   readonly console: HttpServer;
-  /** Closes all but the gateway. */
+  /** Closes every server except the gateway, which is drained separately. */
   readonly close: () => Promise<void>;
 }
 
+/** Dependencies shared by the apps of all ports. */
+interface AppContext extends ServersDeps {
+  readonly settings: NodeSettings;
+  readonly state: ServedState;
+  readonly requestIds: RequestIds;
+  readonly throttle: SignInThrottle;
+  readonly hostBucket: ReturnType<typeof bucketOfHost>;
+  /** The client-facing servers that have started so far. */
+  readonly servers: HttpServer[];
+}
+
 export async function openServers(settings: NodeSettings, deps: ServersDeps, state: ServedState): Promise<Servers> {
-  const { clock, log, meter, connections, version, objects } = deps;
+  const { connections, tls } = deps;
+  const { listen, httpListen, adminListen } = interfaces(settings);
+  const context = createContext(settings, deps, state);
+  const apps = createApps(context, () => gateway.port);
+
+  const gateway: HttpServer = await listening(
+    '--http-port',
+    startClientServer(context, apps.gateway, {
+      host: httpListen,
+      port: settings.httpPort,
+      connectionsMax: connections.gateway,
+      tls,
+    }),
+  );
+  const admin = await listening(
+    '--admin-port',
+    startClientServer(context, apps.admin, {
+      host: adminListen,
+      port: settings.adminPort,
+      connectionsMax: connections.admin,
+      tls: null,
+    }),
+  );
+  const startConsole = (port: number): Promise<HttpServer> =>
+    startClientServer(context, apps.console, { host: httpListen, port, connectionsMax: connections.console, tls });
+  const consoleServer = await listening(
+    '--console-port',
+    settings.consolePort === 0
+      ? startConsole(PREFERRED_CONSOLE_PORT).catch(() => startConsole(0))
+      : startConsole(settings.consolePort),
+  );
+  const startProbes = (port: number): Promise<HttpServer> =>
+    startServer(context, apps.probes, { host: listen, port, connectionsMax: connections.probes, tls: null });
+  const probes = settings.probePort === null ? null : await listening('--probe-port', startProbes(settings.probePort));
+
+  const ports = { httpPort: gateway.port, adminPort: admin.port, consolePort: consoleServer.port };
+  return {
+    gateway,
+    console: consoleServer,
+    ports: probes === null ? ports : { ...ports, probePort: probes.port },
+    close: async () => {
+      for (const server of [consoleServer, admin, probes]) await server?.close(ADMIN_DRAIN_MS);
+    },
+  };
+}
+
+function createContext(settings: NodeSettings, deps: ServersDeps, state: ServedState): AppContext {
   const parseHostBucket = bucketOfHost(settings.s3Domain);
-  // The console sends path-style requests, even if its own host name is under the S3 domain.
-  const hostBucket: typeof parseHostBucket = (req) => (isConsoleRequest(req) ? '' : parseHostBucket(req));
-  const throttle = new SignInThrottle(clock, meter);
-  const service = { ...objects, throttle };
-  const bind = interfaces(settings);
-  const requestIds = new RequestIds(deps.random);
-  const servers: HttpServer[] = [];
-  const access = new Access(log, {
+  return {
+    ...deps,
+    settings,
+    state,
+    requestIds: new RequestIds(deps.random),
+    throttle: new SignInThrottle(deps.clock, deps.meter),
+    // The console sends path-style requests, even if its own host name is under the S3 domain.
+    hostBucket: (req) => (isConsoleRequest(req) ? '' : parseHostBucket(req)),
+    servers: [],
+  };
+}
+
+function createAccess({
+  settings,
+  state,
+  objects,
+  clock,
+  log,
+  audit,
+  hostBucket,
+  throttle,
+  servers,
+}: AppContext): Access {
+  const { closedRing } = objects;
+  const allowsAnonymous = (): boolean => isOpen(settings, state.tokens, closedRing);
+  return new Access(log, {
     hosts: { own: [settings.host, advertised(settings).host], allowed: settings.allowedHosts },
-    isOpen: () => isOpen(settings, state.tokens, objects.closedRing),
+    isOpen: allowsAnonymous,
     learnsWhetherOpen: () =>
-      objects.closedRing.isClosed === null && !settings.anonymous && isOpen(settings, state.tokens, objects.closedRing)
-        ? objects.closedRing.look()
-        : null,
+      closedRing.isClosed === null && !settings.anonymous && allowsAnonymous() ? closedRing.look() : null,
     gatewayTokens: () => state.tokens.now ?? [],
     key: (id) => objects.accessKey(id),
     wallNow: () => clock.wallNow(),
     hostBucket,
     throttle,
     operatorToken: () => state.operatorToken,
-    isAdminExposed: !isLoopback(bind.adminListen),
-    audit: deps.audit,
+    isAdminExposed: !isLoopback(interfaces(settings).adminListen),
+    audit,
     onUser: ({ socket }, user) => {
       for (const server of servers) server.belongsTo(socket, user);
     },
   });
-  const withForwardedHeaders =
-    (app: App): App =>
-    (req, res) => {
-      const client = applyForwardedHeaders(req, settings.trustedProxies);
-      if (client !== null) for (const server of servers) server.assignToAddress(req.socket, client.address);
-      app(req, res);
-    };
-  const edge = { node: () => state.node, log, requestIds, access };
-  const health = {
+}
+
+function createApps(
+  context: AppContext,
+  httpPort: () => number,
+): Record<'gateway' | 'admin' | 'console' | 'probes', App> {
+  const { settings, state, clock, random, log, meter, requestIds, version } = context;
+  const health: HealthDeps = {
+    clock,
     node: () => state.node,
     waitsFor: () => state.waitsFor,
     heldUp: () => state.heldUp,
     drains: () => state.drains,
   };
-  const common = {
-    progress: HTTP_PROGRESS,
-    tls: null,
-    errorAnswer: (parserCode: string): Buffer => rawProblem(parserCode, requestIds.next()),
-  };
-
-  const gatewayApp = createGatewayApp(
-    {
-      ...edge,
-      clock,
-      meter,
-      hostBucket,
-      service: () => (state.node === null ? null : service),
-      identities: () => (state.node === null ? null : objects.identities),
-      clientOf: ({ socket }) => gateway.clientOf(socket) || consoleServer.clientOf(socket),
-    },
-    {
-      requestsMax: requestsWithin(connections.gateway, settings.httpRequestsMax),
-      uploadsMax: NODE_TUNING.operations.fanOutsMax,
-      objectBytesMax: OBJECT_BYTES_MAX,
-      version,
-    },
-  );
-  const atGateway = { host: bind.httpListen, port: settings.httpPort, connectionsMax: connections.gateway };
-  const gateway: HttpServer = await listening(
-    '--http-port',
-    HttpServer.start(withForwardedHeaders(gatewayApp), { ...common, ...atGateway, tls: deps.tls }),
-  );
-  servers.push(gateway);
-
-  const signInLinks = new SignInLinks({ clock, random: deps.random.fork('sign-in links') });
-  const ownersKey = (): string | null =>
+  const common = { node: () => state.node, clock, log, requestIds, access: createAccess(context) };
+  const gateway = createGateway(context, common.access);
+  const signInLinks = new SignInLinks({ clock, random: random.fork('sign-in links') });
+  const findRootKeyId = (): string | null =>
     settings.rootAccessKey ?? (state.tokens.now?.some(({ name }) => name === OWNER_TOKEN) ? OWNER_TOKEN : null);
   const hosting = hostingOf(settings, program(), () => state.node?.view().port ?? settings.port);
-  const adminApp = createAdminApp(
-    { ...edge, ...health, clock, metrics: meter, hosting, signInLinks, ownersKey },
+  const admin = createAdminApp(
+    { ...health, ...common, metrics: meter, hosting, signInLinks, ownersKey: findRootKeyId },
     { version },
   );
-  const atAdmin = { host: bind.adminListen, port: settings.adminPort, connectionsMax: connections.admin };
-  const admin = await listening(
-    '--admin-port',
-    HttpServer.start(withForwardedHeaders(adminApp), { ...common, ...atAdmin }),
-  );
-  servers.push(admin);
-
+  const { documents } = context.objects.store;
   const consoleApp = createConsoleApp(
-    {
-      ...edge,
-      clock,
-      random: deps.random.fork('console sessions'),
-      documents: objects.store.documents,
-      gateway: gatewayApp,
-      admin: adminApp,
-      signInLinks,
-    },
+    { ...common, random: random.fork('console sessions'), documents, gateway, admin, signInLinks },
     {
       page: consolePage(),
       publicUrl: settings.publicUrl,
-      httpPort: () => gateway.port,
-      isTls: deps.tls !== null,
+      httpPort,
+      isTls: context.tls !== null,
       region: settings.s3Region,
       s3Domain: settings.s3Domain,
-      isExposed: !isLoopback(bind.httpListen),
+      isExposed: !isLoopback(interfaces(settings).httpListen),
     },
   );
-  const startConsole = (port: number): Promise<HttpServer> =>
-    HttpServer.start(withForwardedHeaders(consoleApp), {
-      ...common,
-      host: bind.httpListen,
-      port,
-      connectionsMax: connections.console,
-      tls: deps.tls,
-    });
-  const consoleServer: HttpServer = await listening(
-    '--console-port',
-    settings.consolePort === 0
-      ? startConsole(USUAL_CONSOLE_PORT).catch(() => startConsole(0))
-      : startConsole(settings.consolePort),
-  );
-  servers.push(consoleServer);
-
-  const { probePort } = settings;
-  const atProbes = { host: bind.listen, port: probePort ?? 0, connectionsMax: connections.probes };
-  const probesApp = createProbesApp(healthChecks({ ...health, clock }));
-  const probes =
-    probePort === null
-      ? null
-      : await listening('--probe-port', HttpServer.start(probesApp, { ...common, ...atProbes }));
-  return {
-    gateway,
-    console: consoleServer,
-    ports: {
-      httpPort: gateway.port,
-      adminPort: admin.port,
-      consolePort: consoleServer.port,
-      ...(probes !== null && { probePort: probes.port }),
-    },
-    close: async () => {
-      await consoleServer.close(ADMIN_DRAIN_MS);
-      await admin.close(ADMIN_DRAIN_MS);
-      await probes?.close(ADMIN_DRAIN_MS);
-    },
-  };
+  return { gateway, admin, console: consoleApp, probes: createProbesApp(healthChecks(health)) };
 }
 
-/** Names the setting that gives another port when this one is in use. */
+function createGateway(context: AppContext, access: Access): App {
+  const { settings, state, objects, clock, log, meter, requestIds, hostBucket, throttle, servers } = context;
+  const service = { ...objects, throttle };
+  return createGatewayApp(
+    {
+      clock,
+      log,
+      meter,
+      requestIds,
+      access,
+      hostBucket,
+      service: () => (state.node === null ? null : service),
+      identities: () => (state.node === null ? null : objects.identities),
+      // The console forwards requests to this app, so the socket may belong to either server.
+      clientOf: ({ socket }) => servers.reduce((client, server) => client || server.clientOf(socket), ''),
+    },
+    {
+      requestsMax: requestsWithin(context.connections.gateway, settings.httpRequestsMax),
+      uploadsMax: NODE_TUNING.operations.fanOutsMax,
+      objectBytesMax: OBJECT_BYTES_MAX,
+      version: context.version,
+    },
+  );
+}
+
+/** Starts a server that honors the forwarding headers of trusted proxies. */
+async function startClientServer(context: AppContext, app: App, listener: Listener): Promise<HttpServer> {
+  const proxiedApp: App = (req, res) => {
+    const client = applyForwardedHeaders(req, context.settings.trustedProxies);
+    if (client !== null) for (const server of context.servers) server.assignToAddress(req.socket, client.address);
+    app(req, res);
+  };
+  const server = await startServer(context, proxiedApp, listener);
+  context.servers.push(server);
+  return server;
+}
+
+function startServer({ requestIds }: AppContext, app: App, listener: Listener): Promise<HttpServer> {
+  return HttpServer.start(app, {
+    ...listener,
+    progress: HTTP_PROGRESS,
+    errorAnswer: (parserCode) => rawProblem(parserCode, requestIds.next()),
+  });
+}
+
+/** Adds the name of the port's flag to an EADDRINUSE error. */
 export async function listening<T>(flag: string, start: Promise<T>): Promise<T> {
   return start.catch((error: unknown) => {
-    if (error instanceof Error && codeOf(error) === 'EADDRINUSE') error.message += `; ${flag} gives another`;
+    if (error instanceof Error && codeOf(error) === 'EADDRINUSE')
+      error.message += `; use ${flag} to choose another port`;
     throw error;
   });
 }

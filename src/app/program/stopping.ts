@@ -1,5 +1,5 @@
-/** How a node ends after a signal: it decides whether to leave the ring or only to restart, and drains its clients. */
-import type { NodeSettings } from '../config/node-settings.ts';
+/** Handles a stop signal: drains clients, then either leaves the cluster or stops for a restart. */
+import type { NodeSettings } from '../config/settings-catalogue.ts';
 import type { Installation } from '../../platform/kubernetes/installation.ts';
 import { decideShutdown } from '../../platform/kubernetes/shutdown-decision.ts';
 import type { DhtNode } from '../../node/lifecycle/dht-node.ts';
@@ -12,35 +12,35 @@ export interface StoppingDeps {
   readonly log: Log;
   readonly node: DhtNode;
   readonly gateway: HttpServer;
-  /** Null: this process is no pod of a StatefulSet. */
+  /** Null outside Kubernetes. */
   readonly installation: Installation | null;
 }
 
 export class Stopping {
   readonly #settings: NodeSettings;
   readonly #deps: StoppingDeps;
-  #stopped: Promise<void> | null = null;
+  #stopPromise: Promise<void> | null = null;
 
   constructor(settings: NodeSettings, deps: StoppingDeps) {
     this.#settings = settings;
     this.#deps = deps;
   }
 
-  /** A signal has come. */
+  /** Starts the shutdown in response to a signal. */
   begin(signal: string): void {
     const { clock, log, gateway } = this.#deps;
-    log.info('The node stops', { signal });
+    log.info('Node stopping', { signal });
     gateway.drain();
-    const delayed = new Promise<void>((resolve) => {
+    const drainDelay = new Promise<void>((resolve) => {
       clock.after(this.#settings.drainDelay * 1000, resolve);
     });
-    void Promise.all([this.#decide(), delayed]).then(([decided]) => this.#carryOut(decided));
+    void Promise.all([this.#decide(), drainDelay]).then(([decision]) => this.#execute(decision));
   }
 
-  /** Requests under way need the node, so the gateway goes first. */
+  /** Closes the gateway before stopping the node, because in-flight requests need the node. Idempotent. */
   stop(): Promise<void> {
-    this.#stopped ??= this.#closeGateway().then(() => this.#deps.node.stop());
-    return this.#stopped;
+    this.#stopPromise ??= this.#closeGateway().then(() => this.#deps.node.stop());
+    return this.#stopPromise;
   }
 
   #decide(): Promise<ReturnType<typeof decideShutdown>> {
@@ -48,13 +48,13 @@ export class Stopping {
     const { arcs, members } = node.ring();
     const ring = { isEveryArcAvailable: arcs.total > 0 && arcs.unavailable === 0, memberCount: members.length };
     if (installation !== null) return installation.decide(ring);
-    const desired = { kind: 'unknown', detail: 'there is no StatefulSet' } as const;
+    const desired = { kind: 'unknown', detail: 'not running in a StatefulSet' } as const;
     const { leavePolicy: policy } = this.#settings;
     return Promise.resolve(decideShutdown({ ...ring, policy, ordinal: null, uidAtStart: null, desired }));
   }
 
-  async #carryOut({ kind, reason }: ReturnType<typeof decideShutdown>): Promise<void> {
-    this.#deps.log.info('Decided what the signal means', { decision: kind, reason });
+  async #execute({ kind, reason }: ReturnType<typeof decideShutdown>): Promise<void> {
+    this.#deps.log.info('Shutdown action chosen', { decision: kind, reason });
     if (kind === 'leave' && (await this.#deps.node.leave()).kind === 'leaving') await this.#closeGateway();
     else await this.stop();
   }

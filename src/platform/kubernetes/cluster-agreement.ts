@@ -1,18 +1,20 @@
 /**
- * Agreement through the installation's Secret. The chart renders it empty and keeps it on uninstall. Nodes write it
- * with compare-and-swap updates; the loser of a race reads the winner's value.
+ * Coordinates the nodes of an installation through their shared Kubernetes Secret. The chart renders the Secret empty
+ * and keeps it on uninstall. Nodes write it with compare-and-swap; the loser of a race reads the winner's value.
  *
- * - *secret*: the first node generates 32 random bytes. No node contacts a peer before it has the secret.
- * - *clusterId*: the bootstrap node writes it just before bootstrapping. While it is set no other node may bootstrap,
- *   so a node that lost its disk waits for its cluster instead of creating a second one. A member fills an empty entry
- *   with its own cluster's ID and refuses to run if the entry names another cluster.
- * - *statefulSetUid*: the StatefulSet in which that cluster last started. It distinguishes a reinstall from the loss
- *   of volumes under a running installation; see `claimBootstrap`.
- * - *tokens*: every node fills this before bootstrapping. A cluster ID without tokens therefore means that the cluster
- *   predates authentication and that its clients have no token.
+ * `secret`: the first node generates 32 random bytes. No node contacts a peer before it has the secret.
  *
- * Reads and writes of the Secret are retried indefinitely.
- * Source: protocol#founding, I2.
+ * `clusterId`: written by the bootstrap node just before bootstrapping. While it is set no other node may bootstrap, so
+ * a node that lost its disk waits for its cluster instead of creating a second one. A member writes its own cluster ID
+ * if the entry is empty, and exits if the entry names another cluster.
+ *
+ * `statefulSetUid`: the StatefulSet in which that cluster last started. It distinguishes a reinstall from the loss of
+ * volumes under a running installation; see `claimBootstrap`.
+ *
+ * `tokens`: every node ensures that this is set before bootstrapping. A cluster ID without tokens therefore means that
+ * the cluster predates authentication and its clients have no token.
+ *
+ * Reads and writes of the Secret are retried indefinitely. Source: protocol#founding, I2.
  */
 import type { Clock } from '../../common/ports/clock.ts';
 import {
@@ -33,9 +35,9 @@ export interface ClusterAgreementDeps {
 
 type Changes = Partial<ClusterRecord> | null;
 
-/** Milliseconds before the first repeated read, and at most. */
-const RETRY_MIN_MS = 250;
-const RETRY_MAX_MS = 10_000;
+/** Bounds of the exponential retry backoff. */
+const MIN_RETRY_MS = 250;
+const MAX_RETRY_MS = 10_000;
 const SECRET_BYTES = 32;
 const TOKEN_BYTES = 24;
 
@@ -46,9 +48,9 @@ export class ClusterAgreement {
     this.#deps = deps;
   }
 
-  /** The secret of the installation, filled in by this node if it was the first. */
+  /** Returns the cluster secret, generating it if no node has yet. */
   async secret(): Promise<string> {
-    const record = await this.#agreed('secret', () => this.#deps.random.hex(SECRET_BYTES));
+    const record = await this.#getOrCreate('secret', () => this.#deps.random.hex(SECRET_BYTES));
     return record.secret ?? '';
   }
 
@@ -56,20 +58,20 @@ export class ClusterAgreement {
    * Records `clusterId` as the installation's cluster so that the caller may bootstrap it.
    *
    * A different recorded cluster is replaced only after a reinstall on new volumes: it last ran in another StatefulSet,
-   * and no data volume claim predates the current one. If either fact is unknown, the request is refused.
+   * and no data volume claim predates the current one. If either fact is unknown, the claim is rejected.
    *
    * @param statefulSetUid - The caller's StatefulSet, or null if it could not be read.
    */
   async claimBootstrap(clusterId: string, statefulSetUid: string | null): Promise<FoundingPermit> {
-    let refusal = '';
+    let reason = '';
     const record = await this.#update('clusterId', async (current) => {
       if (current.clusterId === clusterId) return null;
       if (current.clusterId === null) return { clusterId, statefulSetUid: statefulSetUid ?? '' };
       const claims = await this.#deps.info.retainedClaims();
-      if (claims.kind === 'unknown') refusal = `its volumes could not be checked: ${claims.detail}`;
-      else if (claims.names.length > 0) refusal = `these claims may hold its data: ${claims.names.join(', ')}`;
+      if (claims.kind === 'unknown') reason = `its volumes could not be checked: ${claims.detail}`;
+      else if (claims.names.length > 0) reason = `these claims may hold its data: ${claims.names.join(', ')}`;
       else if (current.statefulSetUid === null || current.statefulSetUid === claims.statefulSetUid)
-        refusal = 'it may have run in this StatefulSet';
+        reason = 'it may have run in this StatefulSet';
       else return { clusterId, statefulSetUid: claims.statefulSetUid };
       return null;
     });
@@ -77,7 +79,7 @@ export class ClusterAgreement {
     return {
       kind: 'refused',
       detail:
-        `the installation's Secret records cluster ${record.clusterId ?? ''}, and ${refusal}; waiting for a member ` +
+        `the installation's Secret records cluster ${record.clusterId ?? ''}, and ${reason}; waiting for a member ` +
         'of it (if all its volumes are permanently lost, remove the clusterId entry)',
     };
   }
@@ -91,26 +93,27 @@ export class ClusterAgreement {
     const record = await this.#update('clusterId', (current) => {
       if (current.clusterId !== null && current.clusterId !== clusterId) return null;
       if (current.clusterId === clusterId && current.statefulSetUid === statefulSetUid) return null;
-      // Clear the entry if the UID is unknown: a stale one would later look like a reinstall.
+      // Clear the entry if the UID is unknown, because a stale UID would later be mistaken for a reinstall.
       return { clusterId, statefulSetUid: statefulSetUid ?? '' };
     });
     return record.clusterId ?? '';
   }
 
   /**
-   * Who may use the gateway: whoever has the first token, which this node makes if nobody did before. `isOldRingOpen`:
-   * a ring that was founded before there were first tokens stays open to everybody.
+   * Returns the gateway tokens, generating the initial token if no node has yet.
+   *
+   * @param allowLegacyAnonymous - Keep anonymous access for an existing cluster that predates tokens.
    */
-  async tokens(isOldRingOpen: boolean): Promise<string> {
-    const first = (): string => `first:${this.#deps.random.hex(TOKEN_BYTES)}`;
-    const record = await this.#agreed('tokens', ({ clusterId }) =>
-      clusterId !== null && isOldRingOpen ? EVERYBODY : first(),
+  async tokens(allowLegacyAnonymous: boolean): Promise<string> {
+    const generateToken = (): string => `first:${this.#deps.random.hex(TOKEN_BYTES)}`;
+    const record = await this.#getOrCreate('tokens', ({ clusterId }) =>
+      clusterId !== null && allowLegacyAnonymous ? EVERYBODY : generateToken(),
     );
     return record.tokens ?? '';
   }
 
-  #agreed(entry: keyof ClusterRecord, fresh: (record: ClusterRecord) => string): Promise<ClusterRecord> {
-    return this.#update(entry, (record) => (record[entry] === null ? { [entry]: fresh(record) } : null));
+  #getOrCreate(entry: keyof ClusterRecord, generate: (record: ClusterRecord) => string): Promise<ClusterRecord> {
+    return this.#update(entry, (record) => (record[entry] === null ? { [entry]: generate(record) } : null));
   }
 
   /** Read-modify-write. `change` returns the entries to write, or null to leave the record as it is. */
@@ -118,26 +121,26 @@ export class ClusterAgreement {
     entry: keyof ClusterRecord,
     change: (record: ClusterRecord) => Changes | Promise<Changes>,
   ): Promise<ClusterRecord> {
-    for (let retryMs = RETRY_MIN_MS; ; retryMs = Math.min(RETRY_MAX_MS, retryMs * 2)) {
-      const found = await this.#deps.info.record();
-      if (found.kind === 'record') {
-        const changes = await change(found.record);
-        if (changes === null) return found.record;
-        const filled = await this.#deps.info.fill(changes, found.version);
-        if (filled.kind === 'filled') {
-          this.#deps.log.info("Filled an entry of the installation's Secret", { entry });
-          return { ...found.record, ...changes };
+    for (let retryMs = MIN_RETRY_MS; ; retryMs = Math.min(MAX_RETRY_MS, retryMs * 2)) {
+      const readResult = await this.#deps.info.record();
+      if (readResult.kind === 'record') {
+        const changes = await change(readResult.record);
+        if (changes === null) return readResult.record;
+        const writeResult = await this.#deps.info.fill(changes, readResult.version);
+        if (writeResult.kind === 'filled') {
+          this.#deps.log.info('Updated the Kubernetes Secret', { entry });
+          return { ...readResult.record, ...changes };
         }
-        if (filled.kind === 'conflict') continue;
-        this.#deps.log.warn("The installation's Secret can not be written", { entry, detail: filled.detail });
+        if (writeResult.kind === 'conflict') continue;
+        this.#deps.log.warn('Cannot write the Kubernetes Secret', { entry, detail: writeResult.detail });
       } else {
-        this.#deps.log.warn("The installation's Secret can not be read", { entry, detail: found.detail });
+        this.#deps.log.warn('Cannot read the Kubernetes Secret', { entry, detail: readResult.detail });
       }
-      await this.#pause(retryMs * (0.5 + this.#deps.random.float() / 2));
+      await this.#sleep(retryMs * (0.5 + this.#deps.random.float() / 2));
     }
   }
 
-  #pause(delayMs: number): Promise<void> {
+  #sleep(delayMs: number): Promise<void> {
     return new Promise((resolve) => {
       this.#deps.clock.after(delayMs, resolve);
     });

@@ -1,9 +1,9 @@
 /**
- * One pod's dealings with its installation: the secret before it speaks to anyone, the permit before it founds, the
- * check that its ring is the recorded one, the decision at SIGTERM, and the look-out for orphans.
+ * A pod's interface to its Kubernetes installation (one StatefulSet and its shared Secret). It provides the cluster
+ * secret, authorizes bootstrap, verifies the cluster ID, chooses the action on SIGTERM and detects orphaned members.
  *
- * Nothing here stands between a member and its work: without an answer from the API a running ring goes on as it is,
- * and only what needs the answer (a first secret, founding, leaving) waits or is left out.
+ * None of this is on the data path. During a Kubernetes API outage a running cluster keeps serving; only fetching the
+ * initial secret, bootstrapping and leaving are delayed or skipped.
  */
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { ClusterInfo, DesiredNodes, FoundingPermit } from '../../common/ports/cluster-info.ts';
@@ -28,23 +28,21 @@ export interface InstallationOptions {
   readonly reapAfterMs: number;
 }
 
-/** Nodes that found a ring together, at most. */
-const FOUNDERS_MAX = 3;
-/** Reads at SIGTERM until one answers. */
-const SHUTDOWN_READS_MAX = 3;
-/** Reads at the start until one answers; then the settings count. */
-const START_READS_MAX = 5;
-const READ_AGAIN_MS = 500;
+const MAX_BOOTSTRAP_NODES = 3;
+const MAX_SHUTDOWN_READ_ATTEMPTS = 3;
+/** If all attempts fail, the node falls back to --bootstrap-expect. */
+const MAX_STARTUP_READ_ATTEMPTS = 5;
+const RETRY_DELAY_MS = 500;
 
 export class Installation {
   readonly #deps: InstallationDeps;
   readonly #options: InstallationOptions;
   readonly #agreement: ClusterAgreement;
   #uidAtStart: string | null = null;
-  /** The last read and one a while before it, for orphans. */
-  #before: DesiredNodes | null = null;
+  /** The previous read of the StatefulSet. Orphan detection requires two consistent reads. */
+  #previousRead: DesiredNodes | null = null;
   #timer: Timer | null = null;
-  #wantedMembers: number | null = null;
+  #desiredMembers: number | null = null;
 
   constructor(deps: InstallationDeps, options: InstallationOptions) {
     this.#deps = deps;
@@ -52,47 +50,47 @@ export class Installation {
     this.#agreement = new ClusterAgreement(deps);
   }
 
-  /** The secret of the installation; waits until there is one. */
+  /** Returns the cluster secret, waiting until it is recorded. */
   secret(): Promise<string> {
     return this.#agreement.secret();
   }
 
-  /** Who may use the gateway (ClusterRecord); waits until it is recorded. */
-  tokens(isOldRingOpen: boolean): Promise<string> {
-    return this.#agreement.tokens(isOldRingOpen);
+  /** Returns the gateway tokens, waiting until they are recorded. */
+  tokens(allowLegacyAnonymous: boolean): Promise<string> {
+    return this.#agreement.tokens(allowLegacyAnonymous);
   }
 
-  /** How many of the first nodes found together: as many as are wanted, three at most; null: nobody could tell. */
+  /** Returns the initial cluster size (the desired replica count, at most three), or null if it cannot be read. */
   async founderCount(): Promise<number | null> {
-    const desired = await this.#read(START_READS_MAX);
+    const desired = await this.#readWithRetry(MAX_STARTUP_READ_ATTEMPTS);
     if (desired.kind !== 'known') return null;
     this.#uidAtStart = desired.uid;
-    return Math.max(1, Math.min(FOUNDERS_MAX, desired.replicas));
+    return Math.max(1, Math.min(MAX_BOOTSTRAP_NODES, desired.replicas));
   }
 
-  /** Asks for permission to bootstrap a cluster, whose ID is that of the bootstrap node. */
+  /** Requests permission to bootstrap a cluster, whose ID is that of the bootstrap node. */
   mayFound(nodeId: string): Promise<FoundingPermit> {
     return this.#agreement.claimBootstrap(nodeId, this.#uidAtStart);
   }
 
   /** Returns null if the cluster on this node's disk is the installation's, and otherwise describes the mismatch. */
   async foreignRing(clusterId: string): Promise<string | null> {
-    const recorded = await this.#agreement.recordMember(clusterId, this.#uidAtStart);
-    return recorded === clusterId
+    const recordedId = await this.#agreement.recordMember(clusterId, this.#uidAtStart);
+    return recordedId === clusterId
       ? null
-      : `the data on this volume belongs to the ring ${clusterId}, the installation's Secret records ${recorded}: ` +
-          'this is the volume of another installation, or the Secret is';
+      : `the data on this volume belongs to cluster ${clusterId}, but the Secret records cluster ${recordedId}; ` +
+          'either the volume or the Secret belongs to another installation';
   }
 
   /**
-   * How many nodes were wanted at the last read, a minute ago at most while orphans are watched for; null: it told
-   * nothing.
+   * The desired replica count at the last read, or null if that read failed. Refreshed once a minute by orphan
+   * detection.
    */
   get wantedMembers(): number | null {
-    return this.#wantedMembers;
+    return this.#desiredMembers;
   }
 
-  /** By a fresh read. */
+  /** Decides whether to leave the cluster or restart, based on a fresh read of the StatefulSet. */
   async decide(ring: {
     readonly isEveryArcAvailable: boolean;
     readonly memberCount: number;
@@ -100,8 +98,8 @@ export class Installation {
     const { podName, statefulSet, leavePolicy } = this.#options;
     const desired =
       leavePolicy === 'auto'
-        ? await this.#read(SHUTDOWN_READS_MAX)
-        : ({ kind: 'unknown', detail: 'nobody was asked' } as const);
+        ? await this.#readWithRetry(MAX_SHUTDOWN_READ_ATTEMPTS)
+        : ({ kind: 'unknown', detail: 'the StatefulSet was not read' } as const);
     return decideShutdown({
       policy: leavePolicy,
       ordinal: ordinalOf(podName, statefulSet),
@@ -111,10 +109,10 @@ export class Installation {
     });
   }
 
-  /** From now on, tells which members are orphans. */
+  /** Checks for orphaned members periodically until `stop` is called. */
   watchOrphans(members: () => OrphanEvidence['members'], onOrphans: (names: readonly string[]) => void): void {
     this.#timer = this.#deps.clock.after(READS_APART_MS, () => {
-      void this.#lookForOrphans(members, onOrphans).then(() => {
+      void this.#checkForOrphans(members, onOrphans).then(() => {
         if (this.#timer !== null) this.watchOrphans(members, onOrphans);
       });
     });
@@ -125,38 +123,38 @@ export class Installation {
     this.#timer = null;
   }
 
-  async #lookForOrphans(
+  async #checkForOrphans(
     members: () => OrphanEvidence['members'],
     onOrphans: (names: readonly string[]) => void,
   ): Promise<void> {
     const { statefulSet, reapAfterMs } = this.#options;
-    const now = await this.#desired();
+    const now = await this.#readDesired();
     const orphans = orphanMembers({
       statefulSet,
       reapAfterMs,
       now,
-      before: this.#before,
+      before: this.#previousRead,
       uidAtStart: this.#uidAtStart,
       members: members(),
     });
-    this.#before = now;
+    this.#previousRead = now;
     if (now.kind === 'known') this.#uidAtStart ??= now.uid;
     if (orphans.length > 0) onOrphans(orphans);
   }
 
-  async #desired(): Promise<DesiredNodes> {
+  async #readDesired(): Promise<DesiredNodes> {
     const desired = await this.#deps.info.desired();
-    this.#wantedMembers = desired.kind === 'known' ? desired.replicas : null;
+    this.#desiredMembers = desired.kind === 'known' ? desired.replicas : null;
     return desired;
   }
 
-  async #read(readsMax: number): Promise<DesiredNodes> {
-    for (let reads = 1; ; reads++) {
-      const desired = await this.#desired();
-      if (desired.kind !== 'unknown' || reads >= readsMax) return desired;
-      this.#deps.log.warn('It is not known how many nodes are wanted', { detail: desired.detail });
+  async #readWithRetry(maxAttempts: number): Promise<DesiredNodes> {
+    for (let attempt = 1; ; attempt++) {
+      const desired = await this.#readDesired();
+      if (desired.kind !== 'unknown' || attempt >= maxAttempts) return desired;
+      this.#deps.log.warn('Cannot read the desired replica count', { detail: desired.detail });
       await new Promise<void>((resolve) => {
-        this.#deps.clock.after(READ_AGAIN_MS, resolve);
+        this.#deps.clock.after(RETRY_DELAY_MS, resolve);
       });
     }
   }

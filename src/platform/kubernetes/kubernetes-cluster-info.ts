@@ -1,11 +1,11 @@
 /**
- * The ClusterInfo port on the Kubernetes API: reads of one StatefulSet and one Secret, a conditional update of the
- * Secret, and a list of volume claims before a re-bootstrap. There is no watch or cache: the replica count is needed
- * only at SIGTERM and once a minute for orphans, a stale value is worse than none, and watches can fail silently.
+ * Implements the ClusterInfo port with the Kubernetes API: reads of one StatefulSet and one Secret, a conditional
+ * update of the Secret, and a list of volume claims before a re-bootstrap. There is no watch or cache: the replica
+ * count is needed only at SIGTERM and once a minute for orphan detection, a stale value is worse than none, and watches
+ * can fail silently.
  *
- * Invariants: every call ends within `callTimeoutMs` (the library has no limit of its own); nothing rejects; what can't
- * be told from the answer is "unknown". The library takes 60 MB on disk and is loaded only here, and only when it is
- * wanted.
+ * Every call completes within `callTimeoutMs` (the client library has no timeout). No method throws; failures are
+ * returned as "unknown". The library is large (60 MB on disk), so it is imported lazily.
  */
 import type { ApiException, AppsV1Api, CoreV1Api, KubeConfig, V1Secret, V1StatefulSet } from '@kubernetes/client-node';
 import type {
@@ -29,7 +29,6 @@ export interface KubernetesClusterInfoOptions {
   readonly namespace: string;
   readonly statefulSet: string;
   readonly secret: string;
-  /** Milliseconds after which a call counts as unanswered. */
   readonly callTimeoutMs: number;
 }
 
@@ -41,10 +40,10 @@ type Verb = 'get' | 'list' | 'update';
 /** Name of the chart's volume claim template. */
 const DATA_CLAIM_TEMPLATE = 'data';
 
-type Answer<T> =
-  | { readonly kind: 'answer'; readonly body: T }
-  | { readonly kind: 'refused'; readonly code: number; readonly detail: string }
-  | { readonly kind: 'none'; readonly detail: string };
+type ApiResult<T> =
+  | { readonly kind: 'ok'; readonly body: T }
+  | { readonly kind: 'http-error'; readonly code: number; readonly detail: string }
+  | { readonly kind: 'no-response'; readonly detail: string };
 
 const CODES = ['200', '401', '403', '404', '409', '500', 'timeout', 'error'];
 const CALLS: readonly (readonly [Resource, Verb])[] = [
@@ -76,19 +75,21 @@ export class KubernetesClusterInfo implements ClusterInfo {
     this.#core = core;
     this.#requests = deps.meter.counter({
       name: 'dht_kubernetes_requests_total',
-      help: 'Calls to the Kubernetes API; code is timeout or error when no answer came.',
+      help: 'Kubernetes API requests. The code label is "timeout" or "error" if there was no response.',
       labelNames: ['resource', 'verb', 'code'],
       initial: CALLS.flatMap(([resource, verb]) => CODES.map((code) => ({ resource, verb, code }))),
     });
     this.#lastSync = deps.meter.gauge({
       name: 'dht_kubernetes_last_sync_timestamp_seconds',
-      help: 'When the Kubernetes API last said how a resource stands, in Unix time; 0: it has not yet.',
+      help:
+        'Unix time of the last successful read or update of the resource through the Kubernetes API; 0 if none ' +
+        'yet.',
       labelNames: ['resource'],
       initial: RESOURCES.map((resource) => ({ resource })),
     });
   }
 
-  /** `configure`: how the API is reached; from inside a pod by its service account when left out. */
+  /** @param configure - Configures API access. Defaults to the pod's service account. */
   static async load(
     deps: KubernetesClusterInfoDeps,
     options: KubernetesClusterInfoOptions,
@@ -107,10 +108,10 @@ export class KubernetesClusterInfo implements ClusterInfo {
   }
 
   async desired(): Promise<DesiredNodes> {
-    const answer = await this.#readStatefulSet();
-    if (answer.kind === 'refused' && answer.code === NOT_FOUND) return { kind: 'gone' };
-    if (answer.kind !== 'answer') return { kind: 'unknown', detail: answer.detail };
-    const { metadata, spec } = answer.body;
+    const result = await this.#readStatefulSet();
+    if (result.kind === 'http-error' && result.code === NOT_FOUND) return { kind: 'gone' };
+    if (result.kind !== 'ok') return { kind: 'unknown', detail: result.detail };
+    const { metadata, spec } = result.body;
     if (metadata?.uid === undefined || spec?.replicas === undefined)
       return { kind: 'unknown', detail: 'the StatefulSet has no uid or no replicas' };
     return {
@@ -124,20 +125,20 @@ export class KubernetesClusterInfo implements ClusterInfo {
 
   async retainedClaims(): Promise<RetainedClaims> {
     const { namespace, statefulSet } = this.#options;
-    const set = await this.#readStatefulSet();
-    if (set.kind !== 'answer') return { kind: 'unknown', detail: set.detail };
-    const { uid, creationTimestamp: createdAt } = set.body.metadata ?? {};
+    const setResult = await this.#readStatefulSet();
+    if (setResult.kind !== 'ok') return { kind: 'unknown', detail: setResult.detail };
+    const { uid, creationTimestamp: createdAt } = setResult.body.metadata ?? {};
     if (uid === undefined || createdAt === undefined)
       return { kind: 'unknown', detail: 'the StatefulSet has no uid or creationTimestamp' };
     // Match by name, as the StatefulSet controller does: claims created by hand or restored may have no labels.
     const claims = await this.#call('persistentvolumeclaims', 'list', () =>
       this.#core.listNamespacedPersistentVolumeClaim({ namespace }),
     );
-    if (claims.kind !== 'answer') return { kind: 'unknown', detail: claims.detail };
+    if (claims.kind !== 'ok') return { kind: 'unknown', detail: claims.detail };
     // Include the chart's template even if this StatefulSet has none: persistence may have been enabled before.
     const templates = [
       DATA_CLAIM_TEMPLATE,
-      ...(set.body.spec?.volumeClaimTemplates ?? []).map((t) => t.metadata?.name),
+      ...(setResult.body.spec?.volumeClaimTemplates ?? []).map((t) => t.metadata?.name),
     ];
     const names = claims.body.items
       .filter(({ metadata }) => metadata?.creationTimestamp === undefined || metadata.creationTimestamp < createdAt)
@@ -147,89 +148,92 @@ export class KubernetesClusterInfo implements ClusterInfo {
   }
 
   async record(): Promise<ClusterRecordOutcome> {
-    const found = await this.#readSecret();
-    if (found.kind !== 'answer') return { kind: 'unknown', detail: found.detail };
-    const { data, metadata } = found.body;
+    const secretResult = await this.#readSecret();
+    if (secretResult.kind !== 'ok') return { kind: 'unknown', detail: secretResult.detail };
+    const { data, metadata } = secretResult.body;
     const version = metadata?.resourceVersion;
-    if (version === undefined) return { kind: 'unknown', detail: 'the Secret has no version' };
+    if (version === undefined) return { kind: 'unknown', detail: 'the Secret has no resourceVersion' };
     const record = {
-      secret: decoded(data?.['secret']),
-      clusterId: decoded(data?.['clusterId']),
-      statefulSetUid: decoded(data?.['statefulSetUid']),
-      tokens: decoded(data?.['tokens']),
+      secret: decodeEntry(data?.['secret']),
+      clusterId: decodeEntry(data?.['clusterId']),
+      statefulSetUid: decodeEntry(data?.['statefulSetUid']),
+      tokens: decodeEntry(data?.['tokens']),
     };
     return { kind: 'record', record, version };
   }
 
   async fill(entries: Partial<ClusterRecord>, version: string): Promise<FillOutcome> {
     const { namespace, secret } = this.#options;
-    const found = await this.#readSecret();
-    if (found.kind !== 'answer') return { kind: 'unknown', detail: found.detail };
-    if (found.body.metadata?.resourceVersion !== version) return { kind: 'conflict' };
-    const data = { ...found.body.data };
+    const secretResult = await this.#readSecret();
+    if (secretResult.kind !== 'ok') return { kind: 'unknown', detail: secretResult.detail };
+    if (secretResult.body.metadata?.resourceVersion !== version) return { kind: 'conflict' };
+    const data = { ...secretResult.body.data };
     for (const [key, value] of Object.entries(entries))
       if (value !== null) data[key] = Buffer.from(value, 'utf8').toString('base64');
-    const answer = await this.#call('secrets', 'update', () =>
-      this.#core.replaceNamespacedSecret({ namespace, name: secret, body: { ...found.body, data } }),
+    const result = await this.#call('secrets', 'update', () =>
+      this.#core.replaceNamespacedSecret({ namespace, name: secret, body: { ...secretResult.body, data } }),
     );
-    if (answer.kind === 'answer') return { kind: 'filled' };
-    return answer.kind === 'refused' && answer.code === CONFLICT
+    if (result.kind === 'ok') return { kind: 'filled' };
+    return result.kind === 'http-error' && result.code === CONFLICT
       ? { kind: 'conflict' }
-      : { kind: 'unknown', detail: answer.detail };
+      : { kind: 'unknown', detail: result.detail };
   }
 
-  #readStatefulSet(): Promise<Answer<V1StatefulSet>> {
+  #readStatefulSet(): Promise<ApiResult<V1StatefulSet>> {
     const { namespace, statefulSet: name } = this.#options;
     return this.#call('statefulsets', 'get', () => this.#apps.readNamespacedStatefulSet({ namespace, name }));
   }
 
-  #readSecret(): Promise<Answer<V1Secret>> {
+  #readSecret(): Promise<ApiResult<V1Secret>> {
     const { namespace, secret } = this.#options;
     return this.#call('secrets', 'get', () => this.#core.readNamespacedSecret({ namespace, name: secret }));
   }
 
-  async #call<T>(resource: Resource, verb: Verb, run: () => Promise<T>): Promise<Answer<T>> {
+  async #call<T>(resource: Resource, verb: Verb, run: () => Promise<T>): Promise<ApiResult<T>> {
     const { callTimeoutMs } = this.#options;
-    const late = Promise.withResolvers<Answer<T>>();
+    const timeout = Promise.withResolvers<ApiResult<T>>();
     const timer = this.#clock.after(callTimeoutMs, () => {
-      late.resolve({ kind: 'none', detail: `no answer from the Kubernetes API within ${callTimeoutMs} ms` });
+      timeout.resolve({
+        kind: 'no-response',
+        detail: `no response from the Kubernetes API within ${callTimeoutMs} ms`,
+      });
     });
-    const answer = await Promise.race([
-      late.promise,
+    const result = await Promise.race([
+      timeout.promise,
       run().then(
-        (body): Answer<T> => ({ kind: 'answer', body }),
-        (error: unknown): Answer<T> => refusal(resource, verb, error),
+        (body): ApiResult<T> => ({ kind: 'ok', body }),
+        (error: unknown): ApiResult<T> => toFailure(resource, verb, error),
       ),
     ]);
     timer.cancel();
     const code =
-      answer.kind === 'answer'
+      result.kind === 'ok'
         ? '200'
-        : answer.kind === 'refused'
-          ? String(answer.code)
-          : answer.detail.startsWith('no answer')
+        : result.kind === 'http-error'
+          ? String(result.code)
+          : result.detail.startsWith('no response')
             ? 'timeout'
             : 'error';
     this.#requests.add(1, { resource, verb, code: CODES.includes(code) ? code : '500' });
-    const isSynced = answer.kind === 'answer' || (answer.kind === 'refused' && answer.code === NOT_FOUND);
+    const isSynced = result.kind === 'ok' || (result.kind === 'http-error' && result.code === NOT_FOUND);
     if (isSynced && resource !== 'persistentvolumeclaims')
       this.#lastSync.set(this.#clock.wallNow() / 1000, { resource });
-    return answer;
+    return result;
   }
 }
 
-/** Only the library's own exception tells a status; everything else is a failure of the network. */
-function refusal(resource: Resource, verb: Verb, error: unknown): Answer<never> {
+/** Only the client library's ApiException carries an HTTP status. Any other error is a network failure. */
+function toFailure(resource: Resource, verb: Verb, error: unknown): ApiResult<never> {
   const code = error instanceof Error && 'code' in error ? (error as ApiException<unknown>).code : null;
   if (typeof code === 'number')
-    return { kind: 'refused', code, detail: `the Kubernetes API answered ${code} to ${verb} ${resource}` };
+    return { kind: 'http-error', code, detail: `the Kubernetes API returned ${code} for ${verb} ${resource}` };
   return {
-    kind: 'none',
-    detail: `the Kubernetes API can not be reached: ${error instanceof Error ? error.message : String(error)}`,
+    kind: 'no-response',
+    detail: `the Kubernetes API is unreachable: ${error instanceof Error ? error.message : String(error)}`,
   };
 }
 
-function decoded(value: string | undefined): string | null {
+function decodeEntry(value: string | undefined): string | null {
   if (value === undefined || value === '') return null;
   return Buffer.from(value, 'base64').toString('utf8').trim() || null;
 }

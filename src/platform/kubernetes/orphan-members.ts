@@ -1,30 +1,30 @@
 /**
- * Orphans: members whose ordinal is no longer wanted and that are down for good. A pod that was killed, evicted or cut
- * off before it could leave never comes back once the set is smaller, and it would count as a lost copy for ever. The
- * others remove it after a delay, on the evidence of two fresh reads at least a minute apart. Members inside the range
- * are replaced by the ring's own rule, like anywhere.
- * Source: protocol L11.
+ * Detects orphans: members that are down and whose ordinal is beyond the StatefulSet's replica count.
+ *
+ * A pod that is killed, evicted or partitioned during a scale-down cannot leave the cluster and never returns, so it
+ * would count as a lost replica forever. The other nodes remove it after a delay, based on two fresh reads at least a
+ * minute apart. Members within the replica count are subject to ordinary automatic removal. Source: protocol L11.
  */
 import type { DesiredNodes } from '../../common/ports/cluster-info.ts';
 import { ordinalOf } from './ordinal.ts';
 
-/** Milliseconds between the two reads. */
+/** Minimum interval between the two reads. */
 export const READS_APART_MS = 60_000;
 
 export interface OrphanEvidence {
   readonly statefulSet: string;
   readonly reapAfterMs: number;
-  /** The last read, and one at least READS_APART_MS before it; null: there was none yet. */
+  /** The latest read. `before` is the read at least ORPHAN_CHECK_INTERVAL_MS earlier, or null if there is none yet. */
   readonly now: DesiredNodes;
   readonly before: DesiredNodes | null;
   readonly uidAtStart: string | null;
   readonly members: readonly { readonly host: string; readonly name: string; readonly downMs: number | null }[];
 }
 
-/** Names of the members that may be removed now. */
+/** Returns the names of the members that may be removed now. */
 export function orphanMembers(evidence: OrphanEvidence): readonly string[] {
   const { now, before, uidAtStart, statefulSet, reapAfterMs, members } = evidence;
-  const ends = [now, before].map((desired) => {
+  const ordinalLimits = [now, before].map((desired) => {
     if (desired?.kind !== 'known' || desired.isDeleting || desired.replicas === 0) return null;
     if (uidAtStart !== null && desired.uid !== uidAtStart) return null;
     return desired.firstOrdinal + desired.replicas;
@@ -36,7 +36,7 @@ export function orphanMembers(evidence: OrphanEvidence): readonly string[] {
         ordinal !== null &&
         downMs !== null &&
         downMs >= reapAfterMs &&
-        ends.every((end) => end !== null && ordinal >= end)
+        ordinalLimits.every((limit) => limit !== null && ordinal >= limit)
       );
     })
     .map(({ name }) => name);

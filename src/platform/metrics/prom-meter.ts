@@ -1,61 +1,61 @@
 /**
- * The Meter port on prom-client. One registry a node, so that tests can run several in one process. Every label set
- * that was announced exists from the start: a rate over a counter that appears with its first event misses that event.
+ * Implements the Meter port with prom-client. Each node has its own registry, so tests can run several nodes in one
+ * process. Declared label sets are initialized to zero, because `rate()` misses the first event of a new series.
  *
- * Counters and histograms count in plain numbers, which prom-client gets at each scrape: it would check and hash the
- * labels for every event.
+ * Counters and histograms accumulate in plain numbers and are copied to prom-client at scrape time, which avoids
+ * validating and hashing labels on every event.
  *
- * Left out of the default metrics: the three nodejs_active_*_total gauges, whose names claim to be counters, and the
- * distribution of the event loop's delay, which wakes an idle process 100 times a second.
- * Source: [Prometheus] "Writing client libraries".
+ * Two groups of default metrics are excluded: the nodejs_active_*_total gauges, which are misnamed as counters, and the
+ * event loop delay distribution, which wakes an idle process 100 times per second. Source: [Prometheus] "Writing client
+ * libraries".
  */
 import * as prom from 'prom-client';
 import type { Counter, Gauge, Histogram, Meter, MetricOptions } from '../../common/ports/meter.ts';
 import { Series } from './series.ts';
 
-const LEFT_OUT = [
-  ...['resources', 'handles', 'requests'].map((what) => `nodejs_active_${what}_total`),
-  ...['min', 'max', 'mean', 'stddev', 'p50', 'p90', 'p99'].map((what) => `nodejs_eventloop_lag_${what}_seconds`),
+const EXCLUDED_METRICS = [
+  ...['resources', 'handles', 'requests'].map((suffix) => `nodejs_active_${suffix}_total`),
+  ...['min', 'max', 'mean', 'stddev', 'p50', 'p90', 'p99'].map((suffix) => `nodejs_eventloop_lag_${suffix}_seconds`),
 ];
-/** prom-client can't be told not to measure; once an hour costs nothing. */
+/** prom-client's event loop sampling cannot be disabled, so it is slowed to once an hour. */
 const HOUR_MS = 3_600_000;
 
 export interface PromMeterOptions {
   readonly version: string;
-  /** Of the source that was built. */
+  /** Source control revision of the build. */
   readonly revision: string;
   readonly nodeVersion: string;
 }
 
 export class PromMeter implements Meter {
   readonly #registry = new prom.Registry();
-  readonly #refreshes: (() => void)[] = [];
+  readonly #scrapeCallbacks: (() => void)[] = [];
 
   constructor(options: PromMeterOptions) {
     prom.collectDefaultMetrics({ register: this.#registry, eventLoopMonitoringPrecision: HOUR_MS });
-    for (const name of LEFT_OUT) this.#registry.removeSingleMetric(name);
+    for (const name of EXCLUDED_METRICS) this.#registry.removeSingleMetric(name);
     const { version, revision, nodeVersion } = options;
     this.gauge({
       name: 'dht_build_info',
-      help: 'Always 1; carries the version of the running program.',
+      help: 'Always 1. The labels identify the running build.',
       labelNames: ['version', 'revision', 'node_version'],
     }).set(1, { version, revision, node_version: nodeVersion });
   }
 
-  /** The header of what `text` returns. */
+  /** Content-Type of the exposition format. */
   get contentType(): string {
     return this.#registry.contentType;
   }
 
   text(): Promise<string> {
-    for (const refresh of this.#refreshes) refresh();
+    for (const refresh of this.#scrapeCallbacks) refresh();
     return this.#registry.metrics();
   }
 
   counter(options: MetricOptions): Counter {
     const series = new Series(options, (labels) => ({ labels, total: 0 }));
     new prom.Counter({
-      ...this.#configuration(options),
+      ...this.#toPromConfig(options),
       collect() {
         this.reset();
         for (const { labels, total } of series.all()) this.inc(labels, total);
@@ -69,7 +69,7 @@ export class PromMeter implements Meter {
   }
 
   gauge(options: MetricOptions): Gauge {
-    const gauge = new prom.Gauge(this.#configuration(options));
+    const gauge = new prom.Gauge(this.#toPromConfig(options));
     for (const labels of options.initial ?? []) gauge.set(labels, 0);
     return {
       set: (value, labels) => (labels === undefined ? gauge.set(value) : gauge.set(labels, value)),
@@ -85,10 +85,10 @@ export class PromMeter implements Meter {
     const values = (): readonly object[] =>
       series.all().flatMap(({ labels, sum, counts }) => {
         let count = 0;
-        const cumulative = Array.from(counts, (inBucket, i) => ({
+        const cumulative = Array.from(counts, (bucketCount, i) => ({
           metricName: `${name}_bucket`,
           labels: { le: buckets[i] ?? '+Inf', ...labels },
-          value: (count += inBucket),
+          value: (count += bucketCount),
         }));
         return [
           ...cumulative,
@@ -96,25 +96,25 @@ export class PromMeter implements Meter {
           { metricName: `${name}_count`, labels, value: count },
         ];
       });
-    // prom-client's histogram takes single values only. Its registry needs no more of a metric than this.
+    // prom-client's Histogram accepts only individual observations. The registry needs only `name` and `get`.
     const metric = { name, get: () => ({ name, help, type: 'histogram', values: values() }) };
     this.#registry.registerMetric(metric as unknown as prom.Histogram);
     return {
       observe: (value, labels) => {
-        const found = series.of(labels);
+        const entry = series.of(labels);
         let bucket = 0;
         while (bucket < buckets.length && value > (buckets[bucket] as number)) bucket++;
-        found.counts[bucket] = (found.counts[bucket] as number) + 1;
-        found.sum += value;
+        entry.counts[bucket] = (entry.counts[bucket] as number) + 1;
+        entry.sum += value;
       },
     };
   }
 
   onScrape(refresh: () => void): void {
-    this.#refreshes.push(refresh);
+    this.#scrapeCallbacks.push(refresh);
   }
 
-  #configuration({ name, help, labelNames }: MetricOptions): {
+  #toPromConfig({ name, help, labelNames }: MetricOptions): {
     name: string;
     help: string;
     labelNames: string[];

@@ -1,4 +1,7 @@
-/** The series of one metric, in a tree with a level for each label. Cost: one look-up a label, and no garbage. */
+/**
+ * Stores the series of one metric in a tree with one level per label. A lookup costs one map access per label and
+ * allocates nothing.
+ */
 import type { Labels, MetricOptions } from '../../common/ports/meter.ts';
 
 const NO_LABELS: Labels = {};
@@ -21,7 +24,7 @@ export class Series<T extends object> {
     for (const labels of initial) this.of(labels);
   }
 
-  /** Creates the series if it is new. */
+  /** Returns the series for these labels, creating it if necessary. */
   of(labels = NO_LABELS): T {
     let branch = this.#root;
     for (const name of this.#labelNames) {

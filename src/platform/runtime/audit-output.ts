@@ -22,8 +22,8 @@ export interface AuditOutput {
 }
 
 const STDOUT = 1;
-/** Some 30,000 typical entries. */
-const BUFFER_BYTES_MAX = 16 * 2 ** 20;
+/** About 30,000 typical entries. */
+const MAX_BUFFER_BYTES = 16 * 2 ** 20;
 const RETRY_MS = 50;
 const FLUSH_MS = 2_000;
 const ROTATION_CHECK_MS = 1_000;
@@ -36,16 +36,16 @@ const ROTATION_CHECK_MS = 1_000;
 export function auditOutput(file: string, events: AuditOutputEvents): AuditOutput {
   const fd = file === '-' ? STDOUT : openSync(file, 'a', 0o600);
   const isFile = fstatSync(fd).isFile();
-  if (isFile && file !== '-') return bufferedOutput(rotatingWriter(file, fd), events);
+  if (isFile && file !== '-') return bufferedOutput(createRotatingWriter(file, fd), events);
   const target = (isFile ? null : openWithoutBlocking(fd)) ?? (file === '-' ? process.stdout.fd : fd);
   return bufferedOutput((bytes) => writeSync(target, bytes), events);
 }
 
-/** @param write - Returns the number of bytes written, or throws. Whatever it did not take is retried. */
+/** @param write - Returns the number of bytes written, or throws. Unwritten bytes are retried. */
 export function bufferedOutput(
   write: (bytes: Buffer) => number,
   { onFailure, onLost }: AuditOutputEvents,
-  bufferBytesMax = BUFFER_BYTES_MAX,
+  bufferBytesMax = MAX_BUFFER_BYTES,
 ): AuditOutput {
   const pending: Buffer[] = [];
   let pendingBytes = 0;
@@ -97,7 +97,7 @@ export function bufferedOutput(
 }
 
 /** Reopens the file after it was renamed or deleted, so that log rotation needs no signal. */
-function rotatingWriter(file: string, initialFd: number): (bytes: Buffer) => number {
+function createRotatingWriter(file: string, initialFd: number): (bytes: Buffer) => number {
   let fd = initialFd;
   let checkedAt = -Infinity;
   return (bytes) => {

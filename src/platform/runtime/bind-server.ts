@@ -1,40 +1,43 @@
 /**
- * Binds a server to the interface that a setting names: for peers, gateway and admin port.
+ * Binds a server to a configured interface.
  *
- * "::" is every interface, IPv4 too, and IPv4 alone where the system has no IPv6. A name is bound by the first of its
- * addresses that this machine can bind, IPv4 first, because peers dial IPv4 first (name-resolver.ts).
+ * "::" binds all IPv6 and IPv4 interfaces, falling back to IPv4 on systems without IPv6. A host name binds the first of
+ * its addresses that is local. IPv4 is tried first, because peers prefer it when connecting (name-resolver.ts).
  */
 import { lookup } from 'node:dns/promises';
 import { isIP, type Server } from 'node:net';
 import { codeOf } from './error-code.ts';
 
-/** The address is of a family that this system doesn't have, or of another machine. */
-const NOT_HERE: readonly unknown[] = ['EAFNOSUPPORT', 'EADDRNOTAVAIL', 'EPROTONOSUPPORT'];
+/** The address family is unsupported, or the address is not local. */
+const UNAVAILABLE_ADDRESS_CODES: readonly unknown[] = ['EAFNOSUPPORT', 'EADDRNOTAVAIL', 'EPROTONOSUPPORT'];
 
-/** The port really bound: a free one for 0. Rejects with the platform's error code and what to do. */
+/**
+ * @returns The bound port, which is ephemeral if `port` is 0.
+ * @throws Error with the system error in `code`.
+ */
 export async function bindServer(server: Server, host: string, port: number): Promise<number> {
-  const addresses = await addressesOf(host);
+  const addresses = await resolveBindAddresses(host);
   for (const [index, address] of addresses.entries()) {
     try {
       return await listen(server, address, port);
     } catch (error) {
       const code = codeOf(error);
-      if (index + 1 < addresses.length && NOT_HERE.includes(code)) continue;
-      const why = code === 'EADDRINUSE' ? `another process uses this port (${code})` : String(error);
-      throw Object.assign(new Error(`cannot listen on port ${port} of ${host}: ${why}`, { cause: error }), { code });
+      if (index + 1 < addresses.length && UNAVAILABLE_ADDRESS_CODES.includes(code)) continue;
+      const reason = code === 'EADDRINUSE' ? `the port is already in use (${code})` : String(error);
+      throw Object.assign(new Error(`cannot listen on port ${port} of ${host}: ${reason}`, { cause: error }), { code });
     }
   }
   throw Object.assign(new Error(`cannot listen on ${host}: it has no address`), { code: 'ENOTFOUND' });
 }
 
-async function addressesOf(host: string): Promise<readonly string[]> {
+async function resolveBindAddresses(host: string): Promise<readonly string[]> {
   if (host === '::') return ['::', '0.0.0.0'];
   if (isIP(host) !== 0) return [host];
-  const found = await lookup(host, { all: true, order: 'ipv4first' }).catch((error: unknown) => {
-    const message = `cannot listen on "${host}": this name doesn't resolve; give an IP address of this machine`;
+  const records = await lookup(host, { all: true, order: 'ipv4first' }).catch((error: unknown) => {
+    const message = `cannot listen on "${host}": the name does not resolve; use a local IP address`;
     throw Object.assign(new Error(message, { cause: error }), { code: codeOf(error) });
   });
-  return found.map(({ address }) => address);
+  return records.map(({ address }) => address);
 }
 
 function listen(server: Server, host: string, port: number): Promise<number> {
@@ -42,8 +45,8 @@ function listen(server: Server, host: string, port: number): Promise<number> {
     server.once('error', reject);
     server.listen({ host, port }, () => {
       server.off('error', reject);
-      const bound = server.address();
-      resolve(typeof bound === 'object' && bound !== null ? bound.port : port);
+      const boundAddress = server.address();
+      resolve(typeof boundAddress === 'object' && boundAddress !== null ? boundAddress.port : port);
     });
   });
 }

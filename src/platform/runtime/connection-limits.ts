@@ -1,38 +1,38 @@
 /**
- * How many connections each port may have. Every connection takes a file descriptor, and so does every file, so the
- * limit of the process is divided at the start: a part stays for the disk and for calls to peers, whatever clients do.
+ * Divides the process's file descriptor limit among the listening ports. A share is reserved for disk I/O and outgoing
+ * peer connections, so clients cannot starve them.
  */
 export interface ConnectionLimits {
   readonly gateway: number;
   readonly admin: number;
   readonly console: number;
   readonly probes: number;
-  /** Of other nodes. */
+  /** Authenticated connections from other nodes. */
   readonly peers: number;
-  /** To the port of other nodes, from whoever has not shown yet that it is one. */
+  /** Connections to the peer port that have not completed the TLS handshake. */
   readonly handshakes: number;
 }
 
-/** Descriptors that the program needs to work at all: its own, a short log, a few bodies and peers. */
-const OWN_MIN = 96;
-const GATEWAY_MIN = 8;
+/** Minimum descriptors reserved for the process itself: a short log, a few body files and a few peers. */
+const MIN_RESERVED_DESCRIPTORS = 96;
+const MIN_GATEWAY_CONNECTIONS = 8;
 
-/** `wanted`, as far as `filesMax` descriptors allow. */
-export function connectionLimits(filesMax: number, wanted: ConnectionLimits): ConnectionLimits {
-  const part = (share: number, most: number): number => Math.max(1, Math.min(most, Math.floor(filesMax / share)));
-  const admin = part(16, wanted.admin);
-  const ofConsole = part(16, wanted.console);
-  const probes = part(32, wanted.probes);
-  const peers = part(6, wanted.peers);
-  const handshakes = part(12, wanted.handshakes);
-  const own = Math.max(OWN_MIN, Math.floor(filesMax / 4));
+/** Returns the configured limits, reduced to fit within `filesMax` descriptors. */
+export function connectionLimits(filesMax: number, configured: ConnectionLimits): ConnectionLimits {
+  const allocate = (divisor: number, max: number): number => Math.max(1, Math.min(max, Math.floor(filesMax / divisor)));
+  const admin = allocate(16, configured.admin);
+  const consoleLimit = allocate(16, configured.console);
+  const probes = allocate(32, configured.probes);
+  const peers = allocate(6, configured.peers);
+  const handshakes = allocate(12, configured.handshakes);
+  const reserved = Math.max(MIN_RESERVED_DESCRIPTORS, Math.floor(filesMax / 4));
   return {
     gateway: Math.min(
-      wanted.gateway,
-      Math.max(GATEWAY_MIN, filesMax - own - admin - ofConsole - probes - peers - handshakes),
+      configured.gateway,
+      Math.max(MIN_GATEWAY_CONNECTIONS, filesMax - reserved - admin - consoleLimit - probes - peers - handshakes),
     ),
     admin,
-    console: ofConsole,
+    console: consoleLimit,
     probes,
     peers,
     handshakes,
@@ -40,16 +40,16 @@ export function connectionLimits(filesMax: number, wanted: ConnectionLimits): Co
 }
 
 /**
- * Requests that a port with so many connections serves at a time: `wanted`, but fewer than connections. So requests run
- * out first, where slow clients give way to new ones, and there is always an idle connection to close for a new one.
+ * Caps concurrent requests at 75% of the connection limit. The request limit, which evicts slow clients, is then
+ * reached first, and there is always an idle connection to close for a new one.
  */
-export function requestsWithin(connections: number, wanted: number): number {
-  return Math.max(1, Math.min(wanted, Math.floor(connections * 0.75)));
+export function requestsWithin(connections: number, configured: number): number {
+  return Math.max(1, Math.min(configured, Math.floor(connections * 0.75)));
 }
 
-/** Descriptors that the operating system gives this process at most. */
+/** Returns the soft limit on open files (ulimit -n). */
 export function openFilesMax(): number {
-  // What the report would look up in the network takes long.
+  // Without this, generating the report performs slow DNS lookups.
   const report = Object.assign(process.report, { excludeNetwork: true });
   const { userLimits } = report.getReport() as {
     readonly userLimits?: { readonly open_files?: { readonly soft?: unknown } };

@@ -1,41 +1,40 @@
 /**
- * The places that a port has for connections, shared fairly between its clients. When a client has used up its share,
- * or no place is left, the longest idle connection is closed for the new one: first one of the same client, then of
- * any. Idle is a connection on which nothing is being done for the client: one that has sent nothing yet, or waits
- * between two requests.
+ * Shares a port's connection slots fairly among its clients. When a client has used its share or no slot is free, the
+ * longest-idle connection is closed to admit the new one, preferring a connection of the same client. A connection is
+ * idle before its first request and between requests.
  *
- * A client is an address, until the connection has shown who is behind it.
- * Invariant: never more than `placesMax` connections. Cost: a few set operations a request.
+ * A client is identified by its IP address until the connection authenticates. There are never more than `maxSlots`
+ * connections. Each request costs a few set operations.
  */
 import type { Socket } from 'node:net';
 import { clientAt, FairShares } from '../../common/pacing/fair-shares.ts';
 
 export class ConnectionPlaces {
   readonly #shares: FairShares;
-  /** Longest idle first: of everybody, and by client. */
+  /** Idle connections, longest-idle first. */
   readonly #idle = new Set<Place>();
-  readonly #idleOf = new Map<string, Set<Place>>();
-  readonly #onClosedIdle: () => void;
+  readonly #idleByClient = new Map<string, Set<Place>>();
+  readonly #onEvict: () => void;
 
-  constructor(placesMax: number, onClosedIdle: () => void = () => undefined) {
-    this.#shares = new FairShares(placesMax);
-    this.#onClosedIdle = onClosedIdle;
+  constructor(maxSlots: number, onEvict: () => void = () => undefined) {
+    this.#shares = new FairShares(maxSlots);
+    this.#onEvict = onEvict;
   }
 
-  /** A place until the socket closes; null: there is none for this client, and its connection has to end. */
+  /** Allocates a slot until the socket closes. Returns null if none is available; the caller must close the socket. */
   take(socket: Socket): Place | null {
     const client = clientAt(socket.remoteAddress);
     if (!this.#shares.hasRoomFor(client)) {
-      const [longest] = this.#idleOf.get(client) ?? (this.#shares.mayReplace(client) ? this.#idle : []);
-      if (longest === undefined) return null;
-      longest.close();
-      this.#onClosedIdle();
+      const [longestIdle] = this.#idleByClient.get(client) ?? (this.#shares.mayReplace(client) ? this.#idle : []);
+      if (longestIdle === undefined) return null;
+      longestIdle.close();
+      this.#onEvict();
     }
-    const place = new Place(this, socket, client);
+    const slot = new Place(this, socket, client);
     socket.once('close', () => {
-      place.leave();
+      slot.leave();
     });
-    return place;
+    return slot;
   }
 
   entered(client: string): void {
@@ -46,34 +45,34 @@ export class ConnectionPlaces {
     this.#shares.give(client);
   }
 
-  becameIdle(place: Place): void {
-    this.#idle.add(place);
-    let own = this.#idleOf.get(place.client);
-    if (own === undefined) this.#idleOf.set(place.client, (own = new Set()));
-    own.add(place);
+  becameIdle(slot: Place): void {
+    this.#idle.add(slot);
+    let clientSlots = this.#idleByClient.get(slot.client);
+    if (clientSlots === undefined) this.#idleByClient.set(slot.client, (clientSlots = new Set()));
+    clientSlots.add(slot);
   }
 
-  becameBusy(place: Place): void {
-    this.#idle.delete(place);
-    const own = this.#idleOf.get(place.client);
-    own?.delete(place);
-    if (own?.size === 0) this.#idleOf.delete(place.client);
+  becameBusy(slot: Place): void {
+    this.#idle.delete(slot);
+    const clientSlots = this.#idleByClient.get(slot.client);
+    clientSlots?.delete(slot);
+    if (clientSlots?.size === 0) this.#idleByClient.delete(slot.client);
   }
 }
 
-/** One connection's. Begins idle. */
+/** The slot held by one connection. Initially idle. */
 export class Place {
-  readonly #places: ConnectionPlaces;
+  readonly #slots: ConnectionPlaces;
   readonly #socket: Socket;
   #client: string;
-  #state: 'idle' | 'busy' | 'left' = 'idle';
+  #state: 'idle' | 'busy' | 'released' = 'idle';
 
-  constructor(places: ConnectionPlaces, socket: Socket, client: string) {
-    this.#places = places;
+  constructor(slots: ConnectionPlaces, socket: Socket, client: string) {
+    this.#slots = slots;
     this.#socket = socket;
     this.#client = client;
-    places.entered(client);
-    places.becameIdle(this);
+    slots.entered(client);
+    slots.becameIdle(this);
   }
 
   get client(): string {
@@ -81,21 +80,21 @@ export class Place {
   }
 
   setBusy(isBusy: boolean): void {
-    if (this.#state === 'left' || isBusy === (this.#state === 'busy')) return;
+    if (this.#state === 'released' || isBusy === (this.#state === 'busy')) return;
     this.#state = isBusy ? 'busy' : 'idle';
-    if (isBusy) this.#places.becameBusy(this);
-    else this.#places.becameIdle(this);
+    if (isBusy) this.#slots.becameBusy(this);
+    else this.#slots.becameIdle(this);
   }
 
-  /** The connection has shown that it is this client's: from now on it counts towards the client's share. */
+  /** Counts the connection toward this client's share from now on. */
   belongsTo(client: string): void {
-    if (this.#state === 'left' || client === this.#client) return;
+    if (this.#state === 'released' || client === this.#client) return;
     const isIdle = this.#state === 'idle';
-    if (isIdle) this.#places.becameBusy(this);
-    this.#places.left(this.#client);
+    if (isIdle) this.#slots.becameBusy(this);
+    this.#slots.left(this.#client);
     this.#client = client;
-    this.#places.entered(client);
-    if (isIdle) this.#places.becameIdle(this);
+    this.#slots.entered(client);
+    if (isIdle) this.#slots.becameIdle(this);
   }
 
   close(): void {
@@ -104,14 +103,14 @@ export class Place {
   }
 
   leave(): void {
-    if (this.#state === 'left') return;
-    this.#places.becameBusy(this);
-    this.#places.left(this.#client);
-    this.#state = 'left';
+    if (this.#state === 'released') return;
+    this.#slots.becameBusy(this);
+    this.#slots.left(this.#client);
+    this.#state = 'released';
   }
 }
 
-/** Names a connection: behind a TLS handshake another object stands for the same one. */
+/** Identifies a connection across its TCP socket and the TLS socket that wraps it. */
 export function remoteOf({ remoteAddress = '', remotePort = 0, localAddress = '' }: Socket): string {
   return `${remoteAddress} ${remotePort} ${localAddress}`;
 }

@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
 
-/** The console's page as `npm run build` made it, for sources and build alike; null: it isn't there. */
+/** Returns the console HTML produced by `npm run build`, or null if it has not been built. */
 export function consolePage(): string | null {
   try {
     return readFileSync(new URL('../../../dist/console.html', import.meta.url), 'utf8');

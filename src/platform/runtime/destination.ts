@@ -1,6 +1,6 @@
 /**
- * What a path leads to that is to be written, as a shell's `>` has it: links are followed, pipes and devices take the
- * bytes as they come, and `/dev/stdout` and `/dev/fd/N` are what this process was given, with the position it has.
+ * Resolves an output path like shell redirection does. Symlinks are followed, pipes and devices are streamed to, and
+ * `/dev/stdout` and `/dev/fd/N` use the inherited descriptor at its current offset.
  */
 import { constants, write } from 'node:fs';
 import * as fs from 'node:fs/promises';
@@ -9,57 +9,57 @@ import { promisify } from 'node:util';
 import type { Destination, OutputStream } from '../../common/ports/local-files.ts';
 import { NodeFilePlace } from './part-file.ts';
 
-/** As the kernel has it. */
-const LINKS_MAX = 40;
-const STANDARD_OUTPUT = 1;
+/** Matches the Linux kernel's limit. */
+const MAX_SYMLINKS = 40;
+const STDOUT_FD = 1;
 
 export async function destinationOf(file: string): Promise<Destination> {
   const target = await followLinks(file);
-  const descriptor = ownDescriptor(target);
-  if (descriptor === STANDARD_OUTPUT) return { kind: 'standard-output' };
+  const descriptor = parseDescriptorPath(target);
+  if (descriptor === STDOUT_FD) return { kind: 'standard-output' };
   if (descriptor !== null)
-    return { kind: 'stream', open: () => Promise.resolve(streamTo(descriptor, () => Promise.resolve())) };
+    return { kind: 'stream', open: () => Promise.resolve(createOutputStream(descriptor, () => Promise.resolve())) };
   const stat = await fs.stat(target).catch(nullIfAbsent);
   if (stat?.isDirectory() === true || file.endsWith(path.sep))
-    throw new Error(`${file} is a directory: name a file in it`);
+    throw new Error(`${file} is a directory; specify a file name`);
   if (stat === null || stat.isFile())
     return { kind: 'file', place: new NodeFilePlace(file, () => Promise.resolve(target)) };
   return {
     kind: 'stream',
     open: async () => {
       const handle = await fs.open(target, constants.O_WRONLY);
-      return streamTo(handle.fd, () => handle.close());
+      return createOutputStream(handle.fd, () => handle.close());
     },
   };
 }
 
-/** The absolute path of what the last link names, whether it is there or not. */
+/** Returns the absolute path of the final symlink target, which need not exist. */
 export async function followLinks(file: string): Promise<string> {
   let at = path.resolve(file);
-  for (let links = 0; links < LINKS_MAX; links++) {
+  for (let links = 0; links < MAX_SYMLINKS; links++) {
     const directory = await fs.realpath(path.dirname(at));
     at = path.join(directory, path.basename(at));
-    if (ownDescriptor(at) !== null) return at;
+    if (parseDescriptorPath(at) !== null) return at;
     const stat = await fs.lstat(at).catch(nullIfAbsent);
     if (stat?.isSymbolicLink() !== true) return at;
     at = path.resolve(directory, await fs.readlink(at));
   }
-  throw new Error(`${file} leads through too many links`);
+  throw new Error(`${file}: too many levels of symbolic links`);
 }
 
-/** N of `/dev/fd/N`, wherever that leads on this system. */
-function ownDescriptor(file: string): number | null {
+/** Returns N if the path is `/dev/fd/N` or its /proc equivalent for this process, otherwise null. */
+function parseDescriptorPath(file: string): number | null {
   const [, pid, descriptor] = /^\/(?:dev|proc\/(\d+))\/fd\/(\d+)$/.exec(file) ?? [];
   return descriptor === undefined || (pid !== undefined && Number(pid) !== process.pid) ? null : Number(descriptor);
 }
 
-const writeTo = promisify(write);
+const writeAsync = promisify(write);
 
-function streamTo(descriptor: number, close: () => Promise<void>): OutputStream {
+function createOutputStream(descriptor: number, close: () => Promise<void>): OutputStream {
   return {
     append: async (bytes) => {
       for (let at = 0; at < bytes.length;)
-        at += (await writeTo(descriptor, bytes, at, bytes.length - at, null)).bytesWritten;
+        at += (await writeAsync(descriptor, bytes, at, bytes.length - at, null)).bytesWritten;
     },
     close,
   };

@@ -1,16 +1,16 @@
 /**
- * Ends the process at once, whatever hangs.
+ * Exits immediately, even if I/O is stuck.
  *
- * process.exit waits for the threads that read files and look up names, and those may wait for ever: for a volume whose
- * server is gone, for a pipe that nobody writes to. Then another program is put into this process, which kills the
- * threads, and it ends with the code.
+ * `process.exit` waits for thread pool work, which can block forever on an unreachable network volume or a pipe without
+ * a writer. If such work is pending, execve replaces the process image, killing the threads, and the new image exits
+ * with `code`.
  */
 export function endProcess(code: number): never {
   if (process.getActiveResourcesInfo().some((resource) => /Req/.test(resource))) {
     try {
       process.execve?.(process.execPath, [process.execPath, '--eval', `process.exit(${code})`], {});
     } catch {
-      // A system without it.
+      // execve is unavailable on this platform.
     }
     process.kill(process.pid, 'SIGKILL');
   }

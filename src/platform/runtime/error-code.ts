@@ -1,4 +1,4 @@
-/** The code of a platform's error ("ENOENT"); undefined when it has none. */
+/** Returns the `code` of a system error, such as "ENOENT", or undefined if it has none. */
 export function codeOf(error: unknown): unknown {
   return typeof error === 'object' && error !== null && 'code' in error ? error.code : undefined;
 }

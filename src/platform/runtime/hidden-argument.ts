@@ -1,11 +1,11 @@
 /**
- * Takes the value of a flag out of what `ps` shows of this process to every user of the machine. It was seen there
- * while the program loaded.
+ * Masks a flag's value in the process title, which all local users can read with `ps`. The value is still visible
+ * briefly while the program loads.
  */
 export function hideArgument(flag: string): void {
-  const shown = process.argv.map((argument, i) =>
+  const maskedArgs = process.argv.map((argument, i) =>
     process.argv[i - 1] === flag ? '***' : argument.replace(new RegExp(`^${flag}=.*`, 's'), `${flag}=***`),
   );
-  // Without need the title stays: tools find a process by it.
-  if (shown.some((argument, i) => argument !== process.argv[i])) process.title = shown.join(' ');
+  // Change the title only if necessary, because tools use it to find the process.
+  if (maskedArgs.some((argument, i) => argument !== process.argv[i])) process.title = maskedArgs.join(' ');
 }

@@ -1,10 +1,10 @@
 /**
- * One client connection of an HTTP server. A client may send requests without waiting for the answers ([RFC 9112]
- * "Pipelining"); they are served one after the other, in its order, and nothing more is read while some wait. So a
- * connection takes one place in the server, however much it asks for.
+ * One client connection of an HTTP server. Pipelined requests ([RFC 9112] "Pipelining") are served sequentially, and
+ * reading is paused while any are queued. A connection therefore uses one slot regardless of how many requests it
+ * sends.
  *
- * The parser hands over all requests of one read of the socket at once. Those that wait cost memory before anybody has
- * looked at them, so the server bounds how many there are on all of its connections together.
+ * The parser emits all requests from one socket read at once. Queued requests consume memory before authentication, so
+ * the server limits their total across all connections.
  */
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
@@ -15,7 +15,7 @@ export interface HttpExchange {
   readonly res: ServerResponse;
 }
 
-/** Requests that were read and wait for the one before them, on all connections of a server. */
+/** Counts the queued pipelined requests across all connections of a server. */
 export class WaitingRequests {
   readonly #max: number;
   #count = 0;
@@ -34,8 +34,8 @@ export class WaitingRequests {
 }
 
 /**
- * Requests whose response was sent before their body had arrived. The parser keeps each in memory until its body ends,
- * and no other limit counts them. They need no credentials, since a denial is such a response.
+ * Tracks requests whose response was sent before their body arrived. The parser keeps each in memory until its body
+ * ends, and no other limit counts them. Anonymous clients can create them, because an access denial is such a response.
  */
 export class DiscardedBodies {
   readonly #max: number;
@@ -46,7 +46,7 @@ export class DiscardedBodies {
     this.#max = max;
   }
 
-  /** Call it when the response has closed. Over the limit, it disconnects the oldest request unless that has ended. */
+  /** Registers a request whose response has closed. Over the limit, disconnects the oldest incomplete request. */
   add(req: IncomingMessage): void {
     if (req.complete || req.socket.destroyed) return;
     this.#requests.delete(req.socket);
@@ -63,15 +63,16 @@ export class DiscardedBodies {
   }
 }
 
-/** A waiting request counts once, and once more for every 4 KiB of heap that its target and headers take. */
+/** A queued request counts once, plus once for every 4 KiB of heap used by its target and headers. */
 function weigh({ req: { url = '', rawHeaders } }: HttpExchange): number {
   const stringOverheadBytes = 64;
   return 1 + Math.floor(rawHeaders.reduce((sum, text) => sum + text.length + stringOverheadBytes, url.length) / 4096);
 }
 
 /**
- * Node parses the rest of a read even after the socket is destroyed, and keeps those requests (thousands per read)
- * until its close event. No public API aborts the parser, so a test pins this behavior.
+ * Aborts the HTTP parser through a private Node field, because no public API can. Node otherwise parses the rest of a
+ * read after the socket is destroyed, and retains those requests (thousands per read) until the close event. An
+ * integration test fails if Node changes this field.
  */
 function stopParsing(socket: Socket): void {
   const { parser } = socket as Socket & { parser?: { onIncoming: () => number } | null };
@@ -82,83 +83,81 @@ export class HttpConnection {
   readonly socket: Socket;
   readonly place: Place;
   readonly #serve: RequestListener;
-  readonly #allWaiting: WaitingRequests;
-  readonly #waiting: HttpExchange[] = [];
+  readonly #pipelined: WaitingRequests;
+  readonly #queue: HttpExchange[] = [];
   #exchange: HttpExchange | null = null;
-  #lastWords: Buffer | null = null;
+  #errorResponse: Buffer | null = null;
 
-  constructor(socket: Socket, place: Place, serve: RequestListener, allWaiting: WaitingRequests) {
+  constructor(socket: Socket, slot: Place, serve: RequestListener, pipelined: WaitingRequests) {
     this.socket = socket;
-    this.place = place;
+    this.place = slot;
     this.#serve = serve;
-    this.#allWaiting = allWaiting;
-    // The parser lets the socket flow again after each request that it has read.
+    this.#pipelined = pipelined;
+    // The parser resumes the socket after each request.
     socket.on('resume', () => {
-      if (this.#waiting.length > 0 || this.#lastWords !== null) socket.pause();
+      if (this.#queue.length > 0 || this.#errorResponse !== null) socket.pause();
     });
     // After a TLS error, Node leaves the socket open and buffers all further input without limit. The server's
     // "clientError" event is no substitute: it does not report socket errors that follow a parse error.
     socket.on('error', () => socket.destroy());
     socket.on('close', () => {
-      for (const exchange of this.#waiting.splice(0)) allWaiting.add(-weigh(exchange));
+      for (const exchange of this.#queue.splice(0)) pipelined.add(-weigh(exchange));
     });
   }
 
-  /** The request that is being served; null between two requests. */
+  /** The request being served, or null between requests. */
   get exchange(): HttpExchange | null {
     return this.#exchange;
   }
 
-  /** Serves the request, now or after those before it. */
+  /** Serves the request, or queues it behind the current one. */
   take(exchange: HttpExchange): void {
     if (this.socket.destroyed) return stopParsing(this.socket);
     if (this.#exchange === null) {
       this.#begin(exchange);
-    } else if (this.#allWaiting.isFull) {
+    } else if (this.#pipelined.isFull) {
       this.socket.destroy();
     } else {
-      this.#waiting.push(exchange);
-      this.#allWaiting.add(weigh(exchange));
+      this.#queue.push(exchange);
+      this.#pipelined.add(weigh(exchange));
       this.socket.pause();
     }
   }
 
-  /**
-   * Ends the connection with these bytes, which answer what was no request; the requests before it are answered first.
-   */
-  endWith(answer: Buffer): void {
+  /** Sends a raw error response for unparsable input and closes the connection, after serving earlier requests. */
+  endWith(response: Buffer): void {
     const { res, req } = this.#exchange ?? {};
     if (req?.complete === true) {
-      this.#lastWords = answer;
+      this.#errorResponse = response;
       this.socket.pause();
       return;
     }
-    // What can't be read is the body of the present request. Nothing may stand in the middle of its answer.
-    if (this.socket.writable && res?.headersSent !== true) this.socket.write(answer);
+    // The parse error is in the current request's body. Do not write into a response that has already started.
+    if (this.socket.writable && res?.headersSent !== true) this.socket.write(response);
     this.socket.destroySoon();
   }
 
   #begin(exchange: HttpExchange): void {
     this.#exchange = exchange;
     this.place.setBusy(true);
-    // What couldn't be read is its body.
-    if (this.#lastWords !== null && !exchange.req.complete) return this.endWith(this.#lastWords);
-    exchange.res.on('close', this.#ended);
+    // The parse error was in this request's body.
+    if (this.#errorResponse !== null && !exchange.req.complete) return this.endWith(this.#errorResponse);
+    exchange.res.on('close', this.#onResponseClose);
     this.#serve(exchange.req, exchange.res);
   }
 
-  readonly #ended = (): void => {
+  readonly #onResponseClose = (): void => {
     this.#exchange = null;
     // After "Connection: close", the next response would get no socket and never emit the event that frees its memory.
     if (this.socket.destroyed || this.socket.writableEnded) return;
-    const next = this.#waiting.shift();
+    const next = this.#queue.shift();
     if (next !== undefined) {
-      this.#allWaiting.add(-weigh(next));
-      if (this.#waiting.length === 0) this.socket.resume();
+      this.#pipelined.add(-weigh(next));
+      if (this.#queue.length === 0) this.socket.resume();
       this.#begin(next);
       return;
     }
     this.place.setBusy(false);
-    if (this.#lastWords !== null) this.endWith(this.#lastWords);
+    if (this.#errorResponse !== null) this.endWith(this.#errorResponse);
   };
 }

@@ -1,81 +1,64 @@
 /**
- * Log lines for operators: one JSON object a line, or text to read on a terminal. Control characters in values are
- * escaped in both, so that a stored name can't forge a line or steer a terminal.
+ * Implements the Log port with pino. Output is JSON lines, or text for a terminal. Both formats escape control
+ * characters in field values, so an object key cannot forge a log line or inject terminal escape sequences.
  */
+import { pino, stdTimeFunctions, type Logger } from 'pino';
+import { z } from 'zod';
 import type { Log, LogFields } from '../../common/ports/log.ts';
 
-const LEVELS = ['debug', 'info', 'warn', 'error'] as const;
-export type LogLevel = (typeof LEVELS)[number];
+type LogLevel = 'debug' | 'info' | 'warn' | 'error';
 
-export interface JsonLogDeps {
-  /** Takes a whole line with its newline. */
-  readonly write: (line: string) => void;
-}
-
-export interface JsonLogOptions {
+export interface LoggerOptions {
   readonly level: LogLevel;
   readonly format: 'json' | 'text';
+  /** Added to every line. */
   readonly fields: LogFields;
 }
 
-export class JsonLog implements Log {
-  readonly #deps: JsonLogDeps;
-  readonly #options: JsonLogOptions;
-  readonly #rank: number;
+const lineSchema = z.looseObject({ time: z.string(), level: z.string(), message: z.string() });
 
-  constructor(deps: JsonLogDeps, options: JsonLogOptions) {
-    this.#deps = deps;
-    this.#options = options;
-    this.#rank = LEVELS.indexOf(options.level);
-  }
-
-  debug(message: string, fields?: LogFields): void {
-    this.#line('debug', message, fields);
-  }
-
-  info(message: string, fields?: LogFields): void {
-    this.#line('info', message, fields);
-  }
-
-  warn(message: string, fields?: LogFields): void {
-    this.#line('warn', message, fields);
-  }
-
-  error(message: string, fields?: LogFields): void {
-    this.#line('error', message, fields);
-  }
-
-  child(fields: LogFields): Log {
-    return new JsonLog(this.#deps, { ...this.#options, fields: withFields(this.#options.fields, fields) });
-  }
-
-  #line(level: LogLevel, message: string, fields: LogFields | undefined): void {
-    if (LEVELS.indexOf(level) < this.#rank) return;
-    const time = new Date().toISOString();
-    const all = withFields(this.#options.fields, fields ?? {});
-    if (this.#options.format === 'json') {
-      this.#deps.write(`${JSON.stringify({ time, level, message, ...all })}\n`);
-      return;
-    }
-    const pairs = Object.entries(all).map(([name, value]) => ` ${name}=${shown(value)}`);
-    this.#deps.write(`${time} ${level.toUpperCase().padEnd(5)} ${message}${pairs.join('')}\n`);
-  }
+/** @param write - Receives each complete line, including its newline. */
+export function createLogger(write: (line: string) => void, { level, format, fields }: LoggerOptions): Log {
+  const logger = pino(
+    {
+      level,
+      base: null,
+      messageKey: 'message',
+      timestamp: stdTimeFunctions.isoTime,
+      formatters: { level: (label) => ({ level: label }) },
+    },
+    { write: format === 'json' ? write : (line) => write(formatTextLine(line)) },
+  );
+  return toLog(logger, fields);
 }
 
-/** The names that the log itself gives to parts of a line. */
-const OWN_NAMES: readonly string[] = ['time', 'level', 'message'];
-
-/**
- * Adds fields to those that a log has. One whose name is taken is called `fields.NAME`: nothing of the log's own is
- * hidden.
- */
-function withFields(own: LogFields, added: LogFields): LogFields {
-  const taken = new Set([...OWN_NAMES, ...Object.keys(own)]);
-  const freeName = (name: string): string => (taken.has(name) ? freeName(`fields.${name}`) : name);
-  return { ...own, ...Object.fromEntries(Object.entries(added).map(([name, value]) => [freeName(name), value])) };
+function toLog(logger: Logger, bindings: LogFields): Log {
+  const logAt =
+    (level: LogLevel) =>
+    (message: string, fields: LogFields = {}): void => {
+      if (logger.isLevelEnabled(level)) logger[level](mergeFields(bindings, fields), message);
+    };
+  return {
+    debug: logAt('debug'),
+    info: logAt('info'),
+    warn: logAt('warn'),
+    error: logAt('error'),
+    child: (fields) => toLog(logger, mergeFields(bindings, fields)),
+  };
 }
 
-function shown(value: LogFields[string]): string {
-  if (typeof value !== 'string') return String(value);
-  return /^[\w.:/@+-]+$/.test(value) ? value : JSON.stringify(value);
+/** Renames a colliding field to `fields.NAME`. pino would emit a duplicate JSON key, which hides one of the values. */
+function mergeFields(bindings: LogFields, fields: LogFields): LogFields {
+  const toUnique = (name: string): string =>
+    Object.hasOwn(lineSchema.shape, name) || Object.hasOwn(bindings, name) ? toUnique(`fields.${name}`) : name;
+  return { ...bindings, ...Object.fromEntries(Object.entries(fields).map(([name, value]) => [toUnique(name), value])) };
+}
+
+function formatTextLine(jsonLine: string): string {
+  const { time, level, message, ...fields } = lineSchema.parse(JSON.parse(jsonLine));
+  const pairs = Object.entries(fields).map(
+    ([name, value]) =>
+      ` ${name}=${typeof value === 'string' && /^[\w.:/@+-]+$/.test(value) ? value : JSON.stringify(value)}`,
+  );
+  return `${time} ${level.toUpperCase().padEnd(5)} ${message}${pairs.join('')}\n`;
 }

@@ -1,29 +1,25 @@
 /**
- * Writes the lines of a log to the standard error output, or where else they go. Whatever that is, it never holds up
- * the node:
+ * A log sink that never blocks the node.
  *
- * - a file on a full volume: lines are lost, and one may be written in part; the next one begins on a new line;
- * - a terminal or pipe whose reader stands still (Ctrl-S, an ssh connection that hangs): lines wait in memory, up to
- *   WAITING_BYTES_MAX, and further ones are lost.
- *
- * Whoever reads the log is told how many lines it lacks.
+ * If the output is a file on a full volume, lines are dropped. One may be truncated, so the next starts on a new line.
+ * If it is a terminal or pipe with a stalled reader (Ctrl-S, a hung SSH session), lines are buffered up to
+ * MAX_BUFFER_BYTES and then dropped. The number of dropped lines is reported once the output recovers.
  */
 import { constants, fstatSync, openSync, writeSync } from 'node:fs';
 import { codeOf } from './error-code.ts';
 
 export interface LineWriterDeps {
-  /** Returns how many bytes were written; throws when it can't write any. */
+  /** Returns the number of bytes written. Throws if none could be written. */
   readonly write: (bytes: Buffer) => number;
-  /** Lines can be written again, after so many that couldn't. May write lines. */
+  /** Called with the number of dropped lines once the output recovers. May itself write lines. */
   readonly onLost: (count: number) => void;
 }
 
 const STDERR = 2;
-const WAITING_BYTES_MAX = 1024 * 1024;
-/** Milliseconds until a reader that stands still is tried again. */
-const TRY_AGAIN_MS = 100;
+const MAX_BUFFER_BYTES = 1024 * 1024;
+const RETRY_MS = 100;
 
-/** `fd`: of the standard error or standard output, or of an open file. */
+/** @param fd - Standard error, standard output or an open file. */
 export function logOutput(onLost: (count: number) => void, fd = STDERR): (line: string) => void {
   if (fstatSync(fd).isFile()) return lineWriter({ write: (bytes) => writeSync(fd, bytes), onLost });
   const output = openWithoutBlocking(fd);
@@ -31,7 +27,7 @@ export function logOutput(onLost: (count: number) => void, fd = STDERR): (line: 
   const stream = fd === STDERR ? process.stderr : process.stdout;
   return lineWriter({
     write: (bytes) => {
-      if (stream.writableLength > WAITING_BYTES_MAX) return 0;
+      if (stream.writableLength > MAX_BUFFER_BYTES) return 0;
       stream.write(bytes);
       return bytes.length;
     },
@@ -39,7 +35,7 @@ export function logOutput(onLost: (count: number) => void, fd = STDERR): (line: 
   });
 }
 
-/** The same output once more, for writes that fail instead of waiting; null where the system can't do that. */
+/** Reopens the descriptor in non-blocking mode. Returns null if the platform does not support that. */
 export function openWithoutBlocking(fd: number): number | null {
   try {
     return process.platform === 'linux'
@@ -50,46 +46,46 @@ export function openWithoutBlocking(fd: number): number | null {
   }
 }
 
-/** Takes a line with its newline. Never throws. What `write` can't take now (EAGAIN) waits. */
+/** Returns a line writer that buffers on EAGAIN and never throws. Lines must include their newline. */
 export function waitingWriter({ write, onLost }: LineWriterDeps): (line: string) => void {
-  let waiting: Buffer[] = [];
-  let waitingBytes = 0;
-  let lost = 0;
-  const writeWaiting = (): void => {
-    while (waiting[0] !== undefined) {
-      const bytes = waiting[0];
+  let pending: Buffer[] = [];
+  let pendingBytes = 0;
+  let lostCount = 0;
+  const flush = (): void => {
+    while (pending[0] !== undefined) {
+      const bytes = pending[0];
       try {
         const written = write(bytes);
-        waitingBytes -= written;
-        if (written < bytes.length) waiting[0] = bytes.subarray(written);
-        else waiting.shift();
+        pendingBytes -= written;
+        if (written < bytes.length) pending[0] = bytes.subarray(written);
+        else pending.shift();
       } catch (error) {
-        if (codeOf(error) === 'EAGAIN') return void setTimeout(writeWaiting, TRY_AGAIN_MS).unref();
-        lost += waiting.length;
-        waiting = [];
-        waitingBytes = 0;
+        if (codeOf(error) === 'EAGAIN') return void setTimeout(flush, RETRY_MS).unref();
+        lostCount += pending.length;
+        pending = [];
+        pendingBytes = 0;
       }
     }
-    const count = lost;
-    lost = 0;
+    const count = lostCount;
+    lostCount = 0;
     if (count > 0) onLost(count);
   };
   return (line) => {
     const bytes = Buffer.from(line);
-    if (waitingBytes + bytes.length > WAITING_BYTES_MAX) {
-      lost++;
+    if (pendingBytes + bytes.length > MAX_BUFFER_BYTES) {
+      lostCount++;
       return;
     }
-    waiting.push(bytes);
-    waitingBytes += bytes.length;
-    if (waiting.length === 1) writeWaiting();
+    pending.push(bytes);
+    pendingBytes += bytes.length;
+    if (pending.length === 1) flush();
   };
 }
 
-/** Takes a line with its newline. Never throws. */
+/** Returns a line writer that drops lines on failure and never throws. Lines must include their newline. */
 export function lineWriter({ write, onLost }: LineWriterDeps): (line: string) => void {
-  let lost = 0;
-  const isWritten = (bytes: Buffer): boolean => {
+  let lostCount = 0;
+  const tryWrite = (bytes: Buffer): boolean => {
     try {
       return write(bytes) === bytes.length;
     } catch {
@@ -97,12 +93,12 @@ export function lineWriter({ write, onLost }: LineWriterDeps): (line: string) =>
     }
   };
   return (line) => {
-    if (!isWritten(Buffer.from(lost === 0 ? line : `\n${line}`))) {
-      lost++;
+    if (!tryWrite(Buffer.from(lostCount === 0 ? line : `\n${line}`))) {
+      lostCount++;
       return;
     }
-    const count = lost;
-    lost = 0;
+    const count = lostCount;
+    lostCount = 0;
     if (count > 0) onLost(count);
   };
 }

@@ -1,7 +1,7 @@
-/** How late the event loop runs: what a node must know of itself before it calls others slow. */
+/** Measures event loop delay, so that a node does not mistake its own slowness for a peer failure. */
 import { monitorEventLoopDelay } from 'node:perf_hooks';
 
-/** Milliseconds above the sampling interval itself; 0 when there was no sample. */
+/** Delay in excess of the sampling interval. 0 if there were no samples. */
 export interface LoopDelays {
   readonly medianMs: number;
   readonly p99Ms: number;
@@ -11,14 +11,14 @@ export class LoopDelayMonitor {
   readonly #sampleMs: number;
   readonly #histogram: ReturnType<typeof monitorEventLoopDelay>;
 
-  /** `sampleMs`: between two samples, each of which wakes the process. A shorter delay may be missed. */
+  /** @param sampleMs - Sampling interval. Each sample wakes the process; shorter delays may be missed. */
   constructor(sampleMs: number) {
     this.#sampleMs = sampleMs;
     this.#histogram = monitorEventLoopDelay({ resolution: sampleMs });
     this.#histogram.enable();
   }
 
-  /** Since the last call. */
+  /** Returns the delays since the previous call and resets the histogram. */
   take(): LoopDelays {
     const delays = { medianMs: this.#percentileMs(50), p99Ms: this.#percentileMs(99) };
     this.#histogram.reset();

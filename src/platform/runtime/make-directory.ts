@@ -1,29 +1,32 @@
 /**
- * Makes a directory and what is missing above it. Node's own recursive mkdir never ends where the system says ENOENT
- * below a directory that is there, as in /proc.
+ * Recursive mkdir. Node's own implementation loops forever if mkdir returns ENOENT under an existing directory, as it
+ * does in /proc.
  */
 import * as fs from 'node:fs/promises';
 import * as path from 'node:path';
 import { codeOf } from './error-code.ts';
 
-/** The first directory that was made; null: all were there. Rejects with the platform's error code. */
+/**
+ * @returns The topmost directory created, or null if the path already existed.
+ * @throws Error with the system error in `code`.
+ */
 export async function makeDirectory(directory: string): Promise<string | null> {
   const target = path.resolve(directory);
   if (await isDirectory(target)) return null;
   const parent = path.dirname(target);
-  const first = await makeDirectory(parent);
+  const firstCreated = await makeDirectory(parent);
   try {
     await fs.mkdir(target);
   } catch (error) {
     if (codeOf(error) === 'ENOENT')
-      throw Object.assign(new Error(`${target}: no directory can be made in ${parent}`, { cause: error }), {
+      throw Object.assign(new Error(`${target}: cannot create a directory in ${parent}`, { cause: error }), {
         code: 'ENOENT',
         syscall: 'mkdir',
       });
-    // Another process may have made it just now.
+    // Another process may have just created it.
     if (codeOf(error) !== 'EEXIST' || !(await isDirectory(target))) throw error;
   }
-  return first ?? target;
+  return firstCreated ?? target;
 }
 
 async function isDirectory(file: string): Promise<boolean> {

@@ -1,16 +1,22 @@
-/** Memory that this process may use. */
+/** Determines the memory available to this process. */
 import { totalmem } from 'node:os';
 
-/** Part of it that the index of all names may take: the rest is for the heap, for caches and for what is under way. */
-const INDEX_PART = 0.5;
+/** Default share of memory for the key index. The rest is for the heap, caches and in-flight requests. */
+const INDEX_MEMORY_FRACTION = 0.5;
 const MIB = 2 ** 20;
 
-/** That of the container, or of the machine when nothing limits the container further. */
+/**
+ * Returns the container's memory limit in bytes, or the machine's total memory if that is lower or there is no limit.
+ */
 export function memoryLimit(constrainedBytes = process.constrainedMemory(), totalBytes = totalmem()): number {
   return constrainedBytes > 0 ? Math.min(constrainedBytes, totalBytes) : totalBytes;
 }
 
-/** `wantedMib`: as it was set; null: it follows from the limit. */
-export function indexBytesMax(wantedMib: number | null, limitBytes = memoryLimit()): number {
-  return wantedMib === null ? Math.floor(INDEX_PART * limitBytes) : wantedMib * MIB;
+/**
+ * Returns the index memory budget in bytes.
+ *
+ * @param configuredMib - The value of --index-memory, or null to derive the budget from the memory limit.
+ */
+export function indexBytesMax(configuredMib: number | null, limitBytes = memoryLimit()): number {
+  return configuredMib === null ? Math.floor(INDEX_MEMORY_FRACTION * limitBytes) : configuredMib * MIB;
 }

@@ -1,4 +1,4 @@
-/** The ChildProcesses port on Node. A child keeps running when this process dies by force; its ports tell. */
+/** Implements the ChildProcesses port. Children survive if this process is killed, and keep their ports bound. */
 import { spawn } from 'node:child_process';
 import { closeSync, openSync } from 'node:fs';
 import type {
@@ -18,10 +18,10 @@ export class NodeChildProcesses implements ChildProcesses {
     }
     const child = spawn(command, args, { env: environment, stdio: ['ignore', output, output] });
     closeSync(output);
-    const ended = new Promise<ChildEnd>((resolve) => {
+    const exit = new Promise<ChildEnd>((resolve) => {
       child.once('error', (error) => resolve(`could not be started: ${error.message}`));
       child.once('exit', (code, signal) => resolve(signal ?? `exit code ${String(code)}`));
     });
-    return { pid: child.pid ?? null, ended, signal: (name) => void child.kill(name) };
+    return { pid: child.pid ?? null, ended: exit, signal: (name) => void child.kill(name) };
   }
 }

@@ -1,9 +1,9 @@
-/** The Clock port on Node. Delays beyond what one timer can hold are no use to anyone here and are refused. */
+/** Implements the Clock port. Delays above the setTimeout maximum (about 24 days) are rejected. */
 import { assert } from '../../common/domain/assert.ts';
 import type { MonotonicMs, WallMs } from '../../common/domain/instant.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 
-const DELAY_MS_MAX = 2 ** 31 - 1;
+const MAX_DELAY_MS = 2 ** 31 - 1;
 
 export class NodeClock implements Clock {
   monotonicNow(): MonotonicMs {
@@ -15,9 +15,9 @@ export class NodeClock implements Clock {
   }
 
   after(delayMs: number, fn: () => void): Timer {
-    assert(delayMs <= DELAY_MS_MAX, 'a delay fits a timer');
+    assert(delayMs <= MAX_DELAY_MS, 'delay must not exceed the setTimeout maximum');
     if (delayMs === 0) {
-      // At the end of this turn of the event loop: a timer would wait for a millisecond.
+      // setTimeout would wait at least one millisecond.
       const immediate = setImmediate(fn);
       return { cancel: () => clearImmediate(immediate) };
     }

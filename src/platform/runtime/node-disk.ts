@@ -1,16 +1,14 @@
 /**
- * The Disk port on Node: positioned reads and gathered writes on FileHandles.
+ * Implements the Disk port with positional reads and vectored writes. It completes partial writes, syncs each level of
+ * a new directory, distinguishes descriptor or memory exhaustion from disk failure, and locks the data directory.
  *
- * What it adds to the plain calls: a partial write is continued, a new directory is made durable level by level, a
- * shortage of files or memory is told from a failure of the disk, and there is the directory lock.
+ * The lock is a Unix socket in the directory, because Node has no flock and PID files do not work across containers. A
+ * socket that accepts no connections is stale and is renamed; if its holder turns out to be alive (two concurrent
+ * starts), it is restored. Socket paths are limited to 108 bytes on Linux and 104 elsewhere, so long paths go through
+ * /proc/self/fd.
  *
- * The lock is a Unix socket in the directory, for Node has no flock and in a container every process has PID 1. A
- * socket that nobody answers is left over from a dead process and is moved aside; should the holder turn out to be
- * alive after all (two starts at the same moment), it is put back. Socket paths end at 108 bytes on Linux and 104
- * elsewhere, so a long directory is named through /proc/self/fd.
- *
- * Some volumes have no sockets (exFAT, SMB shares), and some can't sync a directory, so that a power failure may take
- * new files away: a node refuses them, for two nodes on one directory, or a log that is gone, cost data.
+ * Volumes without Unix sockets (exFAT, SMB) or without directory fsync are rejected. Two nodes sharing a directory, or
+ * a log file lost in a power failure, would lose data.
  */
 import { constants } from 'node:fs';
 import * as fs from 'node:fs/promises';
@@ -24,13 +22,13 @@ import { makeDirectory } from './make-directory.ts';
 import { despiteShortage, shortageError } from './resource-shortage.ts';
 
 const LOCK_NAME = 'lock';
-const LOCK_ASIDE_NAME = 'lock.stale';
-/** Bytes of a Unix socket's path that every platform takes. */
-const SOCKET_PATH_BYTES_MAX = 100;
-/** Milliseconds in which a living holder's socket accepts; the kernel does it, however busy the process is. */
-const LOCK_ANSWER_TIMEOUT_MS = 2000;
-/** What a call fails with that the file system doesn't know. */
-const UNSUPPORTED: readonly unknown[] = ['EPERM', 'EIO', 'EINVAL', 'ENOSYS', 'ENOTSUP', 'EOPNOTSUPP'];
+const STALE_LOCK_NAME = 'lock.stale';
+/** A socket path length that all platforms support. */
+const MAX_SOCKET_PATH_BYTES = 100;
+/** The kernel accepts connections for a live lock holder, however busy the process is. */
+const LOCK_PROBE_TIMEOUT_MS = 2000;
+/** Error codes that file systems return for unsupported operations. */
+const UNSUPPORTED_CODES: readonly unknown[] = ['EPERM', 'EIO', 'EINVAL', 'ENOSYS', 'ENOTSUP', 'EOPNOTSUPP'];
 
 const OPEN_FLAGS = {
   create: constants.O_RDWR | constants.O_CREAT | constants.O_EXCL,
@@ -41,10 +39,10 @@ const OPEN_FLAGS = {
 class NodeDiskFile implements DiskFile {
   readonly #path: string;
   readonly #handle: fs.FileHandle;
-  /** A second descriptor whose writes return when they are on the medium; opened when first wanted. */
-  #durable: fs.FileHandle | null = null;
-  /** One whose writes go past the system's cache; null: the volume, or the platform, has none. */
-  #direct: Promise<fs.FileHandle | null> | undefined;
+  /** O_DSYNC descriptor, opened on first use. */
+  #syncHandle: fs.FileHandle | null = null;
+  /** O_DIRECT descriptor, opened on first use. Resolves to null if the volume or platform does not support it. */
+  #directHandle: Promise<fs.FileHandle | null> | undefined;
 
   constructor(file: string, handle: fs.FileHandle) {
     this.#path = file;
@@ -65,35 +63,38 @@ class NodeDiskFile implements DiskFile {
   }
 
   async write(position: number, chunks: readonly Uint8Array[]): Promise<void> {
-    const odd = position % PAGE_BYTES === 0 ? chunks.findIndex((chunk) => !fillsPages(chunk)) : 0;
-    const written = odd === 0 ? 0 : await this.#writeDirectly(position, odd < 0 ? chunks : chunks.slice(0, odd));
-    const rest = withoutFirstBytes(chunks, written);
+    const firstUnaligned = position % PAGE_BYTES === 0 ? chunks.findIndex((chunk) => !fillsPages(chunk)) : 0;
+    const written =
+      firstUnaligned === 0
+        ? 0
+        : await this.#writeDirect(position, firstUnaligned < 0 ? chunks : chunks.slice(0, firstUnaligned));
+    const rest = skipBytes(chunks, written);
     if (rest.length > 0) await despiteShortage(() => writeAll(this.#handle, position + written, rest));
   }
 
   /**
-   * Without a copy to the system's cache, which costs more than all else that happens to a large body. Returns how
-   * many bytes were written.
+   * Writes with O_DIRECT and returns the number of bytes written. Copying to the page cache would dominate the cost of
+   * a large body.
    */
-  async #writeDirectly(position: number, chunks: readonly Uint8Array[]): Promise<number> {
-    const direct = await (this.#direct ??= openDirectly(this.#path));
-    if (direct === null) return 0;
-    const written = await direct.writev(chunks, position).catch(() => null);
+  async #writeDirect(position: number, chunks: readonly Uint8Array[]): Promise<number> {
+    const directHandle = await (this.#directHandle ??= openDirect(this.#path));
+    if (directHandle === null) return 0;
+    const written = await directHandle.writev(chunks, position).catch(() => null);
     if (written !== null) return written.bytesWritten;
-    // The volume can't do it after all. If something else is wrong, the ordinary write that follows says what.
-    this.#direct = direct.close().then(
+    // Assume that O_DIRECT is unsupported. Any other problem surfaces in the buffered write that follows.
+    this.#directHandle = directHandle.close().then(
       () => null,
       () => null,
     );
     return 0;
   }
 
-  /** One call at a time. */
+  /** Must not be called concurrently. */
   async writeDurably(position: number, chunks: readonly Uint8Array[]): Promise<void> {
-    const durable = (this.#durable ??= await despiteShortage(() =>
+    const syncHandle = (this.#syncHandle ??= await despiteShortage(() =>
       fs.open(this.#path, constants.O_WRONLY | constants.O_DSYNC),
     ));
-    await despiteShortage(() => writeAll(durable, position, chunks));
+    await despiteShortage(() => writeAll(syncHandle, position, chunks));
   }
 
   sync(): Promise<void> {
@@ -109,19 +110,19 @@ class NodeDiskFile implements DiskFile {
   }
 
   async close(): Promise<void> {
-    await this.#durable?.close();
-    await (await this.#direct)?.close();
+    await this.#syncHandle?.close();
+    await (await this.#directHandle)?.close();
     await this.#handle.close();
   }
 }
 
-async function openDirectly(file: string): Promise<fs.FileHandle | null> {
-  // Only Linux has it.
+async function openDirect(file: string): Promise<fs.FileHandle | null> {
+  // O_DIRECT exists only on Linux.
   if (!Object.hasOwn(constants, 'O_DIRECT')) return null;
   return fs.open(file, constants.O_WRONLY | constants.O_DIRECT).catch(() => null);
 }
 
-/** Never repeated: after a failed sync the system may take for written what isn't, and the next one would succeed. */
+/** Never retries: after a failed fsync the kernel may mark dirty pages clean, so a retry would falsely succeed. */
 async function syncOnce(sync: () => Promise<void>): Promise<void> {
   try {
     await sync();
@@ -130,36 +131,36 @@ async function syncOnce(sync: () => Promise<void>): Promise<void> {
   }
 }
 
-/** Goes on after a partial write. */
+/** Writes all chunks, continuing after partial writes. */
 async function writeAll(handle: fs.FileHandle, position: number, chunks: readonly Uint8Array[]): Promise<void> {
-  let left = chunks.filter((chunk) => chunk.length > 0);
-  let at = position;
-  while (left.length > 0) {
-    const { bytesWritten } = await handle.writev(left, at);
-    at += bytesWritten;
-    left = withoutFirstBytes(left, bytesWritten);
+  let remaining = chunks.filter((chunk) => chunk.length > 0);
+  let offset = position;
+  while (remaining.length > 0) {
+    const { bytesWritten } = await handle.writev(remaining, offset);
+    offset += bytesWritten;
+    remaining = skipBytes(remaining, bytesWritten);
   }
 }
 
-function withoutFirstBytes(chunks: readonly Uint8Array[], byteCount: number): Uint8Array[] {
+function skipBytes(chunks: readonly Uint8Array[], byteCount: number): Uint8Array[] {
   let skip = byteCount;
-  const left: Uint8Array[] = [];
+  const remaining: Uint8Array[] = [];
   for (const chunk of chunks) {
-    if (skip < chunk.length) left.push(skip === 0 ? chunk : chunk.subarray(skip));
+    if (skip < chunk.length) remaining.push(skip === 0 ? chunk : chunk.subarray(skip));
     skip = Math.max(0, skip - chunk.length);
   }
-  return left;
+  return remaining;
 }
 
 export class NodeDisk implements Disk {
   async makeDirectory(directory: string): Promise<void> {
-    const first = await despiteShortage(() => makeDirectory(directory));
-    if (first === null) return;
-    let created = path.resolve(directory);
-    const top = path.dirname(first);
-    while (created !== top) {
-      created = path.dirname(created);
-      await this.syncDirectory(created);
+    const firstCreated = await despiteShortage(() => makeDirectory(directory));
+    if (firstCreated === null) return;
+    let current = path.resolve(directory);
+    const top = path.dirname(firstCreated);
+    while (current !== top) {
+      current = path.dirname(current);
+      await this.syncDirectory(current);
     }
   }
 
@@ -189,9 +190,13 @@ export class NodeDisk implements Disk {
     try {
       await syncOnce(() => handle.sync());
     } catch (error) {
-      // EIO is a disk that fails, not one that can't.
-      if (codeOf(error) === 'EIO' || !UNSUPPORTED.includes(codeOf(error))) throw error;
-      throw unfit(directory, "can't be synced, so a power failure could take new files away", error);
+      // Here EIO indicates a disk failure rather than an unsupported operation.
+      if (codeOf(error) === 'EIO' || !UNSUPPORTED_CODES.includes(codeOf(error))) throw error;
+      throw createUnsupportedVolumeError(
+        directory,
+        'does not support fsync, so a power failure could lose new files',
+        error,
+      );
     } finally {
       await handle.close();
     }
@@ -203,11 +208,11 @@ export class NodeDisk implements Disk {
   }
 
   async lock(directory: string): Promise<DiskLock> {
-    const anchor = await fs.open(directory, constants.O_RDONLY);
+    const directoryHandle = await fs.open(directory, constants.O_RDONLY);
     try {
-      const place = socketDirectory(directory, anchor.fd);
-      const server = await lockBySocket(directory, place);
-      if (server === null) throw new DhtError('DHT_ERR_DATA_DIR_IN_USE', `a running process uses ${directory}`);
+      const socketDir = getSocketDirectory(directory, directoryHandle.fd);
+      const server = await lockBySocket(directory, socketDir);
+      if (server === null) throw new DhtError('DHT_ERR_DATA_DIR_IN_USE', `${directory} is in use by another process`);
       return {
         release: async () => {
           await new Promise<void>((resolve) => {
@@ -215,46 +220,47 @@ export class NodeDisk implements Disk {
               resolve();
             });
           });
-          await anchor.close();
+          await directoryHandle.close();
         },
       };
     } catch (error) {
-      await anchor.close();
+      await directoryHandle.close();
       throw error;
     }
   }
 }
 
-/** A name for the directory that is short enough for a socket in it. */
-function socketDirectory(directory: string, fd: number): string {
+/** Returns a path to the directory that is short enough to hold a Unix socket. */
+function getSocketDirectory(directory: string, fd: number): string {
   const relative = path.relative(process.cwd(), directory);
-  for (const place of [directory, relative]) {
-    if (Buffer.byteLength(path.join(place, LOCK_ASIDE_NAME)) <= SOCKET_PATH_BYTES_MAX) return place;
+  for (const socketDir of [directory, relative]) {
+    if (Buffer.byteLength(path.join(socketDir, STALE_LOCK_NAME)) <= MAX_SOCKET_PATH_BYTES) return socketDir;
   }
   if (process.platform === 'linux') return `/proc/self/fd/${fd}`;
   throw new DhtError(
     'DHT_ERR_SETTING_INVALID',
-    `the path of the data directory is too long for a socket in it, give a shorter --data-dir: ${directory}`,
+    `the data directory path is too long for its lock socket; use a shorter --data-dir: ${directory}`,
   );
 }
 
-/** Null: a running process holds the lock. */
-async function lockBySocket(directory: string, place: string): Promise<net.Server | null> {
+/** Returns null if a running process holds the lock. */
+async function lockBySocket(directory: string, socketDir: string): Promise<net.Server | null> {
   try {
-    return (await listenOn(path.join(place, LOCK_NAME))) ?? (await replaceStale(directory, place));
+    return (await listenOn(path.join(socketDir, LOCK_NAME))) ?? (await replaceStale(directory, socketDir));
   } catch (error) {
-    if (!UNSUPPORTED.includes(codeOf(error))) throw error;
-    throw unfit(directory, "can't be locked, because no Unix socket can be made in it", error);
+    if (!UNSUPPORTED_CODES.includes(codeOf(error))) throw error;
+    throw createUnsupportedVolumeError(directory, 'cannot be locked because it does not support Unix sockets', error);
   }
 }
 
-/** The volume lacks something without which data could be lost. */
-function unfit(directory: string, lack: string, cause: unknown): DhtError {
-  const detail = `the directory ${lack} (${String(codeOf(cause))}): put --data-dir on another volume than ${directory}`;
+/** Builds the error for a volume that lacks a feature required for durability. */
+function createUnsupportedVolumeError(directory: string, problem: string, cause: unknown): DhtError {
+  const code = String(codeOf(cause));
+  const detail = `the directory ${problem} (${code}); move --data-dir from ${directory} to another volume`;
   return new DhtError('DHT_ERR_SETTING_INVALID', detail, { cause });
 }
 
-/** Null: the name is taken. */
+/** Returns null if the socket path already exists. */
 function listenOn(socket: string): Promise<net.Server | null> {
   return new Promise((resolve, reject) => {
     const server = net.createServer((stream) => {
@@ -265,7 +271,7 @@ function listenOn(socket: string): Promise<net.Server | null> {
       else reject(error);
     });
     server.listen(socket, () => {
-      // An accept that fails costs who asked, not the process.
+      // A failed accept must not crash the process.
       server.on('error', () => undefined);
       server.unref();
       resolve(server);
@@ -273,16 +279,16 @@ function listenOn(socket: string): Promise<net.Server | null> {
   });
 }
 
-function isAnswered(socket: string): Promise<boolean> {
+function isListening(socket: string): Promise<boolean> {
   return new Promise((resolve) => {
     const stream = net.connect(socket);
     const timer = setTimeout(() => {
       finish(true);
-    }, LOCK_ANSWER_TIMEOUT_MS);
-    const finish = (answer: boolean): void => {
+    }, LOCK_PROBE_TIMEOUT_MS);
+    const finish = (isAlive: boolean): void => {
       clearTimeout(timer);
       stream.destroy();
-      resolve(answer);
+      resolve(isAlive);
     };
     stream.once('connect', () => {
       finish(true);
@@ -293,18 +299,18 @@ function isAnswered(socket: string): Promise<boolean> {
   });
 }
 
-/** Takes over the lock of a dead process; null when its holder lives. */
-async function replaceStale(directory: string, place: string): Promise<net.Server | null> {
-  if (await isAnswered(path.join(place, LOCK_NAME))) return null;
-  const held = path.join(directory, LOCK_NAME);
-  const aside = path.join(directory, LOCK_ASIDE_NAME);
-  await fs.rename(held, aside).catch(ignoreMissing);
-  if (await isAnswered(path.join(place, LOCK_ASIDE_NAME))) {
-    await fs.rename(aside, held);
+/** Takes over the lock of a dead process. Returns null if the holder is alive. */
+async function replaceStale(directory: string, socketDir: string): Promise<net.Server | null> {
+  if (await isListening(path.join(socketDir, LOCK_NAME))) return null;
+  const lockPath = path.join(directory, LOCK_NAME);
+  const stalePath = path.join(directory, STALE_LOCK_NAME);
+  await fs.rename(lockPath, stalePath).catch(ignoreMissing);
+  if (await isListening(path.join(socketDir, STALE_LOCK_NAME))) {
+    await fs.rename(stalePath, lockPath);
     return null;
   }
-  await fs.unlink(aside).catch(ignoreMissing);
-  return listenOn(path.join(place, LOCK_NAME));
+  await fs.unlink(stalePath).catch(ignoreMissing);
+  return listenOn(path.join(socketDir, LOCK_NAME));
 }
 
 function ignoreMissing(error: unknown): void {

@@ -1,2 +1,2 @@
-/** node:http without `import`, which reads every export and so loads Node's WebSocket client: 7 MiB of memory. */
+/** Avoids `import`, which evaluates every export and thereby loads Node's WebSocket client (7 MiB of memory). */
 export const nodeHttp = process.getBuiltinModule('node:http');

@@ -1,4 +1,4 @@
-/** The LocalFiles port on Node. Unfinished files are in part-file.ts. */
+/** Implements the LocalFiles port. Partial downloads are handled in part-file.ts. */
 import * as fs from 'node:fs/promises';
 import * as path from 'node:path';
 import type {
@@ -19,22 +19,22 @@ import { SavedFiles } from './saved-files.ts';
 import { openSteadyFile } from './steady-file.ts';
 
 export class NodeLocalFiles implements LocalFiles {
-  readonly #saved = new SavedFiles();
+  readonly #savedFiles = new SavedFiles();
 
   async read(file: string, bytesMax: number): Promise<Buffer> {
     const stat = await fs.stat(file);
-    if (stat.isDirectory()) throw fileError('EISDIR', `${file} is a directory`);
-    // Neither the size that a file says it has nor its end can be relied on.
+    if (stat.isDirectory()) throw createFileError('EISDIR', `${file} is a directory`);
+    // The reported size may be wrong and the file may be endless, so bound the read itself.
     const bytes = stat.isFIFO() ? await readPipe(file, bytesMax + 1) : await readStart(file, bytesMax + 1);
-    if (bytes.length > bytesMax) throw fileError('EFBIG', `${file} is longer than ${bytesMax} bytes`);
+    if (bytes.length > bytesMax) throw createFileError('EFBIG', `${file} is larger than ${bytesMax} bytes`);
     return bytes;
   }
 
   async open(file: string): Promise<OpenFile> {
-    // Looked at before it is opened: opening a pipe waits for its other end.
+    // Check the type first, because opening a pipe blocks until it has a writer.
     const stat = await fs.stat(file);
-    if (stat.isDirectory()) throw new Error(`${file} is a directory; with -r all files below it are meant`);
-    if (!stat.isFile()) throw new Error(`${file} is no regular file`);
+    if (stat.isDirectory()) throw new Error(`${file} is a directory; use -r to include all files in it`);
+    if (!stat.isFile()) throw new Error(`${file} is not a regular file`);
     return await openSteadyFile(file);
   }
 
@@ -53,10 +53,10 @@ export class NodeLocalFiles implements LocalFiles {
   async placeBelow(segments: readonly string[]): Promise<FilePlace> {
     for (const segment of segments) {
       if (segment === '' || segment === '.' || segment === '..' || path.basename(segment) !== segment)
-        throw new Error(`"${segment}" can't be a file name here; use -o FILE`);
+        throw new Error(`"${segment}" is not a valid file name; use -o FILE`);
     }
     const root = await fs.realpath('.');
-    return new NodeFilePlace(segments.join('/'), (how) => locateBelow(root, segments, how), this.#saved);
+    return new NodeFilePlace(segments.join('/'), (mode) => resolveUnderRoot(root, segments, mode), this.#savedFiles);
   }
 
   async makeDirectory(directory: string): Promise<void> {
@@ -64,17 +64,17 @@ export class NodeLocalFiles implements LocalFiles {
   }
 
   async createSecret(file: string, text: string): Promise<void> {
-    // Whoever finds it finds all of it.
-    const part = `${file}.${process.pid}.part`;
-    await fs.writeFile(part, text, { mode: 0o600, flush: true });
+    // Write a temporary file and link it into place, so that readers never see a partial secret.
+    const tempFile = `${file}.${process.pid}.part`;
+    await fs.writeFile(tempFile, text, { mode: 0o600, flush: true });
     try {
-      await fs.link(part, file);
+      await fs.link(tempFile, file);
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code === 'EEXIST') return;
-      // A file system without links.
+      // The file system does not support hard links.
       await fs.writeFile(file, text, { flag: 'wx', mode: 0o600, flush: true });
     } finally {
-      await fs.rm(part, { force: true });
+      await fs.rm(tempFile, { force: true });
     }
   }
 }
@@ -88,35 +88,40 @@ async function readStart(file: string, length: number): Promise<Buffer> {
   }
 }
 
-/** Looks at every directory on the way, each time: any of them may be a link that leads elsewhere. */
-async function locateBelow(root: string, segments: readonly string[], how: 'look' | 'make'): Promise<string | null> {
+/** Resolves a path under `root`. Every component is checked on each call, because any may be a symlink that escapes. */
+async function resolveUnderRoot(
+  root: string,
+  segments: readonly string[],
+  mode: 'lookup' | 'create',
+): Promise<string | null> {
   let directory = root;
   for (const segment of segments.slice(0, -1)) {
     const next = path.join(directory, segment);
-    if (how === 'make') {
+    if (mode === 'create') {
       await fs.mkdir(next).catch((error: NodeJS.ErrnoException) => {
         if (error.code !== 'EEXIST') throw error;
       });
     }
-    const real = await fs.realpath(next).catch((error: NodeJS.ErrnoException) => {
-      if (how === 'look' && error.code === 'ENOENT') return null;
+    const realPath = await fs.realpath(next).catch((error: NodeJS.ErrnoException) => {
+      if (mode === 'lookup' && error.code === 'ENOENT') return null;
       throw error;
     });
-    if (real === null) return null;
-    if (!isBelow(real, root))
-      throw new Error(`${path.relative(root, next)} is a link out of the current directory; use -o FILE`);
-    directory = real;
+    if (realPath === null) return null;
+    if (!isBelow(realPath, root))
+      throw new Error(`${path.relative(root, next)} is a symlink to outside the current directory; use -o FILE`);
+    directory = realPath;
   }
   const file = await followLinks(path.join(directory, segments.at(-1) ?? ''));
-  const shown = segments.join('/');
-  if (!isBelow(file, root)) throw new Error(`${shown} is a link out of the current directory; use -o FILE`);
+  const displayPath = segments.join('/');
+  if (!isBelow(file, root))
+    throw new Error(`${displayPath} is a symlink to outside the current directory; use -o FILE`);
   const stat = await fs.lstat(file).catch(() => null);
-  if (stat?.isDirectory() === true) throw new Error(`${shown} is a directory; use -o FILE`);
-  if (stat?.isFile() === false) throw new Error(`${shown} is no regular file; use -o FILE`);
+  if (stat?.isDirectory() === true) throw new Error(`${displayPath} is a directory; use -o FILE`);
+  if (stat?.isFile() === false) throw new Error(`${displayPath} is not a regular file; use -o FILE`);
   return file;
 }
 
-/** An error as the platform's own, so that it counts as one of the file and not as one of the program. */
-function fileError(code: string, message: string): Error {
+/** Mimics a system error, so that callers report it as a file error rather than an internal one. */
+function createFileError(code: string, message: string): Error {
   return Object.assign(new Error(message), { code });
 }

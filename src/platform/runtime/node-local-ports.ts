@@ -1,8 +1,6 @@
 /**
- * The LocalPorts port on Node: it listens on each port for a moment. Linux tells whose sockets the others are:
- *
- *   /proc/net/tcp    port -> number of the socket
- *   /proc/PID/fd/*   a link to "socket:[number]"
+ * Implements the LocalPorts port by briefly binding each port. On Linux it also finds the process that holds a busy
+ * port: /proc/net/tcp maps the port to a socket inode, and the links in /proc/PID/fd map the inode to a process.
  */
 import * as fs from 'node:fs/promises';
 import { createServer } from 'node:net';
@@ -14,17 +12,17 @@ const LISTENING = '0A';
 
 export class NodeLocalPorts implements LocalPorts {
   async busy(ports: readonly number[]): Promise<readonly BusyPort[]> {
-    const codes = await Promise.all(ports.map(async (port) => ({ port, code: await refusal(port) })));
-    const refused = codes.flatMap(({ port, code }) => (code === null ? [] : [{ port, code }]));
+    const codes = await Promise.all(ports.map(async (port) => ({ port, code: await tryBind(port) })));
+    const failures = codes.flatMap(({ port, code }) => (code === null ? [] : [{ port, code }]));
     const holders =
-      refused.length === 0
+      failures.length === 0
         ? new Map<number, BusyPort['holder']>()
-        : await holdersOf(new Set(refused.map(({ port }) => port)));
-    return refused.map(({ port, code }) => ({ port, code, holder: holders.get(port) ?? null }));
+        : await findHolders(new Set(failures.map(({ port }) => port)));
+    return failures.map(({ port, code }) => ({ port, code, holder: holders.get(port) ?? null }));
   }
 }
 
-async function refusal(port: number): Promise<string | null> {
+async function tryBind(port: number): Promise<string | null> {
   const server = createServer();
   try {
     await bindServer(server, 'localhost', port);
@@ -37,23 +35,23 @@ async function refusal(port: number): Promise<string | null> {
   }
 }
 
-async function holdersOf(ports: ReadonlySet<number>): Promise<Map<number, BusyPort['holder']>> {
-  const portOf = new Map<string, number>();
+async function findHolders(ports: ReadonlySet<number>): Promise<Map<number, BusyPort['holder']>> {
+  const portsBySocket = new Map<string, number>();
   for (const table of ['/proc/net/tcp', '/proc/net/tcp6']) {
     for (const line of (await fs.readFile(table, 'utf8').catch(() => '')).split('\n').slice(1)) {
       const [, local = '', , state, , , , , , socket = ''] = line.trim().split(/\s+/);
       const port = Number.parseInt(local.slice(local.indexOf(':') + 1), 16);
-      if (state === LISTENING && ports.has(port)) portOf.set(`socket:[${socket}]`, port);
+      if (state === LISTENING && ports.has(port)) portsBySocket.set(`socket:[${socket}]`, port);
     }
   }
   const holders = new Map<number, BusyPort['holder']>();
-  if (portOf.size === 0) return holders;
+  if (portsBySocket.size === 0) return holders;
   for (const pid of (await fs.readdir('/proc')).filter((name) => /^\d+$/.test(name))) {
-    // Processes of other users don't show theirs, and some end meanwhile.
+    // The directory is unreadable for other users' processes and for those that have just exited.
     for (const fd of await fs.readdir(`/proc/${pid}/fd`).catch(() => [])) {
-      const port = portOf.get(await fs.readlink(`/proc/${pid}/fd/${fd}`).catch(() => ''));
+      const port = portsBySocket.get(await fs.readlink(`/proc/${pid}/fd/${fd}`).catch(() => ''));
       if (port === undefined || holders.has(port)) continue;
-      const program = (await fs.readFile(`/proc/${pid}/comm`, 'utf8').catch(() => 'a program')).trim();
+      const program = (await fs.readFile(`/proc/${pid}/comm`, 'utf8').catch(() => 'unknown process')).trim();
       holders.set(port, { pid: Number(pid), program });
     }
   }

@@ -1,12 +1,12 @@
 /**
- * The network port on Node: TCP, and TLS 1.3 with a pre-shared key made from the cluster secret. The one secret gives
- * encryption, forward secrecy (an ephemeral key exchange runs beside the key) and mutual authentication, without
+ * Implements the ByteNetwork port with TLS 1.3 and a pre-shared key (PSK) derived from the cluster secret. This
+ * provides encryption, forward secrecy (through an ephemeral key exchange) and mutual authentication without
  * certificates.
  *
- * Only the two cipher suites with SHA-256 work with such a key. A server could ignore the key and show a certificate
- * instead, so no certificate authority is trusted and a connection whose peer shows one is refused.
- * Without a secret everything is plain TCP (`--insecure-transport`, or a ring on loopback).
- * Source: protocol#encryption; [RFC8446] "Pre-Shared Key Extension".
+ * Only the two SHA-256 cipher suites support such a PSK. A server could ignore the PSK and present a certificate, so no
+ * CA is trusted and any peer that presents a certificate is rejected. Without a secret the transport is plain TCP
+ * (`--insecure-transport`, or a loopback cluster that has no secret). Source: protocol#encryption; [RFC8446]
+ * "Pre-Shared Key Extension".
  */
 import * as net from 'node:net';
 import * as tls from 'node:tls';
@@ -24,25 +24,21 @@ const TLS_OPTIONS = {
   minVersion: 'TLSv1.3',
   ca: [] as string[],
 } as const;
-/** Milliseconds in which an accepted connection has to prove that it knows the secret. */
 const HANDSHAKE_TIMEOUT_MS = 5000;
 
 export interface NodeNetworkOptions {
-  /** Null: plain TCP. */
+  /** Null for plain TCP. */
   readonly secret: ClusterSecret | null;
-  /** Told of each look-up of a name; left out: nobody counts them. */
+  /** Called after each DNS lookup. */
   readonly onLookup?: (result: LookupResult) => void;
-  /**
-   * Accepted connections that haven't shown yet that they know the secret, at a time (see connection-places.ts); left
-   * out: any number.
-   */
+  /** Maximum concurrent incoming TLS handshakes (see connection-places.ts). Unlimited by default. */
   readonly handshakesMax?: number;
 }
 
 export class NodeNetwork implements ByteNetwork {
   readonly #resolver: NameResolver;
-  /** What this node dials with; null: plain TCP. */
-  readonly #ownKey: TransportKey | null;
+  /** The key for outgoing connections, or null for plain TCP. */
+  readonly #activeKey: TransportKey | null;
   readonly #acceptedKeys: ReadonlyMap<string, Buffer>;
   readonly #handshakesMax: number;
 
@@ -50,7 +46,7 @@ export class NodeNetwork implements ByteNetwork {
     const { secret, onLookup, handshakesMax = Infinity } = options;
     this.#handshakesMax = handshakesMax;
     this.#resolver = new NameResolver(onLookup);
-    this.#ownKey = secret === null ? null : transportKey(secret.active);
+    this.#activeKey = secret === null ? null : transportKey(secret.active);
     this.#acceptedKeys = new Map(
       secret?.accepted.map((accepted) => {
         const { identity, psk } = transportKey(accepted);
@@ -71,7 +67,7 @@ export class NodeNetwork implements ByteNetwork {
   }
 
   #connect(host: string, port: number, timeoutMs: number): Promise<ByteStream> {
-    const key = this.#ownKey;
+    const key = this.#activeKey;
     return new Promise((resolve, reject) => {
       const socket =
         key === null
@@ -79,21 +75,24 @@ export class NodeNetwork implements ByteNetwork {
           : tls.connect({ ...TLS_OPTIONS, host, port, pskCallback: () => key, checkServerIdentity: () => undefined });
       const timer = setTimeout(
         () => {
-          socket.destroy(Object.assign(new Error(`no connection to ${host}:${port} in time`), { code: 'ETIMEDOUT' }));
+          socket.destroy(Object.assign(new Error(`connection to ${host}:${port} timed out`), { code: 'ETIMEDOUT' }));
         },
         Math.max(0, timeoutMs),
       );
       const onError = (error: Error): void => {
         clearTimeout(timer);
-        reject(isHandshakeError(error) ? unauthenticated(error) : error);
+        reject(isHandshakeError(error) ? createAuthError(error) : error);
       };
       socket.once('error', onError);
       socket.once(key === null ? 'connect' : 'secureConnect', () => {
         clearTimeout(timer);
-        if (socket instanceof tls.TLSSocket && !isByKey(socket)) {
+        if (socket instanceof tls.TLSSocket && !isPskAuthenticated(socket)) {
           socket.destroy();
           reject(
-            new DhtError('DHT_ERR_PEER_UNAUTHENTICATED', 'the peer showed a certificate instead of knowing the secret'),
+            new DhtError(
+              'DHT_ERR_PEER_UNAUTHENTICATED',
+              'the peer presented a certificate instead of the pre-shared key',
+            ),
           );
           return;
         }
@@ -107,50 +106,50 @@ export class NodeNetwork implements ByteNetwork {
     host: string,
     port: number,
     onStream: (stream: ByteStream) => void,
-    onRefused?: (refused: RefusedStream) => void,
+    onRejected?: (rejection: RefusedStream) => void,
   ): Promise<Listener> {
-    const server = this.#ownKey === null ? net.createServer() : this.#secureServer(onRefused);
-    server.on(this.#ownKey === null ? 'connection' : 'secureConnection', (socket: net.Socket) => {
+    const server = this.#activeKey === null ? net.createServer() : this.#createTlsServer(onRejected);
+    server.on(this.#activeKey === null ? 'connection' : 'secureConnection', (socket: net.Socket) => {
       onStream(new NodeStream(socket));
     });
     const boundPort = await bindServer(server, host, port);
-    // An accept that fails (no file descriptor left) costs this connection, not the node.
+    // A failed accept, such as EMFILE, must not crash the node.
     server.on('error', () => {});
     return {
       port: boundPort,
       close: () =>
-        new Promise((closed) => {
-          // The port is free at once; Node's own 'close' would wait for every connection.
+        new Promise((resolve) => {
+          // The port is released immediately; the 'close' event would wait for all connections to end.
           server.close();
-          setImmediate(closed);
+          setImmediate(resolve);
         }),
     };
   }
 
-  #secureServer(onRefused: ((refused: RefusedStream) => void) | undefined): tls.Server {
+  #createTlsServer(onRejected: ((rejection: RefusedStream) => void) | undefined): tls.Server {
     const server = tls.createServer({
       ...TLS_OPTIONS,
       handshakeTimeout: HANDSHAKE_TIMEOUT_MS,
       pskCallback: (_socket, identity) => this.#acceptedKeys.get(identity) ?? null,
     });
-    const places = new ConnectionPlaces(this.#handshakesMax);
+    const slots = new ConnectionPlaces(this.#handshakesMax);
     const handshakes = new Map<string, Place>();
     server.on('connection', (socket: net.Socket) => {
-      const place = places.take(socket);
-      if (place === null) {
+      const slot = slots.take(socket);
+      if (slot === null) {
         socket.destroy();
         return;
       }
       const remote = remoteOf(socket);
-      handshakes.set(remote, place);
+      handshakes.set(remote, slot);
       socket.on('close', () => handshakes.delete(remote));
     });
     server.on('secureConnection', (socket) => handshakes.get(remoteOf(socket))?.leave());
     server.on('tlsClientError', (error, socket) => {
       if (isHandshakeError(error))
-        onRefused?.({
+        onRejected?.({
           remote: `${socket.remoteAddress ?? '?'}:${socket.remotePort ?? 0}`,
-          error: unauthenticated(error),
+          error: createAuthError(error),
         });
       // Node reports a handshake timeout but leaves the socket open.
       socket.destroy();
@@ -159,10 +158,8 @@ export class NodeNetwork implements ByteNetwork {
   }
 }
 
-/**
- * Both sides proved that they know the key: TLS treats such a handshake like a resumed session, without certificates.
- */
-function isByKey(socket: tls.TLSSocket): boolean {
+/** Whether the handshake used the PSK. TLS reports that as a resumed session without certificates. */
+function isPskAuthenticated(socket: tls.TLSSocket): boolean {
   return socket.authorized && socket.isSessionReused() && Object.keys(socket.getPeerCertificate()).length === 0;
 }
 
@@ -170,7 +167,7 @@ function isHandshakeError(error: Error): boolean {
   return 'code' in error && typeof error.code === 'string' && /^ERR_SSL_|CERT|VERIFY/.test(error.code);
 }
 
-function unauthenticated(error: Error): DhtError {
+function createAuthError(error: Error): DhtError {
   return new DhtError('DHT_ERR_PEER_UNAUTHENTICATED', 'the cluster secrets differ, or one side has none', {
     cause: error,
   });

@@ -1,37 +1,36 @@
 /**
- * A socket as a ByteStream. What is written in one turn of the event loop leaves as one write: 16 small frames cost one
- * system call and one TLS record instead of 16, and a single frame waits a few microseconds for the end of the turn.
+ * Adapts a socket to ByteStream. Writes within one event-loop tick are coalesced, so 16 small frames cost one system
+ * call and one TLS record. A single frame is delayed by a few microseconds.
  *
- * The pieces are copied together into memory that is used again: for a gathered write TLS would copy them into new
- * memory. One write is under way at a time. Measured by test/bench/peer-bench.ts.
+ * Chunks are copied into pooled buffers, because TLS would allocate a new buffer for each vectored write. At most one
+ * write is in flight. Benchmarked in test/bench/peer-bench.ts.
  */
 import type { Socket } from 'node:net';
 import type { ByteStream, ByteStreamHandlers } from '../../common/ports/byte-network.ts';
 import { CHUNK_BYTES } from '../../common/domain/limits.ts';
-import { readSocket } from './socket-reads.ts';
 
-/** Queued bytes above which `write` answers false. */
+/** `write` returns false above this many queued bytes. */
 const HIGH_WATER_BYTES = 512 * 1024;
-/** Bytes of one write: a chunk and the head of its frame. */
+/** Maximum size of one write: a chunk plus its frame header. */
 const WRITE_BYTES = CHUNK_BYTES + 4096;
-/** Writes up to this size take their memory from Node's pool. */
+/** Writes up to this size use Node's own buffer pool. */
 const SMALL_WRITE_BYTES = 4096;
-const SPARE_BUFFERS_MAX = 16;
+const MAX_POOLED_BUFFERS = 16;
 const KEEP_ALIVE_MS = 10_000;
 
-/** Of WRITE_BYTES each, shared by all streams. */
-const spareBuffers: Buffer[] = [];
+/** Buffers of WRITE_BYTES each, shared by all streams. */
+const bufferPool: Buffer[] = [];
 
 export class NodeStream implements ByteStream {
   readonly remote: string;
   readonly #socket: Socket;
   #handlers: ByteStreamHandlers | null = null;
   #pending: Uint8Array[] = [];
-  /** Bytes of the first pending chunk that were written already. */
-  #movedBytes = 0;
+  /** Bytes of the first pending chunk that have already been written. */
+  #headOffset = 0;
   #isWriting = false;
-  #flush: NodeJS.Immediate | null = null;
-  /** Pending, or given to the socket and not yet taken by the operating system. */
+  #scheduledFlush: NodeJS.Immediate | null = null;
+  /** Bytes that are pending, or passed to the socket but not yet accepted by the kernel. */
   #queuedBytes = 0;
   #isBlocked = false;
   #isEnding = false;
@@ -50,13 +49,13 @@ export class NodeStream implements ByteStream {
       socket.destroy();
     });
     socket.on('close', () => {
-      this.#closed();
+      this.#onClose();
     });
   }
 
   start(handlers: ByteStreamHandlers): void {
     this.#handlers = handlers;
-    readSocket(this.#socket, (bytes) => {
+    this.#socket.on('data', (bytes: Buffer) => {
       if (!this.#isDestroyed) handlers.onBytes(bytes);
     });
     if (this.#isClosed)
@@ -71,7 +70,7 @@ export class NodeStream implements ByteStream {
       this.#pending.push(chunk);
       this.#queuedBytes += chunk.length;
     }
-    if (!this.#isWriting) this.#flush ??= setImmediate(this.#flushNow);
+    if (!this.#isWriting) this.#scheduledFlush ??= setImmediate(this.#flushNow);
     if (this.#queuedBytes <= HIGH_WATER_BYTES) return true;
     this.#isBlocked = true;
     return false;
@@ -92,64 +91,64 @@ export class NodeStream implements ByteStream {
   end(): void {
     if (this.#isEnding || this.#isDestroyed) return;
     this.#isEnding = true;
-    if (!this.#isWriting) this.#flush ??= setImmediate(this.#flushNow);
+    if (!this.#isWriting) this.#scheduledFlush ??= setImmediate(this.#flushNow);
   }
 
   destroy(): void {
     this.#isDestroyed = true;
-    if (this.#flush !== null) clearImmediate(this.#flush);
+    if (this.#scheduledFlush !== null) clearImmediate(this.#scheduledFlush);
     this.#pending = [];
     this.#socket.destroy();
   }
 
   readonly #flushNow = (): void => {
-    this.#flush = null;
+    this.#scheduledFlush = null;
     if (!this.#socket.writable) return;
     if (this.#pending.length === 0) {
       if (this.#isEnding) this.#socket.end();
       return;
     }
     const length = Math.min(this.#queuedBytes, WRITE_BYTES);
-    const reused = length > SMALL_WRITE_BYTES ? (spareBuffers.pop() ?? Buffer.allocUnsafeSlow(WRITE_BYTES)) : null;
-    const bytes = reused?.subarray(0, length) ?? Buffer.allocUnsafe(length);
+    const pooledBuffer = length > SMALL_WRITE_BYTES ? (bufferPool.pop() ?? Buffer.allocUnsafeSlow(WRITE_BYTES)) : null;
+    const bytes = pooledBuffer?.subarray(0, length) ?? Buffer.allocUnsafe(length);
     this.#movePendingTo(bytes);
     this.#isWriting = true;
     this.#socket.write(bytes, (error) => {
-      // After a failure the socket closes, and may still use the bytes.
+      // After a failure the closing socket may still reference the buffer, so do not reuse it.
       if (error || this.#socket.destroyed) return;
-      if (reused !== null && spareBuffers.length < SPARE_BUFFERS_MAX) spareBuffers.push(reused);
-      this.#taken(length);
+      if (pooledBuffer !== null && bufferPool.length < MAX_POOLED_BUFFERS) bufferPool.push(pooledBuffer);
+      this.#onWritten(length);
       this.#isWriting = false;
       this.#flushNow();
     });
   };
 
   #movePendingTo(target: Buffer): void {
-    let at = 0;
-    let moved = 0;
+    let offset = 0;
+    let copiedChunks = 0;
     for (const chunk of this.#pending) {
-      const from = this.#movedBytes;
-      const length = Math.min(chunk.length - from, target.length - at);
-      target.set(length === chunk.length ? chunk : chunk.subarray(from, from + length), at);
-      at += length;
-      this.#movedBytes += length;
-      if (this.#movedBytes < chunk.length) break;
-      this.#movedBytes = 0;
-      moved++;
+      const from = this.#headOffset;
+      const length = Math.min(chunk.length - from, target.length - offset);
+      target.set(length === chunk.length ? chunk : chunk.subarray(from, from + length), offset);
+      offset += length;
+      this.#headOffset += length;
+      if (this.#headOffset < chunk.length) break;
+      this.#headOffset = 0;
+      copiedChunks++;
     }
-    this.#pending = this.#pending.slice(moved);
+    this.#pending = this.#pending.slice(copiedChunks);
   }
 
-  #taken(bytes: number): void {
+  #onWritten(bytes: number): void {
     this.#queuedBytes -= bytes;
     if (!this.#isBlocked || this.#queuedBytes > HIGH_WATER_BYTES / 2) return;
     this.#isBlocked = false;
     if (!this.#isClosed && !this.#isDestroyed) this.#handlers?.onDrain();
   }
 
-  #closed(): void {
+  #onClose(): void {
     this.#isClosed = true;
-    if (this.#flush !== null) clearImmediate(this.#flush);
+    if (this.#scheduledFlush !== null) clearImmediate(this.#scheduledFlush);
     this.#handlers?.onClose(this.#isDestroyed ? null : this.#error);
   }
 }

@@ -1,9 +1,9 @@
 /**
- * The cluster secret of a node that was given none: the file `cluster-secret` in its data directory. Whoever founds a
- * ring makes it, so that no other user of the machine can join, read and delete.
+ * The default cluster secret: the file `cluster-secret` in the data directory. The bootstrap node generates it, so that
+ * other local users cannot join the cluster and read or delete its data.
  *
- * Nodes with and without a secret can't talk to each other. A ring that has run without one goes on without, until
- * all its nodes are stopped and started with the same file.
+ * Nodes with and without a secret cannot communicate. A cluster that has run without one keeps doing so until all its
+ * nodes are stopped and restarted with the same file.
  */
 import { readdir } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
@@ -12,71 +12,76 @@ import type { LocalFiles } from '../../common/ports/local-files.ts';
 import type { Log, LogFields } from '../../common/ports/log.ts';
 import { isNodeDirectory } from './file-walk.ts';
 
-interface OwnSecretDeps {
+interface LocalSecretDeps {
   readonly files: Pick<LocalFiles, 'read' | 'makeDirectory' | 'createSecret'>;
   readonly random: { hex(byteCount: number): string };
   readonly log: Log;
 }
 
 const SECRET_BYTES = 32;
-const FILE_BYTES_MAX = 4096;
-/** Milliseconds that a new node which joins others waits for the file. */
-const MAKER_TIMEOUT_MS = 3_000;
+const MAX_FILE_BYTES = 4096;
+/** How long a new joining node waits for the bootstrap node to create the file. */
+const SECRET_WAIT_MS = 3_000;
 const POLL_MS = 100;
 
-/** Null: this node goes on without. `isJoining`, now or later: other nodes decide whether its ring has a secret. */
+/**
+ * Reads or generates the secret. Returns null if the node must run without one.
+ *
+ * A joining node never generates a secret, because it would not match the cluster's.
+ */
 export async function ownSecret(
-  { files, random, log }: OwnSecretDeps,
+  { files, random, log }: LocalSecretDeps,
   { dataDir, isJoining }: { readonly dataDir: string; readonly isJoining: boolean },
 ): Promise<string | null> {
   const file = resolve(dataDir, 'cluster-secret');
-  // Looked for before the secret: beside a node that is just being founded, the secret is there first.
+  // Check this before reading the secret: a concurrently bootstrapping node writes the secret before its directory.
   const hasNodes = await hasNodeDirectory(dataDir);
   const read = async (): Promise<string | null> => {
-    const bytes = await files.read(file, FILE_BYTES_MAX).catch((error: NodeJS.ErrnoException) => {
+    const bytes = await files.read(file, MAX_FILE_BYTES).catch((error: NodeJS.ErrnoException) => {
       if (error.code === 'ENOENT') return null;
       throw error;
     });
     return bytes?.toString('utf8') ?? null;
   };
-  let kept = await read();
-  // The node that makes it may have been started by the same script, a moment ago.
-  for (let waitedMs = 0; kept === null && isJoining && !hasNodes && waitedMs < MAKER_TIMEOUT_MS; waitedMs += POLL_MS) {
+  let secret = await read();
+  // The same script may have started the bootstrap node only a moment ago.
+  for (let waitedMs = 0; secret === null && isJoining && !hasNodes && waitedMs < SECRET_WAIT_MS; waitedMs += POLL_MS) {
     await sleep(POLL_MS);
-    kept = await read();
+    secret = await read();
   }
-  if (kept !== null) {
-    log.info('The cluster secret in the data directory is in use', { file });
-    return kept;
+  if (secret !== null) {
+    log.info('Using the cluster secret from the data directory', { file });
+    return secret;
   }
   if (hasNodes || isJoining) {
-    log.warn('No cluster secret', isJoining ? adviceToJoiner(file) : adviceToRing(file));
+    log.warn('No cluster secret', isJoining ? getJoinAdvice(file) : getClusterAdvice(file));
     return null;
   }
   await files.makeDirectory(dataDir);
   await files.createSecret(file, `${random.hex(SECRET_BYTES)}\n`);
-  log.info('Made a cluster secret', {
+  log.info('Generated a cluster secret', {
     file,
-    detail: 'nodes with this data directory use it; others need a copy of it to join: --cluster-secret-file FILE',
+    detail:
+      'nodes that share this data directory use it automatically; other nodes need a copy, passed with ' +
+      '--cluster-secret-file FILE',
   });
   return await read();
 }
 
-/** A secret of its own making would keep the node out of the ring. */
-function adviceToJoiner(file: string): LogFields {
+function getJoinAdvice(file: string): LogFields {
   return {
     detail:
-      'if the ring has a secret, this node joins only with the same one. Copy the file cluster-secret from the data ' +
-      `directory of a node of the ring to ${file}, or name it with --cluster-secret-file FILE, and start this node ` +
-      'again. A ring without a secret takes it as it is',
+      "if the cluster has a secret, this node needs it to join. Copy cluster-secret from a member's data " +
+      `directory to ${file}, or pass it with --cluster-secret-file FILE, and restart this node. No action is ` +
+      'needed if the cluster has no secret',
   };
 }
 
-function adviceToRing(file: string): LogFields {
+function getClusterAdvice(file: string): LogFields {
   return {
     detail:
-      'every user of this machine can join the ring, read and delete. To give it a secret: stop all its nodes, put ' +
-      'the same file cluster-secret into the data directory of each, and start them again',
+      'any local user can join the cluster and read or delete its data. To add a secret, stop all nodes, put ' +
+      'the same cluster-secret file in each data directory, and restart them',
     newSecret: `(umask 077; openssl rand -hex ${SECRET_BYTES} > ${file})`,
   };
 }

@@ -1,14 +1,14 @@
 /**
- * Unfinished files: `.NAME.TAG.dht-part` beside the place, renamed onto it when whole. A file that is there keeps its
- * owner and its permissions; where a new one couldn't have them, or the old one has further names, it is written over
- * instead. The tag, which names the version of what is fetched, is in the file's name: so parts of two versions are
- * never mixed, and nothing has to be kept in step with the bytes. Two commands that fetch the same version write the
- * same bytes to the same places.
+ * Resumable downloads. Data is written to a part file, `.NAME.TAG.dht-part`, in the target directory and renamed into
+ * place when complete. An existing target keeps its owner and permissions. If those cannot be preserved, or the target
+ * has other hard links, it is overwritten in place instead.
  *
- * A part whose tag can't be in a file name gets a random one, and is never found again.
+ * The tag identifies the object version. Keeping it in the file name ensures that versions are never mixed and needs no
+ * separate metadata. Concurrent downloads of one version write the same bytes at the same offsets. A tag that is not
+ * valid in a file name is replaced with a random one, and that download cannot be resumed.
  *
- * Parts are gone on with and removed by their names alone. So no object is saved under such a name, and a walk hands
- * out no part.
+ * Part files are resumed and deleted by name alone, so objects are never saved under such a name and directory uploads
+ * skip them.
  */
 import { hash, randomBytes } from 'node:crypto';
 import type { Stats } from 'node:fs';
@@ -18,96 +18,96 @@ import type { FilePlace, OpenFile, PartFile } from '../../common/ports/local-fil
 import { openForReading, PIECE_BYTES, readPiece } from './open-file.ts';
 import { SavedFiles } from './saved-files.ts';
 
-const TAG = /^[0-9A-Za-z-]{1,80}$/;
-const UNTAGGED = 'untagged~';
-const PART = '.dht-part';
-/**
- * Characters of the file's name in its part's name: at most 255 bytes are allowed with the tag. Of longer names a hash
- * stays.
- */
-const BASE_LENGTH_MAX = 40;
+const TAG_PATTERN = /^[0-9A-Za-z-]{1,80}$/;
+const UNTAGGED_PREFIX = 'untagged~';
+const PART_SUFFIX = '.dht-part';
+/** Longer base names are truncated and hashed to keep the part file name, with its tag, within 255 bytes. */
+const MAX_BASE_LENGTH = 40;
 const HASH_DIGITS = 8;
-const PERMISSIONS = 0o777;
+const PERMISSION_MASK = 0o777;
 
 /**
- * The absolute path of the file; `make` makes its directories, `look` gives null when one is missing. Rejects when it
- * can't be there.
+ * Resolves the absolute target path. "create" creates missing parent directories; "lookup" returns null if one is
+ * missing. Throws if the path is not a valid target.
  */
-export type Locate = (how: 'look' | 'make') => Promise<string | null>;
+export type Locate = (mode: 'lookup' | 'create') => Promise<string | null>;
 
 export function isPartName(name: string): boolean {
-  return name.startsWith('.') && name.endsWith(PART);
+  return name.startsWith('.') && name.endsWith(PART_SUFFIX);
 }
 
 export class NodeFilePlace implements FilePlace {
   readonly path: string;
   readonly #locate: Locate;
   readonly #saved: SavedFiles;
-  /** What the names of its parts begin with. */
-  readonly #start: string;
+  /** Common prefix of this target's part file names. */
+  readonly #prefix: string;
 
-  /** `shown`: the path as people know it; `saved`: of the same command. */
-  constructor(shown: string, locate: Locate, saved = new SavedFiles()) {
-    this.path = shown;
+  /**
+   * @param displayPath - The path as shown to the user.
+   * @param saved - The files saved by the same command.
+   */
+  constructor(displayPath: string, locate: Locate, saved = new SavedFiles()) {
+    this.path = displayPath;
     this.#locate = locate;
     this.#saved = saved;
-    const base = path.basename(shown);
-    const short =
-      base.length <= BASE_LENGTH_MAX
+    const base = path.basename(displayPath);
+    const shortBase =
+      base.length <= MAX_BASE_LENGTH
         ? base
         : [
-            base.slice(0, BASE_LENGTH_MAX - HASH_DIGITS).toWellFormed(),
+            base.slice(0, MAX_BASE_LENGTH - HASH_DIGITS).toWellFormed(),
             hash('sha256', base, 'hex').slice(0, HASH_DIGITS),
           ].join('~');
-    this.#start = `.${short}.`;
+    this.#prefix = `.${shortBase}.`;
   }
 
   async unfinished(): Promise<string | null> {
-    const file = await this.#find('look');
-    return file === null ? null : ((await this.#tags(path.dirname(file)))[0] ?? null);
+    const file = await this.#resolveTarget('lookup');
+    return file === null ? null : ((await this.#listTags(path.dirname(file)))[0] ?? null);
   }
 
   async begin(tag: string): Promise<PartFile> {
-    const file = (await this.#find('make')) ?? this.path;
+    const file = (await this.#resolveTarget('create')) ?? this.path;
     const directory = path.dirname(file);
     return await this.#saved.inTurn(async () => {
-      for (const other of await this.#tags(directory)) {
-        if (other !== tag) await fs.rm(path.join(directory, this.#partName(other)), { force: true });
+      for (const other of await this.#listTags(directory)) {
+        if (other !== tag) await fs.rm(path.join(directory, this.#formatPartName(other)), { force: true });
       }
-      let part = path.join(directory, this.#partName(tag));
-      if (!TAG.test(tag) || (await this.#saved.pathOf(part)) !== null)
-        part = path.join(directory, this.#partName(UNTAGGED + randomBytes(6).toString('hex')));
+      let part = path.join(directory, this.#formatPartName(tag));
+      if (!TAG_PATTERN.test(tag) || (await this.#saved.pathOf(part)) !== null)
+        part = path.join(directory, this.#formatPartName(UNTAGGED_PREFIX + randomBytes(6).toString('hex')));
       return await NodePartFile.open(part, { file, shown: this.path, saved: this.#saved });
     });
   }
 
-  async #find(how: 'look' | 'make'): Promise<string | null> {
-    const file = await this.#locate(how);
+  async #resolveTarget(mode: 'lookup' | 'create'): Promise<string | null> {
+    const file = await this.#locate(mode);
     const name = path.basename(file ?? '');
-    if (isPartName(name)) throw new Error(`${name} is a name of unfinished files; use -o with another one`);
+    if (isPartName(name)) throw new Error(`${name} is reserved for partial downloads; use -o with another name`);
     return file;
   }
 
-  #partName(tag: string): string {
-    return this.#start + tag + PART;
+  #formatPartName(tag: string): string {
+    return this.#prefix + tag + PART_SUFFIX;
   }
 
-  /** Of the parts that are there, but for those that this command writes for other objects. */
-  async #tags(directory: string): Promise<readonly string[]> {
+  /** Lists the tags of existing part files, excluding those that this command is writing for other objects. */
+  async #listTags(directory: string): Promise<readonly string[]> {
     const tags: string[] = [];
     for (const name of await fs.readdir(directory)) {
-      if (!name.startsWith(this.#start) || !name.endsWith(PART)) continue;
-      const tag = name.slice(this.#start.length, -PART.length);
-      if (TAG.test(tag) && (await this.#saved.pathOf(path.join(directory, name))) === null) tags.push(tag);
+      if (!name.startsWith(this.#prefix) || !name.endsWith(PART_SUFFIX)) continue;
+      const tag = name.slice(this.#prefix.length, -PART_SUFFIX.length);
+      if (TAG_PATTERN.test(tag) && (await this.#saved.pathOf(path.join(directory, name))) === null) tags.push(tag);
     }
     return tags;
   }
 }
 
-/** What a part becomes. */
+/** The final destination of a part file. */
 interface Target {
   readonly file: string;
-  /** The path as people know it. */
+  /** The path as shown to the user. */
   readonly shown: string;
   readonly saved: SavedFiles;
 }
@@ -116,29 +116,33 @@ class NodePartFile implements PartFile {
   readonly size: number;
   readonly #part: string;
   readonly #file: string;
-  readonly #shown: string;
+  readonly #displayPath: string;
   readonly #saved: SavedFiles;
   readonly #handle: fs.FileHandle;
-  #at: number;
+  #offset: number;
 
-  private constructor(part: string, { file, shown, saved }: Target, handle: fs.FileHandle, size: number) {
+  private constructor(part: string, { file, shown: displayPath, saved }: Target, handle: fs.FileHandle, size: number) {
     this.#part = part;
     this.#file = file;
-    this.#shown = shown;
+    this.#displayPath = displayPath;
     this.#saved = saved;
     this.#handle = handle;
     this.size = size;
-    this.#at = size;
+    this.#offset = size;
   }
 
   static async open(part: string, target: Target): Promise<NodePartFile> {
-    // A link in its place would be followed: then it isn't ours.
-    const before = await fs.lstat(part).catch(() => null);
-    if (before?.isFile() === false) throw new Error(`${part} is in the way`);
-    const there = await statOf(target.file);
-    if (there !== null) await fs.access(target.file, fs.constants.W_OK);
-    // Nobody may read more of the new content than of the old.
-    const handle = await fs.open(part, before === null ? 'wx+' : 'r+', (there?.mode ?? 0o666) & PERMISSIONS);
+    // Reject anything but a regular file, because opening a symlink would write to its target.
+    const partStats = await fs.lstat(part).catch(() => null);
+    if (partStats?.isFile() === false) throw new Error(`${part} exists and is not a regular file`);
+    const targetStats = await statIfExists(target.file);
+    if (targetStats !== null) await fs.access(target.file, fs.constants.W_OK);
+    // The new content must not be more widely readable than the file it replaces.
+    const handle = await fs.open(
+      part,
+      partStats === null ? 'wx+' : 'r+',
+      (targetStats?.mode ?? 0o666) & PERMISSION_MASK,
+    );
     await target.saved.add(part, target.shown);
     return new NodePartFile(part, target, handle, (await handle.stat()).size);
   }
@@ -148,8 +152,8 @@ class NodePartFile implements PartFile {
   }
 
   async append(bytes: Uint8Array): Promise<void> {
-    await writePiece(this.#handle, this.#at, bytes);
-    this.#at += bytes.length;
+    await writeChunk(this.#handle, this.#offset, bytes);
+    this.#offset += bytes.length;
   }
 
   async finish(): Promise<void> {
@@ -163,31 +167,35 @@ class NodePartFile implements PartFile {
   async #replace(): Promise<void> {
     const other = await this.#saved.pathOf(this.#file);
     if (other !== null) {
-      await this.#drop();
-      throw new Error(`${this.#shown} would replace ${other}: both are one file here; use -o FILE`);
+      await this.#delete();
+      throw new Error(
+        `${this.#displayPath} would overwrite ${other}, because both names refer to the same file; use -o FILE`,
+      );
     }
-    const there = await statOf(this.#file);
-    if ((there === null || (await this.#takeAttributes(there))) && (await this.#takePlace())) return;
-    await this.#writeOver();
-    await this.#saved.add(this.#file, this.#shown);
-    await this.#drop();
+    const targetStats = await statIfExists(this.#file);
+    if ((targetStats === null || (await this.#copyAttributes(targetStats))) && (await this.#renameIntoPlace())) return;
+    await this.#overwriteInPlace();
+    await this.#saved.add(this.#file, this.#displayPath);
+    await this.#delete();
   }
 
-  /** False: it can't have all of them. */
-  async #takeAttributes({ nlink, uid, gid, mode }: Stats): Promise<boolean> {
+  /**
+   * Copies the target's owner and mode to the part file. Returns false if a rename would not preserve its attributes.
+   */
+  async #copyAttributes({ nlink, uid, gid, mode }: Stats): Promise<boolean> {
     if (nlink > 1) return false;
     try {
-      const own = await this.#handle.stat();
-      if (own.uid !== uid || own.gid !== gid) await this.#handle.chown(uid, gid);
-      await this.#handle.chmod(mode & PERMISSIONS);
+      const partStats = await this.#handle.stat();
+      if (partStats.uid !== uid || partStats.gid !== gid) await this.#handle.chown(uid, gid);
+      await this.#handle.chmod(mode & PERMISSION_MASK);
       return true;
     } catch {
       return false;
     }
   }
 
-  /** False: the file is mounted by itself, as into a container, and can't be replaced. */
-  async #takePlace(): Promise<boolean> {
+  /** Returns false if the target is a mount point, as with a file bind-mounted into a container. */
+  async #renameIntoPlace(): Promise<boolean> {
     try {
       await fs.rename(this.#part, this.#file);
       return true;
@@ -197,44 +205,43 @@ class NodePartFile implements PartFile {
     }
   }
 
-  async #writeOver(): Promise<void> {
+  async #overwriteInPlace(): Promise<void> {
     const target = await fs.open(this.#file, 'r+');
     try {
-      for (let at = 0; at < this.#at;) {
-        const piece = await readPiece(this.#handle, at, Math.min(PIECE_BYTES, this.#at - at));
-        if (piece.length === 0) throw new Error(`${this.#part} was cut short`);
-        await writePiece(target, at, piece);
-        at += piece.length;
+      for (let offset = 0; offset < this.#offset;) {
+        const chunk = await readPiece(this.#handle, offset, Math.min(PIECE_BYTES, this.#offset - offset));
+        if (chunk.length === 0) throw new Error(`${this.#part} was truncated`);
+        await writeChunk(target, offset, chunk);
+        offset += chunk.length;
       }
-      await target.truncate(this.#at);
+      await target.truncate(this.#offset);
     } catch (error) {
-      throw new Error(`${(error as Error).message}; ${this.#part} has the whole`, { cause: error });
+      throw new Error(`${(error as Error).message}; the complete download is in ${this.#part}`, { cause: error });
     } finally {
       await target.close();
     }
   }
 
-  async abandon(how: 'keep' | 'drop'): Promise<void> {
+  async abandon(mode: 'keep' | 'drop'): Promise<void> {
     await this.#handle.close();
-    if (how === 'drop') await this.#drop();
+    if (mode === 'drop') await this.#delete();
     else await this.#saved.remove(this.#part);
   }
 
-  /** Its inode may be another file's next. */
-  async #drop(): Promise<void> {
+  /** Unregisters the file first, because its inode may be reused. */
+  async #delete(): Promise<void> {
     await this.#saved.remove(this.#part);
     await fs.rm(this.#part, { force: true });
   }
 }
 
-async function writePiece(handle: fs.FileHandle, position: number, bytes: Uint8Array): Promise<void> {
-  for (let done = 0; done < bytes.length;) {
-    done += (await handle.write(bytes, done, bytes.length - done, position + done)).bytesWritten;
+async function writeChunk(handle: fs.FileHandle, position: number, bytes: Uint8Array): Promise<void> {
+  for (let written = 0; written < bytes.length;) {
+    written += (await handle.write(bytes, written, bytes.length - written, position + written)).bytesWritten;
   }
 }
 
-/** Null: there is nothing. */
-async function statOf(file: string): Promise<Stats | null> {
+async function statIfExists(file: string): Promise<Stats | null> {
   return await fs.stat(file).catch((error: NodeJS.ErrnoException) => {
     if (error.code === 'ENOENT') return null;
     throw error;

@@ -1,13 +1,13 @@
 /**
- * What signals mean to this program.
+ * Signal handling.
  *
- *   SIGTERM, SIGINT, SIGQUIT   end in order; the same one a second time ends at once
- *   SIGHUP                     a node goes on; a command ends only when its output goes to the terminal that was closed
- *   SIGUSR1, SIGUSR2           nothing: without a handler Node.js would open its debugger, or end
+ * SIGTERM, SIGINT and SIGQUIT start a graceful shutdown, and repeating the same signal forces an exit. Two different
+ * signals do not, because Ctrl-C reaches the whole process group and the parent's SIGTERM follows.
  *
- * Two different signals don't end it at once, because at a terminal Ctrl-C reaches a whole group of processes, and
- * their parent's SIGTERM follows. Node.js forgets at its start which signals `nohup` told it to ignore, so where the
- * output goes has to tell whether someone waits at a terminal.
+ * A node ignores SIGHUP. A CLI command stops on SIGHUP only if it writes to a terminal. Node.js resets signal
+ * dispositions at startup, so redirected output is the only way to detect `nohup`.
+ *
+ * SIGUSR1 and SIGUSR2 are ignored. By default Node.js would start its debugger or exit.
  */
 import { constants } from 'node:os';
 import { endProcess } from './end-process.ts';
@@ -17,34 +17,34 @@ const UNUSED_SIGNALS = ['SIGUSR1', 'SIGUSR2'] as const;
 
 type StopSignal = (typeof STOP_SIGNALS)[number] | 'SIGHUP';
 
-/** To be called first: until then a signal does what Node.js does with it. */
+/** Call this first at startup; until then the Node.js default handlers apply. */
 export function ignoreUnusedSignals(): void {
   for (const signal of UNUSED_SIGNALS) process.on(signal, () => undefined);
-  if (!isAtTerminal()) process.on('SIGHUP', () => undefined);
+  if (!isTerminalOutput()) process.on('SIGHUP', () => undefined);
 }
 
-/** Of a node: every signal that asks it to end. */
+/** Registers a handler for the stop signals. */
 export function onStopSignal(fn: (signal: string) => void): void {
-  for (const signal of STOP_SIGNALS) endOn(signal, fn);
+  for (const signal of STOP_SIGNALS) handleStopSignal(signal, fn);
 }
 
-/** Of a command: the closed terminal as well. */
+/** Like `onStopSignal`, but also triggers when the command's terminal is closed. */
 export function onCommandStop(fn: () => void): void {
   onStopSignal(fn);
-  if (isAtTerminal()) endOn('SIGHUP', fn);
+  if (isTerminalOutput()) handleStopSignal('SIGHUP', fn);
 }
 
 export function onHangUp(fn: () => void): void {
   process.on('SIGHUP', fn);
 }
 
-function endOn(signal: StopSignal, fn: (signal: string) => void): void {
+function handleStopSignal(signal: StopSignal, fn: (signal: string) => void): void {
   process.once(signal, () => {
     process.once(signal, () => endProcess(128 + constants.signals[signal]));
     fn(signal);
   });
 }
 
-function isAtTerminal(): boolean {
+function isTerminalOutput(): boolean {
   return process.stdout.isTTY || process.stderr.isTTY;
 }

@@ -1,22 +1,24 @@
-/** The Terminal port on this process. A reader that went away (`| head`) ends the program quietly, as others end. */
+/**
+ * Implements the Terminal port on stdout and stderr. A closed pipe (`| head`) exits silently, as in other Unix tools.
+ */
 import type { Terminal } from '../../common/ports/terminal.ts';
 import { onCommandStop } from './process-signals.ts';
 
-const COLUMNS_WHEN_UNKNOWN = 80;
-/** What a shell shows of a program that SIGPIPE ended: what it was asked for may not be done. */
+const DEFAULT_COLUMNS = 80;
+/** The shell's exit code for SIGPIPE. It is nonzero because the command may not have completed. */
 const SIGPIPE_EXIT_CODE = 128 + 13;
 
 export class ProcessTerminal implements Terminal {
   readonly isInteractive = process.stderr.isTTY;
-  readonly columns = process.stderr.columns ?? COLUMNS_WHEN_UNKNOWN;
+  readonly columns = process.stderr.columns ?? DEFAULT_COLUMNS;
 
   constructor() {
     process.stdout.on('error', (error: NodeJS.ErrnoException) => {
       if (error.code === 'EPIPE') process.exit(SIGPIPE_EXIT_CODE);
-      process.stderr.write(`dht: the output can't be written: ${error.message}\n`);
+      process.stderr.write(`dht: cannot write output: ${error.message}\n`);
       process.exit(1);
     });
-    // Notes that nobody can read any more, at a terminal that was closed, are no reason to end.
+    // A closed stderr must not abort the command.
     process.stderr.on('error', () => undefined);
   }
 

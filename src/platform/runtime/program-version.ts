@@ -1,8 +1,9 @@
 /**
- * What runs here: the program's version (package.json is the one place where it stands, from sources and from the build
- * the same), the revision of the source, which a build of the image hands over in SOURCE_REVISION, and Node's version.
+ * Build information: the version from package.json, the source revision that the image build sets in SOURCE_REVISION,
+ * and the Node version.
  */
 import { readFileSync } from 'node:fs';
+import { z } from 'zod';
 
 export interface ProgramBuild {
   readonly version: string;
@@ -20,6 +21,5 @@ export function programBuild(): ProgramBuild {
 
 export function programVersion(): string {
   const text = readFileSync(new URL('../../../package.json', import.meta.url), 'utf8');
-  const { version } = JSON.parse(text) as { readonly version: string };
-  return version;
+  return z.object({ version: z.string() }).parse(JSON.parse(text)).version;
 }

@@ -1,23 +1,21 @@
 /**
- * Judges clients by progress instead of total time: who is sending a body has to move a minimum of bytes between two
- * looks, who is taking an answer has to move any within a few looks, or is cut. A client that waits for the node is
- * never judged (the node isn't reading its body, or has nothing to give it just now), nor one between two requests (the
- * server's keep-alive time-out ends those).
+ * Disconnects stalled HTTP clients based on progress rather than total time. An uploading client must send a minimum
+ * number of bytes per interval. A downloading client must receive at least one byte every few intervals. Clients that
+ * are waiting for the server, or are between requests, are exempt.
  *
- * The taking side is judged less often because its progress is seen in lumps: the kernel wakes a writer when a third of
- * the send buffer is free, and a write counts when it has left as a whole.
- * Cost: one map entry a connection; a look costs O(connections) every few seconds.
- * Source: protocol#overload.
+ * Downloads get more time because their progress is observed in bursts: the kernel wakes a writer only when a third of
+ * the send buffer is free, and a write counts only when it completes. Each check is O(connections). Source:
+ * protocol#overload.
  */
 import type { Socket } from 'node:net';
 import type { HttpExchange } from './http-connection.ts';
 
 export interface ProgressOptions {
-  /** Milliseconds between two looks. Lower cuts dead clients earlier, and honest ones on lossy links too. */
+  /** Interval between checks. A lower value detects dead clients sooner but also disconnects those on lossy links. */
   readonly intervalMs: number;
-  /** Bytes that a sending client has to move between two looks: 1 KiB/s over 10 s is below any link of use. */
+  /** Minimum bytes that an uploading client must send per interval. */
   readonly sentBytesMin: number;
-  /** Looks within which a taking client has to move a byte: three of 10 s. */
+  /** Consecutive checks without progress after which a downloading client is disconnected. */
   readonly takingLooksMax: number;
 }
 
@@ -27,15 +25,15 @@ export interface WatchedConnection {
 }
 
 interface Progress {
-  /** Bytes moved at the last look. */
+  /** Total bytes transferred at the last check. */
   readonly bytes: number;
-  /** For what the client was awaited at the last look. */
-  readonly awaited: Awaited;
-  /** Looks since it took a byte. */
+  /** The transfer phase at the last check. */
+  readonly awaited: TransferPhase;
+  /** Consecutive checks without download progress. */
   readonly takingLooks: number;
 }
 
-type Awaited = 'sending' | 'taking' | 'nothing';
+type TransferPhase = 'upload' | 'download' | 'idle';
 
 export class ProgressWatchdog {
   readonly #options: ProgressOptions;
@@ -45,26 +43,27 @@ export class ProgressWatchdog {
     this.#options = options;
   }
 
-  /** Cuts every connection whose client was awaited at the last look already and moved too little since. */
+  /** Disconnects clients that have stayed in the same phase since the last check and made too little progress. */
   look(connections: Iterable<WatchedConnection>): void {
     for (const connection of connections) {
       const { socket, exchange } = connection;
-      const before = this.#progress.get(connection) ?? { bytes: 0, awaited: 'nothing', takingLooks: 0 };
-      const awaited = exchange === null ? 'nothing' : awaitedFor(exchange);
+      const previous = this.#progress.get(connection) ?? { bytes: 0, awaited: 'idle', takingLooks: 0 };
+      const phase = exchange === null ? 'idle' : getTransferPhase(exchange);
       const bytes = socket.bytesRead + socket.bytesWritten - socket.writableLength;
-      const movedBytes = bytes - before.bytes;
-      const isStill = awaited === before.awaited;
-      const takingLooks = awaited === 'taking' && isStill && movedBytes === 0 ? before.takingLooks + 1 : 0;
-      const isTooSlow = awaited === 'sending' && isStill && movedBytes < this.#options.sentBytesMin;
-      if (isTooSlow || takingLooks >= this.#options.takingLooksMax) socket.destroy();
-      this.#progress.set(connection, { bytes, awaited, takingLooks });
+      const transferredBytes = bytes - previous.bytes;
+      const isSamePhase = phase === previous.awaited;
+      const stalledChecks =
+        phase === 'download' && isSamePhase && transferredBytes === 0 ? previous.takingLooks + 1 : 0;
+      const isTooSlow = phase === 'upload' && isSamePhase && transferredBytes < this.#options.sentBytesMin;
+      if (isTooSlow || stalledChecks >= this.#options.takingLooksMax) socket.destroy();
+      this.#progress.set(connection, { bytes, awaited: phase, takingLooks: stalledChecks });
     }
   }
 }
 
-function awaitedFor({ req, res }: HttpExchange): Awaited {
-  if (res.closed) return 'nothing';
-  if (res.writableEnded || res.writableNeedDrain) return 'taking';
-  // Not flowing: the node doesn't read its body just now.
-  return req.complete || req.readableFlowing !== true ? 'nothing' : 'sending';
+function getTransferPhase({ req, res }: HttpExchange): TransferPhase {
+  if (res.closed) return 'idle';
+  if (res.writableEnded || res.writableNeedDrain) return 'download';
+  // If the body is not flowing, the server is applying backpressure.
+  return req.complete || req.readableFlowing !== true ? 'idle' : 'upload';
 }

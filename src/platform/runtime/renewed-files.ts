@@ -1,10 +1,9 @@
 /**
- * Files that are replaced while the program runs: a certificate that is renewed, a mounted Secret. They are read again
- * every RENEWAL_MS, by content, because a link in a mounted volume changes without any event that every file system
- * tells.
+ * Reloads files that change at run time, such as a renewed certificate or a mounted Secret. It polls and compares
+ * contents, because not every file system emits an event when a symlink in a mounted volume is swapped.
  *
- * Files that belong together (a certificate and its key) are read and taken together: a pair of which only one half is
- * new can't be used, so the old pair stays until both are there. What can't be read or used is logged once.
+ * Related files (a certificate and its key) are applied together, so the old pair stays in use until both have been
+ * updated. Each distinct error is logged once.
  */
 import type { Clock } from '../../common/ports/clock.ts';
 import type { LocalFiles } from '../../common/ports/local-files.ts';
@@ -17,45 +16,50 @@ export interface RenewedFilesDeps {
 }
 
 export interface FilesInUse {
-  /** As the log names them. */
-  readonly what: string;
+  /** Describes the files in log lines. */
+  readonly description: string;
   readonly paths: readonly string[];
   readonly bytesMax: number;
-  /** Throws for contents that can't be used; then those before stay in use. */
+  /** Applies the contents. If it throws, the previous contents stay in use. */
   readonly use: (contents: readonly Buffer[]) => void;
 }
 
-/** Milliseconds between two looks: a few kilobytes are read, and a certificate is renewed days before it ends. */
+/** Polling is cheap, because the files are only a few kilobytes. */
 export const RENEWAL_MS = 5_000;
 
-/** Reads and uses the files, or rejects with what is wrong with them; from then on as they are replaced. */
-export async function useRenewed(deps: RenewedFilesDeps, inUse: FilesInUse): Promise<void> {
-  const first = await contentsOf(deps, inUse);
-  inUse.use(first);
-  let last = first;
-  let told: string | null = null;
-  const look = async (): Promise<void> => {
-    const { what } = inUse;
+/**
+ * Loads and applies the files, then reloads them whenever they change.
+ *
+ * @throws If the initial contents cannot be read or applied.
+ */
+export async function useRenewed(deps: RenewedFilesDeps, watched: FilesInUse): Promise<void> {
+  const initialContents = await readContents(deps, watched);
+  watched.use(initialContents);
+  let appliedContents = initialContents;
+  let lastLoggedError: string | null = null;
+  const reload = async (): Promise<void> => {
+    const { description } = watched;
     try {
-      const contents = await contentsOf(deps, inUse);
-      if (contents.every((bytes, i) => last[i]?.equals(bytes) === true)) return;
-      inUse.use(contents);
-      last = contents;
-      told = null;
-      deps.log.info('Replaced files are in use', { what });
+      const contents = await readContents(deps, watched);
+      if (contents.every((bytes, i) => appliedContents[i]?.equals(bytes) === true)) return;
+      watched.use(contents);
+      appliedContents = contents;
+      lastLoggedError = null;
+      deps.log.info('Reloaded files', { what: description });
     } catch (error) {
       const detail = error instanceof Error ? error.message : String(error);
-      if (detail !== told) deps.log.warn('Replaced files can not be used; those before stay in use', { what, detail });
-      told = detail;
+      if (detail !== lastLoggedError)
+        deps.log.warn('Cannot reload files; keeping the previous contents', { what: description, detail });
+      lastLoggedError = detail;
     }
   };
-  const lookLater = (): void => {
+  const scheduleReload = (): void => {
     deps.clock.after(RENEWAL_MS, () => {
-      void look().then(lookLater);
+      void reload().then(scheduleReload);
     });
   };
-  lookLater();
+  scheduleReload();
 }
 
-const contentsOf = ({ files }: RenewedFilesDeps, { paths, bytesMax }: FilesInUse): Promise<readonly Buffer[]> =>
+const readContents = ({ files }: RenewedFilesDeps, { paths, bytesMax }: FilesInUse): Promise<readonly Buffer[]> =>
   Promise.all(paths.map((path) => files.read(path, bytesMax)));

@@ -1,30 +1,29 @@
 /**
- * Errors of the operating system that tell nothing about the disk: the process or the machine has no file descriptor or
- * no memory left, or a call was interrupted. Nothing was done, so the same is tried again for a while; then the
- * operation is refused as overload, and whoever asked for it decides.
+ * Handles transient system errors that do not indicate a disk failure: descriptor or memory exhaustion, and interrupted
+ * calls. The failed call had no effect, so it is retried briefly and then reported as overload.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { DhtError } from '../../common/domain/error-catalogue.ts';
 
 const SHORTAGE_CODES: ReadonlySet<unknown> = new Set(['EMFILE', 'ENFILE', 'ENOMEM', 'ENOBUFS', 'EAGAIN', 'EINTR']);
-/** Milliseconds between two attempts: connections that free a descriptor close all the time. */
+/** A short delay is enough, because closing connections free descriptors continually. */
 const RETRY_MS = 50;
-/** Milliseconds after which an operation is refused: clients wait for it, and the disk must not seem to hang. */
-const WAIT_MS_MAX = 1000;
+/** Kept short, because clients are waiting and the disk must not appear stalled. */
+const MAX_WAIT_MS = 1000;
 
-/** Null: the error is of another kind. */
+/** Converts a resource exhaustion error to DHT_ERR_OVERLOADED. Returns null for any other error. */
 export function shortageError(error: unknown): DhtError | null {
   const code = typeof error === 'object' && error !== null && 'code' in error ? error.code : undefined;
   if (!SHORTAGE_CODES.has(code)) return null;
-  return new DhtError(
-    'DHT_ERR_OVERLOADED',
-    `the operating system has too few files or too little memory for this process (${String(code)})`,
-    { cause: error },
-  );
+  return new DhtError('DHT_ERR_OVERLOADED', `the process is out of file descriptors or memory (${String(code)})`, {
+    cause: error,
+  });
 }
 
 /**
- * Runs an operation that does the same when it is repeated. Rejects with DHT_ERR_OVERLOADED when the shortage lasts.
+ * Runs an idempotent operation, retrying on resource exhaustion.
+ *
+ * @throws DhtError DHT_ERR_OVERLOADED if the exhaustion persists.
  */
 export async function despiteShortage<T>(operation: () => Promise<T>): Promise<T> {
   for (let waitedMs = 0; ; waitedMs += RETRY_MS) {
@@ -33,7 +32,7 @@ export async function despiteShortage<T>(operation: () => Promise<T>): Promise<T
     } catch (error) {
       const shortage = shortageError(error);
       if (shortage === null) throw error;
-      if (waitedMs >= WAIT_MS_MAX) throw shortage;
+      if (waitedMs >= MAX_WAIT_MS) throw shortage;
     }
     await sleep(RETRY_MS);
   }

@@ -1,37 +1,37 @@
 /**
- * The files that one command saves, known by device and inode. Names of two objects may mean one file here: through
- * links, or where letter case or forms of Unicode don't count. Then the second is refused and the first stays.
+ * Tracks the files that one command has saved, by device and inode. Two object keys can map to the same file through
+ * links, case insensitivity or Unicode normalization. The second download is then rejected and the first is kept.
  */
 import * as fs from 'node:fs/promises';
 
 export class SavedFiles {
-  /** The path as people know it, by device and inode. */
+  /** Display paths by device and inode. */
   readonly #paths = new Map<string, string>();
-  #turn: Promise<unknown> = Promise.resolve();
+  #queueTail: Promise<unknown> = Promise.resolve();
 
-  /** One after the other, so that no file comes between a look and what is done upon it. */
-  inTurn<T>(work: () => Promise<T>): Promise<T> {
-    const done = this.#turn.then(work);
-    this.#turn = done.catch(() => undefined);
-    return done;
+  /** Runs tasks sequentially, so that a check and the action based on it are atomic within this command. */
+  inTurn<T>(task: () => Promise<T>): Promise<T> {
+    const result = this.#queueTail.then(task);
+    this.#queueTail = result.catch(() => undefined);
+    return result;
   }
 
-  /** Null: the file is none of them, or isn't there. */
+  /** Returns the display path under which this file was saved, or null if it was not saved or does not exist. */
   async pathOf(file: string): Promise<string | null> {
-    return this.#paths.get(await identityOf(file)) ?? null;
+    return this.#paths.get(await getFileId(file)) ?? null;
   }
 
   async add(file: string, path: string): Promise<void> {
-    this.#paths.set(await identityOf(file), path);
+    this.#paths.set(await getFileId(file), path);
   }
 
   async remove(file: string): Promise<void> {
-    this.#paths.delete(await identityOf(file));
+    this.#paths.delete(await getFileId(file));
   }
 }
 
-/** Empty for what isn't there. */
-async function identityOf(file: string): Promise<string> {
+/** Returns "device:inode", or an empty string if the file does not exist. */
+async function getFileId(file: string): Promise<string> {
   const stat = await fs.stat(file, { bigint: true }).catch((error: NodeJS.ErrnoException) => {
     if (error.code === 'ENOENT') return null;
     throw error;

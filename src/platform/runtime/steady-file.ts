@@ -1,17 +1,15 @@
 /**
- * A local file of which one state is read, or nothing to its end: the last piece is handed out only when all pieces
- * belong together. So whoever sends them as they come never completes a mixture of an old and a new state.
+ * Reads a local file and detects concurrent modification. The last chunk is withheld until all chunks are known to come
+ * from one version of the file, so a streaming upload never completes with a mix of old and new content.
  *
- * They belong together when the file's times say that nobody wrote to it, or else when it is read a second time and
- * still has the same bytes, as a log has that only grows. Times don't show a second write in the same tick of the
- * clock, so those of a file that was written to just now say nothing.
+ * The read is consistent if the file's timestamps are unchanged, or if a second read returns the same bytes (as for an
+ * append-only log). Timestamps are not trusted for a file modified within the last clock tick.
  *
- * Nor do they show every write through memory (mmap): a page gets the file a new time only when it becomes dirty. So
- * files that are not large are always read a second time, while they are still in memory; the pages of large ones are
- * written out first, which makes the next write to each show. That leaves large files of a file system in memory.
+ * Timestamps also miss some mmap writes, because they are updated only when a page first becomes dirty. Small files are
+ * therefore always read twice, while still cached. Large files are synced first, so that any further write dirties a
+ * page. Only mmap writes to large files on an in-memory file system remain undetected.
  *
- * Some files have another length than they say (/proc, file systems in user space): a size is believed when the file
- * ends there.
+ * Some files report the wrong size (/proc, FUSE), so the size is trusted only if the file really ends there.
  */
 import { constants } from 'node:fs';
 import { open, type FileHandle } from 'node:fs/promises';
@@ -19,23 +17,23 @@ import { crc32 } from 'node:zlib';
 import { FileChanged, type OpenFile } from '../../common/ports/local-files.ts';
 import { PIECE_BYTES, readPiece } from './open-file.ts';
 
-/** Milliseconds: above two ticks of any kernel's clock. */
+/** More than two ticks of any kernel clock. */
 const TICK_MS = 25;
-/** The same on file systems that keep times in whole seconds, or in two. */
+/** The equivalent for file systems with a timestamp resolution of one or two seconds. */
 const COARSE_TICK_MS = 2050;
-/** Bytes up to which a second read costs little. */
-const READ_TWICE_BYTES_MAX = 64 * 1024 * 1024;
+/** Up to this size a second read is cheap. */
+const MAX_REREAD_BYTES = 64 * 1024 * 1024;
 
-type Stat = Awaited<ReturnType<typeof statOf>>;
+type Stat = Awaited<ReturnType<typeof statBigInt>>;
 
 export async function openSteadyFile(path: string): Promise<OpenFile> {
-  // Not blocking: a pipe that took the file's place since it was looked at would wait for its other end.
+  // O_NONBLOCK, because the file may have been replaced by a pipe since the caller checked it.
   const handle = await open(path, constants.O_RDONLY | constants.O_NONBLOCK);
   try {
-    const before = await statOf(handle);
-    // Behind the look at its times. A file system that can't do it has nothing to write out.
-    if (before.size > READ_TWICE_BYTES_MAX) await handle.datasync().catch(() => undefined);
-    const file = new SteadyFile(path, handle, before);
+    const initialStats = await statBigInt(handle);
+    // Must follow the stat. A file system that does not support fdatasync has no dirty pages to flush.
+    if (initialStats.size > MAX_REREAD_BYTES) await handle.datasync().catch(() => undefined);
+    const file = new ConsistentFile(path, handle, initialStats);
     await file.begin();
     return file;
   } catch (error) {
@@ -44,38 +42,38 @@ export async function openSteadyFile(path: string): Promise<OpenFile> {
   }
 }
 
-class SteadyFile implements OpenFile {
+class ConsistentFile implements OpenFile {
   size: number | null = null;
   readonly #path: string;
   readonly #handle: FileHandle;
-  readonly #before: Stat;
-  readonly #areTimesTelling: boolean;
-  /** Bytes read, and their checksum. */
-  #at = 0;
+  readonly #initialStats: Stat;
+  readonly #areTimestampsReliable: boolean;
+  /** Number of bytes read so far, which `#checksum` covers. */
+  #offset = 0;
   #checksum = 0;
-  /** Read, but not handed out. */
-  #held: Buffer | null = null;
+  /** The chunk that has been read but not yet returned. */
+  #nextChunk: Buffer | null = null;
 
-  constructor(path: string, handle: FileHandle, before: Stat) {
+  constructor(path: string, handle: FileHandle, initialStats: Stat) {
     this.#path = path;
     this.#handle = handle;
-    this.#before = before;
-    this.#areTimesTelling = areTelling(before);
+    this.#initialStats = initialStats;
+    this.#areTimestampsReliable = areTimestampsReliable(initialStats);
   }
 
   async begin(): Promise<void> {
-    this.#held = await this.#read();
-    if (this.#at < PIECE_BYTES) this.size = this.#at;
-    else if (await endsAt(this.#handle, Number(this.#before.size))) this.size = Number(this.#before.size);
-    if (this.#held === null) await this.#check();
+    this.#nextChunk = await this.#read();
+    if (this.#offset < PIECE_BYTES) this.size = this.#offset;
+    else if (await endsAt(this.#handle, Number(this.#initialStats.size))) this.size = Number(this.#initialStats.size);
+    if (this.#nextChunk === null) await this.#verifyUnchanged();
   }
 
   async next(): Promise<Buffer | null> {
-    const piece = this.#held;
-    if (piece === null) return null;
-    this.#held = await this.#read();
-    if (this.#held === null) await this.#check();
-    return piece;
+    const chunk = this.#nextChunk;
+    if (chunk === null) return null;
+    this.#nextChunk = await this.#read();
+    if (this.#nextChunk === null) await this.#verifyUnchanged();
+    return chunk;
   }
 
   async close(): Promise<void> {
@@ -83,45 +81,45 @@ class SteadyFile implements OpenFile {
   }
 
   async #read(): Promise<Buffer | null> {
-    const piece = await readPiece(this.#handle, null, Math.min(PIECE_BYTES, (this.size ?? Infinity) - this.#at));
-    if (piece.length === 0) return null;
-    this.#at += piece.length;
-    this.#checksum = crc32(piece, this.#checksum);
-    return piece;
+    const chunk = await readPiece(this.#handle, null, Math.min(PIECE_BYTES, (this.size ?? Infinity) - this.#offset));
+    if (chunk.length === 0) return null;
+    this.#offset += chunk.length;
+    this.#checksum = crc32(chunk, this.#checksum);
+    return chunk;
   }
 
-  /** Rejects when what was read is no state of the file. */
-  async #check(): Promise<void> {
-    const { size, mtimeNs, ctimeNs } = await statOf(this.#handle);
-    const { size: sizeBefore, mtimeNs: mtimeBefore, ctimeNs: ctimeBefore } = this.#before;
-    // What has another length than it says is made up as it is read, and is in nobody's memory.
-    const isReadTwice = this.#at <= READ_TWICE_BYTES_MAX && BigInt(this.#at) === sizeBefore;
-    const isUntouched =
-      !isReadTwice &&
-      this.#areTimesTelling &&
+  /** @throws If the file changed while it was being read. */
+  async #verifyUnchanged(): Promise<void> {
+    const { size, mtimeNs, ctimeNs } = await statBigInt(this.#handle);
+    const { size: sizeBefore, mtimeNs: mtimeBefore, ctimeNs: ctimeBefore } = this.#initialStats;
+    // A file whose size is misreported is generated on each read and cannot be memory-mapped.
+    const mustReread = this.#offset <= MAX_REREAD_BYTES && BigInt(this.#offset) === sizeBefore;
+    const isUnmodified =
+      !mustReread &&
+      this.#areTimestampsReliable &&
       size === sizeBefore &&
       mtimeNs === mtimeBefore &&
       ctimeNs === ctimeBefore;
-    const isIntact = this.size === null || this.#at === this.size;
-    if (!isIntact || !(isUntouched || (await this.#hasSameBytes()))) throw new FileChanged(this.#path);
+    const isComplete = this.size === null || this.#offset === this.size;
+    if (!isComplete || !(isUnmodified || (await this.#hasSameBytes()))) throw new FileChanged(this.#path);
   }
 
   async #hasSameBytes(): Promise<boolean> {
     let checksum = 0;
-    for (let at = 0; at < this.#at;) {
-      const piece = await readPiece(this.#handle, at, Math.min(PIECE_BYTES, this.#at - at));
-      if (piece.length === 0) return false;
-      at += piece.length;
-      checksum = crc32(piece, checksum);
+    for (let offset = 0; offset < this.#offset;) {
+      const chunk = await readPiece(this.#handle, offset, Math.min(PIECE_BYTES, this.#offset - offset));
+      if (chunk.length === 0) return false;
+      offset += chunk.length;
+      checksum = crc32(chunk, checksum);
     }
     return checksum === this.#checksum;
   }
 }
 
-const statOf = (handle: FileHandle) => handle.stat({ bigint: true });
+const statBigInt = (handle: FileHandle) => handle.stat({ bigint: true });
 
-/** Whether another write from now on would show. */
-function areTelling({ mtimeNs }: Stat): boolean {
+/** Whether any later write would change the modification time. */
+function areTimestampsReliable({ mtimeNs }: Stat): boolean {
   const tickMs = mtimeNs % 1_000_000_000n === 0n ? COARSE_TICK_MS : TICK_MS;
   return Math.abs(Date.now() - Number(mtimeNs / 1_000_000n)) >= tickMs;
 }
@@ -130,7 +128,7 @@ async function endsAt(handle: FileHandle, size: number): Promise<boolean> {
   try {
     return size > 0 && (await readPiece(handle, size - 1, 2)).length === 1;
   } catch {
-    // It can only be read in order.
+    // The file is not seekable.
     return false;
   }
 }

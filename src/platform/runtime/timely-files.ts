@@ -1,6 +1,6 @@
 /**
- * Reads small files, but not for ever: a volume may not answer, and a pipe may have no writer. A read that hangs keeps
- * a thread, so the same file isn't read a second time beside it.
+ * Adds a timeout to file reads, because a volume may stall and a pipe may have no writer. A stuck read occupies a
+ * thread, so concurrent reads of one path share a single operation.
  */
 import type { LocalFiles } from '../../common/ports/local-files.ts';
 import type { Clock } from '../../common/ports/clock.ts';
@@ -10,30 +10,29 @@ export function timelyFiles(
   clock: Clock,
   timeoutMs: number,
 ): Pick<LocalFiles, 'read'> {
-  const underWay = new Map<string, Promise<Buffer>>();
-  const begin = (path: string, bytesMax: number): Promise<Buffer> => {
-    const reading = files.read(path, bytesMax).finally(() => {
-      underWay.delete(path);
+  const inFlight = new Map<string, Promise<Buffer>>();
+  const startRead = (path: string, bytesMax: number): Promise<Buffer> => {
+    const pendingRead = files.read(path, bytesMax).finally(() => {
+      inFlight.delete(path);
     });
-    underWay.set(path, reading);
-    return reading;
+    inFlight.set(path, pendingRead);
+    return pendingRead;
   };
   return {
     read: (path, bytesMax) =>
-      inTime(underWay.get(path) ?? begin(path, bytesMax), clock, timeoutMs, `${path} can't be read`),
+      inTime(inFlight.get(path) ?? startRead(path, bytesMax), clock, timeoutMs, `Cannot read ${path}`),
   };
 }
 
-/** Rejects when there is no outcome in time; `failure` says of what, in words. */
-export function inTime<T>(outcome: Promise<T>, clock: Clock, timeoutMs: number, failure: string): Promise<T> {
+/** Rejects with ETIMEDOUT if the promise does not settle in time. `failure` is the prefix of the error message. */
+export function inTime<T>(promise: Promise<T>, clock: Clock, timeoutMs: number, failure: string): Promise<T> {
   return new Promise((resolve, reject) => {
     const timer = clock.after(timeoutMs, () => {
       const detail =
-        `${failure}: there was no answer for ${timeoutMs / 1000} s. Look at its volume; a pipe needs somebody who ` +
-        'writes to it';
+        `${failure}: timed out after ${timeoutMs / 1000} s. Check the volume or, for a pipe, that it has a ` + 'writer';
       reject(Object.assign(new Error(detail), { code: 'ETIMEDOUT' }));
     });
-    outcome.then(resolve, reject).finally(() => {
+    promise.then(resolve, reject).finally(() => {
       timer.cancel();
     });
   });

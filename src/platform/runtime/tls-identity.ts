@@ -1,47 +1,44 @@
-/** The certificate and key of a server, and what is wrong with a pair that can't be used. */
+/** Validates a server's TLS certificate and private key. */
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { createSecureContext } from 'node:tls';
 import { DhtError } from '../../common/domain/error-catalogue.ts';
 
-/** A certificate with its chain, and its key, as PEM. */
+/** A certificate chain and its private key, both in PEM format. */
 export interface TlsIdentity {
   readonly cert: Buffer;
   readonly key: Buffer;
 }
 
-/** Throws DHT_ERR_SETTING_INVALID with what is wrong and what to do. */
+/** @throws DhtError DHT_ERR_SETTING_INVALID describing the problem and its fix. */
 export function checkTls(tls: TlsIdentity): void {
   try {
     createSecureContext(tls);
     if (new X509Certificate(tls.cert).checkPrivateKey(createPrivateKey(tls.key))) return;
   } catch (cause) {
-    throw unusable(reasonOf(tls) ?? (cause instanceof Error ? cause.message : String(cause)), cause);
+    throw createTlsError(diagnose(tls) ?? (cause instanceof Error ? cause.message : String(cause)), cause);
   }
-  throw unusable('the key in --tls-key-file belongs to another certificate');
+  throw createTlsError('the key in --tls-key-file does not match the certificate');
 }
 
-function unusable(reason: string, cause?: unknown): DhtError {
-  return new DhtError('DHT_ERR_SETTING_INVALID', `the TLS certificate and key can not be used: ${reason}`, { cause });
+function createTlsError(reason: string, cause?: unknown): DhtError {
+  return new DhtError('DHT_ERR_SETTING_INVALID', `invalid TLS certificate or key: ${reason}`, { cause });
 }
 
-/** Null: the files have what they should, but OpenSSL doesn't take it. */
-function reasonOf({ cert, key }: TlsIdentity): string | null {
+/** Diagnoses common mistakes. Returns null if none applies. */
+function diagnose({ cert, key }: TlsIdentity): string | null {
   const [hasCertificate, hasKey] = [hasPem(cert, 'CERTIFICATE'), hasPem(key, 'PRIVATE KEY')];
   if (!hasCertificate && !hasKey && hasPem(cert, 'PRIVATE KEY') && hasPem(key, 'CERTIFICATE'))
-    return '--tls-cert-file has the key and --tls-key-file the certificate: swap them';
-  if (!hasCertificate) return `--tls-cert-file has no certificate as PEM${howToConvert(cert, 'x509')}`;
-  if (!hasKey) return `--tls-key-file has no private key as PEM${howToConvert(key, 'pkey')}`;
+    return '--tls-cert-file contains the key and --tls-key-file the certificate; swap them';
+  if (!hasCertificate) return `--tls-cert-file contains no PEM certificate${getConversionHint(cert, 'x509')}`;
+  if (!hasKey) return `--tls-key-file contains no PEM private key${getConversionHint(key, 'pkey')}`;
   if (/ENCRYPTED/.test(key.toString('latin1')))
-    return (
-      'the key in --tls-key-file has a passphrase, which a node can not ask for: remove it with openssl pkey -in ' +
-      'FILE'
-    );
+    return 'the key in --tls-key-file is protected by a passphrase; remove it with openssl pkey -in FILE';
   return null;
 }
 
-const hasPem = (file: Buffer, what: string): boolean =>
-  new RegExp(`-----BEGIN [A-Z ]*${what}-----`).test(file.toString('latin1'));
+const hasPem = (file: Buffer, label: string): boolean =>
+  new RegExp(`-----BEGIN [A-Z ]*${label}-----`).test(file.toString('latin1'));
 
-/** A file as DER begins with a sequence. */
-const howToConvert = (file: Buffer, command: 'x509' | 'pkey'): string =>
-  file[0] === 0x30 ? `: convert it with openssl ${command} -inform der -in FILE` : '';
+/** A DER file starts with the ASN.1 SEQUENCE tag, 0x30. */
+const getConversionHint = (file: Buffer, command: 'x509' | 'pkey'): string =>
+  file[0] === 0x30 ? `; convert it with openssl ${command} -inform der -in FILE` : '';

@@ -167,7 +167,7 @@ describe('the program understands', () => {
     ]);
     for (const { name } of container.env) if (name.startsWith('DHT_')) expect(known).toContain(name);
     const outcome = parseSettings([], environment);
-    expect(outcome.kind === 'wrong' ? outcome.message : outcome.kind).toBe('settings');
+    expect(outcome.kind === 'invalid' ? outcome.message : outcome.kind).toBe('settings');
   });
 
   test('the ports, the names and the seeds', () => {

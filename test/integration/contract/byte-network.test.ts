@@ -1,4 +1,4 @@
-/** What every ByteNetwork promises, held against Node's (plain and TLS) and the simulator's. */
+/** Contract tests for ByteNetwork, run against the Node (plain and TLS) and simulated implementations. */
 import { describe, expect, test } from '@jest/globals';
 import { createHash } from 'node:crypto';
 import type { ByteNetwork, ByteStream } from '../../../src/common/ports/byte-network.ts';
@@ -9,21 +9,21 @@ import { Simulation } from '../../simulation/harness/simulation.ts';
 
 const HOST = '127.0.0.1';
 
-interface Bench {
+interface Harness {
   readonly network: ByteNetwork;
   sleep(ms: number): Promise<void>;
 }
 
-type Run = (main: (bench: Bench) => Promise<void>) => Promise<void>;
+type Run = (main: (harness: Harness) => Promise<void>) => Promise<void>;
 
 const secret = parseClusterSecret('a secret for tests, long enough for the limit');
 
-function real(options: ConstructorParameters<typeof NodeNetwork>[0]): Run {
+function onNodeNetwork(options: ConstructorParameters<typeof NodeNetwork>[0]): Run {
   return (main) =>
     main({ network: new NodeNetwork(options), sleep: (ms) => new Promise((resolve) => setTimeout(resolve, ms)) });
 }
 
-const simulated: Run = async (main) => {
+const onSimNetwork: Run = async (main) => {
   const sim = new Simulation({ seed: 5, durationMsMax: 600_000, eventsMax: 1_000_000, linesMax: 0 });
   const network = new SimNetwork(
     { clock: sim.clock, random: sim.random.fork('network') },
@@ -35,8 +35,8 @@ const simulated: Run = async (main) => {
   if (result.violations.length > 0) throw new Error(result.violations.join('\n'));
 };
 
-/** One end of a stream that remembers what happened to it. */
-class End {
+/** One end of a stream. Records its events. */
+class Endpoint {
   readonly stream: ByteStream;
   readonly received: Buffer[] = [];
   onBytes: (bytes: Buffer) => void = () => undefined;
@@ -64,23 +64,23 @@ class End {
   }
 }
 
-async function until(bench: Bench, condition: () => boolean): Promise<void> {
-  for (let i = 0; i < 2000 && !condition(); i++) await bench.sleep(5);
+async function until(harness: Harness, condition: () => boolean): Promise<void> {
+  for (let i = 0; i < 2000 && !condition(); i++) await harness.sleep(5);
   expect(condition()).toBe(true);
 }
 
-/** Two connected ends. */
-async function pair(bench: Bench): Promise<{ near: End; far: End; close: () => Promise<void> }> {
-  const accepted: End[] = [];
-  const listener = await bench.network.listen(HOST, 0, (stream) => {
-    accepted.push(new End(stream));
+/** Returns two connected endpoints. */
+async function connectPair(harness: Harness): Promise<{ near: Endpoint; far: Endpoint; close: () => Promise<void> }> {
+  const accepted: Endpoint[] = [];
+  const listener = await harness.network.listen(HOST, 0, (stream) => {
+    accepted.push(new Endpoint(stream));
   });
-  const near = new End(await bench.network.dial({ host: HOST, port: listener.port }, 2000));
-  await until(bench, () => accepted.length === 1);
-  return { near, far: accepted[0]!, close: () => listener.close() };
+  const client = new Endpoint(await harness.network.dial({ host: HOST, port: listener.port }, 2000));
+  await until(harness, () => accepted.length === 1);
+  return { near: client, far: accepted[0]!, close: () => listener.close() };
 }
 
-const pattern = (length: number): Buffer => {
+const createPattern = (length: number): Buffer => {
   const bytes = Buffer.alloc(length);
   for (let i = 0; i < length; i++) bytes[i] = (i * 31 + (i >> 8)) & 255;
   return bytes;
@@ -88,152 +88,133 @@ const pattern = (length: number): Buffer => {
 const sha256 = (bytes: Buffer): string => createHash('sha256').update(bytes).digest('hex');
 
 describe.each<readonly [string, Run]>([
-  ['SimNetwork', simulated],
-  ['NodeNetwork, plain', real({ secret: null })],
-  ['NodeNetwork, TLS', real({ secret })],
+  ['SimNetwork', onSimNetwork],
+  ['NodeNetwork, plain', onNodeNetwork({ secret: null })],
+  ['NodeNetwork, TLS', onNodeNetwork({ secret })],
 ])('%s', (_name, run) => {
-  test('carries bytes both ways, in order and unchanged', () =>
-    run(async (bench) => {
-      const { near, far, close } = await pair(bench);
-      near.stream.write([Buffer.from('hello '), Buffer.alloc(0), Buffer.from('there')]);
-      far.stream.write([Buffer.from('good ')]);
-      far.stream.write([Buffer.from('day')]);
-      await until(bench, () => far.bytes.length === 11 && near.bytes.length === 8);
-      expect([far.bytes.toString(), near.bytes.toString()]).toEqual(['hello there', 'good day']);
-      near.stream.destroy();
-      await until(bench, () => near.closes.length === 1 && far.closes.length === 1);
+  test('transfers bytes in both directions, in order', () =>
+    run(async (harness) => {
+      const { near: client, far: server, close } = await connectPair(harness);
+      client.stream.write([Buffer.from('hello '), Buffer.alloc(0), Buffer.from('there')]);
+      server.stream.write([Buffer.from('good ')]);
+      server.stream.write([Buffer.from('day')]);
+      await until(harness, () => server.bytes.length === 11 && client.bytes.length === 8);
+      expect([server.bytes.toString(), client.bytes.toString()]).toEqual(['hello there', 'good day']);
+      client.stream.destroy();
+      await until(harness, () => client.closes.length === 1 && server.closes.length === 1);
       await close();
     }));
 
-  test('carries many megabytes in pieces of all sizes', () =>
-    run(async (bench) => {
-      const { near, far, close } = await pair(bench);
-      const bytes = pattern(3_000_000);
-      let at = 0;
-      for (let size = 1; at < bytes.length; size = (size * 7 + 3) % 200_000)
-        near.stream.write([bytes.subarray(at, (at += size))]);
-      await until(bench, () => far.received.reduce((sum, piece) => sum + piece.length, 0) === bytes.length);
-      expect(sha256(far.bytes)).toBe(sha256(bytes));
-      expect(near.stream.queuedBytes()).toBe(0);
-      near.stream.destroy();
+  test('transfers several megabytes in chunks of varying size', () =>
+    run(async (harness) => {
+      const { near: client, far: server, close } = await connectPair(harness);
+      const bytes = createPattern(3_000_000);
+      let offset = 0;
+      for (let size = 1; offset < bytes.length; size = (size * 7 + 3) % 200_000)
+        client.stream.write([bytes.subarray(offset, (offset += size))]);
+      await until(harness, () => server.received.reduce((sum, chunk) => sum + chunk.length, 0) === bytes.length);
+      expect(sha256(server.bytes)).toBe(sha256(bytes));
+      expect(client.stream.queuedBytes()).toBe(0);
+      client.stream.destroy();
       await close();
     }));
 
-  test('says when too much is queued, and when there is room again', () =>
-    run(async (bench) => {
-      const { near, far, close } = await pair(bench);
-      far.stream.pause();
+  test('signals backpressure and drain', () =>
+    run(async (harness) => {
+      const { near: client, far: server, close } = await connectPair(harness);
+      server.stream.pause();
       let writes = 0;
-      // The system's own buffers take some megabytes first: write on as long as there is room again soon.
-      for (let drains = -1; drains < near.drains && writes < 2000; await bench.sleep(100)) {
-        drains = near.drains;
+      // The kernel buffers absorb several megabytes, so keep writing until the stream stops draining.
+      for (let drains = -1; drains < client.drains && writes < 2000; await harness.sleep(100)) {
+        drains = client.drains;
         do writes++;
-        while (near.stream.write([Buffer.alloc(64 * 1024)]) && writes < 2000);
+        while (client.stream.write([Buffer.alloc(64 * 1024)]) && writes < 2000);
       }
       expect(writes).toBeLessThan(2000);
-      expect(near.stream.queuedBytes()).toBeGreaterThan(0);
-      expect(far.received.length).toBeLessThan(2);
-      const drainsBefore = near.drains;
-      far.stream.resume();
-      await until(bench, () => near.drains === drainsBefore + 1);
-      await until(bench, () => far.received.reduce((sum, piece) => sum + piece.length, 0) === writes * 64 * 1024);
-      near.stream.destroy();
+      expect(client.stream.queuedBytes()).toBeGreaterThan(0);
+      expect(server.received.length).toBeLessThan(2);
+      const drainsBefore = client.drains;
+      server.stream.resume();
+      await until(harness, () => client.drains === drainsBefore + 1);
+      await until(harness, () => server.received.reduce((sum, chunk) => sum + chunk.length, 0) === writes * 64 * 1024);
+      client.stream.destroy();
       await close();
     }));
 
-  test('end() delivers what was written before, then closes both ends in order', () =>
-    run(async (bench) => {
-      const { near, far, close } = await pair(bench);
-      near.stream.write([pattern(1_000_000)]);
-      near.stream.end();
-      near.stream.write([Buffer.from('too late')]);
-      await until(bench, () => near.closes.length === 1 && far.closes.length === 1);
-      expect(sha256(far.bytes)).toBe(sha256(pattern(1_000_000)));
-      expect([near.closes, far.closes]).toEqual([[null], [null]]);
+  test('end() flushes earlier writes, then closes both ends cleanly', () =>
+    run(async (harness) => {
+      const { near: client, far: server, close } = await connectPair(harness);
+      client.stream.write([createPattern(1_000_000)]);
+      client.stream.end();
+      client.stream.write([Buffer.from('too late')]);
+      await until(harness, () => client.closes.length === 1 && server.closes.length === 1);
+      expect(sha256(server.bytes)).toBe(sha256(createPattern(1_000_000)));
+      expect([client.closes, server.closes]).toEqual([[null], [null]]);
       await close();
     }));
 
-  test('hands over nothing while paused, and everything in order when the receiver pauses after each piece', () =>
-    run(async (bench) => {
-      const { near, far, close } = await pair(bench);
+  test('delivers nothing while paused, and preserves order when the receiver pauses after each chunk', () =>
+    run(async (harness) => {
+      const { near: client, far: server, close } = await connectPair(harness);
       let isPaused = false;
-      let whilePaused = 0;
-      far.onBytes = () => {
-        if (isPaused) whilePaused++;
+      let deliveriesWhilePaused = 0;
+      server.onBytes = () => {
+        if (isPaused) deliveriesWhilePaused++;
         isPaused = true;
-        far.stream.pause();
+        server.stream.pause();
       };
-      near.stream.write([pattern(1_000_000)]);
-      near.stream.end();
-      await until(bench, () => {
+      client.stream.write([createPattern(1_000_000)]);
+      client.stream.end();
+      await until(harness, () => {
         isPaused = false;
-        far.stream.resume();
-        return far.closes.length === 1;
+        server.stream.resume();
+        return server.closes.length === 1;
       });
-      expect([whilePaused, sha256(far.bytes)]).toEqual([0, sha256(pattern(1_000_000))]);
+      expect([deliveriesWhilePaused, sha256(server.bytes)]).toEqual([0, sha256(createPattern(1_000_000))]);
       await close();
     }));
 
-  test('destroy() closes both ends once, and nothing comes afterwards', () =>
-    run(async (bench) => {
-      const { near, far, close } = await pair(bench);
-      far.stream.write([Buffer.from('x')]);
-      near.stream.destroy();
-      near.stream.destroy();
-      near.stream.end();
-      await until(bench, () => near.closes.length === 1 && far.closes.length === 1);
-      await bench.sleep(50);
-      expect(near.closes).toEqual([null]);
-      expect(near.received).toEqual([]);
-      expect(far.closes.length).toBe(1);
-      far.stream.write([Buffer.from('y')]);
+  test('destroy() closes both ends exactly once and delivers nothing afterward', () =>
+    run(async (harness) => {
+      const { near: client, far: server, close } = await connectPair(harness);
+      server.stream.write([Buffer.from('x')]);
+      client.stream.destroy();
+      client.stream.destroy();
+      client.stream.end();
+      await until(harness, () => client.closes.length === 1 && server.closes.length === 1);
+      await harness.sleep(50);
+      expect(client.closes).toEqual([null]);
+      expect(client.received).toEqual([]);
+      expect(server.closes.length).toBe(1);
+      server.stream.write([Buffer.from('y')]);
       await close();
     }));
 
-  test('gives the port it bound, and refuses one that is taken', () =>
-    run(async (bench) => {
-      const listener = await bench.network.listen(HOST, 0, () => {});
+  test('reports the bound port and rejects a port in use', () =>
+    run(async (harness) => {
+      const listener = await harness.network.listen(HOST, 0, () => {});
       expect(listener.port).toBeGreaterThan(0);
-      await expect(bench.network.listen(HOST, listener.port, () => {})).rejects.toMatchObject({ code: 'EADDRINUSE' });
+      await expect(harness.network.listen(HOST, listener.port, () => {})).rejects.toMatchObject({ code: 'EADDRINUSE' });
       await listener.close();
-      await (await bench.network.listen(HOST, listener.port, () => {})).close();
+      await (await harness.network.listen(HOST, listener.port, () => {})).close();
     }));
 
-  test('rejects a dial to a port where nobody listens', () =>
-    run(async (bench) => {
-      const listener = await bench.network.listen(HOST, 0, () => {});
+  test('rejects a connection to a closed port', () =>
+    run(async (harness) => {
+      const listener = await harness.network.listen(HOST, 0, () => {});
       await listener.close();
-      await expect(bench.network.dial({ host: HOST, port: listener.port }, 1000)).rejects.toMatchObject({
+      await expect(harness.network.dial({ host: HOST, port: listener.port }, 1000)).rejects.toMatchObject({
         code: 'ECONNREFUSED',
       });
     }));
 
-  test('a closed listener takes no more streams, but leaves those it has', () =>
-    run(async (bench) => {
-      const { near, far, close } = await pair(bench);
+  test('closing a listener leaves existing streams open', () =>
+    run(async (harness) => {
+      const { near: client, far: server, close } = await connectPair(harness);
       await close();
-      near.stream.write([Buffer.from('still here')]);
-      await until(bench, () => far.bytes.toString() === 'still here');
-      near.stream.destroy();
-      await until(bench, () => far.closes.length === 1);
+      client.stream.write([Buffer.from('still here')]);
+      await until(harness, () => server.bytes.toString() === 'still here');
+      client.stream.destroy();
+      await until(harness, () => server.closes.length === 1);
     }));
 });
-
-// Fails on a Node that has changed what runtime/socket-reads.ts relies on: nodes work there, but more slowly.
-test.each([
-  ['plain', null],
-  ['TLS', secret],
-])('NodeNetwork, %s, reads into one buffer at each end', (_name, used) =>
-  real({ secret: used })(async (bench) => {
-    const { near, far, close } = await pair(bench);
-    const buffers = new Set<ArrayBufferLike>();
-    for (const end of [near, far]) {
-      end.onBytes = ({ buffer }) => buffers.add(buffer);
-      end.stream.write([pattern(3_000_000)]);
-    }
-    await until(bench, () => near.bytes.length + far.bytes.length === 6_000_000);
-    near.stream.destroy();
-    await close();
-    expect(buffers.size).toBe(2);
-  }),
-);

@@ -1,7 +1,4 @@
-/**
- * What every Disk promises, held against Node's and the simulator's: a simulator that is kinder or harsher than the
- * real thing proves nothing.
- */
+/** Contract tests for Disk, run against both implementations so that the simulator matches the real file system. */
 import { afterAll, beforeEach, describe, expect, test } from '@jest/globals';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -10,14 +7,14 @@ import type { Disk } from '../../../src/common/ports/disk.ts';
 import { NodeDisk } from '../../../src/platform/runtime/node-disk.ts';
 import { testSimDisk } from '../../unit/storage/test-disk.ts';
 
-const temporary = mkdtempSync(path.join(tmpdir(), 'dht-disk-'));
+const tempRoot = mkdtempSync(path.join(tmpdir(), 'dht-disk-'));
 let directoryCount = 0;
 afterAll(() => {
-  rmSync(temporary, { recursive: true, force: true });
+  rmSync(tempRoot, { recursive: true, force: true });
 });
 
 const disks: readonly (readonly [string, () => { readonly disk: Disk; readonly directory: string }])[] = [
-  ['NodeDisk', () => ({ disk: new NodeDisk(), directory: path.join(temporary, `d${++directoryCount}`) })],
+  ['NodeDisk', () => ({ disk: new NodeDisk(), directory: path.join(tempRoot, `d${++directoryCount}`) })],
   ['SimDisk', () => ({ disk: testSimDisk('contract').boot(), directory: '/data/node' })],
 ];
 
@@ -30,7 +27,7 @@ describe.each(disks)('%s', (_name, open) => {
     await disk.makeDirectory(directory);
   });
 
-  test('reads what was written, and less only at the end', async () => {
+  test('reads back written data, with short reads only at end of file', async () => {
     const file = await disk.open(`${directory}/a`, 'create');
     await file.write(0, [Buffer.from('hello '), Buffer.alloc(0), Buffer.from('world')]);
     expect((await file.read(0, 100)).toString()).toBe('hello world');
@@ -40,7 +37,7 @@ describe.each(disks)('%s', (_name, open) => {
     await file.close();
   });
 
-  test('writes durably in one step, and reads it through the same file', async () => {
+  test('writeDurably is visible through the same handle', async () => {
     const file = await disk.open(`${directory}/a`, 'create');
     await file.write(0, [Buffer.from('plain')]);
     await file.writeDurably(5, [Buffer.from(' and'), Buffer.alloc(0), Buffer.from(' durable')]);
@@ -61,9 +58,9 @@ describe.each(disks)('%s', (_name, open) => {
     await file.close();
   });
 
-  test('reads on through an open file after it got another name, was replaced, or was removed', async () => {
-    const written = await disk.open(`${directory}/a`, 'create');
-    await written.write(0, [Buffer.from('first')]);
+  test('an open file stays readable after it is renamed, replaced or removed', async () => {
+    const writer = await disk.open(`${directory}/a`, 'create');
+    await writer.write(0, [Buffer.from('first')]);
     const reader = await disk.open(`${directory}/a`, 'read');
     await disk.rename(`${directory}/a`, `${directory}/b`);
     expect((await reader.read(0, 5)).toString()).toBe('first');
@@ -75,10 +72,10 @@ describe.each(disks)('%s', (_name, open) => {
     await disk.remove(`${directory}/b`);
     expect((await second.read(0, 6)).toString()).toBe('second');
     expect((await reader.read(0, 5)).toString()).toBe('first');
-    for (const file of [written, reader, other, second]) await file.close();
+    for (const file of [writer, reader, other, second]) await file.close();
   });
 
-  test('writes hundreds of chunks in one call in their order', async () => {
+  test('writes thousands of chunks in order in one call', async () => {
     const file = await disk.open(`${directory}/a`, 'create');
     const chunks = Array.from({ length: 3000 }, (_, i) => Buffer.from([i & 255, i >> 8, 7]));
     await file.write(10, chunks);
@@ -86,7 +83,7 @@ describe.each(disks)('%s', (_name, open) => {
     await file.close();
   });
 
-  test('refuses to create what exists and to open what does not', async () => {
+  test('rejects creating an existing file and opening a missing one', async () => {
     await (await disk.open(`${directory}/a`, 'create')).close();
     await expect(disk.open(`${directory}/a`, 'create')).rejects.toMatchObject({ code: 'EEXIST' });
     await expect(disk.open(`${directory}/b`, 'update')).rejects.toMatchObject({ code: 'ENOENT' });
@@ -94,14 +91,14 @@ describe.each(disks)('%s', (_name, open) => {
     await expect(disk.open(`${directory}/no/b`, 'create')).rejects.toMatchObject({ code: 'ENOENT' });
   });
 
-  test('lists names in order, and nothing where there is no directory', async () => {
+  test('lists names in sorted order, and nothing for a missing directory', async () => {
     for (const name of ['c', 'a', 'b']) await (await disk.open(`${directory}/${name}`, 'create')).close();
     await disk.makeDirectory(`${directory}/log`);
     expect(await disk.list(directory)).toEqual(['a', 'b', 'c', 'log']);
     expect(await disk.list(`${directory}/none`)).toEqual([]);
   });
 
-  test('renames over an existing file and removes', async () => {
+  test('renames over an existing file and removes files', async () => {
     for (const name of ['a', 'b']) {
       const file = await disk.open(`${directory}/${name}`, 'create');
       await file.write(0, [Buffer.from(name)]);
@@ -120,18 +117,18 @@ describe.each(disks)('%s', (_name, open) => {
     await expect(disk.rename(`${directory}/b`, `${directory}/c`)).rejects.toMatchObject({ code: 'ENOENT' });
   });
 
-  test('tells the space it has', async () => {
+  test('reports total and free space', async () => {
     const { totalBytes, freeBytes } = await disk.space(directory);
     expect(totalBytes).toBeGreaterThan(0);
     expect(freeBytes).toBeGreaterThan(0);
     expect(freeBytes).toBeLessThanOrEqual(totalBytes);
   });
 
-  test('a directory is locked once until it is released', async () => {
+  test('a directory lock is exclusive until released', async () => {
     const lock = await disk.lock(directory);
     await expect(disk.lock(directory)).rejects.toMatchObject({ code: 'DHT_ERR_DATA_DIR_IN_USE' });
     await lock.release();
-    const again = await disk.lock(directory);
-    await again.release();
+    const secondLock = await disk.lock(directory);
+    await secondLock.release();
   });
 });

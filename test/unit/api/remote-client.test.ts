@@ -1,6 +1,6 @@
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import { expect, test } from '@jest/globals';
-import { SETTINGS } from '../../../src/app/config/settings-catalogue.ts';
+import { IP_RANGES } from '../../../src/app/config/value-types.ts';
 import { applyForwardedHeaders, remoteClient, type RemoteClient } from '../../../src/api/http/remote-client.ts';
 
 function resolve(remoteAddress: string, headers: IncomingHttpHeaders, socket: object = {}): RemoteClient {
@@ -37,7 +37,7 @@ test.each([
 });
 
 test('--trusted-proxies accepts only addresses and CIDR ranges', () => {
-  expect(SETTINGS.trustedProxies.parse('10.0.0.0/8, ::1')).toEqual(['10.0.0.0/8', '::1']);
+  expect(IP_RANGES.schema.parse('10.0.0.0/8, ::1')).toEqual(['10.0.0.0/8', '::1']);
   for (const text of ['proxy.example', '10.0.0.0/33', '10.0.0.0/', '*'])
-    expect(SETTINGS.trustedProxies.parse(text)).toBeUndefined();
+    expect(IP_RANGES.schema.safeParse(text).success).toBe(false);
 });

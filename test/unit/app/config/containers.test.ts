@@ -1,4 +1,4 @@
-/** Nodes in containers accept what the image and compose.yaml set, and a published port reaches their gateway. */
+/** Checks that the settings in the Dockerfile and compose.yaml are valid and expose the gateway. */
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { expect, test } from '@jest/globals';
@@ -10,7 +10,7 @@ interface Compose {
 }
 
 const ROOT = path.resolve(import.meta.dirname, '../../../..');
-const GIVEN: Readonly<Record<string, string>> = {
+const USER_VARIABLES: Readonly<Record<string, string>> = {
   DHT_CLUSTER_SECRET: '0123456789abcdef'.repeat(4),
   DHT_ROOT_ACCESS_KEY: 'root',
   DHT_ROOT_SECRET_KEY: 'root-secret',
@@ -19,19 +19,22 @@ const text = readFileSync(path.join(ROOT, 'compose.yaml'), 'utf8');
 const { services } = parse(text, { merge: true }) as Compose;
 const environments = Object.entries(services).map(([name, { environment }]) => [name, environment] as const);
 
-test.each(environments)('%s of compose.yaml starts and can be reached', (name, environment) => {
-  const given = Object.entries(environment).map(([key, value]) => [
-    key,
-    value.replace(/\$\{(\w+):\?.*\}/, (_, variable: string) => GIVEN[variable] ?? ''),
-  ]);
-  const outcome = parseSettings([], Object.fromEntries(given) as Record<string, string>);
-  if (outcome.kind !== 'settings') throw new Error(JSON.stringify(outcome));
-  expect(outcome.settings).toMatchObject({ host: name, rootAccessKey: 'root', bootstrapExpect: 1 });
-  expect(outcome.settings.join.map(({ host }) => host)).toEqual(environments.map(([host]) => host));
-  expect(interfaces(outcome.settings)).toMatchObject({ listen: '::', httpListen: '::' });
-});
+test.each(environments)(
+  'compose.yaml service %s has valid settings and listens on all interfaces',
+  (name, environment) => {
+    const entries = Object.entries(environment).map(([key, value]) => [
+      key,
+      value.replace(/\$\{(\w+):\?.*\}/, (_, variable: string) => USER_VARIABLES[variable] ?? ''),
+    ]);
+    const outcome = parseSettings([], Object.fromEntries(entries) as Record<string, string>);
+    if (outcome.kind !== 'settings') throw new Error(JSON.stringify(outcome));
+    expect(outcome.settings).toMatchObject({ host: name, rootAccessKey: 'root', bootstrapExpect: 1 });
+    expect(outcome.settings.join.map(({ host }) => host)).toEqual(environments.map(([host]) => host));
+    expect(interfaces(outcome.settings)).toMatchObject({ listen: '::', httpListen: '::' });
+  },
+);
 
-test('the gateway of the image can be reached, also without a name for the node', () => {
+test('the image exposes the gateway even without a host name', () => {
   const dockerfile = readFileSync(path.join(ROOT, 'Dockerfile'), 'utf8');
   const environment = [...dockerfile.matchAll(/^(?:ENV| {3}) (DHT_\w+)=(\S+)/gm)].map(([, name, value]) => [
     name,

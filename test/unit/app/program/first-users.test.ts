@@ -22,8 +22,8 @@ beforeEach(() => {
   identities = new Identities({ documents, vault, clock, random, log: silentLog, rootKey: () => null });
 });
 
-describe('the users of a file', () => {
-  test('are made with their keys, whichever node is first', async () => {
+describe('--users-file', () => {
+  test('creates users and keys when several nodes start concurrently', async () => {
     const users = parseFirstUsers(FILE);
     await Promise.all([makeFirstUsers(identities, users), makeFirstUsers(identities, users)]);
     expect((await identities.users()).map(({ name }) => name).toSorted()).toEqual(['anna', 'bert']);
@@ -33,7 +33,7 @@ describe('the users of a file', () => {
     });
   });
 
-  test('stay as they are when they are there already', async () => {
+  test('leaves existing users unchanged', async () => {
     await identities.saveUser({ name: 'anna', grants: [], mayCreateBuckets: false, roles: [] }, 'create');
     await makeFirstUsers(identities, parseFirstUsers(FILE));
     expect(await identities.user('anna')).toMatchObject({ grants: [] });
@@ -41,12 +41,12 @@ describe('the users of a file', () => {
   });
 
   test.each([
-    ['{', 'it is not JSON'],
-    ['{}', 'it is no list of users'],
-    ['[{}]', 'user 1 needs a name'],
+    ['{', 'not valid JSON'],
+    ['{}', 'expected array'],
+    ['[{}]', '[0].name'],
     ['[{"name":"anna","grants":[{"resource":"photos/","rights":["fly"]}]}]', 'anna: rights is a list of'],
-    ['[{"name":"anna","keys":[{"secretKey":"secret-of-anna"}]}]', 'anna: a key has accessKey and secretKey'],
-  ])('are refused when the file is %s', (text, detail) => {
+    ['[{"name":"anna","keys":[{"secretKey":"secret-of-anna"}]}]', '[0].keys[0].accessKey'],
+  ])('rejects %s', (text, detail) => {
     expect(() => parseFirstUsers(text)).toThrow(detail);
     expect(() => parseFirstUsers(text)).not.toThrow('secret-of-anna');
   });

@@ -4,7 +4,7 @@ import { warnOfUnknownNames } from '../../../../src/app/program/unknown-names.ts
 import { RecordingLog } from '../../../support/recording-log.ts';
 import { FakeAdapters } from '../../cli/commands/fake-adapters.ts';
 
-async function warned(...args: readonly string[]): Promise<readonly unknown[]> {
+async function collectWarnings(...args: readonly string[]): Promise<readonly unknown[]> {
   const outcome = parseSettings([...args, '--insecure-transport'], {});
   if (outcome.kind !== 'settings') throw new Error(JSON.stringify(outcome));
   const log = new RecordingLog();
@@ -17,17 +17,17 @@ async function warned(...args: readonly string[]): Promise<readonly unknown[]> {
   return log.lines.map(({ fields }) => fields['detail']);
 }
 
-test('names that do not resolve are told, with what to do', async () => {
-  const todo = 'Correct it, add it to DNS, or give an IP address';
-  expect(await warned('--host', 'typo', '--join', 'typo:1,known:1,gone:1,gone:2')).toEqual([
-    `--host has "typo", which doesn't resolve: other nodes cannot reach this one. ${todo}`,
-    `--join has "gone", which doesn't resolve: this node cannot reach that one. ${todo}`,
+test('warns about host names that do not resolve', async () => {
+  const advice = 'Correct the name, add it to DNS, or use an IP address';
+  expect(await collectWarnings('--host', 'typo', '--join', 'typo:1,known:1,gone:1,gone:2')).toEqual([
+    `--host "typo" does not resolve, so other nodes cannot reach this node. ${advice}`,
+    `--join "gone" does not resolve, so this node cannot reach that host. ${advice}`,
   ]);
-  expect(await warned('--host', 'mine', '--advertise', 'typo:1')).toEqual([
-    `--advertise has "typo", which doesn't resolve: other nodes cannot reach this one. ${todo}`,
+  expect(await collectWarnings('--host', 'local', '--advertise', 'typo:1')).toEqual([
+    `--advertise "typo" does not resolve, so other nodes cannot reach this node. ${advice}`,
   ]);
 });
 
-test('a host that only names the node need not resolve', async () => {
-  expect(await warned('--host', 'mine', '--advertise', 'known:1')).toEqual([]);
+test('--host need not resolve if --advertise is set', async () => {
+  expect(await collectWarnings('--host', 'local', '--advertise', 'known:1')).toEqual([]);
 });

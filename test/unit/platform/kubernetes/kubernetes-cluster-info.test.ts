@@ -7,7 +7,7 @@ import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
 import { silentLog } from '../../../support/silent-log.ts';
 import { MockApi } from '../../../support/mock-kubernetes-api.ts';
 
-/** Long enough for any machine; only the test of a silent API waits for its end. */
+/** Long enough for a slow machine. The timeout test uses its own, shorter value. */
 const CALL_TIMEOUT_MS = 30_000;
 
 let api: MockApi;
@@ -30,8 +30,8 @@ beforeEach(async () => {
 });
 afterEach(() => api.stop());
 
-describe('how many nodes are wanted', () => {
-  test('is read afresh, from the spec', async () => {
+describe('desired replica count', () => {
+  test('is read from the StatefulSet spec on every call', async () => {
     expect(await info.desired()).toEqual({ kind: 'known', uid: 'u1', replicas: 3, firstOrdinal: 0, isDeleting: false });
     api.statefulSet = {
       metadata: { uid: 'u1', deletionTimestamp: '2026-01-01T00:00:00Z' },
@@ -41,19 +41,19 @@ describe('how many nodes are wanted', () => {
     expect(await info.desired()).toEqual({ kind: 'known', uid: 'u1', replicas: 5, firstOrdinal: 2, isDeleting: true });
   });
 
-  test('is known of a moment: the last at which the API said how things stand', async () => {
+  test('updates the last-sync metric only on success', async () => {
     const lastSync = async (): Promise<number> =>
       Number(
         /^dht_kubernetes_last_sync_timestamp_seconds\{resource="statefulsets"\} (\S+)$/m.exec(await meter.text())?.[1],
       );
     expect(await lastSync()).toBe(0);
-    const begin = Date.now() / 1000;
+    const startTime = Date.now() / 1000;
     await info.desired();
-    const synced = await lastSync();
-    expect(synced).toBeGreaterThanOrEqual(begin - 0.001);
+    const syncTime = await lastSync();
+    expect(syncTime).toBeGreaterThanOrEqual(startTime - 0.001);
     api.fault = 500;
     await info.desired();
-    expect(await lastSync()).toBe(synced);
+    expect(await lastSync()).toBe(syncTime);
   });
 
   test('is "gone" only for a 404', async () => {
@@ -61,12 +61,12 @@ describe('how many nodes are wanted', () => {
     expect(await info.desired()).toEqual({ kind: 'gone' });
   });
 
-  test.each([401, 403, 429, 500, 503])('is unknown when the API answers %d', async (status) => {
+  test.each([401, 403, 429, 500, 503])('is unknown if the API returns %d', async (status) => {
     api.fault = status;
     expect((await info.desired()).kind).toBe('unknown');
   });
 
-  test('is unknown when the API is silent, within the time-out, and counted so', async () => {
+  test('is unknown if the API times out, and the timeout is counted', async () => {
     api.fault = 'silent';
     meter = new PromMeter({ version: '0', revision: '0', nodeVersion: '0' });
     expect((await (await load(100)).desired()).kind).toBe('unknown');
@@ -75,7 +75,7 @@ describe('how many nodes are wanted', () => {
     );
   });
 
-  test('is unknown when nobody listens, or the answer makes no sense', async () => {
+  test('is unknown if the response is incomplete or the API is unreachable', async () => {
     api.statefulSet = { metadata: {}, spec: {} };
     expect((await info.desired()).kind).toBe('unknown');
     await api.stop();
@@ -84,57 +84,57 @@ describe('how many nodes are wanted', () => {
   });
 });
 
-describe('agreement through the Secret', () => {
+describe('coordination through the Secret', () => {
   const agreement = (): ClusterAgreement =>
     new ClusterAgreement({ info, clock: new NodeClock(), random: new NodeRandom(), log: silentLog });
 
-  test('the first fills the secret, the others read it', async () => {
+  test('concurrent nodes agree on one generated secret', async () => {
     const [a, b, c] = await Promise.all([agreement().secret(), agreement().secret(), agreement().secret()]);
     expect(a).toMatch(/^[0-9a-f]{64}$/);
     expect(b).toBe(a);
     expect(c).toBe(a);
   });
 
-  test('who loses the race takes what the winner wrote, and keeps the other entry', async () => {
-    api.write({ secret: 'the one that an operator chose, long' });
+  test("the loser of a race adopts the winner's value and preserves other entries", async () => {
+    api.write({ secret: 'an operator-provided cluster secret' });
     api.beforeUpdate = () => {
       api.write({ clusterId: 'first' });
     };
     expect(await agreement().recordMember('second', 'u1')).toBe('first');
-    expect(await agreement().secret()).toBe('the one that an operator chose, long');
+    expect(await agreement().secret()).toBe('an operator-provided cluster secret');
   });
 
-  test('a new installation gets one first token, whoever of its nodes is first', async () => {
+  test('concurrent nodes of a new installation agree on one initial token', async () => {
     const [a, b] = await Promise.all([agreement().tokens(true), agreement().tokens(true)]);
     expect(a).toMatch(/^first:[0-9a-f]{48}$/);
     expect(b).toBe(a);
-    await agreement().recordMember('founded', 'u1');
+    await agreement().recordMember('bootstrapped', 'u1');
     expect(await agreement().tokens(true)).toBe(a);
   });
 
-  test('a ring that was founded without a token stays open to its users, unless it was told otherwise', async () => {
-    api.write({ secret: 'the one that an operator chose, long', clusterId: 'old' });
+  test('a cluster that predates tokens keeps anonymous access, unless the caller disallows it', async () => {
+    api.write({ secret: 'an operator-provided cluster secret', clusterId: 'old' });
     expect(await agreement().tokens(true)).toBe('anonymous');
     expect(await agreement().tokens(false)).toBe('anonymous');
     api.write({ tokens: '' });
     expect(await agreement().tokens(false)).toMatch(/^first:/);
   });
 
-  test('tokens that an operator wrote are kept', async () => {
+  test('keeps tokens set by an operator', async () => {
     api.write({ tokens: 'web:a-token-of-the-operator\n' });
     expect(await agreement().tokens(true)).toBe('web:a-token-of-the-operator');
   });
 
-  test('waits for the API as long as it takes', async () => {
+  test('retries until the API recovers', async () => {
     api.fault = 503;
-    const asked = agreement().secret();
+    const pendingSecret = agreement().secret();
     await new Promise((resolve) => {
       setTimeout(resolve, 400);
     });
     expect(api.requests.length).toBeGreaterThan(0);
     api.fault = null;
-    api.write({ secret: 'there at last, after some failures' });
-    expect(await asked).toBe('there at last, after some failures');
+    api.write({ secret: 'a secret written after the outage' });
+    expect(await pendingSecret).toBe('a secret written after the outage');
   });
 });
 
@@ -177,7 +177,7 @@ describe('bootstrapping when the Secret records another cluster', () => {
           api.write({ statefulSetUid: 'u2' });
         }),
     ],
-  ])('is refused if %s', async (_when, detail, arrange) => {
+  ])('is rejected if %s', async (_when, detail, arrange) => {
     await arrange();
     expect(await agreement().claimBootstrap('new', 'u2')).toEqual({
       kind: 'refused',

@@ -4,16 +4,16 @@ import type { ClusterInfo, DesiredNodes } from '../../../../src/common/ports/clu
 import { Simulation } from '../../../simulation/harness/simulation.ts';
 import { RecordingLog } from '../../../support/recording-log.ts';
 
-const THREE: DesiredNodes = { kind: 'known', uid: 'u', replicas: 3, firstOrdinal: 0, isDeleting: false };
+const THREE_REPLICAS: DesiredNodes = { kind: 'known', uid: 'u', replicas: 3, firstOrdinal: 0, isDeleting: false };
 
-test('how many members are wanted is what the last read told, and unknown when it told nothing', async () => {
+test('the desired member count follows the latest read, and is null if that read failed', async () => {
   const sim = new Simulation({ seed: 1, durationMsMax: 600_000, eventsMax: 10_000, linesMax: 10 });
-  let desired: DesiredNodes = THREE;
+  let desired: DesiredNodes = THREE_REPLICAS;
   const info: ClusterInfo = {
     desired: () => Promise.resolve(desired),
-    retainedClaims: () => Promise.resolve({ kind: 'unknown', detail: 'not asked for' }),
-    record: () => Promise.resolve({ kind: 'unknown', detail: 'not asked for' }),
-    fill: () => Promise.resolve({ kind: 'unknown', detail: 'not asked for' }),
+    retainedClaims: () => Promise.resolve({ kind: 'unknown', detail: 'unused' }),
+    record: () => Promise.resolve({ kind: 'unknown', detail: 'unused' }),
+    fill: () => Promise.resolve({ kind: 'unknown', detail: 'unused' }),
   };
   const installation = new Installation(
     { info, clock: sim.clock, random: sim.random, log: new RecordingLog() },
@@ -27,15 +27,15 @@ test('how many members are wanted is what the last read told, and unknown when i
       () => [],
       () => undefined,
     );
-    for (const [next, wanted] of [
-      [{ ...THREE, replicas: 5 }, 5],
-      [{ kind: 'unknown', detail: 'no answer' }, null],
-      [THREE, 3],
+    for (const [next, expected] of [
+      [{ ...THREE_REPLICAS, replicas: 5 }, 5],
+      [{ kind: 'unknown', detail: 'no response' }, null],
+      [THREE_REPLICAS, 3],
       [{ kind: 'gone' }, null],
     ] as const) {
       desired = next;
       await sim.clock.sleep(60_000);
-      expect([next.kind, installation.wantedMembers]).toEqual([next.kind, wanted]);
+      expect([next.kind, installation.wantedMembers]).toEqual([next.kind, expected]);
     }
     installation.stop();
   });

@@ -1,4 +1,4 @@
-/** The audit log's output when it is slow, full or rotated. */
+/** Tests the audit log output when it is slow, full or rotated. */
 import { mkdtempSync, readFileSync, renameSync, rmSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
@@ -28,7 +28,7 @@ test.each(['EAGAIN', 'ENOSPC'])(
   },
 );
 
-test('a renamed file is replaced by a new one', () => {
+test('reopens the file after it is renamed', () => {
   const directory = mkdtempSync(path.join(os.tmpdir(), 'dht-audit-'));
   const file = path.join(directory, 'audit');
   const output = auditOutput(file, recordEvents());

@@ -2,7 +2,7 @@ import { afterEach, expect, test } from '@jest/globals';
 import { createServer, Server, type AddressInfo, type ListenOptions } from 'node:net';
 import { bindServer } from '../../../../src/platform/runtime/bind-server.ts';
 
-/** As on a kernel without IPv6 (ipv6.disable=1). */
+/** Simulates a kernel without IPv6 (ipv6.disable=1). */
 class Ipv4Server extends Server {
   override listen(...args: unknown[]): this {
     const [options, onListening] = args as [ListenOptions, () => void];
@@ -14,7 +14,7 @@ class Ipv4Server extends Server {
 }
 
 const servers: Server[] = [];
-const opened = <T extends Server>(server: T): T => {
+const track = <T extends Server>(server: T): T => {
   servers.push(server);
   return server;
 };
@@ -22,36 +22,36 @@ afterEach(() => {
   for (const server of servers.splice(0)) server.close();
 });
 
-const addressOf = (server: Server): string => (server.address() as AddressInfo).address;
+const getAddress = (server: Server): string => (server.address() as AddressInfo).address;
 
-test('every interface is every IPv4 interface where the system has no IPv6', async () => {
-  const server = opened(new Ipv4Server());
+test('"::" falls back to 0.0.0.0 without IPv6', async () => {
+  const server = track(new Ipv4Server());
   const port = await bindServer(server, '::', 0);
   expect(port).toBeGreaterThan(0);
-  expect(addressOf(server)).toBe('0.0.0.0');
+  expect(getAddress(server)).toBe('0.0.0.0');
 });
 
-test('an IPv6 address is not replaced by another one', async () => {
-  await expect(bindServer(opened(new Ipv4Server()), '::1', 0)).rejects.toMatchObject({ code: 'EAFNOSUPPORT' });
+test('a specific IPv6 address has no fallback', async () => {
+  await expect(bindServer(track(new Ipv4Server()), '::1', 0)).rejects.toMatchObject({ code: 'EAFNOSUPPORT' });
 });
 
-test('a name is bound by its IPv4 address, which peers dial first', async () => {
-  const server = opened(createServer());
+test('a host name binds its IPv4 address', async () => {
+  const server = track(createServer());
   await bindServer(server, 'localhost', 0);
-  expect(addressOf(server)).toBe('127.0.0.1');
+  expect(getAddress(server)).toBe('127.0.0.1');
 });
 
-test('a port in use is named', async () => {
-  const port = await bindServer(opened(createServer()), '127.0.0.1', 0);
-  await expect(bindServer(opened(createServer()), '127.0.0.1', port)).rejects.toMatchObject({
+test('reports a port in use', async () => {
+  const port = await bindServer(track(createServer()), '127.0.0.1', 0);
+  await expect(bindServer(track(createServer()), '127.0.0.1', port)).rejects.toMatchObject({
     code: 'EADDRINUSE',
-    message: `cannot listen on port ${port} of 127.0.0.1: another process uses this port (EADDRINUSE)`,
+    message: `cannot listen on port ${port} of 127.0.0.1: the port is already in use (EADDRINUSE)`,
   });
 });
 
-test('a name that does not resolve is named', async () => {
-  await expect(bindServer(opened(createServer()), 'no.such.invalid', 0)).rejects.toMatchObject({
+test('reports a name that does not resolve', async () => {
+  await expect(bindServer(track(createServer()), 'no.such.invalid', 0)).rejects.toMatchObject({
     code: expect.stringMatching(/ENOTFOUND|EAI_AGAIN/),
-    message: `cannot listen on "no.such.invalid": this name doesn't resolve; give an IP address of this machine`,
+    message: 'cannot listen on "no.such.invalid": the name does not resolve; use a local IP address',
   });
 });

@@ -1,31 +1,39 @@
-/**
- * The lines of the log: none of its own fields can be hidden, and a full volume under it costs lines and nothing else.
- */
+/** Tests log formatting, and that a full or stalled output only drops lines. */
 import { describe, expect, test } from '@jest/globals';
-import { JsonLog } from '../../../../src/platform/runtime/json-log.ts';
+import type { Log } from '../../../../src/common/ports/log.ts';
+import { createLogger } from '../../../../src/platform/runtime/json-log.ts';
 import { lineWriter, waitingWriter } from '../../../../src/platform/runtime/log-output.ts';
 
-const logTo = (lines: string[], format: 'json' | 'text'): JsonLog =>
-  new JsonLog(
-    {
-      write: (line) => {
-        lines.push(line);
-      },
-    },
-    { level: 'info', format, fields: { node: 'a:1' } },
-  );
+const logTo = (lines: string[], format: 'json' | 'text'): Log =>
+  createLogger((line) => lines.push(line), { level: 'info', format, fields: { node: 'a:1' } });
 
-describe('a field with a name that the log uses itself', () => {
+test('writes one JSON or text line per entry, escapes control characters and filters by level', () => {
+  const lines: string[] = [];
+  logTo(lines, 'json').child({ peer: 'b' }).info('Event', { name: 'x\ny' });
+  logTo(lines, 'text').error('Event', { name: 'x\ny\x1b', count: 2 });
+  logTo(lines, 'json').debug('Filtered');
+  expect(JSON.parse(lines[0] ?? '')).toMatchObject({
+    level: 'info',
+    message: 'Event',
+    node: 'a:1',
+    peer: 'b',
+    name: 'x\ny',
+  });
+  expect(lines[1]).toMatch(/^\S+ ERROR Event node=a:1 name="x\\ny\\u001b" count=2\n$/);
+  expect(lines).toHaveLength(2);
+});
+
+describe('a field with a reserved name', () => {
   const fields = { time: 'never', level: 'low', message: 'Other', node: 'b:2', name: 'x' };
 
-  test("stands beside the log's own, as JSON", () => {
+  test('is prefixed in JSON format', () => {
     const lines: string[] = [];
-    logTo(lines, 'json').error('Said', fields);
+    logTo(lines, 'json').error('Event', fields);
     const { time, ...line } = JSON.parse(lines[0] ?? '') as Record<string, unknown>;
     expect(Date.parse(String(time))).toBeGreaterThan(0);
     expect(line).toEqual({
       level: 'error',
-      message: 'Said',
+      message: 'Event',
       node: 'a:1',
       name: 'x',
       'fields.time': 'never',
@@ -35,15 +43,15 @@ describe('a field with a name that the log uses itself', () => {
     });
   });
 
-  test("stands beside the log's own, as text", () => {
+  test('is prefixed in text format', () => {
     const lines: string[] = [];
-    logTo(lines, 'text').error('Said', { level: 'low' });
-    expect(lines[0]).toMatch(/^\S+ ERROR Said node=a:1 fields\.level=low\n$/);
+    logTo(lines, 'text').error('Event', { level: 'low' });
+    expect(lines[0]).toMatch(/^\S+ ERROR Event node=a:1 fields\.level=low\n$/);
   });
 
-  test("hides none of a child log's either", () => {
+  test("does not override a child logger's fields", () => {
     const lines: string[] = [];
-    logTo(lines, 'json').child({ level: 'one', peer: 'c' }).warn('Said', { level: 'two', peer: 'd' });
+    logTo(lines, 'json').child({ level: 'one', peer: 'c' }).warn('Event', { level: 'two', peer: 'd' });
     expect(JSON.parse(lines[0] ?? '')).toMatchObject({
       level: 'warn',
       peer: 'c',
@@ -54,62 +62,62 @@ describe('a field with a name that the log uses itself', () => {
   });
 });
 
-describe('an output without room', () => {
-  test('loses lines, never the form of later ones, and their number is told', () => {
+describe('a full output', () => {
+  test('drops lines, keeps later lines intact and reports the count', () => {
     let written = '';
-    let room = 20;
-    const lost: number[] = [];
+    let freeBytes = 20;
+    const lostCounts: number[] = [];
     const write = lineWriter({
       write: (bytes) => {
-        if (room === 0) throw Object.assign(new Error('full'), { code: 'ENOSPC' });
-        const taken = bytes.subarray(0, room);
-        written += taken.toString();
-        room -= taken.length;
-        return taken.length;
+        if (freeBytes === 0) throw Object.assign(new Error('full'), { code: 'ENOSPC' });
+        const accepted = bytes.subarray(0, freeBytes);
+        written += accepted.toString();
+        freeBytes -= accepted.length;
+        return accepted.length;
       },
       onLost: (count) => {
-        lost.push(count);
+        lostCounts.push(count);
       },
     });
     write('{"first":1}\n');
     write('{"second":2}\n');
     write('{"third":3}\n');
-    expect(lost).toEqual([]);
-    room = 1000;
+    expect(lostCounts).toEqual([]);
+    freeBytes = 1000;
     write('{"fourth":4}\n');
     write('{"fifth":5}\n');
     expect(written).toBe('{"first":1}\n{"second\n{"fourth":4}\n{"fifth":5}\n');
-    expect(lost).toEqual([2]);
+    expect(lostCounts).toEqual([2]);
   });
 });
 
-describe('an output whose reader stands still', () => {
-  test('gets its lines later, in order; those beyond a mebibyte are lost, and their number is told', async () => {
+describe('an output with a stalled reader', () => {
+  test('buffers up to 1 MiB in order, drops the rest and reports the count', async () => {
     let written = '';
-    let isStill = false;
-    const lost: number[] = [];
+    let isStalled = false;
+    const lostCounts: number[] = [];
     const write = waitingWriter({
       write: (bytes) => {
-        if (isStill) throw Object.assign(new Error('later'), { code: 'EAGAIN' });
-        const taken = bytes.subarray(0, 300_000);
-        written += taken.toString();
-        return taken.length;
+        if (isStalled) throw Object.assign(new Error('later'), { code: 'EAGAIN' });
+        const accepted = bytes.subarray(0, 300_000);
+        written += accepted.toString();
+        return accepted.length;
       },
       onLost: (count) => {
-        lost.push(count);
+        lostCounts.push(count);
       },
     });
     write('first\n');
-    isStill = true;
+    isStalled = true;
     write('second\n');
     write(`${'x'.repeat(1_000_000)}\n`);
     write(`${'y'.repeat(100_000)}\n`);
     write('third\n');
     expect(written).toBe('first\n');
-    isStill = false;
-    while (lost.length === 0) await new Promise((resolve) => setTimeout(resolve, 10));
+    isStalled = false;
+    while (lostCounts.length === 0) await new Promise((resolve) => setTimeout(resolve, 10));
     expect(written.replace(/x+/, 'x')).toBe('first\nsecond\nx\nthird\n');
-    expect(lost).toEqual([1]);
+    expect(lostCounts).toEqual([1]);
     write('fourth\n');
     expect(written.endsWith('third\nfourth\n')).toBe(true);
   });

@@ -12,14 +12,14 @@ afterEach(() => {
   rmSync(root, { recursive: true });
 });
 
-test('makes what is missing, and tells the first that was made', async () => {
+test('creates missing directories and returns the topmost one', async () => {
   expect(await makeDirectory(`${root}/a/b/c`)).toBe(`${root}/a`);
   expect(statSync(`${root}/a/b/c`).isDirectory()).toBe(true);
   expect(await makeDirectory(`${root}/a/b/c`)).toBeNull();
   expect(await Promise.all([1, 2, 3].map(() => makeDirectory(`${root}/d/e`)))).toHaveLength(3);
 });
 
-test('refuses a path through or onto what is no directory', async () => {
+test('rejects a path that is, or passes through, a non-directory', async () => {
   writeFileSync(`${root}/file`, '');
   symlinkSync('nowhere', `${root}/link`);
   await expect(makeDirectory(`${root}/file`)).rejects.toMatchObject({ code: 'EEXIST' });
@@ -28,6 +28,6 @@ test('refuses a path through or onto what is no directory', async () => {
 });
 
 const onLinux = process.platform === 'linux' ? test : test.skip;
-onLinux('ends where no directories can be made', async () => {
-  await expect(makeDirectory('/proc/x/y')).rejects.toThrow('/proc/x: no directory can be made in /proc');
+onLinux('terminates in /proc, where mkdir returns ENOENT', async () => {
+  await expect(makeDirectory('/proc/x/y')).rejects.toThrow('/proc/x: cannot create a directory in /proc');
 });

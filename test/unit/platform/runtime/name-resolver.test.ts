@@ -3,7 +3,7 @@ import { countLookups, NameResolver, type LookupResult } from '../../../../src/p
 import { NodeNetwork } from '../../../../src/platform/runtime/node-network.ts';
 import { RecordingMeter } from '../../../support/recording-meter.ts';
 
-function counted(): { readonly resolver: NameResolver; readonly counts: () => readonly number[] } {
+function createCountingResolver(): { readonly resolver: NameResolver; readonly counts: () => readonly number[] } {
   const meter = new RecordingMeter();
   const resolver = new NameResolver(countLookups(meter));
   return {
@@ -13,26 +13,26 @@ function counted(): { readonly resolver: NameResolver; readonly counts: () => re
   };
 }
 
-test('what is an address already needs no look-up', async () => {
-  const { resolver, counts } = counted();
+test('IP addresses and localhost need no lookup', async () => {
+  const { resolver, counts } = createCountingResolver();
   expect(await resolver.resolve('127.0.0.1')).toBe('127.0.0.1');
   expect(await resolver.resolve('::1')).toBe('::1');
   expect(await resolver.resolve('localhost')).toBe('127.0.0.1');
   expect(counts()).toEqual([0, 0, 0, 0]);
 });
 
-test('a name that nobody finds counts as one failed look-up, and every attempt counts', async () => {
-  const { resolver, counts } = counted();
+test('counts each failed lookup once and does not cache failures', async () => {
+  const { resolver, counts } = createCountingResolver();
   for (const attempts of [1, 2]) {
     await expect(resolver.resolve('no-such-name.invalid')).rejects.toThrow();
     const [ok, ...failed] = counts();
     expect(ok).toBe(0);
-    // Which one it is depends on whether there is a DNS server here.
+    // The failure type depends on whether a DNS server is reachable.
     expect(failed.reduce((sum, count) => sum + count)).toBe(attempts);
   }
 });
 
-test('the network port tells of the look-ups of its dials', async () => {
+test('NodeNetwork reports the lookups made by dial', async () => {
   const results: LookupResult[] = [];
   const network = new NodeNetwork({
     secret: null,

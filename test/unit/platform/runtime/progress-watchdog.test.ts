@@ -2,8 +2,8 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 import { beforeEach, describe, expect, test } from '@jest/globals';
 import { ProgressWatchdog, type WatchedConnection } from '../../../../src/platform/runtime/progress-watchdog.ts';
 
-const PROGRESS_BYTES_MIN = 10_000;
-const LOOKS_MAX = 3;
+const MIN_PROGRESS_BYTES = 10_000;
+const MAX_STALLED_CHECKS = 3;
 
 class FakeSocket {
   bytesRead = 0;
@@ -17,8 +17,8 @@ class FakeSocket {
   }
 }
 
-describe('the progress watchdog', () => {
-  let look: () => void;
+describe('ProgressWatchdog', () => {
+  let check: () => void;
   let socket: FakeSocket;
   const req = { complete: false, readableFlowing: true };
   const res = { closed: false, writableEnded: false, writableNeedDrain: false, headersSent: false };
@@ -26,8 +26,8 @@ describe('the progress watchdog', () => {
   beforeEach(() => {
     const watchdog = new ProgressWatchdog({
       intervalMs: 10_000,
-      sentBytesMin: PROGRESS_BYTES_MIN,
-      takingLooksMax: LOOKS_MAX,
+      sentBytesMin: MIN_PROGRESS_BYTES,
+      takingLooksMax: MAX_STALLED_CHECKS,
     });
     socket = new FakeSocket();
     Object.assign(req, { complete: false, readableFlowing: true, socket });
@@ -36,74 +36,74 @@ describe('the progress watchdog', () => {
       socket,
       exchange: { req: req as unknown as IncomingMessage, res: res as unknown as ServerResponse },
     };
-    look = () => {
+    check = () => {
       watchdog.look([connection]);
     };
   });
 
-  test('cuts a client whose body stands still between two looks', () => {
-    look();
+  test('disconnects an upload that is below the minimum rate', () => {
+    check();
     expect(socket.isCut).toBe(false);
-    socket.bytesRead += PROGRESS_BYTES_MIN - 1;
-    look();
+    socket.bytesRead += MIN_PROGRESS_BYTES - 1;
+    check();
     expect(socket.isCut).toBe(true);
   });
 
-  test('leaves a slow client alone as long as its body moves', () => {
+  test('keeps a slow upload that makes progress', () => {
     for (let i = 0; i < 100; i++) {
-      look();
-      socket.bytesRead += PROGRESS_BYTES_MIN;
+      check();
+      socket.bytesRead += MIN_PROGRESS_BYTES;
     }
     expect(socket.isCut).toBe(false);
   });
 
-  test('cuts a client that does not take its answer: bytes that are only queued do not count', () => {
+  test('disconnects a stalled download, ignoring bytes that are only queued', () => {
     req.complete = true;
     res.writableEnded = true;
-    for (let i = 0; i <= LOOKS_MAX; i++) {
+    for (let i = 0; i <= MAX_STALLED_CHECKS; i++) {
       expect(socket.isCut).toBe(false);
       socket.bytesWritten = socket.writableLength = 100_000 * i;
-      look();
+      check();
     }
     expect(socket.isCut).toBe(true);
   });
 
-  test('sees a client that takes its answer in lumps', () => {
+  test('keeps a download that progresses in bursts', () => {
     req.complete = true;
     res.writableNeedDrain = true;
     for (let i = 0; i < 30; i++) {
-      look();
-      if (i % LOOKS_MAX === 0) socket.bytesWritten += 1;
+      check();
+      if (i % MAX_STALLED_CHECKS === 0) socket.bytesWritten += 1;
     }
     expect(socket.isCut).toBe(false);
-    for (let i = 0; i <= LOOKS_MAX; i++) look();
+    for (let i = 0; i <= MAX_STALLED_CHECKS; i++) check();
     expect(socket.isCut).toBe(true);
   });
 
-  test('does not blame a client for a body that the node does not read on', () => {
+  test('does not penalize a client for server-side backpressure', () => {
     req.readableFlowing = false;
-    for (let i = 0; i < 10; i++) look();
+    for (let i = 0; i < 10; i++) check();
     expect(socket.isCut).toBe(false);
     req.readableFlowing = true;
-    look();
+    check();
     expect(socket.isCut).toBe(false);
-    look();
+    check();
     expect(socket.isCut).toBe(true);
   });
 
-  test('never judges a client that waits for the node, or between requests', () => {
+  test('ignores clients that are waiting for the server or between requests', () => {
     req.complete = true;
-    for (let i = 0; i < 10; i++) look();
+    for (let i = 0; i < 10; i++) check();
     res.writableEnded = res.closed = true;
-    for (let i = 0; i < 10; i++) look();
+    for (let i = 0; i < 10; i++) check();
     expect(socket.isCut).toBe(false);
   });
 
-  test('gives a request that just began a whole interval', () => {
+  test('gives a new request a full interval', () => {
     req.complete = true;
-    look();
+    check();
     req.complete = false;
-    look();
+    check();
     expect(socket.isCut).toBe(false);
   });
 });

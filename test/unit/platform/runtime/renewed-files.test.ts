@@ -1,4 +1,4 @@
-/** Files that are replaced while the program runs: in use soon, together, and never instead of ones that work. */
+/** Tests that changed files are reloaded together and that invalid ones never replace valid ones. */
 import { beforeEach, expect, test } from '@jest/globals';
 import type { Log } from '../../../../src/common/ports/log.ts';
 import { RENEWAL_MS, useRenewed } from '../../../../src/platform/runtime/renewed-files.ts';
@@ -6,33 +6,33 @@ import { drained, ManualClock } from '../../../support/replica-ring.ts';
 import { silentLog } from '../../../support/silent-log.ts';
 
 let clock: ManualClock;
-let stored: Map<string, string>;
-let used: string[];
+let fileContents: Map<string, string>;
+let appliedCerts: string[];
 let warnings: string[];
 
-const use = ([cert, key]: readonly Buffer[]): void => {
+const apply = ([cert, key]: readonly Buffer[]): void => {
   if (String(cert) !== String(key)) throw new Error(`the key ${String(key)} belongs to another certificate`);
-  used.push(String(cert));
+  appliedCerts.push(String(cert));
 };
 
-const begin = (): Promise<void> =>
+const startWatching = (): Promise<void> =>
   useRenewed(
     {
       clock,
       files: {
         read: (path) =>
-          stored.has(path)
-            ? Promise.resolve(Buffer.from(stored.get(path) ?? ''))
+          fileContents.has(path)
+            ? Promise.resolve(Buffer.from(fileContents.get(path) ?? ''))
             : Promise.reject(new Error(`no ${path}`)),
       },
       log,
     },
-    { what: 'certificate', paths: ['cert', 'key'], bytesMax: 100, use },
+    { description: 'certificate', paths: ['cert', 'key'], bytesMax: 100, use: apply },
   );
 
 let log: Log;
 
-async function look(): Promise<void> {
+async function poll(): Promise<void> {
   const before = clock.nowMs;
   clock.step();
   expect(clock.nowMs).toBe(before + RENEWAL_MS);
@@ -41,11 +41,11 @@ async function look(): Promise<void> {
 
 beforeEach(() => {
   clock = new ManualClock();
-  stored = new Map([
+  fileContents = new Map([
     ['cert', 'old'],
     ['key', 'old'],
   ]);
-  used = [];
+  appliedCerts = [];
   warnings = [];
   log = {
     ...silentLog,
@@ -55,44 +55,40 @@ beforeEach(() => {
   };
 });
 
-test('what can not be used at the start is an error', async () => {
-  stored.set('key', 'other');
-  await expect(begin()).rejects.toThrow('the key other belongs to another certificate');
+test('rejects invalid initial contents', async () => {
+  fileContents.set('key', 'other');
+  await expect(startWatching()).rejects.toThrow('the key other belongs to another certificate');
   expect(clock.timerCount).toBe(0);
 });
 
-test('replaced files are used once, at the next look', async () => {
-  await begin();
-  await look();
-  expect(used).toEqual(['old']);
-  stored = new Map([
+test('applies changed files once, at the next poll', async () => {
+  await startWatching();
+  await poll();
+  expect(appliedCerts).toEqual(['old']);
+  fileContents = new Map([
     ['cert', 'new'],
     ['key', 'new'],
   ]);
-  await look();
-  await look();
-  expect(used).toEqual(['old', 'new']);
+  await poll();
+  await poll();
+  expect(appliedCerts).toEqual(['old', 'new']);
   expect(warnings).toEqual([]);
 });
 
-test(
-  'half of a pair, and files that are away, leave the old ones in use, are told once, and the whole pair is used ' +
-    'when it is there',
-  async () => {
-    await begin();
-    stored.set('cert', 'new');
-    await look();
-    await look();
-    stored.delete('key');
-    await look();
-    await look();
-    expect(used).toEqual(['old']);
-    expect(warnings).toEqual([
-      'Replaced files can not be used; those before stay in use: the key old belongs to another certificate',
-      'Replaced files can not be used; those before stay in use: no key',
-    ]);
-    stored.set('key', 'new');
-    await look();
-    expect(used).toEqual(['old', 'new']);
-  },
-);
+test('keeps the old pair while the new one is incomplete, and logs each error once', async () => {
+  await startWatching();
+  fileContents.set('cert', 'new');
+  await poll();
+  await poll();
+  fileContents.delete('key');
+  await poll();
+  await poll();
+  expect(appliedCerts).toEqual(['old']);
+  expect(warnings).toEqual([
+    'Cannot reload files; keeping the previous contents: the key old belongs to another certificate',
+    'Cannot reload files; keeping the previous contents: no key',
+  ]);
+  fileContents.set('key', 'new');
+  await poll();
+  expect(appliedCerts).toEqual(['old', 'new']);
+});

@@ -1,7 +1,7 @@
 import { describe, expect, test } from '@jest/globals';
 import { despiteShortage } from '../../../../src/platform/runtime/resource-shortage.ts';
 
-const failing = (
+const createFailingOperation = (
   code: string,
   times: number,
 ): { readonly run: () => Promise<string>; readonly calls: () => number } => {
@@ -12,22 +12,22 @@ const failing = (
   };
 };
 
-describe('an operation on a file', () => {
-  test.each(['EMFILE', 'ENFILE', 'ENOMEM', 'ENOBUFS', 'EAGAIN', 'EINTR'])('is tried again after %s', async (code) => {
-    const { run, calls } = failing(code, 2);
+describe('a file operation', () => {
+  test.each(['EMFILE', 'ENFILE', 'ENOMEM', 'ENOBUFS', 'EAGAIN', 'EINTR'])('is retried after %s', async (code) => {
+    const { run, calls } = createFailingOperation(code, 2);
     expect(await despiteShortage(run)).toBe('done');
     expect(calls()).toBe(3);
   });
 
-  test('is refused as overload when the shortage lasts', async () => {
-    await expect(despiteShortage(failing('EMFILE', Infinity).run)).rejects.toMatchObject({
+  test('fails with DHT_ERR_OVERLOADED if the shortage persists', async () => {
+    await expect(despiteShortage(createFailingOperation('EMFILE', Infinity).run)).rejects.toMatchObject({
       code: 'DHT_ERR_OVERLOADED',
       cause: { code: 'EMFILE' },
     });
   });
 
-  test.each(['EIO', 'ENOSPC', 'ENOENT', 'EROFS'])('fails at once with %s, which is about the disk', async (code) => {
-    const { run, calls } = failing(code, 1);
+  test.each(['EIO', 'ENOSPC', 'ENOENT', 'EROFS'])('is not retried after the disk error %s', async (code) => {
+    const { run, calls } = createFailingOperation(code, 1);
     await expect(despiteShortage(run)).rejects.toMatchObject({ code });
     expect(calls()).toBe(1);
   });

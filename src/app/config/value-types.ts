@@ -1,0 +1,136 @@
+/** The types of setting values. Each is a zod schema that parses the text of a flag or environment variable. */
+import { z } from 'zod';
+import { CLUSTER_SECRET_BYTES_MIN } from '../../common/domain/limits.ts';
+import { addressText, isSameAddress, parseAddress, type NodeAddress } from '../../common/domain/node-address.ts';
+import { isInRange } from '../../model/access/ip-range.ts';
+import { isHost } from './host-name.ts';
+
+export interface ValueType<T> {
+  readonly schema: z.ZodType<T, string>;
+  /** Represents the value in the help. Empty for a boolean flag. */
+  readonly placeholder: string;
+  /** Describes the valid values. Completes the phrase "expected ..." in errors. */
+  readonly allowed: string;
+  /** Whether the flag may be repeated. */
+  readonly isList?: true;
+}
+
+const MAX_SECRET_BYTES = 4096;
+
+export function integer(min: number, max: number, placeholder = 'COUNT'): ValueType<number> {
+  const schema = z
+    .string()
+    .regex(/^\d{1,9}$/)
+    .transform(Number)
+    .pipe(z.number().min(min).max(max));
+  return { schema, placeholder, allowed: `an integer from ${min} to ${max}` };
+}
+
+export function seconds(min: number, max: number): ValueType<number> {
+  return integer(min, max, 'SECONDS');
+}
+
+export function oneOf<const T extends string>(placeholder: string, values: readonly T[]): ValueType<T> {
+  return { schema: z.enum(values), placeholder, allowed: `one of ${values.join(', ')}` };
+}
+
+export function matching(placeholder: string, pattern: RegExp, allowed: string): ValueType<string> {
+  return { schema: z.string().regex(pattern), placeholder, allowed };
+}
+
+function listOf<T>({ schema, placeholder, allowed }: ValueType<T>): ValueType<readonly T[]> {
+  return {
+    schema: z
+      .string()
+      .transform((text) => text.split(',').map((item) => item.trim()))
+      .pipe(z.array(schema)),
+    placeholder,
+    allowed: `${allowed} (repeat the flag or separate with commas)`,
+    isList: true,
+  };
+}
+
+export const BOOLEAN: ValueType<boolean> = {
+  schema: z.stringbool({ truthy: ['true'], falsy: ['false'], case: 'sensitive' }),
+  placeholder: '',
+  allowed: 'true or false',
+};
+
+export const PORT: ValueType<number> = { ...integer(0, 65_535, 'PORT'), allowed: 'a port from 0 (ephemeral) to 65535' };
+
+export const HOST: ValueType<string> = {
+  schema: z.string().refine(isHost),
+  placeholder: 'HOST',
+  allowed: 'a host name or an IP address, without a port',
+};
+
+export const FILE = matching('FILE', /^[^\0]+$/, 'a path');
+
+export const ADDRESS: ValueType<NodeAddress> = {
+  schema: z
+    .string()
+    .transform(parseAddress)
+    .pipe(z.object({ host: HOST.schema, port: z.number() })),
+  placeholder: 'HOST:PORT',
+  allowed: 'host:port',
+};
+
+/** Ignores duplicates and empty items, such as the trailing comma that scripts often produce. */
+export const SEED_ADDRESSES: ValueType<readonly NodeAddress[]> = {
+  ...listOf({ ...ADDRESS, allowed: 'host:port with a port from 1 to 65535' }),
+  schema: z
+    .string()
+    .transform((text) => text.split(',').flatMap((item) => item.trim() || []))
+    .pipe(z.array(ADDRESS.schema.refine(({ port }) => port !== 0)).min(1))
+    .transform((addresses) =>
+      addresses.filter((a, i) => addresses.findIndex((b) => isSameAddress(addressText(a), addressText(b))) === i),
+    ),
+};
+
+export const ORIGIN: ValueType<string> = {
+  schema: z
+    .string()
+    .regex(/^https?:\/\/[^/?#\s]+\/?$/)
+    .transform((url) => url.replace(/\/$/, '')),
+  placeholder: 'URL',
+  allowed: 'a URL without a path, such as https://files.example.com',
+};
+
+export const SECRET: ValueType<string> = {
+  schema: z
+    .string()
+    .refine(
+      (text) => Buffer.byteLength(text) >= CLUSTER_SECRET_BYTES_MIN && Buffer.byteLength(text) <= MAX_SECRET_BYTES,
+    ),
+  placeholder: 'TEXT',
+  allowed: `${CLUSTER_SECRET_BYTES_MIN} to ${MAX_SECRET_BYTES} bytes of text`,
+};
+
+export const ACCESS_KEY = matching('TEXT', /^[\w.-]{3,128}$/, '3 to 128 letters, digits, underscores, dots or hyphens');
+
+export const SECRET_KEY = matching(
+  'TEXT',
+  /^[\x21-\x7e]{8,128}$/,
+  '8 to 128 printable ASCII characters, without spaces',
+);
+
+export const KUBERNETES_NAME = matching(
+  'NAME',
+  /^[a-z0-9](?:[a-z0-9.-]{0,251}[a-z0-9])?$/,
+  'a Kubernetes object name (lowercase letters, digits, hyphens and dots)',
+);
+
+export const BUCKET_NAMES = listOf(
+  matching('NAME', /^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$/, '3 to 63 lowercase letters, digits, dots or hyphens'),
+);
+
+export const HOST_PATTERNS = listOf(
+  matching('HOST', /^(?:\*|(?:\*\.)?\w[\w.-]{0,252})$/, 'a host name without a port, "*.example.org" or "*"'),
+);
+
+export const IP_RANGES = listOf({
+  // A range is well-formed if and only if it contains its own base address.
+  schema: z.string().refine((range) => isInRange(range.split('/')[0] ?? '', range)),
+  placeholder: 'CIDR',
+  allowed: 'an IP address or a CIDR range such as 10.0.0.0/8',
+});
