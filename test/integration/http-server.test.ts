@@ -204,10 +204,10 @@ describe.each([
     await until(() => idleSockets.filter(({ closed }) => closed).length >= 40);
     for (let i = 0; i < 5; i++) {
       const client = connect(isTls);
-      client.socket.write(get('/wanted'));
+      client.socket.write(get('/active'));
       await until(() => pending.length === i + 1);
       pending[i]?.answer();
-      await until(() => client.received().includes('/wanted;'));
+      await until(() => client.received().includes('/active;'));
     }
     for (const socket of idleSockets) socket.destroy();
   });

@@ -22,7 +22,7 @@ import { CERTIFICATE, CERTIFICATE_KEY } from '../support/gateway-certificate.ts'
 import { silentLog } from '../support/silent-log.ts';
 
 describe('NodeLocalFiles', () => {
-  const before = process.cwd();
+  const original = process.cwd();
   let directory: string;
   let files: NodeLocalFiles;
 
@@ -34,7 +34,7 @@ describe('NodeLocalFiles', () => {
   });
 
   afterEach(() => {
-    process.chdir(before);
+    process.chdir(original);
     fs.rmSync(directory, { recursive: true });
   });
 
@@ -241,12 +241,16 @@ describe('NodeLocalFiles', () => {
     await part.abandon('keep');
     expect(await target.unfinished()).toBe('1-a');
     expect(await (await resolveTarget('f.b')).unfinished()).toBeNull();
-    const again = await target.begin('1-a');
-    const existingData = await again.kept();
-    expect([again.size, (await existingData.next())?.toString(), await existingData.next()]).toEqual([4, 'half', null]);
+    const second = await target.begin('1-a');
+    const existingData = await second.kept();
+    expect([second.size, (await existingData.next())?.toString(), await existingData.next()]).toEqual([
+      4,
+      'half',
+      null,
+    ]);
     await existingData.close();
-    await again.append(Buffer.from('+rest'));
-    await again.finish();
+    await second.append(Buffer.from('+rest'));
+    await second.finish();
     expect(fs.readFileSync('f', 'utf8')).toBe('half+rest');
     await (await target.begin('1-a')).abandon('keep');
     await (await target.begin('2-b')).abandon('keep');
@@ -286,12 +290,12 @@ describe('NodeLocalFiles', () => {
     const long = (end: string): string => `${'ä'.repeat(60)}${end}`;
     const one = await (await files.placeBelow([long('1')])).begin('1-a');
     const two = await (await files.placeBelow([long('2')])).begin('2-b');
-    const [free, other] = [
+    const [weakTagged, other] = [
       await (await files.placeBelow(['x'])).begin('W/"weak"'),
       await (await files.placeBelow(['x'])).begin(''),
     ];
     expect(fs.readdirSync('.')).toHaveLength(4);
-    for (const part of [one, two, free, other]) await part.abandon('drop');
+    for (const part of [one, two, weakTagged, other]) await part.abandon('drop');
     expect(fs.readdirSync('.')).toEqual([]);
   });
 
@@ -347,13 +351,13 @@ describe('NodeLocalFiles', () => {
       fs.utimesSync('f', (Date.now() - ageMs) / 1000, (Date.now() - ageMs) / 1000);
       let bytesReturned = 0;
       const open = await files.open('f');
-      const all = async (): Promise<void> => {
+      const readAll = async (): Promise<void> => {
         for (let chunk = await open.next(); chunk !== null; chunk = await open.next()) {
           if (bytesReturned === 0) change();
           bytesReturned += chunk.length;
         }
       };
-      await expect(all()).rejects.toThrow(FileChanged);
+      await expect(readAll()).rejects.toThrow(FileChanged);
       expect(bytesReturned).toBeLessThan(size);
       await open.close();
     }
@@ -375,26 +379,26 @@ describe('NodeLocalFiles', () => {
     for (const size of fs.statfsSync('.').type === TMPFS ? [MIB] : [MIB, LARGE]) {
       fs.writeFileSync('f', Buffer.alloc(size));
       const writer = spawn('python3', ['-c', program]);
-      const written = () => new Promise((resolve) => writer.stdout.once('data', resolve));
+      const waitForWrite = () => new Promise((resolve) => writer.stdout.once('data', resolve));
       const ended = new Promise((resolve) => writer.on('close', resolve));
-      await written();
+      await waitForWrite();
       await new Promise((resolve) => setTimeout(resolve, 100));
       const open = await files.open('f');
       await open.next();
-      const again = written();
+      const second = waitForWrite();
       writer.stdin.write('\n');
-      await again;
-      const rest = async (): Promise<void> => {
+      await second;
+      const readRest = async (): Promise<void> => {
         while ((await open.next()) !== null);
       };
-      await expect(rest().finally(() => open.close())).rejects.toThrow(FileChanged);
+      await expect(readRest().finally(() => open.close())).rejects.toThrow(FileChanged);
       writer.stdin.end('\n');
       await ended;
     }
   });
 
   test('returns the original content of a file that grows, changes mode or is replaced during the read', async () => {
-    const before = randomBytes(MIB);
+    const original = randomBytes(MIB);
     for (const change of [
       () => fs.appendFileSync('f', 'more'),
       () => fs.chmodSync('f', 0o600),
@@ -404,9 +408,9 @@ describe('NodeLocalFiles', () => {
         fs.renameSync('new', 'f');
       },
     ]) {
-      fs.writeFileSync('f', before);
+      fs.writeFileSync('f', original);
       const result = await read('f', change);
-      expect([result.size, result.bytes.equals(before)]).toEqual([MIB, true]);
+      expect([result.size, result.bytes.equals(original)]).toEqual([MIB, true]);
     }
   });
 
@@ -661,26 +665,26 @@ describe('NodeHttpClient', () => {
     });
     let next = 0;
     // The source is still being read when "100 Continue" arrives.
-    const slow = async (): Promise<Buffer | null> => {
-      const resolveTarget = next;
+    const slowSource = async (): Promise<Buffer | null> => {
+      const index = next;
       await new Promise((resolve) => {
         setTimeout(resolve, 10);
       });
-      next = resolveTarget + 1;
-      return resolveTarget < 40 ? Buffer.alloc(100, resolveTarget) : null;
+      next = index + 1;
+      return index < 40 ? Buffer.alloc(100, index) : null;
     };
-    expect((await upload(4000, slow)).body.toString()).toBe('ok');
+    expect((await upload(4000, slowSource)).body.toString()).toBe('ok');
     expect(received).toEqual(Array.from({ length: 4000 }, (_, i) => Math.floor(i / 100)));
   });
 
   test('accepts an early response and stops sending the body', async () => {
     respond = (res) => void res.writeHead(413).end('too large');
     let readCount = 0;
-    const endless = (): Promise<Buffer> => {
+    const endlessSource = (): Promise<Buffer> => {
       readCount += 1;
       return new Promise((resolve) => setImmediate(() => resolve(Buffer.alloc(1000))));
     };
-    expect((await upload(10 ** 12, endless)).status).toBe(413);
+    expect((await upload(10 ** 12, endlessSource)).status).toBe(413);
     const count = readCount;
     await new Promise((resolve) => setTimeout(resolve, 20));
     expect(readCount).toBeLessThanOrEqual(count + 1);

@@ -35,7 +35,7 @@ const createNetwork = (text: string | null, handshakesMax?: number): NodeNetwork
 async function startEchoServer(
   text: string | null,
   handshakesMax?: number,
-): Promise<{ readonly port: number; readonly refused: RefusedStream[]; readonly streams: ByteStream[] }> {
+): Promise<{ readonly port: number; readonly rejections: RefusedStream[]; readonly streams: ByteStream[] }> {
   const rejections: RefusedStream[] = [];
   const streams: ByteStream[] = [];
   const listener: Listener = await createNetwork(text, handshakesMax).listen(
@@ -59,7 +59,7 @@ async function startEchoServer(
     for (const stream of streams) stream.destroy();
     return listener.close();
   });
-  return { port: listener.port, refused: rejections, streams };
+  return { port: listener.port, rejections, streams };
 }
 
 async function echo(stream: ByteStream, text: string): Promise<string> {
@@ -172,7 +172,7 @@ describe('TLS with the cluster secret', () => {
   });
 
   test('rejects a different secret on both sides', async () => {
-    const { port, refused: rejections, streams } = await startEchoServer(SECRET);
+    const { port, rejections, streams } = await startEchoServer(SECRET);
     await expect(createNetwork(OTHER_SECRET).dial({ host: '127.0.0.1', port }, 2000)).rejects.toMatchObject({
       code: 'DHT_ERR_PEER_UNAUTHENTICATED',
     });
@@ -182,7 +182,7 @@ describe('TLS with the cluster secret', () => {
   });
 
   test('rejects a wrong key with a valid PSK identity', async () => {
-    const { port, refused: rejections, streams } = await startEchoServer(SECRET);
+    const { port, rejections, streams } = await startEchoServer(SECRET);
     const { identity } = transportKey(Buffer.from(SECRET));
     const error = await new Promise<Error>((resolve) => {
       tls
@@ -202,7 +202,7 @@ describe('TLS with the cluster secret', () => {
   });
 
   test('rejects plaintext', async () => {
-    const { port, refused: rejections, streams } = await startEchoServer(SECRET);
+    const { port, rejections, streams } = await startEchoServer(SECRET);
     expect(
       await echo(await createNetwork(null).dial({ host: '127.0.0.1', port }, 2000), 'GET / HTTP/1.1\r\n\r\n'),
     ).not.toContain('GET');
