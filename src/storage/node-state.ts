@@ -1,6 +1,8 @@
 /**
- * What a node must not forget besides registers: layout, acceptor slot, caught arcs, promised founder, and what it
- * remembers of its peers. A value that log records change one by one. Source: protocol#layouts, protocol#founding, R16.
+ * Durable node state other than registers: the layout, the layout acceptor slot, caught-up token ranges, the promised
+ * bootstrap node, and the last known log position of each peer. Mutated by log records.
+ *
+ * Source: protocol#layouts, protocol#founding, R16.
  */
 import { isZeroBallot, ZERO_BALLOT, type Ballot } from '../common/domain/ballot.ts';
 import type { ClusterId, Epoch, NodeId } from '../common/domain/ids.ts';
@@ -15,20 +17,20 @@ export interface RememberedPeer {
 }
 
 const EMPTY_SLOT: LayoutSlot = { promised: ZERO_BALLOT, accepted: null };
-/** Peers remembered: four times the largest ring, so that only ids of disks long gone are dropped. */
-const REMEMBERED_MAX = 4000;
+/** Four times the maximum cluster size, so that only the IDs of long-gone nodes are evicted. */
+const MAX_TRACKED_PEERS = 4000;
 
 export class NodeState {
   layout: Layout | null = null;
   slot: LayoutSlot = EMPTY_SLOT;
   caught: ReadonlySet<Position> = new Set();
   promisedFounder: NodeId | null = null;
-  /** Promises up to here may have been answered without being in the log. */
+  /** Promise ceiling: promises up to this ballot may have been acknowledged before being logged. */
   ceiling: Ballot = ZERO_BALLOT;
-  /** The ceiling with which this process began: promises up to here may be forgotten. Not in the log. */
+  /** The ceiling found at startup. Promises up to this ballot may have been lost in a crash. Not persisted. */
   floor: Ballot = ZERO_BALLOT;
-  /** Least recently heard of first. */
-  readonly #remembered = new Map<NodeId, RememberedPeer>();
+  /** Ordered from least to most recently updated. */
+  readonly #peers = new Map<NodeId, RememberedPeer>();
 
   adoptLayout(layout: Layout): void {
     this.layout = layout;
@@ -36,9 +38,9 @@ export class NodeState {
     this.caught = new Set();
   }
 
-  /** Arcs caught up in an epoch that has passed no longer count. */
-  setCaught(epoch: Epoch, arcEnds: readonly Position[]): void {
-    if (epoch === this.layout?.epoch) this.caught = new Set(arcEnds);
+  /** Records the caught-up token ranges. Ignored unless `epoch` is the current one. */
+  setCaught(epoch: Epoch, rangeEnds: readonly Position[]): void {
+    if (epoch === this.layout?.epoch) this.caught = new Set(rangeEnds);
   }
 
   abandonLayout(clusterId: ClusterId): void {
@@ -51,7 +53,7 @@ export class NodeState {
     this.floor = ZERO_BALLOT;
   }
 
-  /** Log records that make this state out of an empty one. */
+  /** Returns the log records that rebuild this state from an empty one. */
   records(): readonly LogRecord[] {
     const { layout, slot, caught, promisedFounder } = this;
     const records: LogRecord[] = [];
@@ -60,23 +62,24 @@ export class NodeState {
     if (layout !== null && caught.size > 0) records.push({ kind: 'caught', epoch: layout.epoch, arcEnds: [...caught] });
     if (promisedFounder !== null) records.push({ kind: 'promised-founder', founder: promisedFounder });
     if (!isZeroBallot(this.ceiling)) records.push({ kind: 'ceiling', ballot: this.ceiling });
-    for (const [peer, { boot, position }] of this.#remembered) records.push({ kind: 'remember', peer, boot, position });
+    for (const [peer, { boot, position }] of this.#peers) records.push({ kind: 'remember', peer, boot, position });
     return records;
   }
 
   remembered(peer: NodeId): RememberedPeer | null {
-    return this.#remembered.get(peer) ?? null;
+    return this.#peers.get(peer) ?? null;
   }
 
-  /** Keeps the highest; false: nothing new. */
+  /** Records a peer's boot number and log position if they are higher. Returns whether they were. */
   remember(peer: NodeId, boot: number, position: number): boolean {
-    const known = this.#remembered.get(peer);
-    const isHigher = known === undefined || boot > known.boot || (boot === known.boot && position > known.position);
+    const existing = this.#peers.get(peer);
+    const isHigher =
+      existing === undefined || boot > existing.boot || (boot === existing.boot && position > existing.position);
     if (!isHigher) return false;
-    this.#remembered.delete(peer);
-    this.#remembered.set(peer, { boot, position: Math.max(position, known?.position ?? 0) });
-    const [oldest] = this.#remembered.keys();
-    if (this.#remembered.size > REMEMBERED_MAX && oldest !== undefined) this.#remembered.delete(oldest);
+    this.#peers.delete(peer);
+    this.#peers.set(peer, { boot, position: Math.max(position, existing?.position ?? 0) });
+    const [oldest] = this.#peers.keys();
+    if (this.#peers.size > MAX_TRACKED_PEERS && oldest !== undefined) this.#peers.delete(oldest);
     return true;
   }
 }

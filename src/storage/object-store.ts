@@ -1,13 +1,14 @@
 /**
- * The local store: one log on disk, one index in memory, and a file for each large body. A change is appended to the
- * log's open batch and applied to the state in the same synchronous step; its promise is the batch's. Reads are one
- * positioned read or none.
+ * A node's storage engine: a write-ahead log, an in-memory index, and one file per large body. Each change is appended
+ * to the open batch and applied to the in-memory state in one synchronous step, and resolves when that batch is
+ * durable. A read costs at most one positioned disk read.
  *
- * Bodies are HeldBodies' business. Bytes that fail their checksum are never handed out: a body is then no longer held
- * here, a record makes its reader fail, and `onDamage` hears of both.
+ * Corrupt data is never returned. A corrupt body is marked as not stored, a corrupt record fails the read, and both are
+ * reported to `onCorruption`.
  *
- * Rejected: LevelDB, LMDB, SQLite, because their crash behaviour can't be tried in the simulator; a file for each small
- * object, because creating and syncing one takes twenty times as long as an append.
+ * Rejected alternatives: LevelDB, LMDB and SQLite (their crash behavior cannot be simulated); one file per small object
+ * (creating and fsyncing a file is twenty times slower than an append).
+ *
  * Source: protocol#registers, protocol#log, R1, R6, R7.
  */
 import type { BodyLimits } from '../common/domain/body-limits.ts';
@@ -55,57 +56,55 @@ export interface ObjectStoreDeps {
   readonly clock: Clock;
   readonly log: Log;
   readonly random: Random;
-  /** Called once, when a write or sync failed: the process must end. */
+  /** Called once, when a write or fsync fails. The process must exit. */
   readonly onFailure: (error: unknown) => void;
-  /**
-   * Stored bytes failed their checksum when they were read. `key`: the register that is no longer whole; null: none is.
-   */
+  /** Called when stored data is corrupt or missing. `key` is the register to repair, if any. */
   readonly onDamage: (detail: string, key: ObjectKey | null) => void;
 }
 
 export interface ObjectStoreOptions {
-  /** Absolute; belongs to this node alone. */
+  /** Absolute path of the node's exclusive data directory. */
   readonly directory: string;
-  /** `host:port`. */
+  /** The node name, `host:port`. */
   readonly name: string;
   readonly keyBits: number;
-  /** Bytes after which the log begins a new file. Higher: fewer files, coarser reclaiming. */
+  /** Size at which a new log segment starts. A higher value means fewer files but coarser space reclamation. */
   readonly segmentBytes: number;
-  /** Bytes of memory for decoded records and for inline bodies. Higher: more reads without the disk. */
+  /** Cache sizes for records and for inline bodies. */
   readonly recordCacheBytes: number;
   readonly bodyCacheBytes: number;
-  /** Bodies without a record that are kept. Higher: more writes under way, about 200 bytes of memory each. */
+  /** Maximum number of staged bodies, at about 200 bytes of memory each. Bounds the writes in flight. */
   readonly stagedBodiesMax: number;
-  /** Bytes of memory for the index of all names. Higher: more objects. */
+  /** Memory budget of the index. Bounds the number of objects. */
   readonly indexBytesMax: number;
-  /** Chunks, time to live and time to linger of bodies. */
+  /** Chunk size, staging TTL and linger time of bodies. */
   readonly bodies: BodyLimits;
-  /** Checkpoints, and what becomes of segments. */
+  /** Checkpoint and compaction settings. */
   readonly upkeep: LogUpkeepTuning;
-  /** How the volume is watched and what is kept free on it. */
+  /** Free space monitoring and ballast settings. */
   readonly space: SpaceTuning;
-  /** True only in tests that show what acknowledging before the sync breaks. */
+  /** Test only: acknowledges changes before the fsync, violating R1. */
   readonly resolveBeforeSync: boolean;
-  /** The same for removing a body's file before the record that replaces it is durable (rule R7). */
+  /** Test only: unlinks a body file before its replacement is durable, violating R7. */
   readonly unlinkBeforeSync: boolean;
-  /** The same for a node that has its old id on an empty disk (rule R16). */
+  /** Test only: reuses the node ID after a disk wipe, violating R16. */
   readonly keepsIdWithoutDisk: boolean;
 }
 
 export type OpenOutcome =
   | { readonly kind: 'opened'; readonly store: ObjectStore }
   | Exclude<OpenRefusal, { kind: 'damaged' }>
-  /** `addresses`: where members of its ring were, as far as can be read. */
+  /** `addresses` lists the cluster members that could still be read from the corrupt directory. */
   | (Extract<OpenRefusal, { kind: 'damaged' }> & { readonly addresses: readonly string[] });
 
-/** Names that are looked through without letting others go on. */
-const NAMES_AT_ONCE = 2_000;
+/** Names scanned before yielding to the event loop. */
+const NAME_SCAN_BATCH_SIZE = 2_000;
 
-/** A read that fails tells nothing about what is stored; who asked is told, and asks another replica. */
-function cannotRead(error: unknown): never {
+/** A failed read does not imply corruption. The error is passed to the caller, which tries another replica. */
+function throwReadError(error: unknown): never {
   throw error instanceof DhtError
     ? error
-    : new DhtError('DHT_ERR_DISK_FAILED', 'the disk failed to read', { cause: error });
+    : new DhtError('DHT_ERR_DISK_FAILED', 'failed to read from disk', { cause: error });
 }
 
 export class ObjectStore implements RegisterStore, NodeStateStore {
@@ -116,18 +115,18 @@ export class ObjectStore implements RegisterStore, NodeStateStore {
   readonly #lock: DiskLock;
   readonly #owner: OwnerWatch;
   readonly #log: WriteAheadLog;
-  readonly #upkeep: LogUpkeep;
-  readonly #records: LogCache;
+  readonly #maintenance: LogUpkeep;
+  readonly #recordCache: LogCache;
   readonly #bodies: HeldBodies;
   readonly #space: SpaceGuard;
   readonly #budget: IndexBudget;
   readonly #ceiling: PromiseCeiling;
-  #marking: Promise<void> | null = null;
-  /** Peers remembered since the last batch. */
-  readonly #unwrittenPeers = new Set<NodeId>();
+  #identityUpdate: Promise<void> | null = null;
+  /** Peers whose position was updated since the last batch. */
+  readonly #dirtyPeers = new Set<NodeId>();
   readonly recoveredPosition: number;
 
-  /** Rejects only with errors of the disk itself. */
+  /** Opens and recovers the store. An unusable directory is reported in the outcome; only disk errors reject. */
   static async open(deps: ObjectStoreDeps, options: ObjectStoreOptions): Promise<OpenOutcome> {
     const states: StoreState[] = [];
     const newState = (): StoreState => {
@@ -159,11 +158,11 @@ export class ObjectStore implements RegisterStore, NodeStateStore {
   private constructor(
     deps: ObjectStoreDeps,
     options: ObjectStoreOptions,
-    found: StoreDirectory,
+    storeDirectory: StoreDirectory,
     inventory: Inventory,
     space: SpaceGuard,
   ) {
-    const { identity, lock, logDirectory, recovered } = found;
+    const { identity, lock, logDirectory, recovered } = storeDirectory;
     const { state, segments, end } = recovered;
     const salt = Buffer.from(identity.logSalt, 'hex');
     this.#deps = deps;
@@ -175,7 +174,7 @@ export class ObjectStore implements RegisterStore, NodeStateStore {
     const confirmOwner = (): Promise<void> => this.#owner.confirm();
     this.#space = space;
     this.#budget = new IndexBudget(state, options.indexBytesMax, deps.log);
-    this.#records = new LogCache(options.recordCacheBytes);
+    this.#recordCache = new LogCache(options.recordCacheBytes);
     this.recoveredPosition = end.position;
     this.#ceiling = new PromiseCeiling(state.node, identity.nodeId);
     this.#log = new WriteAheadLog(
@@ -187,7 +186,7 @@ export class ObjectStore implements RegisterStore, NodeStateStore {
           this.#appendCeiling(this.#ceiling.next(deps.clock.wallNow()));
         },
         onDurable: () => {
-          this.#durable();
+          this.#onDurable();
         },
         untilRoom: (write) => space.untilRoom(write),
         confirmOwner,
@@ -202,7 +201,7 @@ export class ObjectStore implements RegisterStore, NodeStateStore {
       segments,
       end,
     );
-    this.#upkeep = new LogUpkeep(
+    this.#maintenance = new LogUpkeep(
       {
         ...deps,
         operatorLog: deps.log,
@@ -210,7 +209,7 @@ export class ObjectStore implements RegisterStore, NodeStateStore {
         state,
         confirmOwner,
         onDamage: (detail, key) => {
-          this.#reportDamage(detail, key);
+          this.#reportCorruption(detail, key);
         },
       },
       { ...options.upkeep, directory: logDirectory, nodeId: identity.nodeId, keyBits: identity.keyBits, salt },
@@ -227,58 +226,59 @@ export class ObjectStore implements RegisterStore, NodeStateStore {
           space.refused(detail);
         },
         onDamage: (detail, key) => {
-          this.#reportDamage(detail, key);
+          this.#reportCorruption(detail, key);
         },
         readLog: (position, length) => this.#log.read(position, length),
         logFile: (key, bodyId, size, sha256) =>
-          this.#change({ kind: 'body-file', key, bodyId, size, sha256 }, null, key),
+          this.#commitChange({ kind: 'body-file', key, bodyId, size, sha256 }, null, key),
       },
       { directory: options.directory, bodies: options.bodies, cacheBytes: options.bodyCacheBytes },
     );
     this.#bodies.takeOver(inventory);
     const { lostBodies } = recovered;
-    if (lostBodies > 0) this.#reportDamage(`bodies in the log that are corrupt or missing: ${lostBodies}`, null);
-    // Until there is a new one, the whole start hangs on the older checkpoint.
-    if (recovered.isOutdated) this.#upkeep.checkpointSoon();
+    if (lostBodies > 0) this.#reportCorruption(`corrupt or missing bodies in the log: ${lostBodies}`, null);
+    // The newest checkpoint is corrupt, so there is no fallback until another is written.
+    if (recovered.isOutdated) this.#maintenance.checkpointSoon();
   }
 
-  /** Members of the ring that this renewed node has to join again; empty for all others. */
+  /** Cluster members to rejoin after an identity renewal. Empty otherwise. */
   get rejoin(): readonly string[] {
     return this.#identity.rejoin;
   }
 
-  #durable(): void {
+  #onDurable(): void {
     this.#ceiling.synced();
-    this.#upkeep.batchDone();
-    if (!this.#identity.hasLog) this.#marking ??= this.#markLog();
+    this.#maintenance.batchDone();
+    if (!this.#identity.hasLog) this.#identityUpdate ??= this.#persistHasLog();
   }
 
-  /** Once for each identity, as a rule: from now on a missing log is damage. */
-  async #markLog(): Promise<void> {
+  /** Sets `hasLog` in the identity file, after which a missing log is treated as corruption. */
+  async #persistHasLog(): Promise<void> {
     try {
       await this.#owner.confirm();
       await writeIdentity(this.#deps.disk, this.#options.directory, { ...this.#identity, hasLog: true });
     } catch (error) {
-      this.#deps.log.warn('the identity could not be written; the next start does it', { detail: String(error) });
+      this.#deps.log.warn('Failed to update the identity file; will retry at the next startup', {
+        detail: String(error),
+      });
     }
   }
 
   /**
-   * Changes that wait for room on a full volume fail, their outcome unknown; so does every later one that meets no
-   * room.
+   * Stops waiting for disk space. Blocked changes, and later ones that hit a full volume, fail with an unknown outcome.
    */
   endWaiting(): Promise<void> {
     return this.#space.close();
   }
 
   async close(): Promise<void> {
-    // First: what the bodies have in the background may wait for a change that waits for room.
+    // Must come first: background body work may be waiting on a change that is blocked on disk space.
     await this.endWaiting();
     await this.#bodies.close();
-    await this.#upkeep.close();
+    await this.#maintenance.close();
     if (this.#log.failure === null) this.#appendCeiling(this.#ceiling.close());
     await this.#log.close();
-    await this.#marking;
+    await this.#identityUpdate;
     await this.#owner.stop();
     await this.#lock.release();
   }
@@ -299,22 +299,22 @@ export class ObjectStore implements RegisterStore, NodeStateStore {
 
   async load(key: ObjectKey, head: RegisterHead): Promise<LoadedRecord | null> {
     if (head.kind === 'none') return null;
-    const { position, bytes } = this.#recordOf(key, head);
-    const cached = this.#records.view(position);
+    const { position, bytes } = this.#locateRecord(key, head);
+    const cached = this.#recordCache.view(position);
     const known = cached === null ? null : parseAccepted(cached, bytes);
     if (known !== null) return known;
     if (!this.#log.holds(position)) return null;
-    const stored = await this.#log.read(position, bytes).catch(cannotRead);
+    const stored = await this.#log.read(position, bytes).catch(throwReadError);
     const loaded = parseAccepted(stored, bytes);
     if (loaded === null) {
-      this.#reportDamage(`the record at log position ${position} fails its checksum`, key);
-      throw new DhtError('DHT_ERR_DATA_DAMAGED', `the record at log position ${position} fails its checksum`);
+      this.#reportCorruption(`checksum mismatch in the record at log position ${position}`, key);
+      throw new DhtError('DHT_ERR_DATA_DAMAGED', `checksum mismatch in the record at log position ${position}`);
     }
-    this.#records.put(position, stored);
+    this.#recordCache.put(position, stored);
     return loaded;
   }
 
-  /** The first register in key order, or the one behind `after`; null: there is none. */
+  /** Returns the next key after `after` (the first key if null), or null if there is none. */
   keyAfter(after: ObjectKey | null): ObjectKey | null {
     let next: ObjectKey | null = null;
     this.#state.index.walk({ first: 0, last: 2 ** 48 - 1 }, after, (key) => {
@@ -324,37 +324,37 @@ export class ObjectStore implements RegisterStore, NodeStateStore {
     return next;
   }
 
-  /** Reads everything of the register from the disk, past all caches. What is corrupt counts as such from then on. */
-  async verify(key: ObjectKey, pause: () => Promise<void>): Promise<Verified> {
+  /** Verifies the register's record and body on disk, bypassing the caches. Reports any corruption. */
+  async verify(key: ObjectKey, throttle: () => Promise<void>): Promise<Verified> {
     const entry = this.#state.index.find(key);
-    if (entry === null || entry.kind === 'none') return { bytes: 0, isSound: true };
+    if (entry === null || entry.kind === 'none') return { bytes: 0, isIntact: true };
     const { recordAt, recordBytes, bodyId } = entry;
-    const isSame = (): boolean => {
+    const isUnchanged = (): boolean => {
       const now = this.#state.index.find(key);
       return now !== null && now.recordAt === recordAt && equalBallots(now.accepted, entry.accepted);
     };
     const stored = this.#log.holds(recordAt)
-      ? await readTwice(() => this.#log.read(recordAt, recordBytes), pause)
+      ? await readTwice(() => this.#log.read(recordAt, recordBytes), throttle)
       : null;
     const loaded = stored === null ? null : parseAccepted(stored, recordBytes);
     if (loaded === null) {
-      if (!isSame()) return { bytes: recordBytes, isSound: true };
-      this.#records.delete(recordAt);
-      this.#reportDamage(`the record at log position ${recordAt} fails its checksum`, null);
-      return { bytes: recordBytes, isSound: false };
+      if (!isUnchanged()) return { bytes: recordBytes, isIntact: true };
+      this.#recordCache.delete(recordAt);
+      this.#reportCorruption(`checksum mismatch in the record at log position ${recordAt}`, null);
+      return { bytes: recordBytes, isIntact: false };
     }
-    if (loaded.record.kind !== 'object' || bodyId === null) return { bytes: recordBytes, isSound: true };
-    const isSound = await this.#bodies.verify(key, loaded.record.body, pause);
-    return { bytes: recordBytes + loaded.record.body.size, isSound: isSound || !isSame() };
+    if (loaded.record.kind !== 'object' || bodyId === null) return { bytes: recordBytes, isIntact: true };
+    const isIntact = await this.#bodies.verify(key, loaded.record.body, throttle);
+    return { bytes: recordBytes + loaded.record.body.size, isIntact: isIntact || !isUnchanged() };
   }
 
-  /** The name of an accepted register, also when its record can't be read. */
+  /** Returns the object name of an accepted register, even if its record is unreadable. */
   async nameOf(key: ObjectKey): Promise<string | null> {
     const head = this.head(key);
     if (head === null || head.kind === 'none') return null;
     const loaded = await this.load(key, head).catch(() => null);
     if (loaded !== null) return loaded.name;
-    return this.#nameByWalk(key);
+    return this.#scanForName(key);
   }
 
   settled(key: ObjectKey): Promise<void> {
@@ -379,52 +379,56 @@ export class ObjectStore implements RegisterStore, NodeStateStore {
     offset: number,
     length: number,
   ): Promise<{ readonly bytes: Buffer; readonly size: number } | null> {
-    return this.#bodies.read(key, bodyId, offset, length).catch(cannotRead);
+    return this.#bodies.read(key, bodyId, offset, length).catch(throwReadError);
   }
 
-  scan(arc: RingArc, after: ObjectKey | null, limit: number): ReturnType<RegisterStore['scan']> {
-    return this.#state.scan(arc, after, limit);
+  scan(range: RingArc, after: ObjectKey | null, limit: number): ReturnType<RegisterStore['scan']> {
+    return this.#state.scan(range, after, limit);
   }
 
-  scanNames(...asked: Parameters<RegisterStore['scanNames']>): ReturnType<RegisterStore['scanNames']> {
-    return this.#state.scanNames(...asked);
+  scanNames(...args: Parameters<RegisterStore['scanNames']>): ReturnType<RegisterStore['scanNames']> {
+    return this.#state.scanNames(...args);
   }
 
-  watermarkOf(arc: RingArc): Ballot {
-    return this.#state.watermarkOf(arc);
+  watermarkOf(range: RingArc): Ballot {
+    return this.#state.watermarkOf(range);
   }
 
-  digests(arcs: readonly RingArc[], page: number | null): Uint32Array {
-    return this.#state.digests(arcs, page);
+  digests(ranges: readonly RingArc[], page: number | null): Uint32Array {
+    return this.#state.digests(ranges, page);
   }
 
-  objectsIn(arcs: readonly RingArc[]): number {
-    return this.#state.objectsIn(arcs);
+  objectsIn(ranges: readonly RingArc[]): number {
+    return this.#state.objectsIn(ranges);
   }
 
   noRoom(key: ObjectKey, source: ObjectSource): DhtError | null {
     return this.#budget.noRoom(key, source) ?? this.#space.noRoom(source);
   }
 
-  /** What the index takes, and may take. */
+  /** Returns the memory usage and budget of the index. */
   indexMemory(): IndexMemory {
     return this.#budget.view();
   }
 
-  /** What is left of the volume. */
+  /** Returns the free space status of the volume. */
   spaceView(): SpaceView {
     return this.#space.view();
   }
 
-  scanTombstones(arc: RingArc, after: ObjectKey | null, looks: number): ReturnType<RegisterStore['scanTombstones']> {
-    return this.#state.scanTombstones(arc, after, looks);
+  scanTombstones(
+    range: RingArc,
+    after: ObjectKey | null,
+    maxScanned: number,
+  ): ReturnType<RegisterStore['scanTombstones']> {
+    return this.#state.scanTombstones(range, after, maxScanned);
   }
 
-  /** Of the files here, but for bodies that are coming in. */
+  /** Returns the disk usage of the store, excluding bodies that are still being received. */
   diskBytes(): number {
     return (
       this.#log.bytes +
-      this.#upkeep.report().checkpointBytes +
+      this.#maintenance.report().checkpointBytes +
       this.#state.index.fileBytes +
       this.#space.view().ballastBytes
     );
@@ -435,19 +439,19 @@ export class ObjectStore implements RegisterStore, NodeStateStore {
     return { registers, objects, tombstones, bodyBytes, logBytes: this.#log.bytes };
   }
 
-  /** What was corrupt in the log is repaired: a start from here on repeats none of it. */
+  /** Requests a checkpoint, for example after a repair so that recovery will not replay the corrupt data. */
   checkpointSoon(): void {
-    this.#upkeep.checkpointSoon();
+    this.#maintenance.checkpointSoon();
   }
 
-  /** Reads the checkpoints back and replaces a corrupt one; false: there was one. */
-  verifyCheckpoints(pause: () => Promise<void>): Promise<boolean> {
-    return this.#upkeep.verify(pause);
+  /** Verifies the checkpoint files and replaces corrupt ones. Returns false if any was corrupt. */
+  verifyCheckpoints(throttle: () => Promise<void>): Promise<boolean> {
+    return this.#maintenance.verify(throttle);
   }
 
-  /** Checkpoints and compaction, as they are now. */
+  /** Returns checkpoint and compaction statistics. */
   upkeep(): UpkeepReport {
-    return this.#upkeep.report();
+    return this.#maintenance.report();
   }
 
   // ----------------------------------------------------------------------------------------------- registers: changes
@@ -459,7 +463,7 @@ export class ObjectStore implements RegisterStore, NodeStateStore {
     staged: { readonly bodyId: BodyId; readonly bytes: Buffer } | null,
   ): Promise<void> {
     const record = { kind: 'promise', key, name, ballot, staged: staged?.bodyId ?? null } as const;
-    if (!this.#ceiling.covers(ballot)) return this.#change(record, staged?.bytes ?? null, key);
+    if (!this.#ceiling.covers(ballot)) return this.#commitChange(record, staged?.bytes ?? null, key);
     try {
       this.#apply(record, staged?.bytes ?? null, 'none');
     } catch (error) {
@@ -471,31 +475,31 @@ export class ObjectStore implements RegisterStore, NodeStateStore {
 
   accept(key: ObjectKey, name: string, ballot: Ballot, record: ObjectRecord): Promise<void> {
     const bodyAt = record.kind === 'object' ? (this.#bodies.locate(key, record.body.bodyId)?.at ?? 0) : 0;
-    return this.#change({ kind: 'accept', key, name, ballot, bodyAt, record }, null, key);
+    return this.#commitChange({ kind: 'accept', key, name, ballot, bodyAt, record }, null, key);
   }
 
   stage(key: ObjectKey, bodyId: BodyId, bytes: Buffer): Promise<void> {
-    return this.#change({ kind: 'stage', key, bodyId }, bytes, key);
+    return this.#commitChange({ kind: 'stage', key, bodyId }, bytes, key);
   }
 
   openBody(key: ObjectKey, bodyId: BodyId, check: BodyCheck): Promise<BodyWriter | 'busy'> {
-    const refusal = this.#space.noRoom('replica');
-    return refusal === null ? this.#bodies.openWriter(key, bodyId, check) : Promise.reject(refusal);
+    const rejection = this.#space.noRoom('replica');
+    return rejection === null ? this.#bodies.openWriter(key, bodyId, check) : Promise.reject(rejection);
   }
 
-  raiseWatermark(arc: RingArc, watermark: Ballot): Promise<void> {
-    return this.#change({ kind: 'watermark', arc, watermark }, null, 'all');
+  raiseWatermark(range: RingArc, watermark: Ballot): Promise<void> {
+    return this.#commitChange({ kind: 'watermark', arc: range, watermark }, null, 'all');
   }
 
   release(entries: readonly { readonly key: ObjectKey; readonly accepted: Ballot }[]): Promise<void> {
     const keys = entries.filter(({ key, accepted }) => this.#state.isAcceptedAt(key, accepted)).map(({ key }) => key);
-    return keys.length === 0 ? Promise.resolve() : this.#change({ kind: 'release', keys }, null, 'all');
+    return keys.length === 0 ? Promise.resolve() : this.#commitChange({ kind: 'release', keys }, null, 'all');
   }
 
   async erase(entries: readonly { readonly key: ObjectKey; readonly ballot: Ballot }[]): Promise<number> {
-    const erased = entries.filter(({ key, ballot }) => this.#state.isTombstoneAt(key, ballot));
-    if (erased.length > 0) await this.#change({ kind: 'erase', entries: erased }, null, 'all');
-    return erased.length;
+    const purged = entries.filter(({ key, ballot }) => this.#state.isTombstoneAt(key, ballot));
+    if (purged.length > 0) await this.#commitChange({ kind: 'erase', entries: purged }, null, 'all');
+    return purged.length;
   }
 
   // ------------------------------------------------------------------------------------------------------- node state
@@ -529,28 +533,28 @@ export class ObjectStore implements RegisterStore, NodeStateStore {
   }
 
   adoptLayout(layout: Layout, discards: readonly RingArc[]): Promise<void> {
-    return this.#change({ kind: 'adopt-layout', layout, discards }, null, 'all');
+    return this.#commitChange({ kind: 'adopt-layout', layout, discards }, null, 'all');
   }
   saveSlot(slot: LayoutSlot): Promise<void> {
-    return this.#change({ kind: 'slot', slot }, null, 'none');
+    return this.#commitChange({ kind: 'slot', slot }, null, 'none');
   }
-  saveCaught(epoch: Epoch, arcEnds: ReadonlySet<Position>): Promise<void> {
-    return this.#change({ kind: 'caught', epoch, arcEnds: [...arcEnds] }, null, 'none');
+  saveCaught(epoch: Epoch, rangeEnds: ReadonlySet<Position>): Promise<void> {
+    return this.#commitChange({ kind: 'caught', epoch, arcEnds: [...rangeEnds] }, null, 'none');
   }
-  savePromisedFounder(founder: NodeId): Promise<void> {
-    return this.#change({ kind: 'promised-founder', founder }, null, 'none');
+  savePromisedFounder(bootstrapNode: NodeId): Promise<void> {
+    return this.#commitChange({ kind: 'promised-founder', founder: bootstrapNode }, null, 'none');
   }
   abandonLayout(clusterId: ClusterId): Promise<void> {
-    return this.#change({ kind: 'abandon-layout', clusterId }, null, 'none');
+    return this.#commitChange({ kind: 'abandon-layout', clusterId }, null, 'none');
   }
   remember(peer: NodeId, boot: number, position: number): void {
-    if (this.#state.node.remember(peer, boot, position)) this.#unwrittenPeers.add(peer);
+    if (this.#state.node.remember(peer, boot, position)) this.#dirtyPeers.add(peer);
   }
 
-  // ----------------------------------------------------------------------------------------------------------- inside
+  // ---------------------------------------------------------------------------------------------------------- private
 
-  /** Appends and applies in one step; rejects, with nothing changed, what can't be stored. */
-  #change(record: LogRecord, body: Buffer | null, changes: ObjectKey | 'all' | 'none'): Promise<void> {
+  /** Appends, applies and commits a record. If it cannot be stored, rejects without side effects. */
+  #commitChange(record: LogRecord, body: Buffer | null, changes: ObjectKey | 'all' | 'none'): Promise<void> {
     try {
       this.#apply(record, body, changes);
     } catch (error) {
@@ -561,48 +565,48 @@ export class ObjectStore implements RegisterStore, NodeStateStore {
     return this.#options.resolveBeforeSync ? Promise.resolve() : done;
   }
 
-  /** Throws, with nothing changed. The record is in the batch that fills. */
+  /** Appends a record to the open batch and applies it. Has no side effects if it throws. */
   #apply(record: LogRecord, body: Buffer | null, changes: ObjectKey | 'all' | 'none'): void {
-    const refusal = this.#log.failure ?? this.#refusalOf(record, body);
-    if (refusal !== null) throw refusal;
+    const rejection = this.#log.failure ?? this.#checkAdmission(record, body);
+    if (rejection !== null) throw rejection;
     checkBounds(record);
     const at = this.#log.append(record, body, changes);
     this.#state.apply(record, at, body?.length ?? 0, this.#deps.clock.monotonicNow());
     this.#budget.changed();
-    if (record.kind === 'accept') this.#records.put(at.recordAt, this.#log.justAppended(at));
+    if (record.kind === 'accept') this.#recordCache.put(at.recordAt, this.#log.justAppended(at));
     if (body !== null) this.#bodies.remember(at.bodyAt, body);
   }
 
-  /** Where the record of the head is now: it may have been moved since, or, when it was replaced, be gone. */
-  #recordOf(key: ObjectKey, head: RegisterHead): RecordLocation {
+  /** Returns the current location of the head's record, or its original location if it has since been replaced. */
+  #locateRecord(key: ObjectKey, head: RegisterHead): RecordLocation {
     const entry = this.#state.index.find(key);
     if (entry === null || !equalBallots(entry.accepted, head.accepted)) return head.recordAt as RecordLocation;
     return { position: entry.recordAt, bytes: entry.recordBytes };
   }
 
   /**
-   * A read-only volume takes no bodies, and an index without memory no new registers. While the log waits for space it
-   * takes only what the membership can't do without.
+   * Admission control. A nearly full volume rejects bodies, and a full index rejects new registers. While the log is
+   * blocked on disk space, promises, accepts and staged bodies are all rejected.
    */
-  #refusalOf(record: LogRecord, body: Buffer | null): DhtError | null {
+  #checkAdmission(record: LogRecord, body: Buffer | null): DhtError | null {
     if (record.kind !== 'promise' && record.kind !== 'accept' && record.kind !== 'stage') return null;
-    if (this.#space.isStalled) return new DhtError('DHT_ERR_DISK_FULL', 'the volume has no room even for the log');
+    if (this.#space.isStalled) return new DhtError('DHT_ERR_DISK_FULL', 'the volume has no space for the log');
     return (body === null ? null : this.#space.noRoom('replica')) ?? this.#budget.noRoom(record.key, 'replica');
   }
 
-  /** A few names at a time: each has to be hashed. */
-  async #nameByWalk(key: ObjectKey): Promise<string | null> {
+  /** Finds a name by hashing every entry of the name index, yielding to the event loop between batches. */
+  async #scanForName(key: ObjectKey): Promise<string | null> {
     let name: string | null = null;
     let isFound = false;
     for (let isLast = false; !isFound && !isLast;) {
-      let left = NAMES_AT_ONCE;
+      let remaining = NAME_SCAN_BATCH_SIZE;
       const from = name === null ? null : { name, isInclusive: false };
-      const ended = this.#state.names.walk('', from, (entry) => {
+      const result = this.#state.names.walk('', from, (entry) => {
         name = entry.name;
         isFound = entry.key === key;
-        return isFound || --left === 0 ? 'stop' : 'go-on';
+        return isFound || --remaining === 0 ? 'stop' : 'continue';
       });
-      isLast = ended === 'end';
+      isLast = result === 'end';
       if (!isFound && !isLast)
         await new Promise<void>((resolve) => {
           this.#deps.clock.after(0, resolve);
@@ -612,38 +616,34 @@ export class ObjectStore implements RegisterStore, NodeStateStore {
   }
 
   #appendPeers(): void {
-    for (const peer of this.#unwrittenPeers) {
+    for (const peer of this.#dirtyPeers) {
       const known = this.#state.node.remembered(peer);
       if (known !== null)
         this.#log.append({ kind: 'remember', peer, boot: known.boot, position: known.position }, null, 'none');
     }
-    this.#unwrittenPeers.clear();
+    this.#dirtyPeers.clear();
   }
 
   #appendCeiling(ballot: Ballot | null): void {
     if (ballot !== null) this.#apply({ kind: 'ceiling', ballot }, null, 'none');
   }
 
-  #reportDamage(detail: string, key: ObjectKey | null): void {
-    this.#deps.log.error('stored bytes fail their checksum', { detail });
+  #reportCorruption(detail: string, key: ObjectKey | null): void {
+    this.#deps.log.error('Data corruption detected', { detail });
     this.#deps.onDamage(detail, key);
   }
 }
 
-/** What the log could write but recovery or the index couldn't take. */
+/** Rejects records that the log could encode but that recovery or the index could not load. */
 function checkBounds(record: LogRecord): void {
   if (record.kind !== 'promise' && record.kind !== 'accept') return;
   if (Buffer.byteLength(record.name) > NAME_BYTES_MAX) throw new RangeError('the name is too long');
-  if (record.ballot.epoch > EPOCH_MAX) throw new RangeError(`epoch ${record.ballot.epoch}`);
+  if (record.ballot.epoch > EPOCH_MAX) throw new RangeError(`epoch ${record.ballot.epoch} is out of range`);
   if (record.kind !== 'accept' || record.record.kind !== 'object') return;
   const { contentType, meta } = record.record;
-  // Records of early versions may come from others: what can be read is taken.
+  // Use the decoder's looser limit, because peers may replicate records written by earlier releases.
   const isReadable =
     Buffer.byteLength(contentType) <= 2 * CONTENT_TYPE_BYTES_MAX &&
     meta.every((pair) => pair.every((text) => Buffer.byteLength(text) <= META_BYTES_MAX));
-  if (!isReadable)
-    throw new DhtError(
-      'DHT_ERR_REQUEST_INVALID',
-      'the Content-Type or the meta of the object is too long to be read back',
-    );
+  if (!isReadable) throw new DhtError('DHT_ERR_REQUEST_INVALID', "the object's Content-Type or metadata is too long");
 }

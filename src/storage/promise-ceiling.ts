@@ -1,13 +1,15 @@
 /**
- * Up to which ballot this node may answer PREPARE before the promise is durable. The log says it first. So a start
- * knows which promises a crash may have taken, and keeps to all of them (`promiseFloor` of the store).
+ * Tracks the promise ceiling: the highest ballot for which this node may reply to PREPARE before the promise is
+ * durable. The ceiling is logged first, so after a crash the node treats every ballot up to it as promised (the store's
+ * `promiseFloor`).
  *
- * The ceiling rises with batches that are written anyway and is at most CEILING_LEAD_MS ahead of the clock. While a
- * store is at work no PREPARE waits for the disk; after a pause the first one does. The ceiling may come down too, when
- * the clock was set back: what was promised before is durable by then. A promise therefore has to be below the ceiling
- * that is durable and below the one that is being written.
+ * The ceiling is raised as part of regular log batches and leads the clock by at most CEILING_LEAD_MS. Under load, no
+ * PREPARE waits for an fsync; after an idle period, the first one does. If the clock is set back, the ceiling is
+ * lowered, by which time earlier promises are durable. A promise must therefore be covered by both the durable ceiling
+ * and the one being written.
  *
- * The record of the ceiling is the last one of its batch, and one batch is under way at a time.
+ * The ceiling record is the last in its batch, and only one batch is in flight at a time.
+ *
  * Source: protocol R1.
  */
 import {
@@ -21,7 +23,7 @@ import {
 import type { NodeId } from '../common/domain/ids.ts';
 import type { NodeState } from './node-state.ts';
 
-/** Milliseconds. Higher: fewer records, and a longer start after a crash. */
+/** A higher value means fewer ceiling records but a longer wait after a crash. */
 export const CEILING_LEAD_MS = 1000;
 
 export class PromiseCeiling {
@@ -43,7 +45,7 @@ export class PromiseCeiling {
     );
   }
 
-  /** What the batch that ends now has to say; null: nothing new. Only replicas promise. */
+  /** Returns the ceiling to log in the batch being sealed, or null if it is unchanged or this node is not a member. */
   next(wallMs: number): Ballot | null {
     const { layout, ceiling, floor } = this.#state;
     if (this.#isClosed || layout?.members.some(({ nodeId }) => nodeId === this.#self) !== true) return null;
@@ -54,12 +56,15 @@ export class PromiseCeiling {
     return equalBallots(next, ceiling) ? null : next;
   }
 
-  /** The batch is durable. */
+  /** Must be called when a batch becomes durable. */
   synced(): void {
     this.#durable = this.#state.ceiling;
   }
 
-  /** The log ends with everything that was promised: what it has to say of this; null: nothing new. */
+  /**
+   * On clean shutdown all promises are logged, so the ceiling can drop to the floor. Returns null if it is already
+   * there.
+   */
   close(): Ballot | null {
     this.#isClosed = true;
     const { ceiling, floor } = this.#state;

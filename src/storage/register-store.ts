@@ -1,12 +1,12 @@
 /**
- * What the upper ranks see of the local store. Every change is applied to the in-memory index *at once* (so that a
- * handler decides and changes in one synchronous step) and resolves when it is fsynced; a handler replies only after
- * that (rule R1), also for reads: `settled` waits for earlier changes of a key that are not durable yet.
+ * Interfaces of the local store. Every change is applied to the in-memory index *immediately*, so a handler can check
+ * and update in one synchronous step, and resolves once it is fsynced. A handler must reply only after that (R1). This
+ * also applies to reads, which use `settled` to wait for earlier changes to the key.
  *
- * A change that is rejected with DHT_ERR_DISK_FULL, DHT_ERR_INDEX_FULL or, when too many bodies wait for the disk,
- * DHT_ERR_OVERLOADED changed nothing. Any other rejection means that the disk failed: the process ends, because after a
- * failed fsync nobody knows what the medium holds. Source: protocol#registers, protocol#log; [FsyncFailures] "Can
- * applications recover from fsync failures?".
+ * A change rejected with DHT_ERR_DISK_FULL, DHT_ERR_INDEX_FULL or DHT_ERR_OVERLOADED had no effect. Any other rejection
+ * is a disk failure and the process exits, because the on-disk state is unknown after a failed fsync.
+ *
+ * Source: protocol#registers, protocol#log; [FsyncFailures] "Can applications recover from fsync failures?".
  */
 import type { Ballot } from '../common/domain/ballot.ts';
 import type { DhtError } from '../common/domain/error-catalogue.ts';
@@ -17,18 +17,18 @@ import type { ObjectRecord } from '../common/domain/stored-object.ts';
 
 export type { RingArc };
 
-/** What the index knows of a key without touching the disk. An immutable snapshot. */
+/** Immutable snapshot of a register's in-memory index entry. */
 export interface RegisterHead {
   readonly promised: Ballot;
-  /** ZERO_BALLOT: nothing accepted. */
+  /** ZERO_BALLOT if nothing has been accepted. */
   readonly accepted: Ballot;
-  /** Of the accepted record. */
+  /** Version of the accepted record. */
   readonly version: Ballot;
   readonly kind: 'none' | 'object' | 'tombstone';
   /** Body of the accepted record. */
   readonly bodyId: BodyId | null;
   readonly size: number;
-  /** Where the record is in the log; only the store looks inside. */
+  /** Location of the record in the log. Opaque outside the store. */
   readonly recordAt: unknown;
 }
 
@@ -41,89 +41,86 @@ export interface LoadedRecord {
   readonly record: ObjectRecord;
 }
 
-/** Writes one large body. After `finish` or `abort` it is of no more use. */
 /**
- * What `finish` holds against the expected body. size: enough for bytes that come from whoever hashed them, each piece
- * under a checksum. sha256: for those that have lain on another disk.
+ * How `finish` validates a body. `size` suffices for checksummed chunks from the node that hashed the body. `sha256` is
+ * for data read from another node's disk.
  */
 export type BodyCheck = 'size' | 'sha256';
 
+/** Writes one large body. Unusable after `finish` or `abort`. */
 export interface BodyWriter {
-  /** Bytes already there and checked: above 0 when an earlier attempt was broken off. */
+  /** Bytes written so far. Initially non-zero when resuming an interrupted transfer. */
   readonly length: number;
   /**
-   * Appends; every piece but the last is CHUNK_BYTES long. Resolves when the disk took it and all before
-   * it; then the bytes aren't used any more. The next piece may be appended before.
+   * Appends a chunk, which must be CHUNK_BYTES long unless it is the last. Resolves once it and all earlier chunks are
+   * written, after which the buffer may be reused. Appends may be pipelined.
    */
   append(bytes: Buffer): Promise<void>;
-  /**
-   * Checks the whole, makes file and directories durable, and notes the body as staged in the
-   * log. `mismatch`: it isn't that body; the file is dropped.
-   */
+  /** Validates the body, makes its file durable and logs it as staged. On `mismatch` the file is deleted. */
   finish(expected: { readonly size: number; readonly sha256: string }): Promise<'held' | 'mismatch'>;
-  /** Gives up. `keep`: what is there stays for a later attempt until STAGING_TTL_MS. */
+  /** Aborts the write. With `keep`, the partial file can be resumed until STAGING_TTL_MS expires. */
   abort(keep: 'keep' | 'drop'): Promise<void>;
 }
 
-/** Who sends an object. Copies of what a quorum chose are accepted longer than what clients send. */
+/** Origin of a write. As capacity runs out, client writes are rejected before replication is. */
 export type ObjectSource = 'client' | 'replica';
 
 export interface TombstoneEntry {
   readonly key: ObjectKey;
   readonly accepted: Ballot;
-  /** The ballot of the delete. */
+  /** The ballot of the original delete. */
   readonly version: Ballot;
 }
 
 export interface StoreTotals {
-  /** Objects, tombstones and bare promises in the index. */
+  /** Objects, tombstones and promise-only registers in the index. */
   readonly registers: number;
   readonly objects: number;
   readonly tombstones: number;
-  /** Bytes of live bodies. */
+  /** Total size of live bodies. */
   readonly bodyBytes: number;
   readonly logBytes: number;
 }
 
-/**
- * What a listing shows of one register: live objects and tombstones, so that a newer tombstone hides an older object.
- */
+/** A register in a listing. Tombstones are included so that they can hide an older object on another replica. */
 export interface NamedEntry {
   readonly name: string;
   readonly key: ObjectKey;
-  /** The accepted ballot: the highest among the replicas counts. */
+  /** When replicas are merged, the highest accepted ballot wins. */
   readonly accepted: Ballot;
-  /** The record's version: ETag, and Last-Modified. */
+  /** The record's version, from which ETag and Last-Modified are derived. */
   readonly version: Ballot;
   readonly kind: 'object' | 'tombstone';
   readonly size: number;
 }
 
 export interface RegisterStore {
-  /** Null: the key was never seen here. */
+  /** Returns null if this node has no register for the key. */
   head(key: ObjectKey): RegisterHead | null;
-  /** Watermark of the key's bucket. */
+  /** Returns the watermark of the key's bucket. */
   watermark(key: ObjectKey): Ballot;
-  /** A crash may have taken promises up to here, of any key. ZERO_BALLOT: it took none. */
+  /** Promises up to this ballot, for any key, may have been lost in a crash. ZERO_BALLOT if none were. */
   readonly promiseFloor: Ballot;
   /**
-   * The record that the head points at (from a bounded cache or one positioned read). Null when kind is none, or when
-   * the record was replaced so long ago that its place in the log is gone: no head of the same moment finds that.
-   * Rejects with DHT_ERR_DATA_DAMAGED when its bytes are corrupt: answering "no value" would lose an acknowledged
-   * write.
+   * Loads the head's record from the cache or with one positioned read. Returns null if nothing is accepted, or if the
+   * head is so stale that its segment has been removed.
+   *
+   * @throws DHT_ERR_DATA_DAMAGED if the record is corrupt. Reporting it as absent would lose an acknowledged write.
    */
   load(key: ObjectKey, head: RegisterHead): Promise<LoadedRecord | null>;
-  /** Resolves when all changes of this key so far are durable, but for promises that are kept whatever happens. */
+  /** Resolves when all changes to the key so far are durable, except promises covered by the promise ceiling. */
   settled(key: ObjectKey): Promise<void>;
-  /** Whether they are durable already. */
+  /** Returns whether `settled` would resolve immediately. */
   isSettled(key: ObjectKey): boolean;
-  /** Resolves when everything applied so far is durable, whatever the key: for replies that show many registers. */
+  /** Resolves when all changes so far are durable. For replies that cover many registers. */
   flushed(): Promise<void>;
 
   /**
-   * Raises `promised`, and resolves when the promise is kept whatever happens, and what is accepted for the key is
-   * durable. The promise and its body need not be (promise-ceiling.ts): they are before any later change of the key is.
-   * With `staged`, the body goes into the same batch; its bytes belong to the store from now on.
+   * Raises `promised`. Resolves once the promise is crash-safe and the key's accepted record is durable. Under the
+   * promise ceiling (promise-ceiling.ts), the promise and its body may be logged later, but always before any later
+   * change to the key.
+   *
+   * @param staged - A body to log in the same batch. The store takes ownership of its buffer.
    */
   promise(
     key: ObjectKey,
@@ -131,22 +128,22 @@ export interface RegisterStore {
     ballot: Ballot,
     staged: { readonly bodyId: BodyId; readonly bytes: Buffer } | null,
   ): Promise<void>;
-  /** Sets promised = accepted = ballot and the record. Its body has to be held here already (rule R6). */
+  /** Accepts the record, setting `promised` and `accepted` to the ballot. Its body must already be stored (R6). */
   accept(key: ObjectKey, name: string, ballot: Ballot, record: ObjectRecord): Promise<void>;
-  /** Keeps a body that no record names yet, until STAGING_TTL_MS. The bytes belong to the store from now on. */
+  /** Stores an unreferenced body until STAGING_TTL_MS expires. The store takes ownership of the buffer. */
   stage(key: ObjectKey, bodyId: BodyId, bytes: Buffer): Promise<void>;
   /**
-   * Begins, or goes on with, a large body: its bytes go to a file of its own under `staging/`, in order, and count as
-   * held only once `finish` resolved with `held`. One writer a body at a time. `busy`: another writer has it. Rejects
-   * with DHT_ERR_DISK_FULL when the volume has no room.
+   * Starts or resumes writing a large body under `staging/`. The body counts as stored only once `finish` resolves with
+   * `held`. Returns `busy` if another writer has the body open.
+   *
+   * @throws DHT_ERR_DISK_FULL if the volume is out of space.
    */
   openBody(key: ObjectKey, bodyId: BodyId, check: BodyCheck): Promise<BodyWriter | 'busy'>;
-  /** Whether the body is here, staged or named by the accepted record (applied; durable after `settled`). */
+  /** Returns whether the body is staged or referenced by the accepted record. It is durable only after `settled`. */
   holdsBody(key: ObjectKey, bodyId: BodyId): boolean;
   /**
-   * Bytes [offset, offset + length) of a held body, CRC-checked; null when it isn't held, or no longer because it has
-   * rotted. A large body that was replaced while it was read can still be read for the time to linger, though it isn't
-   * held any more.
+   * Reads and verifies bytes [offset, offset + length) of a body. Returns null if the body is not stored or is corrupt.
+   * A large body that is replaced during a download stays readable for the linger time.
    */
   readBody(
     key: ObjectKey,
@@ -155,15 +152,15 @@ export interface RegisterStore {
     length: number,
   ): Promise<{ readonly bytes: Buffer; readonly size: number } | null>;
 
-  /** Registers of the arc after the cursor in key order, clockwise from `arc.from`; at most `limit`. */
+  /** Returns up to `limit` registers of the token range after the cursor, clockwise from `range.from`. */
   scan(
-    arc: RingArc,
+    range: RingArc,
     after: ObjectKey | null,
     limit: number,
   ): { readonly entries: readonly ScanEntry[]; readonly isLast: boolean };
   /**
-   * Accepted registers by name in UTF-8 byte order, from `from` on (inclusive) or behind it (exclusive), as long as the
-   * name begins with `prefix`; at most `limit`. From memory, no disk. Bytes of names and entries are what it costs.
+   * Returns up to `limit` accepted registers whose names start with `prefix`, in UTF-8 byte order, beginning at `from`.
+   * Served from memory.
    */
   scanNames(
     prefix: string,
@@ -172,82 +169,83 @@ export interface RegisterStore {
   ): { readonly entries: readonly NamedEntry[]; readonly isLast: boolean };
 
   /**
-   * Tombstones of the arc after the cursor in key order, among the next `looks` registers. `next`: where to go on;
-   * null: at the end.
+   * Returns the tombstones among the next `maxScanned` registers of the token range. `next` is the cursor for the
+   * following call, or null at the end.
    */
   scanTombstones(
-    arc: RingArc,
+    range: RingArc,
     after: ObjectKey | null,
-    looks: number,
+    maxScanned: number,
   ): { readonly entries: readonly TombstoneEntry[]; readonly next: ObjectKey | null };
   /**
-   * Forgets tombstones, each only if it still is promised and accepted at this very ballot, and raises the watermark of
-   * its bucket to that ballot in the same durable step (rule R13). Resolves with how many went.
+   * Purges each tombstone that is still promised and accepted at exactly the given ballot, and atomically raises its
+   * bucket's watermark to that ballot (R13). Resolves to the number purged.
    */
   erase(entries: readonly { readonly key: ObjectKey; readonly ballot: Ballot }[]): Promise<number>;
 
-  /** Highest watermark of the buckets the arc touches. */
-  watermarkOf(arc: RingArc): Ballot;
-  /** Raises the watermark of the buckets that the arc touches (catch-up copies the highest watermark, R11). */
-  raiseWatermark(arc: RingArc, watermark: Ballot): Promise<void>;
-  /** Drops registers that this node no longer has to hold (rule R15), each only if `accepted` is still the same. */
+  /** Returns the highest watermark among the buckets that overlap the token range. */
+  watermarkOf(range: RingArc): Ballot;
+  /** Raises the watermark of the buckets that overlap the token range. Used by catch-up (R11). */
+  raiseWatermark(range: RingArc, watermark: Ballot): Promise<void>;
+  /** Drops registers that this node no longer replicates (R15), skipping any whose `accepted` has changed. */
   release(entries: readonly { readonly key: ObjectKey; readonly accepted: Ballot }[]): Promise<void>;
 
   /**
-   * Digests of what is accepted in the arcs, which must not overlap: of each of the PAGE_COUNT pages, or, with `page`,
-   * of each of its PAGE_BUCKETS buckets; DIGEST_WORDS words each (hash-tree.ts). Equal digests, equal accepted ballots.
+   * Returns hash tree digests (hash-tree.ts) of non-overlapping token ranges: one per page or, if `page` is given, one
+   * per bucket of that page. Each is DIGEST_WORDS words. Equal digests imply equal accepted ballots.
    */
-  digests(arcs: readonly RingArc[], page: number | null): Uint32Array;
-  /** Live objects in the arcs. */
-  objectsIn(arcs: readonly RingArc[]): number;
+  digests(ranges: readonly RingArc[], page: number | null): Uint32Array;
+  /** Counts the live objects in the token ranges. */
+  objectsIn(ranges: readonly RingArc[]): number;
 
   /**
-   * Why an object from there isn't taken under this key now; null: it is. What takes no room always is: promises,
-   * deletes, records whose bodies are here. The store itself refuses bodies on a volume that takes no copies any more:
-   * `openBody`, `promise` with a body and `stage` reject with the same error, which changes nothing and is no failure.
-   * When not even the log has room, or the index no memory for a key that was never seen here, `promise` and `accept`
-   * reject so too.
+   * Returns the error with which a write of this key from `source` must be rejected for lack of disk space or index
+   * memory, or null if there is capacity. Promises, deletes and records with stored bodies need no check.
+   *
+   * The store also enforces the `replica` limits itself, rejecting without side effects. `openBody`, `stage` and
+   * `promise` with a body are rejected when the volume is nearly full. `promise` and `accept` are rejected when the log
+   * is out of space, or when the key is new and the index is full.
    */
   noRoom(key: ObjectKey, source: ObjectSource): DhtError | null;
 
   totals(): StoreTotals;
 }
 
-/** The acceptor slot of the layout chain for instance layout.epoch + 1. */
+/** Paxos acceptor state for the next layout, instance `layout.epoch + 1`. */
 export interface LayoutSlot {
   readonly promised: Ballot;
   readonly accepted: { readonly ballot: Ballot; readonly value: Layout } | null;
 }
 
-/** What a node must not forget besides registers. Same contract: applied at once, resolves when durable. */
+/** Durable node state other than registers. Changes apply immediately and resolve when durable. */
 export interface NodeStateStore {
   readonly nodeId: NodeId;
-  /** This boot's number: incremented and fsynced before the store is handed out. */
+  /** The boot number, incremented and fsynced before the store opens. */
   readonly incarnation: number;
   layout(): Layout | null;
   slot(): LayoutSlot;
-  /** Ends of arcs caught up in the present epoch. */
+  /** Returns the end tokens of the ranges that are caught up in the current epoch. */
   caught(): ReadonlySet<Position>;
   promisedFounder(): NodeId | null;
-  /** Highest (boot, fsynced log position) remembered of each peer (rule R16). */
+  /** Returns the highest boot number and durable log position recorded for a peer (R16). */
   remembered(peer: NodeId): { readonly boot: number; readonly position: number } | null;
 
   /**
-   * Takes over a newer layout and discards, in the same log record, the registers of `discards` (L10; R14). A
-   * bucket's watermark is dropped only when the whole bucket lies in the discarded arcs. Clears slot and caught.
+   * Adopts a newer layout and atomically drops the registers in `discards` (L10; R14). A bucket's watermark is cleared
+   * only if the discarded ranges cover the entire bucket. Resets the acceptor slot and the caught-up ranges.
    */
   adoptLayout(layout: Layout, discards: readonly RingArc[]): Promise<void>;
   saveSlot(slot: LayoutSlot): Promise<void>;
-  saveCaught(epoch: Epoch, arcEnds: ReadonlySet<Position>): Promise<void>;
-  savePromisedFounder(founder: NodeId): Promise<void>;
-  /** Written with the next batch; never waited for. */
+  saveCaught(epoch: Epoch, rangeEnds: ReadonlySet<Position>): Promise<void>;
+  savePromisedFounder(bootstrapNode: NodeId): Promise<void>;
+  /** Records a peer's position. Persisted with the next batch, without forcing a commit. */
   remember(peer: NodeId, boot: number, position: number): void;
-  /** Gives up a ring of one that never stored anything: layout and promised founder become null. */
+  /** Abandons an empty single-node cluster, clearing the layout and the promised bootstrap node. */
   abandonLayout(clusterId: ClusterId): Promise<void>;
-  /** Bytes ever appended to the log and known durable; one number that only grows. */
+  /** Returns the durable log position, which increases monotonically. */
   durablePosition(): number;
-  /** The same with what is not durable yet: while it stays the same, so do the registers. */
+  /** Returns the log position including non-durable changes. If it is unchanged, so are the registers. */
   appendedPosition(): number;
-  /** What recovery found: `durablePosition` of the log as read back at start. */
+  /** The durable log position found by recovery at startup. */
   readonly recoveredPosition: number;
 }

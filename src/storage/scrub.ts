@@ -1,14 +1,13 @@
 /**
- * Scrub: reads everything that is held once in a while, so that corruption is found while other replicas still have
- * what it spoiled.
+ * Background scrub: periodically reads all stored data, to detect corruption while other replicas are still intact.
  *
- * One pass goes over all registers in key order, and of each reads the record and every byte of its body from the disk,
- * past all caches: CRCs, and the SHA-256 of the whole body. It is paced by bytes, so that a pass takes `passMs`
- * whatever is stored; a body is read in pieces with pauses. Where it stood is noted in a file now and then, as advice:
- * a lost note costs reading. A pass ends with the checkpoints. Bytes of the log that nothing names any more aren't
- * read: once a new checkpoint is written, no start needs them.
+ * A pass visits every register in key order and verifies its record and body on disk (CRCs and SHA-256), bypassing the
+ * caches. It ends by verifying the checkpoints. Unreferenced log data is skipped, because recovery does not need it
+ * after the next checkpoint. The rate is set so that a pass takes `passMs` regardless of data size. Progress is saved
+ * to a file periodically; losing that file only restarts the pass.
  *
- * What it finds is told, not repaired here (repair/corruption-repair.ts).
+ * Corruption is reported here and repaired in repair/corruption-repair.ts.
+ *
  * Source: protocol#corruption.
  */
 import { elapsedMs, type MonotonicMs } from '../common/domain/instant.ts';
@@ -17,15 +16,15 @@ import type { Clock, Timer } from '../common/ports/clock.ts';
 import type { Disk } from '../common/ports/disk.ts';
 import { openIfThere } from './bodies/body-disk.ts';
 
-/** What the scrub reads. */
+/** The store operations that the scrub needs. */
 export interface ScrubbedStore {
-  /** All registers. */
+  /** Returns the next key after `after` (the first key if null), or null if there is none. */
   keyAfter(after: ObjectKey | null): ObjectKey | null;
-  /** Reads everything of a register, pausing now and then. Rejects with errors of the disk. */
+  /** Verifies a register's record and body, awaiting `pause` between chunks. Disk errors propagate. */
   verify(key: ObjectKey, pause: () => Promise<void>): Promise<Verified>;
-  /** Reads the checkpoints and replaces a corrupt one; false: there was one. Rejects as `pause` does. */
+  /** Verifies the checkpoints and replaces corrupt ones. Returns false if any was corrupt. Rejects if `pause` does. */
   verifyCheckpoints(pause: () => Promise<void>): Promise<boolean>;
-  /** Registers, and bytes of their bodies. */
+  /** Returns the register count and total body size. */
   totals(): { readonly registers: number; readonly bodyBytes: number };
 }
 
@@ -39,45 +38,45 @@ export interface ScrubDeps {
 
 export interface Verified {
   readonly bytes: number;
-  readonly isSound: boolean;
+  readonly isIntact: boolean;
 }
 
 export interface ScrubTuning {
-  /** Milliseconds that a pass takes. Higher: corruption is found later; lower: more reading. */
+  /** Duration of one pass. A lower value detects corruption sooner but causes more reads. */
   readonly passMs: number;
-  /** Milliseconds between two pieces of one body. */
+  /** Delay between chunks of a body. */
   readonly pieceMs: number;
-  /** Milliseconds between two notes of the progress. */
+  /** Interval between saves of the progress file. */
   readonly noteMs: number;
 }
 
 export interface ScrubOptions extends ScrubTuning {
-  /** The node's. */
+  /** The node's data directory. */
   readonly directory: string;
 }
 
 export interface ScrubView {
-  /** Part of the present pass that is done, 0 to 1. */
+  /** Completed fraction of the current pass, from 0 to 1. */
   readonly progress: number;
-  /** When the last whole pass ended, wall time; null: none has. */
+  /** Wall-clock time at which the last full pass ended, or null if none has. */
   readonly lastPassAtMs: number | null;
-  /** Registers of which something was corrupt, since the start. */
+  /** Corrupt registers found since startup. */
   readonly corrupt: number;
 }
 
-/** What a register costs beside its body: its record. */
+/** Nominal cost of reading a record, in bytes. */
 const RECORD_BYTES = 4096;
-/** Milliseconds to the next look when nothing is stored. */
-const EMPTY_MS = 60_000;
-const NOTE_BYTES_MAX = 4096;
+/** Polling interval while the store is empty. */
+const EMPTY_POLL_MS = 60_000;
+const MAX_PROGRESS_FILE_BYTES = 4096;
 
 export class Scrub {
   readonly #deps: ScrubDeps;
   readonly #options: ScrubOptions;
-  #after: ObjectKey | null = null;
+  #cursor: ObjectKey | null = null;
   #lastPassAtMs: number | null = null;
   #corrupt = 0;
-  #notedAt: MonotonicMs;
+  #savedAt: MonotonicMs;
   #timer: Timer | null = null;
   #wake: (() => void) | null = null;
   #isStopped = false;
@@ -86,7 +85,7 @@ export class Scrub {
   constructor(deps: ScrubDeps, options: ScrubOptions) {
     this.#deps = deps;
     this.#options = options;
-    this.#notedAt = deps.clock.monotonicNow();
+    this.#savedAt = deps.clock.monotonicNow();
   }
 
   start(): void {
@@ -101,42 +100,42 @@ export class Scrub {
   }
 
   view(): ScrubView {
-    const progress = this.#after === null ? 0 : parseInt(this.#after.slice(0, 12), 16) / 2 ** 48;
+    const progress = this.#cursor === null ? 0 : parseInt(this.#cursor.slice(0, 12), 16) / 2 ** 48;
     return { progress, lastPassAtMs: this.#lastPassAtMs, corrupt: this.#corrupt };
   }
 
   async #run(): Promise<void> {
-    await this.#readNote().catch(() => undefined);
+    await this.#loadProgress().catch(() => undefined);
     while (!this.#isStopped) {
-      const key = this.#deps.store.keyAfter(this.#after);
+      const key = this.#deps.store.keyAfter(this.#cursor);
       const { registers, bodyBytes } = this.#deps.store.totals();
       if (key === null) {
-        if (this.#after !== null) {
+        if (this.#cursor !== null) {
           await this.#verifyCheckpoints();
           if (this.#isStopped) return;
           this.#lastPassAtMs = this.#deps.clock.wallNow();
         }
-        this.#after = null;
-        await this.#writeNote().catch(() => undefined);
-        await this.#pause(registers === 0 ? EMPTY_MS : this.#options.pieceMs);
+        this.#cursor = null;
+        await this.#saveProgress().catch(() => undefined);
+        await this.#sleep(registers === 0 ? EMPTY_POLL_MS : this.#options.pieceMs);
         continue;
       }
       const bytes = await this.#verify(key);
-      this.#after = key;
-      if (elapsedMs(this.#notedAt, this.#deps.clock.monotonicNow()) >= this.#options.noteMs)
-        await this.#writeNote().catch(() => undefined);
-      // A record may be longer than is reckoned, and where there is one register its pause longer than a timer takes.
-      const share = Math.min(1, (bytes + RECORD_BYTES) / (bodyBytes + RECORD_BYTES * registers + 1));
-      await this.#pause(Math.max(1, this.#options.passMs * share));
+      this.#cursor = key;
+      if (elapsedMs(this.#savedAt, this.#deps.clock.monotonicNow()) >= this.#options.noteMs)
+        await this.#saveProgress().catch(() => undefined);
+      // Cap the fraction: a record may exceed its nominal size, and the delay could then overflow the timer.
+      const fraction = Math.min(1, (bytes + RECORD_BYTES) / (bodyBytes + RECORD_BYTES * registers + 1));
+      await this.#sleep(Math.max(1, this.#options.passMs * fraction));
     }
   }
 
   async #verify(key: ObjectKey): Promise<number> {
     try {
-      const { bytes, isSound } = await this.#deps.store.verify(key, () => this.#pause(this.#options.pieceMs));
+      const { bytes, isIntact } = await this.#deps.store.verify(key, () => this.#sleep(this.#options.pieceMs));
       if (this.#isStopped) return bytes;
-      this.#deps.onVerified(isSound ? 'ok' : 'corrupt');
-      if (!isSound) {
+      this.#deps.onVerified(isIntact ? 'ok' : 'corrupt');
+      if (!isIntact) {
         this.#corrupt++;
         this.#deps.onCorrupt(key);
       }
@@ -149,8 +148,8 @@ export class Scrub {
 
   async #verifyCheckpoints(): Promise<void> {
     const pause = async (): Promise<void> => {
-      await this.#pause(this.#options.pieceMs);
-      if (this.#isStopped) throw new Error('the scrub has ended');
+      await this.#sleep(this.#options.pieceMs);
+      if (this.#isStopped) throw new Error('the scrub was stopped');
     };
     try {
       this.#deps.onVerified((await this.#deps.store.verifyCheckpoints(pause)) ? 'ok' : 'corrupt');
@@ -159,7 +158,7 @@ export class Scrub {
     }
   }
 
-  #pause(delayMs: number): Promise<void> {
+  #sleep(delayMs: number): Promise<void> {
     if (this.#isStopped) return Promise.resolve();
     return new Promise((resolve) => {
       this.#wake = resolve;
@@ -171,19 +170,19 @@ export class Scrub {
     return `${this.#options.directory}/scrub.json`;
   }
 
-  async #readNote(): Promise<void> {
+  async #loadProgress(): Promise<void> {
     const file = await openIfThere(this.#deps.disk, this.#path, 'read');
     if (file === null) return;
-    const text = (await file.read(0, NOTE_BYTES_MAX).finally(() => file.close())).toString('utf8').trim();
+    const text = (await file.read(0, MAX_PROGRESS_FILE_BYTES).finally(() => file.close())).toString('utf8').trim();
     const { after, lastPassAtMs } = JSON.parse(text) as { after?: unknown; lastPassAtMs?: unknown };
-    if (typeof after === 'string' && /^[0-9a-f]{40}$/.test(after)) this.#after = after as ObjectKey;
+    if (typeof after === 'string' && /^[0-9a-f]{40}$/.test(after)) this.#cursor = after as ObjectKey;
     if (typeof lastPassAtMs === 'number') this.#lastPassAtMs = lastPassAtMs;
   }
 
-  /** Of one length always, so that a shorter note leaves nothing of a longer one. */
-  async #writeNote(): Promise<void> {
-    this.#notedAt = this.#deps.clock.monotonicNow();
-    const text = JSON.stringify({ after: this.#after, lastPassAtMs: this.#lastPassAtMs }).padEnd(128);
+  /** Pads to a fixed length, so that an overwrite leaves no trailing bytes. */
+  async #saveProgress(): Promise<void> {
+    this.#savedAt = this.#deps.clock.monotonicNow();
+    const text = JSON.stringify({ after: this.#cursor, lastPassAtMs: this.#lastPassAtMs }).padEnd(128);
     const file =
       (await openIfThere(this.#deps.disk, this.#path, 'update')) ?? (await this.#deps.disk.open(this.#path, 'create'));
     await file.write(0, [Buffer.from(`${text}\n`)]).finally(() => file.close());

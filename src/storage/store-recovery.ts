@@ -1,15 +1,16 @@
 /**
- * The state of the store at start: the newest checkpoint that can be read, and the log from there on, repeated.
+ * Rebuilds the store's state at startup from the newest valid checkpoint and the log after it.
  *
- *   newest checkpoint whole                    it, and the log behind it
- *   newest one damaged, older one whole        that one, and a longer piece of the log: the same state
- *   none whole, the log begins at its start    the whole log
- *   none whole, the log was truncated          damaged: never start with less than there was
- *   a checkpoint of a newer format             refused, even if an older one is there
+ *   newest checkpoint valid             load it and replay the log
+ *   only the older checkpoint valid     load that one and replay more of the log
+ *   no valid checkpoint, log complete   replay the entire log
+ *   no valid checkpoint, log trimmed    fail as corrupt, rather than start with missing data
+ *   checkpoint in a newer format        fail, even if an older checkpoint exists
  *
- * At the end every record that the state names must be there. A body may be lost: it is corrupt in the part that is
- * repeated, or it had expired or was found corrupt, and a later checkpoint has let its segment go. It is no longer
- * held, like one whose file is missing, and it is repaired from other replicas. Nothing on disk is changed.
+ * Every referenced record must exist afterward. A body may be lost, either because it is corrupt in the replayed log or
+ * because its segment was removed after a later checkpoint. It is then marked as not stored and repaired from another
+ * replica. Recovery does not modify the disk.
+ *
  * Source: protocol#checkpoints.
  */
 import type { Clock } from '../common/ports/clock.ts';
@@ -29,12 +30,12 @@ export interface StoreRecoveryDeps {
   readonly disk: Disk;
   readonly log: Log;
   readonly clock: Clock;
-  /** An empty state. */
+  /** Creates an empty state. */
   readonly newState: () => StoreState;
 }
 
 export interface StoreRecoveryOptions {
-  /** The log's. */
+  /** The log directory. */
   readonly directory: string;
   readonly keyBits: number;
   readonly salt: Buffer;
@@ -45,28 +46,28 @@ export interface StoreRecovered {
   readonly state: StoreState;
   readonly segments: LogSegments;
   readonly end: LogEnd;
-  /** What each segment holds that is still pointed at. */
-  readonly census: SegmentCensus;
-  /** The one that was read; null: there was none. */
+  /** Live bytes per segment. */
+  readonly usage: SegmentCensus;
+  /** The checkpoint that was loaded, if any. */
   readonly checkpoint: Checkpoint | null;
-  /** There is a later one, which can't be read. */
+  /** Whether a newer checkpoint exists but is corrupt. */
   readonly isOutdated: boolean;
-  /** Bodies in the log that accepted records name and that are corrupt or gone. */
+  /** Number of inline bodies that accepted records reference but that are corrupt or missing. */
   readonly lostBodies: number;
-  /** Length to which the last segment has to be cut; null when it ends well. */
+  /** Length to truncate the last segment to, or null if its tail is not torn. */
   readonly cutBytes: number | null;
-  /** The last batch, to be written once more (see log-recovery.ts); null: there is none behind the checkpoint. */
+  /** The final batch, to be rewritten (see log-recovery.ts). Null if no batch follows the checkpoint. */
   readonly lastBatch: BatchBytes | null;
-  /** Files that a crash left, to be removed. */
+  /** Files left by a crash, to be removed. */
   readonly leftovers: readonly string[];
 }
 
 export type StoreRecoveryOutcome = StoreRecovered | { readonly kind: 'newer'; readonly version: number } | LogDamage;
 
-/** Milliseconds before a read that failed is made again. */
-const READ_AGAIN_MS = 1000;
+/** Delay before retrying a failed read. */
+const READ_RETRY_MS = 1000;
 
-/** Rejects only with errors of the disk itself, but for bytes that can't be read: those are damage. */
+/** Recovers the store. Unreadable sectors are treated as corruption; other disk errors propagate. */
 export async function recoverStore(
   deps: StoreRecoveryDeps,
   options: StoreRecoveryOptions,
@@ -79,67 +80,84 @@ export async function recoverStore(
     .filter((position) => position !== null)
     .sort((a, b) => b - a);
   const unfinished = names.filter(isUnfinishedCheckpoint).map((name) => `${directory}/${name}`);
-  let damage: LogDamage | null = null;
-  const from = (state: StoreState, start: CheckpointRead | null): From => ({
+  let corruption: LogDamage | null = null;
+  const from = (state: StoreState, start: CheckpointRead | null): ReplayPlan => ({
     state,
     start,
     unfinished,
-    isOutdated: damage !== null,
-    mayLackBodies: damage !== null || positions.length === 1,
+    isOutdated: corruption !== null,
+    mayLackBodies: corruption !== null || positions.length === 1,
   });
   for (const position of positions) {
     const file = `${directory}/${checkpointName(position)}`;
     const state = deps.newState();
-    const read = await readCheckpoint({ disk, pause: pauseOf(clock) }, file, options, state, clock.monotonicNow());
+    const read = await readCheckpoint(
+      { disk, pause: createRetryDelay(clock) },
+      file,
+      options,
+      state,
+      clock.monotonicNow(),
+    );
     if (read.kind === 'newer') return read;
-    if (read.kind === 'read') return repeatLog(deps, options, from(state, read));
-    damage ??= { ...read, file };
-    log.error('a checkpoint cannot be read: an older one and more of the log are used', {
+    if (read.kind === 'read') return replayLog(deps, options, from(state, read));
+    corruption ??= { ...read, file };
+    log.error('Unreadable checkpoint; falling back to an older one and a longer log replay', {
       file,
       offset: read.offset,
       detail: read.detail,
     });
   }
-  const outcome = await repeatLog(deps, options, from(deps.newState(), null));
-  if (outcome.kind !== 'damaged' || damage === null) return outcome;
-  return { ...damage, detail: `${damage.detail}; without a checkpoint: ${outcome.file}: ${outcome.detail}` };
+  const outcome = await replayLog(deps, options, from(deps.newState(), null));
+  if (outcome.kind !== 'damaged' || corruption === null) return outcome;
+  return {
+    ...corruption,
+    detail: `${corruption.detail}; full log replay also failed: ${outcome.file}: ${outcome.detail}`,
+  };
 }
 
-interface From {
+interface ReplayPlan {
   readonly state: StoreState;
-  /** Null: the log's begin. */
+  /** Null to replay from the start of the log. */
   readonly start: CheckpointRead | null;
   readonly unfinished: readonly string[];
-  /** There is a later checkpoint, which can't be read. */
+  /** Whether a newer checkpoint exists but is corrupt. */
   readonly isOutdated: boolean;
-  /** A later one may have let segments go. A store keeps two: of one that is alone, a later one may be missing. */
+  /**
+   * Whether a newer checkpoint, now corrupt or missing, may have removed segments. Two checkpoints are normally kept,
+   * so a single one suggests that the newer one is missing.
+   */
   readonly mayLackBodies: boolean;
 }
 
-async function repeatLog(
+async function replayLog(
   deps: StoreRecoveryDeps,
   options: StoreRecoveryOptions,
-  from: From,
+  from: ReplayPlan,
 ): Promise<StoreRecoveryOutcome> {
   const { disk, clock } = deps;
   const { state, start, unfinished, isOutdated, mayLackBodies } = from;
-  const recovered = await recoverLog({ disk, pause: pauseOf(clock) }, options, start, (record, at, bodyBytes) => {
-    state.apply(record, at, bodyBytes, clock.monotonicNow());
-  });
+  const recovered = await recoverLog(
+    { disk, pause: createRetryDelay(clock) },
+    options,
+    start,
+    (record, at, bodyBytes) => {
+      state.apply(record, at, bodyBytes, clock.monotonicNow());
+    },
+  );
   if (recovered.kind !== 'recovered') return recovered;
-  const { end, cutBytes, lastBatch, corruptBodies } = recovered;
+  const { end, cutBytes: truncateTo, lastBatch, corruptBodies } = recovered;
   state.names.seal();
   const segments = new LogSegments(recovered.segments);
-  let census = censusOf(state, segments);
+  let usage = computeSegmentUsage(state, segments);
   let lostBodies = 0;
-  if (corruptBodies.size > 0 || (mayLackBodies && census.dangling !== null)) {
+  if (corruptBodies.size > 0 || (mayLackBodies && usage.dangling !== null)) {
     lostBodies = state.forgetBodiesAt((at) => corruptBodies.has(at) || (mayLackBodies && segments.find(at) === null));
-    census = censusOf(state, segments);
+    usage = computeSegmentUsage(state, segments);
   }
-  if (census.dangling !== null) {
+  if (usage.dangling !== null) {
     await segments.close();
-    const detail = `the segment with log position ${census.dangling}, which is in use, is missing`;
-    return { kind: 'damaged', file: options.directory, offset: census.dangling, detail };
+    const detail = `the segment containing referenced log position ${usage.dangling} is missing`;
+    return { kind: 'damaged', file: options.directory, offset: usage.dangling, detail };
   }
   const checkpoint = start === null ? null : { position: start.position, bytes: start.bytes };
   const leftovers = [...recovered.leftovers, ...unfinished];
@@ -148,28 +166,28 @@ async function repeatLog(
     state,
     segments,
     end,
-    census,
+    usage,
     checkpoint,
     isOutdated,
     lostBodies,
-    cutBytes,
+    cutBytes: truncateTo,
     lastBatch,
     leftovers,
   };
 }
 
-function censusOf(state: StoreState, segments: LogSegments): SegmentCensus {
-  const census = new SegmentCensus(segments);
+function computeSegmentUsage(state: StoreState, segments: LogSegments): SegmentCensus {
+  const usage = new SegmentCensus(segments);
   const { index } = state;
   for (let bucket = index.nextBucket(0); bucket < BUCKET_COUNT; bucket = index.nextBucket(bucket + 1))
-    census.addEntries(index.entriesOf(bucket));
-  for (const { at, size } of state.stagedNow().locations) census.addBody(at, size);
-  return census;
+    usage.addEntries(index.entriesOf(bucket));
+  for (const { at, size } of state.stagedNow().locations) usage.addBody(at, size);
+  return usage;
 }
 
-function pauseOf(clock: Clock): () => Promise<void> {
+function createRetryDelay(clock: Clock): () => Promise<void> {
   return () =>
     new Promise((resolve) => {
-      clock.after(READ_AGAIN_MS, resolve);
+      clock.after(READ_RETRY_MS, resolve);
     });
 }

@@ -1,7 +1,6 @@
 /**
- * The state of the store in memory, as a function of the log's records: registers, their names, watermarks, staged
- * bodies, node state. Live changes and recovery both come through `apply`, so a restart can't disagree with the run
- * before it. Nothing here waits.
+ * The store's in-memory state, derived from log records: registers, names, watermarks, staged bodies and node state.
+ * Live changes and replay both go through `apply`, so a restart reproduces the same state. All methods are synchronous.
  *
  * Source: protocol#registers, L10, R6, R7, R14.
  */
@@ -39,16 +38,16 @@ export interface StoreStateOptions {
   readonly bodies: BodyLimits;
 }
 
-/** What `recordAt` of a head is. */
+/** The concrete type of `RegisterHead.recordAt`. */
 export interface RecordLocation {
   readonly position: number;
   readonly bytes: number;
 }
 
-/** Names that are looked at for each register that goes: a tenth of the names at most are of registers that went. */
-const NAMES_SWEPT_PER_RELEASE = 10;
-/** Names that one record has looked at, so that a release of millions holds up nobody. */
-const NAMES_SWEPT_AT_ONCE = 2_000;
+/** Names swept per removed register, which keeps stale names below about a tenth of the name index. */
+const SWEEP_NAMES_PER_REMOVAL = 10;
+/** Maximum names swept per record, so that removing millions of registers does not block the event loop. */
+const SWEEP_BATCH_SIZE = 2_000;
 
 const NO_BODIES: readonly BodyId[] = [];
 
@@ -58,11 +57,11 @@ export class StoreState {
   readonly node = new NodeState();
   readonly names: NameIndex;
   readonly #staged: StagedBodies;
-  /** Bodies in files that nothing names any more. */
-  #unnamed = new Set<BodyId>();
+  /** Body files that are no longer referenced. */
+  #unreferenced = new Set<BodyId>();
   readonly #keyBits: number;
-  /** Names still to be looked at, and blocks of names since the last register went: once each is enough. */
-  #unswept = 0;
+  /** Names left to sweep, and blocks not yet swept since the last removal. Sweeping stops when either reaches zero. */
+  #unsweptNames = 0;
   #unsweptBlocks = 0;
 
   constructor(options: StoreStateOptions) {
@@ -75,21 +74,21 @@ export class StoreState {
       countMax: options.stagedBodiesMax,
       timeToLiveMs: options.bodies.stagingTtlMs,
       onDrop: (bodyId, { at }) => {
-        if (at === BODY_IN_FILE) this.#unnamed.add(bodyId);
+        if (at === BODY_IN_FILE) this.#unreferenced.add(bodyId);
       },
     });
   }
 
-  /** `at`, `bodyBytes`: where the log has the record, and the size of the body behind it. */
+  /** Applies a record. `at` is its location in the log and `bodyBytes` the size of its inline body. */
   apply(record: LogRecord, at: Appended, bodyBytes: number, now: MonotonicMs): void {
-    this.#change(record, at, bodyBytes, now);
-    if (this.#unswept === 0) return;
-    const names = Math.min(this.#unswept, NAMES_SWEPT_AT_ONCE);
+    this.#applyRecord(record, at, bodyBytes, now);
+    if (this.#unsweptNames === 0) return;
+    const names = Math.min(this.#unsweptNames, SWEEP_BATCH_SIZE);
     this.#unsweptBlocks -= this.names.sweep(names);
-    this.#unswept = this.#unsweptBlocks > 0 ? this.#unswept - names : 0;
+    this.#unsweptNames = this.#unsweptBlocks > 0 ? this.#unsweptNames - names : 0;
   }
 
-  #change(record: LogRecord, at: Appended, bodyBytes: number, now: MonotonicMs): void {
+  #applyRecord(record: LogRecord, at: Appended, bodyBytes: number, now: MonotonicMs): void {
     switch (record.kind) {
       case 'promise': {
         const promised = this.index.find(record.key)?.promised ?? ZERO_BALLOT;
@@ -113,11 +112,11 @@ export class StoreState {
         for (const buckets of bucketsOf(record.arc, this.#keyBits)) this.watermarks.raise(buckets, record.watermark);
         return;
       case 'release':
-        for (const key of record.keys) this.#release(key);
+        for (const key of record.keys) this.#removeRegister(key);
         return;
       case 'erase':
         for (const { key, ballot } of record.entries) {
-          this.#release(key);
+          this.#removeRegister(key);
           const bucket = bucketOfKey(key);
           this.watermarks.raise({ first: bucket, last: bucket }, ballot);
         }
@@ -145,7 +144,7 @@ export class StoreState {
         this.node.ceiling = record.ballot;
         return;
       case 'body-file':
-        this.#unnamed.delete(record.bodyId);
+        this.#unreferenced.delete(record.bodyId);
         if (this.index.find(record.key)?.bodyId === record.bodyId) this.index.setBodyAt(record.key, BODY_IN_FILE);
         else this.#staged.add(record.bodyId, { at: BODY_IN_FILE, size: record.size }, now);
         return;
@@ -154,17 +153,17 @@ export class StoreState {
     }
   }
 
-  /** The staged bodies as they are now, oldest first: references only. */
+  /** Returns a snapshot of the staged bodies, oldest first. */
   stagedNow(): { readonly ids: readonly BodyId[]; readonly locations: readonly BodyLocation[] } {
     return this.#staged.now();
   }
 
-  /** A staged body of a checkpoint. */
+  /** Loads a staged body from a checkpoint. */
   loadStaged(bodyId: BodyId, location: BodyLocation, now: MonotonicMs): void {
     this.#staged.add(bodyId, location, now);
   }
 
-  /** Where the body is, staged or named by the accepted record; null when it isn't held. */
+  /** Locates a body that is staged or referenced by the key's accepted record. Returns null if it is not stored. */
   bodyLocation(key: ObjectKey, bodyId: BodyId, now: MonotonicMs): BodyLocation | null {
     const staged = this.#staged.get(bodyId, now);
     if (staged !== null) return staged;
@@ -174,21 +173,21 @@ export class StoreState {
       : null;
   }
 
-  /** Whether the body is at that position of the log, staged or, with `key`, named by the accepted record. */
+  /** Returns whether the staged bodies or the key's accepted record reference the body at this log position. */
   isBodyAt(key: ObjectKey | null, bodyId: BodyId, at: number): boolean {
     if (this.#staged.locationOf(bodyId)?.at === at) return true;
     const entry = key === null ? null : this.index.find(key);
     return entry !== null && entry.bodyId === bodyId && entry.bodyAt === at;
   }
 
-  /** The body's bytes there are corrupt or missing: it is no longer held. `key` null: it was staged. */
+  /** Marks a corrupt or missing body as not stored. `key` is null for a staged body. */
   forgetBody(key: ObjectKey | null, bodyId: BodyId, at: number): void {
     if (this.#staged.locationOf(bodyId)?.at === at) this.#staged.delete(bodyId);
     const entry = key === null ? null : this.index.find(key);
     if (key !== null && entry?.bodyId === bodyId && entry.bodyAt === at) this.index.setBodyAt(key, 0);
   }
 
-  /** The same for all bodies in the log at such positions. Returns how many of them accepted records name. */
+  /** Marks the inline bodies at matching positions as not stored. Returns how many belonged to accepted records. */
   forgetBodiesAt(isLost: (at: number) => boolean): number {
     const lost: { readonly key: ObjectKey | null; readonly bodyId: BodyId; readonly at: number }[] = [];
     for (const [bodyId, { at }] of this.#staged.entries()) {
@@ -205,25 +204,25 @@ export class StoreState {
     return lost.length - stagedCount;
   }
 
-  /** The register has another body by now, or none. */
+  /** Returns whether the register no longer references the body. */
   isReplaced(key: ObjectKey, bodyId: BodyId): boolean {
     return this.index.find(key)?.bodyId !== bodyId;
   }
 
-  /** Bodies in files that lost their last name since the call before. */
+  /** Returns and clears the body files that became unreferenced since the last call. */
   takeUnnamed(): readonly BodyId[] {
-    if (this.#unnamed.size === 0) return NO_BODIES;
-    const unnamed = [...this.#unnamed];
-    this.#unnamed = new Set();
-    return unnamed;
+    if (this.#unreferenced.size === 0) return NO_BODIES;
+    const unreferenced = [...this.#unreferenced];
+    this.#unreferenced = new Set();
+    return unreferenced;
   }
 
-  /** Staged bodies end after their time to live. */
+  /** Drops staged bodies whose TTL has expired. */
   dropExpired(now: MonotonicMs): void {
     this.#staged.dropExpired(now);
   }
 
-  /** Bodies in files: each with the key whose accepted record names it, or null when it is staged. */
+  /** Maps each body that has its own file to the referencing key, or to null if it is staged. */
   bodiesInFiles(): ReadonlyMap<BodyId, ObjectKey | null> {
     const bodies = new Map<BodyId, ObjectKey | null>();
     for (const [bodyId, { at }] of this.#staged.entries()) if (at === BODY_IN_FILE) bodies.set(bodyId, null);
@@ -240,29 +239,29 @@ export class StoreState {
 
   head(key: ObjectKey): RegisterHead | null {
     const entry = this.index.find(key);
-    return entry === null ? null : headOf(entry);
+    return entry === null ? null : toHead(entry);
   }
 
-  /** Of the key's bucket. */
+  /** Returns the watermark of the key's bucket. */
   watermark(key: ObjectKey): Ballot {
     return this.watermarks.get(bucketOfKey(key));
   }
 
-  /** The highest of the buckets that the arc touches. */
-  watermarkOf(arc: RingArc): Ballot {
-    return bucketsOf(arc, this.#keyBits)
+  /** Returns the highest watermark among the buckets that overlap the token range. */
+  watermarkOf(range: RingArc): Ballot {
+    return bucketsOf(range, this.#keyBits)
       .map((buckets) => this.watermarks.highestOf(buckets))
       .reduce(maxBallot);
   }
 
-  scan(arc: RingArc, after: ObjectKey | null, limit: number): ReturnType<RegisterStore['scan']> {
+  scan(range: RingArc, after: ObjectKey | null, limit: number): ReturnType<RegisterStore['scan']> {
     const entries: ScanEntry[] = [];
-    const ended = this.walk(arc, after, (key, entry) => {
+    const result = this.walk(range, after, (key, entry) => {
       if (entries.length === limit) return 'stop';
-      entries.push({ key, ...headOf(entry) });
-      return 'go-on';
+      entries.push({ key, ...toHead(entry) });
+      return 'continue';
     });
-    return { entries, isLast: ended === 'end' };
+    return { entries, isLast: result === 'end' };
   }
 
   scanNames(
@@ -271,52 +270,55 @@ export class StoreState {
     limit: number,
   ): ReturnType<RegisterStore['scanNames']> {
     const entries: NamedEntry[] = [];
-    const ended = this.names.walk(prefix, from, ({ name, key }) => {
+    const result = this.names.walk(prefix, from, ({ name, key }) => {
       const entry = this.index.find(key);
-      if (entry === null || entry.kind === 'none') return 'go-on';
+      if (entry === null || entry.kind === 'none') return 'continue';
       if (entries.length === limit) return 'stop';
       const { accepted, version, kind, size } = entry;
       entries.push({ name, key, accepted, version, kind, size });
-      return 'go-on';
+      return 'continue';
     });
-    return { entries, isLast: ended === 'end' };
+    return { entries, isLast: result === 'end' };
   }
 
-  scanTombstones(arc: RingArc, after: ObjectKey | null, looks: number): ReturnType<RegisterStore['scanTombstones']> {
+  scanTombstones(
+    range: RingArc,
+    after: ObjectKey | null,
+    maxScanned: number,
+  ): ReturnType<RegisterStore['scanTombstones']> {
     const entries: TombstoneEntry[] = [];
-    let left = looks;
+    let remaining = maxScanned;
     let last: ObjectKey | null = null;
-    const ended = this.walk(arc, after, (key, { kind, accepted, version }) => {
-      if (left-- === 0) return 'stop';
+    const result = this.walk(range, after, (key, { kind, accepted, version }) => {
+      if (remaining-- === 0) return 'stop';
       last = key;
       if (kind === 'tombstone') entries.push({ key, accepted, version });
-      return 'go-on';
+      return 'continue';
     });
-    return { entries, next: ended === 'end' ? null : last };
+    return { entries, next: result === 'end' ? null : last };
   }
 
-  /** Whether this is still what the key has accepted. */
   isAcceptedAt(key: ObjectKey, ballot: Ballot): boolean {
     return equalBallots(this.index.find(key)?.accepted ?? ZERO_BALLOT, ballot);
   }
 
-  /** Whether the key has a tombstone, promised and accepted at this very ballot. */
+  /** Returns whether the key has a tombstone that is both promised and accepted at exactly this ballot. */
   isTombstoneAt(key: ObjectKey, ballot: Ballot): boolean {
     const entry = this.index.find(key);
     return entry?.kind === 'tombstone' && equalBallots(entry.promised, ballot) && equalBallots(entry.accepted, ballot);
   }
 
-  /** Keys of the arc after the cursor, clockwise, until `visit` says stop. */
+  /** Visits the keys of the token range after the cursor, clockwise, until `visit` returns 'stop'. */
   walk(
-    arc: RingArc,
+    range: RingArc,
     after: ObjectKey | null,
-    visit: (key: ObjectKey, entry: IndexEntry) => 'go-on' | 'stop',
+    visit: (key: ObjectKey, entry: IndexEntry) => 'continue' | 'stop',
   ): 'end' | 'stopped' {
-    let spans = spansOf(arc, this.#keyBits);
+    let spans = spansOf(range, this.#keyBits);
     if (after !== null) {
       const position = parseInt(after.slice(0, 12), 16);
-      const reached = spans.findIndex(({ first, last }) => position >= first && position <= last);
-      spans = spans.slice(Math.max(0, reached));
+      const spanIndex = spans.findIndex(({ first, last }) => position >= first && position <= last);
+      spans = spans.slice(Math.max(0, spanIndex));
     }
     for (const [index, span] of spans.entries()) {
       if (this.index.walk(span, index === 0 ? after : null, visit) === 'stopped') return 'stopped';
@@ -324,16 +326,13 @@ export class StoreState {
     return 'end';
   }
 
-  /**
-   * Digests of what is accepted in the arcs (which don't overlap): of the pages, or, with `page`, of the buckets of
-   * that page.
-   */
-  digests(arcs: readonly RingArc[], page: number | null): Uint32Array {
+  /** Returns the digests of non-overlapping token ranges: one per page or, if `page` is given, one per bucket in it. */
+  digests(ranges: readonly RingArc[], page: number | null): Uint32Array {
     const { tree } = this.index;
     const digests = new Uint32Array((page === null ? PAGE_COUNT : PAGE_BUCKETS) * DIGEST_WORDS);
-    const childOf = (bucket: number): number => (page === null ? bucket >>> 8 : bucket & 255);
+    const toChildIndex = (bucket: number): number => (page === null ? bucket >>> 8 : bucket & 255);
     visitStretches(
-      arcs.flatMap((arc) => spansOf(arc, this.#keyBits)),
+      ranges.flatMap((range) => spansOf(range, this.#keyBits)),
       page,
       {
         page:
@@ -343,12 +342,13 @@ export class StoreState {
               }
             : null,
         bucket: (number) => {
-          tree.addBucket(number, digests, childOf(number));
+          tree.addBucket(number, digests, toChildIndex(number));
         },
         part: (span) => {
           this.index.walk(span, null, (key, { kind, accepted }) => {
-            if (kind !== 'none') addDigest(digestOf(key, accepted), 0, digests, childOf(bucketOfAligned(span.first)));
-            return 'go-on';
+            if (kind !== 'none')
+              addDigest(digestOf(key, accepted), 0, digests, toChildIndex(bucketOfAligned(span.first)));
+            return 'continue';
           });
         },
       },
@@ -356,12 +356,12 @@ export class StoreState {
     return digests;
   }
 
-  /** Live objects in the arcs. */
-  objectsIn(arcs: readonly RingArc[]): number {
+  /** Counts the live objects in the token ranges. */
+  objectsIn(ranges: readonly RingArc[]): number {
     const { tree } = this.index;
     let objects = 0;
     visitStretches(
-      arcs.flatMap((arc) => spansOf(arc, this.#keyBits)),
+      ranges.flatMap((range) => spansOf(range, this.#keyBits)),
       null,
       {
         page: (number) => {
@@ -373,7 +373,7 @@ export class StoreState {
         part: (span) => {
           this.index.walk(span, null, (_key, { kind }) => {
             if (kind === 'object') objects++;
-            return 'go-on';
+            return 'continue';
           });
         },
       },
@@ -384,7 +384,7 @@ export class StoreState {
   #accept(record: LogRecord & { kind: 'accept' }, at: Appended): void {
     const { key, ballot: accepted, bodyAt, record: value } = record;
     const body = value.kind === 'object' ? value.body : null;
-    const before = this.index.setAccepted(key, {
+    const replaced = this.index.setAccepted(key, {
       accepted,
       version: value.version,
       kind: value.kind,
@@ -394,8 +394,9 @@ export class StoreState {
       bodyId: body?.bodyId ?? null,
       size: body?.size ?? 0,
     });
-    if (!before.wasAccepted) this.names.add(record.name, key, objectKey(record.name, this.#keyBits));
-    if (before.fileBodyId !== null && before.fileBodyId !== body?.bodyId) this.#unnamed.add(before.fileBodyId);
+    if (!replaced.wasAccepted) this.names.add(record.name, key, objectKey(record.name, this.#keyBits));
+    if (replaced.fileBodyId !== null && replaced.fileBodyId !== body?.bodyId)
+      this.#unreferenced.add(replaced.fileBodyId);
     if (body !== null && bodyAt !== 0) this.#staged.delete(body.bodyId);
   }
 
@@ -406,35 +407,38 @@ export class StoreState {
       this.index.setBodyAt(key, to);
   }
 
-  #release(key: ObjectKey): void {
-    this.#sweepLater(1);
+  #removeRegister(key: ObjectKey): void {
+    this.#scheduleSweep(1);
     const { fileBodyId } = this.index.remove(key);
-    if (fileBodyId !== null) this.#unnamed.add(fileBodyId);
+    if (fileBodyId !== null) this.#unreferenced.add(fileBodyId);
   }
 
-  #sweepLater(registers: number): void {
-    this.#unswept += NAMES_SWEPT_PER_RELEASE * registers;
+  #scheduleSweep(registers: number): void {
+    this.#unsweptNames += SWEEP_NAMES_PER_REMOVAL * registers;
     this.#unsweptBlocks = this.names.blocks;
   }
 
-  /** Registers of the arcs go, their bodies stay as a cache, watermarks go only with their whole bucket. */
-  #discard(arcs: readonly RingArc[], now: MonotonicMs): void {
+  /**
+   * Drops the registers in the ranges. Their bodies become staged, as a cache. Only fully covered buckets lose their
+   * watermark.
+   */
+  #discard(ranges: readonly RingArc[], now: MonotonicMs): void {
     const discarded: ObjectKey[] = [];
-    for (const arc of arcs) {
-      this.walk(arc, null, (key, entry) => {
+    for (const range of ranges) {
+      this.walk(range, null, (key, entry) => {
         discarded.push(key);
         if (entry.bodyId !== null && entry.bodyAt !== 0)
           this.#staged.add(entry.bodyId, { at: entry.bodyAt, size: entry.size }, now);
-        return 'go-on';
+        return 'continue';
       });
     }
     for (const key of discarded) this.index.remove(key);
-    this.#sweepLater(discarded.length);
-    for (const buckets of wholeBucketsOf(arcs, this.#keyBits)) this.watermarks.clear(buckets);
+    this.#scheduleSweep(discarded.length);
+    for (const buckets of wholeBucketsOf(ranges, this.#keyBits)) this.watermarks.clear(buckets);
   }
 }
 
-function headOf(entry: IndexEntry): RegisterHead {
+function toHead(entry: IndexEntry): RegisterHead {
   const { promised, accepted, version, kind, bodyId, size, recordAt, recordBytes } = entry;
   const location: RecordLocation = { position: recordAt, bytes: recordBytes };
   return { promised, accepted, version, kind, bodyId, size, recordAt: location };

@@ -1,7 +1,6 @@
 /**
- * Bytes that the medium doesn't give back: a sector that is gone fails with EIO, for ever. One such error may be a
- * cable or a controller, so nothing is given up for it; two, with a pause between them, are corruption like a checksum
- * that doesn't fit.
+ * Handling of media errors. A bad sector fails with EIO permanently, but a single EIO may be a transient cable or
+ * controller fault. A read is therefore retried once after a delay, and a second EIO is treated as corruption.
  */
 import { codeOf } from './bodies/body-disk.ts';
 
@@ -11,20 +10,21 @@ export function isUnreadable(error: unknown): boolean {
   );
 }
 
-/** Null: twice unreadable. Rejects with every other error. */
-export async function readTwice<T>(read: () => Promise<T>, pause: () => Promise<void>): Promise<T | null> {
+/** Reads with one retry. Returns null if both attempts fail with EIO; other errors propagate. */
+export async function readTwice<T>(read: () => Promise<T>, retryDelay: () => Promise<void>): Promise<T | null> {
   try {
     return await read();
   } catch (error) {
     if (!isUnreadable(error)) throw error;
   }
-  await pause();
+  await retryDelay();
   return unlessUnreadable(read());
 }
 
-export async function unlessUnreadable<T>(reading: Promise<T>): Promise<T | null> {
+/** Returns null if the read fails with EIO; other errors propagate. */
+export async function unlessUnreadable<T>(pendingRead: Promise<T>): Promise<T | null> {
   try {
-    return await reading;
+    return await pendingRead;
   } catch (error) {
     if (isUnreadable(error)) return null;
     throw error;

@@ -255,7 +255,7 @@ function benchNames(report: Report): void {
     what: `names: pages of ${LIST_PAGE_MAX} a second`,
     perSecond: rateOf(1000, (n) => {
       let left = LIST_PAGE_MAX;
-      names.walk('photos/', { name: nameOf(n * 997), isInclusive: true }, () => (--left === 0 ? 'stop' : 'go-on'));
+      names.walk('photos/', { name: nameOf(n * 997), isInclusive: true }, () => (--left === 0 ? 'stop' : 'continue'));
     }),
   });
 }

@@ -136,7 +136,7 @@ describe('dht node', () => {
     const second = new Program([...args, '--port', String(port), '--listen', '127.0.0.2']);
     await second.logged('Node listening');
     expect(await first.exit).toBe(1);
-    expect(first.errors).toContain('another process has opened it, perhaps on another machine');
+    expect(first.errors).toContain('another process, possibly on another machine, has opened the data directory');
     expect(second.hasExited).toBe(false);
   });
 

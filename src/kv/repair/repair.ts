@@ -234,7 +234,7 @@ function createCorruptionRepair(
       clock,
       log,
       nameOf: (key) => store.nameOf(key),
-      isIntact: async (key) => (await store.verify(key, () => Promise.resolve())).isSound,
+      isIntact: async (key) => (await store.verify(key, () => Promise.resolve())).isIntact,
       reaccept: (name) => coordinator.reaccept(name, ZERO_BALLOT),
       onRepaired,
       onAllIntact: () => {

@@ -1,33 +1,30 @@
-/**
- * What body files need of a Disk beside its plain calls: a missing file as an outcome, and its errors in the
- * catalogue's words.
- */
+/** Classifies file system errors and maps them to DhtError codes. Also has helpers that tolerate a missing file. */
 import { DhtError } from '../../common/domain/error-catalogue.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
 
-/** What the system means when it has no room for more. */
-const FULL_CODES: ReadonlyMap<unknown, string> = new Map([
-  ['ENOSPC', 'the volume has no space or no inodes left'],
-  ['EDQUOT', 'the disk quota of this process is used up'],
-  ['EFBIG', 'the file would get larger than this process may write (ulimit -f) or the file system holds'],
+/** Out-of-space errno codes and their descriptions. */
+const OUT_OF_SPACE_CODES: ReadonlyMap<unknown, string> = new Map([
+  ['ENOSPC', 'the volume is out of space or inodes'],
+  ['EDQUOT', 'disk quota exceeded'],
+  ['EFBIG', 'the file size limit of the process (ulimit -f) or file system was exceeded'],
 ]);
 
 const OTHER_CODES: ReadonlyMap<unknown, string> = new Map([
   [
     'EROFS',
-    'the file system is read-only, as Linux makes it after an error of the disk; see the kernel log, repair it ' +
-      'and mount it again',
+    'the file system is read-only, possibly remounted after a disk error; check the kernel log, then repair and ' +
+      'remount it',
   ],
-  ['EIO', 'the disk fails; see the kernel log'],
-  ['EACCES', 'this process has no right to it'],
-  ['EPERM', 'this process has no right to it'],
+  ['EIO', 'disk I/O error; check the kernel log'],
+  ['EACCES', 'permission denied'],
+  ['EPERM', 'permission denied'],
 ]);
 
-/** An error of the disk in words that say what is wrong, beside the system's own. */
+/** Formats a disk error as a description followed by the original system message. */
 export function diskErrorText(error: unknown): string {
-  const meaning = FULL_CODES.get(codeOf(error)) ?? OTHER_CODES.get(codeOf(error));
+  const description = OUT_OF_SPACE_CODES.get(codeOf(error)) ?? OTHER_CODES.get(codeOf(error));
   const text = error instanceof Error ? error.message : String(error);
-  return meaning === undefined ? text : `${meaning} (${text})`;
+  return description === undefined ? text : `${description} (${text})`;
 }
 
 export function codeOf(error: unknown): unknown {
@@ -35,23 +32,23 @@ export function codeOf(error: unknown): unknown {
 }
 
 export function isFull(error: unknown): boolean {
-  return FULL_CODES.has(codeOf(error)) || codeOf(error) === 'DHT_ERR_DISK_FULL';
+  return OUT_OF_SPACE_CODES.has(codeOf(error)) || codeOf(error) === 'DHT_ERR_DISK_FULL';
 }
 
-/** The process has no file descriptor or memory left. */
+/** Returns whether the process ran out of file descriptors or memory. */
 export function isShortage(error: unknown): boolean {
   return codeOf(error) === 'DHT_ERR_OVERLOADED';
 }
 
-/** Says nothing against the disk: the same may succeed later. */
+/** Returns whether the error is transient: the disk is healthy and a retry may succeed. */
 export function isTemporary(error: unknown): boolean {
   return isFull(error) || isShortage(error);
 }
 
-/** `cause`: an error that `isFull`. */
+/** Wraps an out-of-space error as DHT_ERR_DISK_FULL. */
 export function fullDisk(cause: unknown): DhtError {
   if (cause instanceof DhtError) return cause;
-  return new DhtError('DHT_ERR_DISK_FULL', FULL_CODES.get(codeOf(cause)) ?? 'there is no room on the volume', {
+  return new DhtError('DHT_ERR_DISK_FULL', OUT_OF_SPACE_CODES.get(codeOf(cause)) ?? 'the volume is out of space', {
     cause,
   });
 }
@@ -59,10 +56,10 @@ export function fullDisk(cause: unknown): DhtError {
 export function bodyError(error: unknown): DhtError {
   if (error instanceof DhtError) return error;
   if (isShortage(error))
-    return new DhtError('DHT_ERR_OVERLOADED', 'the process has too few files or too little memory', { cause: error });
+    return new DhtError('DHT_ERR_OVERLOADED', 'the process is out of file descriptors or memory', { cause: error });
   return isFull(error)
     ? fullDisk(error)
-    : new DhtError('DHT_ERR_DISK_FAILED', 'the body could not be written', { cause: error });
+    : new DhtError('DHT_ERR_DISK_FAILED', 'failed to write the body', { cause: error });
 }
 
 export async function openIfThere(disk: Disk, path: string, mode: 'read' | 'update'): Promise<DiskFile | null> {

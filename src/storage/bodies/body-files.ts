@@ -1,12 +1,13 @@
 /**
- * The large bodies of a node: one file each, written by a BodyFileWriter, read through BodyHandles.
+ * Manages the files that store large bodies, one file per body. BodyFileWriter writes them and BodyHandles reads them.
  *
- * Which bodies are held is the log's business (StoreState). A file that the state no longer names is unlinked once that
- * is durable (rule R7). Until that is done nobody may write the same body again (`busy`), so that a new file is never
- * taken for the old one.
+ * The log (StoreState) determines which bodies are stored. A file is unlinked only after the record that removes its
+ * last reference is durable (R7). Until the unlink completes, writers of the same body get `busy`, so that a new file
+ * is never mistaken for the old one.
  *
- * Files that nothing ever named (a crash before the log's record, a transfer broken off) stay for the staging time from
- * this start on, as something to go on with, or until the disk is too full: none of them counts as held.
+ * Orphans are unreferenced files, left for example by an interrupted transfer or a crash before the log record. They do
+ * not count as stored. They are kept so that a transfer can resume, until the staging TTL expires or space runs low.
+ *
  * Source: protocol#body-files, R6, R7.
  */
 import { DhtError } from '../../common/domain/error-catalogue.ts';
@@ -27,27 +28,25 @@ export interface BodyFilesDeps {
   readonly disk: Disk;
   readonly clock: Clock;
   readonly log: Log;
-  /** A sync failed: the process must end. */
+  /** Called when an fsync fails. The process must exit. */
   readonly onFailure: (error: unknown) => void;
-  /** A body found no room. */
+  /** Called when a body is rejected for lack of space. */
   readonly onRefused: (detail: string) => void;
-  /** Staged bodies whose time is over are dropped now; those that have files are returned. */
+  /** Drops expired staged bodies and returns those that have files. */
   readonly dropExpired: () => readonly BodyId[];
 }
 
 export interface BodyFilesOptions {
-  /** The node's. */
+  /** The node's data directory. */
   readonly directory: string;
   readonly bodies: BodyLimits;
 }
 
-/** Bodies written at once, two handles each; beyond that writers come again later. */
-const WRITERS_MAX = 512;
-/**
- * Bytes of the disk that bodies leave free, so that deletes and promises can still be logged: one segment of the log.
- */
+/** Maximum concurrent writers, each using two file descriptors. Additional writers get `busy`. */
+const MAX_WRITERS = 512;
+/** Free space that bodies may not use, so that deletes and promises can still be logged. One log segment. */
 const RESERVE_BYTES = 64 * 1024 * 1024;
-/** Inodes that they leave free: for segments of the log, checkpoints, and what a start makes. */
+/** Inodes reserved for log segments, checkpoints and files created at startup. */
 const RESERVE_INODES = 16;
 
 export class BodyFiles {
@@ -56,27 +55,32 @@ export class BodyFiles {
   readonly #writers = new Map<BodyId, BodyFileWriter | null>();
   readonly #unlinking = new Set<BodyId>();
   /**
-   * Bodies that lost their name while a writer had them, until that is durable: a crash before may bring the name back.
+   * Bodies that lost their last reference while a writer was open, until that change is durable. A crash before then
+   * may restore the reference.
    */
-  readonly #losingName = new Map<BodyId, Promise<void>>();
-  /** Whoever writes such a body waits: a good file must not be moved in the place of the corrupt one. */
-  readonly #movingAside = new Map<BodyId, Promise<void>>();
+  readonly #pendingOrphans = new Map<BodyId, Promise<void>>();
+  /** Quarantine moves in flight. Writers wait for them, so that a new, valid file is not quarantined by mistake. */
+  readonly #quarantining = new Map<BodyId, Promise<void>>();
   readonly #handles: BodyHandles;
-  /** Staged files without a writer and body files without a name, since when. */
+  /** Staged files with no writer and unreferenced body files, with the time each became an orphan. */
   readonly #orphans = new Map<BodyId, MonotonicMs>();
   readonly #background = new Set<Promise<unknown>>();
-  #sweepTimer: Timer;
+  #gcTimer: Timer;
   #isClosed = false;
 
   constructor(deps: BodyFilesDeps, options: BodyFilesOptions) {
     this.#deps = deps;
     this.#options = options;
     this.#handles = new BodyHandles(deps, { directory: options.directory, lingerMs: options.bodies.lingerMs });
-    this.#sweepTimer = this.#sweepLater();
+    this.#gcTimer = this.#scheduleGc();
   }
 
   /**
-   * `onPlaced`: logs that the body is held. `isHeld`: whether the state names it now. Rejects with DHT_ERR_DISK_FULL.
+   * Opens a writer, or returns `busy` if the body is in use or the writer limit is reached.
+   *
+   * @param onPlaced - Logs that the body is stored.
+   * @param isHeld - Returns whether the state currently references the body.
+   * @throws DHT_ERR_DISK_FULL if the volume is out of space.
    */
   async openWriter(
     bodyId: BodyId,
@@ -84,12 +88,12 @@ export class BodyFiles {
     onPlaced: (size: number, sha256: string) => Promise<void>,
     isHeld: () => boolean,
   ): Promise<BodyWriter | 'busy'> {
-    await this.#movingAside.get(bodyId);
+    await this.#quarantining.get(bodyId);
     if (this.#isClosed) throw new DhtError('DHT_ERR_NOT_READY', 'the store is closed');
-    if (this.#writers.has(bodyId) || this.#unlinking.has(bodyId) || this.#writers.size >= WRITERS_MAX) return 'busy';
+    if (this.#writers.has(bodyId) || this.#unlinking.has(bodyId) || this.#writers.size >= MAX_WRITERS) return 'busy';
     this.#writers.set(bodyId, null);
     const opening = this.#openWriter(bodyId, check, onPlaced, isHeld);
-    this.#inBackground(opening);
+    this.#runInBackground(opening);
     return opening;
   }
 
@@ -100,28 +104,28 @@ export class BodyFiles {
     isHeld: () => boolean,
   ): Promise<BodyWriter> {
     let writer: BodyFileWriter | null = null;
-    // Beside the staged file there may be one in its place that nothing names, which goes with it.
+    // An unreferenced file may also exist at the final path. It must be collected along with the staged file.
     let wasOrphan = false;
     try {
-      await this.#ensureRoom(0);
+      await this.#ensureSpace(0);
       const { directory, bodies } = this.#options;
       writer = await BodyFileWriter.open(
         {
           disk: this.#deps.disk,
           onFailure: this.#deps.onFailure,
-          ensureRoom: (bytes) => this.#ensureRoom(bytes),
+          ensureRoom: (bytes) => this.#ensureSpace(bytes),
           onFull: this.#deps.onRefused,
           onPlaced: async (size, sha256) => {
             this.#orphans.delete(bodyId);
-            this.#losingName.delete(bodyId);
+            this.#pendingOrphans.delete(bodyId);
             this.#handles.forget(bodyId);
             await onPlaced(size, sha256);
           },
-          onReleased: (left) => {
+          onReleased: (leftover) => {
             this.#writers.delete(bodyId);
             if (isHeld()) {
-              if (left === 'keep') this.removeStaged([bodyId]);
-            } else if (left === 'keep' || wasOrphan) {
+              if (leftover === 'keep') this.removeStaged([bodyId]);
+            } else if (leftover === 'keep' || wasOrphan) {
               this.addOrphan(bodyId);
             }
           },
@@ -142,27 +146,27 @@ export class BodyFiles {
     }
   }
 
-  /** Whether the body is still read though nothing names it any more. */
+  /** Returns whether the body is unreferenced but still readable through an open handle. */
   isLingering(bodyId: BodyId): boolean {
     return this.#handles.isLingering(bodyId);
   }
 
-  /** Bytes [offset, offset + length). Rejects with errors of the disk. */
+  /** Reads bytes [offset, offset + length). Disk errors propagate. */
   read(bodyId: BodyId, offset: number, length: number): Promise<BodyRead> {
     return this.#handles.read(bodyId, offset, length);
   }
 
-  /** The state no longer names these bodies; `durable`: and won't after a restart. */
+  /** Unlinks the files of unreferenced bodies once `durable` resolves. */
   unlink(bodyIds: readonly BodyId[], durable: Promise<void>): void {
     for (const bodyId of bodyIds) {
       if (this.#unlinking.has(bodyId)) continue;
       if (this.#writers.has(bodyId)) {
-        this.#orphanOnce(bodyId, durable);
+        this.#orphanWhenDurable(bodyId, durable);
         continue;
       }
       this.#unlinking.add(bodyId);
       this.#handles.linger(bodyId);
-      this.#inBackground(
+      this.#runInBackground(
         durable
           .then(() => this.#unlink(bodyId))
           .catch(() => undefined)
@@ -173,42 +177,41 @@ export class BodyFiles {
     }
   }
 
-  /** The body's writer may still place it under a new name: then it is no orphan. */
-  #orphanOnce(bodyId: BodyId, durable: Promise<void>): void {
-    this.#losingName.set(bodyId, durable);
-    this.#inBackground(
+  /** Marks the body as an orphan once `durable` resolves, unless its writer commits it first. */
+  #orphanWhenDurable(bodyId: BodyId, durable: Promise<void>): void {
+    this.#pendingOrphans.set(bodyId, durable);
+    this.#runInBackground(
       durable.then(() => {
-        if (this.#losingName.get(bodyId) !== durable) return;
-        this.#losingName.delete(bodyId);
+        if (this.#pendingOrphans.get(bodyId) !== durable) return;
+        this.#pendingOrphans.delete(bodyId);
         this.addOrphan(bodyId);
       }),
     );
   }
 
-  /** Moves a corrupt file aside, for examination: a new one takes its place. A bounded number is kept. */
+  /** Moves a corrupt file to the quarantine directory for inspection, freeing its path for a repaired replica. */
   quarantine(bodyId: BodyId): void {
-    if (this.#unlinking.has(bodyId) || this.#movingAside.has(bodyId)) return;
-    // Nothing names it: the writer replaces it, or it goes as an orphan.
+    if (this.#unlinking.has(bodyId) || this.#quarantining.has(bodyId)) return;
+    // The file is unreferenced, so the open writer replaces it or it is collected as an orphan.
     if (this.#writers.has(bodyId)) return void this.addOrphan(bodyId);
     this.#handles.forget(bodyId);
-    const moved = quarantineBody(this.#deps.disk, this.#options.directory, bodyId)
+    const move = quarantineBody(this.#deps.disk, this.#options.directory, bodyId)
       .catch((error: unknown) => {
-        this.#deps.log.warn('a corrupt body file could not be moved aside', { bodyId, error: String(error) });
+        this.#deps.log.warn('Failed to quarantine a corrupt body file', { bodyId, error: String(error) });
         this.addOrphan(bodyId);
       })
       .finally(() => {
-        this.#movingAside.delete(bodyId);
+        this.#quarantining.delete(bodyId);
       });
-    this.#movingAside.set(bodyId, moved);
-    this.#inBackground(moved);
+    this.#quarantining.set(bodyId, move);
+    this.#runInBackground(move);
   }
 
-  /** A file that nothing names. */
   addOrphan(bodyId: BodyId): void {
     if (!this.#orphans.has(bodyId)) this.#orphans.set(bodyId, this.#deps.clock.monotonicNow());
   }
 
-  /** Removes the staged files of bodies that are held, which stay. */
+  /** Removes leftover staged files of committed bodies. The body files are kept. */
   removeStaged(bodyIds: readonly BodyId[]): void {
     const { directory } = this.#options;
     for (const bodyId of bodyIds) {
@@ -217,7 +220,7 @@ export class BodyFiles {
         for (const path of [stagedPath(directory, bodyId), sumsPath(directory, bodyId)])
           await removeIfThere(this.#deps.disk, path);
       };
-      this.#inBackground(
+      this.#runInBackground(
         remove().finally(() => {
           this.#unlinking.delete(bodyId);
         }),
@@ -227,46 +230,44 @@ export class BodyFiles {
 
   async close(): Promise<void> {
     this.#isClosed = true;
-    this.#sweepTimer.cancel();
+    this.#gcTimer.cancel();
     for (const writer of [...this.#writers.values()]) await writer?.abort('keep');
     while (this.#background.size > 0) await Promise.all(this.#background);
     await this.#handles.close();
   }
 
-  // -------------------------------------------------------------------------------------------------- files that go
-
   async #unlink(bodyId: BodyId): Promise<void> {
     try {
       await removeIfThere(this.#deps.disk, bodyPath(this.#options.directory, bodyId));
     } catch (error) {
-      this.#deps.log.warn('a body file could not be removed', { bodyId, error: String(error) });
+      this.#deps.log.warn('Failed to remove a body file', { bodyId, error: String(error) });
       this.addOrphan(bodyId);
     }
   }
 
-  /** Once in a staging time what has outlived it goes. */
-  #sweepLater(): Timer {
+  /** Collects expired staged bodies and orphans once per staging TTL. */
+  #scheduleGc(): Timer {
     const { stagingTtlMs } = this.#options.bodies;
     return this.#deps.clock.after(stagingTtlMs, () => {
-      this.#sweepTimer = this.#sweepLater();
+      this.#gcTimer = this.#scheduleGc();
       this.unlink(this.#deps.dropExpired(), Promise.resolve());
-      this.#inBackground(this.#removeOrphans(stagingTtlMs));
+      this.#runInBackground(this.#removeOrphans(stagingTtlMs));
     });
   }
 
-  /** Removes orphans of at least that age. */
-  async #removeOrphans(ageMsMin: number): Promise<void> {
+  /** Removes orphans that are at least `minAgeMs` old. */
+  async #removeOrphans(minAgeMs: number): Promise<void> {
     const { disk, clock, log } = this.#deps;
     const { directory } = this.#options;
-    for (const [bodyId, since] of [...this.#orphans]) {
-      if (elapsedMs(since, clock.monotonicNow()) < ageMsMin || this.#isInUse(bodyId)) continue;
+    for (const [bodyId, orphanedAt] of [...this.#orphans]) {
+      if (elapsedMs(orphanedAt, clock.monotonicNow()) < minAgeMs || this.#isInUse(bodyId)) continue;
       this.#orphans.delete(bodyId);
       this.#unlinking.add(bodyId);
       try {
         for (const path of [stagedPath(directory, bodyId), sumsPath(directory, bodyId), bodyPath(directory, bodyId)])
           await removeIfThere(disk, path);
       } catch (error) {
-        log.warn('a body file could not be removed', { bodyId, error: String(error) });
+        log.warn('Failed to remove a body file', { bodyId, error: String(error) });
         this.addOrphan(bodyId);
       } finally {
         this.#unlinking.delete(bodyId);
@@ -275,27 +276,31 @@ export class BodyFiles {
   }
 
   #isInUse(bodyId: BodyId): boolean {
-    return this.#writers.has(bodyId) || this.#unlinking.has(bodyId) || this.#losingName.has(bodyId);
+    return this.#writers.has(bodyId) || this.#unlinking.has(bodyId) || this.#pendingOrphans.has(bodyId);
   }
 
-  /** Rejects with DHT_ERR_DISK_FULL when the volume hasn't room for so many bytes more and what is kept free on it. */
-  async #ensureRoom(bytes: number): Promise<void> {
-    if ((await this.#lack(bytes)) === null) return;
+  /**
+   * Checks that `bytes` fit without using the reserve, removing orphans if necessary.
+   *
+   * @throws DHT_ERR_DISK_FULL otherwise.
+   */
+  async #ensureSpace(bytes: number): Promise<void> {
+    if ((await this.#describeShortfall(bytes)) === null) return;
     await this.#removeOrphans(0);
-    const lack = await this.#lack(bytes);
-    if (lack !== null) throw new DhtError('DHT_ERR_DISK_FULL', lack);
+    const shortfall = await this.#describeShortfall(bytes);
+    if (shortfall !== null) throw new DhtError('DHT_ERR_DISK_FULL', shortfall);
   }
 
-  async #lack(bytes: number): Promise<string | null> {
+  async #describeShortfall(bytes: number): Promise<string | null> {
     const { freeBytes, totalInodes, freeInodes } = await this.#deps.disk.space(this.#options.directory);
     if (freeBytes < RESERVE_BYTES + bytes)
-      return `the volume has ${Math.floor(freeBytes / 2 ** 20)} MiB left, which are kept for deletes`;
+      return `the remaining ${Math.floor(freeBytes / 2 ** 20)} MiB on the volume are reserved for deletes`;
     if (totalInodes > 0 && freeInodes < RESERVE_INODES)
-      return `the volume has ${freeInodes} of ${totalInodes} inodes left, which are kept for deletes`;
+      return `the remaining ${freeInodes} of ${totalInodes} inodes on the volume are reserved for deletes`;
     return null;
   }
 
-  #inBackground(work: Promise<unknown>): void {
+  #runInBackground(work: Promise<unknown>): void {
     const tracked: Promise<unknown> = work
       .catch(() => undefined)
       .finally(() => {

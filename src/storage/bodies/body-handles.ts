@@ -1,9 +1,11 @@
 /**
- * Reading body files through a few open handles, in whole chunks that are checked.
+ * Reads body files through an LRU cache of open file handles, verifying every chunk.
  *
- * A file that lost its name is readable as long as its handle is open. So whoever is in the middle of a body that was
- * replaced reads on: the handle is kept until nobody has read through it for the time to linger. Cost: a chunk's
- * checksum for each chunk that a range touches; a handle holds 4 bytes for each chunk of its file.
+ * An unlinked file stays readable while its handle is open, so a download in progress survives an overwrite. Such a
+ * handle lingers until it has been idle for `lingerMs`.
+ *
+ * Cost: one CRC per chunk read, and 4 bytes of memory per chunk of each open file.
+ *
  * Source: protocol#reads, R7.
  */
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
@@ -19,9 +21,9 @@ export interface BodyHandlesDeps {
 }
 
 export interface BodyHandlesOptions {
-  /** The node's. */
+  /** The node's data directory. */
   readonly directory: string;
-  /** Milliseconds that a file without a name stays readable after its last read. */
+  /** How long an unlinked file stays readable after its last read. */
   readonly lingerMs: number;
 }
 
@@ -30,18 +32,18 @@ export type BodyRead =
   | { readonly kind: 'missing' }
   | { readonly kind: 'corrupt' };
 
-/** Handles kept open for readers: more than a node has large downloads at once, few for a process. */
-const HANDLES_MAX = 64;
+/** Cache size: above the expected number of concurrent large downloads, well below the file descriptor limit. */
+const MAX_HANDLES = 64;
 
 interface Handle {
-  readonly opening: Promise<Opened>;
+  readonly opening: Promise<OpenResult>;
   readers: number;
   lastReadAt: MonotonicMs;
-  /** The file goes, or is gone: closing the handle gives its space back. */
+  /** The file is, or is about to be, unlinked. Closing the handle frees its space. */
   isNameless: boolean;
 }
 
-type Opened = { readonly file: DiskFile; readonly head: BodyFileHead } | 'missing' | 'corrupt';
+type OpenResult = { readonly file: DiskFile; readonly head: BodyFileHead } | 'missing' | 'corrupt';
 
 export class BodyHandles {
   readonly #deps: BodyHandlesDeps;
@@ -57,68 +59,72 @@ export class BodyHandles {
     this.#options = options;
   }
 
-  /** Whether the body is still read though nothing names it any more. */
+  /** Returns whether the body is unreferenced but still readable through an open handle. */
   isLingering(bodyId: BodyId): boolean {
     return this.#handles.get(bodyId)?.isNameless === true;
   }
 
-  /** Bytes [offset, offset + length), from whole chunks that were checked. Rejects with errors of the disk. */
+  /** Reads bytes [offset, offset + length), verifying every chunk that the range overlaps. Disk errors propagate. */
   async read(bodyId: BodyId, offset: number, length: number): Promise<BodyRead> {
-    const handle = this.#handleFor(bodyId);
+    const handle = this.#acquire(bodyId);
     try {
-      const opened = await handle.opening;
-      if (opened === 'missing' || opened === 'corrupt') {
-        this.#forget(bodyId, handle);
-        return { kind: opened };
+      const result = await handle.opening;
+      if (result === 'missing' || result === 'corrupt') {
+        this.#evict(bodyId, handle);
+        return { kind: result };
       }
-      const { file, head } = opened;
+      const { file, head } = result;
       const { size, chunkBytes } = head;
       const end = Math.min(offset + length, size);
       if (end <= offset) return { kind: 'read', bytes: Buffer.alloc(0), size };
       const first = Math.floor(offset / chunkBytes);
       const from = first * chunkBytes;
-      const wanted = Math.min(Math.ceil(end / chunkBytes) * chunkBytes, size) - from;
-      const bytes = await file.read(from, wanted);
-      if (bytes.length !== wanted || !checkChunks(bytes, first, head)) {
-        this.#forget(bodyId, handle);
+      const readBytes = Math.min(Math.ceil(end / chunkBytes) * chunkBytes, size) - from;
+      const bytes = await file.read(from, readBytes);
+      if (bytes.length !== readBytes || !checkChunks(bytes, first, head)) {
+        this.#evict(bodyId, handle);
         return { kind: 'corrupt' };
       }
-      // The same Buffer where possible: its checksum is remembered.
-      return { kind: 'read', bytes: end - offset === wanted ? bytes : bytes.subarray(offset - from, end - from), size };
+      // Return the same Buffer if possible, because its checksum is cached.
+      return {
+        kind: 'read',
+        bytes: end - offset === readBytes ? bytes : bytes.subarray(offset - from, end - from),
+        size,
+      };
     } catch (error) {
-      this.#forget(bodyId, handle);
+      this.#evict(bodyId, handle);
       throw error;
     } finally {
       handle.readers--;
       handle.lastReadAt = this.#deps.clock.monotonicNow();
       this.#closeIdle(bodyId, handle);
-      this.#closeSurplus();
+      this.#evictExcess();
     }
   }
 
-  /** The body's file gets, or got, another content: the next reader opens it anew. */
+  /** Evicts the handle because the file is being replaced. The next read reopens it. */
   forget(bodyId: BodyId): void {
-    this.#forget(bodyId, this.#handles.get(bodyId));
+    this.#evict(bodyId, this.#handles.get(bodyId));
   }
 
-  /** Nothing names the body any more, and its file goes: whoever was reading it reads on. */
+  /** Marks the file as unlinked. Its handle stays open for downloads in progress. */
   linger(bodyId: BodyId): void {
     const handle = this.#handles.get(bodyId);
     if (handle === undefined) return;
     handle.isNameless = true;
-    this.#closeUnread();
+    this.#expireLingering();
   }
 
-  /** Later readers find nothing; those in the middle end first. */
+  /** Closes all handles. A handle with reads in flight closes when they complete. */
   async close(): Promise<void> {
     this.#isClosed = true;
     this.#lingerTimer?.cancel();
-    for (const [bodyId, handle] of [...this.#handles]) this.#forget(bodyId, handle);
+    for (const [bodyId, handle] of [...this.#handles]) this.#evict(bodyId, handle);
     while (this.#closing.size > 0) await Promise.all(this.#closing);
   }
 
-  /** For one more reader. */
-  #handleFor(bodyId: BodyId): Handle {
+  /** Returns the cached handle, or opens one, and increments its reader count. */
+  #acquire(bodyId: BodyId): Handle {
     const handle = this.#handles.get(bodyId) ?? {
       opening: this.#open(bodyId),
       readers: 0,
@@ -128,11 +134,11 @@ export class BodyHandles {
     handle.readers++;
     this.#handles.delete(bodyId);
     this.#handles.set(bodyId, handle);
-    this.#closeSurplus();
+    this.#evictExcess();
     return handle;
   }
 
-  async #open(bodyId: BodyId): Promise<Opened> {
+  async #open(bodyId: BodyId): Promise<OpenResult> {
     const file = await openIfThere(this.#deps.disk, bodyPath(this.#options.directory, bodyId), 'read');
     if (file === null) return 'missing';
     try {
@@ -146,24 +152,24 @@ export class BodyHandles {
     return 'corrupt';
   }
 
-  #closeSurplus(): void {
+  #evictExcess(): void {
     for (const [bodyId, handle] of this.#handles) {
-      if (this.#handles.size <= HANDLES_MAX) return;
-      if (handle.readers === 0) this.#forget(bodyId, handle);
+      if (this.#handles.size <= MAX_HANDLES) return;
+      if (handle.readers === 0) this.#evict(bodyId, handle);
     }
   }
 
-  #forget(bodyId: BodyId, handle: Handle | undefined): void {
+  #evict(bodyId: BodyId, handle: Handle | undefined): void {
     if (handle === undefined || this.#handles.get(bodyId) !== handle) return;
     this.#handles.delete(bodyId);
     this.#closeIdle(bodyId, handle);
   }
 
-  /** Closes a handle that was forgotten once nobody reads through it. */
+  /** Closes an evicted handle once it has no readers. */
   #closeIdle(bodyId: BodyId, handle: Handle): void {
     if (handle.readers > 0 || this.#handles.get(bodyId) === handle) return;
     const closing: Promise<unknown> = handle.opening
-      .then((opened) => (typeof opened === 'string' ? undefined : opened.file.close()))
+      .then((result) => (typeof result === 'string' ? undefined : result.file.close()))
       .catch(() => undefined)
       .finally(() => {
         this.#closing.delete(closing);
@@ -171,23 +177,23 @@ export class BodyHandles {
     this.#closing.add(closing);
   }
 
-  /** Closes handles of nameless files whose last read was long ago, and comes back for the others. */
-  #closeUnread(): void {
+  /** Evicts handles of unlinked files that have been idle for `lingerMs`, and schedules the next check. */
+  #expireLingering(): void {
     const { lingerMs } = this.#options;
     const now = this.#deps.clock.monotonicNow();
     let waitMs = Infinity;
     for (const [bodyId, handle] of [...this.#handles]) {
       if (!handle.isNameless) continue;
-      const restMs = handle.readers > 0 ? lingerMs : lingerMs - elapsedMs(handle.lastReadAt, now);
-      if (restMs <= 0) this.#forget(bodyId, handle);
-      else waitMs = Math.min(waitMs, restMs);
+      const remainingMs = handle.readers > 0 ? lingerMs : lingerMs - elapsedMs(handle.lastReadAt, now);
+      if (remainingMs <= 0) this.#evict(bodyId, handle);
+      else waitMs = Math.min(waitMs, remainingMs);
     }
     this.#lingerTimer?.cancel();
     this.#lingerTimer =
       waitMs === Infinity || this.#isClosed
         ? null
         : this.#deps.clock.after(waitMs, () => {
-            this.#closeUnread();
+            this.#expireLingering();
           });
   }
 }

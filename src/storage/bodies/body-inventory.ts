@@ -1,7 +1,6 @@
 /**
- * What is in `staging/` and `bodies/` at start, held against what the log says: bodies whose files are missing, and
- * files that nothing names. Only names are read; whether a file is whole shows when it is first read. Cost: one listing
- * for each directory that large bodies ever used, a few at a time.
+ * Reconciles `staging/` and `bodies/` with the log at startup, to find missing and unreferenced files. Only file names
+ * are read; contents are verified on first read. Costs one listing per body directory.
  */
 import type { BodyId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
@@ -9,63 +8,61 @@ import type { Disk } from '../../common/ports/disk.ts';
 import { bodiesDirectory, bodyIdOfFile, bodyPath, stagingDirectory } from './body-format.ts';
 
 export interface Inventory {
-  /** Bodies that should be there, each with the key whose record names it; null: it was staged. */
+  /** Referenced bodies with no file, mapped to the referencing key (null for a staged body). */
   readonly missing: ReadonlyMap<BodyId, ObjectKey | null>;
-  /** Bodies that nothing names, of which there is a file, whole or staged. */
+  /** Unreferenced bodies that have a complete or staged file. */
   readonly unnamed: readonly BodyId[];
-  /** Bodies that are held and have a staged file as well. */
+  /** Committed bodies that also have a leftover staged file. */
   readonly stagedBesideHeld: readonly BodyId[];
 }
 
-/** Directories listed side by side. */
-const LISTINGS_AT_ONCE = 16;
+const LIST_CONCURRENCY = 16;
 
-/** `named`: bodies that should have files. Makes `staging/` when it isn't there yet. */
+/** Compares the files on disk with `referenced`, the bodies that should have one. Creates `staging/` if missing. */
 export async function takeInventory(
   disk: Disk,
   directory: string,
-  named: ReadonlyMap<BodyId, ObjectKey | null>,
+  referenced: ReadonlyMap<BodyId, ObjectKey | null>,
 ): Promise<Inventory> {
   await disk.makeDirectory(stagingDirectory(directory));
-  const missing = new Map(named);
+  const missing = new Map(referenced);
   const unnamed = new Set<BodyId>();
   const staged = new Set(
     (await disk.list(stagingDirectory(directory))).map(bodyIdOfFile).filter((bodyId) => bodyId !== null),
   );
   const bodies = bodiesDirectory(directory);
-  const outer = (await listAll(disk, [bodies])).filter(isPair);
-  const inner = (await listAll(disk, outer)).filter(isPair);
+  const outer = (await listAll(disk, [bodies])).filter(isFanOutDirectory);
+  const inner = (await listAll(disk, outer)).filter(isFanOutDirectory);
   for (const path of await listAll(disk, inner)) {
-    const bodyId = bodyIdOfFile(nameOf(path));
+    const bodyId = bodyIdOfFile(basename(path));
     if (bodyId === null || bodyPath(directory, bodyId) !== path) continue;
     if (!missing.delete(bodyId)) unnamed.add(bodyId);
   }
-  // A removal that was not durable brings a staged file back, also of a body that the log still names: it is of no use
-  // there.
-  const held = [...staged].filter((bodyId) => named.has(bodyId) && !missing.has(bodyId));
-  for (const bodyId of staged) if (!held.includes(bodyId)) unnamed.add(bodyId);
-  return { missing, unnamed: [...unnamed].sort(), stagedBesideHeld: held.sort() };
+  // A crash can undo the removal of a staged file, even for a committed body. Such a file is redundant.
+  const committed = [...staged].filter((bodyId) => referenced.has(bodyId) && !missing.has(bodyId));
+  for (const bodyId of staged) if (!committed.includes(bodyId)) unnamed.add(bodyId);
+  return { missing, unnamed: [...unnamed].sort(), stagedBesideHeld: committed.sort() };
 }
 
-function nameOf(path: string): string {
+function basename(path: string): string {
   return path.slice(path.lastIndexOf('/') + 1);
 }
 
-/** Whether the path can be a directory of bodies. */
-function isPair(path: string): boolean {
-  return /^[0-9a-f]{2}$/.test(nameOf(path));
+/** Returns whether the last path component is a two-digit hex fan-out directory. */
+function isFanOutDirectory(path: string): boolean {
+  return /^[0-9a-f]{2}$/.test(basename(path));
 }
 
-/** The paths in the directories, in the order of the directories. */
+/** Lists the directories concurrently and returns full paths in input order. */
 async function listAll(disk: Disk, directories: readonly string[]): Promise<readonly string[]> {
-  const listed: string[][] = directories.map(() => []);
+  const listings: string[][] = directories.map(() => []);
   let next = 0;
   const worker = async (): Promise<void> => {
     for (let i = next++; i < directories.length; i = next++) {
       const directory = directories[i] ?? '';
-      listed[i] = (await disk.list(directory)).map((name) => `${directory}/${name}`);
+      listings[i] = (await disk.list(directory)).map((name) => `${directory}/${name}`);
     }
   };
-  await Promise.all(Array.from({ length: LISTINGS_AT_ONCE }, worker));
-  return listed.flat();
+  await Promise.all(Array.from({ length: LIST_CONCURRENCY }, worker));
+  return listings.flat();
 }

@@ -1,18 +1,18 @@
 /**
- * Writes one large body into `staging/`, and makes it a body file when all of it is there and is what was announced.
+ * Writes one large body to `staging/` and commits it as a body file once it is complete and verified.
  *
- * One write is under way at a time, and the chunks that come meanwhile go together in the next: a file that grows takes
- * its writes one by one anyway.
+ * One write is in flight at a time, since the file system serializes appends anyway. Chunks that arrive meanwhile are
+ * batched into the next write.
  *
- * Now and then the file is synced in the background, which bounds both what
- * the last sync has to write and the dirty memory of the machine; then the checksums of its chunks go to a file beside
- * it. A later attempt reads both, keeps what agrees, and goes on behind it: checksums that got lost only cost bytes
- * read again.
+ * The file is fsynced periodically in the background, which bounds dirty pages and the cost of the final fsync. After
+ * each fsync the chunk checksums are appended to a sidecar file. A later attempt resumes after the last chunk that
+ * matches its checksum, so losing checksums only causes chunks to be transferred again.
  *
- * Order of `finish`: table and footer, sync of the file, rename, sync of both directories, then the log's record. Only
- * the record makes the body held, so that a crash in between leaves a file without a name (see BodyFiles). A failed
- * write costs this body; a failed sync ends the process as the log's does. Nobody was promised a body that isn't held,
- * so a full disk is neither. Source: protocol#large-bodies, protocol#body-files, R6.
+ * `finish` writes the trailer, fsyncs the file, renames it, fsyncs both directories, and then appends the log record.
+ * Only that record commits the body, so an earlier crash leaves an orphan (see BodyFiles). A failed write or a full
+ * disk fails only this body, which has not been acknowledged. A failed fsync is fatal, as it is for the log.
+ *
+ * Source: protocol#large-bodies, protocol#body-files, R6.
  */
 import { createHash, type Hash } from 'node:crypto';
 import { crc32 } from '../../common/encoding/crc32.ts';
@@ -27,30 +27,30 @@ import type { BodyCheck, BodyWriter } from '../register-store.ts';
 
 export interface BodyFileWriterDeps {
   readonly disk: Disk;
-  /** A sync failed. */
+  /** Called when an fsync fails. */
   readonly onFailure: (error: unknown) => void;
-  /** Rejects when the volume may not take that many more bytes. */
+  /** Rejects if the volume has no space for `bytes` more. */
   readonly ensureRoom: (bytes: number) => Promise<void>;
-  /** The volume had no room. */
+  /** Called when the volume is out of space. */
   readonly onFull: (detail: string) => void;
-  /** The file is in its place; resolves when the log says so durably. */
+  /** Called once the file is at its final path. Resolves when the log record is durable. */
   readonly onPlaced: (size: number, sha256: string) => Promise<void>;
-  /** Called once, when the writer is done with. `keep`: a staged file stays. */
-  readonly onReleased: (left: 'keep' | 'nothing') => void;
+  /** Called once, when the writer is released. `keep` means that a file remains on disk. */
+  readonly onReleased: (leftover: 'keep' | 'nothing') => void;
 }
 
 export interface BodyFileWriterOptions {
-  /** The node's. */
+  /** The node's data directory. */
   readonly directory: string;
   readonly bodyId: BodyId;
   readonly chunkBytes: number;
   readonly check: BodyCheck;
 }
 
-/** Chunks after which the file is synced while it grows: 16 MiB. Fewer: more syncs; more: more to write at the end. */
-const SYNC_CHUNKS = 64;
+/** Chunks between background fsyncs (16 MiB). A higher value means fewer fsyncs but a slower final one. */
+const SYNC_INTERVAL_CHUNKS = 64;
 
-interface GatheredWrite {
+interface WriteBatch {
   readonly chunks: Buffer[];
   readonly done: Promise<void>;
 }
@@ -60,36 +60,34 @@ export class BodyFileWriter implements BodyWriter {
   readonly #options: BodyFileWriterOptions;
   readonly #file: DiskFile;
   readonly #hash: Hash | null;
-  readonly #sums = new BinaryWriter(64);
-  /** Bytes of them that are in their file. */
-  #sumsWritten = 0;
+  readonly #checksums = new BinaryWriter(64);
+  /** Bytes of `#checksums` already written to the sidecar file. */
+  #checksumBytesWritten = 0;
   #length = 0;
-  /** Up to where the file was synced, or is being. */
+  /** File offset covered by completed or in-flight fsyncs. */
   #syncedTo = 0;
   #writing: Promise<unknown> = Promise.resolve();
-  /** The write that hasn't begun yet. */
-  #next: GatheredWrite | null = null;
+  /** The batch that is still accepting chunks. */
+  #nextBatch: WriteBatch | null = null;
   #syncing: Promise<void> = Promise.resolve();
   #failure: DhtError | null = null;
   #finishing: Promise<'held' | 'mismatch'> | null = null;
   #isClosed = false;
-  /** The file may be under its final name. */
-  #isPlacing = false;
+  /** Set once the rename may have happened. */
+  #mayBeRenamed = false;
   #isReleased = false;
 
-  /**
-   * Opens the staged file, keeps the chunks of it that check out and cuts the rest. Rejects with errors of the disk.
-   */
+  /** Opens or creates the staged file, truncating it after the last valid chunk. Disk errors propagate. */
   static async open(deps: BodyFileWriterDeps, options: BodyFileWriterOptions): Promise<BodyFileWriter> {
     const path = stagedPath(options.directory, options.bodyId);
-    const present = await openIfThere(deps.disk, path, 'update');
-    const writer = new BodyFileWriter(deps, options, present ?? (await deps.disk.open(path, 'create')));
-    if (present === null) return writer;
+    const existing = await openIfThere(deps.disk, path, 'update');
+    const writer = new BodyFileWriter(deps, options, existing ?? (await deps.disk.open(path, 'create')));
+    if (existing === null) return writer;
     try {
       await writer.#resume();
       return writer;
     } catch (error) {
-      await present.close();
+      await existing.close();
       throw error;
     }
   }
@@ -106,26 +104,26 @@ export class BodyFileWriter implements BodyWriter {
   }
 
   async append(bytes: Buffer): Promise<void> {
-    this.#throwFailure();
+    this.#throwIfFailed();
     this.#assertOpen();
-    const { chunks, done } = (this.#next ??= this.#nextWrite(this.#length));
+    const { chunks, done } = (this.#nextBatch ??= this.#scheduleBatch(this.#length));
     chunks.push(bytes);
-    this.#note(bytes);
+    this.#trackChunk(bytes);
     try {
       await done;
-      this.#throwFailure();
-      const isMuchUnsynced = this.#length - this.#syncedTo >= SYNC_CHUNKS * this.#options.chunkBytes;
-      // `finish` syncs everything itself, and has waited for the syncs before.
-      if (isMuchUnsynced && this.#finishing === null) await this.#syncBehind();
+      this.#throwIfFailed();
+      const isSyncDue = this.#length - this.#syncedTo >= SYNC_INTERVAL_CHUNKS * this.#options.chunkBytes;
+      // `finish` has already awaited earlier fsyncs and performs the last one itself.
+      if (isSyncDue && this.#finishing === null) await this.#syncInBackground();
     } catch (error) {
       throw this.#fail(error);
     }
   }
 
-  #nextWrite(position: number): GatheredWrite {
+  #scheduleBatch(position: number): WriteBatch {
     const chunks: Buffer[] = [];
     const done = this.#writing.then(() => {
-      this.#next = null;
+      this.#nextBatch = null;
       return this.#file.write(position, chunks);
     });
     this.#writing = done.catch((error: unknown) => void this.#fail(error));
@@ -148,73 +146,73 @@ export class BodyFileWriter implements BodyWriter {
         await this.#release('drop');
         return 'mismatch';
       }
-      await this.#place(sha256);
+      await this.#commitFile(sha256);
       await this.#deps.onPlaced(this.#length, sha256);
-      this.#released('nothing');
+      this.#markReleased('nothing');
       return 'held';
     } catch (error) {
       const failure = this.#fail(error);
-      // The file may be in its place already, without a record: it goes like whatever nothing names.
-      await this.#release('drop', this.#isPlacing ? 'keep' : 'nothing');
+      // The file may already be at its final path with no log record. It is then collected as an orphan.
+      await this.#release('drop', this.#mayBeRenamed ? 'keep' : 'nothing');
       throw failure;
     }
   }
 
-  /** Waits for a `finish` that is under way, and then does nothing. */
+  /** Aborts the write. If `finish` was already called, only waits for it. */
   async abort(keep: 'keep' | 'drop'): Promise<void> {
     if (this.#finishing !== null) return void (await this.#finishing.catch(() => undefined));
     if (this.#isReleased) return;
-    this.#failure ??= new DhtError('DHT_ERR_CONFLICT', 'the writing of the body was given up');
+    this.#failure ??= new DhtError('DHT_ERR_CONFLICT', 'the body write was aborted');
     await this.#writing;
     await this.#syncing.catch(() => undefined);
-    if (keep === 'keep') await this.#writeSums().catch(() => undefined);
+    if (keep === 'keep') await this.#writeChecksums().catch(() => undefined);
     await this.#release(keep);
   }
 
   async #resume(): Promise<void> {
     const { disk } = this.#deps;
     const { directory, bodyId, chunkBytes } = this.#options;
-    const sumsFile = await openIfThere(disk, sumsPath(directory, bodyId), 'read');
-    let sums: Buffer = Buffer.alloc(0);
-    if (sumsFile !== null) {
+    const checksumsFile = await openIfThere(disk, sumsPath(directory, bodyId), 'read');
+    let checksums: Buffer = Buffer.alloc(0);
+    if (checksumsFile !== null) {
       try {
-        sums = await sumsFile.read(0, await sumsFile.size());
+        checksums = await checksumsFile.read(0, await checksumsFile.size());
       } finally {
-        await sumsFile.close();
+        await checksumsFile.close();
       }
     }
-    for (let at = 0; at + SUM_BYTES <= sums.length; at += SUM_BYTES) {
+    for (let offset = 0; offset + SUM_BYTES <= checksums.length; offset += SUM_BYTES) {
       const chunk = await this.#file.read(this.#length, chunkBytes);
-      if (chunk.length !== chunkBytes || crc32(chunk) !== sums.readUInt32BE(at)) break;
-      this.#note(chunk);
+      if (chunk.length !== chunkBytes || crc32(chunk) !== checksums.readUInt32BE(offset)) break;
+      this.#trackChunk(chunk);
     }
-    this.#sumsWritten = this.#sums.length;
+    this.#checksumBytesWritten = this.#checksums.length;
     this.#syncedTo = this.#length;
     await this.#file.truncate(this.#length);
   }
 
-  #note(chunk: Buffer): void {
+  #trackChunk(chunk: Buffer): void {
     this.#length += chunk.length;
     this.#hash?.update(chunk);
-    this.#sums.u32(checksum(chunk));
+    this.#checksums.u32(checksum(chunk));
   }
 
-  /** Begins a sync of what was written once the one before has ended: at most two rounds are ever unsynced. */
-  async #syncBehind(): Promise<void> {
+  /** Starts a background fsync after the previous one completes, so at most two intervals are ever unsynced. */
+  async #syncInBackground(): Promise<void> {
     this.#syncedTo = this.#length;
-    const before = this.#syncing;
+    const previousSync = this.#syncing;
     const { promise, resolve, reject } = Promise.withResolvers<undefined>();
     promise.catch(() => undefined);
     this.#syncing = promise;
     try {
-      await before;
-      await this.#deps.ensureRoom(SYNC_CHUNKS * this.#options.chunkBytes);
+      await previousSync;
+      await this.#deps.ensureRoom(SYNC_INTERVAL_CHUNKS * this.#options.chunkBytes);
     } catch (error) {
       reject(error);
       throw error;
     }
     this.#sync()
-      .then(() => this.#writeSums())
+      .then(() => this.#writeChecksums())
       .then(() => {
         resolve(undefined);
       }, reject);
@@ -224,68 +222,67 @@ export class BodyFileWriter implements BodyWriter {
     try {
       await this.#file.sync();
     } catch (error) {
-      this.#syncFailed(error);
+      this.#onSyncError(error);
       throw error;
     }
   }
 
   /**
-   * Writes the checksums that aren't in their file yet: all of them each time would be the square of the length in the
-   * end. Never synced itself, for what it says is checked: what a crash takes out of its middle costs the chunks from
-   * there on.
+   * Appends only the new checksums, since rewriting all of them would be quadratic. The sidecar file is never fsynced:
+   * it is verified on resume, and a gap only discards the chunks from that point on.
    */
-  async #writeSums(): Promise<void> {
+  async #writeChecksums(): Promise<void> {
     const { disk } = this.#deps;
     const path = sumsPath(this.#options.directory, this.#options.bodyId);
     let file = await openIfThere(disk, path, 'update');
     if (file === null) {
       file = await disk.open(path, 'create');
-      this.#sumsWritten = 0;
+      this.#checksumBytesWritten = 0;
     }
     try {
-      const added = Buffer.from(this.#sums.view(this.#sumsWritten));
-      await file.write(this.#sumsWritten, [added]);
-      this.#sumsWritten += added.length;
+      const newChecksums = Buffer.from(this.#checksums.view(this.#checksumBytesWritten));
+      await file.write(this.#checksumBytesWritten, [newChecksums]);
+      this.#checksumBytesWritten += newChecksums.length;
     } finally {
       await file.close();
     }
   }
 
-  async #place(sha256: string): Promise<void> {
+  async #commitFile(sha256: string): Promise<void> {
     const { disk } = this.#deps;
     const { directory, bodyId, chunkBytes } = this.#options;
-    const tail = bodyTail({ bodyId, size: this.#length, sha256, chunkBytes, table: this.#sums.finish() });
-    await this.#file.write(this.#length, [tail]);
+    const trailer = bodyTail({ bodyId, size: this.#length, sha256, chunkBytes, table: this.#checksums.finish() });
+    await this.#file.write(this.#length, [trailer]);
     await this.#sync();
     await this.#close();
     await disk.makeDirectory(bodyDirectory(directory, bodyId));
-    this.#isPlacing = true;
+    this.#mayBeRenamed = true;
     await disk.rename(stagedPath(directory, bodyId), bodyPath(directory, bodyId));
     await removeIfThere(disk, sumsPath(directory, bodyId));
     try {
       await disk.syncDirectory(bodyDirectory(directory, bodyId));
       await disk.syncDirectory(stagingDirectory(directory));
     } catch (error) {
-      this.#syncFailed(error);
+      this.#onSyncError(error);
       throw error;
     }
   }
 
-  async #release(keep: 'keep' | 'drop', dropped: 'keep' | 'nothing' = 'nothing'): Promise<void> {
+  async #release(keep: 'keep' | 'drop', leftoverAfterDrop: 'keep' | 'nothing' = 'nothing'): Promise<void> {
     if (this.#isReleased) return;
     const { disk } = this.#deps;
     const { directory, bodyId } = this.#options;
     await this.#close().catch(() => undefined);
-    let left: 'keep' | 'nothing' = keep === 'keep' ? 'keep' : dropped;
+    let leftover: 'keep' | 'nothing' = keep === 'keep' ? 'keep' : leftoverAfterDrop;
     if (keep === 'drop') {
       try {
         await removeIfThere(disk, stagedPath(directory, bodyId));
         await removeIfThere(disk, sumsPath(directory, bodyId));
       } catch {
-        left = 'keep';
+        leftover = 'keep';
       }
     }
-    this.#released(left);
+    this.#markReleased(leftover);
   }
 
   async #close(): Promise<void> {
@@ -294,20 +291,20 @@ export class BodyFileWriter implements BodyWriter {
     await this.#file.close();
   }
 
-  #released(left: 'keep' | 'nothing'): void {
+  #markReleased(leftover: 'keep' | 'nothing'): void {
     if (this.#isReleased) return;
     this.#isReleased = true;
-    this.#deps.onReleased(left);
+    this.#deps.onReleased(leftover);
   }
 
-  /** What went wrong before, with another piece perhaps. */
-  #throwFailure(): void {
+  /** Rethrows an earlier failure, which may have come from another chunk. */
+  #throwIfFailed(): void {
     if (this.#failure !== null) throw this.#failure;
   }
 
   #assertOpen(): void {
     if (this.#finishing !== null || this.#isReleased)
-      throw new DhtError('DHT_ERR_CONFLICT', 'the body was finished before');
+      throw new DhtError('DHT_ERR_CONFLICT', 'the body writer is already closed');
   }
 
   #fail(error: unknown): DhtError {
@@ -318,7 +315,7 @@ export class BodyFileWriter implements BodyWriter {
     return this.#failure;
   }
 
-  #syncFailed(error: unknown): void {
+  #onSyncError(error: unknown): void {
     if (!isTemporary(error)) this.#deps.onFailure(error);
   }
 }

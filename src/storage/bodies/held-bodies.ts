@@ -1,11 +1,11 @@
 /**
- * The bodies that this node holds, whether they are small (in the log, where they stay: an accept only names the
- * position) or large (in files): where each is, its bytes, and when its file may go. What is held is a question to the
- * state alone.
+ * Locates, reads and deletes the bodies stored on this node. Small bodies are inline in the log, where an accept record
+ * references them by position. Large bodies have their own files. StoreState alone determines whether a body is stored.
  *
- * Damage: a body whose bytes fail their checksum, or whose file isn't there though the state names it, is told to
- * `onDamage` and is no longer held: never served, never counted. Its register stays and the node goes on, for other
- * replicas have the body, and it is held again once it is written again.
+ * A body that fails its checksum or whose file is missing is reported to `onCorruption` and marked as not stored, so it
+ * is never served or counted. Its register is kept and the node keeps running, because the body can be repaired from
+ * another replica.
+ *
  * Source: protocol#reads, protocol#body-files, R6, R7.
  */
 import { createHash } from 'node:crypto';
@@ -31,38 +31,36 @@ export interface HeldBodiesDeps {
   readonly clock: Clock;
   readonly log: Log;
   readonly state: StoreState;
-  /** A sync failed: the process must end. */
+  /** Called when an fsync fails. The process must exit. */
   readonly onFailure: (error: unknown) => void;
-  /** A body found no room. */
+  /** Called when a body is rejected for lack of space. */
   readonly onRefused: (detail: string) => void;
   readonly onDamage: (detail: string, key: ObjectKey | null) => void;
-  /** Bytes of the store's log. */
   readonly readLog: (position: number, length: number) => Promise<Buffer>;
-  /** Logs that the body's file is in its place; resolves when that is durable. */
+  /** Logs that the body file is at its final path. Resolves when the record is durable. */
   readonly logFile: (key: ObjectKey, bodyId: BodyId, size: number, sha256: string) => Promise<void>;
 }
 
 export interface HeldBodiesOptions {
-  /** The node's. */
+  /** The node's data directory. */
   readonly directory: string;
   readonly bodies: BodyLimits;
-  /** Bytes of memory for bodies in the log. Those in files are never kept. */
+  /** Cache size for inline bodies. Body files are not cached. */
   readonly cacheBytes: number;
 }
 
 export interface BodyBytes {
   readonly bytes: Buffer;
-  /** Of the whole body. */
+  /** Size of the entire body. */
   readonly size: number;
 }
 
-/** Bytes of a body that are verified between two pauses. */
-const VERIFY_BYTES = 1024 * 1024;
+/** Bytes verified between throttling delays. */
+const VERIFY_CHUNK_BYTES = 1024 * 1024;
 
 export class HeldBodies {
   readonly #deps: HeldBodiesDeps;
   readonly #files: BodyFiles;
-  /** Bodies in the log, by position. */
   readonly #cache: LogCache;
 
   constructor(deps: HeldBodiesDeps, options: HeldBodiesOptions) {
@@ -71,17 +69,17 @@ export class HeldBodies {
     this.#cache = new LogCache(options.cacheBytes);
   }
 
-  /** Null: it isn't held. */
+  /** Returns null if the body is not stored on this node. */
   locate(key: ObjectKey, bodyId: BodyId): BodyLocation | null {
     return this.#deps.state.bodyLocation(key, bodyId, this.#deps.clock.monotonicNow());
   }
 
-  /** What was just written is often read soon. */
+  /** Caches a newly written inline body, which is likely to be read soon. */
   remember(at: number, body: Buffer): void {
     this.#cache.put(at, body);
   }
 
-  /** Bytes [offset, offset + length); null when the body isn't held. Rejects with errors of the disk. */
+  /** Reads bytes [offset, offset + length). Returns null if the body is not stored. Disk errors propagate. */
   async read(key: ObjectKey, bodyId: BodyId, offset: number, length: number): Promise<BodyBytes | null> {
     const location = this.locate(key, bodyId);
     if (location === null) return this.#files.isLingering(bodyId) ? this.#readFile(key, bodyId, offset, length) : null;
@@ -92,7 +90,7 @@ export class HeldBodies {
     const body = checkBody(await this.#deps.readLog(at, BODY_PREFIX_BYTES + size), size);
     if (body === null) {
       this.#deps.state.forgetBody(key, bodyId, at);
-      this.#deps.onDamage(`the body at log position ${at} fails its checksum`, key);
+      this.#deps.onDamage(`checksum mismatch in the body at log position ${at}`, key);
       return null;
     }
     this.#cache.put(at, body);
@@ -108,17 +106,17 @@ export class HeldBodies {
     );
   }
 
-  /** Removes the files of the bodies that the last change left without a name, once it is durable. */
+  /** Unlinks the files that the last change left unreferenced, once that change is durable. */
   unlinkUnnamed(durable: Promise<void>): void {
     const unnamed = this.#deps.state.takeUnnamed();
     if (unnamed.length > 0) this.#files.unlink(unnamed, durable);
   }
 
-  /** At start: what the directories hold beside what the log says. */
+  /** Applies the result of the startup scan: drops bodies with missing files and schedules orphans for removal. */
   takeOver({ missing, unnamed, stagedBesideHeld }: Inventory): void {
     for (const [bodyId, key] of missing) {
       this.#deps.state.forgetBody(key, bodyId, BODY_IN_FILE);
-      // A staged body may have been dropped before the restart; nobody counts on it but who wrote it.
+      // A staged body may have been dropped before the restart. That is not data loss, as no record references it.
       if (key !== null) this.#deps.onDamage(`the file of body ${bodyId} is missing`, key);
     }
     const replaced = new Set(this.#deps.state.takeUnnamed());
@@ -126,7 +124,7 @@ export class HeldBodies {
       unnamed.filter((bodyId) => replaced.has(bodyId)),
       Promise.resolve(),
     );
-    // Also of a replaced one there may be a staged file: a late sender can have begun it anew.
+    // A replaced body may also have a staged file, if a delayed sender restarted the transfer.
     for (const bodyId of unnamed) this.#files.addOrphan(bodyId);
     this.#files.removeStaged(stagedBesideHeld);
   }
@@ -138,59 +136,53 @@ export class HeldBodies {
   async #readFile(key: ObjectKey, bodyId: BodyId, offset: number, length: number): Promise<BodyBytes | null> {
     const found = await this.#files.read(bodyId, offset, length);
     if (found.kind === 'read') return { bytes: found.bytes, size: found.size };
-    // Meanwhile the body may have been replaced and its file removed: that is no damage.
+    // The body may have been replaced and unlinked during the read, which is not corruption.
     if (this.locate(key, bodyId)?.at !== BODY_IN_FILE) return null;
     this.#deps.state.forgetBody(key, bodyId, BODY_IN_FILE);
-    this.#deps.onDamage(
-      `the file of body ${bodyId} is ${found.kind === 'missing' ? 'missing' : 'not what was written'}`,
-      key,
-    );
+    this.#deps.onDamage(`the file of body ${bodyId} is ${found.kind === 'missing' ? 'missing' : 'corrupt'}`, key);
     if (found.kind === 'corrupt') this.#files.quarantine(bodyId);
     return null;
   }
 
-  /**
-   * Reads the whole body from the disk and holds it against its digest. A body that isn't what it was is no longer
-   * held.
-   */
-  async verify(key: ObjectKey, { bodyId, size, sha256 }: RecordBody, pause: () => Promise<void>): Promise<boolean> {
+  /** Reads the whole body from disk and checks its SHA-256. A corrupt body is marked as not stored. */
+  async verify(key: ObjectKey, { bodyId, size, sha256 }: RecordBody, throttle: () => Promise<void>): Promise<boolean> {
     const location = this.locate(key, bodyId);
     if (location === null) return false;
     const digest = createHash('sha256');
     const { at } = location;
     if (at !== BODY_IN_FILE) {
-      const stored = await readTwice(() => this.#deps.readLog(at, BODY_PREFIX_BYTES + size), pause);
+      const stored = await readTwice(() => this.#deps.readLog(at, BODY_PREFIX_BYTES + size), throttle);
       const body = stored === null ? null : checkBody(stored, size);
       if (body !== null && digest.update(body).digest('hex') === sha256) return true;
       if (this.locate(key, bodyId)?.at !== at) return true;
       this.#cache.delete(at);
       this.#deps.state.forgetBody(key, bodyId, at);
       this.#deps.onDamage(
-        `the body at log position ${at} ${stored === null ? "can't be read" : 'fails its checksum'}`,
+        `the body at log position ${at} ${stored === null ? 'is unreadable' : 'has a checksum mismatch'}`,
         null,
       );
       return false;
     }
-    const lose = (what: string): false => {
+    const markCorrupt = (problem: string): false => {
       this.#deps.state.forgetBody(key, bodyId, BODY_IN_FILE);
       this.#files.quarantine(bodyId);
-      this.#deps.onDamage(`the file of body ${bodyId} ${what}`, null);
+      this.#deps.onDamage(`the file of body ${bodyId} ${problem}`, null);
       return false;
     };
-    for (let offset = 0; offset < size; offset += VERIFY_BYTES) {
+    for (let offset = 0; offset < size; offset += VERIFY_CHUNK_BYTES) {
       const read = await readTwice(
-        async () => ({ found: await this.#readFile(key, bodyId, offset, Math.min(VERIFY_BYTES, size - offset)) }),
-        pause,
+        async () => ({ found: await this.#readFile(key, bodyId, offset, Math.min(VERIFY_CHUNK_BYTES, size - offset)) }),
+        throttle,
       );
-      if (read === null) return this.locate(key, bodyId)?.at === BODY_IN_FILE ? lose("can't be read") : true;
+      if (read === null) return this.locate(key, bodyId)?.at === BODY_IN_FILE ? markCorrupt('is unreadable') : true;
       const { found } = read;
       if (found === null)
         return this.locate(key, bodyId)?.at !== BODY_IN_FILE && this.#deps.state.isReplaced(key, bodyId);
       digest.update(found.bytes);
-      await pause();
+      await throttle();
     }
     if (size === 0 || digest.digest('hex') === sha256) return true;
-    return lose('does not have its digest');
+    return markCorrupt('has a SHA-256 mismatch');
   }
 
   #dropExpired(): readonly BodyId[] {

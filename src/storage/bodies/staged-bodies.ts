@@ -1,7 +1,9 @@
 /**
- * Bodies in the log or in files that no record names yet: staged by a writer, or left over from discarded registers,
- * where they serve as a cache for catch-up. They end when a record names them, after the time to live (counted anew at
- * each start), or when there are too many: dropping one is safe, an ACCEPT then fetches the body from another holder.
+ * Tracks bodies that no record references: those staged by a writer, and those left by discarded registers, which serve
+ * as a cache for catch-up. An entry is removed when a record references it, when its TTL expires (the TTL resets on
+ * restart), or when the count limit is exceeded. Eviction is safe because ACCEPT can fetch the body from another
+ * replica.
+ *
  * Source: protocol R6, R7, R14.
  */
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
@@ -16,7 +18,7 @@ export interface BodyLocation {
 export interface StagedBodiesOptions {
   readonly countMax: number;
   readonly timeToLiveMs: number;
-  /** The body is dropped: nothing will name it any more. */
+  /** Called when a body expires or is evicted. */
   readonly onDrop: (bodyId: BodyId, location: BodyLocation) => void;
 }
 
@@ -37,25 +39,25 @@ export class StagedBodies {
   add(bodyId: BodyId, location: BodyLocation, now: MonotonicMs): void {
     this.#bodies.delete(bodyId);
     this.#bodies.set(bodyId, { at: location.at, size: location.size, since: now });
-    if (this.#bodies.size > this.#options.countMax) this.#dropSome(now);
+    if (this.#bodies.size > this.#options.countMax) this.#evictBatch(now);
   }
 
   /**
-   * What has expired, and a sixteenth of the rest, oldest first: walking a Map from its front is cheap only now and
-   * then.
+   * Evicts expired entries, then the oldest until a sixteenth of the capacity is free. Evicts in batches because
+   * iterating a Map from the front is slow after many deletions.
    */
-  #dropSome(now: MonotonicMs): void {
-    const sizeWanted = this.#options.countMax - Math.floor(this.#options.countMax / 16);
-    this.#dropWhile((since) => this.#bodies.size > sizeWanted || this.#isExpired(since, now));
+  #evictBatch(now: MonotonicMs): void {
+    const targetSize = this.#options.countMax - Math.floor(this.#options.countMax / 16);
+    this.#dropWhile((since) => this.#bodies.size > targetSize || this.#isExpired(since, now));
   }
 
   dropExpired(now: MonotonicMs): void {
     this.#dropWhile((since) => this.#isExpired(since, now));
   }
 
-  #dropWhile(isDue: (since: MonotonicMs) => boolean): void {
+  #dropWhile(shouldDrop: (since: MonotonicMs) => boolean): void {
     for (const [oldest, body] of this.#bodies) {
-      if (!isDue(body.since)) return;
+      if (!shouldDrop(body.since)) return;
       this.#bodies.delete(oldest);
       this.#options.onDrop(oldest, body);
     }
@@ -65,18 +67,18 @@ export class StagedBodies {
     return elapsedMs(since, now) >= this.#options.timeToLiveMs;
   }
 
-  /** The body is in another place now; its time goes on. */
+  /** Updates the log position without resetting the TTL. */
   move(bodyId: BodyId, at: number): void {
     const body = this.#bodies.get(bodyId);
     if (body !== undefined) this.#bodies.set(bodyId, { ...body, at });
   }
 
-  /** Where it is, expired or not; null: it isn't staged. */
+  /** Returns the location even if the entry has expired, or null if the body is not staged. */
   locationOf(bodyId: BodyId): BodyLocation | null {
     return this.#bodies.get(bodyId) ?? null;
   }
 
-  /** All as they are now, oldest first: locations never change, they are replaced. */
+  /** Returns all entries, oldest first. Locations are immutable, so a shallow copy suffices. */
   now(): { readonly ids: readonly BodyId[]; readonly locations: readonly BodyLocation[] } {
     return { ids: [...this.#bodies.keys()], locations: [...this.#bodies.values()] };
   }

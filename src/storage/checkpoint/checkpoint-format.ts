@@ -1,26 +1,28 @@
 /**
- * Bytes of a checkpoint, format version 2: the store's state as it was at one boundary of the log.
+ * Checkpoint file format (version 2). A checkpoint is a snapshot of the store's state at a batch boundary of the log.
+ * Field sizes are in bytes.
  *
- *   file     = header (64) block*, the last one of type `end`
- *   header   = magic 8 | crc 4 | version 4 | M 4 | log position 8 | sequence 8 | nodeId 16 | zeros 12
- *   block    = crc 4 | type 1 | payload bytes 4 | payload
+ *   file        = header (64) block*                    the last block has type `end`
+ *   header      = magic 8 | crc 4 | version 4 | M 4 | log position 8 | sequence 8 | nodeId 16 | zeros 12
+ *   block       = crc 4 | type 1 | payload length 4 | payload
  *
- *   records  = (type 1 | bytes 4 | log record)*     small state, as the log records that make it
- *   watermarks   = (first bucket 2 | ballot)*           up to the next one's bucket
- *   node-ids = nodeId 16 *                          by their number in the index; before the buckets
- *   entries  = (bucket 2 | bytes 4 | bytes of full ones 4 | compact entry 64 * | full entry 96 *)*   (entry-format.ts)
- *   name-blocks = (bytes 4 | block)*                in order, as the name index has them (name-block.ts)
- *   staged   = (bodyId 16 | at 8 | bytes 8)*        oldest first
- *   segments = (number 4 | position 8 | end 8)*     all below the position; the last one may go on behind it
- *   end      = blocks before it 4 | registers 8
+ *   records     = (type 1 | length 4 | log record)*     node state, encoded as log records
+ *   watermarks  = (first bucket 2 | ballot)*            each applies up to the next entry's bucket
+ *   node-ids    = (nodeId 16)*                          ordered by interned number; precedes `entries`
+ *   entries     = (bucket 2 | length 4 | length of full entries 4 | compact entry 64 * | full entry 96 *)*
+ *   name-blocks = (length 4 | block)*                   sorted, as in the name index (name-block.ts)
+ *   staged      = (bodyId 16 | position 8 | size 8)*    oldest first
+ *   segments    = (number 4 | position 8 | end 8)*      those that start before the checkpoint position
+ *   end         = preceding block count 4 | register count 8
  *
- * Version 1 is still read. Instead of entries and name blocks it has:
+ * See entry-format.ts for index entries. Version 1 is still readable. Instead of `entries` and `name-blocks` it has:
  *
- *   buckets  = (bucket 2 | bytes 4 | full entry 96 *)*
- *   names    = (length 2 | name | key 20)*
+ *   buckets     = (bucket 2 | length 4 | full entry 96 *)*
+ *   names       = (length 2 | name | key 20)*
  *
- * File name: `<log position, 16 digits>.ckpt`, in the log's directory; `.ckpt.tmp` until it is whole and durable. CRCs
- * are CRC32, salted like the log's; a block is at most BLOCK_BYTES_MAX long. Integers are big-endian.
+ * The file is `<log position, 16 digits>.ckpt` in the log directory, with a `.tmp` suffix until it is complete and
+ * durable. CRCs are CRC32, salted as in the log. Integers are big-endian.
+ *
  * Source: protocol#checkpoints.
  */
 import { crc32 } from '../../common/encoding/crc32.ts';
@@ -30,13 +32,13 @@ import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 export const CHECKPOINT_FORMAT_VERSION = 2;
 export const CHECKPOINT_HEADER_BYTES = 64;
 export const BLOCK_HEADER_BYTES = 9;
-/** A longer one is none: nothing is allocated for it. A bucket or a layout has to fit. */
+/** Larger blocks are rejected as invalid before allocating memory. Must fit the largest bucket or layout. */
 export const BLOCK_BYTES_MAX = 256 * 1024 * 1024;
-/** Payload at which a block is closed: little enough to be packed without delaying anybody. */
+/** Target payload size, small enough to encode without blocking the event loop. */
 export const BLOCK_BYTES = 256 * 1024;
 
 const MAGIC = Buffer.from('dhtckpt\n', 'latin1');
-const CRC_FROM = 12;
+const CRC_DATA_OFFSET = 12;
 
 export type BlockKind =
   | 'records'
@@ -67,7 +69,7 @@ const BLOCK_KINDS = new Map(Object.entries(BLOCK_TYPES).map(([kind, number]) => 
 
 export interface CheckpointHeader {
   readonly keyBits: number;
-  /** Recovery repeats the log from here on. */
+  /** Log position at which replay starts. */
   readonly position: number;
   readonly sequence: number;
   readonly nodeId: string;
@@ -89,17 +91,18 @@ export function checkpointHeaderBytes(header: CheckpointHeader, salt: Buffer): B
   writer.hex(header.nodeId, 16);
   writer.u64(0);
   writer.u32(0);
-  writer.patchU32(CRC_FROM - 4, crc32(writer.view(CRC_FROM), crc32(salt)));
+  writer.patchU32(CRC_DATA_OFFSET - 4, crc32(writer.view(CRC_DATA_OFFSET), crc32(salt)));
   return writer.finish();
 }
 
-/** A newer version keeps this header, so that it is told from corruption. */
+/** Parses the header. Future versions must keep this layout so that they are distinguishable from corruption. */
 export function parseCheckpointHeader(bytes: Buffer, salt: Buffer): CheckpointHeaderOutcome {
   if (bytes.length < CHECKPOINT_HEADER_BYTES || bytes.compare(MAGIC, 0, 8, 0, 8) !== 0) return { kind: 'invalid' };
   const isIntact =
-    bytes.readUInt32BE(CRC_FROM - 4) === crc32(bytes.subarray(CRC_FROM, CHECKPOINT_HEADER_BYTES), crc32(salt));
+    bytes.readUInt32BE(CRC_DATA_OFFSET - 4) ===
+    crc32(bytes.subarray(CRC_DATA_OFFSET, CHECKPOINT_HEADER_BYTES), crc32(salt));
   if (!isIntact) return { kind: 'invalid' };
-  const reader = new BinaryReader(bytes, CRC_FROM, CHECKPOINT_HEADER_BYTES);
+  const reader = new BinaryReader(bytes, CRC_DATA_OFFSET, CHECKPOINT_HEADER_BYTES);
   const version = reader.u32();
   if (version > CHECKPOINT_FORMAT_VERSION) return { kind: 'newer', version };
   return {
@@ -108,21 +111,21 @@ export function parseCheckpointHeader(bytes: Buffer, salt: Buffer): CheckpointHe
   };
 }
 
-/** Begins a block in `writer`; `endBlock` closes it. Returns where it begins. */
+/** Starts a block and returns its offset, to be passed to `endBlock`. */
 export function beginBlock(writer: BinaryWriter, kind: BlockKind): number {
-  const at = writer.length;
+  const offset = writer.length;
   writer.u32(0);
   writer.u8(BLOCK_TYPES[kind]);
   writer.u32(0);
-  return at;
+  return offset;
 }
 
-export function endBlock(writer: BinaryWriter, at: number, salt: Buffer): void {
-  writer.patchU32(at + 5, writer.length - at - BLOCK_HEADER_BYTES);
-  writer.patchU32(at, crc32(writer.view(at + 4), crc32(salt)));
+export function endBlock(writer: BinaryWriter, offset: number, salt: Buffer): void {
+  writer.patchU32(offset + 5, writer.length - offset - BLOCK_HEADER_BYTES);
+  writer.patchU32(offset, crc32(writer.view(offset + 4), crc32(salt)));
 }
 
-/** Null: no block begins with these bytes. */
+/** Returns null if the bytes are not a valid block header. */
 export function parseBlockHeader(bytes: Buffer): { readonly kind: BlockKind; readonly payloadBytes: number } | null {
   if (bytes.length < BLOCK_HEADER_BYTES) return null;
   const kind = BLOCK_KINDS.get(bytes[4] ?? 0);
@@ -130,7 +133,7 @@ export function parseBlockHeader(bytes: Buffer): { readonly kind: BlockKind; rea
   return kind === undefined || payloadBytes > BLOCK_BYTES_MAX ? null : { kind, payloadBytes };
 }
 
-/** Whether the block, header and all, is what was written. */
+/** Verifies the CRC of a block, including its header. */
 export function isWholeBlock(block: Buffer, salt: Buffer): boolean {
   return block.readUInt32BE(0) === crc32(block.subarray(4), crc32(salt));
 }
@@ -139,13 +142,13 @@ export function checkpointName(position: number): string {
   return `${position.toString().padStart(16, '0')}.ckpt`;
 }
 
-/** Null: not the name of a checkpoint. */
+/** Returns the log position in a checkpoint file name, or null for any other name. */
 export function parseCheckpointName(name: string): number | null {
   const match = /^(\d{16})\.ckpt$/.exec(name);
   return match === null ? null : Number(match[1]);
 }
 
-/** Whether the name is of a checkpoint that was never finished. */
+/** Returns whether the file name is that of an incomplete checkpoint. */
 export function isUnfinishedCheckpoint(name: string): boolean {
   return /^\d{16}\.ckpt\.tmp$/.test(name);
 }

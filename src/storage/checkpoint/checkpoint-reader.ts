@@ -1,7 +1,7 @@
 /**
- * Reads a checkpoint into an empty state. All of it is checked: a checkpoint with one wrong byte counts as none, and
- * the caller throws away the state that was half filled. Then an older one and a longer piece of the log give the same
- * state.
+ * Loads and verifies checkpoints. Any corruption invalidates the whole file. The caller then discards the partially
+ * loaded state and rebuilds it from an older checkpoint and a longer log replay.
+ *
  * Source: protocol#checkpoints.
  */
 import type { Ballot } from '../../common/domain/ballot.ts';
@@ -28,18 +28,18 @@ import type { LogBoundary } from '../log/write-ahead-log.ts';
 import { readLogRecord } from '../log/log-record.ts';
 import type { StoreState } from '../store-state.ts';
 
-/** A segment as the checkpoint found it. */
+/** A segment's range of log positions, as recorded in a checkpoint. */
 export interface SegmentPlace {
   readonly number: number;
   readonly position: number;
-  /** At most the checkpoint's position: there the last one may go on. */
+  /** Capped at the checkpoint position. The last segment may extend further. */
   readonly end: number;
 }
 
 export interface CheckpointRead extends LogBoundary {
   readonly kind: 'read';
   readonly bytes: number;
-  /** By position; never empty. */
+  /** Sorted by position; never empty. */
   readonly segments: readonly SegmentPlace[];
 }
 
@@ -55,16 +55,17 @@ export interface CheckpointReaderOptions {
 
 export interface CheckpointReaderDeps {
   readonly disk: Disk;
-  /** Awaited before a read that failed is made again. */
+  /** Delay before retrying a failed read. */
   readonly pause: () => Promise<void>;
 }
 
 /**
- * `state`: empty; of no use unless the outcome is `read`. Bytes that can't be read are damage; rejects with other
- * errors of the disk.
+ * Loads a checkpoint. Unreadable sectors are reported as `damaged`; other disk errors propagate.
+ *
+ * @param state - Must be empty, and must be discarded unless the outcome is `read`.
  */
 export async function readCheckpoint(
-  { disk, pause }: CheckpointReaderDeps,
+  { disk, pause: delay }: CheckpointReaderDeps,
   path: string,
   options: CheckpointReaderOptions,
   state: StoreState,
@@ -72,81 +73,86 @@ export async function readCheckpoint(
 ): Promise<CheckpointOutcome> {
   const file = await disk.open(path, 'read');
   try {
-    return await readBlocks(new FileWindows(file, await file.size(), pause), options, { state, now });
+    return await readBlocks(new FileWindows(file, await file.size(), delay), options, { state, now });
   } finally {
     await file.close();
   }
 }
 
-/** Reads all of it and keeps nothing, with a pause before each read; null: it is no longer there. */
+/** Verifies a checkpoint without loading it, awaiting `delay` before each read. Returns null if the file is gone. */
 export async function verifyCheckpoint(
-  { disk, pause }: CheckpointReaderDeps,
+  { disk, pause: delay }: CheckpointReaderDeps,
   path: string,
   options: CheckpointReaderOptions,
 ): Promise<CheckpointOutcome | null> {
   const file = await openIfThere(disk, path, 'read');
   if (file === null) return null;
   const read = async (position: number, length: number): Promise<Buffer> => {
-    await pause();
+    await delay();
     return file.read(position, length);
   };
   try {
-    return await readBlocks(new FileWindows({ read }, await file.size(), pause), options, null);
+    return await readBlocks(new FileWindows({ read }, await file.size(), delay), options, null);
   } finally {
     await file.close();
   }
 }
 
-interface Filled {
+interface LoadTarget {
   readonly state: StoreState;
   readonly now: MonotonicMs;
 }
 
-/** `filled` null: the blocks are only checked. */
+/** Reads all blocks into `target`, or only verifies them if it is null. */
 async function readBlocks(
   source: FileWindows,
   options: CheckpointReaderOptions,
-  filled: Filled | null,
+  target: LoadTarget | null,
 ): Promise<CheckpointOutcome> {
   const { keyBits, salt } = options;
   const parsed = parseCheckpointHeader(await source.view(0, CHECKPOINT_HEADER_BYTES), salt);
   if (parsed.kind === 'newer') return parsed;
-  if (parsed.kind === 'invalid') return { kind: 'damaged', offset: 0, detail: 'the header is invalid' };
+  if (parsed.kind === 'invalid') return { kind: 'damaged', offset: 0, detail: 'invalid header' };
   const { position, sequence } = parsed.header;
-  if (parsed.header.keyBits !== keyBits) return { kind: 'damaged', offset: 0, detail: 'it is of another store' };
+  if (parsed.header.keyBits !== keyBits)
+    return { kind: 'damaged', offset: 0, detail: 'the checkpoint belongs to another store' };
   const segments: SegmentPlace[] = [];
   let offset = CHECKPOINT_HEADER_BYTES;
   for (let blocks = 0; ; blocks++) {
-    const damaged = (detail: string): CheckpointOutcome => ({ kind: 'damaged', offset, detail });
+    const reportCorruption = (detail: string): CheckpointOutcome => ({ kind: 'damaged', offset, detail });
     const header = parseBlockHeader(await source.view(offset, BLOCK_HEADER_BYTES));
-    if (header === null) return damaged('it ends too early');
+    if (header === null) return reportCorruption('the checkpoint is truncated');
     const blockBytes = BLOCK_HEADER_BYTES + header.payloadBytes;
     const block = await source.view(offset, blockBytes);
-    if (block.length !== blockBytes || !isWholeBlock(block, salt)) return damaged('a block fails its checksum');
+    if (block.length !== blockBytes || !isWholeBlock(block, salt)) return reportCorruption('block checksum mismatch');
     try {
       const reader = new BinaryReader(block, BLOCK_HEADER_BYTES);
       if (header.kind === 'end') {
-        const hasBlocks = reader.u32() === blocks && segments.length > 0 && offset + blockBytes === source.size;
+        const isComplete = reader.u32() === blocks && segments.length > 0 && offset + blockBytes === source.size;
         const registers = reader.u64();
-        if (!hasBlocks || (filled !== null && registers !== filled.state.index.registers))
-          return damaged('blocks are missing');
+        if (!isComplete || (target !== null && registers !== target.state.index.registers))
+          return reportCorruption('blocks are missing');
         return { kind: 'read', position, sequence, bytes: source.size, segments };
       }
       while (reader.remaining > 0) {
         if (header.kind === 'segments')
           segments.push({ number: reader.u32(), position: reader.u64(), end: reader.u64() });
-        else if (filled === null) break;
-        else readItem(header.kind, reader, filled);
+        else if (target === null) break;
+        else readItem(header.kind, reader, target);
       }
     } catch (error) {
       if (!(error instanceof DecodeError)) throw error;
-      return damaged(error.message);
+      return reportCorruption(error.message);
     }
     offset += blockBytes;
   }
 }
 
-function readItem(kind: Exclude<BlockKind, 'segments' | 'end'>, reader: BinaryReader, { state, now }: Filled): void {
+function readItem(
+  kind: Exclude<BlockKind, 'segments' | 'end'>,
+  reader: BinaryReader,
+  { state, now }: LoadTarget,
+): void {
   switch (kind) {
     case 'records': {
       const type = reader.u8();
@@ -194,6 +200,6 @@ function readItem(kind: Exclude<BlockKind, 'segments' | 'end'>, reader: BinaryRe
 
 function loadBucket({ index }: StoreState, bucket: number, bytes: Buffer, fullAt: number): void {
   if (fullAt < 0 || fullAt % COMPACT.bytes !== 0 || (bytes.length - fullAt) % FULL.bytes !== 0)
-    throw new DecodeError('a bucket of broken entries');
+    throw new DecodeError('malformed bucket entries');
   index.loadBucket(bucket, { bytes, fullAt });
 }

@@ -1,4 +1,4 @@
-/** The 65,536 buckets of the index. The bucket of a key is its top 16 bits: an arc of the ring is a run of buckets. */
+/** Number of index buckets. A key's bucket is its top 16 bits, so a token range maps to consecutive buckets. */
 import {
   alignedPosition,
   hexNumber,
@@ -8,24 +8,24 @@ import {
 } from '../../common/domain/ring-position.ts';
 
 export const BUCKET_COUNT = 65_536;
-/** Bits of a key's position below its bucket. */
+/** Low bits of a 48-bit position that are not part of the bucket number. */
 const BITS_BELOW_BUCKET = 32;
 
-/** Buckets or aligned 48-bit positions `first` to `last`, both included. */
+/** Inclusive interval of buckets or of aligned 48-bit positions. */
 export interface Span {
   readonly first: number;
   readonly last: number;
 }
 
-/** The aligned 48-bit positions of an arc, clockwise from its beginning: two spans when it wraps over 0. */
-export function spansOf(arc: RingArc, keyBits: number): readonly Span[] {
+/** Converts a token range to aligned 48-bit positions, in clockwise order. A range that wraps yields two spans. */
+export function spansOf(range: RingArc, keyBits: number): readonly Span[] {
   const last = ringSize(keyBits) - 1;
   const pairs: (readonly [number, number])[] =
-    arc.from < arc.to
-      ? [[arc.from + 1, arc.to]]
+    range.from < range.to
+      ? [[range.from + 1, range.to]]
       : [
-          [arc.from + 1, last],
-          [0, arc.to],
+          [range.from + 1, last],
+          [0, range.to],
         ];
   return pairs
     .filter(([from, to]) => from <= to)
@@ -40,21 +40,21 @@ export function bucketOfKey(key: ObjectKey): number {
   return hexNumber(key, 0, 4);
 }
 
-/** Buckets that the arc touches. */
-export function bucketsOf(arc: RingArc, keyBits: number): readonly Span[] {
-  return spansOf(arc, keyBits).map(({ first, last }) => ({
+/** Returns the buckets that overlap the token range. */
+export function bucketsOf(range: RingArc, keyBits: number): readonly Span[] {
+  return spansOf(range, keyBits).map(({ first, last }) => ({
     first: bucketOfAligned(first),
     last: bucketOfAligned(last),
   }));
 }
 
-/** Buckets that lie whole in the arcs taken together. */
-export function wholeBucketsOf(arcs: readonly RingArc[], keyBits: number): readonly Span[] {
-  const spans = arcs.flatMap((arc) => spansOf(arc, keyBits)).sort((a, b) => a.first - b.first);
+/** Returns the buckets fully contained in the union of the token ranges. */
+export function wholeBucketsOf(ranges: readonly RingArc[], keyBits: number): readonly Span[] {
+  const spans = ranges.flatMap((range) => spansOf(range, keyBits)).sort((a, b) => a.first - b.first);
   const merged: { first: number; last: number }[] = [];
   for (const span of spans) {
-    const before = merged.at(-1);
-    if (before !== undefined && span.first <= before.last + 1) before.last = Math.max(before.last, span.last);
+    const previous = merged.at(-1);
+    if (previous !== undefined && span.first <= previous.last + 1) previous.last = Math.max(previous.last, span.last);
     else merged.push({ ...span });
   }
   return merged

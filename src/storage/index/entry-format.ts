@@ -1,14 +1,14 @@
 /**
- * An entry of the key index, as it lies in memory and in checkpoints. It has one of two forms, big-endian:
+ * Binary format of key index entries, in memory and in checkpoints. Fields are big-endian, with sizes in bytes:
  *
- *   compact, 64  key 18 | ballot 13 | record position 6, bytes 2 | way back to the body 4 | body id 16 | size 4 |
- *                kind 1
- *   full, 96     key 18 | promised 13 | accepted 13 | version 13 | record position 6, bytes 4 | body position 6 |
- *                body id 16 | size 6 | kind 1
+ *   compact (64)  key 18 | ballot 13 | record position 6 | record length 2 | body distance 4 | body ID 16 | size 4 |
+ *                 kind 1
+ *   full (96)     key 18 | promised 13 | accepted 13 | version 13 | record position 6 | record length 4 |
+ *                 body position 6 | body ID 16 | size 6 | kind 1
  *
- * The key is without its bucket. A ballot is epoch 4, hlc 7, node number 2. Position 0 of the log is a batch header, so
- * 0 stands for "none". An entry is compact when its three ballots are equal and its numbers fit: nearly always, between
- * two writes.
+ * The key omits its 2-byte bucket prefix. A ballot is epoch 4 | HLC 7 | interned node number 2. Log position 0 is
+ * always a batch header, so 0 means "none". An entry is compact if its three ballots are equal and its values fit,
+ * which is almost always true unless a write is in flight.
  */
 import { must } from '../../common/domain/assert.ts';
 import { equalBallots, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
@@ -22,12 +22,12 @@ export type RegisterKind = 'none' | 'object' | 'tombstone';
 
 export interface AcceptedEntry {
   readonly accepted: Ballot;
-  /** Of the accepted record. */
+  /** Version of the accepted record. */
   readonly version: Ballot;
   readonly kind: RegisterKind;
   readonly recordAt: number;
   readonly recordBytes: number;
-  /** 0: no body, or none here. BODY_IN_FILE: in a file of its own. */
+  /** Log position of the body, BODY_IN_FILE if it has its own file, or 0 if no body is stored locally. */
   readonly bodyAt: number;
   readonly bodyId: BodyId | null;
   readonly size: number;
@@ -48,13 +48,13 @@ export const NOTHING_ACCEPTED: AcceptedEntry = {
   size: 0,
 };
 
-/** The entries of one bucket: compact ones by key, and from byte `fullAt` on full ones by key. */
+/** A bucket's compact entries followed, from offset `fullAt`, by its full entries. Each group is sorted by key. */
 export interface BucketEntries {
   readonly bytes: Buffer;
   readonly fullAt: number;
 }
 
-/** Where the fields are. */
+/** Size and field offsets of an entry format. */
 export interface EntryForm {
   readonly bytes: number;
   readonly accepted: number;
@@ -63,14 +63,14 @@ export interface EntryForm {
   readonly kind: number;
 }
 
-/** Bytes of a key behind its bucket. */
+/** Key length without the bucket prefix. */
 export const KEY_REST_BYTES = 18;
 const BODY_ID_BYTES = 16;
 
 export const COMPACT: EntryForm = { bytes: 64, accepted: 18, recordAt: 31, bodyId: 43, kind: 63 };
 const COMPACT_RECORD_BYTES = 37;
-/** Bytes from the body to the record, which usually comes soon behind it; 0 and BODY_IN_FILE as in `bodyAt`. */
-const COMPACT_BODY = 39;
+/** Holds the distance from the body to its record, which usually follows closely. 0 and BODY_IN_FILE are literal. */
+const COMPACT_BODY_DISTANCE = 39;
 const COMPACT_SIZE = 59;
 
 export const FULL: EntryForm = { bytes: 96, accepted: 31, recordAt: 57, bodyId: 73, kind: 95 };
@@ -81,124 +81,139 @@ const FULL_BODY_AT = 67;
 const FULL_SIZE = 89;
 
 const KINDS: readonly RegisterKind[] = ['none', 'object', 'tombstone'];
-/** Flag in the kind byte: the record names a body (even of 0 bytes). */
+/** Flag in the kind byte: the record references a body, possibly an empty one. */
 const HAS_BODY_ID = 0x10;
 
 export function formOf(entry: IndexEntry): EntryForm {
   const { promised, accepted, version, recordAt, recordBytes, bodyAt, size } = entry;
-  const wayBack = recordAt - bodyAt;
+  const bodyDistance = recordAt - bodyAt;
   const isCompact =
     equalBallots(promised, accepted) &&
     equalBallots(version, accepted) &&
     recordBytes < 2 ** 16 &&
     size < 2 ** 32 &&
-    (bodyAt <= BODY_IN_FILE || (wayBack > BODY_IN_FILE && wayBack < 2 ** 32));
+    (bodyAt <= BODY_IN_FILE || (bodyDistance > BODY_IN_FILE && bodyDistance < 2 ** 32));
   return isCompact ? COMPACT : FULL;
 }
 
-/** Writes all but the key. */
-export function writeEntry(form: EntryForm, bytes: Buffer, at: number, entry: IndexEntry, nodeIds: NodeIdTable): void {
+/** Encodes every field except the key. */
+export function writeEntry(
+  form: EntryForm,
+  bytes: Buffer,
+  offset: number,
+  entry: IndexEntry,
+  nodeIds: NodeIdTable,
+): void {
   const { recordAt, recordBytes, bodyAt, bodyId, size } = entry;
-  writeBallot(bytes, at + form.accepted, entry.accepted, nodeIds);
-  bytes.writeUIntBE(recordAt, at + form.recordAt, 6);
-  if (bodyId === null) for (let i = 0; i < BODY_ID_BYTES; i++) bytes[at + form.bodyId + i] = 0;
-  else setHex(bytes, at + form.bodyId, bodyId, BODY_ID_BYTES);
-  bytes[at + form.kind] = KINDS.indexOf(entry.kind) | (bodyId === null ? 0 : HAS_BODY_ID);
+  writeBallot(bytes, offset + form.accepted, entry.accepted, nodeIds);
+  bytes.writeUIntBE(recordAt, offset + form.recordAt, 6);
+  if (bodyId === null) for (let i = 0; i < BODY_ID_BYTES; i++) bytes[offset + form.bodyId + i] = 0;
+  else setHex(bytes, offset + form.bodyId, bodyId, BODY_ID_BYTES);
+  bytes[offset + form.kind] = KINDS.indexOf(entry.kind) | (bodyId === null ? 0 : HAS_BODY_ID);
   if (form === COMPACT) {
-    bytes.writeUInt16BE(recordBytes, at + COMPACT_RECORD_BYTES);
-    bytes.writeUInt32BE(bodyAt <= BODY_IN_FILE ? bodyAt : recordAt - bodyAt, at + COMPACT_BODY);
-    bytes.writeUInt32BE(size, at + COMPACT_SIZE);
+    bytes.writeUInt16BE(recordBytes, offset + COMPACT_RECORD_BYTES);
+    bytes.writeUInt32BE(bodyAt <= BODY_IN_FILE ? bodyAt : recordAt - bodyAt, offset + COMPACT_BODY_DISTANCE);
+    bytes.writeUInt32BE(size, offset + COMPACT_SIZE);
   } else {
-    writeBallot(bytes, at + FULL_PROMISED, entry.promised, nodeIds);
-    writeBallot(bytes, at + FULL_VERSION, entry.version, nodeIds);
-    bytes.writeUInt32BE(recordBytes, at + FULL_RECORD_BYTES);
-    bytes.writeUIntBE(bodyAt, at + FULL_BODY_AT, 6);
-    bytes.writeUIntBE(size, at + FULL_SIZE, 6);
+    writeBallot(bytes, offset + FULL_PROMISED, entry.promised, nodeIds);
+    writeBallot(bytes, offset + FULL_VERSION, entry.version, nodeIds);
+    bytes.writeUInt32BE(recordBytes, offset + FULL_RECORD_BYTES);
+    bytes.writeUIntBE(bodyAt, offset + FULL_BODY_AT, 6);
+    bytes.writeUIntBE(size, offset + FULL_SIZE, 6);
   }
 }
 
-export function readEntry(form: EntryForm, bytes: Buffer, at: number, nodeIds: NodeIdTable): IndexEntry {
-  const flags = bytes[at + form.kind] ?? 0;
-  const accepted = readBallot(bytes, at + form.accepted, nodeIds);
+export function readEntry(form: EntryForm, bytes: Buffer, offset: number, nodeIds: NodeIdTable): IndexEntry {
+  const flags = bytes[offset + form.kind] ?? 0;
+  const accepted = readBallot(bytes, offset + form.accepted, nodeIds);
   return {
-    promised: form === COMPACT ? accepted : readBallot(bytes, at + FULL_PROMISED, nodeIds),
+    promised: form === COMPACT ? accepted : readBallot(bytes, offset + FULL_PROMISED, nodeIds),
     accepted,
-    version: form === COMPACT ? accepted : readBallot(bytes, at + FULL_VERSION, nodeIds),
-    kind: must(KINDS[flags & 0x0f], 'kind of an index entry'),
-    recordAt: readU48(bytes, at + form.recordAt),
-    recordBytes: recordBytesOf(form, bytes, at),
-    bodyAt: bodyAtOf(form, bytes, at),
-    bodyId: (flags & HAS_BODY_ID) === 0 ? null : bodyIdOf(form, bytes, at),
-    size: sizeOf(form, bytes, at),
+    version: form === COMPACT ? accepted : readBallot(bytes, offset + FULL_VERSION, nodeIds),
+    kind: must(KINDS[flags & 0x0f], 'index entry kind'),
+    recordAt: readU48(bytes, offset + form.recordAt),
+    recordBytes: readRecordBytes(form, bytes, offset),
+    bodyAt: bodyAtOf(form, bytes, offset),
+    bodyId: (flags & HAS_BODY_ID) === 0 ? null : bodyIdOf(form, bytes, offset),
+    size: sizeOf(form, bytes, offset),
   };
 }
 
-export function kindOf(form: EntryForm, bytes: Buffer, at: number): RegisterKind {
-  return must(KINDS[(bytes[at + form.kind] ?? 0) & 0x0f], 'kind of an index entry');
+export function kindOf(form: EntryForm, bytes: Buffer, offset: number): RegisterKind {
+  return must(KINDS[(bytes[offset + form.kind] ?? 0) & 0x0f], 'index entry kind');
 }
 
-export function bodyIdOf(form: EntryForm, bytes: Buffer, at: number): BodyId {
-  return bytes.toString('hex', at + form.bodyId, at + form.bodyId + BODY_ID_BYTES) as BodyId;
+export function bodyIdOf(form: EntryForm, bytes: Buffer, offset: number): BodyId {
+  return bytes.toString('hex', offset + form.bodyId, offset + form.bodyId + BODY_ID_BYTES) as BodyId;
 }
 
-export function bodyAtOf(form: EntryForm, bytes: Buffer, at: number): number {
-  if (form === FULL) return readU48(bytes, at + FULL_BODY_AT);
-  const wayBack = bytes.readUInt32BE(at + COMPACT_BODY);
-  return wayBack <= BODY_IN_FILE ? wayBack : readU48(bytes, at + COMPACT.recordAt) - wayBack;
+export function bodyAtOf(form: EntryForm, bytes: Buffer, offset: number): number {
+  if (form === FULL) return readU48(bytes, offset + FULL_BODY_AT);
+  const bodyDistance = bytes.readUInt32BE(offset + COMPACT_BODY_DISTANCE);
+  return bodyDistance <= BODY_IN_FILE ? bodyDistance : readU48(bytes, offset + COMPACT.recordAt) - bodyDistance;
 }
 
-export function sizeOf(form: EntryForm, bytes: Buffer, at: number): number {
-  return form === COMPACT ? bytes.readUInt32BE(at + COMPACT_SIZE) : readU48(bytes, at + FULL_SIZE);
+export function sizeOf(form: EntryForm, bytes: Buffer, offset: number): number {
+  return form === COMPACT ? bytes.readUInt32BE(offset + COMPACT_SIZE) : readU48(bytes, offset + FULL_SIZE);
 }
 
-function recordBytesOf(form: EntryForm, bytes: Buffer, at: number): number {
-  return form === COMPACT ? bytes.readUInt16BE(at + COMPACT_RECORD_BYTES) : bytes.readUInt32BE(at + FULL_RECORD_BYTES);
+function readRecordBytes(form: EntryForm, bytes: Buffer, offset: number): number {
+  return form === COMPACT
+    ? bytes.readUInt16BE(offset + COMPACT_RECORD_BYTES)
+    : bytes.readUInt32BE(offset + FULL_RECORD_BYTES);
 }
 
 /**
- * Where the log has the accepted records of the entries, and their bodies (0: none here); `entryAt`: the entry's place.
+ * Visits the log positions of each accepted record and its body. `bodyAt` is 0 if no body is stored locally, and
+ * `entryAt` is the entry's offset in `bytes`.
  */
 export function visitPlaces(
   { bytes, fullAt }: BucketEntries,
   visit: (recordAt: number, recordBytes: number, bodyAt: number, bodyBytes: number, entryAt: number) => void,
 ): void {
-  for (let at = 0; at < bytes.length;) {
-    const form = at < fullAt ? COMPACT : FULL;
-    const recordAt = readU48(bytes, at + form.recordAt);
+  for (let offset = 0; offset < bytes.length;) {
+    const form = offset < fullAt ? COMPACT : FULL;
+    const recordAt = readU48(bytes, offset + form.recordAt);
     if (recordAt !== 0)
-      visit(recordAt, recordBytesOf(form, bytes, at), bodyAtOf(form, bytes, at), sizeOf(form, bytes, at), at);
-    at += form.bytes;
+      visit(
+        recordAt,
+        readRecordBytes(form, bytes, offset),
+        bodyAtOf(form, bytes, offset),
+        sizeOf(form, bytes, offset),
+        offset,
+      );
+    offset += form.bytes;
   }
 }
 
-/** Key and body id of the entry at `at` in the entries of a bucket. */
+/** Decodes the key and body ID of the entry at `offset`. */
 export function namesOf(
   bucket: number,
   { bytes, fullAt }: BucketEntries,
-  at: number,
+  offset: number,
 ): { readonly key: ObjectKey; readonly bodyId: BodyId } {
-  return { key: keyOf(bucket, bytes, at), bodyId: bodyIdOf(at < fullAt ? COMPACT : FULL, bytes, at) };
+  return { key: keyOf(bucket, bytes, offset), bodyId: bodyIdOf(offset < fullAt ? COMPACT : FULL, bytes, offset) };
 }
 
-export function keyOf(bucket: number, bytes: Buffer, at: number): ObjectKey {
-  return (bucket.toString(16).padStart(4, '0') + bytes.toString('hex', at, at + KEY_REST_BYTES)) as ObjectKey;
+export function keyOf(bucket: number, bytes: Buffer, offset: number): ObjectKey {
+  return (bucket.toString(16).padStart(4, '0') + bytes.toString('hex', offset, offset + KEY_REST_BYTES)) as ObjectKey;
 }
 
-function readU48(bytes: Buffer, at: number): number {
-  return bytes.readUInt16BE(at) * 2 ** 32 + bytes.readUInt32BE(at + 2);
+function readU48(bytes: Buffer, offset: number): number {
+  return bytes.readUInt16BE(offset) * 2 ** 32 + bytes.readUInt32BE(offset + 2);
 }
 
-function readBallot(bytes: Buffer, at: number, nodeIds: NodeIdTable): Ballot {
-  const epoch = bytes.readUInt32BE(at);
-  const hlc = bytes.readUIntBE(at + 4, 3) * 2 ** 32 + bytes.readUInt32BE(at + 7);
-  const number = bytes.readUInt16BE(at + 11);
+function readBallot(bytes: Buffer, offset: number, nodeIds: NodeIdTable): Ballot {
+  const epoch = bytes.readUInt32BE(offset);
+  const hlc = bytes.readUIntBE(offset + 4, 3) * 2 ** 32 + bytes.readUInt32BE(offset + 7);
+  const number = bytes.readUInt16BE(offset + 11);
   if (epoch === 0 && hlc === 0 && number === 0) return ZERO_BALLOT;
   return { epoch, hlc, nodeId: nodeIds.idOf(number) };
 }
 
-function writeBallot(bytes: Buffer, at: number, ballot: Ballot, nodeIds: NodeIdTable): void {
-  bytes.writeUInt32BE(ballot.epoch, at);
-  bytes.writeUIntBE(Math.floor(ballot.hlc / 2 ** 32), at + 4, 3);
-  bytes.writeUInt32BE(ballot.hlc >>> 0, at + 7);
-  bytes.writeUInt16BE(nodeIds.numberOf(ballot.nodeId), at + 11);
+function writeBallot(bytes: Buffer, offset: number, ballot: Ballot, nodeIds: NodeIdTable): void {
+  bytes.writeUInt32BE(ballot.epoch, offset);
+  bytes.writeUIntBE(Math.floor(ballot.hlc / 2 ** 32), offset + 4, 3);
+  bytes.writeUInt32BE(ballot.hlc >>> 0, offset + 7);
+  bytes.writeUInt16BE(nodeIds.numberOf(ballot.nodeId), offset + 11);
 }

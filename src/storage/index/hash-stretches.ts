@@ -1,6 +1,6 @@
 /**
- * An arc of the ring seen as stretches of the hash tree: whole pages, whole buckets, and at its ends parts of buckets.
- * Where the ring has fewer than 2^16 positions a position covers several buckets, and nothing is ever cut.
+ * Decomposes a token range into hash tree nodes: whole pages, whole buckets, and partial buckets at either end. On a
+ * ring with fewer than 2^16 positions, each position covers several buckets, so no bucket is partial.
  */
 import { bucketOfAligned, type Span } from './bucket-table.ts';
 import { PAGE_BUCKETS } from './hash-tree.ts';
@@ -8,32 +8,32 @@ import { PAGE_BUCKETS } from './hash-tree.ts';
 const BUCKET_SPAN = 2 ** 32;
 
 export interface StretchVisitor {
-  /** Null: pages are wanted bucket by bucket. */
+  /** Visits a whole page. If null, pages are visited bucket by bucket. */
   readonly page: ((page: number) => void) | null;
   readonly bucket: (bucket: number) => void;
-  /** Aligned positions inside one bucket. */
+  /** Visits a span of aligned positions that covers only part of a bucket. */
   readonly part: (span: Span) => void;
 }
 
-/** Visits the spans of aligned positions; with `page`, only what lies in that page. */
+/** Visits the tree nodes that cover the spans, restricted to `page` if it is not null. */
 export function visitStretches(spans: readonly Span[], page: number | null, visitor: StretchVisitor): void {
   for (const span of spans) {
-    let at = page === null ? span.first : Math.max(span.first, page * PAGE_BUCKETS * BUCKET_SPAN);
+    let position = page === null ? span.first : Math.max(span.first, page * PAGE_BUCKETS * BUCKET_SPAN);
     const last = page === null ? span.last : Math.min(span.last, (page + 1) * PAGE_BUCKETS * BUCKET_SPAN - 1);
-    while (at <= last) {
-      const bucket = bucketOfAligned(at);
-      const isBucketStart = at === bucket * BUCKET_SPAN;
+    while (position <= last) {
+      const bucket = bucketOfAligned(position);
+      const isBucketStart = position === bucket * BUCKET_SPAN;
       const pageEnd = (bucket + PAGE_BUCKETS) * BUCKET_SPAN - 1;
       if (visitor.page !== null && isBucketStart && bucket % PAGE_BUCKETS === 0 && pageEnd <= last) {
         visitor.page(bucket / PAGE_BUCKETS);
-        at = pageEnd + 1;
+        position = pageEnd + 1;
         continue;
       }
       const bucketEnd = (bucket + 1) * BUCKET_SPAN - 1;
       const end = Math.min(bucketEnd, last);
       if (isBucketStart && end === bucketEnd) visitor.bucket(bucket);
-      else visitor.part({ first: at, last: end });
-      at = end + 1;
+      else visitor.part({ first: position, last: end });
+      position = end + 1;
     }
   }
 }

@@ -1,22 +1,21 @@
 /**
- * The hash tree over what is accepted: two replicas of a stretch of the ring are equal there if and only if their
- * digests are (but for one chance in 2^64). Leaves are the 65,536 buckets of the key index, which depend on keys and
- * never on tokens, so a change of the layout rebuilds nothing; 256 pages of 256 buckets stand above them.
+ * Hash tree over accepted registers, used by anti-entropy. Two replicas of a key range match if and only if their
+ * digests do (collision probability 2^-64). The leaves are the 65,536 key index buckets, grouped into 256 pages of 256.
+ * Leaves do not depend on tokens, so layout changes require no rebuild.
  *
- * A digest is the XOR of H(key, accepted ballot) over its registers. XOR is its own inverse and knows no order: a
- * change costs one hash out and one hash in, a stretch of any length is the XOR of its parts, and a tree that was
- * updated a million times equals one that was built from the index just now. It lives in memory alone and is built with
- * the index at each start, so a disk can't lie about it. Bare promises don't count: they are nobody's loss.
+ * A digest is the XOR of H(key, accepted ballot) over its registers. XOR is commutative and self-inverse, so an update
+ * costs two hashes and the digest of a range is the XOR of its parts. The tree is not persisted but rebuilt with the
+ * index at startup, so it cannot be stale. Promise-only registers hold no data and are excluded. Each node also counts
+ * its live objects, so under-replicated objects can be counted by summation.
  *
- * Beside its digest a bucket has its number of live objects, so that "how many objects lack a replica" is a sum.
+ * H is two lanes of the MurmurHash3 mixing step. It need not be cryptographic: keys are already hashes, and only
+ * cluster members choose ballots.
  *
- * H is two lanes of the MurmurHash3 mixing step, not a cryptographic hash: keys are digests already, and who can choose
- * ballots at will is a member of the ring. Cost: 12 bytes for each bucket of a page in use, 768 KiB in all at most;
- * below a quarter of a microsecond a change.
+ * Cost: 12 bytes per bucket of each used page (at most 768 KiB), and under 0.25 microseconds per update.
  *
- * Rejected: SHA-256 (a microsecond for each change of the index); hashing a bucket when it is asked for (a first
- * comparison after a start would hold up the event loop for a second); leaves of a token's range (rebuilt whenever a
- * node joins).
+ * Rejected alternatives: SHA-256 (1 microsecond per update); lazy hashing (the first comparison after startup would
+ * block the event loop for a second); one leaf per token range (rebuilt whenever a node joins).
+ *
  * Source: [Dynamo07] "Handling permanent failures: Replica synchronization"; protocol#anti-entropy.
  */
 import type { Ballot } from '../../common/domain/ballot.ts';
@@ -26,68 +25,68 @@ import { BUCKET_COUNT } from './bucket-table.ts';
 
 export const PAGE_BUCKETS = 256;
 export const PAGE_COUNT = BUCKET_COUNT / PAGE_BUCKETS;
-/** Words of 32 bits in a digest. */
+/** Number of 32-bit words in a digest. */
 export const DIGEST_WORDS = 2;
-/** Two words of digest and one count for each child. */
+/** Each child stores a digest and an object count. */
 const CHILD_WORDS = DIGEST_WORDS + 1;
 
 export class HashTree {
   readonly #pages: (Uint32Array | undefined)[] = [];
-  readonly #tops = new Uint32Array(PAGE_COUNT * CHILD_WORDS);
+  readonly #pageDigests = new Uint32Array(PAGE_COUNT * CHILD_WORDS);
 
-  /** Adds an entry to its bucket, or takes it out: the same change. `objects`: 1, -1, or 0 for a tombstone. */
+  /** XORs an entry's digest into its bucket, adding or removing it. `objects` is 1, -1, or 0 for a tombstone. */
   toggle(bucket: number, digest: Uint32Array, objects: number): void {
     const page = (this.#pages[bucket >>> 8] ??= new Uint32Array(PAGE_BUCKETS * CHILD_WORDS));
-    change(page, bucket & 255, digest, objects);
-    change(this.#tops, bucket >>> 8, digest, objects);
+    updateChild(page, bucket & 255, digest, objects);
+    updateChild(this.#pageDigests, bucket >>> 8, digest, objects);
   }
 
-  /** Live objects in the page. */
+  /** Returns the number of live objects in the page. */
   objectsInPage(page: number): number {
-    return this.#tops[page * CHILD_WORDS + DIGEST_WORDS] ?? 0;
+    return this.#pageDigests[page * CHILD_WORDS + DIGEST_WORDS] ?? 0;
   }
 
   objectsInBucket(bucket: number): number {
     return this.#pages[bucket >>> 8]?.[(bucket & 255) * CHILD_WORDS + DIGEST_WORDS] ?? 0;
   }
 
-  /** XORs the page's digest into `into`, as digest number `at`. */
-  addPage(page: number, into: Uint32Array, at: number): void {
-    addDigest(this.#tops, page * CHILD_WORDS, into, at);
+  /** XORs the page's digest into digest number `index` of `target`. */
+  addPage(page: number, target: Uint32Array, at: number): void {
+    addDigest(this.#pageDigests, page * CHILD_WORDS, target, at);
   }
 
-  addBucket(bucket: number, into: Uint32Array, at: number): void {
+  addBucket(bucket: number, target: Uint32Array, at: number): void {
     const page = this.#pages[bucket >>> 8];
-    if (page !== undefined) addDigest(page, (bucket & 255) * CHILD_WORDS, into, at);
+    if (page !== undefined) addDigest(page, (bucket & 255) * CHILD_WORDS, target, at);
   }
 }
 
-function change(words: Uint32Array, child: number, digest: Uint32Array, objects: number): void {
+function updateChild(words: Uint32Array, child: number, digest: Uint32Array, objects: number): void {
   const at = child * CHILD_WORDS;
   words[at] = (words[at] ?? 0) ^ (digest[0] ?? 0);
   words[at + 1] = (words[at + 1] ?? 0) ^ (digest[1] ?? 0);
   words[at + DIGEST_WORDS] = (words[at + DIGEST_WORDS] ?? 0) + objects;
 }
 
-export function addDigest(from: Uint32Array, fromWord: number, into: Uint32Array, at: number): void {
+export function addDigest(from: Uint32Array, fromWord: number, target: Uint32Array, at: number): void {
   const to = at * DIGEST_WORDS;
-  into[to] = (into[to] ?? 0) ^ (from[fromWord] ?? 0);
-  into[to + 1] = (into[to + 1] ?? 0) ^ (from[fromWord + 1] ?? 0);
+  target[to] = (target[to] ?? 0) ^ (from[fromWord] ?? 0);
+  target[to + 1] = (target[to + 1] ?? 0) ^ (from[fromWord + 1] ?? 0);
 }
 
-/** A node id as four words, to be mixed into digests. */
+/** Converts a node ID to four 32-bit words for hashing. */
 export function nodeWords(nodeId: NodeId): Uint32Array {
   return Uint32Array.from({ length: 4 }, (_, i) => parseInt(nodeId.slice(8 * i, 8 * i + 8), 16));
 }
 
-/** What a digest is made of: bucket, the rest of the key, ballot. */
+/** Scratch hash input: bucket, key suffix and ballot. */
 const WORDS = new Uint32Array(13);
 /**
- * H(key, accepted ballot) into `into`. The key is its bucket and the 18 bytes at `at`; the clock part of the ballot
- * comes in two halves, as the index has it.
+ * Computes H(key, accepted ballot) into `target`. The key is `bucket` plus the 18 bytes at `offset`. The ballot's HLC
+ * is passed in two halves, as stored in the index.
  */
 export function entryDigest(
-  into: Uint32Array,
+  target: Uint32Array,
   bucket: number,
   bytes: Buffer,
   at: number,
@@ -107,23 +106,23 @@ export function entryDigest(
   let b = 0x2f0b4c47;
   for (let i = 0; i < WORDS.length; i++) {
     const word = WORDS[i] ?? 0;
-    a = step(a, word, 0xcc9e2d51, 0x1b873593);
-    b = step(b, word, 0xab0e9789, 0x38b34ae5);
+    a = mix(a, word, 0xcc9e2d51, 0x1b873593);
+    b = mix(b, word, 0xab0e9789, 0x38b34ae5);
   }
-  into[0] = avalanche(a);
-  into[1] = avalanche(b);
+  target[0] = avalanche(a);
+  target[1] = avalanche(b);
 }
 
-const KEY_SPACE = Buffer.alloc(20);
+const KEY_SCRATCH = Buffer.alloc(20);
 
-/** The same of plain values: for the few registers of a bucket that an arc cuts in two. */
+/** Computes H(key, ballot) from decoded values. Used for buckets that a token range only partly covers. */
 export function digestOf(key: ObjectKey, { epoch, hlc, nodeId }: Ballot): Uint32Array {
   const digest = new Uint32Array(DIGEST_WORDS);
-  KEY_SPACE.write(key, 'hex');
+  KEY_SCRATCH.write(key, 'hex');
   entryDigest(
     digest,
-    KEY_SPACE.readUInt16BE(0),
-    KEY_SPACE,
+    KEY_SCRATCH.readUInt16BE(0),
+    KEY_SCRATCH,
     2,
     epoch,
     Math.floor(hlc / 2 ** 32),
@@ -133,11 +132,11 @@ export function digestOf(key: ObjectKey, { epoch, hlc, nodeId }: Ballot): Uint32
   return digest;
 }
 
-function step(hash: number, word: number, first: number, second: number): number {
+function mix(hash: number, word: number, first: number, second: number): number {
   let mixed = Math.imul(word, first);
   mixed = Math.imul((mixed << 15) | (mixed >>> 17), second);
-  const turned = hash ^ mixed;
-  return (Math.imul((turned << 13) | (turned >>> 19), 5) + 0xe6546b64) | 0;
+  const combined = hash ^ mixed;
+  return (Math.imul((combined << 13) | (combined >>> 19), 5) + 0xe6546b64) | 0;
 }
 
 function avalanche(hash: number): number {

@@ -1,15 +1,9 @@
 /**
- * The memory that the index may take, and what happens near its end:
+ * Enforces the memory budget of the index. At 80% of the budget, new keys from clients are rejected. At 100%, new keys
+ * from replication are rejected too. Overwrites, deletes, reads and log replay are never limited.
  *
- *   0 ------------------ 80 % ------------------------- 100 %
- *     everything is taken     no new names of clients         no new names at all: copies wait until there is room
- *
- * Replacements, deletes and reads always go on, and so does what a start finds: nothing is checked while the log is
- * read back.
- *
- * What the index takes is counted from its entries, not asked of the system: so it costs nothing, is the same in each
- * run of a seed, and doesn't jump with the garbage collector. The factors are measured:
- * `test/bench/index-memory-bench.ts`.
+ * Usage is estimated from the index structures rather than process statistics, so it is cheap, deterministic in
+ * simulation and independent of garbage collection. The overhead factors come from `test/bench/index-memory-bench.ts`.
  */
 import { DhtError } from '../../common/domain/error-catalogue.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
@@ -21,22 +15,22 @@ import type { ObjectSource } from '../register-store.ts';
 export interface IndexMemory {
   readonly usedBytes: number;
   readonly budgetBytes: number;
-  /** New names of clients are refused. */
+  /** Whether new keys from clients are rejected. */
   readonly isFull: boolean;
 }
 
-/** Bytes of memory for each byte of the entries' pages, and of the names' blocks. */
+/** Bytes of memory used per byte of entry pages and of name blocks. */
 const ENTRY_FACTOR = 1.1;
 const NAME_FACTOR = 1.3;
 
-/** Bytes of memory that the index takes. */
+/** Estimates the memory used by the index, in bytes. */
 export function indexBytes({ index, names }: { readonly index: KeyIndex; readonly names: NameIndex }): number {
   return Math.ceil(ENTRY_FACTOR * index.allocatedBytes + NAME_FACTOR * names.bytes);
 }
 
-/** Part of the budget above which clients' new names are refused, and below which they are taken again. */
-const FULL_PART = 0.8;
-const ROOM_PART = 0.78;
+/** Fractions of the budget at which new keys from clients are rejected, and accepted again (hysteresis). */
+const FULL_RATIO = 0.8;
+const RESUME_RATIO = 0.78;
 const MIB = 2 ** 20;
 
 export class IndexBudget {
@@ -62,36 +56,36 @@ export class IndexBudget {
     return { usedBytes: this.#usedBytes, budgetBytes: this.#budgetBytes, isFull: this.#isFull };
   }
 
-  /** To be called after each change of the index. */
+  /** Must be called after every index mutation. */
   changed(): void {
-    const isFull = this.#usedBytes >= (this.#isFull ? ROOM_PART : FULL_PART) * this.#budgetBytes;
+    const isFull = this.#usedBytes >= (this.#isFull ? RESUME_RATIO : FULL_RATIO) * this.#budgetBytes;
     if (isFull === this.#isFull) return;
     this.#isFull = isFull;
     if (isFull)
       this.#log.error(
-        `New names are refused: ${this.#detail()}. Give the node more memory, add nodes, or delete objects`,
+        `Rejecting new keys: ${this.#describeUsage()}. Increase the node's memory, add nodes, or delete objects`,
       );
-    else this.#log.info('New names are taken again: the index has memory left');
+    else this.#log.info('Index memory is available; accepting new keys again');
   }
 
-  /** Why no object from there is taken under this key; null: it is. */
+  /** Returns DHT_ERR_INDEX_FULL if a write of this key from `source` must be rejected, otherwise null. */
   noRoom(key: ObjectKey, source: ObjectSource): DhtError | null {
     const isClient = source === 'client';
     if (isClient ? !this.#isFull : this.#usedBytes < this.#budgetBytes) return null;
     const entry = this.#index.find(key);
-    // A register that is only promised has no name here yet.
+    // A promise-only register has no name index entry yet.
     const isNew = entry === null || (isClient && entry.kind === 'none');
-    return isNew ? new DhtError('DHT_ERR_INDEX_FULL', this.#detail()) : null;
+    return isNew ? new DhtError('DHT_ERR_INDEX_FULL', this.#describeUsage()) : null;
   }
 
   get #usedBytes(): number {
     return indexBytes({ index: this.#index, names: this.#names });
   }
 
-  #detail(): string {
+  #describeUsage(): string {
     return (
-      `the index takes ${Math.floor(this.#usedBytes / MIB)} of the ${Math.floor(this.#budgetBytes / MIB)} MiB of ` +
-      'memory that it may have (--index-memory)'
+      `the index uses ${Math.floor(this.#usedBytes / MIB)} MiB of its ${Math.floor(this.#budgetBytes / MIB)} ` +
+      'MiB memory budget (--index-memory)'
     );
   }
 }

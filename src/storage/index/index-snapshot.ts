@@ -1,10 +1,11 @@
 /**
- * The key index as it was at one moment, handed out bucket by bucket while changes go on: a bucket that is about to
- * change and wasn't handed out yet is handed out first. So nothing is copied twice, and what waits in memory is only
- * what changed meanwhile and wasn't written yet.
+ * Copy-on-write snapshot of the key index, emitted bucket by bucket while mutations continue. A bucket that is about to
+ * change is emitted first, unless it already has been. No bucket is copied twice, and only modified buckets are
+ * buffered.
  *
- * Rejected: a fuzzy copy that recovery mends, because "the state at this position of the log" can be tested for
- * equality.
+ * A fuzzy snapshot repaired by replay was rejected, because an exact snapshot can be tested for equality with the state
+ * at its log position.
+ *
  * Source: protocol#checkpoints.
  */
 import { BUCKET_COUNT } from './bucket-table.ts';
@@ -13,46 +14,46 @@ import type { KeyIndex } from './key-index.ts';
 
 export class IndexSnapshot {
   readonly #index: KeyIndex;
-  /** `entries`: valid until it returns. */
+  /** `entries` is valid only during the call. */
   readonly #emit: (bucket: number, entries: BucketEntries) => void;
-  /** Buckets below are handed out. */
+  /** All buckets below this one have been emitted. */
   #next = 0;
-  readonly #early = new Set<number>();
+  readonly #emittedEarly = new Set<number>();
 
   constructor(index: KeyIndex, emit: (bucket: number, entries: BucketEntries) => void) {
     this.#index = index;
     this.#emit = emit;
     index.watch((bucket) => {
-      if (bucket < this.#next || this.#early.has(bucket)) return;
-      this.#early.add(bucket);
-      this.#handOut(bucket);
+      if (bucket < this.#next || this.#emittedEarly.has(bucket)) return;
+      this.#emittedEarly.add(bucket);
+      this.#emitBucket(bucket);
     });
   }
 
-  /** Hands out the next buckets, about `bytesMax` of them. */
-  advance(bytesMax: number): 'more' | 'end' {
+  /** Emits buckets until about `maxBytes` have been emitted. */
+  advance(maxBytes: number): 'more' | 'end' {
     let bytes = 0;
-    while (bytes < bytesMax) {
+    while (bytes < maxBytes) {
       const bucket = this.#index.nextBucket(this.#next);
       this.#next = bucket + 1;
       if (bucket >= BUCKET_COUNT) {
         this.end();
         return 'end';
       }
-      if (this.#early.delete(bucket)) continue;
-      bytes += this.#handOut(bucket);
+      if (this.#emittedEarly.delete(bucket)) continue;
+      bytes += this.#emitBucket(bucket);
     }
     return 'more';
   }
 
-  /** Nothing more is handed out. */
+  /** Stops emitting and detaches from the index. */
   end(): void {
     this.#next = BUCKET_COUNT;
-    this.#early.clear();
+    this.#emittedEarly.clear();
     this.#index.watch(null);
   }
 
-  #handOut(bucket: number): number {
+  #emitBucket(bucket: number): number {
     const entries = this.#index.entriesOf(bucket);
     if (entries.bytes.length > 0) this.#emit(bucket, entries);
     return entries.bytes.length;

@@ -1,11 +1,12 @@
 /**
- * The key index: what is promised and accepted for each key and where the log has it, in packed memory.
+ * Packed in-memory index from each key to its promised and accepted ballots and its log positions.
  *
- * 65,536 buckets by the key's top 16 bits, each sorted by key: a scan of an arc is a walk. An entry is in one of two
- * tables, by the form that it needs (entry-format.ts), and changes over as it changes.
+ * Keys are partitioned into 65,536 sorted buckets by their top 16 bits, so a token range scan is sequential. Each entry
+ * is in the compact or the full table (entry-format.ts) and moves between them as it changes. A JavaScript Map would
+ * use ten times the memory and has no key order.
  *
- * A JavaScript Map of objects takes ten times the memory, and its order says nothing about the ring.
- * Cost: O(log entries of the bucket) to find, one move of at most a bucket to insert.
+ * Cost: lookup is O(log n) and insertion is O(n), for n entries in the bucket.
+ *
  * Source: protocol#log.
  */
 import type { Ballot } from '../../common/domain/ballot.ts';
@@ -35,44 +36,44 @@ import { EntryTable } from './entry-table.ts';
 import { DIGEST_WORDS, entryDigest, HashTree, nodeWords } from './hash-tree.ts';
 import { NodeIdTable } from './node-id-table.ts';
 
-/** What stood in an entry before it was changed. */
+/** Describes the previous contents of a replaced or removed entry. */
 export interface Replaced {
   readonly wasAccepted: boolean;
-  /** The body, when it was held in a file. */
+  /** The previous body, if it had its own file. */
   readonly fileBodyId: BodyId | null;
 }
 
 const NOTHING_REPLACED: Replaced = { wasAccepted: false, fileBodyId: null };
 
 const KEY_BYTES = 20;
-/** Entries come in pages of 4. A page for each bucket is 16 MiB, and 200,000 names touch nearly all of them. */
+/** Four entries per page. One page per bucket totals 16 MiB, and 200,000 keys populate nearly every bucket. */
 const PAGE_SHIFT = 2;
 
-/** An entry in memory; holds until the next change. */
-interface Found {
+/** Reference to an entry, valid until the next mutation. */
+interface EntryRef {
   readonly table: EntryTable;
   readonly bytes: Buffer;
   readonly at: number;
-  /** Null: it wasn't read yet. */
+  /** Decoded lazily. */
   entry: IndexEntry | null;
 }
 
 export class KeyIndex {
-  /** Digests of what is accepted, always those of the entries. */
+  /** Digests of the accepted entries, updated on every mutation. */
   readonly tree = new HashTree();
   readonly #compact = new EntryTable(COMPACT, PAGE_SHIFT);
   readonly #full = new EntryTable(FULL, PAGE_SHIFT);
   readonly #nodeIds = new NodeIdTable();
-  /** Node ids by number, as words of a digest. */
+  /** Node IDs as hash input, indexed by interned number. */
   readonly #nodeWords: Uint32Array[] = [];
   readonly #digest = new Uint32Array(DIGEST_WORDS);
-  /** The key looked for. */
-  readonly #wanted = Buffer.alloc(KEY_BYTES);
-  /** The key in `#wanted` and its entry, until either changes: a request asks for one key several times in a row. */
+  /** The current lookup key in binary form. */
+  readonly #lookupKey = Buffer.alloc(KEY_BYTES);
+  /** Caches the last lookup, because a request typically accesses the same key several times in a row. */
   #lastKey: ObjectKey | null = null;
-  #lastFound: Found | null = null;
-  /** What `entriesOf` hands out. */
-  #copied = Buffer.alloc(0);
+  #lastRef: EntryRef | null = null;
+  /** Reusable result buffer for `readBucket`. */
+  #bucketBuffer = Buffer.alloc(0);
   #registers = 0;
   #objects = 0;
   #tombstones = 0;
@@ -89,15 +90,15 @@ export class KeyIndex {
   get tombstones(): number {
     return this.#tombstones;
   }
-  /** Bytes of the bodies that accepted records name. */
+  /** Total size of the bodies that accepted records reference. */
   get bodyBytes(): number {
     return this.#bodyBytes;
   }
-  /** Those of them that are held in files of their own. */
+  /** The portion of `bodyBytes` stored in body files. */
   get fileBytes(): number {
     return this.#fileBytes;
   }
-  /** Bytes of the entries' pages. */
+  /** Total size of the entry pages. */
   get allocatedBytes(): number {
     return this.#compact.allocatedBytes + this.#full.allocatedBytes;
   }
@@ -107,181 +108,182 @@ export class KeyIndex {
   }
 
   setPromised(key: ObjectKey, promised: Ballot): void {
-    const found = this.#locate(key);
-    this.#put(found, withPromise(this.#read(found) ?? NOTHING_ACCEPTED, promised));
+    const ref = this.#locate(key);
+    this.#put(ref, withPromise(this.#read(ref) ?? NOTHING_ACCEPTED, promised));
   }
 
-  /** Sets promised = accepted and what is accepted; returns what was accepted before. */
+  /** Stores the accepted entry and sets `promised` to its ballot. Returns what it replaced. */
   setAccepted(key: ObjectKey, entry: AcceptedEntry): Replaced {
-    const found = this.#locate(key);
-    const replaced = this.#takeOut(found);
-    this.#count(this.#put(found, withPromise(entry, entry.accepted)), 1);
+    const ref = this.#locate(key);
+    const replaced = this.#retire(ref);
+    this.#updateTotals(this.#put(ref, withPromise(entry, entry.accepted)), 1);
     return replaced;
   }
 
-  /** Where the body of the accepted record is now; 0: it is no longer held. */
+  /** Updates the position of the accepted record's body. 0 marks the body as not stored. */
   setBodyAt(key: ObjectKey, bodyAt: number): void {
-    const found = this.#locate(key);
-    const entry = this.#read(found);
-    if (found === null || entry === null) return;
-    this.#countFile(found, -1);
-    this.#countFile(this.#put(found, { ...entry, bodyAt }), 1);
+    const ref = this.#locate(key);
+    const entry = this.#read(ref);
+    if (ref === null || entry === null) return;
+    this.#updateFileBytes(ref, -1);
+    this.#updateFileBytes(this.#put(ref, { ...entry, bodyAt }), 1);
   }
 
-  /** The accepted record, if it is the one at `from`, is in another place of the log now. */
+  /** Updates the log position of the accepted record, provided that it is still at `from`. */
   moveRecord(key: ObjectKey, from: number, recordAt: number, recordBytes: number): void {
-    const found = this.#locate(key);
-    const entry = this.#read(found);
-    if (entry?.recordAt === from) this.#put(found, { ...entry, recordAt, recordBytes });
+    const ref = this.#locate(key);
+    const entry = this.#read(ref);
+    if (entry?.recordAt === from) this.#put(ref, { ...entry, recordAt, recordBytes });
   }
 
-  /** Whether something is accepted for the key. */
   isAccepted(key: ObjectKey): boolean {
-    const found = this.#locate(key);
-    return found !== null && kindOf(found.table.form, found.bytes, found.at) !== 'none';
+    const ref = this.#locate(key);
+    return ref !== null && kindOf(ref.table.form, ref.bytes, ref.at) !== 'none';
   }
 
   remove(key: ObjectKey): Replaced {
-    const found = this.#locate(key);
-    if (found === null) return NOTHING_REPLACED;
-    this.#beforeChange?.(this.#wanted.readUInt16BE(0));
-    const replaced = this.#takeOut(found);
+    const ref = this.#locate(key);
+    if (ref === null) return NOTHING_REPLACED;
+    this.#beforeChange?.(this.#lookupKey.readUInt16BE(0));
+    const replaced = this.#retire(ref);
     this.#lastKey = null;
-    found.table.remove(this.#wanted);
+    ref.table.remove(this.#lookupKey);
     this.#registers--;
     return replaced;
   }
 
-  /** Calls `visit` for the keys of the span in order, those after `after` only, until it returns 'stop'. */
+  /** Visits the span's keys in order, starting after `after`, until `visit` returns 'stop'. */
   walk(
     span: Span,
     after: ObjectKey | null,
-    visit: (key: ObjectKey, entry: IndexEntry) => 'go-on' | 'stop',
+    visit: (key: ObjectKey, entry: IndexEntry) => 'continue' | 'stop',
   ): 'end' | 'stopped' {
     const start = after === null ? span.first : Math.max(span.first, parseInt(after.slice(0, 12), 16));
     const firstBucket = bucketOfAligned(start);
     const lastBucket = bucketOfAligned(span.last);
     const lastKeyPrefix = span.last.toString(16).padStart(12, '0');
     this.#lastKey = null;
-    this.#wanted.writeUIntBE(start, 0, 6);
-    this.#wanted.fill(0, 6);
-    let compactSlot = this.#compact.countBelow(this.#wanted);
-    let fullSlot = this.#full.countBelow(this.#wanted);
+    this.#lookupKey.writeUIntBE(start, 0, 6);
+    this.#lookupKey.fill(0, 6);
+    let compactSlot = this.#compact.countBelow(this.#lookupKey);
+    let fullSlot = this.#full.countBelow(this.#lookupKey);
     for (let number = this.nextBucket(firstBucket); number <= lastBucket; number = this.nextBucket(number + 1)) {
       if (number !== firstBucket) compactSlot = fullSlot = 0;
       for (;;) {
-        const compact = this.#at(this.#compact, this.#compact.placeIn(number, compactSlot));
-        const full = this.#at(this.#full, this.#full.placeIn(number, fullSlot));
-        const found = firstOf(compact, full);
-        if (found === null) break;
-        if (found === compact) compactSlot++;
+        const compact = this.#toRef(this.#compact, this.#compact.placeIn(number, compactSlot));
+        const full = this.#toRef(this.#full, this.#full.placeIn(number, fullSlot));
+        const ref = minByKey(compact, full);
+        if (ref === null) break;
+        if (ref === compact) compactSlot++;
         else fullSlot++;
-        const key = keyOf(number, found.bytes, found.at);
+        const key = keyOf(number, ref.bytes, ref.at);
         if (key.slice(0, 12) > lastKeyPrefix) return 'end';
         if (after !== null && key <= after) continue;
-        if (visit(key, readEntry(found.table.form, found.bytes, found.at, this.#nodeIds)) === 'stop') return 'stopped';
+        if (visit(key, readEntry(ref.table.form, ref.bytes, ref.at, this.#nodeIds)) === 'stop') return 'stopped';
       }
     }
     return 'end';
   }
 
-  /** Who is called with a bucket's number before the bucket changes: to copy it first; null: nobody. */
+  /** Sets the copy-on-write hook, called before a bucket is modified. Null removes it. */
   watch(beforeChange: ((bucket: number) => void) | null): void {
     this.#beforeChange = beforeChange;
   }
 
-  /** The first bucket from `bucket` on that has entries; BUCKET_COUNT when there is none. */
+  /** Returns the first non-empty bucket at or after `bucket`, or BUCKET_COUNT if there is none. */
   nextBucket(bucket: number): number {
     return this.#full.nextBucket(bucket, this.#compact.nextBucket(bucket, BUCKET_COUNT));
   }
 
-  /** The entries of a bucket; valid until the next call. */
+  /** Returns a copy of the bucket's entries, valid until the next call. */
   entriesOf(number: number): BucketEntries {
     const bytes = this.#compact.countOf(number) * COMPACT.bytes + this.#full.countOf(number) * FULL.bytes;
-    if (bytes > this.#copied.length) this.#copied = Buffer.allocUnsafeSlow(2 * bytes);
-    const fullAt = this.#compact.copyBucket(number, this.#copied, 0);
-    this.#full.copyBucket(number, this.#copied, fullAt);
-    return { bytes: this.#copied.subarray(0, bytes), fullAt };
+    if (bytes > this.#bucketBuffer.length) this.#bucketBuffer = Buffer.allocUnsafeSlow(2 * bytes);
+    const fullAt = this.#compact.copyBucket(number, this.#bucketBuffer, 0);
+    this.#full.copyBucket(number, this.#bucketBuffer, fullAt);
+    return { bytes: this.#bucketBuffer.subarray(0, bytes), fullAt };
   }
 
-  /** Node ids by their number in the entries. */
+  /** Returns the node IDs, indexed by interned number. */
   nodeIds(): readonly NodeId[] {
     return this.#nodeIds.all();
   }
 
-  /** Takes over node ids of a stored index, before its entries. The index has to be empty. */
+  /** Loads node IDs from a checkpoint. The index must be empty. */
   loadNodeIds(ids: readonly NodeId[]): void {
     for (const id of ids) this.#nodeIds.numberOf(id);
   }
 
-  /** Takes over the entries of a bucket that has none yet; copies them. */
+  /** Copies entries from a checkpoint into an empty bucket. */
   loadBucket(number: number, { bytes, fullAt }: BucketEntries): void {
     const compact = bytes.subarray(0, fullAt);
     this.#compact.load(number, compact);
     this.#registers += compact.length / COMPACT.bytes;
     this.#lastKey = null;
-    this.#wanted.writeUInt16BE(number, 0);
-    for (let at = 0; at < fullAt; at += COMPACT.bytes) this.#count({ table: this.#compact, bytes, at, entry: null }, 1);
+    this.#lookupKey.writeUInt16BE(number, 0);
+    for (let at = 0; at < fullAt; at += COMPACT.bytes)
+      this.#updateTotals({ table: this.#compact, bytes, at, entry: null }, 1);
     for (let at = fullAt; at < bytes.length; at += FULL.bytes) {
-      // Checkpoints of version 1 have only full entries.
-      bytes.copy(this.#wanted, KEY_BYTES - KEY_REST_BYTES, at, at + KEY_REST_BYTES);
-      this.#count(this.#put(null, readEntry(FULL, bytes, at, this.#nodeIds)), 1);
+      // Re-encode, because version 1 checkpoints store every entry in the full format.
+      bytes.copy(this.#lookupKey, KEY_BYTES - KEY_REST_BYTES, at, at + KEY_REST_BYTES);
+      this.#updateTotals(this.#put(null, readEntry(FULL, bytes, at, this.#nodeIds)), 1);
     }
   }
 
-  /** Writes the key to `#wanted`; null: it has no entry. */
-  #locate(key: ObjectKey): Found | null {
-    if (key === this.#lastKey) return this.#lastFound;
+  /** Sets `#lookupKey` and returns its entry, or null if absent. */
+  #locate(key: ObjectKey): EntryRef | null {
+    if (key === this.#lastKey) return this.#lastRef;
     this.#lastKey = null;
-    setHex(this.#wanted, 0, key, KEY_BYTES);
-    this.#lastFound =
-      this.#at(this.#full, this.#full.find(this.#wanted)) ?? this.#at(this.#compact, this.#compact.find(this.#wanted));
+    setHex(this.#lookupKey, 0, key, KEY_BYTES);
+    this.#lastRef =
+      this.#toRef(this.#full, this.#full.find(this.#lookupKey)) ??
+      this.#toRef(this.#compact, this.#compact.find(this.#lookupKey));
     this.#lastKey = key;
-    return this.#lastFound;
+    return this.#lastRef;
   }
 
-  #at(table: EntryTable, place: number): Found | null {
-    return place < 0 ? null : { table, bytes: table.bytesOf(place), at: table.offsetOf(place), entry: null };
+  #toRef(table: EntryTable, address: number): EntryRef | null {
+    return address < 0 ? null : { table, bytes: table.bytesOf(address), at: table.offsetOf(address), entry: null };
   }
 
-  #read(found: Found | null): IndexEntry | null {
-    return found === null ? null : (found.entry ??= readEntry(found.table.form, found.bytes, found.at, this.#nodeIds));
+  #read(ref: EntryRef | null): IndexEntry | null {
+    return ref === null ? null : (ref.entry ??= readEntry(ref.table.form, ref.bytes, ref.at, this.#nodeIds));
   }
 
-  /** Writes the entry of the wanted key, in the place of the one found, or in the other table. */
-  #put(before: Found | null, entry: IndexEntry): Found {
-    this.#beforeChange?.(this.#wanted.readUInt16BE(0));
+  /** Writes the entry for `#lookupKey`, in place if its format is unchanged and otherwise in the other table. */
+  #put(existing: EntryRef | null, entry: IndexEntry): EntryRef {
+    this.#beforeChange?.(this.#lookupKey.readUInt16BE(0));
     this.#lastKey = null;
     const table = formOf(entry) === COMPACT ? this.#compact : this.#full;
-    let found = before;
-    if (found?.table !== table) {
-      if (found === null) this.#registers++;
-      else found.table.remove(this.#wanted);
-      const place = table.add(this.#wanted);
-      found = { table, bytes: table.bytesOf(place), at: table.offsetOf(place), entry: null };
+    let ref = existing;
+    if (ref?.table !== table) {
+      if (ref === null) this.#registers++;
+      else ref.table.remove(this.#lookupKey);
+      const address = table.add(this.#lookupKey);
+      ref = { table, bytes: table.bytesOf(address), at: table.offsetOf(address), entry: null };
     }
-    writeEntry(table.form, found.bytes, found.at, entry, this.#nodeIds);
-    return found;
+    writeEntry(table.form, ref.bytes, ref.at, entry, this.#nodeIds);
+    return ref;
   }
 
-  /** Counts the entry out; returns what it had accepted. */
-  #takeOut(found: Found | null): Replaced {
-    if (found === null || kindOf(found.table.form, found.bytes, found.at) === 'none') return NOTHING_REPLACED;
-    const { table, bytes, at } = found;
-    this.#count(found, -1);
+  /** Subtracts the entry from the totals and hash tree, and describes what it had accepted. */
+  #retire(ref: EntryRef | null): Replaced {
+    if (ref === null || kindOf(ref.table.form, ref.bytes, ref.at) === 'none') return NOTHING_REPLACED;
+    const { table, bytes, at } = ref;
+    this.#updateTotals(ref, -1);
     const isInFile = bodyAtOf(table.form, bytes, at) === BODY_IN_FILE;
     return { wasAccepted: true, fileBodyId: isInFile ? bodyIdOf(table.form, bytes, at) : null };
   }
 
-  /** Counts the entry, whose bucket is that of the wanted key, in or out. */
-  #count(found: Found, sign: 1 | -1): void {
-    const { table, bytes, at } = found;
+  /** Adds the entry to, or subtracts it from, the totals and hash tree. It must be in the bucket of `#lookupKey`. */
+  #updateTotals(ref: EntryRef, sign: 1 | -1): void {
+    const { table, bytes, at } = ref;
     const kind = kindOf(table.form, bytes, at);
     if (kind === 'none') return;
     const ballotAt = at + table.form.accepted;
     const number = bytes.readUInt16BE(ballotAt + 11);
     const words = (this.#nodeWords[number] ??= nodeWords(this.#nodeIds.idOf(number)));
-    const bucket = this.#wanted.readUInt16BE(0);
+    const bucket = this.#lookupKey.readUInt16BE(0);
     entryDigest(
       this.#digest,
       bucket,
@@ -299,10 +301,10 @@ export class KeyIndex {
     }
     this.#objects += sign;
     this.#bodyBytes += sign * sizeOf(table.form, bytes, at);
-    this.#countFile(found, sign);
+    this.#updateFileBytes(ref, sign);
   }
 
-  #countFile({ table, bytes, at }: Found, sign: 1 | -1): void {
+  #updateFileBytes({ table, bytes, at }: EntryRef, sign: 1 | -1): void {
     if (kindOf(table.form, bytes, at) === 'object' && bodyAtOf(table.form, bytes, at) === BODY_IN_FILE)
       this.#fileBytes += sign * sizeOf(table.form, bytes, at);
   }
@@ -313,8 +315,8 @@ function withPromise(entry: AcceptedEntry, promised: Ballot): IndexEntry {
   return { promised, accepted, version, kind, recordAt, recordBytes, bodyAt, bodyId, size };
 }
 
-/** The one with the lower key. */
-function firstOf(a: Found | null, b: Found | null): Found | null {
+/** Returns the entry with the lower key. */
+function minByKey(a: EntryRef | null, b: EntryRef | null): EntryRef | null {
   if (a === null || b === null) return a ?? b;
   return a.bytes.compare(b.bytes, b.at, b.at + KEY_REST_BYTES, a.at, a.at + KEY_REST_BYTES) < 0 ? a : b;
 }

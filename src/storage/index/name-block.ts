@@ -1,87 +1,87 @@
 /**
- * Names in UTF-8 byte order, packed into a block: each name without what it shares with the one before, which in
- * directories is most of it.
+ * Prefix-compressed block of object names in UTF-8 byte order. Each entry omits the prefix that it shares with the
+ * previous name; the first name is stored in full.
  *
- *   block = (shared bytes | 2 * rest bytes + has key | rest | key 20 ?)*
+ *   block = (shared prefix length | 2 * suffix length + has key | suffix | key 20 ?)*
  *
- * The two numbers take one byte below 128, two up to 32,767. A name has its key beside it only where that isn't the
- * hash of the name. The first name of a block is whole.
+ * Both numbers are varints: one byte below 128, two bytes up to 32,767. The key is stored only if it differs from the
+ * hash of the name.
  */
 import { NAME_BYTES_MAX } from '../../common/domain/limits.ts';
 
 export const KEY_BYTES = 20;
-const HEAD_BYTES_MAX = 4;
-/** The longest entry. */
-export const ENTRY_BYTES_MAX = HEAD_BYTES_MAX + NAME_BYTES_MAX + KEY_BYTES;
+const MAX_HEADER_BYTES = 4;
+/** Maximum size of an encoded entry. */
+export const ENTRY_BYTES_MAX = MAX_HEADER_BYTES + NAME_BYTES_MAX + KEY_BYTES;
 
-function numberAt(block: Buffer, at: number): number {
-  const first = block[at] ?? 0;
-  return first < 0x80 ? first : ((first & 0x7f) << 8) | (block[at + 1] ?? 0);
+function readVarint(block: Buffer, offset: number): number {
+  const first = block[offset] ?? 0;
+  return first < 0x80 ? first : ((first & 0x7f) << 8) | (block[offset + 1] ?? 0);
 }
 
-function lengthOf(number: number): number {
+function varintLength(number: number): number {
   return number < 0x80 ? 1 : 2;
 }
 
-function writeNumber(into: Buffer, at: number, number: number): number {
+function writeVarint(target: Buffer, offset: number, number: number): number {
   if (number < 0x80) {
-    into[at] = number;
-    return at + 1;
+    target[offset] = number;
+    return offset + 1;
   }
-  into[at] = 0x80 | (number >>> 8);
-  into[at + 1] = number & 0xff;
-  return at + 2;
+  target[offset] = 0x80 | (number >>> 8);
+  target[offset + 1] = number & 0xff;
+  return offset + 2;
 }
 
-/** Writes an entry to `at`; returns where it ends. `shared`: bytes that its name has in common with the one before. */
-function writeEntry(into: Buffer, at: number, shared: number, name: Buffer, key: Buffer | null): number {
-  let end = writeNumber(into, at, shared);
-  end = writeNumber(into, end, 2 * (name.length - shared) + (key === null ? 0 : 1));
-  end += name.copy(into, end, shared);
-  return key === null ? end : end + key.copy(into, end);
+/** Encodes an entry and returns its end offset. `shared` is the length of the prefix shared with the previous name. */
+function writeEntry(target: Buffer, offset: number, shared: number, name: Buffer, key: Buffer | null): number {
+  let end = writeVarint(target, offset, shared);
+  end = writeVarint(target, end, 2 * (name.length - shared) + (key === null ? 0 : 1));
+  end += name.copy(target, end, shared);
+  return key === null ? end : end + key.copy(target, end);
 }
 
-/** Goes through the entries of a block. */
+/** Cursor over the entries of a block. */
 export class NameReader {
-  /** Where the entry begins and ends. */
+  /** Start and end offsets of the current entry. */
   at = 0;
   end = 0;
-  /** Bytes that the name shares with the one before. */
+  /** Length of the prefix shared with the previous name. */
   shared = 0;
   #block: Buffer = Buffer.alloc(0);
   readonly #name = Buffer.alloc(NAME_BYTES_MAX);
   #nameBytes = 0;
-  #keyAt = 0;
+  #keyOffset = 0;
 
   open(block: Buffer): void {
     this.#block = block;
     this.end = 0;
   }
 
-  /** Goes to the next entry; false: there is none. */
+  /** Advances to the next entry. Returns false at the end of the block. */
   next(): boolean {
     const block = this.#block;
     if (this.end >= block.length) return false;
     this.at = this.end;
-    this.shared = numberAt(block, this.at);
-    const restAt = this.at + lengthOf(this.shared);
-    const rest = numberAt(block, restAt);
-    const from = restAt + lengthOf(rest);
-    this.#keyAt = from + (rest >>> 1);
-    // Most are a few bytes: a native copy takes longer to call than to do.
-    for (let i = from, to = this.shared; i < this.#keyAt; i++, to++) this.#name[to] = block[i] ?? 0;
-    this.#nameBytes = this.shared + (rest >>> 1);
-    this.end = this.#keyAt + (rest & 1) * KEY_BYTES;
+    this.shared = readVarint(block, this.at);
+    const suffixHeaderOffset = this.at + varintLength(this.shared);
+    const suffixHeader = readVarint(block, suffixHeaderOffset);
+    const from = suffixHeaderOffset + varintLength(suffixHeader);
+    this.#keyOffset = from + (suffixHeader >>> 1);
+    // Most suffixes are a few bytes long, so a loop is faster than a native copy.
+    for (let i = from, to = this.shared; i < this.#keyOffset; i++, to++) this.#name[to] = block[i] ?? 0;
+    this.#nameBytes = this.shared + (suffixHeader >>> 1);
+    this.end = this.#keyOffset + (suffixHeader & 1) * KEY_BYTES;
     return true;
   }
 
-  /** Goes to the entry that begins at `at`. */
-  skipTo(at: number): boolean {
-    while (this.next()) if (this.at >= at) return true;
+  /** Advances to the entry that starts at `offset`. */
+  skipTo(offset: number): boolean {
+    while (this.next()) if (this.at >= offset) return true;
     return false;
   }
 
-  /** The name's bytes; valid until the next entry. */
+  /** The current name, valid until the cursor advances. */
   get name(): Buffer {
     return this.#name.subarray(0, this.#nameBytes);
   }
@@ -94,12 +94,12 @@ export class NameReader {
     return prefix.length <= this.#nameBytes && this.#name.compare(prefix, 0, prefix.length, 0, prefix.length) === 0;
   }
 
-  /** The key beside the name; null: it is the name's hash. */
+  /** The stored key, or null if the key is the hash of the name. */
   get key(): Buffer | null {
-    return this.#keyAt === this.end ? null : this.#block.subarray(this.#keyAt, this.end);
+    return this.#keyOffset === this.end ? null : this.#block.subarray(this.#keyOffset, this.end);
   }
 
-  /** The rest of the block from this entry on, as a block. */
+  /** Returns a new block with the current and all following entries. */
   tail(): Buffer {
     const tail = Buffer.allocUnsafeSlow(ENTRY_BYTES_MAX + this.#block.length - this.end);
     const end = writeEntry(tail, 0, 0, this.name, this.key);
@@ -107,16 +107,16 @@ export class NameReader {
   }
 }
 
-/** Packs names, which come in order, into a block. */
+/** Builds blocks from names added in sorted order. */
 export class NamePacker {
   readonly #bytes: Buffer;
   #length = 0;
   readonly #last = Buffer.alloc(NAME_BYTES_MAX);
   #lastBytes = -1;
 
-  /** `bytesMax`: of the block before the last name is added. */
-  constructor(bytesMax: number) {
-    this.#bytes = Buffer.allocUnsafeSlow(bytesMax + ENTRY_BYTES_MAX);
+  /** @param maxBytes - Maximum size of the block before its last name is added. */
+  constructor(maxBytes: number) {
+    this.#bytes = Buffer.allocUnsafeSlow(maxBytes + ENTRY_BYTES_MAX);
   }
 
   get length(): number {
@@ -124,20 +124,20 @@ export class NamePacker {
   }
 
   add(name: Buffer, key: Buffer | null): void {
-    const most = this.#length === 0 ? 0 : Math.min(name.length, this.#lastBytes);
+    const maxShared = this.#length === 0 ? 0 : Math.min(name.length, this.#lastBytes);
     let shared = 0;
-    while (shared < most && name[shared] === this.#last[shared]) shared++;
+    while (shared < maxShared && name[shared] === this.#last[shared]) shared++;
     this.#length = writeEntry(this.#bytes, this.#length, shared, name, key);
     name.copy(this.#last, shared, shared);
     this.#lastBytes = name.length;
   }
 
-  /** Whether this is the name that was added last, to this block or the one before. */
+  /** Returns whether `name` is the most recently added name, even if that was in the previous block. */
   isLast(name: Buffer): boolean {
     return name.length === this.#lastBytes && this.#last.compare(name, 0, name.length, 0, name.length) === 0;
   }
 
-  /** The block, in memory of its own; the next name begins another one. */
+  /** Returns a copy of the block and starts a new one. */
   take(): Buffer {
     const block = copyOf(this.#bytes.subarray(0, this.#length));
     this.#length = 0;
@@ -145,81 +145,78 @@ export class NamePacker {
   }
 }
 
-/** Where a name is in a block, or belongs. */
+/** Position or insertion point of a name in a block. */
 export interface NamePlace {
   readonly at: number;
   readonly isPresent: boolean;
-  /** Bytes that it shares with the name before it, and with the one at `at`. */
+  /** Lengths of the prefixes shared with the previous name and with the name at offset `at`. */
   readonly shared: number;
   readonly sharedBehind: number;
 }
 
 /**
- * Finds the name without unpacking any: an entry that shares more with the one before it than the wanted name does is
- * on the same side of it, and one that shares less is above it.
+ * Searches a block without decompressing it. `matched` is the prefix length that the target shares with the previous
+ * entry. An entry with a longer shared prefix sorts before the target, and one with a shorter prefix sorts after it.
  */
 export function findName(block: Buffer, name: Buffer): NamePlace {
   let matched = 0;
-  for (let at = 0; at < block.length;) {
-    const shared = numberAt(block, at);
-    if (shared < matched) return { at, isPresent: false, shared: matched, sharedBehind: shared };
-    const restAt = at + lengthOf(shared);
-    const rest = numberAt(block, restAt);
-    const from = restAt + lengthOf(rest);
-    const end = from + (rest >>> 1);
+  for (let offset = 0; offset < block.length;) {
+    const shared = readVarint(block, offset);
+    if (shared < matched) return { at: offset, isPresent: false, shared: matched, sharedBehind: shared };
+    const suffixHeaderOffset = offset + varintLength(shared);
+    const suffixHeader = readVarint(block, suffixHeaderOffset);
+    const from = suffixHeaderOffset + varintLength(suffixHeader);
+    const end = from + (suffixHeader >>> 1);
     if (shared === matched) {
       let i = from;
       while (i < end && matched < name.length && block[i] === name[matched]) {
         i++;
         matched++;
       }
-      if (i === end && matched === name.length) return { at, isPresent: true, shared, sharedBehind: matched };
+      if (i === end && matched === name.length) return { at: offset, isPresent: true, shared, sharedBehind: matched };
       if (i < end && (matched === name.length || (block[i] ?? 0) > (name[matched] ?? 0)))
-        return { at, isPresent: false, shared, sharedBehind: matched };
+        return { at: offset, isPresent: false, shared, sharedBehind: matched };
     }
-    at = end + (rest & 1) * KEY_BYTES;
+    offset = end + (suffixHeader & 1) * KEY_BYTES;
   }
   return { at: block.length, isPresent: false, shared: matched, sharedBehind: 0 };
 }
 
-/** Order of the first name of a block to another one. */
+/** Compares the first name of a block with `name`. */
 export function compareFirst(block: Buffer, name: Buffer): number {
-  const rest = numberAt(block, 1);
-  const from = 1 + lengthOf(rest);
-  const bytes = Math.min(rest >>> 1, name.length);
+  const suffixHeader = readVarint(block, 1);
+  const from = 1 + varintLength(suffixHeader);
+  const bytes = Math.min(suffixHeader >>> 1, name.length);
   for (let i = 0; i < bytes; i++) {
     const difference = (block[from + i] ?? 0) - (name[i] ?? 0);
     if (difference !== 0) return difference;
   }
-  return (rest >>> 1) - name.length;
+  return (suffixHeader >>> 1) - name.length;
 }
 
-const REPLACEMENT = Buffer.alloc(ENTRY_BYTES_MAX + HEAD_BYTES_MAX);
+const REPLACEMENT = Buffer.alloc(ENTRY_BYTES_MAX + MAX_HEADER_BYTES);
 
-/**
- * What stands instead of the bytes `from` to `to` of the block when the name, which isn't there, is added; valid until
- * the next call.
- */
+/** Computes the splice that inserts an absent name: `bytes` replaces [from, to) and is valid until the next call. */
 export function withName(
   block: Buffer,
-  { at, shared, sharedBehind }: NamePlace,
+  { at: offset, shared, sharedBehind }: NamePlace,
   name: Buffer,
   key: Buffer | null,
 ): { readonly from: number; readonly to: number; readonly bytes: Buffer } {
   let end = writeEntry(REPLACEMENT, 0, shared, name, key);
-  if (at === block.length) return { from: at, to: at, bytes: REPLACEMENT.subarray(0, end) };
-  const sharedBefore = numberAt(block, at);
-  const restAt = at + lengthOf(sharedBefore);
-  const rest = numberAt(block, restAt);
-  const from = restAt + lengthOf(rest);
-  // The name behind it shares more with it than with the one before.
-  const more = sharedBehind - sharedBefore;
-  end = writeNumber(REPLACEMENT, end, sharedBehind);
-  end = writeNumber(REPLACEMENT, end, rest - 2 * more);
-  return { from: at, to: from + more, bytes: REPLACEMENT.subarray(0, end) };
+  if (offset === block.length) return { from: offset, to: offset, bytes: REPLACEMENT.subarray(0, end) };
+  const sharedBefore = readVarint(block, offset);
+  const suffixHeaderOffset = offset + varintLength(sharedBefore);
+  const suffixHeader = readVarint(block, suffixHeaderOffset);
+  const from = suffixHeaderOffset + varintLength(suffixHeader);
+  // The following name may share a longer prefix with the new name than with its old predecessor.
+  const extraShared = sharedBehind - sharedBefore;
+  end = writeVarint(REPLACEMENT, end, sharedBehind);
+  end = writeVarint(REPLACEMENT, end, suffixHeader - 2 * extraShared);
+  return { from: offset, to: from + extraShared, bytes: REPLACEMENT.subarray(0, end) };
 }
 
-/** A buffer of its own, without room. */
+/** Copies the bytes into an unpooled buffer of the exact size. */
 export function copyOf(bytes: Buffer): Buffer {
   const copy = Buffer.allocUnsafeSlow(bytes.length);
   bytes.copy(copy);

@@ -1,17 +1,18 @@
 /**
- * The names of all accepted registers in UTF-8 byte order, in packed memory: what a listing walks.
+ * Packed in-memory index of the names of all accepted registers, in UTF-8 byte order. Serves listings.
  *
- * Sorted blocks of a few KiB (name-block.ts), found by halving over their first names. A name leads to its key, which
- * is its hash, and that to all the rest in the key index. There is no way from a key to its name, so registers that go
- * leave their names behind: a reader skips them, and a sweep that every release moves on by a few names takes them out.
+ * Names are stored in sorted blocks of a few KiB (name-block.ts), located by binary search on their first names. A name
+ * hashes to its key in the key index. There is no reverse mapping, so removing a register leaves a stale name. Readers
+ * skip stale names, and each removal advances an incremental sweep that deletes them.
  *
- * A block has a little room behind its entries, in steps of one size: most names are added in place, and memory that a
- * grown block leaves fits the next one. Blocks of exactly their size took twice the memory, for what lay between them.
+ * Blocks are allocated in fixed increments, so most inserts happen in place and freed buffers are reusable. Exact-size
+ * blocks doubled memory use through fragmentation.
  *
- * Until `seal`, names are gathered; a sort of many puts them in order in a tenth of the time of adding one by one. So
- * that a start takes little more memory than what it loads, they are put among the blocks whenever there are many
- * beside those there. Cost: O(log blocks + entries of a block) to add and to find. Rejected: JavaScript strings in a
- * sorted array (ten times the memory, and their order is UTF-16's).
+ * Until `seal` is called, names are buffered and bulk-sorted, which is ten times faster than inserting them
+ * individually. The buffer is merged whenever it grows large, to bound memory at startup.
+ *
+ * Cost: O(log blocks + entries per block) per insert or lookup. A sorted array of strings was rejected because it uses
+ * ten times the memory and sorts in UTF-16 order.
  */
 import { must } from '../../common/domain/assert.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
@@ -27,20 +28,20 @@ import {
 } from './name-block.ts';
 import { sortNames } from './name-sort.ts';
 
-/** Above this a block is split. Larger: less memory besides the names, more to move and to look through. */
-const BLOCK_BYTES_MAX = 4096;
-/** What a block gets at first, so that the next names find room. */
-const BLOCK_BYTES_PACKED = 3072;
-/** Memory of blocks comes in such steps. */
-const ROOM_BYTES = 512;
+/** Split threshold. Larger blocks have less memory overhead but slower inserts and lookups. */
+const MAX_BLOCK_BYTES = 4096;
+/** Fill target for bulk-built blocks, leaving space for inserts. */
+const BLOCK_FILL_BYTES = 3072;
+/** Block buffers grow in multiples of this size. */
+const ALLOCATION_STEP_BYTES = 512;
 const ARENA_BYTES = 64 * 1024;
-/** Gathered names are put among the blocks when they take so much, and at least this part of what the blocks have. */
-const GATHERED_BYTES = 32 * 1024 * 1024;
-const GATHERED_PART = 2;
-/** A sort addresses 4 GiB. */
-const GATHERED_BYTES_MAX = 2 ** 31;
-/** At the end those that are fewer than this part are added one by one. */
-const ADDED_PART = 4;
+/** Pending names are merged once they reach both MIN_MERGE_BYTES and the index size divided by MERGE_DIVISOR. */
+const MIN_MERGE_BYTES = 32 * 1024 * 1024;
+const MERGE_DIVISOR = 2;
+/** The sort uses 32-bit offsets. */
+const MAX_PENDING_BYTES = 2 ** 31;
+/** `seal` inserts names individually if they total at most the index size divided by this. */
+const INSERT_DIVISOR = 4;
 const LENGTH_BYTES = 2;
 
 export interface NamedKey {
@@ -49,28 +50,28 @@ export interface NamedKey {
 }
 
 export interface NameIndexDeps {
-  /** The key that a name usually has: its hash. */
+  /** Hashes a name to its default key. */
   readonly keyOf: (name: string) => ObjectKey;
-  /** Whether the key still has an accepted record. */
+  /** Returns whether the key still has an accepted record. */
   readonly isLive: (key: ObjectKey) => boolean;
 }
 
-/** Names before they are in order: (length 2 | name | has key 1 | key 20 ?)* */
-interface Gathered {
+/** Unsorted names, encoded as (length 2 | name | has key 1 | key 20 ?)* */
+interface PendingNames {
   arena: Buffer;
   length: number;
   count: number;
 }
 
-const nothingGathered = (): Gathered => ({ arena: Buffer.allocUnsafeSlow(ARENA_BYTES), length: 0, count: 0 });
+const createPendingNames = (): PendingNames => ({ arena: Buffer.allocUnsafeSlow(ARENA_BYTES), length: 0, count: 0 });
 
 export class NameIndex {
   readonly #deps: NameIndexDeps;
   readonly #reader = new NameReader();
-  #gathered: Gathered | null = nothingGathered();
-  /** Each begins its memory, which may go on behind it. */
+  #pending: PendingNames | null = createPendingNames();
+  /** Each block starts at offset 0 of its ArrayBuffer, which may have spare capacity. */
   #blocks: Buffer[] = [];
-  #sweptTo = 0;
+  #sweepCursor = 0;
   #bytes = 0;
 
   constructor(deps: NameIndexDeps) {
@@ -81,46 +82,47 @@ export class NameIndex {
     return this.#blocks.length;
   }
 
-  /** Bytes of the blocks. */
+  /** Total size of the blocks. */
   get bytes(): number {
     return this.#bytes;
   }
 
-  /** The name of a register that had nothing accepted before. `usualKey`: `keyOf` it, if that is at hand. */
-  add(name: string, key: ObjectKey, usualKey = this.#deps.keyOf(name)): void {
-    const ownKey = usualKey === key ? null : Buffer.from(key, 'hex');
-    if (this.#gathered === null) {
-      this.#insert(Buffer.from(name), ownKey);
+  /** Adds the name of a newly accepted register. Pass `defaultKey` if the hash of the name is already available. */
+  add(name: string, key: ObjectKey, defaultKey = this.#deps.keyOf(name)): void {
+    const explicitKey = defaultKey === key ? null : Buffer.from(key, 'hex');
+    if (this.#pending === null) {
+      this.#insert(Buffer.from(name), explicitKey);
       return;
     }
-    gather(this.#gathered, name, ownKey);
-    if (this.#gathered.length < Math.min(GATHERED_BYTES_MAX, Math.max(GATHERED_BYTES, this.#bytes / GATHERED_PART)))
+    appendPending(this.#pending, name, explicitKey);
+    if (this.#pending.length < Math.min(MAX_PENDING_BYTES, Math.max(MIN_MERGE_BYTES, this.#bytes / MERGE_DIVISOR)))
       return;
-    this.#merge(this.#gathered);
-    this.#gathered = nothingGathered();
+    this.#merge(this.#pending);
+    this.#pending = createPendingNames();
   }
 
-  /** A block of a stored index, all of it behind those that came before; copies it. */
+  /** Appends a copy of a checkpoint block. Blocks must be loaded in order. */
   loadBlock(block: Buffer): void {
     this.#blocks.push(copyOf(block));
     this.#bytes += block.length;
   }
 
   /**
-   * Hands out blocks with the names behind `after` (null: from the first), until there were `bytesMax` of them. Returns
-   * the last name handed out, for the next call; null: that were all. Names of registers that are gone may be among
-   * them, and names may come and go between the calls.
+   * Emits blocks with the names after `after` (null for all), stopping after about `maxBytes`. Stale names may be
+   * included, and the index may change between calls.
+   *
+   * @returns The cursor for the next call, or null at the end.
    */
-  copyFrom(after: Buffer | null, bytesMax: number, emit: (block: Buffer) => void): Buffer | null {
-    let index = after === null ? 0 : this.#blockOf(after);
+  copyFrom(after: Buffer | null, maxBytes: number, emit: (block: Buffer) => void): Buffer | null {
+    let index = after === null ? 0 : this.#findBlock(after);
     let bytes = 0;
     for (let isFirst = after !== null; index < this.#blocks.length; index++, isFirst = false) {
-      const whole = must(this.#blocks[index], 'block');
-      const block = isFirst && after !== null ? this.#behind(whole, after) : whole;
+      const fullBlock = must(this.#blocks[index], 'block');
+      const block = isFirst && after !== null ? this.#sliceAfter(fullBlock, after) : fullBlock;
       if (block === null) continue;
       emit(block);
       bytes += block.length;
-      if (bytes < bytesMax) continue;
+      if (bytes < maxBytes) continue;
       this.#reader.open(block);
       while (this.#reader.next());
       return copyOf(this.#reader.name);
@@ -128,80 +130,86 @@ export class NameIndex {
     return null;
   }
 
-  /** Ends the gathering: puts the names in order. Those whose registers are gone are left out. */
+  /** Ends bulk loading and indexes the pending names, skipping stale ones. */
   seal(): void {
-    const gathered = must(this.#gathered, 'gathered names');
-    this.#gathered = null;
-    if (gathered.length * ADDED_PART > this.#bytes) {
-      this.#merge(gathered);
+    const pending = must(this.#pending, 'pending names');
+    this.#pending = null;
+    if (pending.length * INSERT_DIVISOR > this.#bytes) {
+      this.#merge(pending);
       return;
     }
-    for (let at = 0; at < gathered.length; at = gatheredEnd(gathered.arena, at)) {
-      const name = gatheredName(gathered.arena, at);
-      const key = gatheredKey(gathered.arena, at);
+    for (let offset = 0; offset < pending.length; offset = pendingEntryEnd(pending.arena, offset)) {
+      const name = readPendingName(pending.arena, offset);
+      const key = readPendingKey(pending.arena, offset);
       if (this.#isLive(name, key)) this.#insert(name, key);
     }
   }
 
   /**
-   * Looks at the next `count` names, in whole blocks and at most at all once, and takes out those whose registers are
-   * gone. Returns how many blocks that were.
+   * Checks about `count` names and removes stale ones. Processes whole blocks, each at most once per call.
+   *
+   * @returns The number of blocks processed.
    */
   sweep(count: number): number {
-    let looks = 0;
+    let checkedNames = 0;
     let blocks = 0;
-    for (let rest = this.#blocks.length; rest > 0 && looks < count; rest--, blocks++) {
-      if (this.#sweptTo >= this.#blocks.length) this.#sweptTo = 0;
-      const block = must(this.#blocks[this.#sweptTo], 'block');
-      const kept = new NamePacker(block.length);
-      let gone = 0;
+    for (
+      let remainingBlocks = this.#blocks.length;
+      remainingBlocks > 0 && checkedNames < count;
+      remainingBlocks--, blocks++
+    ) {
+      if (this.#sweepCursor >= this.#blocks.length) this.#sweepCursor = 0;
+      const block = must(this.#blocks[this.#sweepCursor], 'block');
+      const builder = new NamePacker(block.length);
+      let staleNames = 0;
       this.#reader.open(block);
-      for (; this.#reader.next(); looks++) {
+      for (; this.#reader.next(); checkedNames++) {
         const { name, key } = this.#reader;
-        if (this.#isLive(name, key)) kept.add(name, key);
-        else gone++;
+        if (this.#isLive(name, key)) builder.add(name, key);
+        else staleNames++;
       }
-      if (gone > 0) this.#replace(this.#sweptTo, kept.length > 0 ? [kept.take()] : []);
-      if (gone === 0 || kept.length > 0) this.#sweptTo++;
+      if (staleNames > 0) this.#replace(this.#sweepCursor, builder.length > 0 ? [builder.take()] : []);
+      if (staleNames === 0 || builder.length > 0) this.#sweepCursor++;
     }
     return blocks;
   }
 
   /**
-   * Calls `visit` for the names from `from` on, or behind it, as long as they begin with `prefix`, until it returns
-   * 'stop'. Names of registers that are gone may be among them.
+   * Visits the names that start with `prefix`, beginning at `from`, until `visit` returns 'stop'. Stale names may be
+   * included.
    */
   walk(
     prefix: string,
     from: { readonly name: string; readonly isInclusive: boolean } | null,
-    visit: (found: NamedKey) => 'go-on' | 'stop',
+    visit: (entry: NamedKey) => 'continue' | 'stop',
   ): 'end' | 'stopped' {
     const prefixBytes = Buffer.from(prefix);
     const fromBytes = from === null ? prefixBytes : Buffer.from(from.name);
     const isFromLater = fromBytes.compare(prefixBytes) > 0;
     const start = isFromLater ? fromBytes : prefixBytes;
     const reader = this.#reader;
-    let index = this.#blockOf(start);
+    let index = this.#findBlock(start);
     const first = this.#blocks[index];
     if (first === undefined) return 'end';
-    const place = findName(first, start);
+    const position = findName(first, start);
     reader.open(first);
-    let isAt = reader.skipTo(place.at);
-    if (isAt && place.isPresent && from?.isInclusive === false && start.equals(fromBytes)) isAt = reader.next();
-    let isInside = false;
+    let hasEntry = reader.skipTo(position.at);
+    if (hasEntry && position.isPresent && from?.isInclusive === false && start.equals(fromBytes))
+      hasEntry = reader.next();
+    let matchesPrefix = false;
     for (;;) {
-      if (!isAt) {
+      if (!hasEntry) {
         const block = this.#blocks[++index];
         if (block === undefined) return 'end';
         reader.open(block);
         reader.next();
       }
-      isInside = (isInside && reader.shared >= prefixBytes.length) || reader.startsWith(prefixBytes);
-      if (!isInside) return 'end';
+      matchesPrefix = (matchesPrefix && reader.shared >= prefixBytes.length) || reader.startsWith(prefixBytes);
+      if (!matchesPrefix) return 'end';
       const name = reader.text;
       const key = (reader.key?.toString('hex') as ObjectKey | undefined) ?? this.#deps.keyOf(name);
       if (visit({ name, key }) === 'stop') return 'stopped';
-      isAt = reader.next();
+      hasEntry = reader.next();
     }
   }
 
@@ -210,50 +218,48 @@ export class NameIndex {
   }
 
   #insert(name: Buffer, key: Buffer | null): void {
-    const index = this.#blockOf(name);
+    const index = this.#findBlock(name);
     const block = this.#blocks[index];
     if (block === undefined) {
-      const only = new NamePacker(0);
-      only.add(name, key);
-      this.#replace(0, [only.take()]);
+      const single = new NamePacker(0);
+      single.add(name, key);
+      this.#replace(0, [single.take()]);
       return;
     }
-    const place = findName(block, name);
-    if (place.isPresent) return;
-    const { from, to, bytes } = withName(block, place, name, key);
-    const changed = spliced(block, from, to, bytes);
-    this.#replace(index, changed.length <= BLOCK_BYTES_MAX ? [changed] : this.#halves(changed));
+    const position = findName(block, name);
+    if (position.isPresent) return;
+    const { from, to, bytes } = withName(block, position, name, key);
+    const updatedBlock = splice(block, from, to, bytes);
+    this.#replace(index, updatedBlock.length <= MAX_BLOCK_BYTES ? [updatedBlock] : this.#split(updatedBlock));
   }
 
-  /**
-   * Puts the gathered names among those of the blocks. Writes all blocks anew, and lets each go as soon as it was read.
-   */
-  #merge({ arena, length, count }: Gathered): void {
+  /** Merges pending names into the index. Rebuilds all blocks, releasing each old one as soon as it has been read. */
+  #merge({ arena, length, count }: PendingNames): void {
     const starts = new Uint32Array(count);
-    for (let at = 0, i = 0; at < length; at = gatheredEnd(arena, at)) starts[i++] = at;
+    for (let offset = 0, i = 0; offset < length; offset = pendingEntryEnd(arena, offset)) starts[i++] = offset;
     sortNames(arena, starts);
-    const old = this.#blocks.reverse();
+    const oldBlocks = this.#blocks.reverse();
     this.#blocks = [];
     this.#bytes = 0;
-    const packer = new NamePacker(BLOCK_BYTES_PACKED);
+    const builder = new NamePacker(BLOCK_FILL_BYTES);
     const flush = (): void => {
-      this.#bytes += packer.length;
-      this.#blocks.push(packer.take());
+      this.#bytes += builder.length;
+      this.#blocks.push(builder.take());
     };
     const take = (name: Buffer, key: Buffer | null): void => {
-      if (packer.isLast(name)) return;
-      packer.add(name, key);
-      if (packer.length >= BLOCK_BYTES_PACKED) flush();
+      if (builder.isLast(name)) return;
+      builder.add(name, key);
+      if (builder.length >= BLOCK_FILL_BYTES) flush();
     };
     let next = 0;
-    let nextName = count === 0 ? null : gatheredName(arena, starts[0] ?? 0);
+    let nextName = count === 0 ? null : readPendingName(arena, starts[0] ?? 0);
     const takeNext = (): void => {
-      const key = gatheredKey(arena, starts[next] ?? 0);
+      const key = readPendingKey(arena, starts[next] ?? 0);
       if (nextName !== null && this.#isLive(nextName, key)) take(nextName, key);
       next++;
-      nextName = next < count ? gatheredName(arena, starts[next] ?? 0) : null;
+      nextName = next < count ? readPendingName(arena, starts[next] ?? 0) : null;
     };
-    for (let block = old.pop(); block !== undefined; block = old.pop()) {
+    for (let block = oldBlocks.pop(); block !== undefined; block = oldBlocks.pop()) {
       this.#reader.open(block);
       while (this.#reader.next()) {
         const { name, key } = this.#reader;
@@ -262,11 +268,11 @@ export class NameIndex {
       }
     }
     while (nextName !== null) takeNext();
-    if (packer.length > 0) flush();
+    if (builder.length > 0) flush();
   }
 
-  /** The last block whose first name isn't above this one; 0: they all are. */
-  #blockOf(name: Buffer): number {
+  /** Returns the index of the last block whose first name is at or before `name`, or 0 if there is none. */
+  #findBlock(name: Buffer): number {
     let low = 0;
     let high = this.#blocks.length;
     while (low < high) {
@@ -277,16 +283,16 @@ export class NameIndex {
     return Math.max(0, low - 1);
   }
 
-  /** What the block has behind the name; null: nothing. */
-  #behind(block: Buffer, name: Buffer): Buffer | null {
-    const { at, isPresent } = findName(block, name);
+  /** Returns a block with the entries after `name`, or null if there are none. */
+  #sliceAfter(block: Buffer, name: Buffer): Buffer | null {
+    const { at: offset, isPresent } = findName(block, name);
     this.#reader.open(block);
-    const isThere = this.#reader.skipTo(at) && (!isPresent || this.#reader.next());
-    return isThere ? this.#reader.tail() : null;
+    const hasEntry = this.#reader.skipTo(offset) && (!isPresent || this.#reader.next());
+    return hasEntry ? this.#reader.tail() : null;
   }
 
-  /** The block in two, cut at the entry in its middle. */
-  #halves(block: Buffer): readonly Buffer[] {
+  /** Splits a block at the entry nearest its midpoint. */
+  #split(block: Buffer): readonly Buffer[] {
     const reader = this.#reader;
     reader.open(block);
     reader.next();
@@ -300,54 +306,54 @@ export class NameIndex {
   #replace(index: number, blocks: readonly Buffer[]): void {
     this.#bytes -= this.#blocks[index]?.length ?? 0;
     for (const block of blocks) this.#bytes += block.length;
-    const [only] = blocks;
-    if (only !== undefined && blocks.length === 1) this.#blocks[index] = only;
+    const [single] = blocks;
+    if (single !== undefined && blocks.length === 1) this.#blocks[index] = single;
     else this.#blocks.splice(index, 1, ...blocks);
   }
 }
 
-/** The block with more bytes in place of `from` to `to`: in the same memory when that has room. */
-function spliced(block: Buffer, from: number, to: number, bytes: Buffer): Buffer {
+/** Replaces bytes [from, to) with a longer sequence, in place if the buffer has capacity. */
+function splice(block: Buffer, from: number, to: number, bytes: Buffer): Buffer {
   const length = block.length + bytes.length - (to - from);
-  const hasRoom = length <= block.buffer.byteLength;
-  const result = hasRoom
+  const hasCapacity = length <= block.buffer.byteLength;
+  const result = hasCapacity
     ? Buffer.from(block.buffer, 0, length)
-    : Buffer.allocUnsafeSlow(ROOM_BYTES * Math.ceil(length / ROOM_BYTES)).subarray(0, length);
-  if (!hasRoom) block.copy(result);
+    : Buffer.allocUnsafeSlow(ALLOCATION_STEP_BYTES * Math.ceil(length / ALLOCATION_STEP_BYTES)).subarray(0, length);
+  if (!hasCapacity) block.copy(result);
   result.copyWithin(from + bytes.length, to, block.length);
   bytes.copy(result, from);
   return result;
 }
 
-function gather(gathered: Gathered, name: string, key: Buffer | null): void {
-  const most = gathered.length + LENGTH_BYTES + ENTRY_BYTES_MAX;
-  if (most > gathered.arena.length) {
-    const grown = Buffer.allocUnsafeSlow(2 * gathered.arena.length);
-    gathered.arena.copy(grown, 0, 0, gathered.length);
-    gathered.arena = grown;
+function appendPending(pending: PendingNames, name: string, key: Buffer | null): void {
+  const requiredBytes = pending.length + LENGTH_BYTES + ENTRY_BYTES_MAX;
+  if (requiredBytes > pending.arena.length) {
+    const grown = Buffer.allocUnsafeSlow(2 * pending.arena.length);
+    pending.arena.copy(grown, 0, 0, pending.length);
+    pending.arena = grown;
   }
-  const { arena, length: at } = gathered;
-  const end = at + LENGTH_BYTES + arena.write(name, at + LENGTH_BYTES);
-  arena.writeUInt16BE(end - at - LENGTH_BYTES, at);
+  const { arena, length: offset } = pending;
+  const end = offset + LENGTH_BYTES + arena.write(name, offset + LENGTH_BYTES);
+  arena.writeUInt16BE(end - offset - LENGTH_BYTES, offset);
   arena[end] = key === null ? 0 : 1;
-  gathered.length = end + 1 + (key?.copy(arena, end + 1) ?? 0);
-  gathered.count++;
+  pending.length = end + 1 + (key?.copy(arena, end + 1) ?? 0);
+  pending.count++;
 }
 
-function gatheredNameEnd(arena: Buffer, at: number): number {
-  return at + LENGTH_BYTES + arena.readUInt16BE(at);
+function pendingNameEnd(arena: Buffer, offset: number): number {
+  return offset + LENGTH_BYTES + arena.readUInt16BE(offset);
 }
 
-function gatheredName(arena: Buffer, at: number): Buffer {
-  return arena.subarray(at + LENGTH_BYTES, gatheredNameEnd(arena, at));
+function readPendingName(arena: Buffer, offset: number): Buffer {
+  return arena.subarray(offset + LENGTH_BYTES, pendingNameEnd(arena, offset));
 }
 
-function gatheredKey(arena: Buffer, at: number): Buffer | null {
-  const end = gatheredNameEnd(arena, at);
+function readPendingKey(arena: Buffer, offset: number): Buffer | null {
+  const end = pendingNameEnd(arena, offset);
   return arena[end] === 0 ? null : arena.subarray(end + 1, end + 1 + KEY_BYTES);
 }
 
-function gatheredEnd(arena: Buffer, at: number): number {
-  const end = gatheredNameEnd(arena, at);
+function pendingEntryEnd(arena: Buffer, offset: number): number {
+  const end = pendingNameEnd(arena, offset);
   return end + 1 + (arena[end] ?? 0) * KEY_BYTES;
 }

@@ -1,24 +1,23 @@
 /**
- * Sorts byte strings that lie in one buffer, by their bytes: three-way radix quicksort. Names often begin in the same
- * way; here a common beginning is looked at once for all of them instead of in each comparison. In place, a few stack
- * frames.
+ * In-place three-way radix quicksort of byte strings stored in one buffer. Object names often share long prefixes,
+ * which this algorithm examines once per partition instead of once per comparison.
+ *
  * Source: [MultikeyQuicksort] "Multikey Quicksort".
  */
 
-/** Parts smaller than this are sorted by insertion. */
-const SMALL = 12;
+const INSERTION_SORT_THRESHOLD = 12;
 
-/** `starts`: where the strings are, each behind its length in two bytes, big-endian. */
+/** Sorts `starts`, the offsets of strings in `arena`. Each string has a 2-byte big-endian length prefix. */
 export function sortNames(arena: Buffer, starts: Uint32Array): void {
-  sortPart(arena, starts, 0, starts.length, 0);
+  sortRange(arena, starts, 0, starts.length, 0);
 }
 
-/** Sorts starts[low..high), whose strings agree in their first `depth` bytes. */
-function sortPart(arena: Buffer, starts: Uint32Array, from: number, to: number, equalBytes: number): void {
+/** Sorts starts[from..to), whose strings share their first `equalBytes` bytes. */
+function sortRange(arena: Buffer, starts: Uint32Array, from: number, to: number, equalBytes: number): void {
   let low = from;
   let high = to;
   let depth = equalBytes;
-  while (high - low > SMALL) {
+  while (high - low > INSERTION_SORT_THRESHOLD) {
     const middle = (low + high) >>> 1;
     const pivot = median(
       byteAt(arena, starts[low] ?? 0, depth),
@@ -40,14 +39,14 @@ function sortPart(arena: Buffer, starts: Uint32Array, from: number, to: number, 
         i++;
       }
     }
-    // The largest of the three parts is the next round, so that the stack stays as deep as the logarithm of the count.
+    // Iterate on the largest partition and recurse on the others, which keeps the stack depth logarithmic.
     const equalCount = pivot < 0 ? 0 : above - below;
     const largest = Math.max(below - low, equalCount, high - above);
     const isBelowNext = below - low === largest;
     const isEqualNext = !isBelowNext && equalCount === largest;
-    if (!isBelowNext) sortPart(arena, starts, low, below, depth);
-    if (!isEqualNext && equalCount > 0) sortPart(arena, starts, below, above, depth + 1);
-    if (isBelowNext || isEqualNext) sortPart(arena, starts, above, high, depth);
+    if (!isBelowNext) sortRange(arena, starts, low, below, depth);
+    if (!isEqualNext && equalCount > 0) sortRange(arena, starts, below, above, depth + 1);
+    if (isBelowNext || isEqualNext) sortRange(arena, starts, above, high, depth);
     if (isBelowNext) {
       high = below;
     } else if (isEqualNext) {
@@ -66,7 +65,7 @@ function sortPart(arena: Buffer, starts: Uint32Array, from: number, to: number, 
   }
 }
 
-/** -1 behind the end: shorter comes first. */
+/** Returns -1 past the end of the string, so that shorter strings sort first. */
 function byteAt(arena: Buffer, start: number, depth: number): number {
   const length = ((arena[start] ?? 0) << 8) | (arena[start + 1] ?? 0);
   return depth < length ? (arena[start + 2 + depth] ?? 0) : -1;

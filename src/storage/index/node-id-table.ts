@@ -1,33 +1,34 @@
 /**
- * Small numbers for node ids, so that a ballot in the index takes 13 bytes. Number 0 is the zero ballot's node. A ring
- * sees a new id for each wiped disk, so 65,535 of them last; running out ends the process rather than mixing nodes up.
+ * Interns node IDs as 16-bit numbers so that an indexed ballot takes 13 bytes. Number 0 is reserved for the zero
+ * ballot. New IDs appear only when a node is added or wiped, so 65,535 is ample. Overflow is fatal, since reusing a
+ * number would corrupt ballots.
  */
 import { assert, must } from '../../common/domain/assert.ts';
 import { ZERO_BALLOT } from '../../common/domain/ballot.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 
-const NODE_IDS_MAX = 65_535;
+const MAX_NODE_IDS = 65_535;
 
 export class NodeIdTable {
   readonly #ids: NodeId[] = [ZERO_BALLOT.nodeId];
   readonly #numbers = new Map<NodeId, number>([[ZERO_BALLOT.nodeId, 0]]);
 
   numberOf(id: NodeId): number {
-    const known = this.#numbers.get(id);
-    if (known !== undefined) return known;
+    const existing = this.#numbers.get(id);
+    if (existing !== undefined) return existing;
     const number = this.#ids.length;
-    assert(number <= NODE_IDS_MAX, 'more node ids than the index can number');
+    assert(number <= MAX_NODE_IDS, 'node ID table overflow');
     this.#ids.push(id);
     this.#numbers.set(id, number);
     return number;
   }
 
-  /** All ids by number. */
+  /** Returns all IDs, indexed by number. */
   all(): readonly NodeId[] {
     return this.#ids;
   }
 
   idOf(number: number): NodeId {
-    return must(this.#ids[number], 'node id of the index');
+    return must(this.#ids[number], 'interned node ID');
   }
 }

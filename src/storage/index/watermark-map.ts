@@ -1,8 +1,10 @@
 /**
- * The watermark of each bucket, kept as runs of buckets with the same watermark: catch-up raises whole arcs at once, so
- * there are few runs, and raising one doesn't touch tens of thousands of buckets. At worst one run a bucket.
+ * Run-length encoded map from bucket to watermark. Catch-up raises entire token ranges at once, so runs are few and an
+ * update does not touch every bucket. The worst case is one run per bucket.
  *
- * Run i covers the buckets starts[i] to starts[i + 1] - 1, the last one up to the last bucket; neighbours differ.
+ * Run i covers buckets starts[i] to starts[i + 1] - 1, and the last run extends to the last bucket. Adjacent runs have
+ * different watermarks.
+ *
  * Source: protocol#registers, L10.
  */
 import { equalBallots, maxBallot, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
@@ -14,37 +16,37 @@ export class WatermarkMap {
   #watermarks: Ballot[] = [ZERO_BALLOT];
 
   get(bucket: number): Ballot {
-    return must(this.#watermarks[this.#runOf(bucket)], 'watermark of a bucket');
+    return must(this.#watermarks[this.#findRun(bucket)], 'bucket watermark');
   }
 
   highestOf({ first, last }: Span): Ballot {
     let highest = ZERO_BALLOT;
-    for (let run = this.#runOf(first); run < this.#starts.length && (this.#starts[run] ?? 0) <= last; run++) {
+    for (let run = this.#findRun(first); run < this.#starts.length && (this.#starts[run] ?? 0) <= last; run++) {
       highest = maxBallot(highest, this.#watermarks[run] ?? ZERO_BALLOT);
     }
     return highest;
   }
 
   raise(buckets: Span, watermark: Ballot): void {
-    this.#change(buckets, (before) => maxBallot(before, watermark));
+    this.#update(buckets, (current) => maxBallot(current, watermark));
   }
 
   clear(buckets: Span): void {
-    this.#change(buckets, () => ZERO_BALLOT);
+    this.#update(buckets, () => ZERO_BALLOT);
   }
 
-  /** The first bucket of each run, and its watermark. */
+  /** Returns the first bucket and watermark of each run. */
   runs(): readonly (readonly [firstBucket: number, watermark: Ballot])[] {
-    return this.#starts.map((start, run) => [start, must(this.#watermarks[run], 'watermark of a run')]);
+    return this.#starts.map((start, run) => [start, must(this.#watermarks[run], 'run watermark')]);
   }
 
-  /** Runs of a stored map, behind those that came before. */
+  /** Loads runs from a checkpoint, in ascending order. */
   load(runs: readonly (readonly [firstBucket: number, watermark: Ballot])[]): void {
-    for (const [bucket, watermark] of runs) this.#change({ first: bucket, last: BUCKET_COUNT - 1 }, () => watermark);
+    for (const [bucket, watermark] of runs) this.#update({ first: bucket, last: BUCKET_COUNT - 1 }, () => watermark);
   }
 
-  /** The last run that begins at or before the bucket. */
-  #runOf(bucket: number): number {
+  /** Returns the index of the run that contains the bucket. */
+  #findRun(bucket: number): number {
     let low = 0;
     let high = this.#starts.length;
     while (high - low > 1) {
@@ -55,31 +57,26 @@ export class WatermarkMap {
     return low;
   }
 
-  /** Makes a run begin at the bucket; its number. */
+  /** Ensures that a run starts at the bucket and returns its index. */
   #split(bucket: number): number {
     if (bucket >= BUCKET_COUNT) return this.#starts.length;
-    const run = this.#runOf(bucket);
+    const run = this.#findRun(bucket);
     if (this.#starts[run] === bucket) return run;
     this.#starts.splice(run + 1, 0, bucket);
-    this.#watermarks.splice(run + 1, 0, must(this.#watermarks[run], 'watermark of a run'));
+    this.#watermarks.splice(run + 1, 0, must(this.#watermarks[run], 'run watermark'));
     return run + 1;
   }
 
-  #change({ first, last }: Span, next: (before: Ballot) => Ballot): void {
+  #update({ first, last }: Span, transform: (current: Ballot) => Ballot): void {
     const from = this.#split(first);
     const to = this.#split(last + 1);
     for (let run = from; run < to; run++)
-      this.#watermarks[run] = next(must(this.#watermarks[run], 'watermark of a run'));
-    for (let run = Math.min(to, this.#starts.length - 1); run >= Math.max(1, from); run--) this.#joinWithBefore(run);
+      this.#watermarks[run] = transform(must(this.#watermarks[run], 'run watermark'));
+    for (let run = Math.min(to, this.#starts.length - 1); run >= Math.max(1, from); run--) this.#mergeWithPrevious(run);
   }
 
-  #joinWithBefore(run: number): void {
-    if (
-      !equalBallots(
-        must(this.#watermarks[run - 1], 'watermark of a run'),
-        must(this.#watermarks[run], 'watermark of a run'),
-      )
-    )
+  #mergeWithPrevious(run: number): void {
+    if (!equalBallots(must(this.#watermarks[run - 1], 'run watermark'), must(this.#watermarks[run], 'run watermark')))
       return;
     this.#starts.splice(run, 1);
     this.#watermarks.splice(run, 1);

@@ -1,19 +1,19 @@
 /**
- * Compaction: what is still in use in a segment is copied to the end of the log, so that the segment can go.
+ * Log compaction: copies a segment's live data to the end of the log so that the segment can be deleted.
  *
- * In use is what the index or the staged bodies point at: accepted records and bodies. Promises, watermarks and node
- * state are in the checkpoints, which no segment is needed for. A copy says from where it was moved and changes nothing
- * but the place: applied, it does nothing when the register or the body points elsewhere by then. So a copy can't undo
- * a newer promise or accept, however late it comes, and it means the same when the log is repeated. Looking, appending
- * and applying are one step.
+ * Live data is the accepted records and bodies that the index or the staged bodies reference. Promises, watermarks and
+ * node state are preserved by checkpoints. A move record carries the source position and is a no-op if the register or
+ * body no longer points there. It therefore cannot undo a newer promise or accept, and replay has the same effect.
+ * Checking, appending and applying happen in one synchronous step.
  *
- * First the index is walked for what points into the segments, then each segment is read from front to back in windows.
- * Every copy is checked first: corrupt bytes are reported, and never copied as good ones. A body is then no longer
- * held, a record stays where it is, and its segment too.
+ * The index is scanned first, then each segment is read sequentially. Data is verified before it is copied. A corrupt
+ * body is reported and marked as not stored. A corrupt record is reported and left in place, which pins its segment.
  *
- * Cost: one walk of the index and one reading of each segment; memory: a window and 47 bytes for each copy. Rejected:
- * reading the segment batch by batch (corruption in what nobody needs would end it); live counters kept with each
- * change (a wrong one would delete data).
+ * Cost: one index scan and one read of each segment. Memory is one read window plus 47 bytes per live item.
+ *
+ * Rejected alternatives: parsing the segment batch by batch (corruption in dead data would abort it); incrementally
+ * maintained liveness counters (a miscount would delete data).
+ *
  * Source: [LFS] "Segment cleaning mechanism"; [Bitcask]; protocol#log.
  */
 import { DhtError } from '../../common/domain/error-catalogue.ts';
@@ -34,41 +34,41 @@ export interface LogCompactionDeps {
   readonly log: WriteAheadLog;
   readonly state: StoreState;
   readonly now: () => MonotonicMs;
-  /** Awaited after so many bytes of work. Rejects when the store stops. */
+  /** Throttle, awaited after `bytes` of work. Rejects when the store is closing. */
   readonly pause: (bytes: number) => Promise<void>;
-  /** Whether the log is far too long. */
+  /** Returns whether compaction has fallen far behind. */
   readonly isBehind: () => boolean;
-  /** `key`: of the register that it is a part of; null: of none, or unknown. */
+  /** `key` is the affected register, or null if there is none or it is unknown. */
   readonly onDamage: (detail: string, key: ObjectKey | null) => void;
 }
 
 export interface Compacted {
   readonly copiedBytes: number;
-  /** Segments with a record that can't be read: they stay. */
+  /** Segments that must be kept because they contain an unreadable record. */
   readonly corrupt: ReadonlySet<number>;
 }
 
-/** Bytes of a segment that are in memory at a time. */
+/** Bytes of a segment read into memory at a time. */
 const WINDOW_BYTES = 4 * 1024 * 1024;
-/** Copies, and their bytes, between two turns of the event loop. */
-const COPIES_AT_ONCE = 250;
-const COPIED_BYTES_AT_ONCE = 512 * 1024;
-/** So many times as much when the log is far too long. */
+/** Maximum items and bytes copied before yielding to the event loop. */
+const COPY_BATCH_ITEMS = 250;
+const COPY_BATCH_BYTES = 512 * 1024;
+/** Multiplier for those limits when compaction is behind. */
 const BEHIND_FACTOR = 4;
-/** Buckets that are walked between two turns of the event loop, and what an entry walked counts of its bytes. */
-const BUCKETS_AT_ONCE = 256;
-const WALKING_PART = 16;
+/** Buckets scanned before yielding, and the divisor applied to scanned bytes for throttling. */
+const SCAN_BATCH_BUCKETS = 256;
+const SCAN_COST_DIVISOR = 16;
 
-interface Place {
+interface LiveItem {
   readonly at: number;
   readonly bytes: number;
-  /** Null: a staged body. */
+  /** Null for a staged body. */
   readonly key: ObjectKey | null;
-  /** Null: a record. */
+  /** Null for a record. */
   readonly bodyId: BodyId | null;
 }
 
-/** Copies what is in use in segments that are no longer written. Rejects when the log fails or the store stops. */
+/** Copies the live data out of closed segments. Rejects if the log fails or the store is closing. */
 export async function compactSegments(deps: LogCompactionDeps, segments: readonly Segment[]): Promise<Compacted> {
   const compaction = new Compaction(deps, segments);
   await compaction.find();
@@ -78,122 +78,125 @@ export async function compactSegments(deps: LogCompactionDeps, segments: readonl
 class Compaction {
   readonly #deps: LogCompactionDeps;
   readonly #segments: readonly Segment[];
-  /** By segment number, by window. */
-  readonly #places: ReadonlyMap<number, readonly PlaceList[]>;
+  /** Live items by segment number and window index. */
+  readonly #liveItems: ReadonlyMap<number, readonly LiveItemList[]>;
   readonly #from: number;
   readonly #to: number;
   #copiedBytes = 0;
   readonly #corrupt = new Set<number>();
-  /** Copies since others had their turn, and their bytes. */
-  #copies = 0;
+  /** Items and bytes copied since the last yield. */
+  #batchItems = 0;
   #bytes = 0;
 
   constructor(deps: LogCompactionDeps, segments: readonly Segment[]) {
     this.#deps = deps;
     this.#segments = segments;
-    this.#places = new Map(
+    this.#liveItems = new Map(
       segments.map((segment) => [
         segment.number,
-        Array.from({ length: Math.ceil((endOf(segment) - segment.position) / WINDOW_BYTES) }, () => new PlaceList()),
+        Array.from(
+          { length: Math.ceil((getSegmentEnd(segment) - segment.position) / WINDOW_BYTES) },
+          () => new LiveItemList(),
+        ),
       ]),
     );
     this.#from = Math.min(...segments.map(({ position }) => position));
-    this.#to = Math.max(...segments.map(endOf));
+    this.#to = Math.max(...segments.map(getSegmentEnd));
   }
 
   async find(): Promise<void> {
     const { state, pause } = this.#deps;
     const { ids, locations } = state.stagedNow();
     locations.forEach(({ at, size }, i) => {
-      this.#note(at, size, null, ids[i] ?? null);
+      this.#addLiveItem(at, size, null, ids[i] ?? null);
     });
-    let walked = 0;
+    let scannedBuckets = 0;
     let bytes = 0;
     for (let bucket = state.index.nextBucket(0); bucket < BUCKET_COUNT; bucket = state.index.nextBucket(bucket + 1)) {
       const entries = state.index.entriesOf(bucket);
       visitPlaces(entries, (recordAt, recordBytes, bodyAt, bodyBytes, entryAt) => {
-        if (!this.#isInside(recordAt) && !this.#isInside(bodyAt)) return;
+        if (!this.#isInRange(recordAt) && !this.#isInRange(bodyAt)) return;
         const { key, bodyId } = namesOf(bucket, entries, entryAt);
-        this.#note(recordAt, recordBytes, key, null);
-        this.#note(bodyAt, bodyBytes, key, bodyId);
+        this.#addLiveItem(recordAt, recordBytes, key, null);
+        this.#addLiveItem(bodyAt, bodyBytes, key, bodyId);
       });
       bytes += entries.bytes.length;
-      if (++walked % BUCKETS_AT_ONCE !== 0) continue;
-      await pause(bytes / WALKING_PART);
+      if (++scannedBuckets % SCAN_BATCH_BUCKETS !== 0) continue;
+      await pause(bytes / SCAN_COST_DIVISOR);
       bytes = 0;
     }
   }
 
   async copy(): Promise<Compacted> {
     for (const segment of this.#segments) {
-      for (const [number, places] of (this.#places.get(segment.number) ?? []).entries()) {
-        if (places.count > 0) await this.#copyWindow(segment, segment.position + number * WINDOW_BYTES, places);
+      for (const [number, items] of (this.#liveItems.get(segment.number) ?? []).entries()) {
+        if (items.count > 0) await this.#copyWindow(segment, segment.position + number * WINDOW_BYTES, items);
       }
     }
-    // What is reported as copied is durable.
+    // The copies must be durable before they are reported.
     await this.#deps.log.commit();
     return { copiedBytes: this.#copiedBytes, corrupt: this.#corrupt };
   }
 
-  async #copyWindow(segment: Segment, from: number, places: PlaceList): Promise<void> {
+  async #copyWindow(segment: Segment, from: number, items: LiveItemList): Promise<void> {
     const { log, pause } = this.#deps;
-    const size = Math.min(WINDOW_BYTES, endOf(segment) - from);
+    const size = Math.min(WINDOW_BYTES, getSegmentEnd(segment) - from);
     const window =
       (await unlessUnreadable(segment.file.read(SEGMENT_HEADER_BYTES + from - segment.position, size))) ??
       Buffer.alloc(0);
     await pause(size);
-    for (let i = 0; i < places.count; i++) {
-      const place = places.get(i);
-      const length = place.bodyId === null ? place.bytes : BODY_PREFIX_BYTES + place.bytes;
-      const inWindow = window.subarray(place.at - from, place.at - from + length);
-      const stored = inWindow.length === length ? inWindow : await unlessUnreadable(log.read(place.at, length));
+    for (let i = 0; i < items.count; i++) {
+      const item = items.get(i);
+      const length = item.bodyId === null ? item.bytes : BODY_PREFIX_BYTES + item.bytes;
+      const inWindow = window.subarray(item.at - from, item.at - from + length);
+      const stored = inWindow.length === length ? inWindow : await unlessUnreadable(log.read(item.at, length));
       if (stored === null) {
-        // What is there may be read another day, and scrub looks whether it is needed: the segment stays.
+        // Keep the segment: the error may be transient, and scrub detects whether live data was lost.
         this.#corrupt.add(segment.number);
-        this.#deps.onDamage(`the log can't be read at position ${place.at}`, place.key);
+        this.#deps.onDamage(`the log is unreadable at position ${item.at}`, item.key);
         continue;
       }
-      while (!this.#move(place, stored, segment)) await log.commit();
-      await this.#letOthers(length);
+      while (!this.#move(item, stored, segment)) await log.commit();
+      await this.#yieldIfNeeded(length);
     }
   }
 
-  /** Copies are few between two turns of the event loop, and more when the log is far too long. */
-  async #letOthers(bytes: number): Promise<void> {
+  /** Commits and yields to the event loop after each batch of copies. */
+  async #yieldIfNeeded(bytes: number): Promise<void> {
     const { log, pause, isBehind } = this.#deps;
-    this.#copies++;
+    this.#batchItems++;
     this.#bytes += bytes;
     const factor = isBehind() ? BEHIND_FACTOR : 1;
-    if (this.#copies < factor * COPIES_AT_ONCE && this.#bytes < factor * COPIED_BYTES_AT_ONCE) return;
-    const copied = this.#bytes;
-    this.#copies = 0;
+    if (this.#batchItems < factor * COPY_BATCH_ITEMS && this.#bytes < factor * COPY_BATCH_BYTES) return;
+    const batchBytes = this.#bytes;
+    this.#batchItems = 0;
     this.#bytes = 0;
     await log.commit();
-    await pause(copied);
+    await pause(batchBytes);
   }
 
-  /** Looks, appends and applies in one step. False: the log takes no more for now. */
-  #move(place: Place, stored: Buffer, segment: Segment): boolean {
+  /** Moves an item if it is still live. Returns false if the log is overloaded; commit and retry. */
+  #move(item: LiveItem, stored: Buffer, segment: Segment): boolean {
     const { state } = this.#deps;
-    const { at, key, bodyId } = place;
+    const { at, key, bodyId } = item;
     if (bodyId !== null) {
       if (!state.isBodyAt(key, bodyId, at)) return true;
-      const body = checkBody(stored, place.bytes);
+      const body = checkBody(stored, item.bytes);
       if (body !== null) return this.#append({ kind: 'move-body', key, bodyId, from: at }, body);
       state.forgetBody(key, bodyId, at);
-      this.#deps.onDamage(`the body at log position ${at} fails its checksum`, key);
+      this.#deps.onDamage(`checksum mismatch in the body at log position ${at}`, key);
       return true;
     }
     const entry = key === null ? null : state.index.find(key);
     if (key === null || entry === null || entry.recordAt !== at) return true;
-    const loaded = parseAccepted(stored, place.bytes);
+    const loaded = parseAccepted(stored, item.bytes);
     if (loaded !== null)
       return this.#append(
         { kind: 'move-record', key, name: loaded.name, ballot: entry.accepted, from: at, record: loaded.record },
         null,
       );
     this.#corrupt.add(segment.number);
-    this.#deps.onDamage(`the record at log position ${at} fails its checksum`, key);
+    this.#deps.onDamage(`checksum mismatch in the record at log position ${at}`, key);
     return true;
   }
 
@@ -211,60 +214,64 @@ class Compaction {
     }
   }
 
-  /** A body in a file is in no segment, whatever the number that stands for its place. */
-  #isInside(at: number): boolean {
+  /** Returns whether the position is in the range being compacted. BODY_IN_FILE is a sentinel, not a position. */
+  #isInRange(at: number): boolean {
     return at > BODY_IN_FILE && at >= this.#from && at < this.#to;
   }
 
-  #note(at: number, bytes: number, key: ObjectKey | null, bodyId: BodyId | null): void {
-    const segment = this.#isInside(at) ? this.#deps.log.segments.find(at) : null;
+  #addLiveItem(at: number, bytes: number, key: ObjectKey | null, bodyId: BodyId | null): void {
+    const segment = this.#isInRange(at) ? this.#deps.log.segments.find(at) : null;
     if (segment === null) return;
-    this.#places.get(segment.number)?.[Math.floor((at - segment.position) / WINDOW_BYTES)]?.add(at, bytes, key, bodyId);
+    this.#liveItems
+      .get(segment.number)
+      ?.[Math.floor((at - segment.position) / WINDOW_BYTES)]?.add(at, bytes, key, bodyId);
   }
 }
 
-function endOf(segment: Segment): number {
+function getSegmentEnd(segment: Segment): number {
   return segment.end ?? segment.position;
 }
 
-const PLACE_BYTES = 47;
-const KEY_AT = 11;
-const BODY_ID_AT = 31;
+const ITEM_BYTES = 47;
+const KEY_OFFSET = 11;
+const BODY_ID_OFFSET = 31;
 const HAS_KEY = 1;
 const HAS_BODY_ID = 2;
 
-/** Places in packed memory. */
-class PlaceList {
+/** Packed list of live items. */
+class LiveItemList {
   #bytes = Buffer.alloc(0);
   count = 0;
 
   add(at: number, bytes: number, key: ObjectKey | null, bodyId: BodyId | null): void {
-    const start = this.count * PLACE_BYTES;
+    const start = this.count * ITEM_BYTES;
     if (start === this.#bytes.length) {
-      const grown = Buffer.allocUnsafeSlow(Math.max(16 * PLACE_BYTES, 2 * start));
+      const grown = Buffer.allocUnsafeSlow(Math.max(16 * ITEM_BYTES, 2 * start));
       this.#bytes.copy(grown);
       this.#bytes = grown;
     }
     this.#bytes.writeUIntBE(at, start, 6);
     this.#bytes.writeUInt32BE(bytes, start + 6);
     this.#bytes[start + 10] = (key === null ? 0 : HAS_KEY) | (bodyId === null ? 0 : HAS_BODY_ID);
-    if (key !== null) this.#bytes.write(key, start + KEY_AT, 'hex');
-    if (bodyId !== null) this.#bytes.write(bodyId, start + BODY_ID_AT, 'hex');
+    if (key !== null) this.#bytes.write(key, start + KEY_OFFSET, 'hex');
+    if (bodyId !== null) this.#bytes.write(bodyId, start + BODY_ID_OFFSET, 'hex');
     this.count++;
   }
 
-  get(index: number): Place {
-    const start = index * PLACE_BYTES;
-    const has = this.#bytes[start + 10] ?? 0;
+  get(index: number): LiveItem {
+    const start = index * ITEM_BYTES;
+    const flags = this.#bytes[start + 10] ?? 0;
     return {
       at: this.#bytes.readUIntBE(start, 6),
       bytes: this.#bytes.readUInt32BE(start + 6),
       key:
-        (has & HAS_KEY) === 0 ? null : (this.#bytes.toString('hex', start + KEY_AT, start + BODY_ID_AT) as ObjectKey),
-      bodyId:
-        (has & HAS_BODY_ID) === 0
+        (flags & HAS_KEY) === 0
           ? null
-          : (this.#bytes.toString('hex', start + BODY_ID_AT, start + PLACE_BYTES) as BodyId),
+          : (this.#bytes.toString('hex', start + KEY_OFFSET, start + BODY_ID_OFFSET) as ObjectKey),
+      bodyId:
+        (flags & HAS_BODY_ID) === 0
+          ? null
+          : (this.#bytes.toString('hex', start + BODY_ID_OFFSET, start + ITEM_BYTES) as BodyId),
     };
   }
 }

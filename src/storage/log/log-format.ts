@@ -1,19 +1,20 @@
 /**
- * Bytes of the log, format version 1.
+ * Write-ahead log format (version 1). Field sizes are in bytes.
  *
  *   segment  = header (64) batch* zeros*
  *   header   = magic 8 | crc 4 | version 4 | segment number 4 | M 4 | position 8 | sequence 8 | nodeId 16 | zeros 8
  *   batch    = header (48) record*
  *   header   = magic 4 | crc 4 | segment number 4 | record count 4 | sequence 8 | position 8 | durable position 8 |
- *              payload bytes 4 | zeros 4
- *   record   = crc 4 | type 1 | has body 1 | meta bytes 4 | meta | body?
- *   body     = crc 4 | bytes 4 | bytes
+ *              payload length 4 | zeros 4
+ *   record   = crc 4 | type 1 | has body 1 | metadata length 4 | metadata | body?
+ *   body     = crc 4 | length 4 | data
  *
- * A *position* counts the bytes of batches ever appended, over all segments: one number that only grows, also when old
- * segments go. A batch says up to which position everything was durable when it was written, which tells a torn tail
- * from corruption. The CRCs of headers are salted with a secret of the directory: nobody can store an object that looks
- * like a batch. Each record and each body has its own CRC, so that one positioned read is enough to serve it; there is
- * no second CRC over a batch, for its records cover every byte. Integers are big-endian, CRCs are CRC32 (IEEE).
+ * A *position* is a monotonic byte offset into all batches ever appended, across segments. Each batch stores the
+ * position that was durable when it was written, which distinguishes a torn tail from corruption. Header CRCs are
+ * salted with a per-directory secret, so that object data cannot forge a batch. Each record and body has its own CRC
+ * and can be served with one positioned read. These CRCs cover the whole payload, so there is no batch-level CRC.
+ * Integers are big-endian and CRCs are CRC32 (IEEE).
+ *
  * Source: protocol#log, R16.
  */
 import { crc32 } from '../../common/encoding/crc32.ts';
@@ -26,22 +27,20 @@ export const BATCH_HEADER_BYTES = 48;
 export const RECORD_HEADER_BYTES = 10;
 export const BODY_PREFIX_BYTES = 8;
 export const SALT_BYTES = 8;
-/**
- * In place of a body's position: it is in a file of its own. Positions this low are inside the first batch's header.
- */
+/** Sentinel position for a body that has its own file. It lies inside the first batch header, so it is unambiguous. */
 export const BODY_IN_FILE = 1;
-/** Bytes of a batch from which on it takes no more bodies: 500 of the largest ones wait while one sync runs. */
+/** Batch size above which bodies are rejected. Allows about 500 maximum-size inline bodies to queue during an fsync. */
 export const BATCH_BYTES_MAX = 64 * 1024 * 1024;
 
 const SEGMENT_MAGIC = Buffer.from('dhtlog\r\n', 'latin1');
 export const BATCH_MAGIC = Buffer.from([0xd4, 0x17, 0xba, 0x7c]);
-const SEGMENT_CRC_FROM = 12;
-const BATCH_CRC_FROM = 8;
+const SEGMENT_CRC_DATA_OFFSET = 12;
+const BATCH_CRC_DATA_OFFSET = 8;
 
 export interface SegmentHeader {
   readonly number: number;
   readonly keyBits: number;
-  /** Position of the first batch, and its sequence number. */
+  /** Position and sequence number of the first batch. */
   readonly position: number;
   readonly sequence: number;
   readonly nodeId: string;
@@ -76,14 +75,14 @@ export function segmentHeaderBytes(header: SegmentHeader, salt: Buffer): Buffer 
   writer.u64(header.sequence);
   writer.hex(header.nodeId, 16);
   writer.u64(0);
-  writer.patchU32(SEGMENT_CRC_FROM - 4, saltedCrc(salt, writer.view(SEGMENT_CRC_FROM)));
+  writer.patchU32(SEGMENT_CRC_DATA_OFFSET - 4, saltedCrc(salt, writer.view(SEGMENT_CRC_DATA_OFFSET)));
   return writer.finish();
 }
 
 export function parseSegmentHeader(bytes: Buffer, salt: Buffer): SegmentHeaderOutcome {
   if (bytes.length < SEGMENT_HEADER_BYTES || bytes.compare(SEGMENT_MAGIC, 0, 8, 0, 8) !== 0) return { kind: 'invalid' };
-  const crc = saltedCrc(salt, bytes.subarray(SEGMENT_CRC_FROM, SEGMENT_HEADER_BYTES));
-  if (bytes.readUInt32BE(SEGMENT_CRC_FROM - 4) !== crc) return { kind: 'invalid' };
+  const crc = saltedCrc(salt, bytes.subarray(SEGMENT_CRC_DATA_OFFSET, SEGMENT_HEADER_BYTES));
+  if (bytes.readUInt32BE(SEGMENT_CRC_DATA_OFFSET - 4) !== crc) return { kind: 'invalid' };
   const version = bytes.readUInt32BE(12);
   if (version > LOG_FORMAT_VERSION) return { kind: 'newer', version };
   return {
@@ -98,7 +97,7 @@ export function parseSegmentHeader(bytes: Buffer, salt: Buffer): SegmentHeaderOu
   };
 }
 
-/** Fills the header that a batch's writer left room for at its start. */
+/** Fills in the header space reserved at the start of a batch. */
 export function patchBatchHeader(writer: BinaryWriter, header: BatchHeader, salt: Buffer): void {
   writer.patchU32(0, BATCH_MAGIC.readUInt32BE(0));
   writer.patchU32(8, header.segment);
@@ -108,41 +107,48 @@ export function patchBatchHeader(writer: BinaryWriter, header: BatchHeader, salt
   patchU64(writer, 32, header.durablePosition);
   writer.patchU32(40, header.payloadBytes);
   writer.patchU32(44, 0);
-  writer.patchU32(4, saltedCrc(salt, writer.view(BATCH_CRC_FROM).subarray(0, BATCH_HEADER_BYTES - BATCH_CRC_FROM)));
+  writer.patchU32(
+    4,
+    saltedCrc(salt, writer.view(BATCH_CRC_DATA_OFFSET).subarray(0, BATCH_HEADER_BYTES - BATCH_CRC_DATA_OFFSET)),
+  );
 }
 
-/** Null: no batch header of this directory begins at `at`. */
-export function parseBatchHeader(bytes: Buffer, at: number, salt: Buffer): BatchHeader | null {
-  if (at + BATCH_HEADER_BYTES > bytes.length || bytes.compare(BATCH_MAGIC, 0, 4, at, at + 4) !== 0) return null;
-  if (bytes.readUInt32BE(at + 4) !== saltedCrc(salt, bytes.subarray(at + BATCH_CRC_FROM, at + BATCH_HEADER_BYTES)))
+/** Returns null unless a valid batch header with this salt starts at `offset`. */
+export function parseBatchHeader(bytes: Buffer, offset: number, salt: Buffer): BatchHeader | null {
+  if (offset + BATCH_HEADER_BYTES > bytes.length || bytes.compare(BATCH_MAGIC, 0, 4, offset, offset + 4) !== 0)
+    return null;
+  if (
+    bytes.readUInt32BE(offset + 4) !==
+    saltedCrc(salt, bytes.subarray(offset + BATCH_CRC_DATA_OFFSET, offset + BATCH_HEADER_BYTES))
+  )
     return null;
   return {
-    segment: bytes.readUInt32BE(at + 8),
-    count: bytes.readUInt32BE(at + 12),
-    sequence: getU64(bytes, at + 16),
-    position: getU64(bytes, at + 24),
-    durablePosition: getU64(bytes, at + 32),
-    payloadBytes: bytes.readUInt32BE(at + 40),
+    segment: bytes.readUInt32BE(offset + 8),
+    count: bytes.readUInt32BE(offset + 12),
+    sequence: getU64(bytes, offset + 16),
+    position: getU64(bytes, offset + 24),
+    durablePosition: getU64(bytes, offset + 32),
+    payloadBytes: bytes.readUInt32BE(offset + 40),
   };
 }
 
-/** `000123.seg`. */
+/** Formats a segment file name, such as `000123.seg`. */
 export function segmentName(number: number): string {
   return `${number.toString().padStart(6, '0')}.seg`;
 }
 
-/** Null: not the name of a segment. */
+/** Returns the number in a segment file name, or null for any other name. */
 export function parseSegmentName(name: string): number | null {
   const match = /^(\d{6,12})\.seg$/.exec(name);
   return match === null ? null : Number(match[1]);
 }
 
-/** The CRC of a record's header and meta, which begins at byte 4 of `record`. */
+/** Computes the CRC of a record's header and metadata, excluding the leading CRC field. */
 export function recordCrc(record: Buffer): number {
   return crc32(record.subarray(4));
 }
 
-function patchU64(writer: BinaryWriter, at: number, value: number): void {
-  writer.patchU32(at, Math.floor(value / 2 ** 32));
-  writer.patchU32(at + 4, value >>> 0);
+function patchU64(writer: BinaryWriter, offset: number, value: number): void {
+  writer.patchU32(offset, Math.floor(value / 2 ** 32));
+  writer.patchU32(offset + 4, value >>> 0);
 }

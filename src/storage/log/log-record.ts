@@ -1,9 +1,10 @@
 /**
- * The records of the log: every change of state that a node must not forget. Recovery is the repetition of these
- * changes in their order, so applying one is deterministic and needs nothing but the state before it.
+ * Log record types and their encoding. Every durable state change is one record. Recovery replays records in order, so
+ * applying one must be deterministic and depend only on the preceding state.
  *
- * A record's type number is for ever. A type that this version doesn't know means that the log isn't understood:
- * recovery refuses instead of skipping it. Source: protocol#layouts, protocol#founding, protocol#registers, R16.
+ * Type numbers are permanent. Recovery fails on an unknown type instead of skipping it.
+ *
+ * Source: protocol#layouts, protocol#founding, protocol#registers, R16.
  */
 import type { Ballot } from '../../common/domain/ballot.ts';
 import type { BodyId, ClusterId, Epoch, NodeId } from '../../common/domain/ids.ts';
@@ -18,11 +19,11 @@ import { readLayout, writeLayout } from '../../common/encoding/layout-encoding.t
 import { readRecord, writeRecord } from '../../common/encoding/record-encoding.ts';
 import type { LayoutSlot } from '../register-store.ts';
 
-/** Items of any list in a record at most. */
-const LIST_MAX = 1_000_000;
+/** Maximum length of any list in a record. */
+const MAX_LIST_LENGTH = 1_000_000;
 
 export type LogRecord =
-  /** `staged`: the body behind this record. */
+  /** `staged` identifies the inline body that follows this record, if any. */
   | {
       readonly kind: 'promise';
       readonly key: ObjectKey;
@@ -30,7 +31,9 @@ export type LogRecord =
       readonly ballot: Ballot;
       readonly staged: BodyId | null;
     }
-  /** `bodyAt`: the log position of the body that the record names; 0: not held here; BODY_IN_FILE: held in a file. */
+  /**
+   * `bodyAt` is the log position of the body, BODY_IN_FILE if it has its own file, or 0 if it is not stored locally.
+   */
   | {
       readonly kind: 'accept';
       readonly key: ObjectKey;
@@ -48,9 +51,9 @@ export type LogRecord =
   | { readonly kind: 'promised-founder'; readonly founder: NodeId }
   | { readonly kind: 'remember'; readonly peer: NodeId; readonly boot: number; readonly position: number }
   | { readonly kind: 'abandon-layout'; readonly clusterId: ClusterId }
-  /** Promises up to this ballot may have been answered without being in the log (promise-ceiling.ts). */
+  /** Promises up to this ballot may have been acknowledged before being logged (see promise-ceiling.ts). */
   | { readonly kind: 'ceiling'; readonly ballot: Ballot }
-  /** Compaction: the accepted record at log position `from` is here now; nothing else about it changes. */
+  /** Compaction: relocates the accepted record from log position `from`, with no other change. */
   | {
       readonly kind: 'move-record';
       readonly key: ObjectKey;
@@ -59,11 +62,11 @@ export type LogRecord =
       readonly from: number;
       readonly record: ObjectRecord;
     }
-  /** The body at log position `from` is behind this record now. `key`: whose record names it; null: it is staged. */
+  /** Compaction: relocates the body from log position `from` to follow this record. `key` is null for a staged body. */
   | { readonly kind: 'move-body'; readonly key: ObjectKey | null; readonly bodyId: BodyId; readonly from: number }
-  /** The tombstones at these ballots go, and the watermarks of their buckets rise to them, in one step (rule R13). */
+  /** Purges the tombstones at these ballots and atomically raises their buckets' watermarks (R13). */
   | { readonly kind: 'erase'; readonly entries: readonly { readonly key: ObjectKey; readonly ballot: Ballot }[] }
-  /** The body's file is in its place, whole and durable. */
+  /** The body file is complete, durable and at its final path. */
   | {
       readonly kind: 'body-file';
       readonly key: ObjectKey;
@@ -133,7 +136,7 @@ export function writeLogRecord(writer: BinaryWriter, record: LogRecord): void {
       writer.hex(record.bodyId, 16);
       return;
     case 'watermark':
-      writeArc(writer, record.arc);
+      writeRange(writer, record.arc);
       writer.ballot(record.watermark);
       return;
     case 'release':
@@ -143,7 +146,7 @@ export function writeLogRecord(writer: BinaryWriter, record: LogRecord): void {
       return;
     case 'adopt-layout':
       writeLayout(writer, record.layout);
-      writer.list(record.discards, writeArc);
+      writer.list(record.discards, writeRange);
       return;
     case 'slot':
       writer.ballot(record.slot.promised);
@@ -189,10 +192,14 @@ export function writeLogRecord(writer: BinaryWriter, record: LogRecord): void {
   }
 }
 
-/** Throws DecodeError: the type is unknown or the bytes are none of its records. */
+/**
+ * Decodes a log record.
+ *
+ * @throws DecodeError if the type is unknown or the record is malformed.
+ */
 export function readLogRecord(type: number, reader: BinaryReader): LogRecord {
   const kind = KINDS.get(type);
-  if (kind === undefined) throw new DecodeError(`unknown type ${type} of log record`);
+  if (kind === undefined) throw new DecodeError(`unknown log record type ${type}`);
   const record = readFields(kind, reader);
   reader.finish();
   return record;
@@ -231,11 +238,11 @@ function readFields(kind: LogRecord['kind'], reader: BinaryReader): LogRecord {
     case 'stage':
       return { kind, key: readKey(reader), bodyId: reader.hex(16) as BodyId };
     case 'watermark':
-      return { kind, arc: readArc(reader), watermark: reader.ballot() };
+      return { kind, arc: readRange(reader), watermark: reader.ballot() };
     case 'release':
-      return { kind, keys: reader.list(LIST_MAX, 20, readKey) };
+      return { kind, keys: reader.list(MAX_LIST_LENGTH, 20, readKey) };
     case 'adopt-layout':
-      return { kind, layout: readLayout(reader), discards: reader.list(LIST_MAX, 16, readArc) };
+      return { kind, layout: readLayout(reader), discards: reader.list(MAX_LIST_LENGTH, 16, readRange) };
     case 'slot':
       return {
         kind,
@@ -245,7 +252,7 @@ function readFields(kind: LogRecord['kind'], reader: BinaryReader): LogRecord {
         },
       };
     case 'caught':
-      return { kind, epoch: reader.u64(), arcEnds: reader.list(LIST_MAX, 8, (r) => r.u64() as Position) };
+      return { kind, epoch: reader.u64(), arcEnds: reader.list(MAX_LIST_LENGTH, 8, (r) => r.u64() as Position) };
     case 'promised-founder':
       return { kind, founder: reader.hex(16) as NodeId };
     case 'remember':
@@ -255,7 +262,7 @@ function readFields(kind: LogRecord['kind'], reader: BinaryReader): LogRecord {
     case 'ceiling':
       return { kind, ballot: reader.ballot() };
     case 'erase':
-      return { kind, entries: reader.list(LIST_MAX, 20, (r) => ({ key: readKey(r), ballot: r.ballot() })) };
+      return { kind, entries: reader.list(MAX_LIST_LENGTH, 20, (r) => ({ key: readKey(r), ballot: r.ballot() })) };
     case 'body-file':
       return {
         kind,
@@ -273,11 +280,11 @@ function readKey(reader: BinaryReader): ObjectKey {
   return reader.hex(20) as ObjectKey;
 }
 
-function writeArc(writer: BinaryWriter, arc: RingArc): void {
-  writer.u64(arc.from);
-  writer.u64(arc.to);
+function writeRange(writer: BinaryWriter, range: RingArc): void {
+  writer.u64(range.from);
+  writer.u64(range.to);
 }
 
-function readArc(reader: BinaryReader): RingArc {
+function readRange(reader: BinaryReader): RingArc {
   return { from: reader.u64() as Position, to: reader.u64() as Position };
 }

@@ -1,25 +1,24 @@
 /**
- * Reads the log back at start and tells a torn tail from corruption.
+ * Replays the log at startup and distinguishes a torn tail from corruption.
  *
- * A batch is written only after the one before it is durable and says so. So the bytes after the last valid batch are
- * either zeros, or one torn batch that nobody was promised: cut off. But where a *later* batch is found that says
- * "everything up to here was durable", or a later segment begins further on, acknowledged data is corrupt: the node
- * must not go on, and nothing is changed on disk. That the very last batch is corrupt can't be told from a torn one;
- * peers that remember this node's log position find it (rule R16).
+ * A batch is written only after the previous one is durable, and it records that durable position. After a crash, the
+ * last valid batch is therefore followed by zeros or by one torn, unacknowledged batch, which is truncated. If a later
+ * batch or segment proves that the invalid data was once durable, acknowledged data is corrupt: recovery fails and
+ * leaves the disk unmodified. Corruption of the final batch is indistinguishable from a torn write. Peers detect that
+ * case because they track this node's log position (R16).
  *
- * The state is made of records alone. A corrupt body in a batch that was durable doesn't end the start: it is reported,
- * and it may have been replaced since.
+ * State is derived from records only, so a corrupt body in a durable batch is reported but does not fail recovery.
  *
- * With a checkpoint only what came after it is read and repeated. The segments before it are opened, not read: what is
- * in them is checked when it is used, and some may have been removed since. The checkpoint says where each of them
- * begins, so not even their headers are needed.
+ * With a checkpoint, only later batches are replayed. Earlier segments are opened but not scanned, and their contents
+ * are verified on use. The checkpoint records where each one starts, so their headers are not required.
  *
- * A last batch that is whole was perhaps never synced: its writer was killed, or a sync failed and left it in the page
- * cache alone, marked as clean. From now on it is shown to others, so its caller writes it again, durably.
+ * A valid final batch may exist only in the page cache, if the process was killed or a failed fsync marked its pages
+ * clean. Its contents are about to become visible to peers, so the caller rewrites it durably.
  *
- * Recovery only reads; its caller cuts the tail and writes that batch once all is known to be well. Cost: one pass over
- * the repeated part in windows. Source: protocol#damaged-starts; [ProtocolAware18] "Crash-corruption disentanglement";
- * [FsyncFailures] "Can applications recover from fsync failures?".
+ * This module only reads. The caller truncates and rewrites the tail after all checks have passed.
+ *
+ * Source: protocol#damaged-starts; [ProtocolAware18] "Crash-corruption disentanglement"; [FsyncFailures] "Can
+ * applications recover from fsync failures?".
  */
 import { crc32 } from '../../common/encoding/crc32.ts';
 import { must } from '../../common/domain/assert.ts';
@@ -48,7 +47,7 @@ import { readTwice } from '../unreadable.ts';
 
 export interface LogRecoveryDeps {
   readonly disk: Disk;
-  /** Awaited before a read that failed is made again. */
+  /** Delay before retrying a failed read. */
   readonly pause: () => Promise<void>;
 }
 
@@ -58,12 +57,12 @@ export interface LogRecoveryOptions {
   readonly salt: Buffer;
 }
 
-/** Repeats one change. `bodyBytes`: size of the body behind the record. */
+/** Applies one replayed record. `bodyBytes` is the size of its inline body. */
 export type ApplyRecord = (record: LogRecord, at: Appended, bodyBytes: number) => void;
 
-/** Where the repetition begins: what is before is in a checkpoint. */
+/** The checkpoint position at which replay starts. */
 export interface ReplayStart extends LogBoundary {
-  /** Those that the checkpoint knows of; the last one is where the repetition begins. */
+  /** Segments listed in the checkpoint. Replay starts in the last one. */
   readonly segments: readonly SegmentPlace[];
 }
 
@@ -71,13 +70,13 @@ export interface LogRecovered {
   readonly kind: 'recovered';
   readonly segments: readonly Segment[];
   readonly end: LogEnd;
-  /** Length to which the last segment has to be cut; null when it ends well. */
+  /** Length to truncate the last segment to, or null if its tail is not torn. */
   readonly cutBytes: number | null;
-  /** The last batch of the last segment, which may be in the page cache alone; null when that segment has none. */
+  /** The final batch, which may exist only in the page cache. Null if the last segment is empty. */
   readonly lastBatch: BatchBytes | null;
-  /** Log positions of bodies in the repeated part that fail their checksum. */
+  /** Log positions of replayed bodies with a checksum mismatch. */
   readonly corruptBodies: ReadonlySet<number>;
-  /** Segments to be removed: a last one whose header never got durable, and those that were removed before. */
+  /** Segment files to delete: a final one whose header never became durable, and any whose deletion a crash undid. */
   readonly leftovers: readonly string[];
 }
 
@@ -95,7 +94,7 @@ export interface LogDamage {
   readonly detail: string;
 }
 
-/** `start` null: the whole log is repeated, from its first segment on. */
+/** Replays the log from `start`, or from the first segment if it is null. On success the segments are left open. */
 export async function recoverLog(
   deps: LogRecoveryDeps,
   options: LogRecoveryOptions,
@@ -112,8 +111,8 @@ export async function recoverLog(
   }
 }
 
-type Opened =
-  /** `header` null: it is invalid or can't be read. */
+type OpenSegmentResult =
+  /** `header` is null if it is invalid or unreadable. */
   | { readonly kind: 'opened'; readonly source: FileWindows; readonly header: SegmentHeader | null }
   | Exclude<LogRecoveryOutcome, LogRecovered>;
 
@@ -137,109 +136,115 @@ class LogRecovery {
       .map(parseSegmentName)
       .filter((number) => number !== null)
       .sort((a, b) => a - b);
-    const known = new Map(start?.segments.map((place) => [place.number, place]));
+    const extents = new Map(start?.segments.map((extent) => [extent.number, extent]));
     const first = start?.segments.at(-1)?.number ?? 1;
     for (const number of numbers.filter((number) => number < first)) {
-      const place = known.get(number);
-      if (place === undefined) {
+      const extent = extents.get(number);
+      if (extent === undefined) {
         this.#leftovers.push(this.#path(number));
         continue;
       }
-      const opened = await this.#open(number, place);
+      const opened = await this.#open(number, extent);
       if (opened.kind !== 'opened') return opened;
-      // What a file that was cut short has lost is in no segment.
-      const heldBytes = Math.max(0, opened.source.size - SEGMENT_HEADER_BYTES);
-      must(this.segments.at(-1), 'segment just opened').end = Math.min(place.end, place.position + heldBytes);
+      // If the file was truncated, the missing positions must not resolve to this segment.
+      const dataBytes = Math.max(0, opened.source.size - SEGMENT_HEADER_BYTES);
+      must(this.segments.at(-1), 'opened segment').end = Math.min(extent.end, extent.position + dataBytes);
     }
-    return this.#repeat(
+    return this.#replay(
       numbers.filter((number) => number >= first),
       first,
       start,
     );
   }
 
-  async #repeat(numbers: readonly number[], first: number, start: ReplayStart | null): Promise<LogRecoveryOutcome> {
+  async #replay(numbers: readonly number[], first: number, start: ReplayStart | null): Promise<LogRecoveryOutcome> {
     const { salt } = this.#options;
     let end: LogEnd = { position: start?.position ?? 0, sequence: start?.sequence ?? 1, fileBytes: 0 };
-    let cutBytes: number | null = null;
+    let truncateTo: number | null = null;
     let lastBatch: BatchBytes | null = null;
-    const recovered = (): LogRecovered => ({
+    const buildResult = (): LogRecovered => ({
       kind: 'recovered',
       segments: this.segments,
       end,
-      cutBytes,
+      cutBytes: truncateTo,
       lastBatch,
       corruptBodies: this.#corruptBodies,
       leftovers: this.#leftovers,
     });
-    if (numbers.length === 0 && start !== null) return this.#damage(first, 0, `segment ${first} is missing`);
+    if (numbers.length === 0 && start !== null) return this.#toCorruption(first, 0, `segment ${first} is missing`);
     for (const [index, number] of numbers.entries()) {
-      const damaged = (offset: number, detail: string): LogDamage => this.#damage(number, offset, detail);
-      if (number !== first + index) return damaged(0, `segment ${first + index} is missing`);
+      const reportCorruption = (offset: number, detail: string): LogDamage =>
+        this.#toCorruption(number, offset, detail);
+      if (number !== first + index) return reportCorruption(0, `segment ${first + index} is missing`);
       const isLast = index === numbers.length - 1;
-      const place = index === 0 ? (start?.segments.at(-1) ?? null) : null;
-      const opened = await this.#open(number, place);
+      const extent = index === 0 ? (start?.segments.at(-1) ?? null) : null;
+      const opened = await this.#open(number, extent);
       if (opened.kind !== 'opened') return opened;
       const { source, header } = opened;
-      const begin = place ?? header;
+      const begin = extent ?? header;
       if (begin === null) {
-        // It was begun once everything before it was durable: a batch there that looks torn is damage.
-        const isUnborn =
-          isLast && cutBytes === null && (await findTail(source, SEGMENT_HEADER_BYTES, salt, end.position)) === 'zeros';
-        if (!isUnborn) return damaged(0, 'the segment header is invalid');
+        // A segment is created only after all earlier data is durable, so a torn batch before it means corruption.
+        const isUninitialized =
+          isLast &&
+          truncateTo === null &&
+          (await classifyTail(source, SEGMENT_HEADER_BYTES, salt, end.position)) === 'zeros';
+        if (!isUninitialized) return reportCorruption(0, 'invalid segment header');
         await this.segments.pop()?.file.close();
         this.#leftovers.push(this.#path(number));
-        return recovered();
+        return buildResult();
       }
-      if (place === null && (begin.position !== end.position || header?.sequence !== end.sequence)) {
-        return damaged(0, `it begins at position ${begin.position}, but the segment before it ends at ${end.position}`);
+      if (extent === null && (begin.position !== end.position || header?.sequence !== end.sequence)) {
+        return reportCorruption(
+          0,
+          `the segment starts at position ${begin.position}, but the previous one ends at ${end.position}`,
+        );
       }
-      const before = this.segments.at(-2);
-      if (before !== undefined && place === null) before.end = begin.position;
+      const previous = this.segments.at(-2);
+      if (previous !== undefined && extent === null) previous.end = begin.position;
       const from = SEGMENT_HEADER_BYTES + end.position - begin.position;
       if (from > source.size)
-        return damaged(source.size, `the log ends before position ${end.position}, where a checkpoint was taken`);
-      const task: BatchesTask = { segment: number, isLast, from: { ...end, offset: from }, salt };
-      const read = await readBatches(source, task, this.#apply, this.#corruptBodies);
-      if (read.kind === 'not-understood') return damaged(read.offset, read.detail);
+        return reportCorruption(source.size, `the log ends before the checkpoint position ${end.position}`);
+      const task: ReplayTask = { segment: number, isLast, from: { ...end, offset: from }, salt };
+      const read = await replayBatches(source, task, this.#apply, this.#corruptBodies);
+      if (read.kind === 'undecodable') return reportCorruption(read.offset, read.detail);
       const { offset, position, sequence } = read.end;
-      const tail = await findTail(source, offset, salt, position);
-      if (tail === 'corrupt') return damaged(offset, 'acknowledged data before a later batch is unreadable');
-      if (isLast && source.isUnreadableFrom(offset)) return damaged(offset, 'the end of the log cannot be read');
-      cutBytes = tail === 'torn' ? offset : null;
-      end = { position, sequence, fileBytes: cutBytes ?? source.size };
+      const tail = await classifyTail(source, offset, salt, position);
+      if (tail === 'corrupt') return reportCorruption(offset, 'acknowledged data is corrupt (a later batch exists)');
+      if (isLast && source.isUnreadableFrom(offset))
+        return reportCorruption(offset, 'the end of the log cannot be read');
+      truncateTo = tail === 'torn' ? offset : null;
+      end = { position, sequence, fileBytes: truncateTo ?? source.size };
       lastBatch =
         read.lastAt === null
           ? null
           : { offset: read.lastAt, bytes: Buffer.from(await source.view(read.lastAt, offset - read.lastAt)) };
     }
-    return recovered();
+    return buildResult();
   }
 
-  /** Opens the segment as the last one so far. `place`: where a checkpoint has it. */
-  async #open(number: number, place: SegmentPlace | null): Promise<Opened> {
-    const { disk, pause } = this.#deps;
+  /** Opens a segment and appends it to `segments`. `extent` is its position according to the checkpoint, if any. */
+  async #open(number: number, extent: SegmentPlace | null): Promise<OpenSegmentResult> {
+    const { disk, pause: retryDelay } = this.#deps;
     const { keyBits, salt } = this.#options;
     const file = await disk.open(this.#path(number), 'update');
-    const segment = { number, position: place?.position ?? 0, end: null, file };
+    const segment = { number, position: extent?.position ?? 0, end: null, file };
     this.segments.push(segment);
-    const source = new FileWindows(file, await file.size(), pause);
-    // Just the header: most segments are only opened, and a sector further back that can't be read is no matter of the
-    // start.
-    const bytes = await readTwice(() => file.read(0, SEGMENT_HEADER_BYTES), pause);
+    const source = new FileWindows(file, await file.size(), retryDelay);
+    // Read only the header. Most segments are not replayed, and a bad sector in one must not fail startup.
+    const bytes = await readTwice(() => file.read(0, SEGMENT_HEADER_BYTES), retryDelay);
     const parsed = parseSegmentHeader(bytes ?? Buffer.alloc(0), salt);
     if (parsed.kind === 'newer') return parsed;
     if (parsed.kind === 'invalid') return { kind: 'opened', source, header: null };
     const { header } = parsed;
-    const isMoved = place !== null && header.position !== place.position;
-    if (header.number !== number || header.keyBits !== keyBits || isMoved) {
-      return this.#damage(number, 0, 'the segment header is of another log');
+    const isMisplaced = extent !== null && header.position !== extent.position;
+    if (header.number !== number || header.keyBits !== keyBits || isMisplaced) {
+      return this.#toCorruption(number, 0, 'the segment header belongs to another log');
     }
     segment.position = header.position;
     return { kind: 'opened', source, header };
   }
 
-  #damage(number: number, offset: number, detail: string): LogDamage {
+  #toCorruption(number: number, offset: number, detail: string): LogDamage {
     return { kind: 'damaged', file: this.#path(number), offset, detail };
   }
 
@@ -248,56 +253,56 @@ class LogRecovery {
   }
 }
 
-/** Where a batch begins, or would begin. */
-interface BatchPlace extends LogBoundary {
-  /** In the segment's file. */
+/** The location at which a batch starts, or is expected to. */
+interface BatchCursor extends LogBoundary {
+  /** Offset in the segment file. */
   readonly offset: number;
 }
 
-interface BatchesTask {
+interface ReplayTask {
   readonly segment: number;
-  /** No later segment has been begun. */
+  /** Whether this is the last segment of the log. */
   readonly isLast: boolean;
-  readonly from: BatchPlace;
+  readonly from: BatchCursor;
   readonly salt: Buffer;
 }
 
-type BatchesRead =
-  | { readonly kind: 'read'; readonly lastAt: number | null; readonly end: BatchPlace }
-  | { readonly kind: 'not-understood'; readonly offset: number; readonly detail: string };
+type ReplayResult =
+  | { readonly kind: 'read'; readonly lastAt: number | null; readonly end: BatchCursor }
+  | { readonly kind: 'undecodable'; readonly offset: number; readonly detail: string };
 
-/** Applies valid batches one after the other, up to the first that isn't. */
-async function readBatches(
+/** Applies batches in order, stopping at the first invalid one. */
+async function replayBatches(
   source: FileWindows,
-  task: BatchesTask,
+  task: ReplayTask,
   apply: ApplyRecord,
   corruptBodies: Set<number>,
-): Promise<BatchesRead> {
+): Promise<ReplayResult> {
   let at = task.from;
-  let lastAt: number | null = null;
+  let lastBatchOffset: number | null = null;
   for (;;) {
-    const header = await batchHeader(source, task, at);
-    if (header === null) return { kind: 'read', lastAt, end: at };
+    const header = await readBatchHeader(source, task, at);
+    if (header === null) return { kind: 'read', lastAt: lastBatchOffset, end: at };
     const payload = await source.view(at.offset + BATCH_HEADER_BYTES, header.payloadBytes);
-    const records = recordsOf(payload, header);
-    if (records === null) return { kind: 'read', lastAt, end: at };
+    const records = splitRecords(payload, header);
+    if (records === null) return { kind: 'read', lastAt: lastBatchOffset, end: at };
     const batchBytes = BATCH_HEADER_BYTES + header.payloadBytes;
-    const next: BatchPlace = {
+    const next: BatchCursor = {
       offset: at.offset + batchBytes,
       position: at.position + batchBytes,
       sequence: at.sequence + 1,
     };
-    // A batch is durable before anything behind it is written: only the last one can be torn.
+    // Each batch is durable before the next is written, so only the last can be torn.
     const isCorrupt = records.some(({ isBodyCorrupt }) => isBodyCorrupt);
-    const isTorn = isCorrupt && task.isLast && (await batchHeader(source, task, next)) === null;
-    if (isTorn) return { kind: 'read', lastAt, end: at };
+    const isTorn = isCorrupt && task.isLast && (await readBatchHeader(source, task, next)) === null;
+    if (isTorn) return { kind: 'read', lastAt: lastBatchOffset, end: at };
     for (const found of records) {
       let record: LogRecord;
       try {
         record = readLogRecord(found.type, new BinaryReader(payload, found.start + RECORD_HEADER_BYTES, found.end));
       } catch (error) {
         if (!(error instanceof DecodeError)) throw error;
-        return { kind: 'not-understood', offset: at.offset + BATCH_HEADER_BYTES + found.start, detail: error.message };
+        return { kind: 'undecodable', offset: at.offset + BATCH_HEADER_BYTES + found.start, detail: error.message };
       }
       const recordAt = at.position + BATCH_HEADER_BYTES + found.start;
       const recordBytes = found.end - found.start;
@@ -308,31 +313,35 @@ async function readBatches(
         found.bodyBytes ?? 0,
       );
     }
-    lastAt = at.offset;
+    lastBatchOffset = at.offset;
     at = next;
   }
 }
 
-/** Null: no batch that belongs there begins there. */
-async function batchHeader(source: FileWindows, task: BatchesTask, place: BatchPlace): Promise<BatchHeader | null> {
-  const header = parseBatchHeader(await source.view(place.offset, BATCH_HEADER_BYTES), 0, task.salt);
+/** Returns null unless a valid header with the expected segment, position and sequence is at the cursor. */
+async function readBatchHeader(
+  source: FileWindows,
+  task: ReplayTask,
+  extent: BatchCursor,
+): Promise<BatchHeader | null> {
+  const header = parseBatchHeader(await source.view(extent.offset, BATCH_HEADER_BYTES), 0, task.salt);
   if (header?.segment !== task.segment) return null;
-  return header.position === place.position && header.sequence === place.sequence ? header : null;
+  return header.position === extent.position && header.sequence === extent.sequence ? header : null;
 }
 
-interface FoundRecord {
+interface RecordSlice {
   readonly type: number;
   readonly start: number;
   readonly end: number;
-  /** Of the body behind it; null: it has none. */
+  /** Size of the inline body, or null if there is none. */
   readonly bodyBytes: number | null;
   readonly isBodyCorrupt: boolean;
 }
 
-/** The records of a batch's payload; null unless they are what was written, whatever became of their bodies. */
-function recordsOf(payload: Buffer, header: BatchHeader): readonly FoundRecord[] | null {
+/** Splits a batch payload into records. Returns null if any record is invalid. Corrupt bodies are only flagged. */
+function splitRecords(payload: Buffer, header: BatchHeader): readonly RecordSlice[] | null {
   if (payload.length !== header.payloadBytes) return null;
-  const records: FoundRecord[] = [];
+  const records: RecordSlice[] = [];
   let at = 0;
   for (let i = 0; i < header.count; i++) {
     if (at + RECORD_HEADER_BYTES > payload.length) return null;
@@ -354,15 +363,15 @@ function recordsOf(payload: Buffer, header: BatchHeader): readonly FoundRecord[]
   return at === payload.length ? records : null;
 }
 
-/** What lies behind the last valid batch, which ends at log position `position`. */
-async function findTail(
+/** Classifies the data after the last valid batch, which ends at log position `position`. */
+async function classifyTail(
   source: FileWindows,
   from: number,
   salt: Buffer,
   position: number,
 ): Promise<'zeros' | 'torn' | 'corrupt'> {
   let found: 'zeros' | 'torn' = 'zeros';
-  // Windows overlap by a header, so that none is missed between two of them.
+  // Windows overlap so that a header spanning two of them is not missed.
   for (let offset = from; offset < source.size; offset += WINDOW_BYTES - BATCH_HEADER_BYTES) {
     const window = await source.view(offset, Math.min(WINDOW_BYTES, source.size - offset));
     if (!isZeros(window)) found = 'torn';

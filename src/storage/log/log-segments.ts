@@ -1,27 +1,27 @@
 /**
- * The log's segment files: which one holds a position, reads that are under way, and taking one away.
+ * Tracks the open segment files and maps log positions to them.
  *
- * Only whole segments go, and only those that nothing points at any more (see log-upkeep.ts). A read that began before
- * keeps the file open until it ends, so it never meets a closed one; a position in a segment that is gone is answered
- * with `holds`, never with another segment's bytes: each segment knows where it ends, because its neighbour may be
- * gone.
+ * Only unreferenced segments are removed (see log-upkeep.ts). Reads are reference counted, so a removed file stays open
+ * until they complete. Each segment stores its own end position, so a position in a removed segment never resolves to a
+ * neighbor.
+ *
  * Source: protocol#log.
  */
 import { assert, must } from '../../common/domain/assert.ts';
 import type { DiskFile } from '../../common/ports/disk.ts';
 import { SEGMENT_HEADER_BYTES } from './log-format.ts';
 
-/** A segment file that is open for reading; the last one is written too. */
+/** An open segment file. Only the last one is written. */
 export interface Segment {
   readonly number: number;
-  /** Log position of its first batch. */
+  /** Log position of the first batch. */
   readonly position: number;
-  /** Position behind its last batch; null: it is the last one and grows. */
+  /** Log position after the last batch, or null for the active segment. */
   readonly end: number | null;
   readonly file: DiskFile;
 }
 
-interface HeldSegment {
+interface OpenSegment {
   readonly number: number;
   readonly position: number;
   end: number | null;
@@ -31,16 +31,16 @@ interface HeldSegment {
 }
 
 export class LogSegments {
-  /** By position. */
-  readonly #segments: HeldSegment[];
+  /** Sorted by position. */
+  readonly #segments: OpenSegment[];
   #bytes = 0;
 
   constructor(segments: readonly Segment[]) {
     this.#segments = segments.map((segment) => ({ ...segment, readers: 0, isRemoved: false }));
-    for (const segment of segments) if (segment.end !== null) this.#bytes += bytesOf(segment, segment.end);
+    for (const segment of segments) if (segment.end !== null) this.#bytes += getSegmentBytes(segment, segment.end);
   }
 
-  /** Oldest first. */
+  /** Returns the segments, oldest first. */
   all(): readonly Segment[] {
     return this.#segments;
   }
@@ -49,31 +49,31 @@ export class LogSegments {
     return this.#segments.at(-1) ?? null;
   }
 
-  /** Bytes of all segments when the log ends at `end`. */
+  /** Returns the total size of all segments, given the log's end position. */
   bytes(end: number): number {
     const last = this.#segments.at(-1);
-    return last === undefined ? 0 : this.#bytes + bytesOf(last, end);
+    return last === undefined ? 0 : this.#bytes + getSegmentBytes(last, end);
   }
 
-  /** A new last segment, which begins where the one before ends. */
+  /** Adds a new active segment, ending the previous one at `position`. */
   add(number: number, position: number, file: DiskFile): Segment {
-    const before = this.#segments.at(-1);
-    if (before !== undefined) {
-      before.end = position;
-      this.#bytes += bytesOf(before, position);
+    const previous = this.#segments.at(-1);
+    if (previous !== undefined) {
+      previous.end = position;
+      this.#bytes += getSegmentBytes(previous, position);
     }
     const segment = { number, position, end: null, file, readers: 0, isRemoved: false };
     this.#segments.push(segment);
     return segment;
   }
 
-  /** Null: the position is in none. */
+  /** Returns the segment that contains the position, or null. */
   find(position: number): Segment | null {
     return this.#find(position);
   }
 
   async read(position: number, length: number): Promise<Buffer> {
-    const segment = must(this.#find(position), 'segment of a position');
+    const segment = must(this.#find(position), 'segment for log position');
     segment.readers++;
     try {
       return await segment.file.read(SEGMENT_HEADER_BYTES + position - segment.position, length);
@@ -83,13 +83,13 @@ export class LogSegments {
     }
   }
 
-  /** Takes a segment out; its file is closed once nobody reads it. The caller removes the name. */
+  /** Removes a segment, closing its file once no reads are in flight. The caller unlinks the file. */
   async remove(number: number): Promise<void> {
     const index = this.#segments.findIndex((segment) => segment.number === number);
-    const segment = must(this.#segments[index], 'a segment to be removed');
-    assert(segment.end !== null, 'the segment that is written stays');
+    const segment = must(this.#segments[index], 'segment to remove');
+    assert(segment.end !== null, 'the active segment must not be removed');
     this.#segments.splice(index, 1);
-    this.#bytes -= bytesOf(segment, segment.end);
+    this.#bytes -= getSegmentBytes(segment, segment.end);
     segment.isRemoved = true;
     if (segment.readers === 0) await segment.file.close();
   }
@@ -98,7 +98,7 @@ export class LogSegments {
     for (const segment of this.#segments) await segment.file.close();
   }
 
-  #find(position: number): HeldSegment | null {
+  #find(position: number): OpenSegment | null {
     let low = 0;
     let high = this.#segments.length;
     while (low < high) {
@@ -111,6 +111,6 @@ export class LogSegments {
   }
 }
 
-function bytesOf(segment: { readonly position: number }, end: number): number {
+function getSegmentBytes(segment: { readonly position: number }, end: number): number {
   return SEGMENT_HEADER_BYTES + end - segment.position;
 }

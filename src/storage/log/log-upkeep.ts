@@ -1,24 +1,22 @@
 /**
- * What keeps the log short: a checkpoint from time to time, away with the segments that nothing needs any more, and
- * compaction of those that little is left of.
+ * Bounds the size of the log through checkpoints, segment removal and compaction. A round starts each time the log has
+ * grown by `checkpointBytes`:
  *
- *   log grew by checkpointBytes --> checkpoint, durable --> drop the third newest checkpoint, and the segments that end
- *        ^                                                  before the *older* of the two kept, unless in the new one
- *        |                                                        |
- *        |            enough to give back: at once                v
- *        +------------------------------------------- copy what is in use in segments with a live share of at most
- *                                                     liveShareMin to the end of the log
+ *   1. Write a checkpoint and delete all but the two newest.
+ *   2. Delete the unreferenced segments that end before the older of the two.
+ *   3. Compact the segments whose live fraction is at most `liveShareMin`.
+ *   4. Repeat immediately if another checkpoint would reclaim enough space.
  *
- * Two checkpoints are kept, so that a damaged one costs a longer start and nothing else. All is done by one task at a
- * time. It is paced, because it shares the disk with clients, but for a log that has become far too long; a store that
- * stops doesn't wait for it, and writes one last checkpoint when that makes the next start clearly shorter.
+ * Keeping two checkpoints means that a corrupt one only lengthens startup. One round runs at a time. It is throttled to
+ * protect client I/O, unless the log has become oversized. Shutdown aborts the round and writes a final checkpoint if
+ * that would clearly speed up the next startup.
  *
- * A full disk ends an attempt, and a later one may succeed. Any other error of the disk is the log's own: the process
- * ends.
+ * A full disk aborts the round, which is retried later. Any other disk error is fatal.
  *
- * Cost: a checkpoint for each checkpointBytes of log, or for as many bytes as the last checkpoint had: so at most every
- * second byte written is of a checkpoint; and at most one byte copied for each byte given back. The log is at most live
- * / liveShareMin + 3 checkpointBytes long, and what comes in while a round goes on.
+ * Cost: the checkpoint interval is at least the size of the last checkpoint, so checkpoints account for at most half of
+ * all bytes written. Compaction copies at most one byte per byte reclaimed. Log size is bounded by `live / liveShareMin
+ * + 3 * checkpointBytes`, plus whatever is written during a round.
+ *
  * Source: protocol#checkpoints; [LFS] "Segment cleaning policies".
  */
 import { elapsedMs } from '../../common/domain/instant.ts';
@@ -38,11 +36,11 @@ import { liveShare, unnamedSegments, type SegmentCensus } from './segment-census
 import type { StoreState } from '../store-state.ts';
 
 export interface LogUpkeepTuning {
-  /** Bytes of log between two checkpoints at least. Higher: less to write, a longer start after a crash. */
+  /** Minimum log growth between checkpoints. A higher value means fewer writes but longer crash recovery. */
   readonly checkpointBytes: number;
-  /** Live part of a segment, 0 to 1, up to which it is compacted. Higher: a shorter log, more copying. */
+  /** Segments with at most this live fraction (0 to 1) are compacted. A higher value reclaims more but copies more. */
   readonly liveShareMin: number;
-  /** Bytes a second that are read or written in the background. Higher: sooner done, more felt by clients. */
+  /** Rate limit for background reads and writes. */
   readonly bytesPerSecond: number;
 }
 
@@ -52,20 +50,20 @@ export interface LogUpkeepDeps {
   readonly operatorLog: Log;
   readonly log: WriteAheadLog;
   readonly state: StoreState;
-  /** Rejects when the directory is another process's. */
+  /** Rejects if another process has taken over the data directory. */
   readonly confirmOwner: () => Promise<void>;
   readonly onFailure: (error: unknown) => void;
-  /** `key`: of the register that it is a part of; null: of none, or unknown. */
+  /** `key` is the affected register, or null if there is none or it is unknown. */
   readonly onDamage: (detail: string, key: ObjectKey | null) => void;
 }
 
-/** What the upkeep has done since the start, and what it found last. */
+/** Maintenance statistics. Counters are cumulative since startup. */
 export interface UpkeepReport {
-  /** Bytes of the log that something points at, when they were counted last: at the start, and by each checkpoint. */
+  /** Referenced log bytes, measured at startup and at each checkpoint. */
   readonly liveBytes: number;
-  /** Bytes of log that a start would repeat. */
+  /** Log bytes that a restart would replay. */
   readonly sinceCheckpointBytes: number;
-  /** Of the newest checkpoint; 0: there is none. */
+  /** Size of the newest checkpoint, or 0 if there is none. */
   readonly checkpointBytes: number;
   readonly checkpointMs: number;
   readonly checkpoints: number;
@@ -75,45 +73,42 @@ export interface UpkeepReport {
 }
 
 export interface LogUpkeepOptions extends LogUpkeepTuning {
-  /** The log's. */
+  /** The log directory. */
   readonly directory: string;
   readonly nodeId: string;
   readonly keyBits: number;
   readonly salt: Buffer;
 }
 
-/**
- * A part of checkpointBytes that the log must have grown for a checkpoint at a stop, and before a failed one is tried
- * again.
- */
-const SMALL_PART = 16;
-/** Repeating a byte of log takes at least this many times as long as writing a byte of a checkpoint. */
-const REPEATING_COSTS = 4;
-/** A log this many times as long as what is live in it, beside the checkpoints' share, is shortened without pauses. */
-const FAR_TOO_LONG = 3;
-/** Milliseconds that a pause is worth a timer. */
-const PAUSE_MS_MIN = 5;
+/** The log must grow by `checkpointBytes` divided by this before a shutdown checkpoint or a retry. */
+const MIN_GROWTH_DIVISOR = 16;
+/** Lower bound on the cost of replaying a log byte, relative to writing a checkpoint byte. */
+const REPLAY_COST_FACTOR = 4;
+/** Throttling stops when the log exceeds this multiple of its live data plus two checkpoint intervals. */
+const OVERSIZE_FACTOR = 3;
+/** Shorter delays are accumulated instead of scheduling a timer. */
+const MIN_DELAY_MS = 5;
 
-/** Bytes of segments that are compacted by one walk of the index: one segment of the usual size. */
+/** Segment bytes compacted per index scan. Equals the default segment size. */
 const GROUP_BYTES = 64 * 1024 * 1024;
 const NOTHING_COPIED: Compacted = { copiedBytes: 0, corrupt: new Set() };
 
-/** The store stops. */
-class Stopped extends Error {}
+/** Aborts a round when the store is closing. */
+class AbortedError extends Error {}
 
 export class LogUpkeep {
   readonly #deps: LogUpkeepDeps;
   readonly #options: LogUpkeepOptions;
   #newest: Checkpoint | null;
-  /** Log position from which on the next checkpoint is due. */
+  /** Log position at which the next checkpoint is due. */
   #dueAt: number;
   #task: Promise<void> | null = null;
   #isStopping = false;
-  #isHurried = false;
-  #pausing: { readonly timer: Timer; readonly stop: () => void } | null = null;
-  #owedMs = 0;
-  #census: SegmentCensus;
-  /** Segments with a record that can't be read: they stay. */
+  #isUnthrottled = false;
+  #pendingDelay: { readonly timer: Timer; readonly stop: () => void } | null = null;
+  #accruedDelayMs = 0;
+  #usage: SegmentCensus;
+  /** Segments that must be kept because they contain an unreadable record. */
   readonly #corrupt = new Set<number>();
   #checkpoints = 0;
   #checkpointMs = 0;
@@ -124,18 +119,18 @@ export class LogUpkeep {
   constructor(
     deps: LogUpkeepDeps,
     options: LogUpkeepOptions,
-    found: { readonly checkpoint: Checkpoint | null; readonly census: SegmentCensus },
+    initial: { readonly checkpoint: Checkpoint | null; readonly usage: SegmentCensus },
   ) {
     this.#deps = deps;
     this.#options = options;
-    this.#newest = found.checkpoint;
-    this.#census = found.census;
-    this.#dueAt = this.#dueAfter(found.checkpoint);
+    this.#newest = initial.checkpoint;
+    this.#usage = initial.usage;
+    this.#dueAt = this.#computeDuePosition(initial.checkpoint);
   }
 
   report(): UpkeepReport {
     return {
-      liveBytes: this.#census.total,
+      liveBytes: this.#usage.total,
       sinceCheckpointBytes: this.#deps.log.durablePosition - (this.#newest?.position ?? 0),
       checkpointBytes: this.#newest?.bytes ?? 0,
       checkpointMs: this.#checkpointMs,
@@ -146,17 +141,17 @@ export class LogUpkeep {
     };
   }
 
-  /** The log has grown. */
+  /** Starts a round if a checkpoint is due. Called after each durable batch. */
   batchDone(): void {
     if (this.#task !== null || this.#isStopping || this.#deps.log.durablePosition < this.#dueAt) return;
-    this.#task = this.#attempt(() => this.#round()).finally(() => {
+    this.#task = this.#attempt(() => this.#runRound()).finally(() => {
       this.#task = null;
     });
   }
 
-  /** A checkpoint as soon as may be: there is something in the log that no start should have to repeat. */
+  /** Requests a checkpoint as soon as possible, so that recovery will not need to replay the current log. */
   checkpointSoon(): void {
-    // One that is under way may have begun before.
+    // A checkpoint in progress may predate the request.
     if (this.#task !== null)
       void this.#task.then(() => {
         this.checkpointSoon();
@@ -166,39 +161,41 @@ export class LogUpkeep {
   }
 
   /**
-   * Reads the checkpoints back. A new one is written if one is corrupt, or if the log has grown since the newest: what
-   * a start would repeat is read by nobody until then. False: one was corrupt.
+   * Verifies the checkpoint files. Requests a new checkpoint if one is corrupt, or if the log has grown since the
+   * newest one, because that part of the log is otherwise unverified until the next replay.
+   *
+   * @returns False if a checkpoint was corrupt.
    */
   async verify(pause: () => Promise<void>): Promise<boolean> {
     const { disk, log, operatorLog } = this.#deps;
     const { directory } = this.#options;
     const newest = this.#newest;
     let intact: Checkpoint | null = null;
-    let isSound = true;
+    let isIntact = true;
     const positions = (await disk.list(directory)).map(parseCheckpointName).filter((position) => position !== null);
     for (const position of positions.sort((a, b) => a - b)) {
       const file = `${directory}/${checkpointName(position)}`;
       const read = await verifyCheckpoint({ disk, pause }, file, this.#options);
       if (read?.kind === 'read') intact = read;
       if (read?.kind !== 'damaged') continue;
-      isSound = false;
+      isIntact = false;
       const { offset, detail } = read;
-      operatorLog.error('a checkpoint is corrupt: a new one is written', { file, offset, detail });
-      // What the intact one needs stays until there are two again.
+      operatorLog.error('Corrupt checkpoint detected; writing a new one', { file, offset, detail });
+      // Retain the segments that the intact checkpoint needs until there are two valid checkpoints again.
       if (position === newest?.position && newest === this.#newest) this.#newest = intact;
     }
-    if (!isSound || log.durablePosition > (newest?.position ?? 0)) this.checkpointSoon();
-    return isSound;
+    if (!isIntact || log.durablePosition > (newest?.position ?? 0)) this.checkpointSoon();
+    return isIntact;
   }
 
-  /** Ends what is under way; then a last checkpoint, if it is worth it. */
+  /** Aborts the current round, then writes a final checkpoint if it is worthwhile. */
   async close(): Promise<void> {
     this.#isStopping = true;
-    this.#pausing?.timer.cancel();
-    this.#pausing?.stop();
+    this.#pendingDelay?.timer.cancel();
+    this.#pendingDelay?.stop();
     await this.#task;
-    if (this.#deps.log.failure !== null || !this.#isWorthStopping()) return;
-    this.#isHurried = true;
+    if (this.#deps.log.failure !== null || !this.#shouldCheckpointOnClose()) return;
+    this.#isUnthrottled = true;
     await this.#attempt(() => this.#checkpoint());
   }
 
@@ -207,55 +204,59 @@ export class LogUpkeep {
     try {
       await work();
     } catch (error) {
-      if (error instanceof Stopped || log.failure !== null) return;
+      if (error instanceof AbortedError || log.failure !== null) return;
       if (!isTemporary(error)) {
         onFailure(error);
         return;
       }
-      operatorLog.warn('No checkpoint can be written now; the log grows on', { detail: String(error) });
-      this.#dueAt = log.durablePosition + this.#options.checkpointBytes / SMALL_PART;
+      operatorLog.warn('Failed to write a checkpoint; the log keeps growing until a retry succeeds', {
+        detail: String(error),
+      });
+      this.#dueAt = log.durablePosition + this.#options.checkpointBytes / MIN_GROWTH_DIVISOR;
     }
   }
 
-  /** Goes on as long as there is enough to give back; each time the log is shorter. */
-  async #round(): Promise<void> {
-    // Without a new checkpoint the census stays as it is, and the same segments would be found again and again.
+  /** Alternates checkpoints and compaction while enough space can be reclaimed. */
+  async #runRound(): Promise<void> {
+    // Each pass needs a new checkpoint to refresh segment usage, or it would select the same segments again.
     while (await this.#checkpoint()) {
       if ((await this.#compact()) < Math.max(this.#options.checkpointBytes, this.#newest?.bytes ?? 0)) return;
     }
   }
 
-  /** False: the log has failed. */
+  /** Returns false if the log has failed. */
   async #checkpoint(): Promise<boolean> {
     const { disk, log, state, clock, confirmOwner } = this.#deps;
     await confirmOwner();
-    // Two at one position would be one file: a record that changes nothing comes between them.
+    // Checkpoints are named by position, so append a no-op record if the log has not advanced.
     if (log.durablePosition === (this.#newest?.position ?? 0)) log.append({ kind: 'release', keys: [] }, null, 'none');
     const start = clock.monotonicNow();
-    const written = await writeCheckpoint({ disk, log, state, pause: (bytes) => this.#pause(bytes) }, this.#options);
-    if (written === null) return false;
+    const result = await writeCheckpoint({ disk, log, state, pause: (bytes) => this.#throttle(bytes) }, this.#options);
+    if (result === null) return false;
     this.#checkpoints++;
     this.#checkpointMs = elapsedMs(start, clock.monotonicNow());
-    await this.#replace(written.checkpoint, written.census);
+    await this.#adoptCheckpoint(result.checkpoint, result.usage);
     return true;
   }
 
-  /** Bytes that the next checkpoint gives back. */
+  /** Compacts sparse segments and returns the bytes that the next checkpoint will reclaim. */
   async #compact(): Promise<number> {
     const { log, state, clock, onDamage } = this.#deps;
-    const census = this.#census;
-    const before = this.#newest?.position ?? 0;
-    const victims = log.segments
+    const usage = this.#usage;
+    const checkpointPosition = this.#newest?.position ?? 0;
+    const candidates = log.segments
       .all()
-      .filter((segment) => segment.end !== null && segment.end <= before && !this.#corrupt.has(segment.number))
-      .map((segment) => ({ segment, share: liveShare(segment, census) }))
+      .filter(
+        (segment) => segment.end !== null && segment.end <= checkpointPosition && !this.#corrupt.has(segment.number),
+      )
+      .map((segment) => ({ segment, share: liveShare(segment, usage) }))
       .filter(({ share }) => share <= this.#options.liveShareMin)
       .sort((a, b) => a.share - b.share);
-    let freed = 0;
-    for (const group of groupsOf(victims.map(({ segment }) => segment))) {
-      const used = group.filter(({ number }) => census.liveBytes(number) > 0);
+    let reclaimedBytes = 0;
+    for (const group of groupSegments(candidates.map(({ segment }) => segment))) {
+      const liveSegments = group.filter(({ number }) => usage.liveBytes(number) > 0);
       const { copiedBytes, corrupt } =
-        used.length === 0
+        liveSegments.length === 0
           ? NOTHING_COPIED
           : await compactSegments(
               {
@@ -263,34 +264,35 @@ export class LogUpkeep {
                 state,
                 onDamage,
                 now: () => clock.monotonicNow(),
-                pause: (bytes) => this.#pause(bytes),
-                isBehind: () => this.#isFarTooLong(),
+                pause: (bytes) => this.#throttle(bytes),
+                isBehind: () => this.#isOversized(),
               },
-              used,
+              liveSegments,
             );
       this.#copiedBytes += copiedBytes;
-      this.#compactedSegments += used.length;
+      this.#compactedSegments += liveSegments.length;
       for (const number of corrupt) this.#corrupt.add(number);
-      for (const { number, position, end } of group) if (!corrupt.has(number)) freed += (end ?? position) - position;
-      freed -= copiedBytes;
+      for (const { number, position, end } of group)
+        if (!corrupt.has(number)) reclaimedBytes += (end ?? position) - position;
+      reclaimedBytes -= copiedBytes;
     }
-    return freed;
+    return reclaimedBytes;
   }
 
-  /** The new checkpoint is durable. */
-  async #replace(checkpoint: Checkpoint, census: SegmentCensus): Promise<void> {
+  /** Adopts a durable checkpoint and deletes the checkpoints and segments that are now obsolete. */
+  async #adoptCheckpoint(checkpoint: Checkpoint, usage: SegmentCensus): Promise<void> {
     const { disk, log } = this.#deps;
     const { directory } = this.#options;
     const older = this.#newest;
     this.#newest = checkpoint;
-    this.#census = census;
-    this.#dueAt = this.#dueAfter(checkpoint);
+    this.#usage = usage;
+    this.#dueAt = this.#computeDuePosition(checkpoint);
     for (const name of await disk.list(directory)) {
       const position = parseCheckpointName(name);
       if (position !== null && position !== checkpoint.position && position !== older?.position)
         await disk.remove(`${directory}/${name}`);
     }
-    for (const number of older === null ? [] : unnamedSegments(log.segments, census, older.position)) {
+    for (const number of older === null ? [] : unnamedSegments(log.segments, usage, older.position)) {
       await log.segments.remove(number);
       await disk.remove(`${directory}/${segmentName(number)}`);
       this.#removedSegments++;
@@ -298,43 +300,46 @@ export class LogUpkeep {
     await disk.syncDirectory(directory);
   }
 
-  #dueAfter(checkpoint: Checkpoint | null): number {
+  #computeDuePosition(checkpoint: Checkpoint | null): number {
     return (checkpoint?.position ?? 0) + Math.max(this.#options.checkpointBytes, checkpoint?.bytes ?? 0);
   }
 
-  /** Whether the next start would take clearly longer without one more checkpoint than writing it takes now. */
-  #isWorthStopping(): boolean {
+  /** Returns whether a final checkpoint would save clearly more replay time than it takes to write. */
+  #shouldCheckpointOnClose(): boolean {
     const { log, state } = this.#deps;
-    const grown = log.durablePosition - (this.#newest?.position ?? 0);
+    const growthBytes = log.durablePosition - (this.#newest?.position ?? 0);
     const stateBytes = state.index.allocatedBytes + state.names.bytes;
-    return grown >= this.#options.checkpointBytes / SMALL_PART && grown * REPEATING_COSTS >= stateBytes;
+    return (
+      growthBytes >= this.#options.checkpointBytes / MIN_GROWTH_DIVISOR &&
+      growthBytes * REPLAY_COST_FACTOR >= stateBytes
+    );
   }
 
-  #isFarTooLong(): boolean {
-    return this.#deps.log.bytes > FAR_TOO_LONG * (this.#census.total + 2 * this.#options.checkpointBytes);
+  #isOversized(): boolean {
+    return this.#deps.log.bytes > OVERSIZE_FACTOR * (this.#usage.total + 2 * this.#options.checkpointBytes);
   }
 
-  async #pause(bytes: number): Promise<void> {
-    if (this.#isHurried) return;
-    if (this.#isStopping) throw new Stopped();
-    this.#owedMs += (bytes / this.#options.bytesPerSecond) * 1000;
-    if (this.#owedMs < PAUSE_MS_MIN) return;
-    const pauseMs = this.#isFarTooLong() ? 0 : this.#owedMs;
-    this.#owedMs = 0;
+  async #throttle(bytes: number): Promise<void> {
+    if (this.#isUnthrottled) return;
+    if (this.#isStopping) throw new AbortedError();
+    this.#accruedDelayMs += (bytes / this.#options.bytesPerSecond) * 1000;
+    if (this.#accruedDelayMs < MIN_DELAY_MS) return;
+    const delayMs = this.#isOversized() ? 0 : this.#accruedDelayMs;
+    this.#accruedDelayMs = 0;
     await new Promise<void>((resolve, reject) => {
-      const timer = this.#deps.clock.after(pauseMs, resolve);
-      this.#pausing = {
+      const timer = this.#deps.clock.after(delayMs, resolve);
+      this.#pendingDelay = {
         timer,
         stop: () => {
-          reject(new Stopped());
+          reject(new AbortedError());
         },
       };
     });
-    this.#pausing = null;
+    this.#pendingDelay = null;
   }
 }
 
-function groupsOf(segments: readonly Segment[]): readonly (readonly Segment[])[] {
+function groupSegments(segments: readonly Segment[]): readonly (readonly Segment[])[] {
   const groups: Segment[][] = [];
   let bytes = GROUP_BYTES;
   for (const segment of segments) {

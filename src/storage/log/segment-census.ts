@@ -1,10 +1,10 @@
 /**
- * How much of each segment is still pointed at: bytes of accepted records and of bodies, staged ones too. Taken
- * whenever all entries are walked anyway (at start, and by each checkpoint), so the hot path counts nothing and a wrong
- * counter can't ever delete a segment.
+ * Live bytes per segment: accepted records and bodies, including staged ones. Computed when the whole index is scanned
+ * anyway, at startup and at each checkpoint. The hot path therefore maintains no counters, and a miscount cannot delete
+ * a segment.
  *
- * A segment that a census of the state at log position P doesn't name, and that ended before P, will never be named
- * again: new changes only point at new positions, and bodies only move between index and staging.
+ * If a segment ends before position P and is unreferenced at P, it stays unreferenced: new changes only reference new
+ * positions, and bodies only move between the index and staging.
  */
 import { must } from '../../common/domain/assert.ts';
 import { visitPlaces, type BucketEntries } from '../index/entry-format.ts';
@@ -14,9 +14,8 @@ import type { LogSegments, Segment } from './log-segments.ts';
 export class SegmentCensus {
   readonly #segments: LogSegments;
   readonly #liveBytes = new Map<number, number>();
-  /** The segment found last: neighbours in the index often are neighbours in the log. */
+  /** Caches the last lookup, because adjacent index entries are often adjacent in the log. */
   #last: Segment | null = null;
-  /** The first position that is in no segment. */
   #dangling: number | null = null;
   #total = 0;
 
@@ -24,7 +23,7 @@ export class SegmentCensus {
     this.#segments = segments;
   }
 
-  /** Counts what the entries of a bucket name. */
+  /** Adds the records and bodies that a bucket's entries reference. */
   addEntries(entries: BucketEntries): void {
     visitPlaces(entries, (recordAt, recordBytes, bodyAt, bodyBytes) => {
       this.#add(recordAt, recordBytes);
@@ -40,12 +39,12 @@ export class SegmentCensus {
     return this.#liveBytes.get(segment) ?? 0;
   }
 
-  /** Of all segments. */
+  /** Live bytes across all segments. */
   get total(): number {
     return this.#total;
   }
 
-  /** A position that something points at and that no segment has; null: there is none. */
+  /** The first referenced position that is not in any segment, or null if there is none. */
   get dangling(): number | null {
     return this.#dangling;
   }
@@ -66,17 +65,19 @@ export class SegmentCensus {
 }
 
 /**
- * Segments that the census doesn't name at all and that end before `position`: at one that ends there, a start from
- * `position` begins.
+ * Returns the unreferenced segments that end before `position`. A segment that ends exactly there is excluded, because
+ * replay from `position` starts in it.
  */
-export function unnamedSegments(segments: LogSegments, census: SegmentCensus, position: number): readonly number[] {
+export function unnamedSegments(segments: LogSegments, usage: SegmentCensus, position: number): readonly number[] {
   return segments
     .all()
-    .filter(({ number, end }) => end !== null && end < position && census.liveBytes(number) === 0)
+    .filter(({ number, end }) => end !== null && end < position && usage.liveBytes(number) === 0)
     .map(({ number }) => number);
 }
 
-/** Live part of a segment that is full. */
-export function liveShare(segment: Segment, census: SegmentCensus): number {
-  return census.liveBytes(segment.number) / Math.max(1, must(segment.end, 'end of a full segment') - segment.position);
+/** Returns the live fraction of a closed segment. */
+export function liveShare(segment: Segment, usage: SegmentCensus): number {
+  return (
+    usage.liveBytes(segment.number) / Math.max(1, must(segment.end, 'end of a closed segment') - segment.position)
+  );
 }

@@ -1,16 +1,14 @@
 /**
- * The append side of the log: records are packed into one buffer as they come, and each batch is one write and one
- * sync.
+ * Append path of the write-ahead log. Records are encoded into a batch, and each batch is one write and one fsync.
  *
- * The first change starts a batch at the end of its turn; while a sync runs, the next batch gathers, so that the batch
- * grows with the load by itself and a lone writer waits for nothing (adaptive group commit). At most one batch is under
- * way, which is why at most the last batch can be torn. All changes of a batch share one promise. A change that nobody
- * waits for begins no batch: it goes with the next one that somebody does.
+ * Adaptive group commit: the first commit starts a batch at the end of the current tick, and the next batch accumulates
+ * during the fsync. Batches thus grow with load, and a single writer sees no added delay. At most one batch is in
+ * flight, so only the last can be torn. A record appended without a commit is written with the next committed batch.
  *
- * Positions of records are final as soon as they are appended: the index can name them before they are on disk. A
- * failed write or sync ends the log for good: nobody knows what the medium holds. A full volume is no failure: the
- * whole batch is written again, over whatever there is of it, until there is room; meanwhile nothing of it is promised
- * to anyone.
+ * Positions are final at append time, so the index can reference records before they are on disk. A failed write or
+ * fsync fails the log permanently, because the on-disk state is then unknown. A full volume is not a failure: the whole
+ * batch is rewritten until it fits, and is not acknowledged before then.
+ *
  * Source: protocol#log; [FsyncFailures] "Can applications recover from fsync failures?".
  */
 import { crc32 } from '../../common/encoding/crc32.ts';
@@ -35,15 +33,15 @@ import type { LogSegments, Segment } from './log-segments.ts';
 
 export interface LogDeps {
   readonly disk: Disk;
-  /** Called as a batch is closed: the last moment to append to it. */
+  /** Called just before a batch is sealed. May still append to it. */
   readonly onSeal: () => void;
-  /** Called as a batch has become durable. */
+  /** Called after each batch becomes durable. */
   readonly onDurable: () => void;
-  /** Runs a write until the volume has room for it. */
+  /** Retries a write until the volume has space for it. */
   readonly untilRoom: (write: () => Promise<void>) => Promise<void>;
-  /** Rejects when the directory is another process's. */
+  /** Rejects if another process has taken over the data directory. */
   readonly confirmOwner: () => Promise<void>;
-  /** Called once, when a write or sync failed. */
+  /** Called once, when a write or fsync fails. */
   readonly onFailure: (error: unknown) => void;
 }
 
@@ -52,27 +50,26 @@ export interface LogOptions {
   readonly nodeId: string;
   readonly keyBits: number;
   readonly salt: Buffer;
-  /** Bytes after which a new segment begins. Higher: fewer files, coarser reclaiming. */
+  /** Size at which a new segment starts. A higher value means fewer files but coarser space reclamation. */
   readonly segmentBytes: number;
 }
 
-/** Where a batch begins. */
+/** The start of a batch. */
 export interface LogBoundary {
   readonly position: number;
-  /** Of the batch. */
+  /** Batch sequence number. */
   readonly sequence: number;
 }
 
-/** Where the log ends. */
 export interface LogEnd extends LogBoundary {
-  /** Length of the last segment's file, of which the end may be zeros. */
+  /** Size of the last segment file, including preallocated zeros. */
   readonly fileBytes: number;
 }
 
 export interface Appended {
   readonly recordAt: number;
   readonly recordBytes: number;
-  /** 0: the record has no body. */
+  /** 0 if the record has no body. */
   readonly bodyAt: number;
 }
 
@@ -81,27 +78,27 @@ interface Batch {
   readonly position: number;
   readonly sequence: number;
   count: number;
-  /** Keys that the batch changes; `changesAll` when it may change any. */
+  /** Keys that the batch modifies. `changesAll` is set if it may modify any key. */
   readonly keys: Set<ObjectKey>;
   changesAll: boolean;
-  /** Somebody waits for it. */
+  /** Whether a caller is waiting for the batch to become durable. */
   isWanted: boolean;
   readonly done: Promise<void>;
   readonly resolve: () => void;
   readonly reject: (error: unknown) => void;
 }
 
-const WRITER_BYTES = 64 * 1024;
-/** Bytes that may wait for a batch that somebody wants. */
-const UNWANTED_BYTES_MAX = 4 * 1024 * 1024;
-/** A buffer that one huge batch has blown up beyond this isn't kept. */
-const WRITER_KEPT_BYTES_MAX = 16 * 1024 * 1024;
-/** Part of a segment that is zeroed ahead at a time: 1 MiB of 64. */
-const ZEROED_PART = 64;
-/** Part of the zeroed bytes up to which a batch is small. */
-const SMALL_BATCH_PART = 8;
+const INITIAL_BUFFER_BYTES = 64 * 1024;
+/** Deferred bytes above which a commit is forced. */
+const MAX_DEFERRED_BYTES = 4 * 1024 * 1024;
+/** Larger batch buffers are released instead of reused. */
+const MAX_REUSED_BUFFER_BYTES = 16 * 1024 * 1024;
+/** Zeros are preallocated in steps of the segment size divided by this: 1 MiB for a 64 MiB segment. */
+const PREALLOCATION_DIVISOR = 64;
+/** A batch is small if it is at most the preallocation step divided by this. */
+const SMALL_BATCH_DIVISOR = 8;
 const DONE = Promise.resolve();
-const NOTHING = Buffer.alloc(0);
+const EMPTY_BUFFER = Buffer.alloc(0);
 
 export class WriteAheadLog {
   readonly #deps: LogDeps;
@@ -109,13 +106,13 @@ export class WriteAheadLog {
   readonly #segments: LogSegments;
   #durablePosition: number;
   #fileBytes: number;
-  #filling: Batch;
-  /** The batch under way. */
-  #writing: Batch | null = null;
-  /** The buffer of the last batch, to be used again. */
-  #spare: BinaryWriter = new BinaryWriter(WRITER_BYTES);
+  #openBatch: Batch;
+  /** The batch in flight. */
+  #inFlight: Batch | null = null;
+  /** The previous batch's buffer, kept for reuse. */
+  #spareBuffer: BinaryWriter = new BinaryWriter(INITIAL_BUFFER_BYTES);
   #flushing: Promise<void> | null = null;
-  #atBoundary: ((boundary: LogBoundary | null) => void)[] = [];
+  #boundaryCallbacks: ((boundary: LogBoundary | null) => void)[] = [];
   readonly #zeros: Buffer;
   #failure: Error | null = null;
 
@@ -125,26 +122,26 @@ export class WriteAheadLog {
     this.#segments = segments;
     this.#durablePosition = end.position;
     this.#fileBytes = end.fileBytes;
-    this.#zeros = Buffer.alloc(Math.floor(options.segmentBytes / ZEROED_PART));
-    this.#filling = newBatch(new BinaryWriter(WRITER_BYTES), end.position, end.sequence);
+    this.#zeros = Buffer.alloc(Math.floor(options.segmentBytes / PREALLOCATION_DIVISOR));
+    this.#openBatch = createBatch(new BinaryWriter(INITIAL_BUFFER_BYTES), end.position, end.sequence);
   }
 
-  /** Everything below is durable. */
+  /** All data below this position is durable. */
   get durablePosition(): number {
     return this.#durablePosition;
   }
 
-  /** Where the next record begins: it grows with each change, durable or not. */
+  /** Position of the next record. Advances on every append, durable or not. */
   get appendedPosition(): number {
-    return this.#filling.position + this.#filling.writer.length;
+    return this.#openBatch.position + this.#openBatch.writer.length;
   }
 
-  /** Null while all is well. */
+  /** Null while the log is healthy and open. */
   get failure(): Error | null {
     return this.#failure;
   }
 
-  /** Bytes of all segments together. */
+  /** Total size of all segments. */
   get bytes(): number {
     return this.#segments.bytes(this.#durablePosition);
   }
@@ -154,29 +151,31 @@ export class WriteAheadLog {
   }
 
   /**
-   * Calls once, as soon as the batch that fills is empty: the state in memory is then exactly that of the log up to the
-   * boundary. The batches below it need not be durable yet. Null: the log has failed. A batch that nobody waits for is
-   * begun: without that, the boundary would come with somebody else's next change, or never.
+   * Calls `run` once, as soon as the open batch is empty. The in-memory state then matches the log up to that boundary,
+   * which may not be durable yet. Passes null if the log has failed. Forces a commit, since the boundary might
+   * otherwise never arrive.
    */
   atBoundary(run: (boundary: LogBoundary | null) => void): void {
     if (this.#failure !== null) run(null);
-    else if (this.#filling.count > 0) {
-      this.#atBoundary.push(run);
+    else if (this.#openBatch.count > 0) {
+      this.#boundaryCallbacks.push(run);
       void this.commit();
-    } else run(this.#filling);
+    } else run(this.#openBatch);
   }
 
-  /** Whether bytes of the position are, or will be, on disk: false once its segment was removed. */
+  /** Returns whether the position is, or will be, on disk. False once its segment has been removed. */
   holds(position: number): boolean {
     return position >= this.#durablePosition || this.#segments.find(position) !== null;
   }
 
   /**
-   * Puts a record into the batch that fills. Throws, and leaves nothing behind: RangeError when it can't be encoded,
-   * DHT_ERR_OVERLOADED when it has a body and as much as a batch holds waits for the disk.
+   * Appends a record to the open batch. The batch is unchanged if this throws.
+   *
+   * @throws RangeError if the record cannot be encoded.
+   * @throws DHT_ERR_OVERLOADED if the record has a body and the batch is full.
    */
   append(record: LogRecord, body: Buffer | null, changes: ObjectKey | 'all' | 'none'): Appended {
-    const batch = this.#filling;
+    const batch = this.#openBatch;
     const { writer } = batch;
     const start = writer.length;
     try {
@@ -190,7 +189,7 @@ export class WriteAheadLog {
       writer.patchU32(start, recordCrc(writer.view(start)));
       if (body !== null) writeBody(writer, body);
       if (body !== null && writer.length > BATCH_BYTES_MAX)
-        throw new DhtError('DHT_ERR_OVERLOADED', 'too many bodies wait for the disk');
+        throw new DhtError('DHT_ERR_OVERLOADED', 'too many bodies are queued for the disk');
       batch.count++;
       if (changes === 'all') batch.changesAll = true;
       else if (changes !== 'none') batch.keys.add(changes);
@@ -202,48 +201,50 @@ export class WriteAheadLog {
     }
   }
 
-  /** The bytes of the record that was appended last, without a body, until the next one. */
+  /** Returns the bytes of the last appended record, which must have no body. Valid until the next append. */
   justAppended({ recordAt }: Appended): Buffer {
-    return this.#filling.writer.view(recordAt - this.#filling.position);
+    return this.#openBatch.writer.view(recordAt - this.#openBatch.position);
   }
 
   /** Resolves when everything appended so far is durable. */
   commit(): Promise<void> {
     if (this.#failure !== null) return Promise.reject(this.#failure);
-    if (this.#filling.count > 0) {
-      this.#filling.isWanted = true;
+    if (this.#openBatch.count > 0) {
+      this.#openBatch.isWanted = true;
       this.#flushing ??= this.#flush();
-      return this.#filling.done;
+      return this.#openBatch.done;
     }
-    return this.#writing?.done ?? DONE;
+    return this.#inFlight?.done ?? DONE;
   }
 
-  /** Everything appended so far may wait for the next commit, unless that is too much. */
+  /** Leaves appended records for the next commit, unless they exceed the deferral limit. */
   defer(): void {
-    if (this.#failure === null && this.#filling.writer.length > UNWANTED_BYTES_MAX) void this.commit();
+    if (this.#failure === null && this.#openBatch.writer.length > MAX_DEFERRED_BYTES) void this.commit();
   }
 
-  /** Resolves when every change of the key so far is durable. */
+  /** Resolves when all changes to the key so far are durable. */
   settled(key: ObjectKey): Promise<void> {
     if (this.#failure !== null) return Promise.reject(this.#failure);
-    if (changes(this.#filling, key)) return this.commit();
-    return this.#writing !== null && changes(this.#writing, key) ? this.#writing.done : DONE;
+    if (changes(this.#openBatch, key)) return this.commit();
+    return this.#inFlight !== null && changes(this.#inFlight, key) ? this.#inFlight.done : DONE;
   }
 
-  /** Whether `settled` would resolve at once. */
+  /** Returns whether `settled` would resolve immediately. */
   isSettled(key: ObjectKey): boolean {
     return (
-      this.#failure === null && !changes(this.#filling, key) && (this.#writing === null || !changes(this.#writing, key))
+      this.#failure === null &&
+      !changes(this.#openBatch, key) &&
+      (this.#inFlight === null || !changes(this.#inFlight, key))
     );
   }
 
-  /** Durable bytes from `position` on, all within one batch. */
+  /** Reads a range within one batch, first committing it if it is not yet durable. */
   async read(position: number, length: number): Promise<Buffer> {
     if (position + length > this.#durablePosition) await this.commit();
     return this.#segments.read(position, length);
   }
 
-  /** Finishes what is under way; later changes are refused. */
+  /** Commits pending records and closes the segments. Later commits are rejected. */
   async close(): Promise<void> {
     await this.commit().catch(() => undefined);
     await this.#flushing;
@@ -252,8 +253,8 @@ export class WriteAheadLog {
   }
 
   async #flush(): Promise<void> {
-    while (this.#filling.isWanted) {
-      // The rest of this turn's changes belong to the same batch.
+    while (this.#openBatch.isWanted) {
+      // Yield so that the remaining changes of this tick join the batch.
       await Promise.resolve();
       const batch = this.#seal();
       try {
@@ -263,11 +264,12 @@ export class WriteAheadLog {
         return;
       }
       this.#durablePosition = batch.position + batch.writer.length;
-      this.#writing = null;
-      this.#spare = batch.writer.length > WRITER_KEPT_BYTES_MAX ? new BinaryWriter(WRITER_BYTES) : batch.writer;
+      this.#inFlight = null;
+      this.#spareBuffer =
+        batch.writer.length > MAX_REUSED_BUFFER_BYTES ? new BinaryWriter(INITIAL_BUFFER_BYTES) : batch.writer;
       batch.resolve();
       this.#deps.onDurable();
-      // Whoever waited for this batch may fill the next one before it is closed.
+      // Yield so that callers resumed by this batch can append to the next one before it is sealed.
       await Promise.resolve();
     }
     this.#flushing = null;
@@ -275,17 +277,17 @@ export class WriteAheadLog {
 
   #seal(): Batch {
     this.#deps.onSeal();
-    const batch = this.#filling;
-    this.#writing = batch;
-    this.#filling = newBatch(this.#spare, batch.position + batch.writer.length, batch.sequence + 1);
-    this.#tellBoundary(this.#filling);
+    const batch = this.#openBatch;
+    this.#inFlight = batch;
+    this.#openBatch = createBatch(this.#spareBuffer, batch.position + batch.writer.length, batch.sequence + 1);
+    this.#notifyBoundary(this.#openBatch);
     return batch;
   }
 
-  #tellBoundary(boundary: LogBoundary | null): void {
-    const waiting = this.#atBoundary;
-    this.#atBoundary = [];
-    for (const run of waiting) run(boundary);
+  #notifyBoundary(boundary: LogBoundary | null): void {
+    const callbacks = this.#boundaryCallbacks;
+    this.#boundaryCallbacks = [];
+    for (const run of callbacks) run(boundary);
   }
 
   async #writeDurably(batch: Batch): Promise<void> {
@@ -295,7 +297,7 @@ export class WriteAheadLog {
       batch.position > segment.position &&
       batch.position - segment.position + batch.writer.length + SEGMENT_HEADER_BYTES > this.#options.segmentBytes;
     if (segment === null || isFull) {
-      segment = await this.#beginSegment((segment?.number ?? 0) + 1, batch);
+      segment = await this.#createSegment((segment?.number ?? 0) + 1, batch);
     }
     patchBatchHeader(
       batch.writer,
@@ -312,25 +314,25 @@ export class WriteAheadLog {
     const offset = SEGMENT_HEADER_BYTES + batch.position - segment.position;
     await segment.file.writeDurably(offset, [
       batch.writer.finish(),
-      this.#zerosAhead(offset + batch.writer.length, batch.writer.length),
+      this.#preallocate(offset + batch.writer.length, batch.writer.length),
     ]);
   }
 
   /**
-   * A small batch that passes the end of the file takes zeros for the next ones along: they overwrite, so that their
-   * syncs have no new length to put into the file system's journal, which takes as long again. Large batches are
-   * spared: they share that cost among many changes already, and writing everything twice would cost them more.
+   * Returns zeros to append to a small batch that extends the file. Later batches overwrite them, so their fsyncs need
+   * not journal a new file size, which would double the latency. Large batches skip this: they already amortize that
+   * cost, and writing every byte twice would cost more.
    */
-  #zerosAhead(end: number, batchBytes: number): Buffer {
-    if (end <= this.#fileBytes) return NOTHING;
-    const isSmall = batchBytes * SMALL_BATCH_PART <= this.#zeros.length;
+  #preallocate(end: number, batchBytes: number): Buffer {
+    if (end <= this.#fileBytes) return EMPTY_BUFFER;
+    const isSmall = batchBytes * SMALL_BATCH_DIVISOR <= this.#zeros.length;
     const zeroBytes = isSmall ? Math.max(0, Math.min(this.#zeros.length, this.#options.segmentBytes - end)) : 0;
     this.#fileBytes = end + zeroBytes;
     return this.#zeros.subarray(0, zeroBytes);
   }
 
-  /** A segment's header and name are durable before its first batch is written. */
-  async #beginSegment(number: number, { position, sequence }: LogBoundary): Promise<Segment> {
+  /** Creates a segment. Its header and directory entry are durable before its first batch is written. */
+  async #createSegment(number: number, { position, sequence }: LogBoundary): Promise<Segment> {
     await this.#deps.confirmOwner();
     const { directory, nodeId, keyBits, salt } = this.#options;
     const path = `${directory}/${segmentName(number)}`;
@@ -341,7 +343,7 @@ export class WriteAheadLog {
       await this.#deps.disk.syncDirectory(directory);
     } catch (error) {
       await file.close();
-      // A full volume: the next attempt begins it anew.
+      // Remove the partial file so that a retry after ENOSPC can create it again.
       await this.#deps.disk.remove(path).catch(() => undefined);
       throw error;
     }
@@ -351,11 +353,11 @@ export class WriteAheadLog {
   }
 
   #fail(error: unknown, batch: Batch): void {
-    assert(this.#failure === null, 'a log fails once');
-    this.#failure = new DhtError('DHT_ERR_DISK_FAILED', 'the disk failed to keep a write', { cause: error });
+    assert(this.#failure === null, 'the log must fail only once');
+    this.#failure = new DhtError('DHT_ERR_DISK_FAILED', 'failed to persist a write', { cause: error });
     batch.reject(this.#failure);
-    this.#filling.reject(this.#failure);
-    this.#tellBoundary(null);
+    this.#openBatch.reject(this.#failure);
+    this.#notifyBoundary(null);
     this.#deps.onFailure(error);
   }
 }
@@ -364,11 +366,11 @@ function changes(batch: Batch, key: ObjectKey): boolean {
   return batch.changesAll || (batch.keys.size > 0 && batch.keys.has(key));
 }
 
-function newBatch(writer: BinaryWriter, position: number, sequence: number): Batch {
+function createBatch(writer: BinaryWriter, position: number, sequence: number): Batch {
   writer.rewind(0);
   writer.zeros(BATCH_HEADER_BYTES);
   const { promise, resolve, reject } = Promise.withResolvers<undefined>();
-  // A change that nobody waits for must not end the process by itself: a failure reaches it through onFailure.
+  // Avoid an unhandled rejection if no caller awaits the batch. Failures are reported through onFailure.
   promise.catch(() => undefined);
   return {
     writer,
@@ -394,7 +396,7 @@ function writeBody(writer: BinaryWriter, body: Buffer): void {
   writer.patchU32(start, crc32(writer.view(start + 4)));
 }
 
-/** The bytes of a body as `read` from its position, or null when they aren't what was written. */
+/** Verifies a body read from the log and returns its data, or null if it is corrupt. */
 export function checkBody(stored: Buffer, size: number): Buffer | null {
   if (stored.length !== BODY_PREFIX_BYTES + size || stored.readUInt32BE(4) !== size) return null;
   return crc32(stored.subarray(4)) === stored.readUInt32BE(0) ? stored.subarray(BODY_PREFIX_BYTES) : null;

@@ -1,18 +1,18 @@
 /**
- * Disk watch: whether the disk answers, and how long syncs take. It stands between the store and the disk.
+ * Wraps a Disk to monitor fsync latency and detect stalls.
  *
- *   ok --a sync takes longer than slowMs--> slow --calmMs without one--> ok
- *   any --a sync takes longer than stuckMs--> the node ends: others can do its work, it can't
- *   any --it is asked, and answers nothing at all for silentMs--> silent --for silentMaxMs--> the node ends
+ *   slow     an fsync exceeded `slowMs`; clears after `recoveryMs` without another
+ *   stalled  operations are pending and none has completed for `stallMs`
+ *   fatal    an fsync exceeded `stuckMs`, or a stall lasted `stallTimeoutMs`; the process exits
  *
- * Each answer is progress, so a start that has much to read may take as long as it needs.
+ * Any completed operation counts as progress, so a long recovery is not mistaken for a stall.
  *
- * Slow is told to peers with each ping: they ask this node last. In idle times a probe of 4 KiB is written and synced,
- * so that a disk that went bad unused is found before a client finds it. A look that comes late means that the process
- * stood still: what is under way is timed anew then, and nobody is accused.
+ * The slow flag is sent with every ping, and peers then query this node last. An idle disk is probed with a 4 KiB write
+ * and fsync, to detect failures before a client does. A late check means that the process itself was paused, so pending
+ * operations are timed afresh.
  *
- * Cost: one timer twice a second while syncs are under way, one small sync each `probeMs` in which nothing else was
- * synced.
+ * Cost: a periodic timer while operations are in flight, and one small fsync per idle `probeMs`.
+ *
  * Source: protocol#overload.
  */
 import { elapsedMs, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
@@ -24,104 +24,101 @@ import { isTemporary, openIfThere } from '../bodies/body-disk.ts';
 export interface DiskWatchDeps {
   readonly disk: Disk;
   readonly clock: Clock;
-  /** A sync ended, well or not, after so long. */
+  /** Called after every fsync, successful or not. */
   readonly onSync: (durationMs: number, isOk: boolean) => void;
-  /** Called once, when a sync takes so long that it has to be given up, or the probe's failed: the process must end. */
+  /** Called once, when the disk times out or a probe fails. The process must exit. */
   readonly onFailure: (error: unknown) => void;
-  /** It has become silent; null: it answers again. */
-  readonly onSilence: (silence: DiskSilence | null) => void;
+  /** Called when the disk stalls, and with null when it recovers. */
+  readonly onSilence: (stall: DiskSilence | null) => void;
 }
 
 export interface DiskSilence {
-  /** The file or directory whose operation has waited longest. */
+  /** Path of the oldest pending operation. */
   readonly path: string;
   readonly forMs: number;
 }
 
 export interface DiskWatchOptions {
-  /** Milliseconds of a sync above which the disk is slow. */
+  /** An fsync that takes longer than this marks the disk as slow. */
   readonly slowMs: number;
-  /** Milliseconds without a slow sync until it is ok again. */
+  /** Time without a slow fsync after which the slow flag clears. */
   readonly calmMs: number;
-  /** Milliseconds of a sync after which the process ends. */
+  /** An fsync that takes longer than this is fatal. */
   readonly stuckMs: number;
-  /** Milliseconds between two looks at the syncs under way. */
+  /** Interval between checks of pending operations. */
   readonly lookMs: number;
-  /** Milliseconds without any sync after which one is tried. */
+  /** Time without an fsync after which the disk is probed. */
   readonly probeMs: number;
-  /** Milliseconds without any answer, though one is awaited, after which that is reported. */
+  /** Time without progress on pending operations after which a stall is reported. */
   readonly silentMs: number;
-  /**
-   * The same, after which the process ends. Higher: a file server may be away longer; lower: the next start comes
-   * sooner.
-   */
+  /** Stall duration that is fatal. A higher value tolerates longer file server outages but delays the restart. */
   readonly silentMaxMs: number;
 }
 
-interface Sync {
+interface PendingSync {
   beganAt: MonotonicMs;
 }
 
-interface Asked {
+interface PendingOperation {
   readonly path: string;
 }
 
 const PROBE_BYTES = 4096;
-/** Looks that come later than this many intervals tell of a process that stood still. */
-const LATE_LOOKS = 4;
+/** A check that is late by more than this many intervals indicates a process pause. */
+const PAUSE_DETECTION_INTERVALS = 4;
 
 export class DiskWatch {
-  /** The disk, timed. */
+  /** The instrumented disk. */
   readonly disk: Disk;
   readonly #deps: DiskWatchDeps;
   readonly #options: DiskWatchOptions;
-  readonly #underWay = new SlotMap<Sync>();
-  /** Every operation that waits for its answer, the oldest first. */
-  readonly #asked = new SlotMap<Asked>();
-  /** When there was an answer last, or none was awaited yet. */
-  #answeredAt: MonotonicMs;
-  #isSilent = false;
+  readonly #pendingSyncs = new SlotMap<PendingSync>();
+  /** All pending operations, oldest first. */
+  readonly #pendingOperations = new SlotMap<PendingOperation>();
+  /** When an operation last completed, or was started on an idle disk. */
+  #lastProgressAt: MonotonicMs;
+  #isStalled = false;
   #lastSlowAt: MonotonicMs | null = null;
   #lastSyncAt: MonotonicMs;
-  #nextLookAt: MonotonicMs;
+  #nextCheckAt: MonotonicMs;
   #probe: { readonly directory: string; file: DiskFile | null; running: Promise<void> | null } | null = null;
   #timer: Timer;
-  #isOver = false;
+  #isStopped = false;
 
   constructor(deps: DiskWatchDeps, options: DiskWatchOptions) {
     this.#deps = deps;
     this.#options = options;
     this.#lastSyncAt = deps.clock.monotonicNow();
-    this.#nextLookAt = this.#lastSyncAt;
-    this.#answeredAt = this.#lastSyncAt;
+    this.#nextCheckAt = this.#lastSyncAt;
+    this.#lastProgressAt = this.#lastSyncAt;
     this.disk = new TimedDisk(deps.disk, {
       time: (sync) => this.#time(sync),
-      ask: (path, operation) => this.#ask(path, operation),
+      ask: (path, operation) => this.#track(path, operation),
     });
-    this.#timer = this.#lookLater();
+    this.#timer = this.#scheduleNextCheck();
   }
 
   get isSlow(): boolean {
-    if (this.#isSilent) return true;
+    if (this.#isStalled) return true;
     return (
       this.#lastSlowAt !== null && elapsedMs(this.#lastSlowAt, this.#deps.clock.monotonicNow()) < this.#options.calmMs
     );
   }
 
-  /** Null: it answers, or nothing is asked of it. */
+  /** The current stall, or null if the disk is responsive or idle. */
   get silence(): DiskSilence | null {
-    const [oldest] = this.#asked.values();
-    if (oldest === undefined || !this.#isSilent) return null;
-    return { path: oldest.path, forMs: elapsedMs(this.#answeredAt, this.#deps.clock.monotonicNow()) };
+    const [oldest] = this.#pendingOperations.values();
+    if (oldest === undefined || !this.#isStalled) return null;
+    return { path: oldest.path, forMs: elapsedMs(this.#lastProgressAt, this.#deps.clock.monotonicNow()) };
   }
 
-  /** From now on the disk is tried in idle times, with a file in that directory. */
+  /** Enables idle probing with a file in the given directory. */
   probeIn(directory: string): void {
     this.#probe = { directory, file: null, running: null };
   }
 
   async stop(): Promise<void> {
-    this.#isOver = true;
+    this.#isStopped = true;
     this.#timer.cancel();
     const probe = this.#probe;
     this.#probe = null;
@@ -129,101 +126,99 @@ export class DiskWatch {
     await probe?.file?.close();
   }
 
-  #ask<T>(path: string, operation: () => Promise<T>): Promise<T> {
-    if (this.#asked.size === 0) this.#answeredAt = this.#deps.clock.monotonicNow();
-    const number = this.#asked.add({ path });
-    this.#lookWithin(this.#options.silentMs);
-    const answer = operation();
-    const answered = (): void => {
-      this.#asked.delete(number);
-      this.#answeredAt = this.#deps.clock.monotonicNow();
+  #track<T>(path: string, operation: () => Promise<T>): Promise<T> {
+    if (this.#pendingOperations.size === 0) this.#lastProgressAt = this.#deps.clock.monotonicNow();
+    const slot = this.#pendingOperations.add({ path });
+    this.#ensureCheckWithin(this.#options.silentMs);
+    const result = operation();
+    const onSettled = (): void => {
+      this.#pendingOperations.delete(slot);
+      this.#lastProgressAt = this.#deps.clock.monotonicNow();
     };
-    answer.then(answered, answered);
-    return answer;
+    result.then(onSettled, onSettled);
+    return result;
   }
 
   async #time(sync: () => Promise<void>): Promise<void> {
     const { clock } = this.#deps;
-    const timed: Sync = { beganAt: clock.monotonicNow() };
-    const number = this.#underWay.add(timed);
-    this.#lookWithin(this.#options.lookMs);
+    const pendingSync: PendingSync = { beganAt: clock.monotonicNow() };
+    const slot = this.#pendingSyncs.add(pendingSync);
+    this.#ensureCheckWithin(this.#options.lookMs);
     let isOk = false;
     try {
       await sync();
       isOk = true;
     } finally {
-      this.#underWay.delete(number);
+      this.#pendingSyncs.delete(slot);
       const now = clock.monotonicNow();
-      const durationMs = elapsedMs(timed.beganAt, now);
+      const durationMs = elapsedMs(pendingSync.beganAt, now);
       this.#lastSyncAt = now;
       if (durationMs > this.#options.slowMs) this.#lastSlowAt = now;
       this.#deps.onSync(durationMs, isOk);
     }
   }
 
-  /** While nothing is asked of the disk, the next look is for the probe. */
-  #lookLater(): Timer {
-    const { lookMs, probeMs } = this.#options;
-    const isAtRest = this.#asked.size === 0 && this.#underWay.size === 0 && !this.#isSilent;
+  /** Schedules the next check. On an idle disk, that is when the probe is due. */
+  #scheduleNextCheck(): Timer {
+    const { lookMs: checkIntervalMs, probeMs } = this.#options;
+    const isIdle = this.#pendingOperations.size === 0 && this.#pendingSyncs.size === 0 && !this.#isStalled;
     const idleMs = elapsedMs(this.#lastSyncAt, this.#deps.clock.monotonicNow());
-    return this.#lookAfter(isAtRest ? Math.max(lookMs, probeMs - idleMs) : lookMs);
+    return this.#scheduleCheck(isIdle ? Math.max(checkIntervalMs, probeMs - idleMs) : checkIntervalMs);
   }
 
-  /** Something is asked of the disk, which can't be late earlier than that. */
-  #lookWithin(delayMs: number): void {
-    if (this.#isOver || elapsedMs(this.#deps.clock.monotonicNow(), this.#nextLookAt) <= delayMs) return;
+  /** Ensures that the next check runs within `delayMs`. */
+  #ensureCheckWithin(delayMs: number): void {
+    if (this.#isStopped || elapsedMs(this.#deps.clock.monotonicNow(), this.#nextCheckAt) <= delayMs) return;
     this.#timer.cancel();
-    this.#timer = this.#lookAfter(delayMs);
+    this.#timer = this.#scheduleCheck(delayMs);
   }
 
-  #lookAfter(delayMs: number): Timer {
-    this.#nextLookAt = plusMs(this.#deps.clock.monotonicNow(), delayMs);
+  #scheduleCheck(delayMs: number): Timer {
+    this.#nextCheckAt = plusMs(this.#deps.clock.monotonicNow(), delayMs);
     return this.#deps.clock.after(delayMs, () => {
-      this.#look();
-      if (!this.#isOver) this.#timer = this.#lookLater();
+      this.#check();
+      if (!this.#isStopped) this.#timer = this.#scheduleNextCheck();
     });
   }
 
-  #look(): void {
-    const { slowMs, stuckMs, lookMs, probeMs } = this.#options;
+  #check(): void {
+    const { slowMs, stuckMs, lookMs: checkIntervalMs, probeMs } = this.#options;
     const now = this.#deps.clock.monotonicNow();
-    const stoodStill = elapsedMs(this.#nextLookAt, now) > LATE_LOOKS * lookMs;
-    for (const sync of this.#underWay.values()) {
-      if (stoodStill) sync.beganAt = now;
+    const wasPaused = elapsedMs(this.#nextCheckAt, now) > PAUSE_DETECTION_INTERVALS * checkIntervalMs;
+    for (const sync of this.#pendingSyncs.values()) {
+      if (wasPaused) sync.beganAt = now;
       const ageMs = elapsedMs(sync.beganAt, now);
       if (ageMs > slowMs) this.#lastSlowAt = now;
       if (ageMs <= stuckMs) continue;
-      this.#fail(new Error(`the disk has not answered a sync for ${Math.round(ageMs / 1000)} s`));
+      this.#fail(new Error(`fsync timed out after ${Math.round(ageMs / 1000)} s`));
       return;
     }
-    if (stoodStill) this.#answeredAt = now;
-    this.#lookAtSilence(now);
-    if (!this.#isOver && this.#underWay.size === 0 && elapsedMs(this.#lastSyncAt, now) >= probeMs) this.#tryDisk();
+    if (wasPaused) this.#lastProgressAt = now;
+    this.#checkStall(now);
+    if (!this.#isStopped && this.#pendingSyncs.size === 0 && elapsedMs(this.#lastSyncAt, now) >= probeMs)
+      this.#startProbe();
   }
 
-  #lookAtSilence(now: MonotonicMs): void {
-    const { silentMs, silentMaxMs } = this.#options;
-    const forMs = this.#asked.size === 0 ? 0 : elapsedMs(this.#answeredAt, now);
-    if (forMs >= silentMs !== this.#isSilent) {
-      this.#isSilent = !this.#isSilent;
+  #checkStall(now: MonotonicMs): void {
+    const { silentMs: stallMs, silentMaxMs: stallTimeoutMs } = this.#options;
+    const forMs = this.#pendingOperations.size === 0 ? 0 : elapsedMs(this.#lastProgressAt, now);
+    if (forMs >= stallMs !== this.#isStalled) {
+      this.#isStalled = !this.#isStalled;
       this.#deps.onSilence(this.silence);
     }
-    if (forMs >= silentMaxMs)
+    if (forMs >= stallTimeoutMs)
       this.#fail(
-        new Error(
-          `the disk has answered nothing for ${Math.round(forMs / 1000)} s, first of all for ` +
-            `${this.silence?.path ?? ''}`,
-        ),
+        new Error(`disk I/O stalled for ${Math.round(forMs / 1000)} s (oldest operation: ${this.silence?.path ?? ''})`),
       );
   }
 
-  #tryDisk(): void {
+  #startProbe(): void {
     const probe = this.#probe;
     if (probe === null || probe.running !== null) return;
-    // The whole of it is timed: a disk may also get stuck before it comes to the sync.
+    // Time the whole probe, because the disk may hang before the fsync is reached.
     probe.running = this.#time(() => this.#writeProbe(probe))
       .catch((error: unknown) => {
-        if (!isTemporary(error) && !this.#isOver) this.#fail(error);
+        if (!isTemporary(error) && !this.#isStopped) this.#fail(error);
       })
       .finally(() => {
         probe.running = null;
@@ -239,85 +234,85 @@ export class DiskWatch {
   }
 
   #fail(error: unknown): void {
-    if (this.#isOver) return;
-    this.#isOver = true;
+    if (this.#isStopped) return;
+    this.#isStopped = true;
     this.#timer.cancel();
     this.#deps.onFailure(error);
   }
 }
 
-interface Watching {
-  /** Times a sync. */
+interface DiskHooks {
+  /** Measures the latency of an fsync. */
   time(sync: () => Promise<void>): Promise<void>;
-  /** Notes that the disk is asked for something. */
+  /** Tracks an operation as pending until it settles. */
   ask<T>(path: string, operation: () => Promise<T>): Promise<T>;
 }
 
 class TimedDisk implements Disk {
   readonly #disk: Disk;
-  readonly #watching: Watching;
+  readonly #hooks: DiskHooks;
 
-  constructor(disk: Disk, watching: Watching) {
+  constructor(disk: Disk, hooks: DiskHooks) {
     this.#disk = disk;
-    this.#watching = watching;
+    this.#hooks = hooks;
   }
 
   makeDirectory(path: string): Promise<void> {
-    return this.#watching.ask(path, () => this.#disk.makeDirectory(path));
+    return this.#hooks.ask(path, () => this.#disk.makeDirectory(path));
   }
   list(path: string): Promise<string[]> {
-    return this.#watching.ask(path, () => this.#disk.list(path));
+    return this.#hooks.ask(path, () => this.#disk.list(path));
   }
   async open(path: string, mode: 'create' | 'read' | 'update'): Promise<DiskFile> {
-    return new TimedFile(path, await this.#watching.ask(path, () => this.#disk.open(path, mode)), this.#watching);
+    return new TimedFile(path, await this.#hooks.ask(path, () => this.#disk.open(path, mode)), this.#hooks);
   }
   rename(from: string, to: string): Promise<void> {
-    return this.#watching.ask(to, () => this.#disk.rename(from, to));
+    return this.#hooks.ask(to, () => this.#disk.rename(from, to));
   }
   remove(path: string): Promise<void> {
-    return this.#watching.ask(path, () => this.#disk.remove(path));
+    return this.#hooks.ask(path, () => this.#disk.remove(path));
   }
   syncDirectory(path: string): Promise<void> {
-    return this.#watching.time(() => this.#watching.ask(path, () => this.#disk.syncDirectory(path)));
+    return this.#hooks.time(() => this.#hooks.ask(path, () => this.#disk.syncDirectory(path)));
   }
   space(path: string): Promise<DiskSpace> {
-    return this.#watching.ask(path, () => this.#disk.space(path));
+    return this.#hooks.ask(path, () => this.#disk.space(path));
   }
   lock(directory: string): Promise<DiskLock> {
-    return this.#watching.ask(directory, () => this.#disk.lock(directory));
+    return this.#hooks.ask(directory, () => this.#disk.lock(directory));
   }
 }
 
 class TimedFile implements DiskFile {
   readonly #path: string;
   readonly #file: DiskFile;
-  readonly #watching: Watching;
+  readonly #hooks: DiskHooks;
 
-  constructor(path: string, file: DiskFile, watching: Watching) {
+  constructor(path: string, file: DiskFile, hooks: DiskHooks) {
     this.#path = path;
     this.#file = file;
-    this.#watching = watching;
+    this.#hooks = hooks;
   }
 
   read(position: number, length: number): Promise<Buffer> {
-    return this.#watching.ask(this.#path, () => this.#file.read(position, length));
+    return this.#hooks.ask(this.#path, () => this.#file.read(position, length));
   }
   write(position: number, chunks: readonly Uint8Array[]): Promise<void> {
-    return this.#watching.ask(this.#path, () => this.#file.write(position, chunks));
+    return this.#hooks.ask(this.#path, () => this.#file.write(position, chunks));
   }
   writeDurably(position: number, chunks: readonly Uint8Array[]): Promise<void> {
-    return this.#watching.time(() => this.#watching.ask(this.#path, () => this.#file.writeDurably(position, chunks)));
+    return this.#hooks.time(() => this.#hooks.ask(this.#path, () => this.#file.writeDurably(position, chunks)));
   }
   sync(): Promise<void> {
-    return this.#watching.time(() => this.#watching.ask(this.#path, () => this.#file.sync()));
+    return this.#hooks.time(() => this.#hooks.ask(this.#path, () => this.#file.sync()));
   }
   truncate(length: number): Promise<void> {
-    return this.#watching.ask(this.#path, () => this.#file.truncate(length));
+    return this.#hooks.ask(this.#path, () => this.#file.truncate(length));
   }
   size(): Promise<number> {
-    return this.#watching.ask(this.#path, () => this.#file.size());
+    return this.#hooks.ask(this.#path, () => this.#file.size());
   }
   close(): Promise<void> {
-    return this.#watching.ask(this.#path, () => this.#file.close());
+    return this.#hooks.ask(this.#path, () => this.#file.close());
   }
 }

@@ -1,13 +1,13 @@
 /**
- * Whose directory this is: `node.json`, one line of JSON and its CRC, readable by people. It binds the directory to one
- * node name and M, holds the node id that was made with the empty disk, the number of the present boot, and the salt of
- * the log's checksums. Replaced as a whole: written beside, synced, renamed, directory synced.
+ * The identity file, `node.json`: one line of JSON followed by its CRC. It binds the data directory to a node name and
+ * M, and stores the node ID, the boot number and the log checksum salt.
  *
- * What is written beside goes over a spare file that the write before left, so that a start needs no room on the
- * volume.
+ * The file is replaced atomically: write a temporary file, fsync, rename, fsync the directory. The temporary file is
+ * preallocated after each write, so that startup needs no free space.
  *
- * A missing identity means an empty disk only when there is no log either, and a missing log a new node only when there
- * never was one; everything else that can't be read is damage.
+ * A missing identity means a new node only if there is no log, and a missing log only if `hasLog` is unset. Any other
+ * missing or unreadable state is corruption.
+ *
  * Source: protocol#identities, protocol#damaged-starts.
  */
 import { crc32 } from 'node:zlib';
@@ -15,34 +15,31 @@ import { isIdText, type NodeId } from '../../common/domain/ids.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import { openIfThere } from '../bodies/body-disk.ts';
 
-/** Of the directory. 2: the log may have ceilings, which version 1 can't read. */
+/** Format version of the data directory. Version 2 adds promise ceiling records to the log. */
 export const IDENTITY_FORMAT_VERSION = 2;
-/** The log's directory of an identity that came with an empty disk. */
+/** Name of the log directory of an identity that has never been renewed. */
 export const FIRST_LOG_NAME = 'log';
 const FILE_NAME = 'node.json';
-const SPARE_NAME = 'node.json.tmp';
-/** Of a spare file: one block of a file system, which every identity but those of the largest rings fits. */
-const SPARE_BYTES = 4096;
-/** Bytes that are read at most: many times what is ever written. */
-const FILE_BYTES_MAX = 64 * 1024;
+const TEMP_FILE_NAME = 'node.json.tmp';
+/** One file system block, enough for any identity except a renewed one in a very large cluster. */
+const TEMP_FILE_BYTES = 4096;
+/** Read limit, far above any valid file size. */
+const MAX_FILE_BYTES = 64 * 1024;
 
 export interface Identity {
-  /** `host:port`. */
+  /** The node name, `host:port`. */
   readonly name: string;
   readonly keyBits: number;
   readonly nodeId: NodeId;
-  /** Starts so far. */
+  /** Number of startups so far. */
   readonly boot: number;
-  /** 8 bytes, hex. */
+  /** 8 bytes, hex encoded. */
   readonly logSalt: string;
-  /** Directory of the log below the node's: `log`, but for renewed identities. */
+  /** Name of the log subdirectory: `log`, or `log-<nodeId>` after a renewal. */
   readonly logName: string;
-  /**
-   * Something of this identity's log was durable once: a log without a segment is damage from then on, not a new
-   * node's.
-   */
+  /** Whether the log has ever held durable data. If so, a log with no segments is corrupt. */
   readonly hasLog: boolean;
-  /** Members of the ring that a renewed identity has to join again (see identity-renewal.ts); empty for all others. */
+  /** Cluster members to rejoin after a renewal (see identity-renewal.ts). Empty otherwise. */
   readonly rejoin: readonly string[];
 }
 
@@ -52,7 +49,7 @@ export type IdentityOutcome =
   | { readonly kind: 'newer'; readonly version: number }
   | { readonly kind: 'damaged'; readonly file: string; readonly detail: string };
 
-/** Whether the directory is there and has an identity. */
+/** Returns whether the directory exists and contains an identity file. */
 export async function isOwnDirectory(disk: Disk, directory: string): Promise<boolean> {
   return (await disk.list(directory)).includes(FILE_NAME);
 }
@@ -62,7 +59,7 @@ export async function readIdentity(disk: Disk, directory: string): Promise<Ident
   const path = `${directory}/${FILE_NAME}`;
   const file = await disk.open(path, 'read');
   try {
-    const outcome = parseIdentity((await file.read(0, FILE_BYTES_MAX)).toString('utf8'));
+    const outcome = parseIdentity((await file.read(0, MAX_FILE_BYTES)).toString('utf8'));
     return outcome.kind === 'damaged' ? { ...outcome, file: path } : outcome;
   } finally {
     await file.close();
@@ -70,16 +67,16 @@ export async function readIdentity(disk: Disk, directory: string): Promise<Ident
 }
 
 export async function writeIdentity(disk: Disk, directory: string, identity: Identity): Promise<void> {
-  const spare = `${directory}/${SPARE_NAME}`;
-  await overwrite(disk, spare, Buffer.from(identityText(identity)));
-  await disk.rename(spare, `${directory}/${FILE_NAME}`);
+  const tempPath = `${directory}/${TEMP_FILE_NAME}`;
+  await overwrite(disk, tempPath, Buffer.from(identityText(identity)));
+  await disk.rename(tempPath, `${directory}/${FILE_NAME}`);
   await disk.syncDirectory(directory);
-  await makeSpare(disk, directory).catch(() => undefined);
+  await preallocateTempFile(disk, directory).catch(() => undefined);
 }
 
-/** In the room of the file that was just replaced. Without it the next start needs some. */
-async function makeSpare(disk: Disk, directory: string): Promise<void> {
-  await overwrite(disk, `${directory}/${SPARE_NAME}`, Buffer.alloc(SPARE_BYTES, ' '));
+/** Preallocates the temporary file, using the space freed by the replaced identity file. */
+async function preallocateTempFile(disk: Disk, directory: string): Promise<void> {
+  await overwrite(disk, `${directory}/${TEMP_FILE_NAME}`, Buffer.alloc(TEMP_FILE_BYTES, ' '));
   await disk.syncDirectory(directory);
 }
 
@@ -114,15 +111,15 @@ function checksum(line: string): string {
 }
 
 function parseIdentity(text: string): IdentityOutcome {
-  const damaged = (detail: string): IdentityOutcome => ({ kind: 'damaged', file: FILE_NAME, detail });
+  const reportCorruption = (detail: string): IdentityOutcome => ({ kind: 'damaged', file: FILE_NAME, detail });
   const [line = '', crcLine] = text.split('\n');
   let value: unknown;
   try {
     value = JSON.parse(line);
   } catch {
-    return damaged('it is no JSON');
+    return reportCorruption('invalid JSON');
   }
-  if (typeof value !== 'object' || value === null) return damaged('it is no JSON object');
+  if (typeof value !== 'object' || value === null) return reportCorruption('not a JSON object');
   const {
     format,
     name,
@@ -134,9 +131,9 @@ function parseIdentity(text: string): IdentityOutcome {
     hasLog = false,
     rejoin = [],
   } = value as Record<string, unknown>;
-  // Before the checksum, which a newer version may compute otherwise.
+  // Check the version first, because a newer format may use a different checksum.
   if (typeof format === 'number' && format > IDENTITY_FORMAT_VERSION) return { kind: 'newer', version: format };
-  if (crcLine !== `crc32 ${checksum(line)}`) return damaged('its checksum is wrong');
+  if (crcLine !== `crc32 ${checksum(line)}`) return reportCorruption('checksum mismatch');
   if (
     typeof name !== 'string' ||
     typeof keyBits !== 'number' ||
@@ -152,7 +149,7 @@ function parseIdentity(text: string): IdentityOutcome {
     !Array.isArray(rejoin) ||
     !rejoin.every((address) => typeof address === 'string')
   ) {
-    return damaged('a field is missing or wrong');
+    return reportCorruption('missing or invalid field');
   }
   return {
     kind: 'identity',

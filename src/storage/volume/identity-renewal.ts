@@ -1,9 +1,11 @@
 /**
- * Renewal: gives a directory a new identity after its log turned out to have lost acknowledged state. A node that
- * forgot a vote must never vote again under its old id, so it comes back as another one, with nothing but the addresses
- * of the ring it was in: it has to join there, and may never found a ring of its own.
+ * Assigns a new identity to a data directory whose log has lost acknowledged state. A node that has lost a vote must
+ * never vote again under the same ID. The new identity keeps only the addresses of the cluster members: the node must
+ * rejoin that cluster and may not bootstrap a new one.
  *
- * One atomic replacement of node.json: the new identity has a log directory of its own, the old log stays where it is.
+ * Renewal is one atomic replacement of node.json. The new identity has its own log directory, and the old log is left
+ * in place.
+ *
  * Source: protocol R16; [Amnesia17] "Recovering from crash with amnesia".
  */
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -12,16 +14,20 @@ import type { Random } from '../../common/ports/random.ts';
 import { readIdentity, writeIdentity } from './identity-file.ts';
 import { SALT_BYTES } from '../log/log-format.ts';
 
-/** `rejoin`: addresses (`host:port`) of the ring's members. Rejects with errors of the disk. */
+/**
+ * Renews the identity, if a valid one exists. Disk errors propagate.
+ *
+ * @param rejoin - Addresses (`host:port`) of the cluster members.
+ */
 export async function renewIdentity(
   deps: { readonly disk: Disk; readonly random: Random },
   directory: string,
   rejoin: readonly string[],
 ): Promise<void> {
   const { disk, random } = deps;
-  const found = await readIdentity(disk, directory);
-  if (found.kind !== 'identity') return;
-  const { name, keyBits } = found.identity;
+  const existing = await readIdentity(disk, directory);
+  if (existing.kind !== 'identity') return;
+  const { name, keyBits } = existing.identity;
   const nodeId = random.hex(16) as NodeId;
   await writeIdentity(disk, directory, {
     name,

@@ -1,65 +1,69 @@
 /**
- * Whether the directory is still this process's own. The lock holds between processes of one machine; on a network
- * volume one of another machine may open the directory too. Each start counts the boot in `node.json`, so another one
- * there means that this process has to end. It is looked at every few seconds, and before a segment or a checkpoint is
- * begun. What was written meanwhile may be lost: the ring then treats the log as any other that lost something.
+ * Detects another process taking over the data directory. The directory lock works only within one machine, so it does
+ * not protect a network volume. Every startup increments the boot number in `node.json`, and this process exits if that
+ * number changes. The check runs every few seconds and before creating a segment or checkpoint. Writes made before
+ * detection may be lost, which the cluster handles like any other log data loss.
  */
 import { DhtError } from '../../common/domain/error-catalogue.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import { readIdentity, type Identity } from './identity-file.ts';
 
-const LOOK_MS = 5_000;
+const CHECK_INTERVAL_MS = 5_000;
 
 export interface OwnerWatchDeps {
   readonly disk: Disk;
   readonly clock: Clock;
-  /** Another process has the directory: this one must end. */
+  /** Called when another process has taken over the directory. This process must exit. */
   readonly onFailure: (error: unknown) => void;
 }
 
 export class OwnerWatch {
   readonly #deps: OwnerWatchDeps;
   readonly #directory: string;
-  readonly #own: Identity;
+  readonly #identity: Identity;
   #timer: Timer;
-  #looking: Promise<void> | null = null;
-  #isOver = false;
+  #pendingCheck: Promise<void> | null = null;
+  #isStopped = false;
 
-  constructor(deps: OwnerWatchDeps, directory: string, own: Identity) {
+  constructor(deps: OwnerWatchDeps, directory: string, identity: Identity) {
     this.#deps = deps;
     this.#directory = directory;
-    this.#own = own;
-    this.#timer = this.#lookLater();
+    this.#identity = identity;
+    this.#timer = this.#scheduleCheck();
   }
 
-  /** Rejects with DHT_ERR_DATA_DIR_IN_USE when another process has opened the directory since. */
+  /**
+   * Checks ownership.
+   *
+   * @throws DHT_ERR_DATA_DIR_IN_USE if another process has opened the directory.
+   */
   async confirm(): Promise<void> {
-    // A disk that doesn't read says nothing of the owner.
-    const found = await readIdentity(this.#deps.disk, this.#directory).catch(() => null);
-    if (found?.kind !== 'identity') return;
-    const { nodeId, boot } = found.identity;
-    if (nodeId !== this.#own.nodeId || boot !== this.#own.boot)
+    // A read error is not evidence of a takeover.
+    const stored = await readIdentity(this.#deps.disk, this.#directory).catch(() => null);
+    if (stored?.kind !== 'identity') return;
+    const { nodeId, boot } = stored.identity;
+    if (nodeId !== this.#identity.nodeId || boot !== this.#identity.boot)
       throw new DhtError(
         'DHT_ERR_DATA_DIR_IN_USE',
-        'another process has opened it, perhaps on another machine; only one may run',
+        'another process, possibly on another machine, has opened the data directory',
       );
   }
 
   async stop(): Promise<void> {
-    this.#isOver = true;
+    this.#isStopped = true;
     this.#timer.cancel();
-    await this.#looking;
+    await this.#pendingCheck;
   }
 
-  #lookLater(): Timer {
-    return this.#deps.clock.after(LOOK_MS, () => {
-      this.#looking = this.confirm().then(
+  #scheduleCheck(): Timer {
+    return this.#deps.clock.after(CHECK_INTERVAL_MS, () => {
+      this.#pendingCheck = this.confirm().then(
         () => {
-          if (!this.#isOver) this.#timer = this.#lookLater();
+          if (!this.#isStopped) this.#timer = this.#scheduleCheck();
         },
         (error: unknown) => {
-          if (!this.#isOver) this.#deps.onFailure(error);
+          if (!this.#isStopped) this.#deps.onFailure(error);
         },
       );
     });

@@ -1,19 +1,18 @@
 /**
- * Space guard: watches how full the volume is, and keeps a ballast file on it: bytes that are given back when the log
- * meets a full disk, so that promises, deletes and layouts can always be logged, and that are taken again when there is
- * room.
+ * Monitors free space and inodes (see domain/space-level.ts) and maintains the ballast file. The process exits if a
+ * sample finds that the data directory is gone.
  *
- *   sampled each `sampleMs` --> level of space and inodes (domain/space-level.ts); without a directory the node ends
- *   ENOSPC at the log --> ballast removed, the same write again; none left: the node takes no changes of
- *                         registers and the log tries again until there is space, without a restart (`isStalled`)
+ * When the log hits ENOSPC, the ballast is deleted and the write retried, so that promises, deletes and layouts can
+ * still be logged. The ballast is recreated once space is available. If there is no ballast, the log stalls: register
+ * changes are rejected and the write is retried until it succeeds, with no restart needed.
  *
- * The ballast is written in full, for a file with holes reserves nothing, with bytes that don't compress, in pieces
- * with pauses between them: the first at once, for the volume may be filled any time, the others some time after the
- * start, so as not to slow down a node that comes up. On a volume where it would bring the level to `full` there is
- * none. Nobody reads it. It counts as used whether it is there or not.
+ * The ballast is filled with incompressible data, because a sparse file reserves nothing. Its first chunk is written
+ * immediately, and the rest after a delay so as not to slow startup. It is not written if that would fill the volume,
+ * and it counts as used space whether or not it exists.
  *
- * Cost: one `statfs` each two seconds. Rejected: allocating each log segment whole, because that protects only the
- * present one.
+ * Cost: one `statfs` per `sampleMs`. Preallocating whole log segments was rejected because it protects only the active
+ * one.
+ *
  * Source: protocol#overload, I25.
  */
 import { DhtError } from '../../common/domain/error-catalogue.ts';
@@ -39,50 +38,50 @@ export interface SpaceGuardDeps {
   readonly clock: Clock;
   readonly log: Log;
   readonly random: Random;
-  /** The directory is no longer there: the process must end. */
+  /** Called when the data directory has disappeared. The process must exit. */
   readonly onFailure: (error: unknown) => void;
 }
 
 export interface SpaceTuning {
-  /** Milliseconds between two looks at the volume. Higher: a fast writer may pass a level unseen. */
+  /** Interval between free space samples. If it is too long, a fast writer can overshoot a threshold. */
   readonly sampleMs: number;
-  /** Bytes of the ballast; at most a sixty-fourth of the volume. 0: none. */
+  /** Ballast size, capped at 1/64 of the volume. 0 disables the ballast. */
   readonly ballastBytes: number;
-  /** Bytes of it that are written at a time, and milliseconds between two of them. */
+  /** Size of each ballast write, and the delay between writes. */
   readonly ballastPieceBytes: number;
   readonly ballastPauseMs: number;
-  /** Milliseconds after the start, and after it was given up, before all of it is written. */
+  /** Delay before the full ballast is written, after startup or after it was deleted. */
   readonly ballastDelayMs: number;
-  /** Milliseconds between two attempts of a log that has no space. */
+  /** Retry interval for a log write that is out of space. */
   readonly retryMs: number;
 }
 
 export interface SpaceGuardOptions extends SpaceTuning {
-  /** The node's. */
+  /** The node's data directory. */
   readonly directory: string;
 }
 
-/** What the node shows of its volume. */
+/** Free space status of the volume. */
 export interface SpaceView extends DiskSpace {
   readonly level: SpaceLevel;
-  /** What gave the level. */
+  /** The resource that determines the level. */
   readonly scarce: VolumeResource;
-  /** Why something could not be written lately, for want of room; null: nothing was refused. */
+  /** Reason for the last write recently rejected for lack of space, or null if there was none. */
   readonly refusal: string | null;
-  /** The log waits for space: nothing is stored until there is some. */
+  /** Whether the log is blocked on disk space, in which case nothing can be stored. */
   readonly isStalled: boolean;
-  /** Bytes set aside so that deletes can be logged. */
+  /** Bytes reserved so that deletes can be logged. */
   readonly ballastBytes: number;
 }
 
-/** Part of the volume that the ballast takes at most. */
-const BALLAST_PART = 64;
-/** The smallest block that a file system looks for twice. */
+/** The ballast is at most the volume size divided by this. */
+const BALLAST_DIVISOR = 64;
+/** Smallest block size that file systems deduplicate. */
 const PAGE_BYTES = 4096;
-/** Milliseconds for which a write that found no room is shown. */
-const REFUSAL_SHOWN_MS = 600_000;
+/** How long a rejected write stays visible in the status. */
+const REJECTION_VISIBLE_MS = 600_000;
 
-/** What the volume has least of, in words. */
+/** Describes how much of the volume's scarcest resource is free. */
 export function scarcityText({
   scarce,
   totalBytes,
@@ -90,8 +89,8 @@ export function scarcityText({
   totalInodes,
   freeInodes,
 }: Omit<SpaceView, 'level'>): string {
-  if (scarce === 'inodes') return `${freeInodes} of its ${totalInodes} inodes are free, and each file takes one`;
-  return `${totalBytes === 0 ? 0 : Math.floor((100 * freeBytes) / totalBytes)} % of its space is free`;
+  if (scarce === 'inodes') return `${freeInodes} of ${totalInodes} inodes are free`;
+  return `${totalBytes === 0 ? 0 : Math.floor((100 * freeBytes) / totalBytes)}% of the space is free`;
 }
 
 export const BALLAST_NAME = 'ballast';
@@ -105,30 +104,30 @@ export class SpaceGuard {
   readonly #options: SpaceGuardOptions;
   #space: DiskSpace = { totalBytes: 0, freeBytes: 0, totalInodes: 0, freeInodes: 0 };
   #levels: Readonly<Record<VolumeResource, SpaceLevel>> = { bytes: 'ample', inodes: 'ample' };
-  /** The log has met a full volume since the last sample. */
-  #isLogRefused = false;
-  #refusal: { readonly detail: string; readonly at: MonotonicMs } | null = null;
+  /** Whether the log has hit ENOSPC since the last sample. */
+  #isLogOutOfSpace = false;
+  #lastRejection: { readonly detail: string; readonly at: MonotonicMs } | null = null;
   #ballastBytes = 0;
-  /** Writes of the log that wait. */
-  #stalled = 0;
+  /** Number of blocked log writes. */
+  #blockedWrites = 0;
   readonly #timers = new Set<Timer>();
-  #ballasting: Promise<void> | null = null;
+  #ballastWrite: Promise<void> | null = null;
   #isClosed = false;
   readonly #onClose: (() => void)[] = [];
 
-  /** Rejects with errors of the disk. */
+  /** Takes the first sample and starts monitoring. Disk errors propagate. */
   static async open(deps: SpaceGuardDeps, options: SpaceGuardOptions): Promise<SpaceGuard> {
     const guard = new SpaceGuard(deps, options);
-    const present = await openIfThere(deps.disk, guard.#path, 'read');
-    if (present !== null) {
-      guard.#ballastBytes = await present.size();
-      await present.close();
+    const existing = await openIfThere(deps.disk, guard.#path, 'read');
+    if (existing !== null) {
+      guard.#ballastBytes = await existing.size();
+      await existing.close();
     }
     await guard.#sample();
-    guard.#sampleLater();
-    guard.#beginBallast(options.ballastPieceBytes);
-    guard.#after(options.ballastDelayMs, () => {
-      guard.#beginBallast();
+    guard.#scheduleSample();
+    guard.#startBallastWrite(options.ballastPieceBytes);
+    guard.#schedule(options.ballastDelayMs, () => {
+      guard.#startBallastWrite();
     });
     return guard;
   }
@@ -139,50 +138,52 @@ export class SpaceGuard {
   }
 
   get level(): SpaceLevel {
-    return this.#isLogRefused ? 'read-only' : fullest([this.#levels.bytes, this.#levels.inodes]);
+    return this.#isLogOutOfSpace ? 'read-only' : fullest([this.#levels.bytes, this.#levels.inodes]);
   }
 
-  /** The log waits for space. */
+  /** Whether the log is blocked on disk space. */
   get isStalled(): boolean {
-    return this.#stalled > 0;
+    return this.#blockedWrites > 0;
   }
 
   view(): SpaceView {
     const { bytes, inodes } = this.#levels;
-    const refusal = this.#refusal;
-    const isShown = refusal !== null && elapsedMs(refusal.at, this.#deps.clock.monotonicNow()) < REFUSAL_SHOWN_MS;
+    const rejection = this.#lastRejection;
+    const isRecent =
+      rejection !== null && elapsedMs(rejection.at, this.#deps.clock.monotonicNow()) < REJECTION_VISIBLE_MS;
     return {
       ...this.#space,
       level: this.level,
       scarce: isAtLeast(bytes, inodes) ? 'bytes' : 'inodes',
-      refusal: isShown ? refusal.detail : null,
+      refusal: isRecent ? rejection.detail : null,
       isStalled: this.isStalled,
       ballastBytes: this.#ballastBytes,
     };
   }
 
-  /** Why no body from there is taken; null: it is. */
+  /** Returns DHT_ERR_DISK_FULL if bodies from `source` must be rejected, otherwise null. */
   noRoom(source: ObjectSource): DhtError | null {
-    const isTaken = source === 'client' ? !isAtLeast(this.level, 'full') : takesCopies(this.level);
-    return isTaken
+    const isAllowed = source === 'client' ? !isAtLeast(this.level, 'full') : takesCopies(this.level);
+    return isAllowed
       ? null
       : new DhtError('DHT_ERR_DISK_FULL', `the volume is nearly full: ${scarcityText(this.view())}`);
   }
 
-  /** Something could not be written for want of room. */
+  /** Records that a write was rejected for lack of space. */
   refused(detail: string): void {
-    const isKnown = this.#refusal?.detail === detail;
-    this.#refusal = { detail, at: this.#deps.clock.monotonicNow() };
-    if (!isKnown) this.#deps.log.warn('There is no room for a write', { detail, directory: this.#options.directory });
+    const isRepeat = this.#lastRejection?.detail === detail;
+    this.#lastRejection = { detail, at: this.#deps.clock.monotonicNow() };
+    if (!isRepeat)
+      this.#deps.log.warn('Write rejected: out of disk space', { detail, directory: this.#options.directory });
   }
 
   /**
-   * Runs a write of the log until the volume has room for it and the process a file descriptor. Rejects with what else
-   * goes wrong, or when the store closes.
+   * Retries a log write while disk space or file descriptors are exhausted. Rejects on any other error, or when the
+   * store closes.
    */
   async untilRoom(write: () => Promise<void>): Promise<void> {
     let isWaiting = false;
-    let isShort = false;
+    let hasLoggedExhaustion = false;
     try {
       for (;;) {
         try {
@@ -190,20 +191,20 @@ export class SpaceGuard {
           return;
         } catch (error) {
           if (isShortage(error) && !this.#isClosed) {
-            if (!isShort)
-              this.#deps.log.error('The log waits: nothing is stored until the process can open files again', {
+            if (!hasLoggedExhaustion)
+              this.#deps.log.error('Log writes are blocked: out of file descriptors or memory', {
                 detail: String(error),
               });
-            isShort = true;
-            await this.#pause(this.#options.retryMs);
+            hasLoggedExhaustion = true;
+            await this.#sleep(this.#options.retryMs);
             continue;
           }
           if (!isFull(error) || (this.#isClosed && this.#ballastBytes === 0)) throw error;
           this.refused(fullDisk(error).message);
         }
-        this.#isLogRefused = true;
+        this.#isLogOutOfSpace = true;
         if (this.#ballastBytes > 0) {
-          this.#deps.log.warn('the volume is full: the space kept for deletes is used now', {
+          this.#deps.log.warn('Volume is full; releasing the space reserved for deletes', {
             bytes: this.#ballastBytes,
           });
           await this.#dropBallast();
@@ -211,18 +212,17 @@ export class SpaceGuard {
         }
         if (!isWaiting) {
           isWaiting = true;
-          this.#stalled++;
-          this.#deps.log.error(
-            'the volume is full and the log waits for space: nothing is stored until there is some',
-            { directory: this.#options.directory },
-          );
+          this.#blockedWrites++;
+          this.#deps.log.error('Volume is full; log writes are blocked until space is freed', {
+            directory: this.#options.directory,
+          });
         }
-        await this.#pause(this.#options.retryMs);
+        await this.#sleep(this.#options.retryMs);
       }
     } finally {
       if (isWaiting) {
-        this.#stalled--;
-        this.#deps.log.info('the log goes on');
+        this.#blockedWrites--;
+        this.#deps.log.info('Log writes resumed');
       }
     }
   }
@@ -231,8 +231,8 @@ export class SpaceGuard {
     this.#isClosed = true;
     for (const timer of this.#timers) timer.cancel();
     this.#timers.clear();
-    for (const end of this.#onClose.splice(0)) end();
-    await this.#ballasting;
+    for (const wake of this.#onClose.splice(0)) wake();
+    await this.#ballastWrite;
   }
 
   get #path(): string {
@@ -240,24 +240,24 @@ export class SpaceGuard {
   }
 
   async #dropBallast(): Promise<void> {
-    await this.#ballasting;
+    await this.#ballastWrite;
     this.#ballastBytes = 0;
     await removeIfThere(this.#deps.disk, this.#path).catch((error: unknown) => {
-      this.#deps.log.warn('the ballast file could not be removed', { error: String(error) });
+      this.#deps.log.warn('Failed to remove the ballast file', { error: String(error) });
     });
-    this.#after(this.#options.ballastDelayMs, () => {
-      this.#beginBallast();
+    this.#schedule(this.#options.ballastDelayMs, () => {
+      this.#startBallastWrite();
     });
   }
 
-  #sampleLater(): void {
-    this.#after(this.#options.sampleMs, () => {
+  #scheduleSample(): void {
+    this.#schedule(this.#options.sampleMs, () => {
       void this.#sample()
         .catch((error: unknown) => {
-          this.#deps.log.warn('the free space of the volume cannot be read', { error: String(error) });
+          this.#deps.log.warn('Failed to read the free space of the volume', { error: String(error) });
         })
         .finally(() => {
-          this.#sampleLater();
+          this.#scheduleSample();
         });
     });
   }
@@ -266,71 +266,74 @@ export class SpaceGuard {
     const { disk, log, onFailure } = this.#deps;
     const { directory } = this.#options;
     if (!(await isOwnDirectory(disk, directory))) {
-      // What is written now goes to files that nobody will find.
-      onFailure(new Error('its files are gone: they were deleted, or the volume is no longer mounted'));
+      // Further writes would go to unreachable files.
+      onFailure(new Error('the data directory was deleted or its volume was unmounted'));
       return;
     }
     const space = await disk.space(directory);
     this.#space = space;
-    const before = this.level;
-    const owedBytes = Math.max(0, this.#ballastWanted() - this.#ballastBytes);
+    const previousLevel = this.level;
+    const missingBallastBytes = Math.max(0, this.#getBallastTarget() - this.#ballastBytes);
     this.#levels = {
       bytes: spaceLevel(
         'bytes',
-        { total: space.totalBytes, free: Math.max(0, space.freeBytes - owedBytes) },
+        { total: space.totalBytes, free: Math.max(0, space.freeBytes - missingBallastBytes) },
         this.#levels.bytes,
       ),
       inodes: spaceLevel('inodes', { total: space.totalInodes, free: space.freeInodes }, this.#levels.inodes),
     };
-    this.#isLogRefused = this.isStalled;
+    this.#isLogOutOfSpace = this.isStalled;
     const { level } = this;
-    if (level === before) return;
+    if (level === previousLevel) return;
     const fields = { volumeLevel: level, ...space };
     if (isAtLeast(level, 'full')) log.error(`The volume is nearly full: ${scarcityText(this.view())}`, fields);
-    else if (level === 'low') log.warn(`The volume gets full: ${scarcityText(this.view())}`, fields);
-    else log.info('The volume has room again', fields);
+    else if (level === 'low') log.warn(`The volume is low on space: ${scarcityText(this.view())}`, fields);
+    else log.info('The volume has enough free space again', fields);
   }
 
-  #ballastWanted(): number {
-    return Math.min(this.#options.ballastBytes, Math.floor(this.#space.totalBytes / BALLAST_PART));
+  #getBallastTarget(): number {
+    return Math.min(this.#options.ballastBytes, Math.floor(this.#space.totalBytes / BALLAST_DIVISOR));
   }
 
-  #beginBallast(bytesMax = Infinity): void {
-    const wanted = Math.min(bytesMax, this.#ballastWanted());
-    if (this.#isClosed || this.#ballasting !== null || this.#ballastBytes >= wanted) return;
+  #startBallastWrite(maxBytes = Infinity): void {
+    const targetBytes = Math.min(maxBytes, this.#getBallastTarget());
+    if (this.#isClosed || this.#ballastWrite !== null || this.#ballastBytes >= targetBytes) return;
     if (isAtLeast(this.level, 'full') || this.isStalled) {
-      this.#after(this.#options.ballastDelayMs, () => {
-        this.#beginBallast();
+      this.#schedule(this.#options.ballastDelayMs, () => {
+        this.#startBallastWrite();
       });
       return;
     }
-    this.#ballasting = this.#writeBallast(wanted)
+    this.#ballastWrite = this.#writeBallast(targetBytes)
       .catch((error: unknown) => {
-        if (!isFull(error)) this.#deps.log.warn('the ballast file could not be written', { error: String(error) });
-        this.#after(this.#options.ballastDelayMs, () => {
-          this.#beginBallast();
+        if (!isFull(error)) this.#deps.log.warn('Failed to write the ballast file', { error: String(error) });
+        this.#schedule(this.#options.ballastDelayMs, () => {
+          this.#startBallastWrite();
         });
       })
       .finally(() => {
-        this.#ballasting = null;
+        this.#ballastWrite = null;
       });
   }
 
-  /** Goes on where an earlier attempt ended. */
-  async #writeBallast(wanted: number): Promise<void> {
+  /** Extends the ballast file to `targetBytes`, resuming from its current size. */
+  async #writeBallast(targetBytes: number): Promise<void> {
     const { disk } = this.#deps;
-    const { ballastPieceBytes, ballastPauseMs } = this.#options;
+    const { ballastPieceBytes: ballastChunkBytes, ballastPauseMs } = this.#options;
     const file: DiskFile = (await openIfThere(disk, this.#path, 'update')) ?? (await disk.open(this.#path, 'create'));
-    const random = Buffer.from(this.#deps.random.hex(Math.min(ballastPieceBytes, wanted - this.#ballastBytes)), 'hex');
+    const random = Buffer.from(
+      this.#deps.random.hex(Math.min(ballastChunkBytes, targetBytes - this.#ballastBytes)),
+      'hex',
+    );
     try {
-      while (this.#ballastBytes < wanted && !this.#isClosed && !isAtLeast(this.level, 'full')) {
-        const piece = random.subarray(0, wanted - this.#ballastBytes);
-        // The same random bytes each time cost no processor time; with its position each page is unlike all others.
-        for (let at = 0; at + PAGE_BYTES <= piece.length; at += PAGE_BYTES)
-          piece.writeDoubleLE(this.#ballastBytes + at, at);
-        await file.write(this.#ballastBytes, [piece]);
-        this.#ballastBytes += piece.length;
-        await this.#pause(ballastPauseMs);
+      while (this.#ballastBytes < targetBytes && !this.#isClosed && !isAtLeast(this.level, 'full')) {
+        const chunk = random.subarray(0, targetBytes - this.#ballastBytes);
+        // Reuse the random data to save CPU, but stamp each page with its offset to defeat deduplication.
+        for (let offset = 0; offset + PAGE_BYTES <= chunk.length; offset += PAGE_BYTES)
+          chunk.writeDoubleLE(this.#ballastBytes + offset, offset);
+        await file.write(this.#ballastBytes, [chunk]);
+        this.#ballastBytes += chunk.length;
+        await this.#sleep(ballastPauseMs);
       }
       await file.sync();
     } finally {
@@ -338,21 +341,21 @@ export class SpaceGuard {
     }
   }
 
-  #pause(delayMs: number): Promise<void> {
+  #sleep(delayMs: number): Promise<void> {
     return new Promise((resolve) => {
       if (this.#isClosed) {
         resolve();
         return;
       }
       this.#onClose.push(resolve);
-      this.#after(delayMs, () => {
+      this.#schedule(delayMs, () => {
         this.#onClose.splice(this.#onClose.indexOf(resolve), 1);
         resolve();
       });
     });
   }
 
-  #after(delayMs: number, run: () => void): void {
+  #schedule(delayMs: number, run: () => void): void {
     if (this.#isClosed) return;
     const timer: Timer = this.#deps.clock.after(delayMs, () => {
       this.#timers.delete(timer);

@@ -1,13 +1,15 @@
 /**
- * Opening a node's directory: take it for this process, read whose it is, repeat the log, cut a torn tail, count the
- * boot, in this order. Until all could be read nothing is changed; the boot is durable before anything is handed out.
+ * Opens a data directory: locks it, reads the identity, replays the log, truncates a torn tail, and increments the boot
+ * number. Existing files are not modified until recovery has succeeded, and the boot number is durable before the store
+ * is used.
  *
- *   node.json          identity (see identity-file.ts)
- *   log/000001.seg ... the log (see log-format.ts)
- *   log/....ckpt       its checkpoints (see checkpoint-format.ts)
- *   lock               held while a process uses the directory
+ *   node.json        identity (see identity-file.ts)
+ *   log/000001.seg   log segments (see log-format.ts)
+ *   log/*.ckpt       checkpoints (see checkpoint-format.ts)
+ *   lock             held while a process uses the directory
  *
- * Whatever can't be read ends the start with the reason: the store never begins empty where something was.
+ * Unrecoverable data fails startup. The store never starts empty in a directory that had data.
+ *
  * Source: protocol#identities, protocol#damaged-starts.
  */
 import { hash } from 'node:crypto';
@@ -28,20 +30,20 @@ import type { StoreState } from '../store-state.ts';
 export interface StoreDirectoryDeps {
   readonly disk: Disk;
   readonly log: Log;
-  /** Makes the node id and the log's salt of an empty disk. */
+  /** Generates the node ID and log salt of a new node. */
   readonly random: Random;
   readonly clock: Clock;
-  /** An empty state, to be filled. */
+  /** Creates an empty state. */
   readonly newState: () => StoreState;
 }
 
 export interface StoreDirectoryOptions {
-  /** Absolute; belongs to this node alone. */
+  /** Absolute path of the node's exclusive data directory. */
   readonly directory: string;
-  /** `host:port`. */
+  /** The node name, `host:port`. */
   readonly name: string;
   readonly keyBits: number;
-  /** True only in tests that show what that breaks: a node has its old id on an empty disk. */
+  /** Test only: reuses the node ID after a disk wipe, violating R16. */
   readonly keepsIdWithoutDisk: boolean;
 }
 
@@ -52,9 +54,9 @@ export interface StoreDirectory {
   readonly lock: DiskLock;
 }
 
-/** Why a directory can't be used. */
+/** The reason that a directory cannot be opened. */
 export type OpenRefusal =
-  /** The directory of the node `name` with M = `keyBits`. */
+  /** The directory belongs to a node with this different name or M (`keyBits`). */
   | { readonly kind: 'foreign'; readonly name: string; readonly keyBits: number }
   | { readonly kind: 'newer'; readonly version: number }
   | { readonly kind: 'in-use' }
@@ -69,7 +71,7 @@ export type OpenRefusal =
 
 export type DirectoryOutcome = { readonly kind: 'opened'; readonly opened: StoreDirectory } | OpenRefusal;
 
-/** Rejects only with errors of the disk itself. */
+/** Opens the directory and, on success, keeps it locked. Only disk errors reject. */
 export async function openStoreDirectory(
   deps: StoreDirectoryDeps,
   options: StoreDirectoryOptions,
@@ -98,25 +100,25 @@ async function openLocked(
 ): Promise<DirectoryOutcome> {
   const { disk, random } = deps;
   const { directory, name, keyBits } = options;
-  const found = await readIdentity(disk, directory);
-  if (found.kind === 'newer') return found;
-  if (found.kind === 'damaged') return { ...found, offset: 0, nodeId: null, rejoin: [] };
-  if (found.kind === 'identity' && (found.identity.name !== name || found.identity.keyBits !== keyBits)) {
-    return { kind: 'foreign', name: found.identity.name, keyBits: found.identity.keyBits };
+  const stored = await readIdentity(disk, directory);
+  if (stored.kind === 'newer') return stored;
+  if (stored.kind === 'damaged') return { ...stored, offset: 0, nodeId: null, rejoin: [] };
+  if (stored.kind === 'identity' && (stored.identity.name !== name || stored.identity.keyBits !== keyBits)) {
+    return { kind: 'foreign', name: stored.identity.name, keyBits: stored.identity.keyBits };
   }
-  if (found.kind === 'missing' && (await disk.list(`${directory}/${FIRST_LOG_NAME}`)).some(isOfLog)) {
+  if (stored.kind === 'missing' && (await disk.list(`${directory}/${FIRST_LOG_NAME}`)).some(isLogFile)) {
     return {
       kind: 'damaged',
       file: `${directory}/node.json`,
       offset: 0,
-      detail: 'it is missing, but there is a log',
+      detail: 'the identity file is missing, but a log exists',
       nodeId: null,
       rejoin: [],
     };
   }
-  const before: Identity =
-    found.kind === 'identity'
-      ? found.identity
+  const previous: Identity =
+    stored.kind === 'identity'
+      ? stored.identity
       : {
           name,
           keyBits,
@@ -127,36 +129,36 @@ async function openLocked(
           hasLog: false,
           rejoin: [],
         };
-  const logDirectory = `${directory}/${before.logName}`;
+  const logDirectory = `${directory}/${previous.logName}`;
   await disk.makeDirectory(logDirectory);
   const recovered = await recoverStore(deps, {
     directory: logDirectory,
     keyBits,
-    salt: Buffer.from(before.logSalt, 'hex'),
+    salt: Buffer.from(previous.logSalt, 'hex'),
   });
-  if (recovered.kind === 'damaged') return { ...recovered, nodeId: before.nodeId, rejoin: before.rejoin };
+  if (recovered.kind === 'damaged') return { ...recovered, nodeId: previous.nodeId, rejoin: previous.rejoin };
   if (recovered.kind !== 'recovered') return recovered;
-  if (before.hasLog && recovered.segments.last() === null)
+  if (previous.hasLog && recovered.segments.last() === null)
     return {
       kind: 'damaged',
       file: logDirectory,
       offset: 0,
       detail: 'the log is missing',
-      nodeId: before.nodeId,
-      rejoin: before.rejoin,
+      nodeId: previous.nodeId,
+      rejoin: previous.rejoin,
     };
-  // Another machine's process, on a network volume: of two starts side by side each has to have a boot of its own.
-  const now = await readIdentity(disk, directory);
-  if (now.kind === 'identity' && now.identity.boot !== before.boot) {
+  // On a network volume, a process on another machine may have started concurrently. Boot numbers must be unique.
+  const current = await readIdentity(disk, directory);
+  if (current.kind === 'identity' && current.identity.boot !== previous.boot) {
     await recovered.segments.close();
     return { kind: 'in-use' };
   }
-  // A log without a batch may be lost with the page cache: it doesn't count.
-  const hasLog = before.hasLog || recovered.checkpoint !== null || recovered.lastBatch !== null;
-  const identity: Identity = { ...before, boot: before.boot + 1, hasLog };
+  // A segment with no batch does not count, because it may exist only in the page cache.
+  const hasLog = previous.hasLog || recovered.checkpoint !== null || recovered.lastBatch !== null;
+  const identity: Identity = { ...previous, boot: previous.boot + 1, hasLog };
   try {
-    await writeWithRoom(deps, directory, async () => {
-      await settleTail(deps, logDirectory, recovered);
+    await writeReclaimingBallast(deps, directory, async () => {
+      await repairTail(deps, logDirectory, recovered);
       await writeIdentity(disk, directory, identity);
     });
     return { kind: 'opened', opened: { identity, logDirectory, recovered, lock } };
@@ -167,38 +169,38 @@ async function openLocked(
 }
 
 /**
- * What a start has to write finds room on a volume that others have filled: the space kept for deletes is given up for
- * it, this node's first, then that of each node beside it which doesn't run.
+ * Runs the startup writes. If the volume is full, deletes ballast files until they succeed: first this node's, then
+ * those of stopped nodes in sibling directories.
  */
-async function writeWithRoom(
+async function writeReclaimingBallast(
   { disk, log }: StoreDirectoryDeps,
   directory: string,
   write: () => Promise<void>,
 ): Promise<void> {
   const parent = directory.slice(0, directory.lastIndexOf('/'));
-  const others = (await disk.list(parent)).map((name) => `${parent}/${name}`).filter((path) => path !== directory);
-  for (const owner of [directory, ...others]) {
+  const siblings = (await disk.list(parent)).map((name) => `${parent}/${name}`).filter((path) => path !== directory);
+  for (const owner of [directory, ...siblings]) {
     try {
       return await write();
     } catch (error) {
       if (!isFull(error)) throw error;
     }
-    const isGivenUp =
+    const isReleased =
       owner === directory ? await removeBallast(disk, directory) : await removeUnusedBallast(disk, owner);
-    if (isGivenUp)
-      log.warn('The volume is full: the space kept for deletes is used for the start', { directory: owner });
+    if (isReleased)
+      log.warn('Volume is full; released the space reserved for deletes in order to start', { directory: owner });
   }
   await write();
 }
 
-/** False: there was none. */
+/** Returns false if there was no ballast file. */
 async function removeBallast(disk: Disk, directory: string): Promise<boolean> {
   if (!(await disk.list(directory)).includes(BALLAST_NAME)) return false;
   await disk.remove(ballastPath(directory));
   return true;
 }
 
-/** Leaves a running node's where it is. */
+/** Removes another node's ballast file, unless that node is running. */
 async function removeUnusedBallast(disk: Disk, directory: string): Promise<boolean> {
   if (!(await disk.list(directory).catch((): string[] => [])).includes(BALLAST_NAME)) return false;
   const lock = await disk.lock(directory).catch(() => null);
@@ -210,25 +212,25 @@ async function removeUnusedBallast(disk: Disk, directory: string): Promise<boole
   }
 }
 
-/** Removes what the crash left of writes that nobody was promised, and makes durable what nobody may have synced. */
-async function settleTail(
+/** Removes leftover files and a torn tail, and makes the recovered tail durable. */
+async function repairTail(
   { disk, log }: StoreDirectoryDeps,
   logDirectory: string,
   recovered: StoreRecovered,
 ): Promise<void> {
-  const { segments, cutBytes, lastBatch, leftovers } = recovered;
+  const { segments, cutBytes: truncateTo, lastBatch, leftovers } = recovered;
   for (const path of leftovers) await removeIfThere(disk, path);
   const last = segments.last();
-  if (last !== null && cutBytes !== null) {
-    log.warn('a torn write at the end of the log was cut off', { segment: last.number, bytes: cutBytes });
-    await last.file.truncate(cutBytes);
+  if (last !== null && truncateTo !== null) {
+    log.warn('Truncating a torn write at the end of the log', { segment: last.number, bytes: truncateTo });
+    await last.file.truncate(truncateTo);
     await last.file.sync();
   }
   if (last !== null && lastBatch !== null) await last.file.writeDurably(lastBatch.offset, [lastBatch.bytes]);
-  // Also the name of the last segment may be in memory alone.
+  // The directory entry of the last segment may not be durable either.
   if (last !== null || leftovers.length > 0) await disk.syncDirectory(logDirectory);
 }
 
-function isOfLog(file: string): boolean {
+function isLogFile(file: string): boolean {
   return parseSegmentName(file) !== null || parseCheckpointName(file) !== null;
 }

@@ -1,6 +1,6 @@
 /**
- * One run of a workload on a simulated disk, change by change, with a crash or an error of the disk at a chosen
- * operation, then a recovery that is cut off too, then a whole one; each time the store is held against the model.
+ * Runs a random workload on a simulated disk with a crash or disk error at a chosen operation. A second crash is then
+ * injected during recovery, followed by a full recovery. The store is compared with a model at each stage.
  */
 import { createHash } from 'node:crypto';
 import { ZERO_BALLOT } from '../../../src/common/domain/ballot.ts';
@@ -27,7 +27,7 @@ import { testClock, testRandom, testSimDisk } from '../../unit/storage/test-disk
 
 const KEYS = 8;
 const CHUNK = 300;
-const TURN_MS = 20;
+const TICK_MS = 20;
 const OPTIONS: Partial<ObjectStoreOptions> = {
   segmentBytes: 2048,
   recordCacheBytes: 0,
@@ -38,39 +38,39 @@ const OPTIONS: Partial<ObjectStoreOptions> = {
 
 export interface CrashRunOptions {
   readonly steps: number;
-  /** Number of the operation before which the power fails. */
+  /** Index of the disk operation before which power is lost. */
   readonly crashAt: number;
   readonly fault: { readonly operation: SimDiskOperation; readonly code: string; readonly skip: number } | null;
-  /** What the store gets in place of the disk. */
-  readonly through: (disk: Disk) => Disk;
-  /** What becomes of the newest checkpoint after the crash, if there is an older one. */
+  /** Wraps the disk that the store uses. */
+  readonly wrapDisk: (disk: Disk) => Disk;
+  /** Fault applied to the newest checkpoint after the crash, if an older one exists. */
   readonly newestCheckpoint: 'intact' | 'corrupt' | 'missing';
 }
 
 export interface CrashRunOutcome {
   readonly operations: number;
-  /** What is not as it should be; null: all is well. */
-  readonly wrong: string | null;
-  /** How often each operation was begun. */
+  /** Describes the first violation, or null if there was none. */
+  readonly failure: string | null;
+  /** Number of calls of each disk operation. */
   readonly counts: ReadonlyMap<SimDiskOperation, number>;
   readonly checkpoints: number;
   readonly compactedSegments: number;
   readonly removedSegments: number;
-  /** A start had only the older checkpoint. */
+  /** Whether recovery had to use the older checkpoint. */
   readonly isFromOlder: boolean;
 }
 
 interface Register {
   readonly promised: number;
-  /** 0: nothing. */
+  /** 0 if nothing is accepted. */
   readonly accepted: number;
   readonly isTombstone: boolean;
 }
 
-/** What a store shows, as far as the workload knows. A value: each change makes a new one. */
+/** Expected state of the store. Immutable: each change produces a new model. */
 interface Model {
   readonly registers: ReadonlyMap<number, Register>;
-  /** Numbers of bodies that are held and that no record names. */
+  /** Maps each staged body number to its key number. */
   readonly staged: ReadonlyMap<number, number>;
   readonly watermark: number;
   readonly epoch: number;
@@ -80,26 +80,26 @@ const EMPTY: Model = { registers: new Map(), staged: new Map(), watermark: 0, ep
 
 type Change =
   | { readonly kind: 'promise' | 'stage' | 'stage-large' | 'delete'; readonly k: number; readonly n: number }
-  /** The record of a body that is staged. */
+  /** Accepts a record that references a staged body. */
   | { readonly kind: 'accept'; readonly k: number; readonly n: number; readonly body: number }
   | { readonly kind: 'release'; readonly k: number; readonly accepted: number }
   | { readonly kind: 'watermark' | 'layout'; readonly n: number };
 
-const keyOf = (k: number): ObjectKey => keyAt(k * 2 ** 45 + 1000, k);
+const makeKey = (k: number): ObjectKey => keyAt(k * 2 ** 45 + 1000, k);
 const isLarge = (n: number): boolean => n % 4 === 3;
 const sha256 = (bytes: Buffer): string => createHash('sha256').update(bytes).digest('hex');
-const EVERYTHING = arc(0, 0);
-/** The arc whose registers a new layout discards: that of the last keys. */
+const FULL_RING = arc(0, 0);
+/** The token range that a new layout discards. It covers the last two keys. */
 const DISCARDED = arc(6 * 2 ** 45, 2 ** 48 - 1);
 const isDiscarded = (k: number): boolean => k >= 6;
 
-function bytesOf(n: number): Buffer {
+function makeBody(n: number): Buffer {
   const bytes = Buffer.alloc(isLarge(n) ? 301 + ((n * 97) % 900) : (n * 37) % 300);
   for (let i = 0; i < bytes.length; i++) bytes[i] = i + n;
   return bytes;
 }
 
-function layoutOf(epoch: number): Layout {
+function makeLayout(epoch: number): Layout {
   return {
     clusterId: node(1) as string as ClusterId,
     epoch,
@@ -146,7 +146,7 @@ function nextChange(model: Model, random: Random, n: number): Change {
   }
 }
 
-function after(model: Model, change: Change): Model {
+function applyToModel(model: Model, change: Change): Model {
   const registers = new Map(model.registers);
   const staged = new Map(model.staged);
   switch (change.kind) {
@@ -182,28 +182,28 @@ function after(model: Model, change: Change): Model {
       for (const [k, { accepted, isTombstone }] of model.registers) {
         if (!isDiscarded(k)) continue;
         registers.delete(k);
-        // The body stays as a cache, under no key of the workload.
+        // The body stays staged as a cache, under a key number outside the workload.
         if (accepted !== 0 && !isTombstone) staged.set(accepted % 1000, KEYS + k);
       }
       return { ...model, registers, staged, epoch: change.n };
   }
 }
 
-async function make(store: ObjectStore, change: Change): Promise<void> {
+async function applyToStore(store: ObjectStore, change: Change): Promise<void> {
   switch (change.kind) {
     case 'promise':
-      return store.promise(keyOf(change.k), `key ${change.k}`, ballot(change.n), null);
+      return store.promise(makeKey(change.k), `key ${change.k}`, ballot(change.n), null);
     case 'delete':
-      return store.accept(keyOf(change.k), `key ${change.k}`, ballot(change.n), tombstone(ballot(change.n)));
+      return store.accept(makeKey(change.k), `key ${change.k}`, ballot(change.n), tombstone(ballot(change.n)));
     case 'stage':
-      return store.stage(keyOf(change.k), bodyId(change.n), bytesOf(change.n));
+      return store.stage(makeKey(change.k), bodyId(change.n), makeBody(change.n));
     case 'stage-large': {
-      const bytes = bytesOf(change.n);
-      const writer = await store.openBody(keyOf(change.k), bodyId(change.n), 'sha256');
+      const bytes = makeBody(change.n);
+      const writer = await store.openBody(makeKey(change.k), bodyId(change.n), 'sha256');
       if (typeof writer === 'string') throw new Error(writer);
       try {
-        for (let at = writer.length; at < bytes.length; at += CHUNK)
-          await writer.append(bytes.subarray(at, at + CHUNK));
+        for (let offset = writer.length; offset < bytes.length; offset += CHUNK)
+          await writer.append(bytes.subarray(offset, offset + CHUNK));
         await writer.finish({ size: bytes.length, sha256: sha256(bytes) });
       } catch (error) {
         await writer.abort('drop');
@@ -212,62 +212,63 @@ async function make(store: ObjectStore, change: Change): Promise<void> {
       return undefined;
     }
     case 'accept': {
-      const bytes = bytesOf(change.body);
+      const bytes = makeBody(change.body);
       const record = liveRecord(ballot(change.n), bodyId(change.body), bytes.length);
-      return store.accept(keyOf(change.k), `key ${change.k}`, ballot(change.n), {
+      return store.accept(makeKey(change.k), `key ${change.k}`, ballot(change.n), {
         ...record,
         body: { ...record.body, where: isLarge(change.body) ? 'file' : 'inline', sha256: sha256(bytes) },
       });
     }
     case 'release': {
       const accepted = change.accepted < 1000 ? change.accepted : Math.floor(change.accepted / 1000);
-      return store.release([{ key: keyOf(change.k), accepted: accepted === 0 ? ZERO_BALLOT : ballot(accepted) }]);
+      return store.release([{ key: makeKey(change.k), accepted: accepted === 0 ? ZERO_BALLOT : ballot(accepted) }]);
     }
     case 'watermark':
-      return store.raiseWatermark(EVERYTHING, ballot(change.n));
+      return store.raiseWatermark(FULL_RING, ballot(change.n));
     case 'layout':
-      return store.adoptLayout(layoutOf(change.n), [DISCARDED]);
+      return store.adoptLayout(makeLayout(change.n), [DISCARDED]);
   }
 }
 
-/** Null: the store shows exactly this. */
-async function difference(store: ObjectStore, model: Model): Promise<string | null> {
-  if ((store.layout()?.epoch ?? 0) !== model.epoch) return `epoch ${store.layout()?.epoch ?? 0} for ${model.epoch}`;
-  // A layout discards the watermarks of whole buckets only in its arcs; this one is in none.
+/** Describes the first difference between the store and the model, or returns null if they match. */
+async function findDifference(store: ObjectStore, model: Model): Promise<string | null> {
+  if ((store.layout()?.epoch ?? 0) !== model.epoch)
+    return `epoch ${store.layout()?.epoch ?? 0}, expected ${model.epoch}`;
+  // This bucket is outside the discarded range, so layout changes do not clear its watermark.
   if (store.watermark(keyAt(5)).hlc !== model.watermark)
-    return `watermark ${store.watermark(keyAt(5)).hlc} for ${model.watermark}`;
-  const shown = store.scan(EVERYTHING, null, 1000).entries.map(({ key }) => key);
-  const wanted = [...model.registers.keys()].map(keyOf).sort();
-  if (shown.toSorted().join() !== wanted.join()) return `registers ${shown.join()} for ${wanted.join()}`;
+    return `watermark ${store.watermark(keyAt(5)).hlc}, expected ${model.watermark}`;
+  const actual = store.scan(FULL_RING, null, 1000).entries.map(({ key }) => key);
+  const expected = [...model.registers.keys()].map(makeKey).sort();
+  if (actual.toSorted().join() !== expected.join()) return `registers ${actual.join()}, expected ${expected.join()}`;
   for (const [k, register] of model.registers) {
-    const head = store.head(keyOf(k));
+    const head = store.head(makeKey(k));
     const body = register.accepted >= 1000 && !register.isTombstone ? register.accepted % 1000 : null;
     const accepted = body === null ? register.accepted : Math.floor(register.accepted / 1000);
     if (head?.promised.hlc !== register.promised || head.accepted.hlc !== accepted) {
-      return `key ${k}: ${head?.promised.hlc}, ${head?.accepted.hlc} for ${register.promised}, ${accepted}`;
+      return `key ${k}: ${head?.promised.hlc}, ${head?.accepted.hlc}, expected ${register.promised}, ${accepted}`;
     }
     if (accepted === 0) continue;
-    const loaded = await store.load(keyOf(k), head);
+    const loaded = await store.load(makeKey(k), head);
     if (loaded?.name !== `key ${k}` || loaded.record.version.hlc !== accepted) return `record of key ${k}`;
-    if (body !== null && !(await isHeld(store, k, body))) return `body ${body} of key ${k}`;
+    if (body !== null && !(await hasBody(store, k, body))) return `body ${body} of key ${k}`;
   }
-  for (const [n, k] of model.staged) if (!(await isHeld(store, k, n))) return `staged body ${n}`;
+  for (const [n, k] of model.staged) if (!(await hasBody(store, k, n))) return `staged body ${n}`;
   const names = store.scanNames('', null, 1000).entries.length;
-  const named = [...model.registers.values()].filter(({ accepted }) => accepted !== 0).length;
-  return names === named ? null : `${names} names for ${named}`;
+  const acceptedCount = [...model.registers.values()].filter(({ accepted }) => accepted !== 0).length;
+  return names === acceptedCount ? null : `${names} names, expected ${acceptedCount}`;
 }
 
-async function isHeld(store: ObjectStore, k: number, n: number): Promise<boolean> {
-  const wanted = bytesOf(n);
-  return (await store.readBody(keyOf(k), bodyId(n), 0, 1e6))?.bytes.equals(wanted) === true;
+async function hasBody(store: ObjectStore, k: number, n: number): Promise<boolean> {
+  const expected = makeBody(n);
+  return (await store.readBody(makeKey(k), bodyId(n), 0, 1e6))?.bytes.equals(expected) === true;
 }
 
-/** From a start to a crash or an end in order. What a life that has ended still does counts for nothing. */
-interface Life {
+/** One process lifetime, from startup to a crash or clean shutdown. Its results are ignored once it has ended. */
+interface Lifetime {
   hasEnded: boolean;
 }
 
-const turn = (): Promise<void> =>
+const tick = (): Promise<void> =>
   new Promise((resolve) => {
     setImmediate(resolve);
   });
@@ -280,12 +281,12 @@ export class CrashRun {
   readonly #counts = new Map<SimDiskOperation, number>();
   #isFirst = true;
   #crashAt: number;
-  #current: Life = { hasEnded: false };
-  #before: Model = EMPTY;
-  /** With the change that is under way. */
-  #now: Model = EMPTY;
+  #current: Lifetime = { hasEnded: false };
+  #previousModel: Model = EMPTY;
+  /** The model including the change in flight. */
+  #model: Model = EMPTY;
   #isDone = true;
-  #upkeep = { checkpoints: 0, compactedSegments: 0, removedSegments: 0 };
+  #maintenance = { checkpoints: 0, compactedSegments: 0, removedSegments: 0 };
 
   constructor(seed: string, options: Partial<CrashRunOptions> = {}) {
     this.#seed = seed;
@@ -293,7 +294,7 @@ export class CrashRun {
       steps: 60,
       crashAt: Infinity,
       fault: null,
-      through: (disk) => disk,
+      wrapDisk: (disk) => disk,
       newestCheckpoint: 'intact',
       ...options,
     };
@@ -302,31 +303,31 @@ export class CrashRun {
       this.#operations = count;
       this.#counts.set(operation, (this.#counts.get(operation) ?? 0) + 1);
       if (count !== this.#crashAt) return;
-      this.#end();
+      this.#crash();
     });
   }
 
   async run(): Promise<CrashRunOutcome> {
-    let wrong = await this.#life((store, life) => this.#work(store, life));
+    let failure = await this.#runLifetime((store, lifetime) => this.#runWorkload(store, lifetime));
     const operations = this.#operations;
     const counts = new Map(this.#counts);
     this.#disk.forgiveFaults();
     this.#isFirst = false;
-    const isFromOlder = await this.#harmCheckpoint();
-    if (wrong === null && (this.#crashAt !== Infinity || this.#options.fault !== null)) {
-      // One more crash in the middle of the recovery, at another place each time; then a whole one.
+    const isFromOlder = await this.#corruptCheckpoint();
+    if (failure === null && (this.#crashAt !== Infinity || this.#options.fault !== null)) {
+      // Crash again at a varying point during recovery, then recover fully.
       this.#crashAt = this.#operations + 1 + ((operations * 7) % 25);
-      wrong =
-        (await this.#life((store, life) => this.#check(store, life))) ??
-        (await this.#life(async (store, life) => {
-          const found = await this.#check(store, life);
-          return found ?? this.#work(store, life, 5);
+      failure =
+        (await this.#runLifetime((store, lifetime) => this.#check(store, lifetime))) ??
+        (await this.#runLifetime(async (store, lifetime) => {
+          const violation = await this.#check(store, lifetime);
+          return violation ?? this.#runWorkload(store, lifetime, 5);
         }));
     }
-    return { operations, wrong, counts, isFromOlder, ...this.#upkeep };
+    return { operations, failure, counts, isFromOlder, ...this.#maintenance };
   }
 
-  async #harmCheckpoint(): Promise<boolean> {
+  async #corruptCheckpoint(): Promise<boolean> {
     const { newestCheckpoint } = this.#options;
     const checkpoints = this.#disk
       .files()
@@ -343,93 +344,94 @@ export class CrashRun {
     return true;
   }
 
-  async #life(work: (store: ObjectStore, life: Life) => Promise<string | null>): Promise<string | null> {
-    const life: Life = { hasEnded: false };
-    this.#current = life;
+  async #runLifetime(work: (store: ObjectStore, lifetime: Lifetime) => Promise<string | null>): Promise<string | null> {
+    const lifetime: Lifetime = { hasEnded: false };
+    this.#current = lifetime;
     let outcome: string | null = null;
-    let isOver = false;
-    // A log without room waits and tries again, so time has to go on.
+    let isFinished = false;
+    // Keep advancing the clock, because a log that is out of space retries on a timer.
     const clock = testClock();
-    const whole = (async () => {
-      const opened = await openStore(this.#options.through(this.#disk.boot()), OPTIONS, {
+    const run = (async () => {
+      const opened = await openStore(this.#options.wrapDisk(this.#disk.boot()), OPTIONS, {
         clock,
         onFailure: () => {
-          if (!life.hasEnded) this.#end();
+          if (!lifetime.hasEnded) this.#crash();
         },
         onDamage: (detail) => {
           outcome ??= detail;
         },
       });
-      if (opened.kind !== 'opened') return `not opened: ${JSON.stringify(opened)}`;
+      if (opened.kind !== 'opened') return `failed to open the store: ${JSON.stringify(opened)}`;
       const { fault } = this.#options;
       if (fault !== null && this.#isFirst) this.#disk.failNext(fault.operation, fault.code, fault.skip);
-      const found = await work(opened.store, life);
+      const violation = await work(opened.store, lifetime);
       await opened.store.close();
-      return found;
+      return violation;
     })()
       .catch((error: unknown) => String(error))
-      .then((found) => {
-        if (!life.hasEnded) outcome ??= found;
-        isOver = true;
+      .then((violation) => {
+        if (!lifetime.hasEnded) outcome ??= violation;
+        isFinished = true;
       });
-    while (!isOver && !life.hasEnded) {
-      await turn();
-      clock.advance(TURN_MS);
+    while (!isFinished && !lifetime.hasEnded) {
+      await tick();
+      clock.advance(TICK_MS);
     }
-    if (isOver) await whole;
+    if (isFinished) await run;
     return outcome;
   }
 
-  async #work(store: ObjectStore, life: Life, steps = this.#options.steps): Promise<string | null> {
+  async #runWorkload(store: ObjectStore, lifetime: Lifetime, steps = this.#options.steps): Promise<string | null> {
     const random = testRandom(`${this.#seed} workload ${this.#operations}`);
-    const first = this.#now === EMPTY ? 1 : 500;
+    const first = this.#model === EMPTY ? 1 : 500;
     for (let n = first; n < first + steps; n++) {
-      const change = nextChange(this.#now, random, n);
-      this.#before = this.#now;
-      this.#now = after(this.#now, change);
+      const change = nextChange(this.#model, random, n);
+      this.#previousModel = this.#model;
+      this.#model = applyToModel(this.#model, change);
       this.#isDone = false;
       try {
-        await make(store, change);
+        await applyToStore(store, change);
       } catch (error) {
-        if (life.hasEnded) return null;
-        // A large body whose file can't be written isn't held; a full disk takes no change; everything else ends the
-        // process.
-        const isRefused = error instanceof DhtError && error.code === 'DHT_ERR_DISK_FULL';
-        if (change.kind !== 'stage-large' && !isRefused) throw error;
-        this.#now = this.#before;
+        if (lifetime.hasEnded) return null;
+        // A failed body file write or a full disk only rejects the change. Any other error is fatal.
+        const isDiskFull = error instanceof DhtError && error.code === 'DHT_ERR_DISK_FULL';
+        if (change.kind !== 'stage-large' && !isDiskFull) throw error;
+        this.#model = this.#previousModel;
       }
-      if (life.hasEnded) return null;
+      if (lifetime.hasEnded) return null;
       this.#isDone = true;
-      if (n % 7 === 0) await turn();
-      if (life.hasEnded) return null;
+      if (n % 7 === 0) await tick();
+      if (lifetime.hasEnded) return null;
     }
-    await turn();
-    if (life.hasEnded) return null;
+    await tick();
+    if (lifetime.hasEnded) return null;
     this.#disk.forgiveFaults();
-    this.#upkeep = store.upkeep();
-    return difference(store, this.#now);
+    this.#maintenance = store.upkeep();
+    return findDifference(store, this.#model);
   }
 
-  /** After a crash: the state with or without the change that was cut off. From then on that is what there is. */
-  async #check(store: ObjectStore, life: Life): Promise<string | null> {
-    const now = await difference(store, this.#now);
-    if (now === null) return this.#settle(this.#now, life);
-    if (this.#isDone) return now;
-    const before = await difference(store, this.#before);
-    return before === null
-      ? this.#settle(this.#before, life)
-      : `neither after the change: ${now}; nor before it: ${before}`;
+  /**
+   * Checks that the recovered state matches the model with or without the interrupted change, and adopts that model.
+   */
+  async #check(store: ObjectStore, lifetime: Lifetime): Promise<string | null> {
+    const currentDifference = await findDifference(store, this.#model);
+    if (currentDifference === null) return this.#adoptModel(this.#model, lifetime);
+    if (this.#isDone) return currentDifference;
+    const previousDifference = await findDifference(store, this.#previousModel);
+    return previousDifference === null
+      ? this.#adoptModel(this.#previousModel, lifetime)
+      : `state matches neither the new model (${currentDifference}) nor the previous one (${previousDifference})`;
   }
 
-  #settle(model: Model, life: Life): null {
-    if (life.hasEnded) return null;
-    this.#before = model;
-    this.#now = model;
+  #adoptModel(model: Model, lifetime: Lifetime): null {
+    if (lifetime.hasEnded) return null;
+    this.#previousModel = model;
+    this.#model = model;
     this.#isDone = true;
     return null;
   }
 
-  #end(): void {
+  #crash(): void {
     this.#current.hasEnded = true;
     this.#disk.crash();
   }

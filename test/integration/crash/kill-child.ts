@@ -1,6 +1,8 @@
 /**
- * A process that is going to be killed: writes keys in a store on the real disk, with checkpoints and compaction all
- * the time, and prints `key number` once a write is durable. `node kill-child.ts <directory> <first number>`.
+ * Child process for kill.test.ts. Writes to a store on the real disk, with frequent checkpoints and compaction, and
+ * prints `<key> <write number>` after each durable write.
+ *
+ * Usage: `node kill-child.ts <directory> <first write number>`.
  */
 import { writeSync } from 'node:fs';
 import { ballot, bodyId, keyAt, liveRecord } from '../../unit/storage/store-fixture.ts';

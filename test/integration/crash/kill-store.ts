@@ -1,4 +1,4 @@
-/** The store that processes are killed over: small sizes on the real disk. */
+/** Store configuration for the SIGKILL test: the real disk, with small segments and frequent checkpoints. */
 import { performance } from 'node:perf_hooks';
 import type { MonotonicMs, WallMs } from '../../../src/common/domain/instant.ts';
 import { NodeDisk } from '../../../src/platform/runtime/node-disk.ts';

@@ -1,6 +1,6 @@
 /**
- * A real process on the real disk, killed at a random moment again and again: all that it printed as durable is there,
- * whole, or something newer. For longer: `KILL_ROUNDS=500 npm run jest -- test/integration/crash/kill`.
+ * Repeatedly sends SIGKILL to a real process writing to the real disk. Every acknowledged write must be intact or
+ * superseded. For a longer run: `KILL_ROUNDS=500 npm run jest -- test/integration/crash/kill`.
  */
 import { afterAll, expect, test } from '@jest/globals';
 import { spawn } from 'node:child_process';
@@ -17,8 +17,8 @@ afterAll(() => {
   rmSync(directory, { recursive: true, force: true });
 });
 
-/** Runs a child until it is killed, `afterLines` acknowledged writes on; gives what it printed. */
-async function killed(first: number, afterLines: number): Promise<string[]> {
+/** Runs a child, kills it after `afterLines` acknowledged writes, and returns its output lines. */
+async function runAndKill(first: number, afterLines: number): Promise<string[]> {
   const child = spawn(process.execPath, [path.join(import.meta.dirname, 'kill-child.ts'), directory, String(first)], {
     stdio: ['ignore', 'pipe', 'inherit'],
   });
@@ -32,13 +32,13 @@ async function killed(first: number, afterLines: number): Promise<string[]> {
 }
 
 test(
-  `nothing acknowledged is lost when the process is killed, ${ROUNDS} times`,
+  `loses no acknowledged write across ${ROUNDS} SIGKILLs`,
   async () => {
     const acknowledged = new Map<number, number>();
     let next = 1;
     let checkpoints = 0;
     for (let round = 0; round < ROUNDS; round++) {
-      for (const line of await killed(next, 200 + Math.floor(Math.random() * 1500))) {
+      for (const line of await runAndKill(next, 200 + Math.floor(Math.random() * 1500))) {
         const [k = 0, n = 0] = line.split(' ').map(Number);
         acknowledged.set(k, Math.max(n, acknowledged.get(k) ?? 0));
         next = Math.max(next, n + 100);

@@ -1,7 +1,6 @@
 /**
- * The bytes of body files, format version 1, and of the log record that names them, for ever: what this version wrote
- * is read back, and the same body still makes the same bytes. When the format changes, its version grows and this file
- * stays.
+ * Golden test for body file format version 1 and its log record. The fixture must stay readable, and the same body must
+ * encode to the same bytes. A format change needs a new version and fixture; never edit this one.
  */
 import { describe, expect, test } from '@jest/globals';
 import { createHash } from 'node:crypto';
@@ -15,8 +14,8 @@ import { asVersion2 } from './directory-version.ts';
 import { testSimDisk } from '../storage/test-disk.ts';
 
 const GOLDEN = path.join(import.meta.dirname, 'body-v1.json');
-/** File name below the directory -> hex; of the log's files without the zeros at their ends. */
-const golden = (): Readonly<Record<string, string>> =>
+/** Maps relative file paths to hex contents. Trailing zeros of log files are omitted. */
+const loadGolden = (): Readonly<Record<string, string>> =>
   JSON.parse(readFileSync(GOLDEN, 'utf8')) as Record<string, string>;
 
 const CHUNK = 16;
@@ -33,15 +32,16 @@ const record: LiveRecord = { ...base, body: { ...base.body, where: 'file', sha25
 async function stage(store: ObjectStore, end: number): Promise<void> {
   const writer = await store.openBody(keyAt(1), bodyId(end === BODY.length ? 0xabcd : 0xef), 'sha256');
   if (typeof writer === 'string') throw new Error(writer);
-  for (let at = 0; at < end; at += CHUNK) await writer.append(BODY.subarray(at, Math.min(at + CHUNK, end)));
+  for (let offset = 0; offset < end; offset += CHUNK)
+    await writer.append(BODY.subarray(offset, Math.min(offset + CHUNK, end)));
   if (end < BODY.length) await writer.abort('keep');
   else await writer.finish({ size: BODY.length, sha256 });
 }
 
 describe('body file format version 1', () => {
-  test('what was written then is read now', async () => {
+  test('reads the golden files', async () => {
     const disk = testSimDisk('golden').boot();
-    for (const [name, hex] of Object.entries(golden())) {
+    for (const [name, hex] of Object.entries(loadGolden())) {
       const file = `${DIRECTORY}/${name}`;
       await disk.makeDirectory(file.slice(0, file.lastIndexOf('/')));
       await (
@@ -57,7 +57,7 @@ describe('body file format version 1', () => {
     expect(writer).toMatchObject({ length: CHUNK });
   });
 
-  test('the same body makes the same bytes', async () => {
+  test('writes bytes identical to the golden files', async () => {
     const disk = testSimDisk('golden');
     const store = await opened(disk.boot(), OPTIONS);
     await stage(store, BODY.length);
@@ -72,6 +72,6 @@ describe('body file format version 1', () => {
           file.includes('/log/') ? bytes.toString('hex').replace(/(00)+$/, '') : bytes.toString('hex'),
         ]),
     );
-    expect(written).toEqual(asVersion2(golden()));
+    expect(written).toEqual(asVersion2(loadGolden()));
   });
 });

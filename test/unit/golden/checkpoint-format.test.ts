@@ -1,6 +1,6 @@
 /**
- * The bytes of checkpoints, and of the log records of compaction, for ever: what any version wrote is read back, the
- * same state still makes the same bytes, and what a newer version wrote is refused, not passed over.
+ * Golden test for checkpoints and compaction log records. Every released version must stay readable, the same state
+ * must encode to the same bytes, and a newer version must be rejected rather than skipped.
  */
 import { describe, expect, test } from '@jest/globals';
 import { readFileSync } from 'node:fs';
@@ -14,7 +14,7 @@ import { BinaryWriter } from '../../../src/common/encoding/binary-writer.ts';
 import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
 import { NamePacker } from '../../../src/storage/index/name-block.ts';
 import { readLogRecord, recordType, writeLogRecord, type LogRecord } from '../../../src/storage/log/log-record.ts';
-import type { ObjectStore } from '../../../src/storage/object-store.ts';
+import type { ObjectStore, ObjectStoreOptions } from '../../../src/storage/object-store.ts';
 import { dumpOf } from '../storage/store-dump.ts';
 import {
   arc,
@@ -32,18 +32,18 @@ import { testSimDisk } from '../storage/test-disk.ts';
 import { asVersion2 } from './directory-version.ts';
 
 interface Golden {
-  /** File name below the directory -> hex, without the zeros at its end. */
+  /** Maps relative file paths to hex contents, without trailing zeros. */
   readonly files: Readonly<Record<string, string>>;
-  /** Since version 2: a block of them. */
+  /** An encoded name block. Present since version 2. */
   readonly names?: string;
-  /** In version 1 only: they haven't changed since. */
+  /** Encoded compaction records. Only in the version 1 fixture, as they have not changed. */
   readonly records: Readonly<Record<string, string>>;
 }
-const golden = (version: number): Golden =>
+const loadGolden = (version: number): Golden =>
   JSON.parse(readFileSync(path.join(import.meta.dirname, `checkpoint-v${version}.json`), 'utf8')) as Golden;
 const VERSION = 2;
-/** Large enough that only the stop writes a checkpoint. */
-const OPTIONS = {
+/** The checkpoint interval is large enough that only shutdown writes one. */
+const OPTIONS: Partial<ObjectStoreOptions> = {
   recordCacheBytes: 0,
   bodyCacheBytes: 0,
   upkeep: { checkpointBytes: 16_000, liveShareMin: 0.5, bytesPerSecond: Infinity },
@@ -100,17 +100,17 @@ const MOVES: readonly LogRecord[] = [
   { kind: 'move-body', key: null, bodyId: bodyId(3), from: 2 ** 40 },
 ];
 
-function encoded(record: LogRecord): string {
+function encodeRecord(record: LogRecord): string {
   const writer = new BinaryWriter();
   writeLogRecord(writer, record);
   return writer.finish().toString('hex');
 }
 
-async function goldenDisk(version = VERSION): Promise<SimDisk> {
+async function createGoldenDisk(version = VERSION): Promise<SimDisk> {
   const disk = testSimDisk('golden checkpoint');
   const port = disk.boot();
   await port.makeDirectory(`${DIRECTORY}/log`);
-  for (const [name, hex] of Object.entries(golden(version).files)) {
+  for (const [name, hex] of Object.entries(loadGolden(version).files)) {
     const file = await port.open(`${DIRECTORY}/${name}`, 'create');
     await file.write(0, [Buffer.from(hex, 'hex')]);
     await file.sync();
@@ -120,10 +120,10 @@ async function goldenDisk(version = VERSION): Promise<SimDisk> {
   return disk;
 }
 
-const checkpointOf = (disk: SimDisk): string =>
+const findCheckpoint = (disk: SimDisk): string =>
   [...disk.snapshot().keys()].find((file) => file.endsWith('.ckpt')) ?? '';
 
-async function writtenDisk(): Promise<{ disk: SimDisk; dump: unknown }> {
+async function createPopulatedDisk(): Promise<{ disk: SimDisk; dump: unknown }> {
   const disk = testSimDisk('golden checkpoint');
   const store = await opened(disk.boot(), OPTIONS);
   await writeEverything(store);
@@ -132,16 +132,16 @@ async function writtenDisk(): Promise<{ disk: SimDisk; dump: unknown }> {
   return { disk, dump };
 }
 
-describe('the format of checkpoints', () => {
-  test.each([1, 2])('what version %i wrote is read now, with nothing left to repeat', async (version) => {
-    const { dump } = await writtenDisk();
-    const store = await opened((await goldenDisk(version)).boot(), OPTIONS);
+describe('checkpoint format', () => {
+  test.each([1, 2])('loads a version %i checkpoint with no log left to replay', async (version) => {
+    const { dump } = await createPopulatedDisk();
+    const store = await opened((await createGoldenDisk(version)).boot(), OPTIONS);
     expect(await dumpOf(store, [{ key: keyAt(3), bodyId: bodyId(3) }])).toEqual(dump);
     expect(store.upkeep().sinceCheckpointBytes).toBe(0);
   });
 
-  test('the same state makes the same bytes', async () => {
-    const { disk } = await writtenDisk();
+  test('writes bytes identical to the golden files', async () => {
+    const { disk } = await createPopulatedDisk();
     const files = Object.fromEntries(
       [...disk.snapshot()]
         .filter(([file]) => !file.endsWith('.tmp'))
@@ -150,29 +150,29 @@ describe('the format of checkpoints', () => {
           file.endsWith('.seg') ? bytes.toString('hex').replace(/(00)+$/, '') : bytes.toString('hex'),
         ]),
     );
-    expect(files).toEqual(asVersion2(golden(VERSION).files));
+    expect(files).toEqual(asVersion2(loadGolden(VERSION).files));
     expect(Object.keys(files).some((name) => name.endsWith('.ckpt'))).toBe(true);
   });
 
-  test('names that share a beginning have the same bytes', () => {
-    const packer = new NamePacker(1000);
+  test('encodes prefix-compressed names as in the golden file', () => {
+    const builder = new NamePacker(1000);
     for (const name of ['a', 'a/1', 'a/2', 'a/2'.padEnd(200, 'x'), 'a/2'.padEnd(201, 'x'), 'b'])
-      packer.add(Buffer.from(name), name === 'a/2' ? Buffer.alloc(20, 7) : null);
-    expect(packer.take().toString('hex')).toBe(golden(VERSION).names);
+      builder.add(Buffer.from(name), name === 'a/2' ? Buffer.alloc(20, 7) : null);
+    expect(builder.take().toString('hex')).toBe(loadGolden(VERSION).names);
   });
 
-  test('records of compaction have the same bytes, and are read back', () => {
-    expect(Object.fromEntries(MOVES.map((record, i) => [`${i} ${recordType(record.kind)}`, encoded(record)]))).toEqual(
-      golden(1).records,
-    );
+  test('encodes compaction records as in the golden file and decodes them', () => {
+    expect(
+      Object.fromEntries(MOVES.map((record, i) => [`${i} ${recordType(record.kind)}`, encodeRecord(record)])),
+    ).toEqual(loadGolden(1).records);
     for (const record of MOVES)
-      expect(readLogRecord(recordType(record.kind), new BinaryReader(Buffer.from(encoded(record), 'hex')))).toEqual(
-        record,
-      );
+      expect(
+        readLogRecord(recordType(record.kind), new BinaryReader(Buffer.from(encodeRecord(record), 'hex'))),
+      ).toEqual(record);
   });
 
-  test('of a newer version is refused, also when the log could be repeated without it', async () => {
-    const disk = await goldenDisk();
+  test('rejects a newer version even if the log alone could be replayed', async () => {
+    const disk = await createGoldenDisk();
     const port = disk.boot();
     const salt = Buffer.from(
       (
@@ -182,7 +182,7 @@ describe('the format of checkpoints', () => {
       ).logSalt,
       'hex',
     );
-    const file = await port.open(checkpointOf(disk), 'update');
+    const file = await port.open(findCheckpoint(disk), 'update');
     const header = await file.read(0, 64);
     header.writeUInt32BE(VERSION + 1, 12);
     header.writeUInt32BE(crc32(header.subarray(12), crc32(salt)), 8);

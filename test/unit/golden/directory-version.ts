@@ -1,8 +1,8 @@
 import { crc32 } from 'node:zlib';
 
 /**
- * Files of a directory of version 1, name -> hex, as version 2 writes them: only the number in `node.json` is another.
- * What version 2 adds are ceilings in the log of a replica.
+ * Converts a version 1 data directory (path to hex contents) to version 2. Only the version in `node.json` differs,
+ * because these fixtures contain no promise ceiling records.
  */
 export function asVersion2(files: Readonly<Record<string, string>>): Readonly<Record<string, string>> {
   const [line = ''] = Buffer.from(files['node.json'] ?? '', 'hex')

@@ -1,6 +1,6 @@
 /**
- * The bytes of storage format version 1, for ever: a directory that this version wrote is read back, and the same
- * changes still make the same bytes. When a format changes, its version grows and this file stays.
+ * Golden test for storage format version 1. The fixture must stay readable, and the same changes must encode to the
+ * same bytes. A format change needs a new version and fixture; never edit this one.
  */
 import { describe, expect, test } from '@jest/globals';
 import { readFileSync } from 'node:fs';
@@ -28,11 +28,11 @@ import { asVersion2 } from './directory-version.ts';
 import { testSimDisk } from '../storage/test-disk.ts';
 
 const GOLDEN = path.join(import.meta.dirname, 'store-v1.json');
-/** File name below the directory -> hex, without the zeros at its end. */
-const golden = (): Readonly<Record<string, string>> =>
+/** Maps relative file paths to hex contents, without trailing zeros. */
+const loadGolden = (): Readonly<Record<string, string>> =>
   JSON.parse(readFileSync(GOLDEN, 'utf8')) as Record<string, string>;
 
-const layoutOf = (epoch: number): Layout => ({
+const makeLayout = (epoch: number): Layout => ({
   clusterId: node(1) as string as ClusterId,
   epoch,
   keyBits: 48,
@@ -68,11 +68,11 @@ const layoutOf = (epoch: number): Layout => ({
   recoveries: [],
 });
 
-/** Every type of log record, the bodies inline and of length 0. */
+/** Writes each type of log record, including inline and empty bodies. */
 async function writeEverything(store: ObjectStore): Promise<void> {
   await store.savePromisedFounder(node(1));
-  await store.adoptLayout(layoutOf(1), [arc(100, 200)]);
-  await store.saveSlot({ promised: ballot(3), accepted: { ballot: ballot(3), value: layoutOf(2) } });
+  await store.adoptLayout(makeLayout(1), [arc(100, 200)]);
+  await store.saveSlot({ promised: ballot(3), accepted: { ballot: ballot(3), value: makeLayout(2) } });
   await store.saveCaught(1, new Set([100 as Position, 200 as Position]));
   store.remember(node(2), 4, 12_345);
   await store.promise(keyAt(1), 'käse.txt', ballot(10), { bodyId: bodyId(1), bytes: Buffer.from('one') });
@@ -91,10 +91,10 @@ async function writeEverything(store: ObjectStore): Promise<void> {
 }
 
 describe('storage format version 1', () => {
-  test('what was written then is read now', async () => {
+  test('reads the golden files', async () => {
     const disk = testSimDisk('golden').boot();
     await disk.makeDirectory(`${DIRECTORY}/log`);
-    for (const [name, hex] of Object.entries(golden())) {
+    for (const [name, hex] of Object.entries(loadGolden())) {
       const file = await disk.open(`${DIRECTORY}/${name}`, 'create');
       await file.write(0, [Buffer.from(hex, 'hex')]);
       await file.close();
@@ -102,8 +102,8 @@ describe('storage format version 1', () => {
     const store = await opened(disk, { recordCacheBytes: 0, bodyCacheBytes: 0 });
     expect(store.incarnation).toBe(2);
     expect(store.promisedFounder()).toBe(node(1));
-    expect(store.layout()).toEqual(layoutOf(1));
-    expect(store.slot()).toEqual({ promised: ballot(3), accepted: { ballot: ballot(3), value: layoutOf(2) } });
+    expect(store.layout()).toEqual(makeLayout(1));
+    expect(store.slot()).toEqual({ promised: ballot(3), accepted: { ballot: ballot(3), value: makeLayout(2) } });
     expect(store.caught()).toEqual(new Set([100, 200]));
     expect(store.remembered(node(2))).toEqual({ boot: 4, position: 12_345 });
     expect(store.watermark(keyAt(2 ** 32))).toEqual(ballot(9));
@@ -121,7 +121,7 @@ describe('storage format version 1', () => {
     expect(store.holdsBody(keyAt(3), bodyId(3))).toBe(true);
   });
 
-  test('the same changes make the same bytes', async () => {
+  test('writes bytes identical to the golden files', async () => {
     const disk = testSimDisk('golden');
     const store = await opened(disk.boot());
     await writeEverything(store);
@@ -132,12 +132,14 @@ describe('storage format version 1', () => {
         .map(([file, bytes]) => [file.slice(DIRECTORY.length + 1), bytes.toString('hex').replace(/(00)+$/, '')]),
     );
     expect(written).toEqual(
-      Object.fromEntries(Object.entries(asVersion2(golden())).map(([name, hex]) => [name, hex.replace(/(00)+$/, '')])),
+      Object.fromEntries(
+        Object.entries(asVersion2(loadGolden())).map(([name, hex]) => [name, hex.replace(/(00)+$/, '')]),
+      ),
     );
   });
 });
 
-test('version 2 adds the ceiling of promises', () => {
+test('version 2 adds the promise ceiling record', () => {
   const record = { kind: 'ceiling', ballot: ceilingOf({ epoch: 3, hlc: 5 }) } as const;
   const writer = new BinaryWriter(64);
   writeLogRecord(writer, record);

@@ -1,4 +1,4 @@
-/** Sectors that can't be read, for ever: they cost what is in them, and neither the process nor its next start. */
+/** A permanently unreadable sector loses only the data in it. It must not crash the process or prevent startup. */
 import { hash } from 'node:crypto';
 import { describe, expect, test } from '@jest/globals';
 import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
@@ -9,8 +9,8 @@ import { ballot, bodyId, keyAt, liveRecord, opened, openStore } from './store-fi
 import { testClock, testSimDisk, type TestClock } from './test-disk.ts';
 
 const SECTOR_BYTES = 512;
-/** What a start gives up at a time. */
-const REPEATED_SECTOR_BYTES = 4096;
+/** Granularity at which recovery skips unreadable data. */
+const RECOVERY_SECTOR_BYTES = 4096;
 const SEGMENT_BYTES = 8192;
 const SIZE = 400;
 const OPTIONS: Partial<ObjectStoreOptions> = {
@@ -19,18 +19,18 @@ const OPTIONS: Partial<ObjectStoreOptions> = {
   bodyCacheBytes: 0,
   upkeep: { checkpointBytes: 20_000, liveShareMin: 0.5, bytesPerSecond: Infinity },
 };
-const noPause = (): Promise<void> => Promise.resolve();
-const turns = async (count: number): Promise<void> => {
+const noDelay = (): Promise<void> => Promise.resolve();
+const ticks = async (count: number): Promise<void> => {
   for (let i = 0; i < count; i++)
     await new Promise((resolve) => {
       setImmediate(resolve);
     });
 };
 
-function withOne<T extends object>(whole: T, name: keyof T, replacement: unknown): T {
-  return new Proxy(whole, {
-    get: (target, wanted) => {
-      const value: unknown = wanted === name ? replacement : Reflect.get(target, wanted);
+function overrideMember<T extends object>(original: T, name: keyof T, replacement: unknown): T {
+  return new Proxy(original, {
+    get: (target, property) => {
+      const value: unknown = property === name ? replacement : Reflect.get(target, property);
       return typeof value === 'function' ? (value.bind(target) as unknown) : value;
     },
   });
@@ -38,7 +38,7 @@ function withOne<T extends object>(whole: T, name: keyof T, replacement: unknown
 
 class BadSectors {
   readonly #bad = new Set<string>();
-  /** Errors to come; without an end by default. */
+  /** Number of reads that will still fail. */
   left = Infinity;
 
   spoil(path: string, position: number): void {
@@ -55,9 +55,9 @@ class BadSectors {
         }
         return file.read(position, length);
       };
-      return withOne(file, 'read', read);
+      return overrideMember(file, 'read', read);
     };
-    return withOne(disk, 'open', open);
+    return overrideMember(disk, 'open', open);
   }
 }
 
@@ -71,41 +71,41 @@ async function put(store: ObjectStore, n: number, at = n): Promise<void> {
   });
 }
 
-/** Where in which segment the bytes are. */
-function placeOf(disk: SimDisk, bytes: Buffer): { readonly path: string; readonly position: number } {
+/** Finds the segment file and offset that contain the bytes. */
+function findInLog(disk: SimDisk, bytes: Buffer): { readonly path: string; readonly position: number } {
   for (const [path, content] of disk.snapshot()) {
     const position = path.endsWith('.seg') ? content.indexOf(bytes) : -1;
     if (position >= 0) return { path, position };
   }
-  throw new Error('the bytes are nowhere');
+  throw new Error('bytes not found in any segment');
 }
 
-/** Lets time go on until it is done: a read that failed is made again later. */
-async function inTime<T>(clock: TestClock, work: Promise<T>): Promise<T> {
-  let isOver = false;
+/** Advances the clock until `work` settles, so that delayed read retries run. */
+async function runWithClock<T>(clock: TestClock, work: Promise<T>): Promise<T> {
+  let isSettled = false;
   void work.finally(() => {
-    isOver = true;
+    isSettled = true;
   });
-  while (!isOver) {
-    await turns(1);
+  while (!isSettled) {
+    await ticks(1);
     clock.advance(100);
   }
   return work;
 }
 
-function openedInTime(disk: Disk): Promise<ObjectStore> {
+function openWithClock(disk: Disk): Promise<ObjectStore> {
   const clock = testClock();
-  return inTime(clock, opened(disk, OPTIONS, { clock }));
+  return runWithClock(clock, opened(disk, OPTIONS, { clock }));
 }
 
-describe('a sector that can not be read', () => {
-  test('in a segment that no start repeats is no matter of the start', async () => {
+describe('an unreadable sector', () => {
+  test('does not affect startup if its segment is not replayed', async () => {
     const disk = testSimDisk('bad');
     const sectors = new BadSectors();
     let store = await opened(disk.boot(), OPTIONS);
     for (let n = 1; n <= 60; n++) await put(store, n);
-    await turns(20);
-    const { path, position } = placeOf(disk, Buffer.alloc(SIZE, 1));
+    await ticks(20);
+    const { path, position } = findInLog(disk, Buffer.alloc(SIZE, 1));
     expect(position).toBeLessThan(SEGMENT_BYTES);
     await store.close();
     sectors.spoil(path, position + SECTOR_BYTES);
@@ -115,90 +115,90 @@ describe('a sector that can not be read', () => {
     await store.close();
   });
 
-  test('in the newest checkpoint costs a longer start', async () => {
+  test('in the newest checkpoint causes a fallback to the older one', async () => {
     const disk = testSimDisk('bad');
     const sectors = new BadSectors();
     const store = await opened(disk.boot(), OPTIONS);
     for (let n = 1; n <= 100; n++) await put(store, n);
-    await turns(20);
+    await ticks(20);
     await store.close();
     const checkpoints = [...disk.snapshot().keys()].filter((path) => path.endsWith('.ckpt')).sort();
     expect(checkpoints).toHaveLength(2);
     sectors.spoil(checkpoints.at(-1) ?? '', 2000);
-    const again = await openedInTime(sectors.under(disk.boot()));
-    expect(again.totals().objects).toBe(100);
-    await again.close();
+    const reopened = await openWithClock(sectors.under(disk.boot()));
+    expect(reopened.totals().objects).toBe(100);
+    await reopened.close();
   });
 
   test.each([
-    ['that is only seen once costs nothing', 1, [true, true, true]],
-    ['in a body of the part of the log that a start repeats costs that body', Infinity, [false, true, true]],
-  ])('%s', async (_, errors, held) => {
+    ['loses nothing if the error is transient', 1, [true, true, true]],
+    ['in a replayed body loses only that body', Infinity, [false, true, true]],
+  ])('%s', async (_, errors, expectedStored) => {
     const disk = testSimDisk('bad');
     const sectors = new BadSectors();
     const store = await opened(disk.boot());
-    for (let n = 1; n <= 3; n++) await store.stage(keyAt(n), bodyId(n), Buffer.alloc(4 * REPEATED_SECTOR_BYTES, n));
+    for (let n = 1; n <= 3; n++) await store.stage(keyAt(n), bodyId(n), Buffer.alloc(4 * RECOVERY_SECTOR_BYTES, n));
     await store.close();
-    const { path, position } = placeOf(disk, Buffer.alloc(REPEATED_SECTOR_BYTES, 1));
-    sectors.spoil(path, position + REPEATED_SECTOR_BYTES);
+    const { path, position } = findInLog(disk, Buffer.alloc(RECOVERY_SECTOR_BYTES, 1));
+    sectors.spoil(path, position + RECOVERY_SECTOR_BYTES);
     sectors.left = errors;
-    const again = await openedInTime(sectors.under(disk.boot()));
-    expect([1, 2, 3].map((n) => again.holdsBody(keyAt(n), bodyId(n)))).toEqual(held);
-    await again.close();
+    const reopened = await openWithClock(sectors.under(disk.boot()));
+    expect([1, 2, 3].map((n) => reopened.holdsBody(keyAt(n), bodyId(n)))).toEqual(expectedStored);
+    await reopened.close();
   });
 
-  test('at the end of the log is no torn write: nothing is cut off', async () => {
+  test('at the end of the log is not truncated as a torn write', async () => {
     const disk = testSimDisk('bad');
     const sectors = new BadSectors();
     const store = await opened(disk.boot());
     for (let n = 1; n <= 3; n++) await store.stage(keyAt(n), bodyId(n), Buffer.alloc(SIZE, n));
     await store.close();
-    const { path, position } = placeOf(disk, Buffer.alloc(SIZE, 3));
+    const { path, position } = findInLog(disk, Buffer.alloc(SIZE, 3));
     sectors.spoil(path, position);
     const before = disk.snapshot().get(path);
     const clock = testClock();
-    const outcome = await inTime(clock, openStore(sectors.under(disk.boot()), {}, { clock }));
+    const outcome = await runWithClock(clock, openStore(sectors.under(disk.boot()), {}, { clock }));
     expect(outcome).toMatchObject({ kind: 'damaged', file: path, detail: 'the end of the log cannot be read' });
     expect(disk.snapshot().get(path)).toEqual(before);
   });
 
-  test('keeps its segment when that is compacted, and the process goes on', async () => {
+  test('pins its segment during compaction and is not fatal', async () => {
     const disk = testSimDisk('bad');
     const sectors = new BadSectors();
     const failures: unknown[] = [];
-    const damaged = new Set<ObjectKey | null>();
+    const corruptKeys = new Set<ObjectKey | null>();
     const store = await opened(sectors.under(disk.boot()), OPTIONS, {
       onFailure: (error) => failures.push(error),
-      onDamage: (_, key) => damaged.add(key),
+      onDamage: (_, key) => corruptKeys.add(key),
     });
     await put(store, 1);
-    const { path, position } = placeOf(disk, Buffer.alloc(SIZE, 1));
+    const { path, position } = findInLog(disk, Buffer.alloc(SIZE, 1));
     sectors.spoil(path, position);
     for (let n = 2; n <= 600; n++) await put(store, n, 2 + (n % 20));
-    await turns(50);
+    await ticks(50);
     expect(failures).toEqual([]);
-    expect([...damaged]).toEqual([keyAt(1)]);
+    expect([...corruptKeys]).toEqual([keyAt(1)]);
     expect(store.upkeep().removedSegments).toBeGreaterThan(5);
     expect([...disk.snapshot().keys()]).toContain(path);
-    // Read again some day, it is all there.
+    // The data is intact once the sector becomes readable again.
     sectors.left = 0;
     expect((await store.readBody(keyAt(1), bodyId(1), 0, SIZE))?.bytes).toEqual(Buffer.alloc(SIZE, 1));
     await store.close();
   });
 
   test.each([
-    ['twice: what was in it is corrupt, to be repaired', Infinity, false],
-    ['once: nothing is given up', 1, true],
-  ])('seen by the scrub %s', async (_, errors, isSound) => {
+    ['is reported as corrupt if the retry fails', Infinity, false],
+    ['is ignored if the retry succeeds', 1, true],
+  ])('found by scrub %s', async (_, errors, isIntact) => {
     const disk = testSimDisk('bad');
     const sectors = new BadSectors();
     const store = await opened(sectors.under(disk.boot()), OPTIONS);
     await put(store, 7);
-    const { path, position } = placeOf(disk, Buffer.alloc(SIZE, 7));
+    const { path, position } = findInLog(disk, Buffer.alloc(SIZE, 7));
     sectors.spoil(path, position + SECTOR_BYTES / 2);
     sectors.left = errors;
-    expect(await store.verify(keyAt(7), noPause)).toMatchObject({ isSound });
-    expect(store.holdsBody(keyAt(7), bodyId(7))).toBe(isSound);
+    expect(await store.verify(keyAt(7), noDelay)).toMatchObject({ isIntact });
+    expect(store.holdsBody(keyAt(7), bodyId(7))).toBe(isIntact);
     await store.close();
   });
 });

@@ -1,6 +1,6 @@
 /**
- * Checkpoints: the state that a restart finds through one is the state there was, whatever changed while it was
- * written; a damaged one costs time and nothing else; nothing ever starts with less than there was.
+ * Recovery from a checkpoint must reproduce the exact state, even if the store changed while it was written. A corrupt
+ * checkpoint may only slow startup, and the store must never start with missing data.
  */
 import { describe, expect, test } from '@jest/globals';
 import type { ClusterId } from '../../../src/common/domain/ids.ts';
@@ -30,25 +30,25 @@ import { testClock, testRandom, testSimDisk } from './test-disk.ts';
 import { silentLog } from '../../support/silent-log.ts';
 
 const LOG = `${DIRECTORY}/log`;
-const NEVER = { upkeep: { checkpointBytes: Infinity, liveShareMin: 0.5, bytesPerSecond: Infinity } };
-const OFTEN: Partial<ObjectStoreOptions> = {
+const NO_CHECKPOINTS: Partial<ObjectStoreOptions> = { upkeep: { checkpointBytes: Infinity, liveShareMin: 0.5, bytesPerSecond: Infinity } };
+const FREQUENT_CHECKPOINTS: Partial<ObjectStoreOptions> = {
   segmentBytes: 4096,
   recordCacheBytes: 0,
   bodyCacheBytes: 0,
   upkeep: { checkpointBytes: 10_000, liveShareMin: 0.5, bytesPerSecond: Infinity },
 };
 
-const keyOf = (n: number): ReturnType<typeof keyAt> => keyAt((n * 0x1234_5678_9ab) % 2 ** 48, n);
-const bodyOf = (n: number): Buffer => Buffer.alloc((n * 37) % 300, n & 255);
-const turn = (): Promise<void> =>
+const makeKey = (n: number): ReturnType<typeof keyAt> => keyAt((n * 0x1234_5678_9ab) % 2 ** 48, n);
+const makeBody = (n: number): Buffer => Buffer.alloc((n * 37) % 300, n & 255);
+const tick = (): Promise<void> =>
   new Promise((resolve) => {
     setImmediate(resolve);
   });
-const turns = async (count: number): Promise<void> => {
-  for (let i = 0; i < count; i++) await turn();
+const ticks = async (count: number): Promise<void> => {
+  for (let i = 0; i < count; i++) await tick();
 };
 
-const layoutOf = (epoch: number): Layout => ({
+const makeLayout = (epoch: number): Layout => ({
   clusterId: node(1) as string as ClusterId,
   epoch,
   keyBits: 48,
@@ -72,11 +72,16 @@ const layoutOf = (epoch: number): Layout => ({
   arcs: [{ end: 100 as Position, old: [], new: [node(1)], since: new Map([[node(1), epoch]]) }],
 });
 
-/** Changes of all kinds; gives the bodies that it staged. */
-async function change(store: ObjectStore, random: Random, from: number, count: number): Promise<readonly StagedBody[]> {
+/** Applies random changes of every kind and returns the bodies that were staged. */
+async function applyRandomChanges(
+  store: ObjectStore,
+  random: Random,
+  from: number,
+  count: number,
+): Promise<readonly StagedBody[]> {
   const staged: StagedBody[] = [];
   for (let n = from; n < from + count; n++) {
-    const key = keyOf(random.below(60));
+    const key = makeKey(random.below(60));
     const name = `name of ${key}`;
     switch (random.below(12)) {
       case 0:
@@ -86,7 +91,7 @@ async function change(store: ObjectStore, random: Random, from: number, count: n
         void store.accept(key, name, ballot(n), tombstone(ballot(n)));
         break;
       case 2:
-        void store.stage(key, bodyId(n), bodyOf(n));
+        void store.stage(key, bodyId(n), makeBody(n));
         staged.push({ key, bodyId: bodyId(n) });
         break;
       case 3:
@@ -102,83 +107,88 @@ async function change(store: ObjectStore, random: Random, from: number, count: n
         break;
       case 6:
         if (random.below(4) > 0) break;
-        void store.adoptLayout(layoutOf(n), [arc(random.below(2 ** 48), random.below(2 ** 48))]);
+        void store.adoptLayout(makeLayout(n), [arc(random.below(2 ** 48), random.below(2 ** 48))]);
         void store.saveCaught(n, new Set([n as Position]));
-        void store.saveSlot({ promised: ballot(n), accepted: { ballot: ballot(n), value: layoutOf(n + 1) } });
+        void store.saveSlot({ promised: ballot(n), accepted: { ballot: ballot(n), value: makeLayout(n + 1) } });
         break;
       default:
-        void store.promise(key, name, ballot(n), { bodyId: bodyId(n), bytes: bodyOf(n) });
-        void store.accept(key, name, ballot(n), liveRecord(ballot(n), bodyId(n), bodyOf(n).length));
+        void store.promise(key, name, ballot(n), { bodyId: bodyId(n), bytes: makeBody(n) });
+        void store.accept(key, name, ballot(n), liveRecord(ballot(n), bodyId(n), makeBody(n).length));
     }
     if (random.below(3) === 0) await store.flushed();
-    if (random.below(5) === 0) await turn();
+    if (random.below(5) === 0) await tick();
   }
-  // What is remembered of peers goes along with the next batch.
-  await store.promise(keyOf(100), 'last', ballot(from + count), null);
-  await turn();
+  // Peer positions are persisted only with the next batch.
+  await store.promise(makeKey(100), 'last', ballot(from + count), null);
+  await tick();
   return staged;
 }
 
-const namesOf = (disk: SimDisk, ending: string): string[] =>
-  [...disk.snapshot().keys()].filter((path) => path.endsWith(ending));
+const listFiles = (disk: SimDisk, suffix: string): string[] =>
+  [...disk.snapshot().keys()].filter((path) => path.endsWith(suffix));
 
-/** A store with two checkpoints, closed; its dump. */
-async function twoCheckpoints(seed: string): Promise<{ disk: SimDisk; dump: unknown; staged: readonly StagedBody[] }> {
+/** Creates a closed store with two checkpoints and returns its disk and state dump. */
+async function createTwoCheckpoints(
+  seed: string,
+): Promise<{ disk: SimDisk; dump: unknown; staged: readonly StagedBody[] }> {
   const disk = testSimDisk(seed);
-  const store = await opened(disk.boot(), OFTEN);
+  const store = await opened(disk.boot(), FREQUENT_CHECKPOINTS);
   const random = testRandom(seed);
-  const staged = [...(await change(store, random, 1, 500)), ...(await change(store, random, 1000, 300))];
+  const staged = [
+    ...(await applyRandomChanges(store, random, 1, 500)),
+    ...(await applyRandomChanges(store, random, 1000, 300)),
+  ];
   await store.close();
-  const again = await opened(disk.boot(), { ...OFTEN, ...NEVER });
-  const dump = await dumpOf(again, staged);
-  await again.close();
-  expect(namesOf(disk, '.ckpt')).toHaveLength(2);
+  const reopened = await opened(disk.boot(), { ...FREQUENT_CHECKPOINTS, ...NO_CHECKPOINTS });
+  const dump = await dumpOf(reopened, staged);
+  await reopened.close();
+  expect(listFiles(disk, '.ckpt')).toHaveLength(2);
   return { disk, dump, staged };
 }
 
-describe('a checkpoint', () => {
-  test('and the log behind it give the state there was, over many restarts and changes', async () => {
+describe('checkpoints', () => {
+  test('checkpoint plus log replay reproduces the state across many restarts', async () => {
     for (let seed = 0; seed < 15; seed++) {
       const disk = testSimDisk(`same ${seed}`);
       const random = testRandom(`same ${seed}`);
       const staged: StagedBody[] = [];
-      for (let life = 0; life < 4; life++) {
-        const store = await opened(disk.boot(), OFTEN);
-        staged.push(...(await change(store, random, 1 + life * 1000, 250)));
+      for (let boot = 0; boot < 4; boot++) {
+        const store = await opened(disk.boot(), FREQUENT_CHECKPOINTS);
+        staged.push(...(await applyRandomChanges(store, random, 1 + boot * 1000, 250)));
         const dump = await dumpOf(store, staged);
         await store.close();
-        const again = await opened(disk.boot(), { ...OFTEN, ...NEVER });
-        expect(await dumpOf(again, staged)).toEqual(dump);
-        await again.close();
+        const reopened = await opened(disk.boot(), { ...FREQUENT_CHECKPOINTS, ...NO_CHECKPOINTS });
+        expect(await dumpOf(reopened, staged)).toEqual(dump);
+        await reopened.close();
       }
-      expect(namesOf(disk, '.ckpt')).toHaveLength(2);
-      expect(namesOf(disk, '.seg').length).toBeLessThan(45);
+      expect(listFiles(disk, '.ckpt')).toHaveLength(2);
+      expect(listFiles(disk, '.seg').length).toBeLessThan(45);
     }
   });
 
-  test('is not repeated: the log before it is not even read', async () => {
-    const { disk, dump, staged } = await twoCheckpoints('skips');
-    const newest = namesOf(disk, '.ckpt').sort().at(-1) ?? '';
+  test('recovers from the newest checkpoint', async () => {
+    const { disk, dump, staged } = await createTwoCheckpoints('skips');
+    const newest = listFiles(disk, '.ckpt').sort().at(-1) ?? '';
     const position = Number(/(\d+)\.ckpt$/.exec(newest)?.[1]);
-    const store = await opened(disk.boot(), { ...OFTEN, ...NEVER });
+    const store = await opened(disk.boot(), { ...FREQUENT_CHECKPOINTS, ...NO_CHECKPOINTS });
     expect(store.recoveredPosition).toBeGreaterThanOrEqual(position);
     expect(await dumpOf(store, staged)).toEqual(dump);
   });
 
-  test('that is damaged in any block costs nothing: the older one and more of the log replace it', async () => {
-    const { disk: whole } = await twoCheckpoints('older');
-    const newest = namesOf(whole, '.ckpt').sort().at(-1) ?? '';
-    const size = whole.snapshot().get(newest)?.length ?? 0;
+  test('falls back to the older checkpoint if any block of the newest is corrupt', async () => {
+    const { disk: reference } = await createTwoCheckpoints('older');
+    const newest = listFiles(reference, '.ckpt').sort().at(-1) ?? '';
+    const size = reference.snapshot().get(newest)?.length ?? 0;
     for (let position = 0; position < size; position += position < 100 ? 7 : 997) {
-      const { disk, dump, staged } = await twoCheckpoints('older');
+      const { disk, dump, staged } = await createTwoCheckpoints('older');
       disk.flipBit(newest, position, position % 8);
       const errors: string[] = [];
       const store = await opened(
         disk.boot(),
-        { ...OFTEN, ...NEVER },
+        { ...FREQUENT_CHECKPOINTS, ...NO_CHECKPOINTS },
         { log: { ...silentLog, error: (message) => errors.push(message) } },
       );
-      expect(errors).toEqual(['a checkpoint cannot be read: an older one and more of the log are used']);
+      expect(errors).toEqual(['Unreadable checkpoint; falling back to an older one and a longer log replay']);
       expect(await dumpOf(store, staged)).toEqual(dump);
     }
   });
@@ -187,95 +197,97 @@ describe('a checkpoint', () => {
     ['newest', [1]],
     ['older', [0]],
     ['newest and the older', [0, 1]],
-  ])('that is corrupt is found and replaced while the store runs: the %s', async (_, harmed) => {
-    const { disk, dump, staged } = await twoCheckpoints('verified');
+  ])('detects and replaces corrupt checkpoints at runtime: the %s', async (_, corruptIndexes) => {
+    const { disk, dump, staged } = await createTwoCheckpoints('verified');
     const errors: string[] = [];
     const log = { ...silentLog, error: (message: string) => errors.push(message) };
-    const store = await opened(disk.boot(), { ...OFTEN, ...NEVER }, { log });
-    const before = namesOf(disk, '.ckpt').sort();
-    for (const index of harmed) disk.flipBit(before[index] ?? '', 1000, 1);
-    expect(await store.verifyCheckpoints(turn)).toBe(false);
-    expect(errors).toEqual(harmed.map(() => 'a checkpoint is corrupt: a new one is written'));
-    while (store.upkeep().checkpoints === 0) await turn();
-    await turns(20);
-    expect(await store.verifyCheckpoints(turn)).toBe(true);
-    const intact = before.filter((__, index) => !harmed.includes(index));
-    expect(namesOf(disk, '.ckpt')).toEqual(expect.arrayContaining(intact));
+    const store = await opened(disk.boot(), { ...FREQUENT_CHECKPOINTS, ...NO_CHECKPOINTS }, { log });
+    const before = listFiles(disk, '.ckpt').sort();
+    for (const index of corruptIndexes) disk.flipBit(before[index] ?? '', 1000, 1);
+    expect(await store.verifyCheckpoints(tick)).toBe(false);
+    expect(errors).toEqual(corruptIndexes.map(() => 'Corrupt checkpoint detected; writing a new one'));
+    while (store.upkeep().checkpoints === 0) await tick();
+    await ticks(20);
+    expect(await store.verifyCheckpoints(tick)).toBe(true);
+    const intact = before.filter((__, index) => !corruptIndexes.includes(index));
+    expect(listFiles(disk, '.ckpt')).toEqual(expect.arrayContaining(intact));
     await store.close();
-    const again = await opened(disk.boot(), { ...OFTEN, ...NEVER }, { log });
-    expect(await dumpOf(again, staged)).toEqual(dump);
-    expect(errors).toHaveLength(harmed.length);
-    await again.close();
+    const reopened = await opened(disk.boot(), { ...FREQUENT_CHECKPOINTS, ...NO_CHECKPOINTS }, { log });
+    expect(await dumpOf(reopened, staged)).toEqual(dump);
+    expect(errors).toHaveLength(corruptIndexes.length);
+    await reopened.close();
   });
 
-  test('is written when the others were read, so that no start repeats what lay in the log for long', async () => {
+  test('verification triggers a checkpoint only if the log has grown', async () => {
     const disk = testSimDisk('grown');
-    const store = await opened(disk.boot(), { ...OFTEN, ...NEVER });
-    await store.promise(keyOf(1), 'n', ballot(1), null);
-    expect(await store.verifyCheckpoints(turn)).toBe(true);
-    while (store.upkeep().checkpoints === 0) await turn();
+    const store = await opened(disk.boot(), { ...FREQUENT_CHECKPOINTS, ...NO_CHECKPOINTS });
+    await store.promise(makeKey(1), 'n', ballot(1), null);
+    expect(await store.verifyCheckpoints(tick)).toBe(true);
+    while (store.upkeep().checkpoints === 0) await tick();
     expect(store.upkeep().sinceCheckpointBytes).toBe(0);
-    expect(await store.verifyCheckpoints(turn)).toBe(true);
-    await turns(20);
+    expect(await store.verifyCheckpoints(tick)).toBe(true);
+    await ticks(20);
     expect(store.upkeep().checkpoints).toBe(1);
     await store.close();
   });
 
-  test('that is damaged after staged bodies ended and their segments went costs only them', async () => {
+  test('fallback tolerates removed segments that held only expired staged bodies', async () => {
     const disk = testSimDisk('expired');
     const clock = testClock();
-    const store = await opened(disk.boot(), OFTEN, { clock });
-    for (let n = 1; n <= 40; n++) await store.stage(keyOf(n), bodyId(n), Buffer.alloc(300, n));
-    for (let n = 100; n < 140; n++) await store.promise(keyOf(n), 'n', ballot(n), null);
+    const store = await opened(disk.boot(), FREQUENT_CHECKPOINTS, { clock });
+    for (let n = 1; n <= 40; n++) await store.stage(makeKey(n), bodyId(n), Buffer.alloc(300, n));
+    for (let n = 100; n < 140; n++) await store.promise(makeKey(n), 'n', ballot(n), null);
     store.checkpointSoon();
-    await turns(20);
+    await ticks(20);
     clock.advance(2 * STAGING_TTL_MS);
-    // The one that is written now names none of the bodies, and with it go their segments; the one before still does.
-    const isDone = (): boolean => store.upkeep().removedSegments > 0 && namesOf(disk, '.ckpt').length === 2;
+    // The next checkpoint drops the expired bodies and their segments, but the previous one still references them.
+    const isDone = (): boolean => store.upkeep().removedSegments > 0 && listFiles(disk, '.ckpt').length === 2;
     for (let n = 140; n < 400 && !isDone(); n++) {
-      await store.promise(keyOf(n), 'x'.repeat(100), ballot(n), null);
-      await turns(2);
+      await store.promise(makeKey(n), 'x'.repeat(100), ballot(n), null);
+      await ticks(2);
     }
     expect(store.upkeep().removedSegments).toBeGreaterThan(0);
     const dump = await dumpOf(store);
     await store.close();
-    const newest = namesOf(disk, '.ckpt').sort().at(-1) ?? '';
-    expect(namesOf(disk, '.ckpt')).toHaveLength(2);
+    const newest = listFiles(disk, '.ckpt').sort().at(-1) ?? '';
+    expect(listFiles(disk, '.ckpt')).toHaveLength(2);
     disk.flipBit(newest, 100, 3);
-    const again = await opened(disk.boot(), OFTEN, { clock: testClock() });
-    expect(await dumpOf(again)).toEqual(dump);
+    const reopened = await opened(disk.boot(), FREQUENT_CHECKPOINTS, { clock: testClock() });
+    expect(await dumpOf(reopened)).toEqual(dump);
     for (let n = 1; n <= 40; n++)
-      expect(again.holdsBody(keyOf(n), bodyId(n))).toBe((await again.readBody(keyOf(n), bodyId(n), 0, 300)) !== null);
-    await again.close();
+      expect(reopened.holdsBody(makeKey(n), bodyId(n))).toBe(
+        (await reopened.readBody(makeKey(n), bodyId(n), 0, 300)) !== null,
+      );
+    await reopened.close();
   });
 
-  test('keeps the segment that ends where it was taken, until the next one', async () => {
+  test("keeps the segment that ends at the older checkpoint's position", async () => {
     const disk = testSimDisk('end');
-    let store = await opened(disk.boot(), OFTEN);
-    // Promises of one name, which leave nothing alive behind them; a batch each, so that segments end everywhere.
+    let store = await opened(disk.boot(), FREQUENT_CHECKPOINTS);
+    // Promises leave no live data. One batch each, of varying size, so that segments end at many positions.
     for (let n = 1; n <= 2000; n++) {
-      await store.promise(keyOf(1), 'n'.repeat(1 + (n % 50)), ballot(n), null);
-      await turns(1);
+      await store.promise(makeKey(1), 'n'.repeat(1 + (n % 50)), ballot(n), null);
+      await ticks(1);
       if (n % 100 !== 0) continue;
       const dump = await dumpOf(store);
       const copy = testSimDisk('copy');
       copy.restore(disk.takeSnapshot());
-      const checkpoints = namesOf(copy, '.ckpt').sort();
+      const checkpoints = listFiles(copy, '.ckpt').sort();
       if (checkpoints.length < 2) continue;
       copy.flipBit(checkpoints.at(-1) ?? '', 100, 3);
-      const again = await opened(copy.boot(), OFTEN);
-      expect(await dumpOf(again)).toEqual(dump);
-      await again.close();
+      const reopened = await opened(copy.boot(), FREQUENT_CHECKPOINTS);
+      expect(await dumpOf(reopened)).toEqual(dump);
+      await reopened.close();
     }
     await store.close();
-    store = await opened(disk.boot(), OFTEN);
+    store = await opened(disk.boot(), FREQUENT_CHECKPOINTS);
     await store.close();
   });
 
-  test('that is cut short, or has bytes behind its end, counts as damaged', async () => {
+  test('treats a truncated checkpoint or trailing bytes as corruption', async () => {
     for (const delta of [-1, -30, 1]) {
-      const { disk, dump, staged } = await twoCheckpoints('cut');
-      const newest = namesOf(disk, '.ckpt').sort().at(-1) ?? '';
+      const { disk, dump, staged } = await createTwoCheckpoints('cut');
+      const newest = listFiles(disk, '.ckpt').sort().at(-1) ?? '';
       const port = disk.boot();
       const file = await port.open(newest, 'update');
       await file.truncate((await file.size()) + delta);
@@ -284,7 +296,7 @@ describe('a checkpoint', () => {
       const errors: string[] = [];
       const store = await opened(
         disk.boot(),
-        { ...OFTEN, ...NEVER },
+        { ...FREQUENT_CHECKPOINTS, ...NO_CHECKPOINTS },
         { log: { ...silentLog, error: (message) => errors.push(message) } },
       );
       expect(errors).toHaveLength(1);
@@ -292,120 +304,122 @@ describe('a checkpoint', () => {
     }
   });
 
-  test('whose older one is damaged too ends the start when the log was truncated, and changes nothing', async () => {
-    const { disk } = await twoCheckpoints('both');
-    for (const path of namesOf(disk, '.ckpt')) disk.flipBit(path, 70, 1);
+  test('fails startup without modifying the disk if both are corrupt and the log is trimmed', async () => {
+    const { disk } = await createTwoCheckpoints('both');
+    for (const path of listFiles(disk, '.ckpt')) disk.flipBit(path, 70, 1);
     const before = disk.snapshot();
-    const outcome = await openStore(disk.boot(), OFTEN);
-    expect(outcome).toMatchObject({ kind: 'damaged', file: namesOf(disk, '.ckpt').sort().at(-1) });
+    const outcome = await openStore(disk.boot(), FREQUENT_CHECKPOINTS);
+    expect(outcome).toMatchObject({ kind: 'damaged', file: listFiles(disk, '.ckpt').sort().at(-1) });
     expect(disk.snapshot()).toEqual(before);
   });
 
-  test('that is missing ends the start when the log was truncated', async () => {
-    const { disk } = await twoCheckpoints('gone');
+  test('fails startup if both are missing and the log is trimmed', async () => {
+    const { disk } = await createTwoCheckpoints('gone');
     const port = disk.boot();
-    for (const path of namesOf(disk, '.ckpt')) await port.remove(path);
+    for (const path of listFiles(disk, '.ckpt')) await port.remove(path);
     await port.syncDirectory(LOG);
-    expect(await openStore(disk.boot(), OFTEN)).toMatchObject({
+    expect(await openStore(disk.boot(), FREQUENT_CHECKPOINTS)).toMatchObject({
       kind: 'damaged',
       detail: expect.stringMatching(/^segment \d+ is missing$/),
     });
   });
 
-  test('that is damaged does not matter when the log is whole', async () => {
+  test('replays a complete log if both are corrupt', async () => {
     const disk = testSimDisk('log is whole');
-    const store = await opened(disk.boot(), { ...OFTEN, segmentBytes: 2 ** 24 });
-    const staged = await change(store, testRandom('log is whole'), 1, 400);
+    const store = await opened(disk.boot(), { ...FREQUENT_CHECKPOINTS, segmentBytes: 2 ** 24 });
+    const staged = await applyRandomChanges(store, testRandom('log is whole'), 1, 400);
     const dump = await dumpOf(store, staged);
     await store.close();
-    expect(namesOf(disk, '.ckpt')).toHaveLength(2);
-    for (const path of namesOf(disk, '.ckpt')) disk.flipBit(path, 300, 1);
-    expect(await dumpOf(await opened(disk.boot(), { ...OFTEN, ...NEVER }), staged)).toEqual(dump);
+    expect(listFiles(disk, '.ckpt')).toHaveLength(2);
+    for (const path of listFiles(disk, '.ckpt')) disk.flipBit(path, 300, 1);
+    expect(await dumpOf(await opened(disk.boot(), { ...FREQUENT_CHECKPOINTS, ...NO_CHECKPOINTS }), staged)).toEqual(
+      dump,
+    );
   });
 
-  test('ahead of the log shows that acknowledged state is gone', async () => {
-    const { disk } = await twoCheckpoints('ahead');
-    const last = namesOf(disk, '.seg').sort().at(-1) ?? '';
+  test('fails startup if the checkpoint is ahead of the log', async () => {
+    const { disk } = await createTwoCheckpoints('ahead');
+    const last = listFiles(disk, '.seg').sort().at(-1) ?? '';
     const file = await disk.boot().open(last, 'update');
     await file.truncate(100);
     await file.sync();
-    expect(await openStore(disk.boot(), OFTEN)).toMatchObject({ kind: 'damaged', file: last });
+    expect(await openStore(disk.boot(), FREQUENT_CHECKPOINTS)).toMatchObject({ kind: 'damaged', file: last });
   });
 
-  test('points at no segment that is missing', async () => {
-    const { disk } = await twoCheckpoints('segment');
-    const first = namesOf(disk, '.seg').sort()[0] ?? '';
+  test('fails startup if a referenced segment is missing', async () => {
+    const { disk } = await createTwoCheckpoints('segment');
+    const first = listFiles(disk, '.seg').sort()[0] ?? '';
     const port = disk.boot();
     await port.remove(first);
     await port.syncDirectory(LOG);
-    expect(await openStore(disk.boot(), OFTEN)).toMatchObject({ kind: 'damaged' });
+    expect(await openStore(disk.boot(), FREQUENT_CHECKPOINTS)).toMatchObject({ kind: 'damaged' });
   });
 
-  test('says where a segment begins whose header is corrupt', async () => {
-    const { disk, dump, staged } = await twoCheckpoints('header');
-    for (const path of namesOf(disk, '.seg').sort().slice(0, 3)) disk.flipBit(path, 20, 1);
-    const store = await opened(disk.boot(), { ...OFTEN, ...NEVER });
+  test('tolerates corrupt headers in segments before the checkpoint', async () => {
+    const { disk, dump, staged } = await createTwoCheckpoints('header');
+    for (const path of listFiles(disk, '.seg').sort().slice(0, 3)) disk.flipBit(path, 20, 1);
+    const store = await opened(disk.boot(), { ...FREQUENT_CHECKPOINTS, ...NO_CHECKPOINTS });
     expect(await dumpOf(store, staged)).toEqual(dump);
     await store.close();
   });
 
-  test('whose log has lost the end of a segment that is in use ends the start', async () => {
-    const { disk } = await twoCheckpoints('short');
-    const file = await disk.boot().open(namesOf(disk, '.seg').sort()[0] ?? '', 'update');
+  test('fails startup if a referenced segment is truncated', async () => {
+    const { disk } = await createTwoCheckpoints('short');
+    const file = await disk.boot().open(listFiles(disk, '.seg').sort()[0] ?? '', 'update');
     await file.truncate(0);
     await file.sync();
-    expect(await openStore(disk.boot(), OFTEN)).toMatchObject({ kind: 'damaged' });
+    expect(await openStore(disk.boot(), FREQUENT_CHECKPOINTS)).toMatchObject({ kind: 'damaged' });
   });
 
-  test('is not given its name before the log up to its position is durable', async () => {
+  test('fsyncs the directory after every rename', async () => {
     const order: string[] = [];
     const disk = testSimDisk('order', (operation) => order.push(operation));
-    const store = await opened(disk.boot(), OFTEN);
-    await change(store, testRandom('order'), 1, 400);
+    const store = await opened(disk.boot(), FREQUENT_CHECKPOINTS);
+    await applyRandomChanges(store, testRandom('order'), 1, 400);
     await store.close();
     expect(order.filter((operation) => operation === 'rename').length).toBeGreaterThan(3);
     order.forEach((operation, index) => {
-      // node.json is written, synced, renamed the same way.
+      // This includes the renames of node.json.
       if (operation === 'rename') expect(order[index + 1]).toBe('sync-directory');
     });
   });
 
-  test('is left out when there is no room, and the store goes on', async () => {
+  test('skips a checkpoint on ENOSPC and keeps running', async () => {
     const disk = testSimDisk('full');
     const warnings: string[] = [];
-    const store = await opened(disk.boot(), OFTEN, {
+    const store = await opened(disk.boot(), FREQUENT_CHECKPOINTS, {
       log: { ...silentLog, warn: (message) => warnings.push(message) },
       onFailure: (error) => {
         throw error as Error;
       },
     });
     disk.failNext('write', 'ENOSPC', 1, '.ckpt');
-    const staged = await change(store, testRandom('full'), 1, 400);
-    expect(warnings).toContain('No checkpoint can be written now; the log grows on');
+    const staged = await applyRandomChanges(store, testRandom('full'), 1, 400);
+    expect(warnings).toContain('Failed to write a checkpoint; the log keeps growing until a retry succeeds');
     const dump = await dumpOf(store, staged);
     await store.close();
-    expect(namesOf(disk, '.ckpt.tmp')).toEqual([]);
-    expect(namesOf(disk, '.ckpt').length).toBeGreaterThan(0);
-    expect(await dumpOf(await opened(disk.boot(), OFTEN), staged)).toEqual(dump);
+    expect(listFiles(disk, '.ckpt.tmp')).toEqual([]);
+    expect(listFiles(disk, '.ckpt').length).toBeGreaterThan(0);
+    expect(await dumpOf(await opened(disk.boot(), FREQUENT_CHECKPOINTS), staged)).toEqual(dump);
   });
 
-  test('whose sync fails ends the process', async () => {
+  test('treats a failed checkpoint fsync as fatal', async () => {
     const disk = testSimDisk('eio');
     const failures: unknown[] = [];
-    const store = await opened(disk.boot(), OFTEN, { onFailure: (error) => failures.push(error) });
+    const store = await opened(disk.boot(), FREQUENT_CHECKPOINTS, { onFailure: (error) => failures.push(error) });
     disk.failNext('sync', 'EIO', 0, '.ckpt');
-    await change(store, testRandom('eio'), 1, 200);
+    await applyRandomChanges(store, testRandom('eio'), 1, 200);
     expect(failures).toHaveLength(1);
   });
 });
 
-describe('a snapshot of the index', () => {
-  test('is what the index was, however it changes meanwhile', () => {
+describe('an index snapshot', () => {
+  test('is unaffected by concurrent mutations', () => {
     for (let seed = 0; seed < 20; seed++) {
       const random = testRandom(`snapshot ${seed}`);
       const index = new KeyIndex();
       const mutate = (n: number): void => {
-        const key = keyOf(random.below(300));
+        const key = makeKey(random.below(300));
         switch (random.below(4)) {
           case 0:
             index.remove(key);
@@ -427,26 +441,26 @@ describe('a snapshot of the index', () => {
             });
         }
       };
-      const hexOf = ({ bytes, fullAt }: BucketEntries): string => `${fullAt} ${bytes.toString('hex')}`;
+      const toHex = ({ bytes, fullAt }: BucketEntries): string => `${fullAt} ${bytes.toString('hex')}`;
       const entries = (): Map<number, string> => {
         const all = new Map<number, string>();
         for (let bucket = index.nextBucket(0); bucket < 65_536; bucket = index.nextBucket(bucket + 1)) {
-          const found = index.entriesOf(bucket);
-          if (found.bytes.length > 0) all.set(bucket, hexOf(found));
+          const bucketEntries = index.entriesOf(bucket);
+          if (bucketEntries.bytes.length > 0) all.set(bucket, toHex(bucketEntries));
         }
         return all;
       };
       for (let n = 1; n < 400; n++) mutate(n);
-      const wanted = entries();
+      const expected = entries();
       const copied = new Map<number, string>();
-      const snapshot = new IndexSnapshot(index, (bucket, found) => {
+      const snapshot = new IndexSnapshot(index, (bucket, bucketEntries) => {
         expect(copied.has(bucket)).toBe(false);
-        copied.set(bucket, hexOf(found));
+        copied.set(bucket, toHex(bucketEntries));
       });
       for (let n = 1000; snapshot.advance(500) === 'more'; n += 10) for (let i = 0; i < 10; i++) mutate(n + i);
       for (let n = 5000; n < 5100; n++) mutate(n);
-      expect(copied).toEqual(wanted);
-      expect(entries()).not.toEqual(wanted);
+      expect(copied).toEqual(expected);
+      expect(entries()).not.toEqual(expected);
     }
   });
 });

@@ -1,9 +1,9 @@
 import { describe, expect, test } from '@jest/globals';
 import { SimDisk } from '../../simulation/harness/sim-disk.ts';
-import { DiskWatch } from '../../../src/storage/volume/disk-watch.ts';
+import { DiskWatch, type DiskWatchOptions } from '../../../src/storage/volume/disk-watch.ts';
 import { testClock, testRandom, type TestClock } from './test-disk.ts';
 
-const OPTIONS = {
+const OPTIONS: DiskWatchOptions = {
   slowMs: 1_000,
   calmMs: 10_000,
   stuckMs: 10_000,
@@ -13,20 +13,20 @@ const OPTIONS = {
   silentMaxMs: 60_000,
 };
 
-interface Watched {
+interface Fixture {
   readonly clock: TestClock;
-  /** Of syncs. */
+  /** Latency of fsyncs. */
   readonly latency: { minMs: number; maxMs: number };
   readonly otherLatency: { minMs: number; maxMs: number };
   readonly watch: DiskWatch;
   readonly failures: unknown[];
   readonly syncs: number[];
-  /** Where the disk became silent; null: it answered again. */
-  readonly silences: (string | null)[];
-  pass(ms: number): Promise<void>;
+  /** Path reported for each stall, and null for each recovery. */
+  readonly stalls: (string | null)[];
+  advance(ms: number): Promise<void>;
 }
 
-async function watched(): Promise<Watched> {
+async function createFixture(): Promise<Fixture> {
   const clock = testClock();
   const latency = { minMs: 0, maxMs: 0 };
   const otherLatency = { minMs: 0, maxMs: 0 };
@@ -38,7 +38,7 @@ async function watched(): Promise<Watched> {
   await port.makeDirectory('/data');
   const failures: unknown[] = [];
   const syncs: number[] = [];
-  const silences: (string | null)[] = [];
+  const stalls: (string | null)[] = [];
   const watch = new DiskWatch(
     {
       disk: port,
@@ -49,106 +49,106 @@ async function watched(): Promise<Watched> {
       onFailure: (error) => {
         failures.push(error);
       },
-      onSilence: (silence) => {
-        silences.push(silence?.path ?? null);
+      onSilence: (stall) => {
+        stalls.push(stall?.path ?? null);
       },
     },
     OPTIONS,
   );
-  const pass = async (ms: number): Promise<void> => {
-    for (let past = 0; past < ms; past += OPTIONS.lookMs) {
+  const advance = async (ms: number): Promise<void> => {
+    for (let elapsedMs = 0; elapsedMs < ms; elapsedMs += OPTIONS.lookMs) {
       clock.advance(OPTIONS.lookMs);
       for (let i = 0; i < 20; i++) await Promise.resolve();
     }
   };
-  return { clock, latency, otherLatency, watch, failures, syncs, silences, pass };
+  return { clock, latency, otherLatency, watch, failures, syncs, stalls, advance };
 }
 
-describe('the watch of a disk', () => {
-  test('calls it slow while and after a sync takes more than a second, and then ok again', async () => {
-    const { watch, latency, pass, failures, syncs } = await watched();
+describe('DiskMonitor', () => {
+  test('flags the disk as slow after a slow fsync and clears the flag later', async () => {
+    const { watch, latency, advance, failures, syncs } = await createFixture();
     const file = await watch.disk.open('/data/file', 'create');
     await file.sync();
     expect(watch.isSlow).toBe(false);
     Object.assign(latency, { minMs: 3_000, maxMs: 3_000 });
     const syncing = file.sync();
-    await pass(1_500);
+    await advance(1_500);
     expect(watch.isSlow).toBe(true);
-    await pass(2_000);
+    await advance(2_000);
     await syncing;
     Object.assign(latency, { minMs: 0, maxMs: 0 });
-    await pass(9_000);
+    await advance(9_000);
     expect(watch.isSlow).toBe(true);
-    await pass(2_000);
+    await advance(2_000);
     expect(watch.isSlow).toBe(false);
     expect(failures).toEqual([]);
     expect(syncs).toEqual([0, 3_000]);
     await watch.stop();
   });
 
-  test('gives a sync up that takes more than ten seconds, once', async () => {
-    const { watch, latency, pass, failures } = await watched();
+  test('fails once when an fsync exceeds the timeout', async () => {
+    const { watch, latency, advance, failures } = await createFixture();
     const file = await watch.disk.open('/data/file', 'create');
     Object.assign(latency, { minMs: 60_000, maxMs: 60_000 });
     void file.writeDurably(0, [Buffer.from('x')]);
-    await pass(10_000);
+    await advance(10_000);
     expect(failures).toEqual([]);
-    await pass(1_000);
-    expect(failures.map(String)).toEqual(['Error: the disk has not answered a sync for 10 s']);
-    await pass(30_000);
+    await advance(1_000);
+    expect(failures.map(String)).toEqual(['Error: fsync timed out after 10 s']);
+    await advance(30_000);
     expect(failures.length).toBe(1);
   });
 
-  test('a process that stood still accuses nobody', async () => {
-    const { watch, latency, pass, clock, failures } = await watched();
+  test('does not mistake a process pause for a disk timeout', async () => {
+    const { watch, latency, advance, clock, failures } = await createFixture();
     const file = await watch.disk.open('/data/file', 'create');
     Object.assign(latency, { minMs: 32_000, maxMs: 32_000 });
     void file.sync();
     const before = clock.monotonicNow;
     clock.monotonicNow = () => (before() + 25_000) as ReturnType<typeof before>;
-    await pass(500);
+    await advance(500);
     expect(failures).toEqual([]);
   });
 
-  test('tries a disk that nobody uses', async () => {
-    const { watch, latency, pass, failures, syncs } = await watched();
+  test('probes an idle disk', async () => {
+    const { watch, latency, advance, failures, syncs } = await createFixture();
     watch.probeIn('/data');
-    await pass(5_500);
+    await advance(5_500);
     expect(syncs.length).toBe(1);
     Object.assign(latency, { minMs: 60_000, maxMs: 60_000 });
-    await pass(20_000);
+    await advance(20_000);
     expect(failures.length).toBe(1);
   });
 
-  test('reports a disk that answers nothing, and gives it up after a minute', async () => {
-    const { watch, otherLatency, pass, failures, silences } = await watched();
+  test('reports a stalled disk and fails after the stall timeout', async () => {
+    const { watch, otherLatency, advance, failures, stalls } = await createFixture();
     Object.assign(otherLatency, { minMs: 100_000, maxMs: 100_000 });
     void watch.disk.list('/data/log');
-    await pass(2_000);
-    expect([silences, watch.silence]).toEqual([[], null]);
-    await pass(2_000);
-    expect(silences).toEqual(['/data/log']);
+    await advance(2_000);
+    expect([stalls, watch.silence]).toEqual([[], null]);
+    await advance(2_000);
+    expect(stalls).toEqual(['/data/log']);
     expect(watch.isSlow).toBe(true);
     expect(watch.silence?.forMs).toBeGreaterThan(3_000);
-    await pass(50_000);
+    await advance(50_000);
     expect(failures).toEqual([]);
-    await pass(10_000);
-    expect(failures.map(String)).toEqual(['Error: the disk has answered nothing for 60 s, first of all for /data/log']);
+    await advance(10_000);
+    expect(failures.map(String)).toEqual(['Error: disk I/O stalled for 60 s (oldest operation: /data/log)']);
   });
 
-  test('lets a start read for as long as it gets answers', async () => {
-    const { watch, otherLatency, pass, failures, silences } = await watched();
+  test('does not fail while slow operations keep completing', async () => {
+    const { watch, otherLatency, advance, failures, stalls } = await createFixture();
     const file = await watch.disk.open('/data/file', 'create');
     Object.assign(otherLatency, { minMs: 2_500, maxMs: 2_500 });
     const reading = (async () => {
       for (let i = 0; i < 100; i++) await file.read(0, 1);
     })();
-    await pass(260_000);
+    await advance(260_000);
     await reading;
     Object.assign(otherLatency, { minMs: 5_000, maxMs: 5_000 });
     const late = file.read(0, 1);
-    await pass(6_000);
+    await advance(6_000);
     await late;
-    expect([failures, silences, watch.silence]).toEqual([[], ['/data/file', null], null]);
+    expect([failures, stalls, watch.silence]).toEqual([[], ['/data/file', null], null]);
   });
 });

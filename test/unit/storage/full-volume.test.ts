@@ -1,12 +1,13 @@
 /**
- * A volume without space, met at any call: nothing acknowledged is lost, and the store goes on by itself once there is
- * some.
+ * Running out of space at any operation must lose no acknowledged change, and the store must resume automatically once
+ * space is freed.
  */
 import { describe, expect, test } from '@jest/globals';
 import { must } from '../../../src/common/domain/assert.ts';
 import type { Disk } from '../../../src/common/ports/disk.ts';
 import { SimDisk, type SimDiskOperation } from '../../simulation/harness/sim-disk.ts';
-import type { ObjectStore } from '../../../src/storage/object-store.ts';
+import type { ObjectStore, ObjectStoreOptions } from '../../../src/storage/object-store.ts';
+import type { SpaceTuning } from '../../../src/storage/volume/space-guard.ts';
 import { ballot, bodyId, DIRECTORY, keyAt, liveRecord, opened, storeOptions, tombstone } from './store-fixture.ts';
 import { testClock, testRandom } from './test-disk.ts';
 
@@ -14,14 +15,14 @@ const INSTANT = { minMs: 0, maxMs: 0 };
 const RETRY_MS = storeOptions.space.retryMs;
 const MIB = 2 ** 20;
 
-function diskOf(capacityBytes: number): SimDisk {
+function createDisk(capacityBytes: number): SimDisk {
   return new SimDisk(
     { clock: testClock(), random: testRandom('disk') },
     { capacityBytes, syncLatency: INSTANT, otherLatency: INSTANT },
   );
 }
 
-/** Something else takes all that is left. */
+/** Fills the remaining space with an unrelated file. */
 async function fill(port: Disk): Promise<void> {
   const other = await port.open('/data/other', 'update').catch(() => port.open('/data/other', 'create'));
   const { freeBytes } = await port.space('/data');
@@ -32,7 +33,7 @@ async function fill(port: Disk): Promise<void> {
   await other.close();
 }
 
-async function turns(): Promise<void> {
+async function flushMicrotasks(): Promise<void> {
   for (let i = 0; i < 200; i++) await Promise.resolve();
 }
 
@@ -46,15 +47,15 @@ const isStored = (store: ObjectStore, n: number): boolean =>
   store.head(keyAt(n * 1000))?.kind === 'object' && store.holdsBody(keyAt(n * 1000), bodyId(n));
 
 describe('a full volume', () => {
-  test('takes no bodies from 97 % on, but deletes and promises, and bodies again when there is room', async () => {
+  test('rejects bodies above 97% usage, allows deletes and promises, and recovers when space is freed', async () => {
     const clock = testClock();
-    const disk = diskOf(4 * MIB);
+    const disk = createDisk(4 * MIB);
     const store = await opened(disk.boot(), {}, { clock });
     await put(store, 1, 1000);
     for (const n of [3, 4, 5]) await put(store, n, 60_000);
     disk.setUsedPart(0.975);
     clock.advance(storeOptions.space.sampleMs);
-    await turns();
+    await flushMicrotasks();
     expect(store.spaceView().level).toBe('read-only');
     await expect(put(store, 2, 1000)).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
     expect(store.head(keyAt(2000))).toBeNull();
@@ -63,154 +64,149 @@ describe('a full volume', () => {
     await store.accept(keyAt(1000), 'file 1', ballot(21), tombstone(ballot(21)));
     disk.setCapacity(4 * MIB);
     clock.advance(storeOptions.space.sampleMs);
-    await turns();
+    await flushMicrotasks();
     expect(store.spaceView().level).toBe('ample');
     await put(store, 22, 1000);
     await store.close();
   });
 
-  test('gives up its ballast so that a delete is logged, and takes it again when there is room', async () => {
+  test('releases the ballast to log a delete and recreates it when space is freed', async () => {
     const clock = testClock();
-    const disk = diskOf(16 * MIB);
-    const space = { ...storeOptions.space, ballastBytes: 64 * 1024, ballastPieceBytes: 16 * 1024 };
+    const disk = createDisk(16 * MIB);
+    const space: SpaceTuning = { ...storeOptions.space, ballastBytes: 64 * 1024, ballastPieceBytes: 16 * 1024 };
     const store = await opened(disk.boot(), { space }, { clock });
     const ballastBytes = (): number => disk.snapshot().get(`${DIRECTORY}/ballast`)?.length ?? 0;
-    const pass = async (): Promise<void> => {
+    const advanceTime = async (): Promise<void> => {
       for (let i = 0; i < 20; i++) {
         clock.advance(500);
-        await turns();
+        await flushMicrotasks();
       }
     };
     await put(store, 1, 20_000);
-    await pass();
+    await advanceTime();
     expect(ballastBytes()).toBe(space.ballastBytes);
     const ballast = Buffer.from(disk.snapshot().get(`${DIRECTORY}/ballast`) ?? []);
     const pages = Array.from({ length: 16 }, (_, i) => ballast.toString('hex', i * 4096, (i + 1) * 4096));
     expect(new Set(pages).size).toBe(pages.length);
     await store.close();
-    const again = await opened(disk.boot(), { space }, { clock });
+    const reopened = await opened(disk.boot(), { space }, { clock });
     disk.setUsedPart(1);
-    await again.accept(keyAt(1000), 'file 1', ballot(21), tombstone(ballot(21)));
+    await reopened.accept(keyAt(1000), 'file 1', ballot(21), tombstone(ballot(21)));
     expect(ballastBytes()).toBe(0);
-    expect(again.spaceView().level).toBe('read-only');
+    expect(reopened.spaceView().level).toBe('read-only');
     disk.setCapacity(16 * MIB);
-    await pass();
+    await advanceTime();
     expect(ballastBytes()).toBe(space.ballastBytes);
-    expect(again.spaceView().level).toBe('ample');
-    await again.close();
+    expect(reopened.spaceView().level).toBe('ample');
+    await reopened.close();
   });
 
-  test('filled by others while the node was down, keeps it neither from starting nor from deleting', async () => {
+  test('allows startup and deletes if it was filled while the node was down', async () => {
     const clock = testClock();
-    const disk = diskOf(16 * MIB);
-    const space = { ...storeOptions.space, ballastBytes: 64 * 1024, ballastPieceBytes: 16 * 1024 };
+    const disk = createDisk(16 * MIB);
+    const space: SpaceTuning = { ...storeOptions.space, ballastBytes: 64 * 1024, ballastPieceBytes: 16 * 1024 };
     const store = await opened(disk.boot(), { space }, { clock });
     await put(store, 1, 20_000);
     for (let i = 0; i < 20; i++) {
       clock.advance(500);
-      await turns();
+      await flushMicrotasks();
     }
     await store.close();
     await fill(disk.boot());
-    const again = await opened(disk.boot(), { space }, { clock });
-    expect(isStored(again, 1)).toBe(true);
-    await again.accept(keyAt(1000), 'file 1', ballot(21), tombstone(ballot(21)));
-    await again.close();
+    const reopened = await opened(disk.boot(), { space }, { clock });
+    expect(isStored(reopened, 1)).toBe(true);
+    await reopened.accept(keyAt(1000), 'file 1', ballot(21), tombstone(ballot(21)));
+    await reopened.close();
     expect((await opened(disk.boot(), { space }, { clock })).head(keyAt(1000))?.kind).toBe('tombstone');
   });
 
-  test(
-    'filled in the first moments of a node, and again after each crash, keeps it neither from starting nor from ' +
-      'deleting',
-    async () => {
-      const options = {
-        space: { ...storeOptions.space, ballastBytes: MIB, ballastPieceBytes: 64 * 1024, ballastDelayMs: 1e9 },
-        segmentBytes: 4 * MIB,
-      };
-      const disk = diskOf(16 * MIB);
-      let port = disk.boot();
-      let store = await opened(port, options);
-      for (const n of [1, 2, 3]) await put(store, n, 1000);
-      for (const n of [1, 2, 3]) {
-        await fill(port);
-        disk.kill();
-        port = disk.boot();
-        await fill(port);
-        store = await opened(port, options);
-        await store.accept(keyAt(n * 1000), `file ${n}`, ballot(20 + n), tombstone(ballot(20 + n)));
-        await expect(put(store, 9, 1000)).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
-      }
-      expect([1, 2, 3].map((n) => store.head(keyAt(n * 1000))?.kind)).toEqual(['tombstone', 'tombstone', 'tombstone']);
-    },
-  );
+  test('allows startup and deletes if it is filled right after startup and again after each crash', async () => {
+    const options: Partial<ObjectStoreOptions> = {
+      space: { ...storeOptions.space, ballastBytes: MIB, ballastPieceBytes: 64 * 1024, ballastDelayMs: 1e9 },
+      segmentBytes: 4 * MIB,
+    };
+    const disk = createDisk(16 * MIB);
+    let port = disk.boot();
+    let store = await opened(port, options);
+    for (const n of [1, 2, 3]) await put(store, n, 1000);
+    for (const n of [1, 2, 3]) {
+      await fill(port);
+      disk.kill();
+      port = disk.boot();
+      await fill(port);
+      store = await opened(port, options);
+      await store.accept(keyAt(n * 1000), `file ${n}`, ballot(20 + n), tombstone(ballot(20 + n)));
+      await expect(put(store, 9, 1000)).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
+    }
+    expect([1, 2, 3].map((n) => store.head(keyAt(n * 1000))?.kind)).toEqual(['tombstone', 'tombstone', 'tombstone']);
+  });
 
-  test('lets another node start beside one that runs no longer, and leaves a running one its ballast', async () => {
-    const space = {
+  test('lets a starting node reclaim the ballast of a stopped node but not of a running one', async () => {
+    const space: SpaceTuning = {
       ...storeOptions.space,
       ballastBytes: 256 * 1024,
       ballastPieceBytes: 64 * 1024,
       ballastDelayMs: 1e9,
     };
-    const disk = diskOf(16 * MIB);
+    const disk = createDisk(16 * MIB);
     const port = disk.boot();
     const store = await opened(port, { space });
     await put(store, 1, 1000);
-    await turns();
+    await flushMicrotasks();
     await fill(port);
-    const beside = { space, directory: '/data/127.0.0.1_7002', name: '127.0.0.1:7002' };
-    await expect(opened(port, beside)).rejects.toMatchObject({ code: 'ENOSPC' });
+    const sibling = { space, directory: '/data/127.0.0.1_7002', name: '127.0.0.1:7002' };
+    await expect(opened(port, sibling)).rejects.toMatchObject({ code: 'ENOSPC' });
     expect(disk.snapshot().has(`${DIRECTORY}/ballast`)).toBe(true);
     disk.kill();
-    const again = await opened(disk.boot(), beside);
+    const reopened = await opened(disk.boot(), sibling);
     expect(disk.snapshot().has(`${DIRECTORY}/ballast`)).toBe(false);
-    await again.savePromisedFounder(again.nodeId);
-    await again.close();
+    await reopened.savePromisedFounder(reopened.nodeId);
+    await reopened.close();
   });
 
-  test('without inodes is one without room: bodies are refused with the reason, deletes go on', async () => {
+  test('rejects bodies but allows deletes when out of inodes', async () => {
     const clock = testClock();
-    const disk = diskOf(2 ** 40);
+    const disk = createDisk(2 ** 40);
     const port = disk.boot();
     const store = await opened(port, {}, { clock });
     await put(store, 1, 1000);
     disk.totalInodes = 1000;
     for (let n = 0; disk.space().freeInodes >= 10; n++) await (await port.open(`/data/${n}`, 'create')).close();
-    await expect(store.openBody(keyAt(2000), bodyId(2), 'sha256')).rejects.toThrow(
-      /^the volume has 9 of 1000 inodes left/,
-    );
-    expect(store.spaceView()).toMatchObject({ level: 'ample', refusal: expect.stringContaining('inodes') });
+    await expect(store.openBody(keyAt(2000), bodyId(2), 'sha256')).rejects.toThrow(/^the remaining 9 of 1000 inodes/);
+    expect(store.spaceView().level).toBe('ample');
+    expect(store.spaceView().refusal).toContain('inodes');
     clock.advance(storeOptions.space.sampleMs);
-    await turns();
+    await flushMicrotasks();
     expect(store.spaceView()).toMatchObject({ level: 'read-only', scarce: 'inodes' });
     expect(store.noRoom(keyAt(2000), 'client')?.message).toContain('inodes');
     await store.accept(keyAt(1000), 'file 1', ballot(21), tombstone(ballot(21)));
     await store.close();
   });
 
-  test('without a ballast: the change waits, others are refused, and it goes on without a restart', async () => {
+  test('blocks the log when there is no ballast, rejects new changes, and resumes without a restart', async () => {
     const clock = testClock();
-    const disk = diskOf(4 * MIB);
+    const disk = createDisk(4 * MIB);
     const store = await opened(disk.boot(), {}, { clock });
     await put(store, 1, 1000);
     disk.setUsedPart(1);
     let isDone = false;
-    // More than the zeros ahead of the log hold.
-    const waiting = Promise.all(
+    // Exceed the log's preallocated space.
+    const blockedWrites = Promise.all(
       Array.from({ length: 40 }, (_, i) => store.promise(keyAt(i), 'waits'.repeat(100), ballot(50), null)),
     ).then(() => {
       isDone = true;
     });
-    await turns();
+    await flushMicrotasks();
     expect(store.spaceView().isStalled).toBe(true);
     await expect(store.promise(keyAt(77), 'n', ballot(51), null)).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
     clock.advance(10 * RETRY_MS);
-    await turns();
+    await flushMicrotasks();
     expect(isDone).toBe(false);
     expect((await store.load(keyAt(1000), must(store.head(keyAt(1000)), 'the register')))?.name).toBe('file 1');
     disk.setCapacity(4 * MIB);
     clock.advance(RETRY_MS);
-    await turns();
-    await waiting;
+    await flushMicrotasks();
+    await blockedWrites;
     expect(store.spaceView().isStalled).toBe(false);
     await store.promise(keyAt(77), 'n', ballot(51), null);
     await store.close();
@@ -220,11 +216,11 @@ describe('a full volume', () => {
   });
 
   test.each<SimDiskOperation>(['open', 'write', 'sync', 'sync-directory'])(
-    'met at any one %s: every acknowledged change is there after a crash',
+    'loses no acknowledged change after ENOSPC at any %s followed by a crash',
     async (operation) => {
       for (let skip = 0; skip < 25; skip++) {
         const clock = testClock();
-        const disk = diskOf(64 * MIB);
+        const disk = createDisk(64 * MIB);
         let failure: unknown = null;
         const store = await opened(
           disk.boot(),
@@ -243,17 +239,17 @@ describe('a full volume', () => {
             () => acknowledged.add(n),
             () => undefined,
           );
-          await turns();
+          await flushMicrotasks();
           clock.advance(storeOptions.space.sampleMs);
-          await turns();
+          await flushMicrotasks();
         }
         expect(failure).toBeNull();
         expect(acknowledged.size).toBeGreaterThan(9);
         disk.forgiveFaults();
         disk.crash();
-        const after = await opened(disk.boot(), { segmentBytes: 4096 }, { clock });
-        for (const n of acknowledged) expect(isStored(after, n)).toBe(true);
-        await after.close();
+        const recovered = await opened(disk.boot(), { segmentBytes: 4096 }, { clock });
+        for (const n of acknowledged) expect(isStored(recovered, n)).toBe(true);
+        await recovered.close();
       }
     },
   );

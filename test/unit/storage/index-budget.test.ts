@@ -1,4 +1,4 @@
-/** A store whose index has little memory left: what it refuses, and what always goes on. */
+/** Which writes are rejected, and which are still allowed, as the index approaches its memory budget. */
 import { describe, expect, test } from '@jest/globals';
 import type { ObjectStore } from '../../../src/storage/object-store.ts';
 import { ballot, bodyId, keyAt, liveRecord, opened, tombstone } from './store-fixture.ts';
@@ -12,21 +12,21 @@ async function put(store: ObjectStore, n: number, version = n + 1): Promise<void
   await store.accept(keyAt(n), longName(n), ballot(version), liveRecord(ballot(version), bodyId(version), 0));
 }
 
-/** Stores new names as long as they are taken from there. Returns how many there are then. */
+/** Stores new keys until writes from `source` are rejected. Returns the resulting key count. */
 async function fill(store: ObjectStore, source: 'client' | 'replica', from = 0): Promise<number> {
   let n = from;
   for (; store.noRoom(keyAt(n), source) === null; n++) await put(store, n);
   return n;
 }
 
-const usedPart = (store: ObjectStore): number => store.indexMemory().usedBytes / store.indexMemory().budgetBytes;
+const usedFraction = (store: ObjectStore): number => store.indexMemory().usedBytes / store.indexMemory().budgetBytes;
 
-describe('an index with little memory left', () => {
-  test('takes no new names of clients above 80 %, but copies, replacements and deletes', async () => {
+describe('the index memory budget', () => {
+  test('rejects new client keys above 80% but allows replication, overwrites and deletes', async () => {
     const store = await opened(testSimDisk('1').boot(), BUDGET);
     const count = await fill(store, 'client');
-    expect(usedPart(store)).toBeGreaterThanOrEqual(0.8);
-    expect(usedPart(store)).toBeLessThan(0.82);
+    expect(usedFraction(store)).toBeGreaterThanOrEqual(0.8);
+    expect(usedFraction(store)).toBeLessThan(0.82);
     expect(store.noRoom(keyAt(count), 'client')).toMatchObject({
       code: 'DHT_ERR_INDEX_FULL',
       message: expect.stringContaining('--index-memory'),
@@ -40,44 +40,44 @@ describe('an index with little memory left', () => {
     await store.close();
   });
 
-  test('takes no register at all beyond its budget, and changes of those it has', async () => {
+  test('rejects all new registers at 100% but allows changes to existing ones', async () => {
     const store = await opened(testSimDisk('1').boot(), BUDGET);
     const count = await fill(store, 'replica');
-    expect(usedPart(store)).toBeLessThan(1.02);
-    const refused = { code: 'DHT_ERR_INDEX_FULL' };
-    await expect(store.promise(keyAt(count), 'new', ballot(1000), null)).rejects.toMatchObject(refused);
+    expect(usedFraction(store)).toBeLessThan(1.02);
+    const indexFull = { code: 'DHT_ERR_INDEX_FULL' };
+    await expect(store.promise(keyAt(count), 'new', ballot(1000), null)).rejects.toMatchObject(indexFull);
     await expect(store.accept(keyAt(count), 'new', ballot(1000), tombstone(ballot(1000)))).rejects.toMatchObject(
-      refused,
+      indexFull,
     );
-    await expect(store.stage(keyAt(count), bodyId(1000), Buffer.alloc(1))).rejects.toMatchObject(refused);
+    await expect(store.stage(keyAt(count), bodyId(1000), Buffer.alloc(1))).rejects.toMatchObject(indexFull);
     expect(store.head(keyAt(count))).toBeNull();
     await put(store, 0, 1001);
     await store.accept(keyAt(1), longName(1), ballot(1002), tombstone(ballot(1002)));
     await store.close();
   });
 
-  test('never keeps a store from opening, and counts about the same then', async () => {
+  test('does not prevent startup, and usage is stable across a restart', async () => {
     const disk = testSimDisk('1');
     const store = await opened(disk.boot(), BUDGET);
     const count = await fill(store, 'replica');
     const { usedBytes } = store.indexMemory();
     await store.close();
-    const again = await opened(disk.boot(), { indexBytesMax: 1000 });
-    expect(again.indexMemory().isFull).toBe(true);
-    expect(Math.abs(again.indexMemory().usedBytes / usedBytes - 1)).toBeLessThan(0.01);
-    expect(again.totals().objects).toBe(count);
-    await again.accept(keyAt(0), longName(0), ballot(1001), tombstone(ballot(1001)));
-    await again.close();
+    const reopened = await opened(disk.boot(), { indexBytesMax: 1000 });
+    expect(reopened.indexMemory().isFull).toBe(true);
+    expect(Math.abs(reopened.indexMemory().usedBytes / usedBytes - 1)).toBeLessThan(0.01);
+    expect(reopened.totals().objects).toBe(count);
+    await reopened.accept(keyAt(0), longName(0), ballot(1001), tombstone(ballot(1001)));
+    await reopened.close();
   });
 
-  test('takes new names again once deletes are forgotten', async () => {
+  test('accepts new keys again after tombstones are purged', async () => {
     const store = await opened(testSimDisk('1').boot(), BUDGET);
     const count = await fill(store, 'client');
     for (let n = 0; n < 10; n++) {
       await store.accept(keyAt(n), longName(n), ballot(1000 + n), tombstone(ballot(1000 + n)));
       await store.erase([{ key: keyAt(n), ballot: ballot(1000 + n) }]);
     }
-    expect(usedPart(store)).toBeLessThan(0.75);
+    expect(usedFraction(store)).toBeLessThan(0.75);
     expect(await fill(store, 'client', count)).toBeGreaterThan(count + 5);
     await store.close();
   });

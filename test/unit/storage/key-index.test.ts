@@ -8,14 +8,14 @@ import { NOTHING_ACCEPTED, type AcceptedEntry, type IndexEntry } from '../../../
 import { KeyIndex } from '../../../src/storage/index/key-index.ts';
 import { arc, ballot, bodyId, keyAt } from './store-fixture.ts';
 
-const WHOLE = { first: 0, last: 2 ** 48 - 1 };
+const FULL_SPAN = { first: 0, last: 2 ** 48 - 1 };
 
-/** Few buckets and few heads, so that keys collide in all their parts. */
-const someKey = fc
+/** Draws from few buckets and prefixes, so that keys often share each part. */
+const arbitraryKey = fc
   .tuple(fc.nat(2), fc.nat(2), fc.nat(9))
   .map(([bucket, head, tail]) => keyAt(bucket * 2 ** 32 + head, tail));
-/** As nearly all entries are: they take the compact form. */
-const usualEntry: fc.Arbitrary<AcceptedEntry> = fc.integer({ min: 1, max: 2 ** 37 }).map((n) => ({
+/** Typical entries, which use the compact format. */
+const compactEntry: fc.Arbitrary<AcceptedEntry> = fc.integer({ min: 1, max: 2 ** 37 }).map((n) => ({
   accepted: ballot(n),
   version: ballot(n),
   kind: n % 7 === 0 ? 'tombstone' : 'object',
@@ -25,8 +25,8 @@ const usualEntry: fc.Arbitrary<AcceptedEntry> = fc.integer({ min: 1, max: 2 ** 3
   bodyId: bodyId(n % 1000),
   size: n % 2 ** 32,
 }));
-/** Anything that has room in an entry. */
-const someEntry: fc.Arbitrary<AcceptedEntry> = fc.record({
+/** Any encodable entry. */
+const arbitraryEntry: fc.Arbitrary<AcceptedEntry> = fc.record({
   accepted: fc
     .tuple(fc.nat(2 ** 32 - 1), fc.integer({ min: 1, max: Number.MAX_SAFE_INTEGER }), fc.nat(9))
     .map(([epoch, hlc, n]) => ballot(hlc, epoch, n)),
@@ -38,26 +38,26 @@ const someEntry: fc.Arbitrary<AcceptedEntry> = fc.record({
   bodyId: fc.option(fc.nat(1000).map(bodyId)),
   size: fc.integer({ min: 0, max: 2 ** 48 - 1 }),
 });
-const someChange = fc.oneof(
-  fc.record({ kind: fc.constant('promise' as const), key: someKey, hlc: fc.integer({ min: 1, max: 2 ** 50 }) }),
-  fc.record({ kind: fc.constant('accept' as const), key: someKey, entry: fc.oneof(usualEntry, someEntry) }),
-  fc.record({ kind: fc.constant('body' as const), key: someKey, bodyAt: fc.constantFrom(0, 1, BODY_IN_FILE) }),
-  fc.record({ kind: fc.constant('remove' as const), key: someKey }),
+const arbitraryChange = fc.oneof(
+  fc.record({ kind: fc.constant('promise' as const), key: arbitraryKey, hlc: fc.integer({ min: 1, max: 2 ** 50 }) }),
+  fc.record({ kind: fc.constant('accept' as const), key: arbitraryKey, entry: fc.oneof(compactEntry, arbitraryEntry) }),
+  fc.record({ kind: fc.constant('body' as const), key: arbitraryKey, bodyAt: fc.constantFrom(0, 1, BODY_IN_FILE) }),
+  fc.record({ kind: fc.constant('remove' as const), key: arbitraryKey }),
 );
 
-function walked(index: KeyIndex, after: ObjectKey | null): (readonly [ObjectKey, IndexEntry])[] {
-  const found: (readonly [ObjectKey, IndexEntry])[] = [];
-  index.walk(WHOLE, after, (key, entry) => {
-    found.push([key, entry]);
-    return 'go-on';
+function scanAll(index: KeyIndex, after: ObjectKey | null): (readonly [ObjectKey, IndexEntry])[] {
+  const entries: (readonly [ObjectKey, IndexEntry])[] = [];
+  index.walk(FULL_SPAN, after, (key, entry) => {
+    entries.push([key, entry]);
+    return 'continue';
   });
-  return found;
+  return entries;
 }
 
 describe('the key index', () => {
-  test('agrees with a map of objects after any changes', () => {
+  test('matches a Map model after any sequence of changes', () => {
     fc.assert(
-      fc.property(fc.array(someChange, { maxLength: 200, size: 'max' }), (changes) => {
+      fc.property(fc.array(arbitraryChange, { maxLength: 200, size: 'max' }), (changes) => {
         const index = new KeyIndex();
         const model = new Map<ObjectKey, IndexEntry>();
         for (const change of changes) {
@@ -77,10 +77,10 @@ describe('the key index', () => {
           }
         }
         const sorted = [...model].sort(([a], [b]) => (a < b ? -1 : 1));
-        expect(walked(index, null)).toEqual(sorted);
+        expect(scanAll(index, null)).toEqual(sorted);
         for (const [key, entry] of model) expect(index.find(key)).toEqual(entry);
         const [middle] = sorted[sorted.length >> 1] ?? [];
-        if (middle !== undefined) expect(walked(index, middle)).toEqual(sorted.filter(([key]) => key > middle));
+        if (middle !== undefined) expect(scanAll(index, middle)).toEqual(sorted.filter(([key]) => key > middle));
         const objects = sorted.filter(([, entry]) => entry.kind === 'object');
         expect([index.registers, index.objects]).toEqual([sorted.length, objects.length]);
         expect(index.bodyBytes).toBe(objects.reduce((sum, [, entry]) => sum + entry.size, 0));
@@ -91,23 +91,23 @@ describe('the key index', () => {
     );
   });
 
-  test('takes at most 70 bytes a key in buckets of 100 and more, also after an overwrite of each', () => {
+  test('uses under 70 bytes per key with 100 keys per bucket, even after overwrites', () => {
     const index = new KeyIndex();
     const count = 10_000;
-    const keyOf = (n: number): ObjectKey => keyAt((n % 100) * 2 ** 32 + n, n);
+    const makeKey = (n: number): ObjectKey => keyAt((n % 100) * 2 ** 32 + n, n);
     for (let n = 0; n < 2 * count; n++) {
-      index.setPromised(keyOf(n % count), ballot(n + 1));
+      index.setPromised(makeKey(n % count), ballot(n + 1));
       const accepted = ballot(n + 1);
-      index.setAccepted(keyOf(n % count), { ...NOTHING_ACCEPTED, accepted, version: accepted, kind: 'object' });
+      index.setAccepted(makeKey(n % count), { ...NOTHING_ACCEPTED, accepted, version: accepted, kind: 'object' });
     }
     expect(index.registers).toBe(count);
     expect(index.allocatedBytes / count).toBeLessThan(70);
   });
 
-  test('is the same when its buckets are loaded, from full entries too', () => {
+  test('is reproduced by loading its buckets, including full entries', () => {
     fc.assert(
       fc.property(
-        fc.array(fc.tuple(someKey, fc.oneof(usualEntry, someEntry)), { maxLength: 200, size: 'max' }),
+        fc.array(fc.tuple(arbitraryKey, fc.oneof(compactEntry, arbitraryEntry)), { maxLength: 200, size: 'max' }),
         (entries) => {
           const index = new KeyIndex();
           const loaded = new KeyIndex();
@@ -115,7 +115,7 @@ describe('the key index', () => {
           loaded.loadNodeIds(index.nodeIds());
           for (let bucket = index.nextBucket(0); bucket < BUCKET_COUNT; bucket = index.nextBucket(bucket + 1))
             loaded.loadBucket(bucket, index.entriesOf(bucket));
-          expect(walked(loaded, null)).toEqual(walked(index, null));
+          expect(scanAll(loaded, null)).toEqual(scanAll(index, null));
           expect(loaded.allocatedBytes).toBe(index.allocatedBytes);
           expect([loaded.registers, loaded.objects, loaded.tombstones, loaded.bodyBytes, loaded.fileBytes]).toEqual([
             index.registers,
@@ -130,7 +130,7 @@ describe('the key index', () => {
     );
   });
 
-  test('gives the memory of empty buckets back', () => {
+  test('frees the pages of empty buckets', () => {
     const index = new KeyIndex();
     for (let n = 0; n < 100; n++) index.setPromised(keyAt(n), ballot(1));
     for (let n = 0; n < 100; n++) index.remove(keyAt(n));
@@ -138,30 +138,30 @@ describe('the key index', () => {
   });
 });
 
-describe('buckets of arcs', () => {
-  const positionsIn = (from: number, to: number): number[] =>
+describe('mapping token ranges to buckets', () => {
+  const listPositions = (from: number, to: number): number[] =>
     Array.from({ length: 256 }, (_, x) => x).filter((x) => (from < to ? x > from && x <= to : x > from || x <= to));
 
-  test('agree with counting positions one by one, at M = 8', () => {
+  test('matches a brute-force enumeration at M = 8', () => {
     fc.assert(
       fc.property(fc.array(fc.tuple(fc.nat(255), fc.nat(255)), { minLength: 1, maxLength: 4 }), (pairs) => {
-        const arcs = pairs.map(([from, to]) => arc(from, to));
-        const inside = new Set(pairs.flatMap(([from, to]) => positionsIn(from, to)));
-        const whole = wholeBucketsOf(arcs, 8);
-        const isIntact = (bucket: number): boolean =>
-          whole.some(({ first, last }) => bucket >= first && bucket <= last);
-        const touches = arcs.flatMap((one) => bucketsOf(one, 8));
-        const isTouched = (bucket: number): boolean =>
-          touches.some(({ first, last }) => bucket >= first && bucket <= last);
+        const ranges = pairs.map(([from, to]) => arc(from, to));
+        const inside = new Set(pairs.flatMap(([from, to]) => listPositions(from, to)));
+        const contained = wholeBucketsOf(ranges, 8);
+        const isContained = (bucket: number): boolean =>
+          contained.some(({ first, last }) => bucket >= first && bucket <= last);
+        const overlapping = ranges.flatMap((range) => bucketsOf(range, 8));
+        const isOverlapping = (bucket: number): boolean =>
+          overlapping.some(({ first, last }) => bucket >= first && bucket <= last);
         for (let position = 0; position < 256; position++) {
-          expect(isIntact(position * 256)).toBe(inside.has(position));
-          expect(isTouched(position * 256)).toBe(inside.has(position));
+          expect(isContained(position * 256)).toBe(inside.has(position));
+          expect(isOverlapping(position * 256)).toBe(inside.has(position));
         }
       }),
     );
   });
 
-  test('a bucket is whole only with all its positions, in one arc or in neighbours', () => {
+  test('counts a bucket as contained only if the ranges together cover all its positions', () => {
     const end = 3 * 2 ** 32 - 1;
     expect(wholeBucketsOf([arc(2 ** 32 - 1, end)], 48)).toEqual([{ first: 1, last: 2 }]);
     expect(wholeBucketsOf([arc(2 ** 32, end)], 48)).toEqual([{ first: 2, last: 2 }]);

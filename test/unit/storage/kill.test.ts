@@ -1,6 +1,6 @@
 /**
- * A killed process leaves what it wrote in the page cache: its successor finds it, shows it to others, and has to have
- * made it durable before. So: end a life at every operation, start again, look, cut the power, and look once more.
+ * A killed process leaves unsynced writes in the page cache. Recovery must make them durable before exposing them. The
+ * test kills the process at every operation, restarts it, cuts the power, and checks that no recovered state was lost.
  */
 import { describe, expect, test } from '@jest/globals';
 import type { ObjectStore } from '../../../src/storage/object-store.ts';
@@ -12,7 +12,7 @@ const KEYS = [1, 2, 3, 4, 5, 6].map((n) => keyAt(n * 1000));
 const SMALL = { segmentBytes: 4096, recordCacheBytes: 0, bodyCacheBytes: 0 };
 const NONE = { minMs: 0, maxMs: 0 };
 
-function diskOf(seed: string, onOperation: (count: number) => void): SimDisk {
+function createDisk(seed: string, onOperation: (count: number) => void): SimDisk {
   return new SimDisk(
     {
       clock: testClock(),
@@ -25,10 +25,7 @@ function diskOf(seed: string, onOperation: (count: number) => void): SimDisk {
   );
 }
 
-/**
- * Accepts one value after the other, each with a body of a kilobyte, so that segments turn over; ends with the disk's
- * life.
- */
+/** Writes 1 KB objects sequentially, enough to roll over to a new segment. */
 async function write(store: ObjectStore): Promise<void> {
   for (const [i, key] of KEYS.entries()) {
     await store.promise(key, 'n', ballot(i + 1), { bodyId: bodyId(i), bytes: Buffer.alloc(1000, i) });
@@ -36,38 +33,42 @@ async function write(store: ObjectStore): Promise<void> {
   }
 }
 
-/** What the store shows: position, promises and accepted ballots. */
-const shown = (store: ObjectStore): readonly number[] => [
+/** Returns the recovered position and each key's promised and accepted ballots. */
+const readState = (store: ObjectStore): readonly number[] => [
   store.recoveredPosition,
   ...KEYS.flatMap((key) => [store.head(key)?.promised.hlc ?? 0, store.head(key)?.accepted.hlc ?? 0]),
 ];
 
-describe('after the process was killed', () => {
-  test.each(['killed', 'sync failed'])('what its successor shows survives a power failure (%s)', async (end) => {
+describe('after a process kill', () => {
+  test.each(['killed', 'sync failed'])('recovered state survives a power failure (%s)', async (fault) => {
     let operations = 0;
-    const whole = diskOf('whole', (count) => {
+    const baseline = createDisk('whole', (count) => {
       operations = count;
     });
-    await write(await opened(whole.boot(), SMALL));
+    await write(await opened(baseline.boot(), SMALL));
     expect(operations).toBeGreaterThan(30);
-    for (let endAt = 1; endAt <= operations; endAt++) {
-      const disk: SimDisk = diskOf(`${end} ${endAt}`, (count) => {
-        if (count === endAt && end === 'killed') disk.kill();
-        if (count === endAt && end === 'sync failed') disk.failNext('sync', 'EIO');
+    for (let faultAt = 1; faultAt <= operations; faultAt++) {
+      const disk: SimDisk = createDisk(`${fault} ${faultAt}`, (count) => {
+        if (count === faultAt && fault === 'killed') disk.kill();
+        if (count === faultAt && fault === 'sync failed') disk.failNext('sync', 'EIO');
       });
-      const life = opened(disk.boot(), SMALL)
+      const workload = opened(disk.boot(), SMALL)
         .then(write)
         .catch(() => undefined);
-      const turns = async (): Promise<void> => {
+      const flushMicrotasks = async (): Promise<void> => {
         for (let i = 0; i < 2000; i++) await Promise.resolve();
       };
-      await Promise.race([life, turns()]);
+      await Promise.race([workload, flushMicrotasks()]);
       disk.kill();
-      const seen = shown(await opened(disk.boot(), SMALL));
+      const recovered = readState(await opened(disk.boot(), SMALL));
       disk.crash();
-      const after = shown(await opened(disk.boot(), SMALL));
-      for (const [i, value] of seen.entries())
-        expect({ endAt, i, isKept: (after[i] ?? 0) >= value }).toEqual({ endAt, i, isKept: true });
+      const afterPowerLoss = readState(await opened(disk.boot(), SMALL));
+      for (const [i, value] of recovered.entries())
+        expect({ endAt: faultAt, i, isKept: (afterPowerLoss[i] ?? 0) >= value }).toEqual({
+          endAt: faultAt,
+          i,
+          isKept: true,
+        });
     }
   });
 });

@@ -1,11 +1,11 @@
-/** A boundary of the log comes by itself: whoever waits for one depends on nobody else's next change. */
+/** Waiting for a batch boundary must not depend on a later commit by another caller. */
 import { expect, test } from '@jest/globals';
 import { WriteAheadLog } from '../../../src/storage/log/write-ahead-log.ts';
 import { LogSegments } from '../../../src/storage/log/log-segments.ts';
 import { DIRECTORY, ballot, keyAt, node } from './store-fixture.ts';
 import { testSimDisk } from './test-disk.ts';
 
-test('a boundary comes although nobody waits for the changes before it', async () => {
+test('atBoundary commits deferred records to reach a boundary', async () => {
   const disk = testSimDisk('boundary').boot();
   await disk.makeDirectory(DIRECTORY);
   const log = new WriteAheadLog(
@@ -24,14 +24,14 @@ test('a boundary comes although nobody waits for the changes before it', async (
     { position: 0, sequence: 1, fileBytes: 0 },
   );
   log.append({ kind: 'promise', key: keyAt(1), name: 'n', ballot: ballot(1), staged: null }, null, 'none');
-  let found: number | null = null;
+  let position: number | null = null;
   log.atBoundary((boundary) => {
-    found = boundary?.position ?? null;
+    position = boundary?.position ?? null;
   });
-  for (let turn = 0; turn < 50; turn++)
+  for (let tick = 0; tick < 50; tick++)
     await new Promise((resolve) => {
       setImmediate(resolve);
     });
-  expect(found).toBeGreaterThan(0);
-  expect(log.durablePosition).toBe(found);
+  expect(position).toBeGreaterThan(0);
+  expect(log.durablePosition).toBe(position);
 });

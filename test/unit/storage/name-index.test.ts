@@ -7,20 +7,20 @@ import { NameIndex, type NamedKey } from '../../../src/storage/index/name-index.
 import { ballot, bodyId, keyAt, liveRecord, opened, tombstone } from './store-fixture.ts';
 import { testClock, testSimDisk } from './test-disk.ts';
 
-const hashed = (name: string): ObjectKey => keyOfName(name, 48);
-/** Some keys aren't the hashes of their names. */
-const keyOf = (name: string): ObjectKey =>
-  name.length % 4 === 0 ? (hashed(name).split('').reverse().join('') as ObjectKey) : hashed(name);
+const hashName = (name: string): ObjectKey => keyOfName(name, 48);
+/** Gives some names a key that differs from their hash. */
+const makeKey = (name: string): ObjectKey =>
+  name.length % 4 === 0 ? (hashName(name).split('').reverse().join('') as ObjectKey) : hashName(name);
 
-/** The index beside what it should be: a map from name to key; removed names stay in the index until they are swept. */
+/** Pairs the index with a reference Map. Removed names stay in the index until they are swept. */
 class Model {
   readonly names = new Map<string, ObjectKey>();
-  readonly index = new NameIndex({ keyOf: hashed, isLive: (key) => this.#keys.has(key) });
+  readonly index = new NameIndex({ keyOf: hashName, isLive: (key) => this.#keys.has(key) });
   readonly #keys = new Set<string>();
 
   add(name: string): void {
     if (this.names.has(name)) return;
-    const key = keyOf(name);
+    const key = makeKey(name);
     this.names.set(name, key);
     this.#keys.add(key);
     this.index.add(name, key);
@@ -42,52 +42,52 @@ class Model {
       .sort((a, b) => Buffer.compare(Buffer.from(a), Buffer.from(b)));
   }
 
-  /** All names that take memory. */
+  /** Returns all names in the index, including stale ones. */
   held(): string[] {
     const names: string[] = [];
     this.index.walk('', null, ({ name }) => {
       names.push(name);
-      return 'go-on';
+      return 'continue';
     });
     return names;
   }
 
   walked(prefix: string, from: { name: string; isInclusive: boolean } | null, limit = Infinity): string[] {
-    const found: NamedKey[] = [];
-    this.index.walk(prefix, from, (each) => {
-      if (!this.#keys.has(each.key)) return 'go-on';
-      if (found.length === limit) return 'stop';
-      found.push(each);
-      return 'go-on';
+    const result: NamedKey[] = [];
+    this.index.walk(prefix, from, (entry) => {
+      if (!this.#keys.has(entry.key)) return 'continue';
+      if (result.length === limit) return 'stop';
+      result.push(entry);
+      return 'continue';
     });
-    for (const { name, key } of found) expect(key).toBe(this.names.get(name));
-    return found.map(({ name }) => name);
+    for (const { name, key } of result) expect(key).toBe(this.names.get(name));
+    return result.map(({ name }) => name);
   }
 }
 
-/** Names that begin in the same way, are beginnings of each other, and whose UTF-8 order isn't their UTF-16 order. */
-const someName = fc.oneof(
+/** Generates names that share prefixes, are prefixes of each other, and sort differently in UTF-8 and UTF-16. */
+const arbitraryName = fc.oneof(
   fc
     .array(fc.constantFrom('a', 'b', '/', '\0', 'é', '\u{ffff}', '\u{1f600}'), { minLength: 1, maxLength: 6 })
     .map((parts) => parts.join('')),
   fc.nat(300).map((n) => `${'long/'.repeat(40)}${n}`),
   fc.nat(30).map((n) => 'x'.repeat(1 + n * Math.floor((NAME_BYTES_MAX - 1) / 30))),
 );
-const somePlace = fc.option(fc.record({ name: someName, isInclusive: fc.boolean() }), { nil: null });
-const someStep = fc.oneof(
-  { weight: 12, arbitrary: fc.record({ kind: fc.constant('add' as const), name: someName }) },
+const arbitraryCursor = fc.option(fc.record({ name: arbitraryName, isInclusive: fc.boolean() }), { nil: null });
+const arbitraryStep = fc.oneof(
+  { weight: 12, arbitrary: fc.record({ kind: fc.constant('add' as const), name: arbitraryName }) },
   { weight: 4, arbitrary: fc.record({ kind: fc.constant('remove' as const), nth: fc.nat() }) },
   { weight: 1, arbitrary: fc.record({ kind: fc.constant('sweep' as const), names: fc.nat(200) }) },
 );
 
 describe('the name index', () => {
-  test('is a sorted set of names, whenever it was sealed', () => {
+  test('behaves as a sorted set regardless of when it is sealed', () => {
     fc.assert(
       fc.property(
-        fc.array(someStep, { maxLength: 400, size: 'max' }),
+        fc.array(arbitraryStep, { maxLength: 400, size: 'max' }),
         fc.nat(400),
         fc.constantFrom('', 'a', 'é', 'long/long/', 'x', '\u{1f600}', 'zz'),
-        somePlace,
+        arbitraryCursor,
         (steps, sealAt, prefix, from) => {
           const model = new Model();
           const seal = (): void => {
@@ -112,17 +112,17 @@ describe('the name index', () => {
     );
   });
 
-  test('takes names of the longest kind and one name twice', () => {
+  test('handles maximum-length names and duplicates', () => {
     const model = new Model();
     for (let n = 0; n < 20; n++) model.add(`${'é'.repeat(NAME_BYTES_MAX / 2 - 1)}${String(n).padStart(2, '0')}`);
-    model.index.add('twice', keyOf('twice'));
-    model.index.add('twice', keyOf('twice'));
+    model.index.add('twice', makeKey('twice'));
+    model.index.add('twice', makeKey('twice'));
     model.index.seal();
     model.add('twice');
     expect(model.walked('', null)).toEqual(model.expected('', null));
   });
 
-  test('leaves names out whose registers went before it was sealed', () => {
+  test('omits names whose registers were removed before sealing', () => {
     const model = new Model();
     for (let n = 0; n < 100; n++) model.add(`name ${n}`);
     for (let n = 0; n < 50; n++) model.remove(`name ${n}`);
@@ -130,7 +130,7 @@ describe('the name index', () => {
     expect(model.held()).toEqual(model.expected('', null));
   });
 
-  test('begins behind any place, whole name or not', () => {
+  test('starts a scan at any cursor, whether or not that name exists', () => {
     const model = new Model();
     model.index.seal();
     for (let n = 0; n < 2000; n++) model.add(`name ${n}`);
@@ -141,7 +141,7 @@ describe('the name index', () => {
     }
   });
 
-  test('forgets the names of registers that were released, a few with each release', () => {
+  test('sweeps stale names incrementally', () => {
     const model = new Model();
     for (let n = 0; n < 5000; n++) model.add(`name ${n}`);
     model.index.seal();
@@ -154,11 +154,11 @@ describe('the name index', () => {
   });
 });
 
-describe('listing the store', () => {
+describe('store listings', () => {
   const names = ['b', 'a/2', 'a/1', '\u{1f600}', '\u{ffff}', 'a'];
   const sorted = ['a', 'a/1', 'a/2', 'b', '\u{ffff}', '\u{1f600}'];
 
-  test('shows accepted registers in byte order with their versions, before and after a restart', async () => {
+  test('list accepted registers in byte order with their versions, before and after a restart', async () => {
     const disk = testSimDisk('1');
     let store = await opened(disk.boot());
     for (const [i, name] of names.entries())
@@ -205,7 +205,7 @@ describe('listing the store', () => {
     expect(store.scanNames('', null, 0)).toEqual({ entries: [], isLast: false });
   });
 
-  test('does not show what was released, and shows it again when it came back', async () => {
+  test('omit removed registers and include recreated ones', async () => {
     const disk = testSimDisk('1');
     let store = await opened(disk.boot());
     for (const [i, name] of names.entries()) await store.accept(keyAt(i), name, ballot(1), tombstone(ballot(1)));
@@ -225,39 +225,39 @@ describe('listing the store', () => {
     }
   });
 
-  test('has the name of a record that cannot be read', async () => {
+  test('recover the name of a register whose record is corrupt', async () => {
     const disk = testSimDisk('1');
     const clock = testClock();
     const store = await opened(disk.boot(), { recordCacheBytes: 0 }, { clock });
-    const nameOf = (n: number): string => `name ${String(n).padStart(5, '0')}`;
+    const makeName = (n: number): string => `name ${String(n).padStart(5, '0')}`;
     for (let n = 0; n < 5000; n++)
-      void store.accept(hashed(nameOf(n)), nameOf(n), ballot(1), liveRecord(ballot(1), bodyId(n), 0));
+      void store.accept(hashName(makeName(n)), makeName(n), ballot(1), liveRecord(ballot(1), bodyId(n), 0));
     await store.flushed();
     for (const [path, bytes] of disk.snapshot())
-      for (const n of [0, 4999]) if (bytes.includes(nameOf(n))) disk.flipBit(path, bytes.indexOf(nameOf(n)), 1);
-    for (const name of [nameOf(0), nameOf(4999), null]) {
-      const found = store.nameOf(hashed(name ?? 'not here'));
+      for (const n of [0, 4999]) if (bytes.includes(makeName(n))) disk.flipBit(path, bytes.indexOf(makeName(n)), 1);
+    for (const name of [makeName(0), makeName(4999), null]) {
+      const result = store.nameOf(hashName(name ?? 'not here'));
       for (let i = 0; i < 10; i++) {
         await new Promise((resolve) => setImmediate(resolve));
         clock.advance(0);
       }
-      expect(await found).toBe(name);
+      expect(await result).toBe(name);
     }
   });
 
-  test('forgets the names of many released registers bit by bit', async () => {
+  test('free the names of a bulk removal incrementally', async () => {
     const store = await opened(testSimDisk('1').boot());
-    const nameOf = (n: number): string => `${n} `.padStart(6, '0').repeat(10);
-    const keys = Array.from({ length: 5000 }, (_, n) => hashed(nameOf(n)));
-    for (const [n, key] of keys.entries()) void store.accept(key, nameOf(n), ballot(1), tombstone(ballot(1)));
+    const makeName = (n: number): string => `${n} `.padStart(6, '0').repeat(10);
+    const keys = Array.from({ length: 5000 }, (_, n) => hashName(makeName(n)));
+    for (const [n, key] of keys.entries()) void store.accept(key, makeName(n), ballot(1), tombstone(ballot(1)));
     await store.release(keys.map((key) => ({ key, accepted: ballot(1) })));
-    const left = [store.indexMemory().usedBytes];
+    const usedBytes = [store.indexMemory().usedBytes];
     for (let n = 0; n < 4; n++) {
       await store.promise(keyAt(1), 'other', ballot(2 + n), null);
-      left.push(store.indexMemory().usedBytes);
+      usedBytes.push(store.indexMemory().usedBytes);
     }
-    expect(left[0]).toBeGreaterThan(50_000);
-    expect(left[4]).toBeLessThan(1_000);
-    expect(left[1]).toBeGreaterThan(10_000);
+    expect(usedBytes[0]).toBeGreaterThan(50_000);
+    expect(usedBytes[4]).toBeLessThan(1_000);
+    expect(usedBytes[1]).toBeGreaterThan(10_000);
   });
 });

@@ -24,12 +24,12 @@ import { testClock, testRandom, testSimDisk } from './test-disk.ts';
 const key = keyAt(0x123456789abc, 7);
 const body = Buffer.from('the body of an object');
 
-async function put(store: ObjectStore, at = key, n = 1, bytes = body): Promise<void> {
-  await store.promise(at, `name ${n}`, ballot(n), { bodyId: bodyId(n), bytes });
-  await store.accept(at, `name ${n}`, ballot(n), liveRecord(ballot(n), bodyId(n), bytes.length));
+async function put(store: ObjectStore, targetKey = key, n = 1, bytes = body): Promise<void> {
+  await store.promise(targetKey, `name ${n}`, ballot(n), { bodyId: bodyId(n), bytes });
+  await store.accept(targetKey, `name ${n}`, ballot(n), liveRecord(ballot(n), bodyId(n), bytes.length));
 }
 
-function layoutOf(epoch: number): Layout {
+function makeLayout(epoch: number): Layout {
   const member = {
     nodeId: node(1),
     name: 'a:1',
@@ -54,20 +54,20 @@ function layoutOf(epoch: number): Layout {
   };
 }
 
-/** The store before and after a restart on the same disk, without a crash. */
-async function restarted(store: ObjectStore, disk: ReturnType<typeof testSimDisk>): Promise<ObjectStore> {
+/** Closes the store cleanly and reopens it on the same disk. */
+async function restart(store: ObjectStore, disk: ReturnType<typeof testSimDisk>): Promise<ObjectStore> {
   await store.close();
   return opened(disk.boot());
 }
 
 describe('registers', () => {
-  test('a key that was never seen has no head', async () => {
+  test('an unknown key has no head', async () => {
     const store = await opened(testSimDisk('1').boot());
     expect(store.head(key)).toBeNull();
     expect(store.watermark(key)).toEqual(ZERO_BALLOT);
   });
 
-  test('a change is seen at once, before it is durable', async () => {
+  test('a change is visible before it is durable', async () => {
     const store = await opened(testSimDisk('1').boot());
     const done = store.promise(key, 'n', ballot(5), { bodyId: bodyId(1), bytes: body });
     expect(store.head(key)).toMatchObject({ promised: ballot(5), accepted: ZERO_BALLOT, kind: 'none', bodyId: null });
@@ -77,12 +77,12 @@ describe('registers', () => {
     expect(store.durablePosition()).toBeGreaterThan(0);
   });
 
-  test('what was accepted is read back, before and after a restart', async () => {
+  test('an accepted record is readable before and after a restart', async () => {
     const disk = testSimDisk('1');
     let store = await opened(disk.boot());
     await put(store);
     for (const isRestarted of [false, true]) {
-      if (isRestarted) store = await restarted(store, disk);
+      if (isRestarted) store = await restart(store, disk);
       const head = store.head(key);
       expect(head).toMatchObject({
         promised: ballot(1),
@@ -101,7 +101,7 @@ describe('registers', () => {
     }
   });
 
-  test('reads go to the disk when the caches hold nothing', async () => {
+  test('reads from disk when caching is disabled', async () => {
     const store = await opened(testSimDisk('1').boot(), { recordCacheBytes: 0, bodyCacheBytes: 0 });
     await put(store);
     const head = store.head(key);
@@ -109,37 +109,37 @@ describe('registers', () => {
     expect((await store.readBody(key, bodyId(1), 0, 100))?.bytes).toEqual(body);
   });
 
-  test('an empty body is held too', async () => {
+  test('stores an empty body', async () => {
     const store = await opened(testSimDisk('1').boot(), { bodyCacheBytes: 0 });
     await put(store, key, 1, Buffer.alloc(0));
     expect(store.holdsBody(key, bodyId(1))).toBe(true);
     expect(await store.readBody(key, bodyId(1), 0, 10)).toEqual({ bytes: Buffer.alloc(0), size: 0 });
   });
 
-  test('a tombstone replaces an object, whose body is no longer held', async () => {
+  test('a tombstone replaces an object and drops its body', async () => {
     const disk = testSimDisk('1');
     let store = await opened(disk.boot());
     await put(store);
     await store.promise(key, 'name 1', ballot(2), null);
     await store.accept(key, 'name 1', ballot(2), tombstone(ballot(2)));
-    store = await restarted(store, disk);
+    store = await restart(store, disk);
     expect(store.head(key)).toMatchObject({ kind: 'tombstone', accepted: ballot(2), bodyId: null, size: 0 });
     expect(store.holdsBody(key, bodyId(1))).toBe(false);
     expect(await store.readBody(key, bodyId(1), 0, 10)).toBeNull();
     expect(store.totals()).toMatchObject({ registers: 1, objects: 0, bodyBytes: 0 });
   });
 
-  test('a record accepted again under a higher ballot keeps its body', async () => {
+  test('accepting a record again at a higher ballot keeps its body', async () => {
     const disk = testSimDisk('1');
     let store = await opened(disk.boot());
     await put(store);
     await store.accept(key, 'name 1', ballot(8), liveRecord(ballot(1), bodyId(1), body.length));
-    store = await restarted(store, disk);
+    store = await restart(store, disk);
     expect(store.head(key)).toMatchObject({ accepted: ballot(8) });
     expect((await store.readBody(key, bodyId(1), 0, 100))?.bytes).toEqual(body);
   });
 
-  test('a record accepted without its body says that the body is missing until it is staged', async () => {
+  test('a record accepted without its body has no body until it is staged', async () => {
     const store = await opened(testSimDisk('1').boot());
     await store.accept(key, 'n', ballot(1), liveRecord(ballot(1), bodyId(1), body.length));
     expect(store.holdsBody(key, bodyId(1))).toBe(false);
@@ -147,14 +147,14 @@ describe('registers', () => {
     expect((await store.readBody(key, bodyId(1), 0, 100))?.bytes).toEqual(body);
   });
 
-  test('a promise never falls', async () => {
+  test('the promised ballot never decreases', async () => {
     const store = await opened(testSimDisk('1').boot());
     await store.promise(key, 'n', ballot(5), null);
     await store.promise(key, 'n', ballot(3), null);
     expect(store.head(key)?.promised).toEqual(ballot(5));
   });
 
-  test('staged bodies survive a restart and end after their time to live', async () => {
+  test('staged bodies survive a restart and expire after their TTL', async () => {
     const disk = testSimDisk('1');
     const clock = testClock();
     let store = await opened(disk.boot());
@@ -167,13 +167,13 @@ describe('registers', () => {
     expect(store.holdsBody(key, bodyId(1))).toBe(false);
   });
 
-  test('at most so many staged bodies are kept, the newest ones', async () => {
+  test('evicts the oldest staged bodies above the limit', async () => {
     const store = await opened(testSimDisk('1').boot(), { stagedBodiesMax: 2 });
     for (const n of [1, 2, 3]) await store.stage(key, bodyId(n), body);
     expect([1, 2, 3].map((n) => store.holdsBody(key, bodyId(n)))).toEqual([false, true, true]);
   });
 
-  test('settled waits for changes of its own key only', async () => {
+  test('settled waits only for changes to its own key', async () => {
     const store = await opened(testSimDisk('1').boot());
     const order: string[] = [];
     const done = store.promise(key, 'n', ballot(1), null).then(() => order.push('durable'));
@@ -184,7 +184,7 @@ describe('registers', () => {
     expect(order).toEqual(['other', 'durable', 'settled']);
   });
 
-  test('what can not be stored is refused and leaves nothing behind', async () => {
+  test('rejects an unencodable change without side effects', async () => {
     const disk = testSimDisk('1');
     let store = await opened(disk.boot());
     const first = store.promise(key, 'n', ballot(1), null);
@@ -192,11 +192,11 @@ describe('registers', () => {
     await expect(store.promise(key, 'n', ballot(2, 2 ** 40), null)).rejects.toThrow(RangeError);
     await expect(store.stage(key, 'no hex' as never, body)).rejects.toThrow(RangeError);
     await first;
-    store = await restarted(store, disk);
+    store = await restart(store, disk);
     expect(store.head(key)?.promised).toEqual(ballot(1));
   });
 
-  test('bodies beyond what may wait for the disk are refused as overload, and nothing of them stays', async () => {
+  test('rejects bodies above the batch limit as overload, without side effects', async () => {
     const disk = testSimDisk('1');
     let store = await opened(disk.boot());
     const bytes = Buffer.alloc(INLINE_BODY_BYTES_MAX);
@@ -206,59 +206,55 @@ describe('registers', () => {
         store.promise(keyAt(i + 1), 'n', ballot(1), { bodyId: bodyId(i + 1), bytes }),
       ),
     );
-    const refused = outcomes.flatMap((outcome, i) =>
+    const rejected = outcomes.flatMap((outcome, i) =>
       outcome.status === 'rejected' ? [{ i, reason: outcome.reason as unknown }] : [],
     );
-    expect(refused.length).toBeGreaterThan(9);
-    expect(refused.length).toBeLessThan(20);
-    for (const { reason } of refused) expect(reason).toMatchObject({ name: 'DhtError', code: 'DHT_ERR_OVERLOADED' });
+    expect(rejected.length).toBeGreaterThan(9);
+    expect(rejected.length).toBeLessThan(20);
+    for (const { reason } of rejected) expect(reason).toMatchObject({ name: 'DhtError', code: 'DHT_ERR_OVERLOADED' });
     await store.promise(keyAt(5000), 'n', ballot(1), { bodyId: bodyId(5000), bytes });
-    store = await restarted(store, disk);
-    for (const { i } of refused) expect(store.head(keyAt(i + 1))).toBe(null);
+    store = await restart(store, disk);
+    for (const { i } of rejected) expect(store.head(keyAt(i + 1))).toBe(null);
     expect(store.head(keyAt(5000))?.promised).toEqual(ballot(1));
   });
 
-  test(
-    'erasing forgets a tombstone and raises the watermark of its bucket, both after a restart too, and leaves ' +
-      'everything else',
-    async () => {
-      const disk = testSimDisk('1');
-      let store = await opened(disk.boot());
-      for (const [i, record] of [tombstone(ballot(1)), tombstone(ballot(2)), tombstone(ballot(3))].entries()) {
-        await store.accept(keyAt(i * 2 ** 32), `n${i}`, record.version, record);
-      }
-      await store.promise(keyAt(2 ** 32), 'n1', ballot(9), null);
-      await put(store, keyAt(3 * 2 ** 32), 4);
-      expect(store.totals()).toMatchObject({ registers: 4, objects: 1, tombstones: 3 });
-      const erased = await store.erase([
-        { key: keyAt(0), ballot: ballot(1) },
-        { key: keyAt(2 ** 32), ballot: ballot(2) },
-        { key: keyAt(2 * 2 ** 32), ballot: ballot(2) },
-        { key: keyAt(3 * 2 ** 32), ballot: ballot(4) },
-        { key: keyAt(4 * 2 ** 32), ballot: ballot(5) },
+  test("purges only matching tombstones and durably raises their buckets' watermarks", async () => {
+    const disk = testSimDisk('1');
+    let store = await opened(disk.boot());
+    for (const [i, record] of [tombstone(ballot(1)), tombstone(ballot(2)), tombstone(ballot(3))].entries()) {
+      await store.accept(keyAt(i * 2 ** 32), `n${i}`, record.version, record);
+    }
+    await store.promise(keyAt(2 ** 32), 'n1', ballot(9), null);
+    await put(store, keyAt(3 * 2 ** 32), 4);
+    expect(store.totals()).toMatchObject({ registers: 4, objects: 1, tombstones: 3 });
+    const purgedCount = await store.erase([
+      { key: keyAt(0), ballot: ballot(1) },
+      { key: keyAt(2 ** 32), ballot: ballot(2) },
+      { key: keyAt(2 * 2 ** 32), ballot: ballot(2) },
+      { key: keyAt(3 * 2 ** 32), ballot: ballot(4) },
+      { key: keyAt(4 * 2 ** 32), ballot: ballot(5) },
+    ]);
+    expect(purgedCount).toBe(1);
+    for (const _ of [1, 2]) {
+      expect([0, 1, 2, 3].map((i) => store.head(keyAt(i * 2 ** 32))?.kind)).toEqual([
+        undefined,
+        'tombstone',
+        'tombstone',
+        'object',
       ]);
-      expect(erased).toBe(1);
-      for (const _ of [1, 2]) {
-        expect([0, 1, 2, 3].map((i) => store.head(keyAt(i * 2 ** 32))?.kind)).toEqual([
-          undefined,
-          'tombstone',
-          'tombstone',
-          'object',
-        ]);
-        expect([
-          store.watermark(keyAt(0)),
-          store.watermark(keyAt(7)),
-          store.watermark(keyAt(2 ** 32)),
-          store.watermark(keyAt(4 * 2 ** 32)),
-        ]).toEqual([ballot(1), ballot(1), ZERO_BALLOT, ZERO_BALLOT]);
-        expect(store.totals()).toMatchObject({ registers: 3, objects: 1, tombstones: 2 });
-        expect(store.scanNames('n0', null, 1).entries).toEqual([]);
-        store = await restarted(store, disk);
-      }
-    },
-  );
+      expect([
+        store.watermark(keyAt(0)),
+        store.watermark(keyAt(7)),
+        store.watermark(keyAt(2 ** 32)),
+        store.watermark(keyAt(4 * 2 ** 32)),
+      ]).toEqual([ballot(1), ballot(1), ZERO_BALLOT, ZERO_BALLOT]);
+      expect(store.totals()).toMatchObject({ registers: 3, objects: 1, tombstones: 2 });
+      expect(store.scanNames('n0', null, 1).entries).toEqual([]);
+      store = await restart(store, disk);
+    }
+  });
 
-  test('tombstones are found a few registers at a time', async () => {
+  test('scans tombstones in pages', async () => {
     const store = await opened(testSimDisk('1').boot());
     for (const i of [0, 1, 2, 3, 4, 5]) {
       if (i % 3 === 1) await store.accept(keyAt(i), `n${i}`, ballot(i), tombstone(ballot(i)));
@@ -270,7 +266,7 @@ describe('registers', () => {
     expect(second).toEqual({ entries: [{ key: keyAt(4), accepted: ballot(4), version: ballot(4) }], next: null });
   });
 
-  test('releasing drops a register only while it is still the same', async () => {
+  test('cleanup drops a register only if its accepted ballot is unchanged', async () => {
     const disk = testSimDisk('1');
     let store = await opened(disk.boot());
     await put(store, keyAt(1), 1);
@@ -279,19 +275,19 @@ describe('registers', () => {
       { key: keyAt(1), accepted: ballot(1) },
       { key: keyAt(2), accepted: ballot(1) },
     ]);
-    store = await restarted(store, disk);
+    store = await restart(store, disk);
     expect(store.head(keyAt(1))).toBeNull();
     expect(store.head(keyAt(2))).not.toBeNull();
   });
 });
 
-describe('arcs', () => {
+describe('token ranges', () => {
   const positions = [0, 1, 0x0000ffffffff, 0x000100000000, 0x800000000000, 0xffffffffffff];
 
-  test('a scan goes clockwise from the arc and over 0, in pages', async () => {
+  test('scans clockwise in pages and wraps around 0', async () => {
     const store = await opened(testSimDisk('1').boot());
     for (const position of positions) await store.promise(keyAt(position), 'n', ballot(1), null);
-    const scanned = (from: number, to: number, limit: number): number[] => {
+    const scanPositions = (from: number, to: number, limit: number): number[] => {
       const found: number[] = [];
       for (let after = null as ReturnType<typeof keyAt> | null, isLast = false; !isLast;) {
         const page = store.scan(arc(from, to), after, limit);
@@ -302,35 +298,37 @@ describe('arcs', () => {
       return found;
     };
     for (const limit of [1, 2, 100]) {
-      expect(scanned(0, 0x000100000000, limit)).toEqual([1, 0x0000ffffffff, 0x000100000000]);
-      expect(scanned(0x000100000000, 1, limit)).toEqual([0x800000000000, 0xffffffffffff, 0, 1]);
-      expect(scanned(1, 1, limit)).toEqual([0x0000ffffffff, 0x000100000000, 0x800000000000, 0xffffffffffff, 0, 1]);
-      expect(scanned(0xffffffffffff, 0xffffffffffff, limit)).toEqual(positions);
-      expect(scanned(2, 3, limit)).toEqual([]);
+      expect(scanPositions(0, 0x000100000000, limit)).toEqual([1, 0x0000ffffffff, 0x000100000000]);
+      expect(scanPositions(0x000100000000, 1, limit)).toEqual([0x800000000000, 0xffffffffffff, 0, 1]);
+      expect(scanPositions(1, 1, limit)).toEqual([
+        0x0000ffffffff, 0x000100000000, 0x800000000000, 0xffffffffffff, 0, 1,
+      ]);
+      expect(scanPositions(0xffffffffffff, 0xffffffffffff, limit)).toEqual(positions);
+      expect(scanPositions(2, 3, limit)).toEqual([]);
     }
   });
 
-  test('keys of one position are scanned in the order of their hashes', async () => {
+  test('scans keys at the same position in hash order', async () => {
     const store = await opened(testSimDisk('1').boot(), { keyBits: 8 });
     const keys = Array.from({ length: 50 }, (_, i) => keyAt(200, (i * 7919) % 1000, 8));
-    for (const one of keys) await store.promise(one, 'n', ballot(1), null);
+    for (const scannedKey of keys) await store.promise(scannedKey, 'n', ballot(1), null);
     expect(store.scan(arc(199, 200), null, 100).entries.map((entry) => entry.key)).toEqual(keys.toSorted());
     expect(store.scan(arc(200, 199), null, 100).entries).toEqual([]);
   });
 
-  test('a watermark covers the buckets that its arc touches', async () => {
+  test('a watermark applies to every bucket that its range overlaps', async () => {
     const disk = testSimDisk('1');
     let store = await opened(disk.boot());
     await store.raiseWatermark(arc(0x0001ffffffff, 0x000300000000), ballot(9));
     await store.raiseWatermark(arc(0x0001ffffffff, 0x000300000000), ballot(4));
-    store = await restarted(store, disk);
+    store = await restart(store, disk);
     const watermarks = [0x0001, 0x0002, 0x0003, 0x0004].map((bucket) => store.watermark(keyAt(bucket * 2 ** 32)).hlc);
     expect(watermarks).toEqual([0, 9, 9, 0]);
     expect(store.watermarkOf(arc(0x0003ffffffff, 0x0001ffffffff))).toEqual(ZERO_BALLOT);
     expect(store.watermarkOf(arc(0x000300000000, 0x000300000001))).toEqual(ballot(9));
   });
 
-  test('adopting a layout discards registers and watermarks of lost arcs, and keeps bodies as a cache', async () => {
+  test('adopting a layout drops discarded registers and watermarks but keeps their bodies as a cache', async () => {
     const disk = testSimDisk('1');
     let store = await opened(disk.boot());
     const inside = keyAt(0x0002_0000_0005);
@@ -338,33 +336,33 @@ describe('arcs', () => {
     await put(store, inside, 1);
     await put(store, outside, 2);
     await store.raiseWatermark(arc(0, 0), ballot(7));
-    await store.saveSlot({ promised: ballot(3), accepted: { ballot: ballot(3), value: layoutOf(2) } });
-    await store.adoptLayout(layoutOf(1), [arc(0x0001ffffffff, 0x00020fffffff), arc(0x00020fffffff, 0x00037fffffff)]);
-    store = await restarted(store, disk);
+    await store.saveSlot({ promised: ballot(3), accepted: { ballot: ballot(3), value: makeLayout(2) } });
+    await store.adoptLayout(makeLayout(1), [arc(0x0001ffffffff, 0x00020fffffff), arc(0x00020fffffff, 0x00037fffffff)]);
+    store = await restart(store, disk);
     expect(store.head(inside)).toBeNull();
     expect(store.head(outside)).not.toBeNull();
     expect([0x0001, 0x0002, 0x0003].map((bucket) => store.watermark(keyAt(bucket * 2 ** 32)).hlc)).toEqual([7, 0, 7]);
     expect((await store.readBody(inside, bodyId(1), 0, 100))?.bytes).toEqual(body);
-    expect(store.layout()).toEqual(layoutOf(1));
+    expect(store.layout()).toEqual(makeLayout(1));
     expect(store.slot()).toEqual({ promised: ZERO_BALLOT, accepted: null });
   });
 });
 
 describe('node state', () => {
-  test('all of it is there after a restart, and the boot counts on', async () => {
+  test('survives a restart, which increments the boot number', async () => {
     const disk = testSimDisk('1');
     const before = await opened(disk.boot());
     await before.savePromisedFounder(node(4));
-    await before.adoptLayout(layoutOf(1), []);
-    await before.saveSlot({ promised: ballot(5), accepted: { ballot: ballot(5), value: layoutOf(2) } });
+    await before.adoptLayout(makeLayout(1), []);
+    await before.saveSlot({ promised: ballot(5), accepted: { ballot: ballot(5), value: makeLayout(2) } });
     before.remember(node(2), 3, 1000);
     before.remember(node(2), 2, 9000);
     await before.saveCaught(1, new Set([5 as Position]));
     await before.saveCaught(0, new Set([6 as Position]));
-    const store = await restarted(before, disk);
+    const store = await restart(before, disk);
     expect(store.promisedFounder()).toBe(node(4));
-    expect(store.layout()).toEqual(layoutOf(1));
-    expect(store.slot()).toEqual({ promised: ballot(5), accepted: { ballot: ballot(5), value: layoutOf(2) } });
+    expect(store.layout()).toEqual(makeLayout(1));
+    expect(store.slot()).toEqual({ promised: ballot(5), accepted: { ballot: ballot(5), value: makeLayout(2) } });
     expect(store.remembered(node(2))).toEqual({ boot: 3, position: 1000 });
     expect(store.caught()).toEqual(new Set([5]));
     expect(store.nodeId).toBe(before.nodeId);
@@ -372,18 +370,18 @@ describe('node state', () => {
     expect(store.recoveredPosition).toBe(before.durablePosition());
   });
 
-  test('abandoning forgets the layout of that cluster only', async () => {
+  test('abandonLayout clears the layout only for a matching cluster ID', async () => {
     const store = await opened(testSimDisk('1').boot());
-    await store.adoptLayout(layoutOf(1), []);
+    await store.adoptLayout(makeLayout(1), []);
     await store.abandonLayout(node(8) as string as ClusterId);
     expect(store.layout()).not.toBeNull();
-    await store.abandonLayout(layoutOf(1).clusterId);
+    await store.abandonLayout(makeLayout(1).clusterId);
     expect(store.layout()).toBeNull();
   });
 });
 
-describe('opening', () => {
-  test('refuses the directory of another node, of another M, and one in use', async () => {
+describe('opening a store', () => {
+  test('rejects a directory that is in use or has a different node name or M', async () => {
     const disk = testSimDisk('1');
     const port = disk.boot();
     const store = await opened(port);
@@ -398,7 +396,7 @@ describe('opening', () => {
     expect((await openStore(port)).kind).toBe('opened');
   });
 
-  test('an empty disk makes a new node', async () => {
+  test('a wiped disk gets a new node ID', async () => {
     const disk = testSimDisk('1');
     const store = await opened(disk.boot());
     await store.close();
@@ -406,7 +404,7 @@ describe('opening', () => {
     expect((await opened(disk.boot(), {}, { random: testRandom('other') })).nodeId).not.toBe(store.nodeId);
   });
 
-  test('never starts empty when the identity is gone but the log is not', async () => {
+  test('fails if the identity is missing but the log exists', async () => {
     const disk = testSimDisk('1');
     const store = await opened(disk.boot());
     await put(store);
@@ -416,14 +414,14 @@ describe('opening', () => {
     expect(await openStore(port)).toMatchObject({ kind: 'damaged', file: `${DIRECTORY}/node.json` });
   });
 
-  test.each(['at once', 'after another start'])(
-    'never starts empty when the log is gone but the identity is not: %s',
+  test.each(['immediately', 'after another restart'])(
+    'fails if the log is missing but the identity exists: %s',
     async (when) => {
       const disk = testSimDisk('1');
       let store = await opened(disk.boot());
       await put(store);
       await store.close();
-      if (when === 'after another start') {
+      if (when === 'after another restart') {
         store = await opened(disk.boot());
         await store.close();
       }
@@ -435,7 +433,7 @@ describe('opening', () => {
     },
   );
 
-  test('an identity of a version that left no mark of its log opens, and gets one', async () => {
+  test('opens an identity from an older release without hasLog, and sets it', async () => {
     const disk = testSimDisk('1');
     const store = await opened(disk.boot());
     await put(store);
@@ -445,39 +443,42 @@ describe('opening', () => {
     if (found.kind !== 'identity') throw new Error(found.kind);
     expect(found.identity.hasLog).toBe(true);
     await writeIdentity(port, DIRECTORY, { ...found.identity, hasLog: false });
-    const again = await opened(disk.boot());
-    expect(again.head(key)?.kind).toBe('object');
-    await again.close();
+    const reopened = await opened(disk.boot());
+    expect(reopened.head(key)?.kind).toBe('object');
+    await reopened.close();
     expect(await readIdentity(disk.boot(), DIRECTORY)).toMatchObject({
       identity: { hasLog: true, nodeId: store.nodeId },
     });
   });
 
-  test.each([false, true])('an empty disk has another node id, unless rule R16 is switched off: %j', async (isOff) => {
-    const ids = [1, 2].map(async (disk) => {
-      const store = await opened(
-        testSimDisk('1').boot(),
-        { keepsIdWithoutDisk: isOff },
-        { random: testRandom(`${disk}`) },
-      );
-      await store.close();
-      return store.nodeId;
-    });
-    expect(new Set(await Promise.all(ids)).size).toBe(isOff ? 1 : 2);
-  });
+  test.each([false, true])(
+    'each empty disk gets a distinct node ID unless R16 is disabled (disabled: %j)',
+    async (isRuleDisabled) => {
+      const ids = [1, 2].map(async (disk) => {
+        const store = await opened(
+          testSimDisk('1').boot(),
+          { keepsIdWithoutDisk: isRuleDisabled },
+          { random: testRandom(`${disk}`) },
+        );
+        await store.close();
+        return store.nodeId;
+      });
+      expect(new Set(await Promise.all(ids)).size).toBe(isRuleDisabled ? 1 : 2);
+    },
+  );
 
-  test('a start that ended before anything was stored is no damage', async () => {
+  test('reopens a store that was closed before its first write', async () => {
     const disk = testSimDisk('1');
     const store = await opened(disk.boot());
     await store.close();
-    const again = await opened(disk.boot());
-    expect(again.nodeId).toBe(store.nodeId);
-    await put(again);
-    await again.close();
+    const reopened = await opened(disk.boot());
+    expect(reopened.nodeId).toBe(store.nodeId);
+    await put(reopened);
+    await reopened.close();
     expect((await openStore(disk.boot())).kind).toBe('opened');
   });
 
-  test('a missing segment is damage', async () => {
+  test('reports a missing segment as corruption', async () => {
     const disk = testSimDisk('1');
     const store = await opened(disk.boot(), { segmentBytes: 200 });
     for (const n of [1, 2, 3]) await put(store, keyAt(n), n);
@@ -487,7 +488,7 @@ describe('opening', () => {
     expect(await openStore(port)).toMatchObject({ kind: 'damaged', detail: 'segment 2 is missing' });
   });
 
-  test('a directory of a newer format is refused', async () => {
+  test('rejects a directory in a newer format', async () => {
     const disk = testSimDisk('1');
     const port = disk.boot();
     await (await opened(port)).close();
@@ -499,9 +500,9 @@ describe('opening', () => {
   });
 });
 
-describe('a disk that fails', () => {
+describe('disk failure', () => {
   test.each(['EIO', 'EROFS'])(
-    'a failed sync (%s) rejects all that is pending, is told once and refuses later work',
+    'a failed log write (%s) is reported once and rejects all pending and later changes',
     async (code) => {
       const failures: unknown[] = [];
       const disk = testSimDisk('1');
@@ -511,11 +512,11 @@ describe('a disk that fails', () => {
       const position = store.durablePosition();
       const first = store.promise(key, 'n', ballot(2), null);
       const second = store.promise(keyAt(1), 'n', ballot(2), null);
-      await expect(first).rejects.toThrow('failed to keep a write');
-      await expect(second).rejects.toThrow('failed to keep a write');
-      await expect(store.promise(keyAt(2), 'n', ballot(2), null)).rejects.toThrow('failed to keep a write');
-      await expect(store.settled(key)).rejects.toThrow('failed to keep a write');
-      await expect(store.flushed()).rejects.toThrow('failed to keep a write');
+      await expect(first).rejects.toThrow('failed to persist a write');
+      await expect(second).rejects.toThrow('failed to persist a write');
+      await expect(store.promise(keyAt(2), 'n', ballot(2), null)).rejects.toThrow('failed to persist a write');
+      await expect(store.settled(key)).rejects.toThrow('failed to persist a write');
+      await expect(store.flushed()).rejects.toThrow('failed to persist a write');
       expect(failures).toMatchObject([{ code }]);
       expect(store.durablePosition()).toBe(position);
       expect(store.head(keyAt(2))).toBeNull();

@@ -1,4 +1,4 @@
-/** Promises that are answered before they are durable, and what a start knows of those that a crash took (R1). */
+/** Promises acknowledged before they are durable, and the promise floor that protects them after a crash (R1). */
 import { beforeEach, describe, expect, test } from '@jest/globals';
 import { compareBallots, HLC_STEPS_PER_MS, ZERO_BALLOT, type Ballot } from '../../../src/common/domain/ballot.ts';
 import type { Layout } from '../../../src/common/domain/layout.ts';
@@ -24,87 +24,87 @@ beforeEach(() => {
 const open = (options: Partial<ObjectStoreOptions> = {}): Promise<ObjectStore> =>
   opened(disk.boot(), options, { clock });
 
-/** A ballot of `aheadMs` from now. */
-const soon = (aheadMs = 0, epoch = 1): Ballot => ({
+/** Returns a ballot timestamped `aheadMs` from now. */
+const ballotAt = (aheadMs = 0, epoch = 1): Ballot => ({
   epoch,
   hlc: (clock.wallNow() + aheadMs) * HLC_STEPS_PER_MS,
   nodeId: node(5),
 });
 
-/** Of the whole ring. */
-const ownLayout = (store: ObjectStore, epoch = 1): Layout => layoutOf(epoch, [store.nodeId], [store.nodeId]);
+/** Returns a layout in which this node replicates the whole ring. */
+const singleNodeLayout = (store: ObjectStore, epoch = 1): Layout => layoutOf(epoch, [store.nodeId], [store.nodeId]);
 
 async function openReplica(options: Partial<ObjectStoreOptions> = {}): Promise<ObjectStore> {
   const store = await open(options);
-  await store.adoptLayout(ownLayout(store), []);
+  await store.adoptLayout(singleNodeLayout(store), []);
   return store;
 }
 
-/** Whether the log was written before the promise was answered. */
-async function isWritten(store: ObjectStore, key: ObjectKey, ballot: Ballot): Promise<boolean> {
+/** Makes a promise and returns whether it waited for a log write. */
+async function waitsForLog(store: ObjectStore, key: ObjectKey, ballot: Ballot): Promise<boolean> {
   const before = store.durablePosition();
   await store.promise(key, 'n', ballot, null);
   return store.durablePosition() > before;
 }
 
 describe('a promise', () => {
-  test('is answered at once while other writes go on, and goes to the disk with the next one', async () => {
+  test('below the ceiling is acknowledged immediately and persisted with the next batch', async () => {
     const store = await openReplica();
-    expect(await isWritten(store, KEY, soon())).toBe(false);
-    expect(store.head(KEY)?.promised).toEqual(soon());
-    await store.accept(OTHER, 'm', soon(), tombstone(soon()));
+    expect(await waitsForLog(store, KEY, ballotAt())).toBe(false);
+    expect(store.head(KEY)?.promised).toEqual(ballotAt());
+    await store.accept(OTHER, 'm', ballotAt(), tombstone(ballotAt()));
     disk.crash();
-    expect((await open()).head(KEY)?.promised).toEqual(soon());
+    expect((await open()).head(KEY)?.promised).toEqual(ballotAt());
   });
 
-  test('is written first after a pause, above the ceiling, of a new layout, and by who is no replica', async () => {
+  test('waits for the log after an idle period, above the ceiling, in a new epoch, and on a non-member', async () => {
     const store = await openReplica();
     clock.advance(CEILING_LEAD_MS + 1);
-    expect(await isWritten(store, KEY, soon())).toBe(true);
-    expect(await isWritten(store, KEY, soon(1))).toBe(false);
-    expect(await isWritten(store, KEY, soon(CEILING_LEAD_MS + 1))).toBe(true);
-    expect(await isWritten(store, KEY, soon(0, 2))).toBe(true);
+    expect(await waitsForLog(store, KEY, ballotAt())).toBe(true);
+    expect(await waitsForLog(store, KEY, ballotAt(1))).toBe(false);
+    expect(await waitsForLog(store, KEY, ballotAt(CEILING_LEAD_MS + 1))).toBe(true);
+    expect(await waitsForLog(store, KEY, ballotAt(0, 2))).toBe(true);
     await store.adoptLayout(layoutOf(2, [node(1)], [node(1)]), []);
-    expect(await isWritten(store, OTHER, soon(0, 2))).toBe(true);
+    expect(await waitsForLog(store, OTHER, ballotAt(0, 2))).toBe(true);
   });
 
-  test('waits for what is accepted for the key: its reply shows that', async () => {
+  test("waits until the key's accepted record is durable, because the reply includes it", async () => {
     const store = await openReplica();
-    void store.accept(KEY, 'n', soon(), tombstone(soon()));
-    expect(await isWritten(store, KEY, soon(1))).toBe(true);
+    void store.accept(KEY, 'n', ballotAt(), tombstone(ballotAt()));
+    expect(await waitsForLog(store, KEY, ballotAt(1))).toBe(true);
   });
 
-  test('of the time before the clock was set back is not answered at once', async () => {
+  test('waits for the log if its ballot predates a backward clock step', async () => {
     const store = await openReplica();
-    const before = soon(1000);
+    const before = ballotAt(1000);
     clock.advance(-3_600_000);
-    await store.accept(OTHER, 'm', soon(), tombstone(soon()));
-    expect(await isWritten(store, KEY, before)).toBe(true);
-    expect(await isWritten(store, OTHER, soon(1))).toBe(false);
+    await store.accept(OTHER, 'm', ballotAt(), tombstone(ballotAt()));
+    expect(await waitsForLog(store, KEY, before)).toBe(true);
+    expect(await waitsForLog(store, OTHER, ballotAt(1))).toBe(false);
   });
 });
 
 describe('after a crash', () => {
   const isAbove = (floor: Ballot, promised: Ballot): boolean => compareBallots(floor, promised) > 0;
 
-  test('the store knows how far it may have promised', async () => {
+  test('the promise floor covers every acknowledged promise', async () => {
     const store = await openReplica();
-    const promised = soon(CEILING_LEAD_MS);
+    const promised = ballotAt(CEILING_LEAD_MS);
     await store.promise(KEY, 'n', promised, null);
     disk.crash();
     expect(isAbove((await open()).promiseFloor, promised)).toBe(true);
   });
 
-  test('the same after a second one, with the clock set back, and from a checkpoint', async () => {
+  test('the floor survives a second crash, a backward clock step and a checkpoint', async () => {
     const store = await openReplica({ upkeep: { checkpointBytes: 100, liveShareMin: 0.5, bytesPerSecond: Infinity } });
-    const promised = soon(CEILING_LEAD_MS);
+    const promised = ballotAt(CEILING_LEAD_MS);
     await store.promise(KEY, 'n', promised, null);
     disk.crash();
     clock.advance(-3_600_000);
     for (let start = 0; start < 2; start++) {
       const next = await open({ upkeep: { checkpointBytes: 100, liveShareMin: 0.5, bytesPerSecond: Infinity } });
       expect(isAbove(next.promiseFloor, promised)).toBe(true);
-      for (let n = 0; n < 5; n++) await next.accept(OTHER, 'm', soon(n), tombstone(soon(n)));
+      for (let n = 0; n < 5; n++) await next.accept(OTHER, 'm', ballotAt(n), tombstone(ballotAt(n)));
       next.checkpointSoon();
       await next.flushed();
       if (start === 0) disk.crash();
@@ -113,19 +113,19 @@ describe('after a crash', () => {
     expect(isAbove((await open()).promiseFloor, promised)).toBe(true);
   });
 
-  test('not in another ring', async () => {
+  test('abandoning the cluster resets the floor', async () => {
     const store = await openReplica();
     disk.crash();
     const next = await open();
-    await next.abandonLayout(ownLayout(store).clusterId);
+    await next.abandonLayout(singleNodeLayout(store).clusterId);
     expect(next.promiseFloor).toEqual(ZERO_BALLOT);
   });
 });
 
-test('a node that was stopped has forgotten nothing', async () => {
+test('a clean shutdown persists all promises and leaves no floor', async () => {
   const store = await openReplica();
-  await store.promise(KEY, 'n', soon(), null);
+  await store.promise(KEY, 'n', ballotAt(), null);
   await store.close();
   const next = await open();
-  expect([next.head(KEY)?.promised, next.promiseFloor]).toEqual([soon(), ZERO_BALLOT]);
+  expect([next.head(KEY)?.promised, next.promiseFloor]).toEqual([ballotAt(), ZERO_BALLOT]);
 });

@@ -1,4 +1,4 @@
-/** Nothing is stored that couldn't be read back, and what an early version stored so is read. */
+/** The store must reject records that it could not decode, and still decode oversized records from early releases. */
 import { expect, test } from '@jest/globals';
 import { CONTENT_TYPE_BYTES_MAX, META_BYTES_MAX } from '../../../src/common/domain/limits.ts';
 import type { LiveRecord } from '../../../src/common/domain/stored-object.ts';
@@ -15,7 +15,7 @@ const longMeta: LiveRecord = { ...record, meta: [['a', '\u00e9'.repeat(META_BYTE
 test.each([
   ['Content-Type', longType],
   ['meta', longMeta],
-])('a record whose %s is too long is refused, and the next start reads the log', async (_, tooLong) => {
+])('rejects a record whose %s is too long and keeps the log readable', async (_, tooLong) => {
   const disk = testSimDisk('1');
   const store = await opened(disk.boot());
   await store.promise(keyAt(1), 'n', ballot(1), { bodyId: bodyId(1), bytes: Buffer.from('x') });
@@ -26,9 +26,9 @@ test.each([
   expect((await opened(disk.boot())).head(keyAt(1))?.kind).toBe('none');
 });
 
-test('a Content-Type that was counted in characters once is read', () => {
+test('decodes a Content-Type from when its limit was counted in characters', () => {
   const writer = new BinaryWriter(1024);
-  const once = { ...record, contentType: '\u00e9'.repeat(CONTENT_TYPE_BYTES_MAX) };
-  writeRecord(writer, once);
-  expect(readRecord(new BinaryReader(Buffer.from(writer.finish())))).toEqual(once);
+  const legacyRecord = { ...record, contentType: '\u00e9'.repeat(CONTENT_TYPE_BYTES_MAX) };
+  writeRecord(writer, legacyRecord);
+  expect(readRecord(new BinaryReader(Buffer.from(writer.finish())))).toEqual(legacyRecord);
 });

@@ -8,14 +8,14 @@ const DAY_MS = 24 * 3600 * 1000;
 const PASS_MS = 14 * DAY_MS;
 
 test.each([
-  ['one object, all of it name and meta', 1, 0, 3305],
+  ['one object with a large record and no body', 1, 0, 3305],
   ['one empty object', 1, 0, 200],
   ['two objects', 2, 1_000_000, 500_000],
-])('a pause is never longer than a pass: %s', async (_, registers, bodyBytes, bytes) => {
+])('the delay after a register never exceeds the pass duration: %s', async (_, registers, bodyBytes, bytes) => {
   const clock = testClock();
-  const pauses: number[] = [];
+  const delays: number[] = [];
   const after = (delayMs: number, fn: () => void): Timer => {
-    pauses.push(delayMs);
+    delays.push(delayMs);
     return clock.after(delayMs, fn);
   };
   const scrub = new Scrub(
@@ -24,7 +24,7 @@ test.each([
       clock: { wallNow: () => clock.wallNow(), monotonicNow: () => clock.monotonicNow(), after },
       store: {
         keyAfter: () => keyAt(1),
-        verify: () => Promise.resolve({ bytes, isSound: true }),
+        verify: () => Promise.resolve({ bytes, isIntact: true }),
         verifyCheckpoints: () => Promise.resolve(true),
         totals: () => ({ registers, bodyBytes }),
       },
@@ -34,15 +34,15 @@ test.each([
     { directory: '/data', passMs: PASS_MS, pieceMs: 1000, noteMs: DAY_MS },
   );
   scrub.start();
-  while (pauses.length === 0) await new Promise((resolve) => setImmediate(resolve));
-  expect(pauses[0]).toBeGreaterThan(PASS_MS / registers / 100);
-  expect(pauses[0]).toBeLessThanOrEqual(PASS_MS);
+  while (delays.length === 0) await new Promise((resolve) => setImmediate(resolve));
+  expect(delays[0]).toBeGreaterThan(PASS_MS / registers / 100);
+  expect(delays[0]).toBeLessThanOrEqual(PASS_MS);
   await scrub.stop();
 });
 
-test('a pass ends with the checkpoints, and a corrupt one is counted', async () => {
+test('a pass ends by verifying the checkpoints and reports a corrupt one', async () => {
   const clock = testClock();
-  const seen: string[] = [];
+  const results: string[] = [];
   const scrub = new Scrub(
     {
       disk: testSimDisk('2').boot(),
@@ -50,14 +50,14 @@ test('a pass ends with the checkpoints, and a corrupt one is counted', async () 
       store: {
         keyAfter: (after) => (after === null ? keyAt(1) : null),
         totals: () => ({ registers: 1, bodyBytes: 0 }),
-        verify: () => Promise.resolve({ bytes: 0, isSound: true }),
+        verify: () => Promise.resolve({ bytes: 0, isIntact: true }),
         verifyCheckpoints: async (pause) => {
           await pause();
           return false;
         },
       },
       onVerified: (result) => {
-        seen.push(result);
+        results.push(result);
       },
       onCorrupt: () => undefined,
     },
@@ -68,6 +68,6 @@ test('a pass ends with the checkpoints, and a corrupt one is counted', async () 
     await new Promise((resolve) => setImmediate(resolve));
     clock.advance(DAY_MS);
   }
-  expect(seen.slice(0, 2)).toEqual(['ok', 'corrupt']);
+  expect(results.slice(0, 2)).toEqual(['ok', 'corrupt']);
   await scrub.stop();
 });

@@ -1,6 +1,6 @@
 /**
- * A process without file descriptors or memory, met at any call: no failure of the disk, and nothing acknowledged is
- * lost.
+ * Running out of file descriptors or memory at any operation must not be treated as a disk failure or lose acknowledged
+ * changes.
  */
 import { createHash } from 'node:crypto';
 import { expect, test } from '@jest/globals';
@@ -11,7 +11,7 @@ import type { ObjectStore, ObjectStoreOptions } from '../../../src/storage/objec
 import { ballot, bodyId, keyAt, liveRecord, opened } from './store-fixture.ts';
 import { testClock, testSimDisk, type TestClock } from './test-disk.ts';
 
-const SHORTAGE = 'DHT_ERR_OVERLOADED';
+const EXHAUSTION_CODE = 'DHT_ERR_OVERLOADED';
 const CHUNK = 1024;
 const OPTIONS: Partial<ObjectStoreOptions> = {
   segmentBytes: 4096,
@@ -33,30 +33,30 @@ const OPERATIONS: readonly SimDiskOperation[] = [
   'space',
 ];
 
-const turn = (): Promise<void> =>
+const tick = (): Promise<void> =>
   new Promise((resolve) => {
     setImmediate(resolve);
   });
 
-/** What the store waits for comes by its clock. */
-async function within<T>(clock: TestClock, work: Promise<T>): Promise<T> {
+/** Advances the clock until `work` settles, so that the store's retries run. */
+async function runWithClock<T>(clock: TestClock, work: Promise<T>): Promise<T> {
   const state = { isOver: false };
-  const over = work.finally(() => {
+  const settled = work.finally(() => {
     state.isOver = true;
   });
-  over.catch(() => undefined);
+  settled.catch(() => undefined);
   for (let i = 0; i < 1000 && !state.isOver; i++) {
     clock.advance(10);
-    await turn();
+    await tick();
   }
-  return over;
+  return settled;
 }
 
-const small = (n: number): Buffer => Buffer.alloc(300, n);
-const large = (n: number): Buffer => Buffer.alloc(3 * CHUNK, n);
+const smallBody = (n: number): Buffer => Buffer.alloc(300, n);
+const largeBody = (n: number): Buffer => Buffer.alloc(3 * CHUNK, n);
 
 async function putSmall(store: ObjectStore, n: number): Promise<void> {
-  await store.promise(keyAt(n), `small ${n}`, ballot(n), { bodyId: bodyId(n), bytes: small(n) });
+  await store.promise(keyAt(n), `small ${n}`, ballot(n), { bodyId: bodyId(n), bytes: smallBody(n) });
   await store.accept(keyAt(n), `small ${n}`, ballot(n), liveRecord(ballot(n), bodyId(n), 300));
 }
 
@@ -64,8 +64,9 @@ async function putLarge(store: ObjectStore, n: number): Promise<void> {
   const writer = await store.openBody(keyAt(n), bodyId(n), 'sha256');
   if (typeof writer === 'string') throw new Error(writer);
   try {
-    for (let at = 0; at < 3 * CHUNK; at += CHUNK) await writer.append(large(n).subarray(at, at + CHUNK));
-    await writer.finish({ size: 3 * CHUNK, sha256: createHash('sha256').update(large(n)).digest('hex') });
+    for (let offset = 0; offset < 3 * CHUNK; offset += CHUNK)
+      await writer.append(largeBody(n).subarray(offset, offset + CHUNK));
+    await writer.finish({ size: 3 * CHUNK, sha256: createHash('sha256').update(largeBody(n)).digest('hex') });
   } catch (error) {
     await writer.abort('drop');
     throw error;
@@ -74,45 +75,48 @@ async function putLarge(store: ObjectStore, n: number): Promise<void> {
   await store.accept(keyAt(n), `large ${n}`, ballot(n), { ...record, body: { ...record.body, where: 'file' } });
 }
 
-test.each(OPERATIONS)('a shortage at any %s ends neither the store nor what was acknowledged', async (operation) => {
-  for (const skip of [0, 1, 2, 4, 7]) {
-    const clock = testClock();
-    const disk = testSimDisk(`${operation} ${skip}`);
-    const failures: unknown[] = [];
-    const store = await opened(disk.boot(), OPTIONS, { clock, onFailure: (error) => failures.push(error) });
-    const stored = new Map<number, Buffer>();
-    for (let n = 1; n <= 20; n++) {
-      if (n === 5) for (const again of [0, 0, 0]) disk.failNext(operation, SHORTAGE, skip + again);
-      const isLarge = n % 5 === 0;
-      const isStored = await within(clock, isLarge ? putLarge(store, n) : putSmall(store, n)).then(
-        () => true,
-        (error: unknown) => {
-          expect(error).toMatchObject({ code: SHORTAGE });
-          return false;
-        },
-      );
-      // The log waits and goes on; a large body may be refused.
-      if (!isLarge) expect(isStored).toBe(true);
-      if (isStored) stored.set(n, isLarge ? large(n) : small(n));
+test.each(OPERATIONS)(
+  'resource exhaustion at any %s is not fatal and loses no acknowledged change',
+  async (operation) => {
+    for (const skip of [0, 1, 2, 4, 7]) {
+      const clock = testClock();
+      const disk = testSimDisk(`${operation} ${skip}`);
+      const failures: unknown[] = [];
+      const store = await opened(disk.boot(), OPTIONS, { clock, onFailure: (error) => failures.push(error) });
+      const stored = new Map<number, Buffer>();
+      for (let n = 1; n <= 20; n++) {
+        if (n === 5) for (const again of [0, 0, 0]) disk.failNext(operation, EXHAUSTION_CODE, skip + again);
+        const isLarge = n % 5 === 0;
+        const isStored = await runWithClock(clock, isLarge ? putLarge(store, n) : putSmall(store, n)).then(
+          () => true,
+          (error: unknown) => {
+            expect(error).toMatchObject({ code: EXHAUSTION_CODE });
+            return false;
+          },
+        );
+        // The log retries until it succeeds, but a large body may be rejected.
+        if (!isLarge) expect(isStored).toBe(true);
+        if (isStored) stored.set(n, isLarge ? largeBody(n) : smallBody(n));
+      }
+      await runWithClock(clock, store.close());
+      disk.forgiveFaults();
+      expect(failures).toEqual([]);
+      expect(stored.size).toBeGreaterThanOrEqual(16 + 1);
+      const again = await opened(disk.boot(), OPTIONS);
+      for (const [n, body] of stored)
+        expect((await again.readBody(keyAt(n), bodyId(n), 0, body.length))?.bytes).toEqual(body);
+      await again.close();
     }
-    await within(clock, store.close());
-    disk.forgiveFaults();
-    expect(failures).toEqual([]);
-    expect(stored.size).toBeGreaterThanOrEqual(16 + 1);
-    const again = await opened(disk.boot(), OPTIONS);
-    for (const [n, body] of stored)
-      expect((await again.readBody(keyAt(n), bodyId(n), 0, body.length))?.bytes).toEqual(body);
-    await again.close();
-  }
-});
+  },
+);
 
-test('a shortage at the regular try of an idle disk is no failure of the disk', async () => {
+test('resource exhaustion during an idle probe is not a disk failure', async () => {
   const clock = testClock();
   const disk = testSimDisk('probe');
   const port = disk.boot();
   await port.makeDirectory('/data');
   const failures: unknown[] = [];
-  const watch = new DiskWatch(
+  const monitor = new DiskWatch(
     {
       disk: port,
       clock,
@@ -130,18 +134,18 @@ test('a shortage at the regular try of an idle disk is no failure of the disk', 
       silentMaxMs: 60_000,
     },
   );
-  watch.probeIn('/data');
-  disk.failNext('open', SHORTAGE);
+  monitor.probeIn('/data');
+  disk.failNext('open', EXHAUSTION_CODE);
   for (let i = 0; i < 100; i++) {
     clock.advance(250);
-    await turn();
+    await tick();
   }
   expect(disk.faultsMet()).toBe(1);
   expect(failures).toEqual([]);
   disk.failNext('sync', 'EIO');
   for (let i = 0; i < 30; i++) {
     clock.advance(250);
-    await turn();
+    await tick();
   }
   expect(failures).toHaveLength(1);
 });

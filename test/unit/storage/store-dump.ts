@@ -1,4 +1,4 @@
-/** Everything that a store shows, as a value that can be compared: what a restart must not change. */
+/** Dumps a store's observable state, for comparison across restarts. */
 import type { BodyId } from '../../../src/common/domain/ids.ts';
 import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
 import type { ObjectStore } from '../../../src/storage/object-store.ts';
@@ -9,7 +9,7 @@ export interface StagedBody {
   readonly bodyId: BodyId;
 }
 
-/** `staged`: bodies to ask for beside those that records name. Where the log has a record is left out. */
+/** Dumps the state, omitting log positions. `staged` lists unreferenced bodies to include. */
 export async function dumpOf(store: ObjectStore, staged: readonly StagedBody[] = []): Promise<unknown> {
   const registers: unknown[] = [];
   for (const { recordAt: _recordAt, ...entry } of store.scan(arc(0, 0), null, 1e6).entries) {

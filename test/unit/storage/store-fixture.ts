@@ -1,4 +1,4 @@
-/** A store on a simulated disk, and short ways to make what it keeps. */
+/** Helpers to open a store on a simulated disk and to build keys, ballots and records. */
 import type { Ballot } from '../../../src/common/domain/ballot.ts';
 import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
 import { ZERO_BALLOT } from '../../../src/common/domain/ballot.ts';
@@ -72,7 +72,7 @@ export async function opened(
   deps: Partial<ObjectStoreDeps> = {},
 ): Promise<ObjectStore> {
   const outcome = await openStore(disk, options, deps);
-  if (outcome.kind !== 'opened') throw new Error(`not opened: ${JSON.stringify(outcome)}`);
+  if (outcome.kind !== 'opened') throw new Error(`failed to open the store: ${JSON.stringify(outcome)}`);
   return outcome.store;
 }
 
@@ -81,7 +81,7 @@ const hex = (value: number, digits: number): string => value.toString(16).padSta
 export const node = (n: number): NodeId => hex(n, 32) as NodeId;
 export const bodyId = (n: number): BodyId => hex(n, 32) as BodyId;
 export const ballot = (hlc: number, epoch = 1, nodeNumber = 1): Ballot => ({ epoch, hlc, nodeId: node(nodeNumber) });
-/** A key at a position; `tail` tells keys of one position apart. */
+/** Builds a key at a ring position. `tail` distinguishes keys at the same position. */
 export const keyAt = (position: number, tail = 0, keyBits = 48): ObjectKey =>
   (hex(alignedPosition(position, keyBits), 12) + hex(tail, 28)) as ObjectKey;
 export const arc = (from: number, to: number): RingArc => ({ from: from as Position, to: to as Position });

@@ -1,11 +1,11 @@
-/** A seeded Random, a clock that stands still and a simulated disk without delays, for tests of what uses a Disk. */
+/** Test doubles: a seeded Random, a manual clock and a zero-latency simulated disk. */
 import { createHash } from 'node:crypto';
 import type { MonotonicMs, WallMs } from '../../../src/common/domain/instant.ts';
 import type { Clock } from '../../../src/common/ports/clock.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
 import { SimDisk, type SimDiskOperation } from '../../simulation/harness/sim-disk.ts';
 
-/** mulberry32. */
+/** Creates a mulberry32 generator from a string seed. */
 export function testRandom(seed: string): Random {
   let state = createHash('sha256').update(seed).digest().readUInt32BE(0);
   const float = (): number => {
@@ -24,29 +24,29 @@ export function testRandom(seed: string): Random {
 }
 
 export interface TestClock extends Clock {
-  /** Moves time on and runs what is due, in order. */
+  /** Advances time and runs the due timers in order. */
   advance(ms: number): void;
 }
 
 export function testClock(): TestClock {
   let now = 0;
-  let due: { at: number; fn: () => void }[] = [];
+  let timers: { at: number; fn: () => void }[] = [];
   return {
     monotonicNow: () => now as MonotonicMs,
     wallNow: () => (1_700_000_000_000 + now) as WallMs,
     after: (delayMs, fn) => {
       const entry = { at: now + delayMs, fn };
-      due.push(entry);
+      timers.push(entry);
       return {
         cancel: () => {
-          due = due.filter((other) => other !== entry);
+          timers = timers.filter((other) => other !== entry);
         },
       };
     },
     advance: (ms) => {
       now += ms;
-      const ready = due.filter(({ at }) => at <= now).sort((a, b) => a.at - b.at);
-      due = due.filter(({ at }) => at > now);
+      const ready = timers.filter(({ at }) => at <= now).sort((a, b) => a.at - b.at);
+      timers = timers.filter(({ at }) => at > now);
       for (const { fn } of ready) fn();
     },
   };

@@ -5,21 +5,23 @@ import { BUCKET_COUNT } from '../../../src/storage/index/bucket-table.ts';
 import { WatermarkMap } from '../../../src/storage/index/watermark-map.ts';
 import { ballot } from './store-fixture.ts';
 
-/** Buckets near both ends and a few between, so that runs touch and overlap. */
-const someBucket = fc.oneof(fc.nat(6), fc.integer({ min: BUCKET_COUNT - 4, max: BUCKET_COUNT - 1 }));
-const someSpan = fc.tuple(someBucket, someBucket).map(([a, b]) => ({ first: Math.min(a, b), last: Math.max(a, b) }));
-const someChange = fc.record({ span: someSpan, watermark: fc.option(fc.integer({ min: 1, max: 4 })) });
+/** Generates buckets near both ends, so that runs touch and overlap. */
+const arbitraryBucket = fc.oneof(fc.nat(6), fc.integer({ min: BUCKET_COUNT - 4, max: BUCKET_COUNT - 1 }));
+const arbitrarySpan = fc
+  .tuple(arbitraryBucket, arbitraryBucket)
+  .map(([a, b]) => ({ first: Math.min(a, b), last: Math.max(a, b) }));
+const arbitraryChange = fc.record({ span: arbitrarySpan, watermark: fc.option(fc.integer({ min: 1, max: 4 })) });
 
-test('watermarks agree with a list of one watermark a bucket', () => {
+test('WatermarkMap matches a per-bucket model', () => {
   fc.assert(
-    fc.property(fc.array(someChange, { maxLength: 15 }), someSpan, (changes, asked) => {
+    fc.property(fc.array(arbitraryChange, { maxLength: 15 }), arbitrarySpan, (changes, query) => {
       const watermarks = new WatermarkMap();
       const model = new Map<number, Ballot>();
-      const checked = [...Array(10).keys(), ...Array.from({ length: 6 }, (_, i) => BUCKET_COUNT - 6 + i)];
+      const sampledBuckets = [...Array(10).keys(), ...Array.from({ length: 6 }, (_, i) => BUCKET_COUNT - 6 + i)];
       for (const { span, watermark } of changes) {
         if (watermark === null) watermarks.clear(span);
         else watermarks.raise(span, ballot(watermark));
-        for (const bucket of checked.filter((one) => one >= span.first && one <= span.last)) {
+        for (const bucket of sampledBuckets.filter((candidate) => candidate >= span.first && candidate <= span.last)) {
           const before = model.get(bucket) ?? ZERO_BALLOT;
           model.set(
             bucket,
@@ -31,11 +33,11 @@ test('watermarks agree with a list of one watermark a bucket', () => {
           );
         }
       }
-      for (const bucket of checked) expect(watermarks.get(bucket)).toEqual(model.get(bucket) ?? ZERO_BALLOT);
-      const inside = checked
-        .filter((bucket) => bucket >= asked.first && bucket <= asked.last)
+      for (const bucket of sampledBuckets) expect(watermarks.get(bucket)).toEqual(model.get(bucket) ?? ZERO_BALLOT);
+      const inside = sampledBuckets
+        .filter((bucket) => bucket >= query.first && bucket <= query.last)
         .map((bucket) => model.get(bucket) ?? ZERO_BALLOT);
-      expect(watermarks.highestOf(asked)).toEqual(inside.sort(compareBallots).at(-1) ?? ZERO_BALLOT);
+      expect(watermarks.highestOf(query)).toEqual(inside.sort(compareBallots).at(-1) ?? ZERO_BALLOT);
     }),
   );
 });

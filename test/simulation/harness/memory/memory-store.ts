@@ -347,7 +347,7 @@ export class MemoryStore implements RepairStore {
   }
 
   verify(): Promise<Verified> {
-    return Promise.resolve({ bytes: 0, isSound: true });
+    return Promise.resolve({ bytes: 0, isIntact: true });
   }
 
   checkpointSoon(): void {}
