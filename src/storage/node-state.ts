@@ -59,10 +59,11 @@ export class NodeState {
     const records: LogRecord[] = [];
     if (layout !== null) records.push({ kind: 'adopt-layout', layout, discards: [] });
     records.push({ kind: 'slot', slot });
-    if (layout !== null && caught.size > 0) records.push({ kind: 'caught', epoch: layout.epoch, arcEnds: [...caught] });
-    if (promisedFounder !== null) records.push({ kind: 'promised-founder', founder: promisedFounder });
+    if (layout !== null && caught.size > 0)
+      records.push({ kind: 'caught-up', epoch: layout.epoch, rangeEnds: [...caught] });
+    if (promisedFounder !== null) records.push({ kind: 'promised-bootstrap', bootstrapNode: promisedFounder });
     if (!isZeroBallot(this.ceiling)) records.push({ kind: 'ceiling', ballot: this.ceiling });
-    for (const [peer, { boot, position }] of this.#peers) records.push({ kind: 'remember', peer, boot, position });
+    for (const [peer, { boot, position }] of this.#peers) records.push({ kind: 'peer-position', peer, boot, position });
     return records;
   }
 

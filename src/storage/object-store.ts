@@ -301,8 +301,8 @@ export class ObjectStore implements RegisterStore, NodeStateStore {
     if (head.kind === 'none') return null;
     const { position, bytes } = this.#locateRecord(key, head);
     const cached = this.#recordCache.view(position);
-    const known = cached === null ? null : parseAccepted(cached, bytes);
-    if (known !== null) return known;
+    const cachedRecord = cached === null ? null : parseAccepted(cached, bytes);
+    if (cachedRecord !== null) return cachedRecord;
     if (!this.#log.holds(position)) return null;
     const stored = await this.#log.read(position, bytes).catch(throwReadError);
     const loaded = parseAccepted(stored, bytes);
@@ -488,7 +488,7 @@ export class ObjectStore implements RegisterStore, NodeStateStore {
   }
 
   raiseWatermark(range: RingArc, watermark: Ballot): Promise<void> {
-    return this.#commitChange({ kind: 'watermark', arc: range, watermark }, null, 'all');
+    return this.#commitChange({ kind: 'watermark', range, watermark }, null, 'all');
   }
 
   release(entries: readonly { readonly key: ObjectKey; readonly accepted: Ballot }[]): Promise<void> {
@@ -498,7 +498,7 @@ export class ObjectStore implements RegisterStore, NodeStateStore {
 
   async erase(entries: readonly { readonly key: ObjectKey; readonly ballot: Ballot }[]): Promise<number> {
     const purged = entries.filter(({ key, ballot }) => this.#state.isTombstoneAt(key, ballot));
-    if (purged.length > 0) await this.#commitChange({ kind: 'erase', entries: purged }, null, 'all');
+    if (purged.length > 0) await this.#commitChange({ kind: 'purge', entries: purged }, null, 'all');
     return purged.length;
   }
 
@@ -539,10 +539,10 @@ export class ObjectStore implements RegisterStore, NodeStateStore {
     return this.#commitChange({ kind: 'slot', slot }, null, 'none');
   }
   saveCaught(epoch: Epoch, rangeEnds: ReadonlySet<Position>): Promise<void> {
-    return this.#commitChange({ kind: 'caught', epoch, arcEnds: [...rangeEnds] }, null, 'none');
+    return this.#commitChange({ kind: 'caught-up', epoch, rangeEnds: [...rangeEnds] }, null, 'none');
   }
   savePromisedFounder(bootstrapNode: NodeId): Promise<void> {
-    return this.#commitChange({ kind: 'promised-founder', founder: bootstrapNode }, null, 'none');
+    return this.#commitChange({ kind: 'promised-bootstrap', bootstrapNode }, null, 'none');
   }
   abandonLayout(clusterId: ClusterId): Promise<void> {
     return this.#commitChange({ kind: 'abandon-layout', clusterId }, null, 'none');
@@ -617,9 +617,9 @@ export class ObjectStore implements RegisterStore, NodeStateStore {
 
   #appendPeers(): void {
     for (const peer of this.#dirtyPeers) {
-      const known = this.#state.node.remembered(peer);
-      if (known !== null)
-        this.#log.append({ kind: 'remember', peer, boot: known.boot, position: known.position }, null, 'none');
+      const stored = this.#state.node.remembered(peer);
+      if (stored !== null)
+        this.#log.append({ kind: 'peer-position', peer, boot: stored.boot, position: stored.position }, null, 'none');
     }
     this.#dirtyPeers.clear();
   }

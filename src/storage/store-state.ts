@@ -109,12 +109,12 @@ export class StoreState {
         this.#staged.add(record.bodyId, { at: at.bodyAt, size: bodyBytes }, now);
         return;
       case 'watermark':
-        for (const buckets of bucketsOf(record.arc, this.#keyBits)) this.watermarks.raise(buckets, record.watermark);
+        for (const buckets of bucketsOf(record.range, this.#keyBits)) this.watermarks.raise(buckets, record.watermark);
         return;
       case 'release':
         for (const key of record.keys) this.#removeRegister(key);
         return;
-      case 'erase':
+      case 'purge':
         for (const { key, ballot } of record.entries) {
           this.#removeRegister(key);
           const bucket = bucketOfKey(key);
@@ -128,13 +128,13 @@ export class StoreState {
       case 'slot':
         this.node.slot = record.slot;
         return;
-      case 'caught':
-        this.node.setCaught(record.epoch, record.arcEnds);
+      case 'caught-up':
+        this.node.setCaught(record.epoch, record.rangeEnds);
         return;
-      case 'promised-founder':
-        this.node.promisedFounder = record.founder;
+      case 'promised-bootstrap':
+        this.node.promisedFounder = record.bootstrapNode;
         return;
-      case 'remember':
+      case 'peer-position':
         this.node.remember(record.peer, record.boot, record.position);
         return;
       case 'abandon-layout':

@@ -78,21 +78,21 @@ export class BodyFiles {
   /**
    * Opens a writer, or returns `busy` if the body is in use or the writer limit is reached.
    *
-   * @param onPlaced - Logs that the body is stored.
-   * @param isHeld - Returns whether the state currently references the body.
+   * @param onCommit - Logs that the body is stored.
+   * @param isReferenced - Returns whether the state currently references the body.
    * @throws DHT_ERR_DISK_FULL if the volume is out of space.
    */
   async openWriter(
     bodyId: BodyId,
     check: BodyCheck,
-    onPlaced: (size: number, sha256: string) => Promise<void>,
-    isHeld: () => boolean,
+    onCommit: (size: number, sha256: string) => Promise<void>,
+    isReferenced: () => boolean,
   ): Promise<BodyWriter | 'busy'> {
     await this.#quarantining.get(bodyId);
     if (this.#isClosed) throw new DhtError('DHT_ERR_NOT_READY', 'the store is closed');
     if (this.#writers.has(bodyId) || this.#unlinking.has(bodyId) || this.#writers.size >= MAX_WRITERS) return 'busy';
     this.#writers.set(bodyId, null);
-    const opening = this.#openWriter(bodyId, check, onPlaced, isHeld);
+    const opening = this.#openWriter(bodyId, check, onCommit, isReferenced);
     this.#runInBackground(opening);
     return opening;
   }
@@ -100,8 +100,8 @@ export class BodyFiles {
   async #openWriter(
     bodyId: BodyId,
     check: BodyCheck,
-    onPlaced: (size: number, sha256: string) => Promise<void>,
-    isHeld: () => boolean,
+    onCommit: (size: number, sha256: string) => Promise<void>,
+    isReferenced: () => boolean,
   ): Promise<BodyWriter> {
     let writer: BodyFileWriter | null = null;
     // An unreferenced file may also exist at the final path. It must be collected along with the staged file.
@@ -115,15 +115,15 @@ export class BodyFiles {
           onFailure: this.#deps.onFailure,
           ensureRoom: (bytes) => this.#ensureSpace(bytes),
           onFull: this.#deps.onRefused,
-          onPlaced: async (size, sha256) => {
+          onCommit: async (size, sha256) => {
             this.#orphans.delete(bodyId);
             this.#pendingOrphans.delete(bodyId);
             this.#handles.forget(bodyId);
-            await onPlaced(size, sha256);
+            await onCommit(size, sha256);
           },
           onReleased: (leftover) => {
             this.#writers.delete(bodyId);
-            if (isHeld()) {
+            if (isReferenced()) {
               if (leftover === 'keep') this.removeStaged([bodyId]);
             } else if (leftover === 'keep' || wasOrphan) {
               this.addOrphan(bodyId);

@@ -34,7 +34,7 @@ export interface BodyFileWriterDeps {
   /** Called when the volume is out of space. */
   readonly onFull: (detail: string) => void;
   /** Called once the file is at its final path. Resolves when the log record is durable. */
-  readonly onPlaced: (size: number, sha256: string) => Promise<void>;
+  readonly onCommit: (size: number, sha256: string) => Promise<void>;
   /** Called once, when the writer is released. `keep` means that a file remains on disk. */
   readonly onReleased: (leftover: 'keep' | 'nothing') => void;
 }
@@ -147,7 +147,7 @@ export class BodyFileWriter implements BodyWriter {
         return 'mismatch';
       }
       await this.#commitFile(sha256);
-      await this.#deps.onPlaced(this.#length, sha256);
+      await this.#deps.onCommit(this.#length, sha256);
       this.#markReleased('nothing');
       return 'held';
     } catch (error) {

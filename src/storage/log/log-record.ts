@@ -43,13 +43,13 @@ export type LogRecord =
       readonly record: ObjectRecord;
     }
   | { readonly kind: 'stage'; readonly key: ObjectKey; readonly bodyId: BodyId }
-  | { readonly kind: 'watermark'; readonly arc: RingArc; readonly watermark: Ballot }
+  | { readonly kind: 'watermark'; readonly range: RingArc; readonly watermark: Ballot }
   | { readonly kind: 'release'; readonly keys: readonly ObjectKey[] }
   | { readonly kind: 'adopt-layout'; readonly layout: Layout; readonly discards: readonly RingArc[] }
   | { readonly kind: 'slot'; readonly slot: LayoutSlot }
-  | { readonly kind: 'caught'; readonly epoch: Epoch; readonly arcEnds: readonly Position[] }
-  | { readonly kind: 'promised-founder'; readonly founder: NodeId }
-  | { readonly kind: 'remember'; readonly peer: NodeId; readonly boot: number; readonly position: number }
+  | { readonly kind: 'caught-up'; readonly epoch: Epoch; readonly rangeEnds: readonly Position[] }
+  | { readonly kind: 'promised-bootstrap'; readonly bootstrapNode: NodeId }
+  | { readonly kind: 'peer-position'; readonly peer: NodeId; readonly boot: number; readonly position: number }
   | { readonly kind: 'abandon-layout'; readonly clusterId: ClusterId }
   /** Promises up to this ballot may have been acknowledged before being logged (see promise-ceiling.ts). */
   | { readonly kind: 'ceiling'; readonly ballot: Ballot }
@@ -65,7 +65,7 @@ export type LogRecord =
   /** Compaction: relocates the body from log position `from` to follow this record. `key` is null for a staged body. */
   | { readonly kind: 'move-body'; readonly key: ObjectKey | null; readonly bodyId: BodyId; readonly from: number }
   /** Purges the tombstones at these ballots and atomically raises their buckets' watermarks (R13). */
-  | { readonly kind: 'erase'; readonly entries: readonly { readonly key: ObjectKey; readonly ballot: Ballot }[] }
+  | { readonly kind: 'purge'; readonly entries: readonly { readonly key: ObjectKey; readonly ballot: Ballot }[] }
   /** The body file is complete, durable and at its final path. */
   | {
       readonly kind: 'body-file';
@@ -83,15 +83,15 @@ const TYPE_NUMBERS: Readonly<Record<LogRecord['kind'], number>> = {
   release: 5,
   'adopt-layout': 6,
   slot: 7,
-  caught: 8,
-  'promised-founder': 9,
-  remember: 10,
+  'caught-up': 8,
+  'promised-bootstrap': 9,
+  'peer-position': 10,
   'abandon-layout': 11,
   'body-file': 12,
   'move-record': 13,
   'move-body': 14,
   ceiling: 15,
-  erase: 25,
+  purge: 25,
 };
 
 const KINDS = new Map(Object.entries(TYPE_NUMBERS).map(([kind, number]) => [number, kind as LogRecord['kind']]));
@@ -136,7 +136,7 @@ export function writeLogRecord(writer: BinaryWriter, record: LogRecord): void {
       writer.hex(record.bodyId, 16);
       return;
     case 'watermark':
-      writeRange(writer, record.arc);
+      writeRange(writer, record.range);
       writer.ballot(record.watermark);
       return;
     case 'release':
@@ -155,16 +155,16 @@ export function writeLogRecord(writer: BinaryWriter, record: LogRecord): void {
         writeLayout(w, accepted.value);
       });
       return;
-    case 'caught':
+    case 'caught-up':
       writer.u64(record.epoch);
-      writer.list(record.arcEnds, (w, end) => {
+      writer.list(record.rangeEnds, (w, end) => {
         w.u64(end);
       });
       return;
-    case 'promised-founder':
-      writer.hex(record.founder, 16);
+    case 'promised-bootstrap':
+      writer.hex(record.bootstrapNode, 16);
       return;
-    case 'remember':
+    case 'peer-position':
       writer.hex(record.peer, 16);
       writer.u64(record.boot);
       writer.u64(record.position);
@@ -175,7 +175,7 @@ export function writeLogRecord(writer: BinaryWriter, record: LogRecord): void {
     case 'ceiling':
       writer.ballot(record.ballot);
       return;
-    case 'erase':
+    case 'purge':
       writer.list(record.entries, (w, { key, ballot }) => {
         w.hex(key, 20);
         w.ballot(ballot);
@@ -238,7 +238,7 @@ function readFields(kind: LogRecord['kind'], reader: BinaryReader): LogRecord {
     case 'stage':
       return { kind, key: readKey(reader), bodyId: reader.hex(16) as BodyId };
     case 'watermark':
-      return { kind, arc: readRange(reader), watermark: reader.ballot() };
+      return { kind, range: readRange(reader), watermark: reader.ballot() };
     case 'release':
       return { kind, keys: reader.list(MAX_LIST_LENGTH, 20, readKey) };
     case 'adopt-layout':
@@ -251,17 +251,17 @@ function readFields(kind: LogRecord['kind'], reader: BinaryReader): LogRecord {
           accepted: reader.optional((r) => ({ ballot: r.ballot(), value: readLayout(r) })),
         },
       };
-    case 'caught':
-      return { kind, epoch: reader.u64(), arcEnds: reader.list(MAX_LIST_LENGTH, 8, (r) => r.u64() as Position) };
-    case 'promised-founder':
-      return { kind, founder: reader.hex(16) as NodeId };
-    case 'remember':
+    case 'caught-up':
+      return { kind, epoch: reader.u64(), rangeEnds: reader.list(MAX_LIST_LENGTH, 8, (r) => r.u64() as Position) };
+    case 'promised-bootstrap':
+      return { kind, bootstrapNode: reader.hex(16) as NodeId };
+    case 'peer-position':
       return { kind, peer: reader.hex(16) as NodeId, boot: reader.u64(), position: reader.u64() };
     case 'abandon-layout':
       return { kind, clusterId: reader.hex(16) as ClusterId };
     case 'ceiling':
       return { kind, ballot: reader.ballot() };
-    case 'erase':
+    case 'purge':
       return { kind, entries: reader.list(MAX_LIST_LENGTH, 20, (r) => ({ key: readKey(r), ballot: r.ballot() })) };
     case 'body-file':
       return {

@@ -14,8 +14,8 @@
  * A full disk aborts the round, which is retried later. Any other disk error is fatal.
  *
  * Cost: the checkpoint interval is at least the size of the last checkpoint, so checkpoints account for at most half of
- * all bytes written. Compaction copies at most one byte per byte reclaimed. Log size is bounded by `live / liveShareMin
- * + 3 * checkpointBytes`, plus whatever is written during a round.
+ * all bytes written. Compaction copies at most one byte per byte reclaimed. Log size is bounded by
+ * `live / liveShareMin + 3 * checkpointBytes`, plus whatever is written during a round.
  *
  * Source: protocol#checkpoints; [LFS] "Segment cleaning policies".
  */

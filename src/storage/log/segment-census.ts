@@ -77,7 +77,5 @@ export function unnamedSegments(segments: LogSegments, usage: SegmentCensus, pos
 
 /** Returns the live fraction of a closed segment. */
 export function liveShare(segment: Segment, usage: SegmentCensus): number {
-  return (
-    usage.liveBytes(segment.number) / Math.max(1, must(segment.end, 'end of a closed segment') - segment.position)
-  );
+  return usage.liveBytes(segment.number) / Math.max(1, must(segment.end, 'end of a closed segment') - segment.position);
 }

@@ -56,7 +56,7 @@ export interface DiskWatchOptions {
 }
 
 interface PendingSync {
-  beganAt: MonotonicMs;
+  startedAt: MonotonicMs;
 }
 
 interface PendingOperation {
@@ -93,7 +93,7 @@ export class DiskWatch {
     this.#lastProgressAt = this.#lastSyncAt;
     this.disk = new TimedDisk(deps.disk, {
       time: (sync) => this.#time(sync),
-      ask: (path, operation) => this.#track(path, operation),
+      track: (path, operation) => this.#track(path, operation),
     });
     this.#timer = this.#scheduleNextCheck();
   }
@@ -141,7 +141,7 @@ export class DiskWatch {
 
   async #time(sync: () => Promise<void>): Promise<void> {
     const { clock } = this.#deps;
-    const pendingSync: PendingSync = { beganAt: clock.monotonicNow() };
+    const pendingSync: PendingSync = { startedAt: clock.monotonicNow() };
     const slot = this.#pendingSyncs.add(pendingSync);
     this.#ensureCheckWithin(this.#options.lookMs);
     let isOk = false;
@@ -151,7 +151,7 @@ export class DiskWatch {
     } finally {
       this.#pendingSyncs.delete(slot);
       const now = clock.monotonicNow();
-      const durationMs = elapsedMs(pendingSync.beganAt, now);
+      const durationMs = elapsedMs(pendingSync.startedAt, now);
       this.#lastSyncAt = now;
       if (durationMs > this.#options.slowMs) this.#lastSlowAt = now;
       this.#deps.onSync(durationMs, isOk);
@@ -186,8 +186,8 @@ export class DiskWatch {
     const now = this.#deps.clock.monotonicNow();
     const wasPaused = elapsedMs(this.#nextCheckAt, now) > PAUSE_DETECTION_INTERVALS * checkIntervalMs;
     for (const sync of this.#pendingSyncs.values()) {
-      if (wasPaused) sync.beganAt = now;
-      const ageMs = elapsedMs(sync.beganAt, now);
+      if (wasPaused) sync.startedAt = now;
+      const ageMs = elapsedMs(sync.startedAt, now);
       if (ageMs > slowMs) this.#lastSlowAt = now;
       if (ageMs <= stuckMs) continue;
       this.#fail(new Error(`fsync timed out after ${Math.round(ageMs / 1000)} s`));
@@ -245,7 +245,7 @@ interface DiskHooks {
   /** Measures the latency of an fsync. */
   time(sync: () => Promise<void>): Promise<void>;
   /** Tracks an operation as pending until it settles. */
-  ask<T>(path: string, operation: () => Promise<T>): Promise<T>;
+  track<T>(path: string, operation: () => Promise<T>): Promise<T>;
 }
 
 class TimedDisk implements Disk {
@@ -258,28 +258,28 @@ class TimedDisk implements Disk {
   }
 
   makeDirectory(path: string): Promise<void> {
-    return this.#hooks.ask(path, () => this.#disk.makeDirectory(path));
+    return this.#hooks.track(path, () => this.#disk.makeDirectory(path));
   }
   list(path: string): Promise<string[]> {
-    return this.#hooks.ask(path, () => this.#disk.list(path));
+    return this.#hooks.track(path, () => this.#disk.list(path));
   }
   async open(path: string, mode: 'create' | 'read' | 'update'): Promise<DiskFile> {
-    return new TimedFile(path, await this.#hooks.ask(path, () => this.#disk.open(path, mode)), this.#hooks);
+    return new TimedFile(path, await this.#hooks.track(path, () => this.#disk.open(path, mode)), this.#hooks);
   }
   rename(from: string, to: string): Promise<void> {
-    return this.#hooks.ask(to, () => this.#disk.rename(from, to));
+    return this.#hooks.track(to, () => this.#disk.rename(from, to));
   }
   remove(path: string): Promise<void> {
-    return this.#hooks.ask(path, () => this.#disk.remove(path));
+    return this.#hooks.track(path, () => this.#disk.remove(path));
   }
   syncDirectory(path: string): Promise<void> {
-    return this.#hooks.time(() => this.#hooks.ask(path, () => this.#disk.syncDirectory(path)));
+    return this.#hooks.time(() => this.#hooks.track(path, () => this.#disk.syncDirectory(path)));
   }
   space(path: string): Promise<DiskSpace> {
-    return this.#hooks.ask(path, () => this.#disk.space(path));
+    return this.#hooks.track(path, () => this.#disk.space(path));
   }
   lock(directory: string): Promise<DiskLock> {
-    return this.#hooks.ask(directory, () => this.#disk.lock(directory));
+    return this.#hooks.track(directory, () => this.#disk.lock(directory));
   }
 }
 
@@ -295,24 +295,24 @@ class TimedFile implements DiskFile {
   }
 
   read(position: number, length: number): Promise<Buffer> {
-    return this.#hooks.ask(this.#path, () => this.#file.read(position, length));
+    return this.#hooks.track(this.#path, () => this.#file.read(position, length));
   }
   write(position: number, chunks: readonly Uint8Array[]): Promise<void> {
-    return this.#hooks.ask(this.#path, () => this.#file.write(position, chunks));
+    return this.#hooks.track(this.#path, () => this.#file.write(position, chunks));
   }
   writeDurably(position: number, chunks: readonly Uint8Array[]): Promise<void> {
-    return this.#hooks.time(() => this.#hooks.ask(this.#path, () => this.#file.writeDurably(position, chunks)));
+    return this.#hooks.time(() => this.#hooks.track(this.#path, () => this.#file.writeDurably(position, chunks)));
   }
   sync(): Promise<void> {
-    return this.#hooks.time(() => this.#hooks.ask(this.#path, () => this.#file.sync()));
+    return this.#hooks.time(() => this.#hooks.track(this.#path, () => this.#file.sync()));
   }
   truncate(length: number): Promise<void> {
-    return this.#hooks.ask(this.#path, () => this.#file.truncate(length));
+    return this.#hooks.track(this.#path, () => this.#file.truncate(length));
   }
   size(): Promise<number> {
-    return this.#hooks.ask(this.#path, () => this.#file.size());
+    return this.#hooks.track(this.#path, () => this.#file.size());
   }
   close(): Promise<void> {
-    return this.#hooks.ask(this.#path, () => this.#file.close());
+    return this.#hooks.track(this.#path, () => this.#file.close());
   }
 }

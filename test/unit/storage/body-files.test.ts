@@ -873,7 +873,9 @@ describe('chunks appended during a write', () => {
   });
 
   test('are rejected if the preceding write fails', async () => {
-    const { statuses } = await appendDuringWrite(() => Promise.reject(Object.assign(new Error('broken'), { code: 'EIO' })));
+    const { statuses } = await appendDuringWrite(() =>
+      Promise.reject(Object.assign(new Error('broken'), { code: 'EIO' })),
+    );
     expect(statuses).toEqual(Array(4).fill('rejected'));
   });
 });

@@ -30,7 +30,9 @@ import { testClock, testRandom, testSimDisk } from './test-disk.ts';
 import { silentLog } from '../../support/silent-log.ts';
 
 const LOG = `${DIRECTORY}/log`;
-const NO_CHECKPOINTS: Partial<ObjectStoreOptions> = { upkeep: { checkpointBytes: Infinity, liveShareMin: 0.5, bytesPerSecond: Infinity } };
+const NO_CHECKPOINTS: Partial<ObjectStoreOptions> = {
+  upkeep: { checkpointBytes: Infinity, liveShareMin: 0.5, bytesPerSecond: Infinity },
+};
 const FREQUENT_CHECKPOINTS: Partial<ObjectStoreOptions> = {
   segmentBytes: 4096,
   recordCacheBytes: 0,

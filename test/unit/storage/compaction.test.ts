@@ -146,7 +146,7 @@ describe('compaction', () => {
   });
 
   test('reports corrupt data without copying it, and keeps the segment of a corrupt record', async () => {
-    const disk = testSimDisk('rot');
+    const disk = testSimDisk('corruption');
     const corruptKeys: (ObjectKey | null)[] = [];
     const store = await opened(disk.boot(), OPTIONS, { onDamage: (_, key) => corruptKeys.push(key) });
     for (let n = 0; n < 3; n++) await put(store, makeKey(1000 + n), n + 1);

@@ -234,7 +234,7 @@ describe('corruption', () => {
 
   /** Writes three batches with one object each. */
   async function writeThreeBatches(): Promise<{ disk: SimDisk; ends: number[] }> {
-    const disk = createSimDisk('rot');
+    const disk = createSimDisk('corruption');
     const store = await opened(disk.boot());
     const ends: number[] = [];
     for (const n of [1, 2, 3]) {

@@ -20,7 +20,9 @@ const OPTIONS: Partial<ObjectStoreOptions> = {
   upkeep: { checkpointBytes: 10_000, liveShareMin: 0.5, bytesPerSecond: Infinity },
 };
 
-const NO_MAINTENANCE: Partial<ObjectStoreOptions> = { upkeep: { checkpointBytes: Infinity, liveShareMin: -1, bytesPerSecond: Infinity } };
+const NO_MAINTENANCE: Partial<ObjectStoreOptions> = {
+  upkeep: { checkpointBytes: Infinity, liveShareMin: -1, bytesPerSecond: Infinity },
+};
 
 const makeKey = (n: number): ObjectKey => keyAt((n * 0x1234_5678_9ab) % 2 ** 48, n);
 const makeBody = (n: number): Buffer => Buffer.from(`body ${n} `.repeat(SIZE)).subarray(0, SIZE);

@@ -85,7 +85,7 @@ test.each(OPERATIONS)(
       const store = await opened(disk.boot(), OPTIONS, { clock, onFailure: (error) => failures.push(error) });
       const stored = new Map<number, Buffer>();
       for (let n = 1; n <= 20; n++) {
-        if (n === 5) for (const again of [0, 0, 0]) disk.failNext(operation, EXHAUSTION_CODE, skip + again);
+        if (n === 5) for (const extraSkip of [0, 0, 0]) disk.failNext(operation, EXHAUSTION_CODE, skip + extraSkip);
         const isLarge = n % 5 === 0;
         const isStored = await runWithClock(clock, isLarge ? putLarge(store, n) : putSmall(store, n)).then(
           () => true,
@@ -102,10 +102,10 @@ test.each(OPERATIONS)(
       disk.forgiveFaults();
       expect(failures).toEqual([]);
       expect(stored.size).toBeGreaterThanOrEqual(16 + 1);
-      const again = await opened(disk.boot(), OPTIONS);
+      const reopened = await opened(disk.boot(), OPTIONS);
       for (const [n, body] of stored)
-        expect((await again.readBody(keyAt(n), bodyId(n), 0, body.length))?.bytes).toEqual(body);
-      await again.close();
+        expect((await reopened.readBody(keyAt(n), bodyId(n), 0, body.length))?.bytes).toEqual(body);
+      await reopened.close();
     }
   },
 );

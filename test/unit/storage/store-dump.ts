@@ -31,7 +31,7 @@ export async function dumpOf(store: ObjectStore, staged: readonly StagedBody[] =
     layout: store.layout(),
     slot: store.slot(),
     caught: [...store.caught()],
-    founder: store.promisedFounder(),
+    bootstrapNode: store.promisedFounder(),
     peers: [1, 2, 3].map((n) => store.remembered(node(n))),
     nodeId: store.nodeId,
   };

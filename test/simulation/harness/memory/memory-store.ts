@@ -247,7 +247,7 @@ export class MemoryStore implements RepairStore {
   }
 
   raiseWatermark(arc: RingArc, watermark: Ballot): Promise<void> {
-    return this.#change({ kind: 'watermark', arc, watermark });
+    return this.#change({ kind: 'watermark', range: arc, watermark });
   }
 
   release(entries: readonly { readonly key: ObjectKey; readonly accepted: Ballot }[]): Promise<void> {
@@ -257,7 +257,7 @@ export class MemoryStore implements RepairStore {
 
   async erase(entries: readonly { readonly key: ObjectKey; readonly ballot: Ballot }[]): Promise<number> {
     const erased = entries.filter(({ key, ballot }) => this.#state.isTombstoneAt(key, ballot));
-    if (erased.length > 0) await this.#change({ kind: 'erase', entries: erased });
+    if (erased.length > 0) await this.#change({ kind: 'purge', entries: erased });
     return erased.length;
   }
 
@@ -317,11 +317,11 @@ export class MemoryStore implements RepairStore {
   }
 
   saveCaught(epoch: Epoch, arcEnds: ReadonlySet<Position>): Promise<void> {
-    return this.#change({ kind: 'caught', epoch, arcEnds: [...arcEnds] });
+    return this.#change({ kind: 'caught-up', epoch, rangeEnds: [...arcEnds] });
   }
 
   savePromisedFounder(founder: NodeId): Promise<void> {
-    return this.#change({ kind: 'promised-founder', founder });
+    return this.#change({ kind: 'promised-bootstrap', bootstrapNode: founder });
   }
 
   abandonLayout(clusterId: ClusterId): Promise<void> {
@@ -329,7 +329,7 @@ export class MemoryStore implements RepairStore {
   }
 
   remember(peer: NodeId, boot: number, position: number): void {
-    void this.#change({ kind: 'remember', peer, boot, position });
+    void this.#change({ kind: 'peer-position', peer, boot, position });
   }
 
   // ----------------------------------------------------------------------------------------- a disk that is sound

@@ -155,7 +155,7 @@ class RegisterRun {
       this.#calm();
       await this.#checkEnd();
     });
-    const erasures = this.#nodes.flatMap(({ log }) => log.records.filter(({ record }) => record.kind === 'erase'));
+    const erasures = this.#nodes.flatMap(({ log }) => log.records.filter(({ record }) => record.kind === 'purge'));
     const counts = {
       ...this.#clients.counts,
       ...this.#counts,
