@@ -21,9 +21,9 @@ import { accessDenied, type S3Request } from './s3-request.ts';
 import { parseXmlBody } from './upload-body.ts';
 import type { XmlContent, XmlElement, XmlNode } from './xml.ts';
 
-const GRANTS_MAX = 100;
+const MAX_GRANTS = 100;
 const ALL_USERS = 'http://acs.amazonaws.com/groups/global/AllUsers';
-const KNOWN_USERS = 'http://acs.amazonaws.com/groups/global/AuthenticatedUsers';
+const AUTHENTICATED_USERS = 'http://acs.amazonaws.com/groups/global/AuthenticatedUsers';
 const GRANT_HEADERS: readonly (readonly [header: string, permission: Permission])[] = [
   ['x-amz-grant-read', 'READ'],
   ['x-amz-grant-write', 'WRITE'],
@@ -48,7 +48,7 @@ interface RequestedGrant {
 
 /** An empty header counts as absent. */
 export function hasAclHeaders(request: S3Request): boolean {
-  return (request.header('x-amz-acl') ?? '') !== '' || headerGrants(request).length > 0;
+  return (request.header('x-amz-acl') ?? '') !== '' || parseGrantHeaders(request).length > 0;
 }
 
 /**
@@ -59,13 +59,13 @@ export function hasAclHeaders(request: S3Request): boolean {
  */
 export async function parseAclHeaders(request: S3Request, owner: string, bucketOwner: string): Promise<Acl> {
   const canned = request.header('x-amz-acl') ?? '';
-  const grants = headerGrants(request);
+  const grants = parseGrantHeaders(request);
   if (canned === '') return await resolveGrants(request, grants, [request.user]);
   if (grants.length > 0)
     throw new S3Error('InvalidRequest', 'Specifying both Canned ACLs and Header Grants is not allowed.');
-  const known = CANNED_ACLS.find((name) => name === canned);
-  if (known === undefined) throw new S3Error('InvalidArgument', `Invalid canned ACL "${canned}".`);
-  return expandAcl(known, owner, bucketOwner);
+  const cannedAcl = CANNED_ACLS.find((name) => name === canned);
+  if (cannedAcl === undefined) throw new S3Error('InvalidArgument', `Invalid canned ACL "${canned}".`);
+  return expandAcl(cannedAcl, owner, bucketOwner);
 }
 
 /**
@@ -88,11 +88,11 @@ export async function parseAclRequest(
   const root = await parseXmlBody(request, body, 'AccessControlPolicy');
   if ((root.need('Owner').textOf('ID') ?? owner) !== owner) throw accessDenied();
   const grantees = (acl ?? []).flatMap(({ grantee }) => ('user' in grantee ? [grantee.user] : []));
-  const grants = root.need('AccessControlList').all('Grant').map(documentGrant);
+  const grants = root.need('AccessControlList').all('Grant').map(parseGrantElement);
   return await resolveGrants(request, grants, [request.user, owner, ...grantees]);
 }
 
-function headerGrants(request: S3Request): readonly RequestedGrant[] {
+function parseGrantHeaders(request: S3Request): readonly RequestedGrant[] {
   return GRANT_HEADERS.flatMap(([header, permission]) =>
     (request.header(header) ?? '')
       .split(',')
@@ -112,14 +112,19 @@ function headerGrants(request: S3Request): readonly RequestedGrant[] {
   );
 }
 
-function documentGrant(grant: XmlElement): RequestedGrant {
-  const permission = PERMISSIONS.find((one) => one === grant.textOf('Permission'));
+function parseGrantElement(grant: XmlElement): RequestedGrant {
+  const permission = PERMISSIONS.find((candidate) => candidate === grant.textOf('Permission'));
   const grantee = grant.need('Grantee');
-  const [given, other] = GRANTEE_TYPES.filter(({ element }) => (grantee.textOf(element) ?? '') !== '');
-  const declared = Object.entries(grantee.attributes).find(([name]) => /(?:^|:)type$/.test(name))?.[1];
-  if (permission === undefined || given === undefined || other !== undefined || (declared ?? given.type) !== given.type)
+  const [granteeType, other] = GRANTEE_TYPES.filter(({ element }) => (grantee.textOf(element) ?? '') !== '');
+  const declaredType = Object.entries(grantee.attributes).find(([name]) => /(?:^|:)type$/.test(name))?.[1];
+  if (
+    permission === undefined ||
+    granteeType === undefined ||
+    other !== undefined ||
+    (declaredType ?? granteeType.type) !== granteeType.type
+  )
     throw new S3Error('MalformedACLError', 'A Grant needs a valid Permission and one Grantee that matches its type.');
-  return { kind: given.kind, value: grantee.textOf(given.element) ?? '', permission };
+  return { kind: granteeType.kind, value: grantee.textOf(granteeType.element) ?? '', permission };
 }
 
 /** @param knownIds - Accepted without a lookup. */
@@ -128,7 +133,7 @@ async function resolveGrants(
   grants: readonly RequestedGrant[],
   knownIds: readonly string[],
 ): Promise<Acl> {
-  if (grants.length > GRANTS_MAX) throw new S3Error('InvalidArgument', `An ACL has at most ${GRANTS_MAX} grants.`);
+  if (grants.length > MAX_GRANTS) throw new S3Error('InvalidArgument', `An ACL has at most ${MAX_GRANTS} grants.`);
   const acl: AclGrant[] = [];
   for (const grant of grants) {
     const isKnown = grant.kind === 'id' && knownIds.includes(grant.value);
@@ -141,7 +146,7 @@ async function resolveGrants(
 /** Users have no separate email address, so an email grantee must equal a user name. */
 async function resolveGrantee(request: S3Request, { kind, value }: RequestedGrant): Promise<Grantee> {
   if (kind === 'uri' && value === ALL_USERS) return { group: 'all' };
-  if (kind === 'uri' && value === KNOWN_USERS) return { group: 'users' };
+  if (kind === 'uri' && value === AUTHENTICATED_USERS) return { group: 'users' };
   const user = kind === 'id' || kind === 'emailaddress' ? await findUser(request, value) : null;
   if (user !== null) return { user: user.id ?? user.name };
   throw kind === 'emailaddress'
@@ -171,11 +176,11 @@ export function checkBucketAcl(request: S3Request, { access, owner }: Bucket, ac
     throw new S3Error('AccessDenied', 'Public ACLs are blocked by the BlockPublicAcls setting.');
 }
 
-/** `acl` null: the owner alone has access. */
+/** Serializes an AccessControlPolicy. A null `acl` grants FULL_CONTROL to the owner only. */
 export function aclDocument(owner: string, acl: Acl | null): XmlNode {
-  const full: Acl = [{ grantee: { user: owner }, permission: 'FULL_CONTROL' }];
+  const ownerOnly: Acl = [{ grantee: { user: owner }, permission: 'FULL_CONTROL' }];
   const isGroup = ({ grantee }: AclGrant): boolean => 'group' in grantee;
-  const sorted = (acl ?? full).toSorted((a, b) => Number(isGroup(b)) - Number(isGroup(a)));
+  const sorted = (acl ?? ownerOnly).toSorted((a, b) => Number(isGroup(b)) - Number(isGroup(a)));
   const grants = sorted.map(({ grantee, permission }): XmlNode => [
     'Grant',
     [granteeNode(grantee), ['Permission', permission]],
@@ -201,11 +206,11 @@ function granteeNode(grantee: Grantee): XmlNode {
           ['ID', grantee.user],
           ['DisplayName', userNameOf(grantee.user)],
         ]
-      : [['URI', grantee.group === 'all' ? ALL_USERS : KNOWN_USERS]];
+      : [['URI', grantee.group === 'all' ? ALL_USERS : AUTHENTICATED_USERS]];
   return [`Grantee xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance" xsi:type="${type}"`, content];
 }
 
-/** @throws S3Error if disabling ACLs would take access away from a grantee of the bucket ACL. */
+/** @throws S3Error InvalidBucketAclWithObjectOwnership if disabling ACLs would revoke a grant in the bucket ACL. */
 export function checkOwnership(ownership: ObjectOwnership | null, acl: Acl | null, owner: string): void {
   if (ownership === 'BucketOwnerEnforced' && !isPrivateAcl(acl ?? [], owner))
     throw new S3Error(

@@ -1,4 +1,4 @@
-/** What the audit log says about an S3 request. */
+/** Extracts the audit log fields of an S3 request. */
 import type { AuditFields } from '../http/audit-log.ts';
 import { S3Error } from '../../model/objects/s3-error.ts';
 import { parseCopySource } from './copy-handler.ts';

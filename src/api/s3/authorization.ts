@@ -1,5 +1,5 @@
 /**
- * Which actions an S3 operation requires, and with which condition values. access/decision.ts makes each decision.
+ * Maps S3 operations to the actions and condition values that they require. access/decision.ts evaluates each action.
  * Source: [S3] "Required permissions for Amazon S3 API operations".
  */
 import { isPrivateAcl, type Acl } from '../../model/access/acl.ts';
@@ -45,30 +45,30 @@ export async function authorizeOperation(
   const key = request.key === '' ? null : request.key;
   const versionId = request.query.get('versionId') ?? null;
   const options = bucket.access.policy === null ? {} : await conditionOptions(request, operation);
-  const need = (needed: Action): Promise<Permit> =>
-    request.need(versionId === null ? needed : ofVersion(needed), bucket, key, versionId, options);
-  const permit = await need(action);
+  const authorize = (requiredAction: Action): Promise<Permit> =>
+    request.need(versionId === null ? requiredAction : ofVersion(requiredAction), bucket, key, versionId, options);
+  const permit = await authorize(action);
   if (action !== 's3:GetObjectAttributes') return permit;
-  const readPermit = await need('s3:GetObject');
+  const readPermit = await authorize('s3:GetObject');
   return permit.seen === undefined ? readPermit : permit;
 }
 
 async function conditionOptions(request: S3Request, operation: string): Promise<Partial<Asked>> {
-  if (!UPLOAD_OPERATIONS.includes(operation)) return deferring(request, DEFERRED_KEYS.get(operation));
+  if (!UPLOAD_OPERATIONS.includes(operation)) return deferKeys(request, DEFERRED_KEYS.get(operation));
   const upload = await request.store.uploads.find(request, request.query.get('uploadId') ?? '');
   // Nothing can be written without an upload: the handler reports NoSuchUpload or repeats an earlier result.
-  if (upload === null) return deferring(request, NEW_OBJECT_KEYS);
+  if (upload === null) return deferKeys(request, NEW_OBJECT_KEYS);
   return uploadConditions(request, upload);
 }
 
 function uploadConditions(request: S3Request, { conditionHeaders, begunMs }: Upload): Partial<Asked> {
   if (conditionHeaders === undefined) return {};
-  const created = { query: new Map(), header: (name: string) => conditionHeaders[name] ?? null };
-  const createdValues = s3ConditionValues(created, () => begunMs);
+  const createRequest = { query: new Map(), header: (name: string) => conditionHeaders[name] ?? null };
+  const createdValues = s3ConditionValues(createRequest, () => begunMs);
   return { valuesOf: (key) => (NEW_OBJECT_KEYS.test(key) ? createdValues(key) : request.valuesOf(key)) };
 }
 
-function deferring(request: S3Request, keys: RegExp | undefined): Partial<Asked> {
+function deferKeys(request: S3Request, keys: RegExp | undefined): Partial<Asked> {
   if (keys === undefined) return {};
   const valuesOf: ConditionValues = (key) => (keys.test(key) ? undefined : request.valuesOf(key));
   return { valuesOf, isProvisional: true };
@@ -83,29 +83,30 @@ export function conditionHeadersOf({ headers }: S3Request): Readonly<Record<stri
 /**
  * Authorizes the ACL, tags and Object Lock settings of a new object.
  *
- * @param putPermit - The permit for s3:PutObject.
- * @param copiedTags - For CopyObject, the tags that the copy gets. Its permit is provisional until they are known.
+ * @param putPermit - The authorization for s3:PutObject.
+ * @param copiedTags - For CopyObject, the tags of the copy. Its authorization is provisional until they are known.
  * @returns The object's owner and ACL.
  * @throws S3Error AccessDenied, or an error for an invalid ACL.
  */
 export async function authorizeNewObject(
-  received: S3Request,
+  original: S3Request,
   putPermit: Permit,
   bucket: Bucket,
   copiedTags: Tags | null,
 ): Promise<Attributes> {
-  const request = copiedTags === null ? received : received.withHeader(TAGS_HEADER, tagQuery(copiedTags));
+  const request = copiedTags === null ? original : original.withHeader(TAGS_HEADER, tagQuery(copiedTags));
   const { key } = putPermit;
   const permit = copiedTags === null ? putPermit : await request.need('s3:PutObject', bucket, key);
-  const need = (action: Action, mode: NonNullable<Asked['mode']> = 'upload-option'): Promise<Permit> =>
+  const authorize = (action: Action, mode: NonNullable<Asked['mode']> = 'upload-option'): Promise<Permit> =>
     request.need(action, bucket, key, null, { mode });
   const owner = newObjectOwner(request, permit, bucket);
   const acl: Acl | null = hasAclHeaders(request) ? await parseAclHeaders(request, owner, bucket.owner) : null;
   // Clients send "private" and "bucket-owner-full-control" by default, and neither shares the object.
-  if (acl !== null) await need('s3:PutObjectAcl', isPrivateAcl(acl, owner, bucket.owner) ? 'unless-denied' : undefined);
-  if ((request.header(TAGS_HEADER) ?? '') !== '') await need('s3:PutObjectTagging');
-  if (request.header('x-amz-object-lock-mode') !== null) await need('s3:PutObjectRetention');
-  if (request.header('x-amz-object-lock-legal-hold') !== null) await need('s3:PutObjectLegalHold');
+  if (acl !== null)
+    await authorize('s3:PutObjectAcl', isPrivateAcl(acl, owner, bucket.owner) ? 'unless-denied' : undefined);
+  if ((request.header(TAGS_HEADER) ?? '') !== '') await authorize('s3:PutObjectTagging');
+  if (request.header('x-amz-object-lock-mode') !== null) await authorize('s3:PutObjectRetention');
+  if (request.header('x-amz-object-lock-legal-hold') !== null) await authorize('s3:PutObjectLegalHold');
   if (acl !== null) checkObjectAcl(request, bucket, acl);
   return {
     owner,
@@ -122,14 +123,14 @@ export async function authorizeNewObject(
  */
 export async function authorizeCompletion(request: S3Request, bucket: Bucket, upload: Upload): Promise<void> {
   const options = { ...uploadConditions(request, upload), mode: 'upload-option' } as const;
-  const need = (action: Action): Promise<Permit> => request.need(action, bucket, request.key, null, options);
+  const authorize = (action: Action): Promise<Permit> => request.need(action, bucket, request.key, null, options);
   const acl = bucket.access.hasAcls ? aclOf(upload) : null;
   if (acl !== null && !isPrivateAcl(acl, upload.owner ?? '', bucket.owner)) {
-    await need('s3:PutObjectAcl');
+    await authorize('s3:PutObjectAcl');
     checkBucketAcl(request, bucket, acl);
   }
-  if (attributeOf(upload, 'retention-mode') !== null) await need('s3:PutObjectRetention');
-  if (attributeOf(upload, 'legal-hold') !== null) await need('s3:PutObjectLegalHold');
+  if (attributeOf(upload, 'retention-mode') !== null) await authorize('s3:PutObjectRetention');
+  if (attributeOf(upload, 'legal-hold') !== null) await authorize('s3:PutObjectLegalHold');
 }
 
 /**
@@ -146,6 +147,6 @@ function newObjectOwner(request: S3Request, { source }: Permit, { owner, ownersh
 export function mayAlso(request: S3Request, bucket: Bucket, record: LiveRecord, action: Action): boolean {
   const { principal, valuesOf, store, key } = request;
   const versionId = request.query.get('versionId') ?? null;
-  const asked = { principal, valuesOf, versionId, action: versionId === null ? action : ofVersion(action) };
-  return store.gatekeeper.permitOn(asked, bucket, key, record) !== null;
+  const accessRequest = { principal, valuesOf, versionId, action: versionId === null ? action : ofVersion(action) };
+  return store.gatekeeper.permitOn(accessRequest, bucket, key, record) !== null;
 }

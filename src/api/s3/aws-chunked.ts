@@ -11,9 +11,9 @@ import { ChunkQueue } from '../http/chunk-queue.ts';
 import { trimHeaderValue } from '../http/header-values.ts';
 import { isSame, type ChunkChain } from '../http/signature.ts';
 
-const LINE_BYTES_MAX = 8 * 1024;
+const MAX_LINE_BYTES = 8 * 1024;
 /** Lines after the final chunk, including blank ones. */
-const TRAILER_LINES_MAX = 16;
+const MAX_TRAILER_LINES = 16;
 const TRAILER_SIGNATURE = 'x-amz-trailer-signature';
 const EMPTY_SHA256 = hash('sha256', '', 'hex');
 const CHUNK_HEADER = /^([0-9a-f]{1,12})(?:;chunk-signature=([0-9a-f]{64}))?$/i;
@@ -21,7 +21,7 @@ const LINE_FEED = 0x0a;
 
 export class AwsChunkedDecoder {
   readonly #chain: ChunkChain | null;
-  /** By lower-case name. Verified once `isOver` is true. The caller must check that none is missing. */
+  /** Keyed by lowercase name. Verified once `isComplete` is true. The caller must check that none is missing. */
   readonly trailers = new Map<string, string>();
   #state: 'header' | 'data' | 'data-end' | 'trailers' | 'over' = 'header';
   #partialLine = '';
@@ -63,8 +63,8 @@ export class AwsChunkedDecoder {
       }
       const end = bytes.indexOf(LINE_FEED, at);
       const line = this.#partialLine + bytes.toString('latin1', at, end < 0 ? bytes.length : end);
-      if (line.length > LINE_BYTES_MAX) throw malformed('line too long');
-      if (this.#state === 'over' && line !== '' && line !== '\r') throw malformed('data after the final chunk');
+      if (line.length > MAX_LINE_BYTES) throw malformedChunk('line too long');
+      if (this.#state === 'over' && line !== '' && line !== '\r') throw malformedChunk('data after the final chunk');
       this.#partialLine = end < 0 ? line : '';
       if (end < 0) break;
       at = end + 1;
@@ -78,12 +78,12 @@ export class AwsChunkedDecoder {
   #parseLine(line: string): void {
     if (this.#state === 'header') return this.#parseChunkHeader(line);
     if (this.#state === 'data-end') {
-      if (line !== '') throw malformed('chunk longer than its declared size');
+      if (line !== '') throw malformedChunk('chunk longer than its declared size');
       this.#verifyChunk();
       this.#state = 'header';
       return;
     }
-    if (++this.#trailerLineCount > TRAILER_LINES_MAX) throw malformed('too many lines after the final chunk');
+    if (++this.#trailerLineCount > MAX_TRAILER_LINES) throw malformedChunk('too many lines after the final chunk');
     if (this.#state === 'over') return;
     if (line !== '') return this.#parseTrailer(line);
     // minio-go ends its checksum trailer with LF CRLF, which looks like a blank line before the trailer signature.
@@ -95,7 +95,7 @@ export class AwsChunkedDecoder {
 
   #parseChunkHeader(line: string): void {
     const [, size, signature = ''] = CHUNK_HEADER.exec(line) ?? [];
-    if (size === undefined) throw malformed('invalid chunk header');
+    if (size === undefined) throw malformedChunk('invalid chunk header');
     this.#bytesLeft = parseInt(size, 16);
     this.#chunkSignature = signature;
     this.#digest = this.#chain === null ? null : createHash('sha256');
@@ -105,9 +105,9 @@ export class AwsChunkedDecoder {
 
   #parseTrailer(line: string): void {
     const at = line.indexOf(':');
-    if (at < 0) throw malformed('invalid trailer');
+    if (at < 0) throw malformedChunk('invalid trailer');
     const name = trimHeaderValue(line.slice(0, at)).toLowerCase();
-    if (this.trailers.has(name)) throw malformed('repeated trailer');
+    if (this.trailers.has(name)) throw malformedChunk('repeated trailer');
     this.trailers.set(name, trimHeaderValue(line.slice(at + 1)));
   }
 
@@ -124,16 +124,16 @@ export class AwsChunkedDecoder {
     this.#verifySignature('AWS4-HMAC-SHA256-TRAILER', [hash('sha256', text, 'hex')], signature);
   }
 
-  #verifySignature(algorithm: string, digests: readonly string[], given: string): void {
+  #verifySignature(algorithm: string, digests: readonly string[], signature: string): void {
     if (this.#chain === null) return;
     const { key, timestamp, scope } = this.#chain;
     const text = [algorithm, timestamp, scope, this.#previousSignature, ...digests].join('\n');
     this.#previousSignature = createHmac('sha256', key).update(text).digest('hex');
-    if (!isSame(this.#previousSignature, given))
+    if (!isSame(this.#previousSignature, signature))
       throw new S3Error('SignatureDoesNotMatch', 'A chunk or trailer signature does not match.');
   }
 }
 
-function malformed(detail: string): S3Error {
+function malformedChunk(detail: string): S3Error {
   return new S3Error('IncompleteBody', `Invalid aws-chunked encoding: ${detail}.`);
 }

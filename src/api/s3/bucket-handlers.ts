@@ -1,4 +1,3 @@
-/** Buckets themselves: listed, made, deleted, and where they are. */
 import type { Permit } from '../../model/access/decision.ts';
 import { isOwner } from '../../model/access/principal.ts';
 import { OBJECT_OWNERSHIPS, type Bucket } from '../../model/objects/bucket.ts';
@@ -9,9 +8,9 @@ import type { S3Request } from './s3-request.ts';
 import { BUCKET_TAGS_MAX, checkTags, parseTags } from './tag-document.ts';
 import { parseXml, type XmlNode } from './xml.ts';
 
-const SETTINGS_BYTES_MAX = 64 * 1024;
-/** Where the first region of S3 is written as none. */
-const FIRST_REGION = 'us-east-1';
+const MAX_CONFIGURATION_BYTES = 64 * 1024;
+/** S3 reports this region as an empty LocationConstraint. */
+const DEFAULT_REGION = 'us-east-1';
 
 export async function listBuckets(request: S3Request): Promise<void> {
   const { store, principal, query } = request;
@@ -20,17 +19,17 @@ export async function listBuckets(request: S3Request): Promise<void> {
   const token = query.get('continuation-token') ?? '';
   const isInRegion = (query.get('bucket-region') || request.region) === request.region;
   const summarize = ({ name, createdMs }: Bucket): Pick<Bucket, 'name' | 'createdMs'> => ({ name, createdMs });
-  const shown: ReturnType<typeof summarize>[] = [];
+  const page: ReturnType<typeof summarize>[] = [];
   let next: string | null = null;
   const buckets = await store.buckets.allOf(principal, summarize, request.exchange.isAwaited);
   await request.exchange.recheckAccess();
   for (const bucket of buckets) {
     if (!isInRegion || !bucket.name.startsWith(prefix) || bucket.name <= token) continue;
-    if (shown.length === limit) {
-      next = shown.at(-1)?.name ?? null;
+    if (page.length === limit) {
+      next = page.at(-1)?.name ?? null;
       break;
     }
-    shown.push(bucket);
+    page.push(bucket);
   }
   request.answerXml([
     'ListAllMyBucketsResult',
@@ -38,7 +37,7 @@ export async function listBuckets(request: S3Request): Promise<void> {
       ownerNode(request.user),
       [
         'Buckets',
-        shown.map(({ name, createdMs }): XmlNode => [
+        page.map(({ name, createdMs }): XmlNode => [
           'Bucket',
           [
             ['Name', name],
@@ -55,21 +54,23 @@ export async function listBuckets(request: S3Request): Promise<void> {
 
 export async function createBucket(request: S3Request): Promise<void> {
   const { bucket, store, principal } = request;
-  const body = await request.body(SETTINGS_BYTES_MAX);
-  const wanted = body.length === 0 ? null : parseXml(body, 'CreateBucketConfiguration');
-  const location = wanted?.textOf('LocationConstraint') ?? null;
+  const body = await request.body(MAX_CONFIGURATION_BYTES);
+  const configuration = body.length === 0 ? null : parseXml(body, 'CreateBucketConfiguration');
+  const location = configuration?.textOf('LocationConstraint') ?? null;
   if (location !== null && location !== '' && !/^[a-z0-9-]{1,64}$/i.test(location))
     throw new S3Error('InvalidLocationConstraint', 'The specified location-constraint is not valid');
   const owner = request.user;
   const acl = hasAclHeaders(request) ? await parseAclHeaders(request, owner, owner) : null;
-  const given = request.header('x-amz-object-ownership');
-  const ownership = given === null ? null : OBJECT_OWNERSHIPS.find((one) => one === given);
-  if (ownership === undefined) throw new S3Error('InvalidArgument', `Invalid ObjectOwnership: ${given ?? ''}`);
+  const ownershipHeader = request.header('x-amz-object-ownership');
+  const ownership =
+    ownershipHeader === null ? null : OBJECT_OWNERSHIPS.find((candidate) => candidate === ownershipHeader);
+  if (ownership === undefined)
+    throw new S3Error('InvalidArgument', `Invalid ObjectOwnership: ${ownershipHeader ?? ''}`);
   checkOwnership(ownership ?? null, acl, owner);
   const hasLock = request.flag('x-amz-bucket-object-lock-enabled');
   if ((request.header('x-amz-bucket-namespace') ?? 'global') !== 'global')
     throw new S3Error('NotImplemented', 'Only the global bucket namespace is supported.');
-  const tags = wanted?.children.filter(({ name }) => name === 'Tags').flatMap(parseTags) ?? [];
+  const tags = configuration?.children.filter(({ name }) => name === 'Tags').flatMap(parseTags) ?? [];
   checkTags(tags, BUCKET_TAGS_MAX);
   try {
     await store.buckets.create(
@@ -86,13 +87,13 @@ export async function createBucket(request: S3Request): Promise<void> {
     );
   } catch (error) {
     // As on AWS, re-creating one's own bucket succeeds only in us-east-1.
-    const isAgain = error instanceof S3Error && error.code === 'BucketAlreadyOwnedByYou';
-    if (!isAgain || hasLock || !['', 'us-east-1'].includes(location ?? '')) throw error;
+    const isAlreadyOwned = error instanceof S3Error && error.code === 'BucketAlreadyOwnedByYou';
+    if (!isAlreadyOwned || hasLock || !['', 'us-east-1'].includes(location ?? '')) throw error;
     const existing = await store.buckets.get(bucket);
     // Success would claim that these settings were applied.
     if (tags.length > 0 || (ownership ?? existing.ownership) !== existing.ownership) throw error;
     if (acl !== null || existing.acl !== null)
-      throw new S3Error('BucketAlreadyExists', 'The bucket exists, with another access list.');
+      throw new S3Error('BucketAlreadyExists', 'The bucket already exists with a different ACL.');
   }
   request.answer(200, ['location', `/${bucket}`]);
 }
@@ -110,6 +111,6 @@ export async function deleteBucket(request: S3Request, _permit: Permit, bucket: 
 export type BucketHandler = (request: S3Request, permit: Permit, bucket: Bucket) => Promise<void>;
 
 export const bucketLocation: BucketHandler = (request, _permit, { location }) => {
-  request.answerXml(['LocationConstraint', location ?? (request.region === FIRST_REGION ? '' : request.region)]);
+  request.answerXml(['LocationConstraint', location ?? (request.region === DEFAULT_REGION ? '' : request.region)]);
   return Promise.resolve();
 };

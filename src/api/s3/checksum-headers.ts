@@ -66,12 +66,12 @@ export function parseChecksumType(request: HeaderSource): ChecksumType | null {
 
 /** Returns the single x-amz-checksum-ALGORITHM header with its value unvalidated, or null if there is none. */
 export function headerChecksum(request: HeaderSource): ChecksumValue | null {
-  const given = ALL_ALGORITHMS.flatMap((name) => {
+  const checksums = ALL_ALGORITHMS.flatMap((name) => {
     const value = request.header(headerOf(name));
     return value === null ? [] : [{ algorithm: requireAlgorithm(name), value }];
   });
-  if (given.length > 1) throw multipleChecksums();
-  return given[0] ?? null;
+  if (checksums.length > 1) throw multipleChecksums();
+  return checksums[0] ?? null;
 }
 
 /** Returns the checksum that x-amz-trailer declares, or null if there is none. */
@@ -96,10 +96,10 @@ export function expectedChecksum(
   const header = headerChecksum(request);
   const trailer = trailingChecksum(request);
   if (header !== null && trailer !== null && header.algorithm !== trailer.algorithm) throw multipleChecksums();
-  const named = ALGORITHM_HEADERS.flatMap((name) => parseAlgorithm(request.header(name)) ?? []);
-  const algorithm = header?.algorithm ?? trailer?.algorithm ?? named[0] ?? uploadAlgorithm;
+  const declaredAlgorithms = ALGORITHM_HEADERS.flatMap((name) => parseAlgorithm(request.header(name)) ?? []);
+  const algorithm = header?.algorithm ?? trailer?.algorithm ?? declaredAlgorithms[0] ?? uploadAlgorithm;
   if (algorithm === null) return null;
-  const conflicting = named.find((name) => name !== algorithm);
+  const conflicting = declaredAlgorithms.find((name) => name !== algorithm);
   if (conflicting !== undefined)
     throw new S3Error('BadDigest', `The request names the algorithm ${conflicting} but has a ${algorithm} checksum.`);
   if (uploadAlgorithm !== null && algorithm !== uploadAlgorithm)

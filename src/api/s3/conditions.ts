@@ -1,6 +1,6 @@
 /**
- * Conditions on ETags and dates. Those of writes are decided inside the round of the register, so of two writers that
- * create the same key one wins. ETags come with quotes and without.
+ * Conditional requests. Write preconditions are evaluated inside the register's consensus round, so exactly one of two
+ * concurrent conditional creates succeeds. ETags are accepted with or without quotes.
  * Source: [RFC 9110] "Precedence of Preconditions"; [S3] "Conditional requests".
  */
 import type { WriteCondition } from '../../common/domain/object-operation.ts';
@@ -15,7 +15,7 @@ import { invalidArgument, type S3Request } from './s3-request.ts';
 
 const NONE: WriteCondition = { kind: 'none' };
 
-/** The tags of a header; "*" stands for any. */
+/** Parses an ETag list. "*" matches any ETag. */
 function parseEtags(header: string): readonly string[] {
   return header.split(',').map((tag) =>
     tag
@@ -44,7 +44,7 @@ export function parsePrecondition(request: S3Request): Precondition | null {
 }
 
 /**
- * Returns the condition of a write. With `isMatchWanted`, a missing object is NoSuchKey, not PreconditionFailed.
+ * Builds the condition of a write. For If-Match, a missing object is reported as NoSuchKey, not PreconditionFailed.
  *
  * @param inherited - The precondition with which the multipart upload was created.
  * @throws S3Error InvalidRequest if the request has a different one, or as `parsePrecondition` does.
@@ -61,14 +61,14 @@ export function writeCondition(
   return { condition: etagCondition(etags, isMatchWanted), isMatchWanted };
 }
 
-export function etagCondition(header: string, isWanted: boolean): WriteCondition {
+export function etagCondition(header: string, mustMatch: boolean): WriteCondition {
   const tags = parseEtags(header);
-  if (tags.includes('*')) return { kind: isWanted ? 'present' : 'absent' };
+  if (tags.includes('*')) return { kind: mustMatch ? 'present' : 'absent' };
   return {
     kind: 'judged',
-    id: `${isWanted ? 'if-match' : 'if-none-match'} ${tags.join()}`,
+    id: `${mustMatch ? 'if-match' : 'if-none-match'} ${tags.join()}`,
     holds: (current: ObjectRecord | null) =>
-      current?.kind === 'object' && !isMarker(current) ? matches(tags, current) === isWanted : !isWanted,
+      current?.kind === 'object' && !isMarker(current) ? matches(tags, current) === mustMatch : !mustMatch,
   };
 }
 
@@ -91,7 +91,7 @@ export function deleteCondition(header: (name: string) => string | null): WriteC
     id: `delete if ${[etag, date, size].join()}`,
     holds: (current) =>
       current?.kind === 'object' &&
-      // What is deleted already may be deleted again, but it is no object with an ETag.
+      // A delete marker has no ETag, so it matches only "*".
       (!isMarker(current) || etag === '*') &&
       (tags === null || matches(tags, current)) &&
       (seconds === null || Math.floor(modifiedMs(current) / 1000) === seconds) &&
@@ -116,7 +116,11 @@ export function isRangeApplicable(request: S3Request, record: LiveRecord): boole
 
 export type ReadVerdict = 'go-on' | 'not-modified' | 'failed';
 
-/** `prefix`: "x-amz-copy-source-" for the source of a copy. */
+/**
+ * Evaluates the preconditions of a read.
+ *
+ * @param prefix - "x-amz-copy-source-" to evaluate those of a copy source.
+ */
 export function readVerdict(request: S3Request, record: LiveRecord, prefix = ''): ReadVerdict {
   const header = (name: string): string | null => request.header(prefix + name);
   const date = (name: string): number | null => {
@@ -125,7 +129,7 @@ export function readVerdict(request: S3Request, record: LiveRecord, prefix = '')
     // HTTP requires a read to ignore an invalid date. A copy would then overwrite its target unconditionally.
     return prefix === '' ? parseHttpDate(text) : parseConditionDate(prefix + name, text);
   };
-  // A date that is still to come says nothing.
+  // An If-Modified-Since date in the future is ignored.
   const now = request.exchange.wallNow();
   const seconds = Math.floor(modifiedMs(record) / 1000) * 1000;
   const ifMatch = header('if-match');

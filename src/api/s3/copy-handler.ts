@@ -1,4 +1,3 @@
-/** Copies: of an object, and of a range of one as a part of an upload. The bytes never leave the ring. */
 import { createHash } from 'node:crypto';
 import type { Permit } from '../../model/access/decision.ts';
 import { INLINE_BODY_BYTES_MAX } from '../../common/domain/limits.ts';
@@ -41,9 +40,9 @@ const COPIED_ATTRIBUTES: readonly AttributeName[] = [
   'expires',
 ];
 
-const SELF_COPY_ATTEMPTS_MAX = 3;
+const MAX_SELF_COPY_ATTEMPTS = 3;
 /** Enough for the framing of an empty aws-chunked body. */
-const CHUNKED_BODY_BYTES_MAX = 1024;
+const MAX_CHUNKED_BODY_BYTES = 1024;
 
 export interface CopySource {
   readonly found: FoundObject;
@@ -79,13 +78,17 @@ export async function rejectCopyPayload(request: S3Request): Promise<void> {
   if (headerChecksum({ header: (name) => headers[name]?.toString() ?? null }) !== null)
     throw new S3Error('InvalidRequest', 'A copy request cannot have a checksum value. Use x-amz-checksum-algorithm.');
   // An aws-chunked body has framing even when it is empty.
-  const declared = headers['x-amz-decoded-content-length'] ?? headers['content-length'];
-  const isChunked = declared === undefined && headers['transfer-encoding'] !== undefined;
-  const length = isChunked ? (await request.body(CHUNKED_BODY_BYTES_MAX, null)).length : Number(declared ?? 0);
+  const declaredLength = headers['x-amz-decoded-content-length'] ?? headers['content-length'];
+  const isChunked = declaredLength === undefined && headers['transfer-encoding'] !== undefined;
+  const length = isChunked ? (await request.body(MAX_CHUNKED_BODY_BYTES, null)).length : Number(declaredLength ?? 0);
   if (length > 0) throw new S3Error('UnexpectedContent', 'A copy request must not have a body.');
 }
 
-/** Reads x-amz-copy-source: /bucket/key?versionId=.... NoSuchBucket, NoSuchKey, AccessDenied, PreconditionFailed. */
+/**
+ * Authorizes and opens the object named by x-amz-copy-source.
+ *
+ * @throws S3Error NoSuchBucket, NoSuchKey, NoSuchVersion, AccessDenied or PreconditionFailed.
+ */
 export async function copySource(request: S3Request): Promise<CopySource> {
   const { name, key, versionId } = parseCopySource(request.header('x-amz-copy-source') ?? '');
   const bucket = await request.store.buckets.find(name);
@@ -93,12 +96,12 @@ export async function copySource(request: S3Request): Promise<CopySource> {
   request.checkExpectedOwner('x-amz-source-expected-bucket-owner', bucket);
   const action = versionId === null ? 's3:GetObject' : 's3:GetObjectVersion';
   const permit = await request.need(action, bucket, key, versionId);
-  const want = {
+  const readOptions = {
     consistency: 'linearizable',
     wantBody: true,
     customerKey: customerKey(request, 'copy source'),
   } as const;
-  const found = await request.store.objects.get(permit, want, versionId);
+  const found = await request.store.objects.get(permit, readOptions, versionId);
   if (found.kind === 'unavailable') throw s3ErrorOf(found.code, found.detail);
   if (found.kind === 'absent') {
     if (versionId === null)
@@ -115,28 +118,28 @@ export async function copySource(request: S3Request): Promise<CopySource> {
 
 export async function copyObject(request: S3Request, permit: Permit, bucket: Bucket): Promise<void> {
   await rejectCopyPayload(request);
-  for (let i = 0; i < SELF_COPY_ATTEMPTS_MAX; i++) if (await tryCopy(request, permit, bucket)) return;
-  throw new S3Error('SlowDown', 'The object keeps changing while it is copied onto itself.');
+  for (let i = 0; i < MAX_SELF_COPY_ATTEMPTS; i++) if (await tryCopy(request, permit, bucket)) return;
+  throw new S3Error('SlowDown', 'The object was modified concurrently while being copied onto itself.');
 }
 
 /** Returns false, without responding, if the object changed while it was being copied onto itself. */
 async function tryCopy(request: S3Request, permit: Permit, bucket: Bucket): Promise<boolean> {
-  const { condition: requested, isMatchWanted } = writeCondition(request);
+  const { condition: requestedCondition, isMatchWanted } = writeCondition(request);
   const current = await findCurrentIfSourceIsNull(request, permit);
   const source = await copySource(request);
   const { found, bucket: sourceBucket, key, versionId } = source;
   const directive = request.header('x-amz-metadata-directive') ?? 'COPY';
   const isReplaceable = versionId === null || versionId === NULL_VERSION;
-  const isSame = sourceBucket.name === bucket.name && key === request.key && isReplaceable;
-  const isUnchanged = directive === 'COPY' && CHANGES.every((name) => request.header(name) === null);
-  if (isSame && isUnchanged && versionId === null)
+  const isSelfCopy = sourceBucket.name === bucket.name && key === request.key && isReplaceable;
+  const isUnchanged = directive === 'COPY' && SELF_COPY_HEADERS.every((name) => request.header(name) === null);
+  if (isSelfCopy && isUnchanged && versionId === null)
     throw new S3Error(
       'InvalidRequest',
       "This copy request is illegal because it is trying to copy an object to itself without changing the object's " +
         'metadata, storage class, website redirect location or encryption attributes.',
     );
   if (found.size > PUT_BYTES_MAX)
-    throw new S3Error('InvalidRequest', 'The source is larger than 5 GiB: copy it in parts.');
+    throw new S3Error('InvalidRequest', 'The copy source is larger than 5 GiB. Use UploadPartCopy.');
   const tags = areTagsCopied(request) ? tagsOf(found.record) : parseTagQuery(request.header(TAGS_HEADER) ?? '');
   if (areTagsCopied(request) && tags.length > 0)
     await request.need(
@@ -145,16 +148,16 @@ async function tryCopy(request: S3Request, permit: Permit, bucket: Bucket): Prom
       key,
       versionId,
     );
-  const headers = copiedHeaders(request, await storedHeaders(request, permit, bucket, tags), found, directive);
+  const headers = applyMetadataDirective(request, await storedHeaders(request, permit, bucket, tags), found, directive);
   const cipher = await newObjectCipher(request, permit, bucket);
   // As on AWS, a copy always has a checksum.
   const algorithm =
     parseAlgorithm(request.header('x-amz-checksum-algorithm')) ??
     parseChecksum(attributeOf(found.record, 'checksum'))?.algorithm ??
     'CRC64NVME';
-  // Clients copy in place to change metadata. That must not bring back a body that was replaced or deleted meanwhile.
+  // Clients copy in place to change metadata. That must not restore a body that was concurrently replaced or deleted.
   const target = current ?? found.record;
-  const condition = isSame ? ifUnchanged(target, requested) : requested;
+  const condition = isSelfCopy ? ifUnchanged(target, requestedCondition) : requestedCondition;
   if (condition === null)
     throw failedWrite(
       { kind: 'precondition-failed', current: isMarker(target) ? null : target.version },
@@ -165,7 +168,7 @@ async function tryCopy(request: S3Request, permit: Permit, bucket: Bucket): Prom
       ? request.store.objects.put(permit, { ...body.write, condition, cipher, body: body.bytes, opId: null })
       : request.store.objects.putStream(permit, { ...body.write, condition, cipher, opId: null }),
   );
-  if (isSame && outcome.kind === 'precondition-failed') return false;
+  if (isSelfCopy && outcome.kind === 'precondition-failed') return false;
   if (outcome.kind !== 'stored') throw failedWrite(outcome, isMatchWanted);
   const root: XmlNode = [
     'CopyObjectResult',
@@ -196,8 +199,8 @@ export function sourceVersionHeader({ bucket, found }: CopySource): string[] {
   return bucket.versioning === 'off' ? [] : ['x-amz-copy-source-version-id', versionIdOf(found.record)];
 }
 
-/** Headers by which a copy onto itself changes something. */
-const CHANGES = [
+/** Headers that make it legal to copy an object onto itself. */
+const SELF_COPY_HEADERS = [
   'x-amz-checksum-algorithm',
   'x-amz-server-side-encryption',
   'x-amz-server-side-encryption-customer-algorithm',
@@ -207,17 +210,17 @@ const CHANGES = [
   'x-amz-tagging-directive',
 ];
 
-/** From the source, or from the request where it says REPLACE. */
-function copiedHeaders(
+/** Takes the metadata from the source, or from the request if the directive is REPLACE. */
+function applyMetadataDirective(
   request: S3Request,
-  given: ObjectHeaders,
+  requestHeaders: ObjectHeaders,
   { record }: FoundObject,
   directive: string,
 ): ObjectHeaders {
   for (const value of [directive, request.header('x-amz-tagging-directive') ?? 'COPY'])
     if (value !== 'COPY' && value !== 'REPLACE') throw new S3Error('InvalidArgument', `Unknown directive "${value}".`);
-  if (directive === 'REPLACE') return given;
-  const attributes = given.meta.filter(([name]) => isAttributeName(name));
+  if (directive === 'REPLACE') return requestHeaders;
+  const attributes = requestHeaders.meta.filter(([name]) => isAttributeName(name));
   const meta = [...userMeta(record), ...amendedMeta({ meta: attributes }, pickAttributes(record, COPIED_ATTRIBUTES))];
   return { contentType: record.contentType, meta };
 }
@@ -247,17 +250,17 @@ export async function storeCopy(
   range: ByteRange = { offset: 0, length: found.size },
 ): Promise<{ outcome: ObjectPutOutcome; etag: string; checksum: string | null }> {
   const md5 = createHash('md5');
-  const running = algorithm === null ? null : startChecksum(algorithm);
+  const hasher = algorithm === null ? null : startChecksum(algorithm);
   const update = (bytes: Buffer): void => {
     md5.update(bytes);
-    running?.update(bytes);
+    hasher?.update(bytes);
   };
   let etag = '';
   let checksum: string | null = null;
   const metaOfBody = (): Meta => {
     etag = md5.digest('hex');
-    if (algorithm !== null && running !== null)
-      checksum = checksumText({ algorithm, type: 'FULL_OBJECT', value: running.digest().toString('base64') });
+    if (algorithm !== null && hasher !== null)
+      checksum = checksumText({ algorithm, type: 'FULL_OBJECT', value: hasher.digest().toString('base64') });
     return attributesMeta({ etag, checksum });
   };
   const reader = found.open(range);
@@ -269,11 +272,11 @@ export async function storeCopy(
   }
   const source: typeof reader = {
     next: async () => {
-      const piece = await reader.next();
-      if (piece !== null) update(piece);
-      return piece;
+      const chunk = await reader.next();
+      if (chunk !== null) update(chunk);
+      return chunk;
     },
-    free: (piece) => reader.free?.(piece),
+    free: (chunk) => reader.free?.(chunk),
     cancel: () => reader.cancel(),
   };
   const write = { ...headers, source, expectedSize: range.length, verify: () => null, metaOfBody };

@@ -1,5 +1,5 @@
 /**
- * Rules by which pages of other sites may use a bucket: as a document, and applied to a request.
+ * Parses, serializes and evaluates bucket CORS rules.
  * Source: [S3] "Using cross-origin resource sharing (CORS)"; [Fetch] "HTTP CORS protocol".
  */
 import type { Bucket, CorsRule } from '../../model/objects/bucket.ts';
@@ -7,10 +7,12 @@ import { S3Error } from '../../model/objects/s3-error.ts';
 import type { S3Request } from './s3-request.ts';
 import type { XmlElement, XmlNode } from './xml.ts';
 
-/** Each is compared with every AllowedHeader, without authentication. */
-const PREFLIGHT_HEADERS_MAX = 100;
-/** Of a rule's method and exposed header lists. They are in every response, whose headers no memory limit counts. */
-const RESPONSE_LIST_BYTES_MAX = 4096;
+/** Bounds the work of an unauthenticated preflight, which compares each header with every AllowedHeader. */
+const MAX_PREFLIGHT_HEADERS = 100;
+/**
+ * Limits a rule's method and exposed header lists. Every response repeats them, and no memory budget covers headers.
+ */
+const MAX_RESPONSE_LIST_BYTES = 4096;
 const METHODS = ['GET', 'PUT', 'POST', 'DELETE', 'HEAD'];
 
 /** @throws S3Error InvalidRequest. */
@@ -22,11 +24,11 @@ export function parseCors(root: XmlElement): readonly CorsRule[] {
         throw new S3Error('InvalidRequest', `${name} "${text.slice(0, 100)}" ${requirement}.`);
       });
     const isPattern = (text: string): boolean => text.indexOf('*') === text.lastIndexOf('*');
-    const listed = [...rule.all('AllowedMethod'), ...rule.all('ExposeHeader')].map(({ text }) => text).join(', ');
-    if (listed.length > RESPONSE_LIST_BYTES_MAX)
+    const headerValues = [...rule.all('AllowedMethod'), ...rule.all('ExposeHeader')].map(({ text }) => text).join(', ');
+    if (headerValues.length > MAX_RESPONSE_LIST_BYTES)
       throw new S3Error(
         'InvalidRequest',
-        `The AllowedMethod and ExposeHeader values of a rule exceed ${RESPONSE_LIST_BYTES_MAX} bytes.`,
+        `The AllowedMethod and ExposeHeader values of a rule exceed ${MAX_RESPONSE_LIST_BYTES} bytes.`,
       );
     return {
       id: rule.textOf('ID'),
@@ -41,7 +43,7 @@ export function parseCors(root: XmlElement): readonly CorsRule[] {
 }
 
 export function corsDocument(rules: readonly CorsRule[]): XmlNode {
-  const each = (name: string, texts: readonly string[]): readonly XmlNode[] =>
+  const toNodes = (name: string, texts: readonly string[]): readonly XmlNode[] =>
     texts.map((text): XmlNode => [name, text]);
   return [
     'CORSConfiguration',
@@ -49,23 +51,23 @@ export function corsDocument(rules: readonly CorsRule[]): XmlNode {
       'CORSRule',
       [
         id === null ? null : ['ID', id],
-        ...each('AllowedMethod', methods),
-        ...each('AllowedOrigin', origins),
-        ...each('AllowedHeader', headers),
-        ...each('ExposeHeader', exposedHeaders),
+        ...toNodes('AllowedMethod', methods),
+        ...toNodes('AllowedOrigin', origins),
+        ...toNodes('AllowedHeader', headers),
+        ...toNodes('ExposeHeader', exposedHeaders),
         maxAgeSeconds === null ? null : ['MaxAgeSeconds', maxAgeSeconds],
       ],
     ]),
   ];
 }
 
-/** Sets what the page's browser wants to see, if a rule allows the request. */
+/** Sets the CORS response headers if a rule matches the request. */
 export function allowOrigin(request: Pick<S3Request, 'header' | 'exchange' | 'req'>, bucket: Bucket): void {
   const origin = request.header('origin');
   if (origin === null) return;
-  // Who asks on behalf of a later request gets the answer for that one.
+  // As on AWS, Access-Control-Request-Method takes precedence over the actual method.
   const method = request.header('access-control-request-method') ?? request.req.method ?? '';
-  const rule = bucket.cors.find((one) => isOriginOf(one, origin) && one.methods.includes(method));
+  const rule = bucket.cors.find((candidate) => matchesOrigin(candidate, origin) && candidate.methods.includes(method));
   if (rule === undefined) return;
   const { res } = request.exchange;
   for (const [name, value] of corsHeaders(rule, origin)) res.setHeader(name, value);
@@ -76,52 +78,58 @@ const PREFLIGHT_DENIED =
   'CORSResponse: This CORS request is not allowed. This is usually because the evalution of Origin, request method / ' +
   "Access-Control-Request-Method or Access-Control-Request-Headers are not whitelisted by the resource's CORS spec.";
 
-/** Answers a browser that asks before it sends the request. AccessForbidden. */
+/**
+ * Responds to a CORS preflight request.
+ *
+ * @throws S3Error BadRequest, or AccessForbidden if no rule matches.
+ */
 export function answerPreflight(request: S3Request, bucket: Bucket): void {
   const origin = request.header('origin');
   const method = request.header('access-control-request-method');
   if (origin === null || method === null)
     throw new S3Error('BadRequest', 'Insufficient information. Origin request header needed.');
-  const wanted = (request.header('access-control-request-headers') ?? '')
+  const requestedHeaders = (request.header('access-control-request-headers') ?? '')
     .split(',')
     .map((name) => name.trim().toLowerCase())
     .filter((name) => name !== '');
-  if (wanted.length > PREFLIGHT_HEADERS_MAX)
-    throw new S3Error('BadRequest', `A preflight request may name at most ${PREFLIGHT_HEADERS_MAX} headers.`);
+  if (requestedHeaders.length > MAX_PREFLIGHT_HEADERS)
+    throw new S3Error('BadRequest', `A preflight request may name at most ${MAX_PREFLIGHT_HEADERS} headers.`);
   const rule = bucket.cors.find(
-    (one) =>
-      isOriginOf(one, origin) &&
-      one.methods.includes(method) &&
-      wanted.every((name) => one.headers.some((pattern) => isLike(name, pattern.toLowerCase()))),
+    (candidate) =>
+      matchesOrigin(candidate, origin) &&
+      candidate.methods.includes(method) &&
+      requestedHeaders.every((name) =>
+        candidate.headers.some((pattern) => matchesPattern(name, pattern.toLowerCase())),
+      ),
   );
   if (rule === undefined)
     throw new S3Error('AccessForbidden', PREFLIGHT_DENIED, {
       details: { Method: method, ResourceType: 'BUCKET' },
     });
   const headers = corsHeaders(rule, origin).flat();
-  if (wanted.length > 0) headers.push('access-control-allow-headers', wanted.join(', '));
+  if (requestedHeaders.length > 0) headers.push('access-control-allow-headers', requestedHeaders.join(', '));
   request.answer(200, headers);
 }
 
 function corsHeaders(rule: CorsRule, origin: string): [string, string][] {
-  const isForAll = rule.origins.includes('*');
+  const allowsAnyOrigin = rule.origins.includes('*');
   const headers: [string, string][] = [
-    ['access-control-allow-origin', isForAll ? '*' : origin],
+    ['access-control-allow-origin', allowsAnyOrigin ? '*' : origin],
     ['access-control-allow-methods', rule.methods.join(', ')],
     ['vary', 'Origin, Access-Control-Request-Headers, Access-Control-Request-Method'],
   ];
-  if (!isForAll) headers.push(['access-control-allow-credentials', 'true']);
+  if (!allowsAnyOrigin) headers.push(['access-control-allow-credentials', 'true']);
   if (rule.exposedHeaders.length > 0) headers.push(['access-control-expose-headers', rule.exposedHeaders.join(', ')]);
   if (rule.maxAgeSeconds !== null) headers.push(['access-control-max-age', String(rule.maxAgeSeconds)]);
   return headers;
 }
 
-function isOriginOf({ origins }: CorsRule, origin: string): boolean {
-  return origins.some((pattern) => isLike(origin, pattern));
+function matchesOrigin({ origins }: CorsRule, origin: string): boolean {
+  return origins.some((pattern) => matchesPattern(origin, pattern));
 }
 
-/** One "*" stands for any text. */
-function isLike(text: string, pattern: string): boolean {
+/** Matches a pattern that contains at most one "*" wildcard. */
+function matchesPattern(text: string, pattern: string): boolean {
   const at = pattern.indexOf('*');
   if (at < 0) return text === pattern;
   const end = pattern.slice(at + 1);

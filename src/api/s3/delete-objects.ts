@@ -1,4 +1,4 @@
-/** DeleteObjects: up to a thousand keys or versions in one request, each decided on its own. */
+/** DeleteObjects: deletes up to 1,000 keys or versions, each authorized separately. */
 import type { Budget } from '../../model/access/wildcard.ts';
 import { OBJECT_NAME_BYTES_MAX } from '../../common/domain/limits.ts';
 import { compareNames } from '../../common/domain/name-order.ts';
@@ -13,58 +13,57 @@ import { accessDenied, parseKey, type S3Request } from './s3-request.ts';
 import { withDocumentMemory } from './upload-body.ts';
 import { malformed, parseXmlInSlices, type XmlElement, type XmlNode } from './xml.ts';
 
-const DOCUMENT_BYTES_MAX = 4 * 2 ** 20;
-/** It is read before anything is known of the rights, and a long one takes a second. */
-const STRANGERS_BYTES_MAX = 256 * 1024;
+const MAX_BODY_BYTES = 4 * 2 ** 20;
+/** The body is parsed before any key is authorized, and a maximum-size body takes about a second. */
+const MAX_ANONYMOUS_BODY_BYTES = 256 * 1024;
 /** About 50 ms of policy evaluation for all keys of an anonymous request. Keys beyond it are denied. */
-const ANONYMOUS_POLICY_STEPS_MAX = 20_000_000;
-/** The most bytes that each byte value takes in the response. */
+const MAX_ANONYMOUS_POLICY_STEPS = 20_000_000;
+/** Maximum length of each byte value after XML escaping. */
 const ESCAPED_LENGTHS = Uint8Array.from({ length: 256 }, (_, byte) =>
   byte < 0x20 || '"&<>'.includes(String.fromCharCode(byte)) ? 6 : 1,
 );
-/** Objects deleted side by side. */
-const DELETES_MAX = 16;
-/** The elements beside a key that make a condition, as the headers of a single DELETE. */
-const CONDITIONS: Readonly<Record<string, string>> = {
+const DELETE_CONCURRENCY = 16;
+/** Maps each conditional header of DeleteObject to the equivalent child of an Object element. */
+const CONDITION_ELEMENTS: Readonly<Record<string, string>> = {
   'if-match': 'ETag',
   'x-amz-if-match-last-modified-time': 'LastModifiedTime',
   'x-amz-if-match-size': 'Size',
 };
 
-export async function deleteObjects(request: S3Request, addressed: Bucket): Promise<void> {
-  const bytesMax = request.principal.kind === 'anonymous' ? STRANGERS_BYTES_MAX : DOCUMENT_BYTES_MAX;
+export async function deleteObjects(request: S3Request, initialBucket: Bucket): Promise<void> {
+  const bytesMax = request.principal.kind === 'anonymous' ? MAX_ANONYMOUS_BODY_BYTES : MAX_BODY_BYTES;
   const body = await request.body(bytesMax);
-  const byteCount = responseBytes(body);
+  const byteCount = estimateResponseBytes(body);
   request.exchange.reserveMemory(byteCount);
   await withDocumentMemory(request, byteCount, body.length, () =>
-    request.exchange.runBulkWrite('keys', () => deleteListed(request, addressed, body)),
+    request.exchange.runBulkWrite('keys', () => deleteEntries(request, initialBucket, body)),
   );
 }
 
 /** Estimates the size of the response, which repeats the keys and escapes some characters with up to six bytes. */
-function responseBytes(body: Buffer): number {
+function estimateResponseBytes(body: Buffer): number {
   // The "<" and ">" of markup are counted too, which covers the elements that the response adds.
   let sum = 0;
   for (let at = 0; at < body.length; at++) sum += ESCAPED_LENGTHS[body[at] as number] as number;
   return sum;
 }
 
-async function deleteListed(request: S3Request, addressed: Bucket, body: Buffer): Promise<void> {
+async function deleteEntries(request: S3Request, initialBucket: Bucket, body: Buffer): Promise<void> {
   const root = await parseXmlInSlices(body, 'Delete', request.exchange.clock);
   // The policy or ACL may have changed while the body arrived.
-  const bucket = await request.reload(addressed);
+  const bucket = await request.reload(initialBucket);
   const objects = root.all('Object');
   if (objects.some((object) => object.textOf('Key') === '')) throw malformed('Key must not be empty');
   const isQuiet = root.textOf('Quiet') === 'true';
   const results: XmlNode[] = [];
-  const budget = { steps: request.principal.kind === 'anonymous' ? ANONYMOUS_POLICY_STEPS_MAX : Infinity };
-  // Versions of one key have to go one after the other.
+  const budget = { steps: request.principal.kind === 'anonymous' ? MAX_ANONYMOUS_POLICY_STEPS : Infinity };
+  // Versions of the same key must be deleted sequentially.
   const byKey = Map.groupBy(objects, (object) => object.need('Key').text);
   const queue = [...byKey.entries()].sort(([a], [b]) => compareNames(a, b));
   const worker = async (): Promise<void> => {
     for (let next = queue.shift(); next !== undefined; next = queue.shift())
       for (const object of next[1]) {
-        const node = await result(request, bucket, object, budget);
+        const node = await deleteEntry(request, bucket, object, budget);
         results.push(node);
         // A denied key involves no I/O, so without this a thousand policy evaluations would block the event loop.
         if (node?.[0] === 'Error' && bucket.policy !== null)
@@ -73,13 +72,13 @@ async function deleteListed(request: S3Request, addressed: Bucket, body: Buffer)
           });
       }
   };
-  await Promise.all(Array.from({ length: DELETES_MAX }, worker));
+  await Promise.all(Array.from({ length: DELETE_CONCURRENCY }, worker));
   request.answerXml(['DeleteResult', results.filter((node) => !isQuiet || node?.[0] === 'Error')]);
 }
 
-async function result(
+async function deleteEntry(
   request: S3Request,
-  addressed: Bucket,
+  initialBucket: Bucket,
   object: XmlElement,
   sharedBudget: Budget,
 ): Promise<XmlNode> {
@@ -93,7 +92,7 @@ async function result(
     if (versionId !== null && !isVersionId(versionId))
       throw new S3Error('NoSuchVersion', 'Invalid version id specified');
     await request.exchange.recheckAccess();
-    const bucket = await request.reload(addressed);
+    const bucket = await request.reload(initialBucket);
     const { store, principal, valuesOf } = request;
     const permit = await store.gatekeeper.permit(
       { principal, action, valuesOf, versionId, sharedBudget },
@@ -103,7 +102,7 @@ async function result(
     );
     if (permit === null) throw accessDenied();
     isAuthorized = true;
-    const condition = deleteCondition((header) => object.textOf(CONDITIONS[header] ?? ''));
+    const condition = deleteCondition((header) => object.textOf(CONDITION_ELEMENTS[header] ?? ''));
     const deleted = await deleteOne(request, permit, bucket, { versionId, condition });
     const createdVersionId = deleted.isMarker && versionId === null ? deleted.versionId : null;
     const fields = { action, key, versionId, createdVersionId, deleteMarker: deleted.isMarker || undefined };

@@ -1,4 +1,4 @@
-/** Headers that ask for encryption, and those that tell of it. */
+/** Request and response headers for server-side encryption: SSE-S3, SSE-KMS and SSE-C. */
 import { createHash } from 'node:crypto';
 import type { Permit } from '../../model/access/decision.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
@@ -13,15 +13,14 @@ import {
 import { S3Error } from '../../model/objects/s3-error.ts';
 import type { S3Request } from './s3-request.ts';
 
-const SERVICE = 'x-amz-server-side-encryption';
-const CUSTOMER = `${SERVICE}-customer`;
-const COPY_SOURCE_CUSTOMER = 'x-amz-copy-source-server-side-encryption-customer';
+const SSE_HEADER = 'x-amz-server-side-encryption';
+const SSE_C_PREFIX = `${SSE_HEADER}-customer`;
+const COPY_SOURCE_SSE_C_PREFIX = 'x-amz-copy-source-server-side-encryption-customer';
 const ALGORITHM = 'AES256';
-/** A key that has a name. The service has every name: its keys come from the cluster secret. */
+/** There is no external KMS. Any key ID is accepted, and its key is derived from the cluster secret. */
 export const NAMED = 'aws:kms';
-const KEY_NAME = `${SERVICE}-aws-kms-key-id`;
-/** The name of a key that was asked for without one. */
-const COMMON_NAME = 'aws/s3';
+const KMS_KEY_ID_HEADER = `${SSE_HEADER}-aws-kms-key-id`;
+const DEFAULT_KMS_KEY_ID = 'aws/s3';
 
 /**
  * Returns a KMS key ID, or the default one if `text` is empty.
@@ -29,13 +28,17 @@ const COMMON_NAME = 'aws/s3';
  * @throws S3Error InvalidArgument if it could not be returned in a response header.
  */
 export function parseKmsKeyId(text: string): string {
-  if (/^[\x21-\x7e]{0,2048}$/.test(text)) return text === '' ? COMMON_NAME : text;
+  if (/^[\x21-\x7e]{0,2048}$/.test(text)) return text === '' ? DEFAULT_KMS_KEY_ID : text;
   throw new S3Error('InvalidArgument', 'A KMS key ID has at most 2048 printable ASCII characters.');
 }
 
-/** The key that the client sends for an object; null: it sends none. InvalidArgument, InvalidRequest. */
-export function customerKey(request: S3Request, of: 'object' | 'copy source' = 'object'): CustomerKey | null {
-  const prefix = of === 'object' ? CUSTOMER : COPY_SOURCE_CUSTOMER;
+/**
+ * Parses the SSE-C headers. Returns null if there are none.
+ *
+ * @throws S3Error InvalidArgument or InvalidEncryptionAlgorithmError.
+ */
+export function customerKey(request: S3Request, target: 'object' | 'copy source' = 'object'): CustomerKey | null {
+  const prefix = target === 'object' ? SSE_C_PREFIX : COPY_SOURCE_SSE_C_PREFIX;
   const algorithm = request.header(`${prefix}-algorithm`);
   const encodedKey = request.header(`${prefix}-key`);
   const md5 = request.header(`${prefix}-key-md5`);
@@ -61,49 +64,63 @@ export function customerKey(request: S3Request, of: 'object' | 'copy source' = '
   return { key, md5 };
 }
 
-/** What a new object is encrypted with; null: nothing. InvalidArgument, NotImplemented. */
+/**
+ * Creates the cipher for a new object from the request headers or the bucket default. Returns null for no encryption.
+ *
+ * @throws S3Error InvalidArgument or NotImplemented.
+ */
 export async function newObjectCipher(request: S3Request, permit: Permit, bucket: Bucket): Promise<BodyCipher | null> {
   const customer = customerKey(request);
-  const service = request.header(SERVICE);
-  if (customer !== null && service !== null)
+  const sseAlgorithm = request.header(SSE_HEADER);
+  if (customer !== null && sseAlgorithm !== null)
     throw new S3Error(
       'InvalidArgument',
       'Server Side Encryption with Customer provided key is incompatible with the encryption method specified',
     );
-  const keyName = request.header(KEY_NAME);
-  if (service !== null && service !== ALGORITHM && service !== NAMED)
+  const keyName = request.header(KMS_KEY_ID_HEADER);
+  if (sseAlgorithm !== null && sseAlgorithm !== ALGORITHM && sseAlgorithm !== NAMED)
     throw new S3Error('InvalidArgument', 'The encryption method specified is not supported');
-  if (service !== NAMED && keyName !== null && keyName !== '')
-    throw new S3Error('InvalidArgument', 'A key id of a key service needs x-amz-server-side-encryption: aws:kms.');
-  const wanted =
+  if (sseAlgorithm !== NAMED && keyName !== null && keyName !== '')
+    throw new S3Error('InvalidArgument', 'A KMS key ID requires x-amz-server-side-encryption: aws:kms.');
+  const keySource =
     customer ??
-    (service === null ? bucket.encryption : { keyName: service === NAMED ? parseKmsKeyId(keyName ?? '') : null });
-  return wanted === null ? null : await request.store.objects.newCipher(permit, wanted);
+    (sseAlgorithm === null
+      ? bucket.encryption
+      : { keyName: sseAlgorithm === NAMED ? parseKmsKeyId(keyName ?? '') : null });
+  return keySource === null ? null : await request.store.objects.newCipher(permit, keySource);
 }
 
-/** Sizes and digests of an object that a client encrypted are for who has its key. InvalidRequest. */
+/**
+ * Requires the SSE-C key before the size and checksums of an SSE-C object are disclosed.
+ *
+ * @throws S3Error InvalidRequest.
+ */
 export async function checkCustomerKey(request: S3Request, permit: Permit, record: LiveRecord): Promise<void> {
   if (encryptionOf(record)?.customerMd5 === null) return;
   await request.store.objects.cipherOf(permit, record, customerKey(request));
 }
 
-/** A read can't say how to encrypt. InvalidArgument. */
+/**
+ * Rejects x-amz-server-side-encryption on a read.
+ *
+ * @throws S3Error InvalidArgument.
+ */
 export function refuseNewCipher(request: S3Request): void {
-  if (request.header(SERVICE) !== null)
-    throw new S3Error('InvalidArgument', `${SERVICE} is not applicable to reads: the object is as it was written.`);
+  if (request.header(SSE_HEADER) !== null)
+    throw new S3Error('InvalidArgument', `The ${SSE_HEADER} header is not valid for read requests.`);
 }
 
 export function encryptionHeaders(record: Pick<LiveRecord, 'meta'>): string[] {
-  return headersOf(encryptionOf(record));
+  return toHeaders(encryptionOf(record));
 }
 
 export function cipherHeaders(cipher: BodyCipher | null): string[] {
-  return headersOf(cipher?.encryption ?? null);
+  return toHeaders(cipher?.encryption ?? null);
 }
 
-function headersOf(encryption: Encryption | null): string[] {
+function toHeaders(encryption: Encryption | null): string[] {
   if (encryption === null) return [];
   const { customerMd5, keyName = null } = encryption;
-  if (customerMd5 !== null) return [`${CUSTOMER}-algorithm`, ALGORITHM, `${CUSTOMER}-key-md5`, customerMd5];
-  return keyName === null ? [SERVICE, ALGORITHM] : [SERVICE, NAMED, KEY_NAME, keyName];
+  if (customerMd5 !== null) return [`${SSE_C_PREFIX}-algorithm`, ALGORITHM, `${SSE_C_PREFIX}-key-md5`, customerMd5];
+  return keyName === null ? [SSE_HEADER, ALGORITHM] : [SSE_HEADER, NAMED, KMS_KEY_ID_HEADER, keyName];
 }

@@ -13,7 +13,7 @@ export async function findUser({ service }: S3Request, nameOrId: string): Promis
 }
 
 /**
- * Binds the user names in a new policy to canonical IDs. A deleted user whom the current policy names stays valid, so
+ * Binds the user names in a new policy to canonical IDs. A deleted user named in the current policy stays valid, so
  * that a policy can be read, edited and written back.
  *
  * @throws S3Error MalformedPolicy if a principal does not exist, or if a Deny names an administrator.

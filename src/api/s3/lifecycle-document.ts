@@ -8,7 +8,7 @@ import { isoDate, parseIsoDate } from './dates.ts';
 import { checkTags, parseTags } from './tag-document.ts';
 import { malformed, type XmlElement, type XmlNode } from './xml.ts';
 
-const ID_CHARACTERS_MAX = 255;
+const MAX_ID_LENGTH = 255;
 
 /**
  * @param newId - Generates an ID for a rule that has none.
@@ -23,11 +23,14 @@ export function parseLifecycle(root: XmlElement, newId: () => string): readonly 
 
 function parseRule(rule: XmlElement, newId: () => string): LifecycleRule {
   const id = rule.textOf('ID') ?? '';
-  if (id.length > ID_CHARACTERS_MAX)
-    throw new S3Error('InvalidArgument', `ID length should not exceed allowed limit of ${ID_CHARACTERS_MAX}`);
+  if (id.length > MAX_ID_LENGTH)
+    throw new S3Error('InvalidArgument', `ID length should not exceed allowed limit of ${MAX_ID_LENGTH}`);
   const status = rule.oneOf('Status', ['Enabled', 'Disabled']);
   if (rule.all('Transition').map(parseDate).length > 0)
-    throw new S3Error('NotImplemented', 'Transition is not supported: all storage classes are stored alike.');
+    throw new S3Error(
+      'NotImplemented',
+      'Transition is not supported because all storage classes use the same storage.',
+    );
   const filter = parseFilter(rule);
   const expiration = parseExpiration(rule.child('Expiration'));
   const noncurrent = parseNoncurrentExpiration(rule.child('NoncurrentVersionExpiration'));

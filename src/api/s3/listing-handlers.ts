@@ -1,4 +1,3 @@
-/** Listings of a bucket: ListObjects, ListObjectsV2 and ListObjectVersions. */
 import type { Permit } from '../../model/access/decision.ts';
 import { attributeOf, etagOf, modifiedMs, sizeOf } from '../../model/objects/attributes.ts';
 import type { Bucket } from '../../model/objects/bucket.ts';
@@ -20,7 +19,7 @@ import { isoDate } from './dates.ts';
 import type { S3Request } from './s3-request.ts';
 import type { XmlNode } from './xml.ts';
 
-const KEYS_MAX = 1000;
+const MAX_KEYS = 1000;
 
 interface Listing {
   readonly prefix: string;
@@ -36,13 +35,17 @@ function parseListing(request: S3Request): Listing {
   return {
     prefix: query.get('prefix') ?? '',
     delimiter: delimiter === '' ? null : delimiter,
-    limit: Math.min(request.number('max-keys', KEYS_MAX, 0, 2 ** 31 - 1), KEYS_MAX),
+    limit: Math.min(request.number('max-keys', MAX_KEYS, 0, 2 ** 31 - 1), MAX_KEYS),
     encode: encoder(request),
     isEncoded: query.get('encoding-type') === 'url',
   };
 }
 
-/** How names leave: as they are, or percent-encoded but for slashes. InvalidArgument. */
+/**
+ * Returns the key encoder that encoding-type selects: identity, or percent-encoding that preserves slashes.
+ *
+ * @throws S3Error InvalidArgument.
+ */
 export function encoder({ query }: S3Request): (text: string) => string {
   const type = query.get('encoding-type');
   if (type === undefined) return (text) => text;
@@ -57,16 +60,15 @@ function escapeCharacter(character: string): string {
   return `%${character.charCodeAt(0).toString(16).toUpperCase()}`;
 }
 
-/** The first version of the listing, which goes on by names. */
 export async function listObjects(request: S3Request, _permit: Permit, bucket: Bucket): Promise<void> {
   const listing = parseListing(request);
   const { prefix, encode } = listing;
   const marker = request.query.get('marker') ?? '';
-  await answerKeys(request, bucket, listing, {
+  await respondWithKeys(request, bucket, listing, {
     after: marker === '' ? null : resolveMarker(marker, listing),
     hasOwner: true,
     own: ({ next }) => [
-      // The only name that this version leaves as it is.
+      // As on AWS, ListObjects (V1) does not encode Prefix.
       ['Prefix', prefix],
       ['Marker', encode(marker)],
       next === null ? null : ['NextMarker', encode(next.text)],
@@ -82,7 +84,7 @@ export async function listObjectsV2(request: S3Request, _permit: Permit, bucket:
     throw new S3Error('InvalidArgument', 'Invalid List Type specified in Request');
   const token = query.get('continuation-token');
   const startAfter = query.get('start-after') ?? '';
-  await answerKeys(request, bucket, listing, {
+  await respondWithKeys(request, bucket, listing, {
     after:
       token !== undefined && token !== ''
         ? parseToken(token)
@@ -94,37 +96,39 @@ export async function listObjectsV2(request: S3Request, _permit: Permit, bucket:
       ['Prefix', encode(prefix)],
       startAfter === '' ? null : ['StartAfter', encode(startAfter)],
       token === undefined ? null : ['ContinuationToken', token],
-      next === null ? null : ['NextContinuationToken', tokenOf(next)],
+      next === null ? null : ['NextContinuationToken', encodeToken(next)],
       ['KeyCount', objects.length + commonPrefixes.length],
     ],
   });
 }
 
-interface KeysAnswer {
+interface KeyListingOptions {
   readonly after: ListPlace | null;
   readonly hasOwner: boolean;
-  /** What only this version of the listing says. */
+  /** Returns the response elements that differ between V1 and V2. */
   readonly own: (page: KeysPage) => readonly XmlNode[];
 }
 
-async function answerKeys(
+async function respondWithKeys(
   request: S3Request,
   bucket: Bucket,
   listing: Listing,
-  { after, hasOwner, own }: KeysAnswer,
+  { after, hasOwner, own }: KeyListingOptions,
 ): Promise<void> {
   const { objects } = request.store;
   const { prefix, delimiter, limit, encode } = listing;
-  const wanted = { bucket: bucket.name, prefix, delimiter, limit, after };
-  const page = await request.exchange.runListing(limit, () => listKeys((ask) => objects.list(ask), wanted));
+  const options = { bucket: bucket.name, prefix, delimiter, limit, after };
+  const page = await request.exchange.runListing(limit, () =>
+    listKeys((listRequest) => objects.list(listRequest), options),
+  );
   const contents = page.objects.map(({ key, record }): XmlNode => [
     'Contents',
-    [['Key', encode(key)], ...entry(record), hasOwner ? ownerOf(record, bucket) : null],
+    [['Key', encode(key)], ...objectNodes(record), hasOwner ? objectOwnerNode(record, bucket) : null],
   ]);
   request.answerXml(['ListBucketResult', pageNodes(bucket, listing, page, own(page), contents)]);
 }
 
-/** What all listings have in common. */
+/** Builds the response elements that all object listings share. */
 function pageNodes(
   bucket: Bucket,
   { delimiter, limit, encode, isEncoded }: Listing,
@@ -144,7 +148,7 @@ function pageNodes(
   ];
 }
 
-function tokenOf({ kind, text }: ListPlace): string {
+function encodeToken({ kind, text }: ListPlace): string {
   return Buffer.from(`${kind === 'key' ? 'k' : 'g'}${text}`).toString('base64url');
 }
 
@@ -155,7 +159,7 @@ function parseToken(token: string): ListPlace {
   return { kind, text: text.slice(1) };
 }
 
-function entry(record: LiveRecord): readonly XmlNode[] {
+function objectNodes(record: LiveRecord): readonly XmlNode[] {
   const checksum = parseChecksum(attributeOf(record, 'checksum'));
   return [
     ['LastModified', isoDate(modifiedMs(record))],
@@ -167,7 +171,7 @@ function entry(record: LiveRecord): readonly XmlNode[] {
   ];
 }
 
-function ownerOf(record: LiveRecord, bucket: Bucket): XmlNode {
+function objectOwnerNode(record: LiveRecord, bucket: Bucket): XmlNode {
   return ownerNode(objectOwnerOf(record, bucket));
 }
 
@@ -182,10 +186,10 @@ export async function listObjectVersions(request: S3Request, _permit: Permit, bu
   if (versionMarker !== '' && !isVersionId(versionMarker))
     throw new S3Error('InvalidArgument', 'Invalid version id specified');
   const after = keyMarker === '' ? null : { key: keyMarker, versionId: versionMarker === '' ? null : versionMarker };
-  const wanted = { bucket: bucket.name, prefix, delimiter, limit, after };
-  // It holds one page each of current and noncurrent versions.
+  const options = { bucket: bucket.name, prefix, delimiter, limit, after };
+  // Holds one page each of current and noncurrent versions in memory.
   const page = await request.exchange.runListing(2 * limit, () =>
-    listVersions({ list: (ask) => listWithoutUserMeta(store.registers, ask) }, wanted),
+    listVersions({ list: (listRequest) => listWithoutUserMeta(store.registers, listRequest) }, options),
   );
   const { next } = page;
   const own: readonly XmlNode[] = [
@@ -201,8 +205,8 @@ export async function listObjectVersions(request: S3Request, _permit: Permit, bu
       ['Key', encode(key)],
       ['VersionId', versionId],
       ['IsLatest', isLatest],
-      ...(isMarker ? [['LastModified', isoDate(modifiedMs(record))] as const] : entry(record)),
-      ownerOf(record, bucket),
+      ...(isMarker ? [['LastModified', isoDate(modifiedMs(record))] as const] : objectNodes(record)),
+      objectOwnerNode(record, bucket),
     ],
   ]);
   request.answerXml(['ListVersionsResult', pageNodes(bucket, listing, page, own, versions)]);

@@ -1,4 +1,3 @@
-/** The multipart upload operations. */
 import type { Permit } from '../../model/access/decision.ts';
 import { LIST_PAGE_MAX } from '../../common/domain/limits.ts';
 import { compareNames } from '../../common/domain/name-order.ts';
@@ -38,14 +37,14 @@ import type { S3Request } from './s3-request.ts';
 import { parseXmlBody, UploadBody } from './upload-body.ts';
 import { malformed, type XmlElement, type XmlNode } from './xml.ts';
 
-/** Bytes of the document that completes 10,000 parts, each with a checksum. */
-const COMPLETE_BYTES_MAX = 4 * 2 ** 20;
+/** Fits 10,000 parts, each with a checksum. */
+const MAX_COMPLETION_BYTES = 4 * 2 ** 20;
 
 export async function beginUpload(request: S3Request, permit: Permit, bucket: Bucket): Promise<void> {
   const headers = await storedHeaders(request, permit, bucket);
   const precondition = parsePrecondition(request);
   const algorithm = parseAlgorithm(request.header('x-amz-checksum-algorithm'));
-  const type = checksumType(parseChecksumType(request), algorithm);
+  const type = resolveChecksumType(parseChecksumType(request), algorithm);
   const cipher = await newObjectCipher(request, permit, bucket);
   const encryption = cipher === null ? null : JSON.stringify(cipher.encryption);
   const upload = await request.store.uploads.begin({
@@ -60,7 +59,8 @@ export async function beginUpload(request: S3Request, permit: Permit, bucket: Bu
     checksum: algorithm === null ? null : { algorithm, type },
     ...(precondition !== null && { precondition }),
   });
-  const chosen = algorithm === null ? [] : ['x-amz-checksum-algorithm', algorithm, 'x-amz-checksum-type', type];
+  const checksumHeaders =
+    algorithm === null ? [] : ['x-amz-checksum-algorithm', algorithm, 'x-amz-checksum-type', type];
   request.answerXml(
     [
       'InitiateMultipartUploadResult',
@@ -70,29 +70,32 @@ export async function beginUpload(request: S3Request, permit: Permit, bucket: Bu
         ['UploadId', upload.id],
       ],
     ],
-    [...chosen, ...cipherHeaders(cipher), ...abortHeaders(request, bucket, upload)],
+    [...checksumHeaders, ...cipherHeaders(cipher), ...abortHeaders(request, bucket, upload)],
   );
 }
 
 /** Applies the default type. @throws S3Error InvalidRequest if the algorithm does not support the given type. */
-function checksumType(given: ChecksumType | null, algorithm: ChecksumAlgorithm | null): ChecksumType {
-  if (given === null) return algorithm === 'CRC64NVME' ? 'FULL_OBJECT' : 'COMPOSITE';
+function resolveChecksumType(requestedType: ChecksumType | null, algorithm: ChecksumAlgorithm | null): ChecksumType {
+  if (requestedType === null) return algorithm === 'CRC64NVME' ? 'FULL_OBJECT' : 'COMPOSITE';
   if (algorithm === null) throw new S3Error('InvalidRequest', 'x-amz-checksum-type requires x-amz-checksum-algorithm.');
-  if (given === 'COMPOSITE' ? algorithm === 'CRC64NVME' : !isCrc(algorithm))
-    throw new S3Error('InvalidRequest', `The ${given} checksum type cannot be used with the ${algorithm} algorithm.`);
-  return given;
+  if (requestedType === 'COMPOSITE' ? algorithm === 'CRC64NVME' : !isCrc(algorithm))
+    throw new S3Error(
+      'InvalidRequest',
+      `The ${requestedType} checksum type cannot be used with the ${algorithm} algorithm.`,
+    );
+  return requestedType;
 }
 
-function partCipher(request: S3Request, permit: Permit, upload: Upload): Promise<BodyCipher | null> {
+function resolvePartCipher(request: S3Request, permit: Permit, upload: Upload): Promise<BodyCipher | null> {
   const key = customerKey(request);
   verifyCustomerKey(upload, key);
   return request.store.objects.cipherOf(permit, upload, key);
 }
 
 export async function uploadPart(request: S3Request, permit: Permit): Promise<void> {
-  const number = partNumber(request);
-  const upload = await request.store.uploads.get(permit, uploadId(request));
-  const cipher = await partCipher(request, permit, upload);
+  const number = parsePartNumber(request);
+  const upload = await request.store.uploads.get(permit, getUploadId(request));
+  const cipher = await resolvePartCipher(request, permit, upload);
   const body = UploadBody.forObject(
     request,
     PART_BYTES_MAX,
@@ -117,14 +120,14 @@ export async function uploadPart(request: S3Request, permit: Permit): Promise<vo
 }
 
 export async function copyPart(request: S3Request, permit: Permit): Promise<void> {
-  const number = partNumber(request);
+  const number = parsePartNumber(request);
   const { uploads } = request.store;
-  const upload = await uploads.get(permit, uploadId(request));
+  const upload = await uploads.get(permit, getUploadId(request));
   await rejectCopyPayload(request);
   const source = await copySource(request);
   const { found } = source;
-  const range = copyRange(request.header('x-amz-copy-source-range'), found.size);
-  const cipher = await partCipher(request, permit, upload);
+  const range = parseCopyRange(request.header('x-amz-copy-source-range'), found.size);
+  const cipher = await resolvePartCipher(request, permit, upload);
   const headers = { contentType: '', meta: [] };
   const { outcome, etag, checksum } = await storeCopy(
     found,
@@ -136,32 +139,36 @@ export async function copyPart(request: S3Request, permit: Permit): Promise<void
         number,
         body.kind === 'stream'
           ? { ...body.write, cipher }
-          : { ...body.write, cipher, source: onePiece(body.bytes), expectedSize: null, verify: () => null },
+          : { ...body.write, cipher, source: toBodySource(body.bytes), expectedSize: null, verify: () => null },
       ),
     range,
   );
   if (outcome.kind !== 'stored') throw failedWrite(outcome);
-  const sum = parseChecksum(checksum);
+  const partChecksum = parseChecksum(checksum);
   request.answerXml(
     [
       'CopyPartResult',
       [
         ['ETag', `"${etag}"`],
         ['LastModified', isoDate(request.exchange.wallNow())],
-        sum === null ? null : [`Checksum${sum.algorithm}`, sum.value],
+        partChecksum === null ? null : [`Checksum${partChecksum.algorithm}`, partChecksum.value],
       ],
     ],
     [...sourceVersionHeader(source), ...cipherHeaders(cipher)],
   );
 }
 
-function onePiece(bytes: Buffer): { next(): Promise<Buffer | null> } {
-  const pieces = bytes.length === 0 ? [] : [bytes];
-  return { next: () => Promise.resolve(pieces.shift() ?? null) };
+function toBodySource(bytes: Buffer): { next(): Promise<Buffer | null> } {
+  const chunks = bytes.length === 0 ? [] : [bytes];
+  return { next: () => Promise.resolve(chunks.shift() ?? null) };
 }
 
-/** InvalidArgument, InvalidRange. */
-function copyRange(header: string | null, size: number): { offset: number; length: number } {
+/**
+ * Parses x-amz-copy-source-range.
+ *
+ * @throws S3Error InvalidArgument or InvalidRange.
+ */
+function parseCopyRange(header: string | null, size: number): { offset: number; length: number } {
   if (header === null) return { offset: 0, length: size };
   const [, first, last] = /^bytes=(\d{1,15})-(\d{1,15})$/.exec(header) ?? [];
   if (first === undefined || Number(first) > Number(last))
@@ -171,27 +178,27 @@ function copyRange(header: string | null, size: number): { offset: number; lengt
   return { offset: Number(first), length: Number(last) - Number(first) + 1 };
 }
 
-export async function completeUpload(request: S3Request, permit: Permit, settings: Bucket): Promise<void> {
-  const document = await request.body(COMPLETE_BYTES_MAX, trailingChecksum(request));
-  await request.exchange.runBulkWrite('parts', () => completeFromDocument(request, permit, settings, document));
+export async function completeUpload(request: S3Request, permit: Permit, bucketSettings: Bucket): Promise<void> {
+  const document = await request.body(MAX_COMPLETION_BYTES, trailingChecksum(request));
+  await request.exchange.runBulkWrite('parts', () => completeFromDocument(request, permit, bucketSettings, document));
 }
 
 async function completeFromDocument(
   request: S3Request,
   permit: Permit,
-  settings: Bucket,
+  bucketSettings: Bucket,
   document: Buffer,
 ): Promise<void> {
-  const wanted = wantedParts(await parseXmlBody(request, document, 'CompleteMultipartUpload'));
+  const parts = parseParts(await parseXmlBody(request, document, 'CompleteMultipartUpload'));
   const expected = {
-    size: objectSize(request),
+    size: parseObjectSize(request),
     checksum: headerChecksum(request),
     checksumType: parseChecksumType(request),
     customerKey: customerKey(request),
   };
-  const upload = await request.store.uploads.find(permit, uploadId(request));
-  if (upload !== null) await authorizeCompletion(request, await request.reload(settings), upload);
-  const completed = await request.store.uploads.complete(permit, uploadId(request), wanted, {
+  const upload = await request.store.uploads.find(permit, getUploadId(request));
+  if (upload !== null) await authorizeCompletion(request, await request.reload(bucketSettings), upload);
+  const completed = await request.store.uploads.complete(permit, getUploadId(request), parts, {
     ...writeCondition(request, upload?.precondition),
     ...expected,
     isAwaited: request.exchange.isAwaited,
@@ -210,7 +217,7 @@ async function completeFromDocument(
     ],
     [
       ...versionHeader(completed.versionId),
-      ...expirationHeader(request, settings, completed, Number(attributeOf(completed, 'size'))),
+      ...expirationHeader(request, bucketSettings, completed, Number(attributeOf(completed, 'size'))),
       ...(lacksCustomerKey(request, completed) ? [] : encryptionHeaders(completed)),
     ],
   );
@@ -220,7 +227,7 @@ function lacksCustomerKey(request: S3Request, upload: Pick<Upload, 'meta'>): boo
   return (encryptionOf(upload)?.customerMd5 ?? null) !== null && customerKey(request) === null;
 }
 
-function objectSize(request: S3Request): number | null {
+function parseObjectSize(request: S3Request): number | null {
   const text = request.header('x-amz-mp-object-size');
   if (text === null) return null;
   if (!/^\d{1,15}$/.test(text))
@@ -229,9 +236,9 @@ function objectSize(request: S3Request): number | null {
 }
 
 /** @throws S3Error MalformedXML, InvalidArgument, InvalidPartOrder */
-function wantedParts(root: XmlElement): WantedPart[] {
-  const parts = root.all('Part').map(wantedPart);
-  if (parts.length === 0) throw malformed('it has no Part');
+function parseParts(root: XmlElement): WantedPart[] {
+  const parts = root.all('Part').map(parsePart);
+  if (parts.length === 0) throw malformed('at least one Part is required');
   if (parts.length > PARTS_MAX)
     throw new S3Error('InvalidArgument', `A multipart upload has at most ${PARTS_MAX} parts, not ${parts.length}.`);
   // Dropping one of two entries with the same number would silently truncate the object.
@@ -240,9 +247,9 @@ function wantedParts(root: XmlElement): WantedPart[] {
   return parts;
 }
 
-function wantedPart(part: XmlElement): WantedPart {
+function parsePart(part: XmlElement): WantedPart {
   const number = part.integerOf('PartNumber', 1);
-  if (number === null) throw malformed('a Part has no PartNumber');
+  if (number === null) throw malformed('Part requires PartNumber');
   const etag = part.need('ETag').text.trim();
   const checksums = part.children
     .filter(({ name, text }) => name.startsWith('Checksum') && text.trim() !== '')
@@ -259,21 +266,21 @@ export async function abortUpload(request: S3Request, permit: Permit): Promise<v
     if (initiatedMs === null)
       throw new S3Error('InvalidArgument', 'x-amz-if-match-initiated-time must be an HTTP date.');
     // The initiation time of an upload ID never changes, so this check cannot go stale.
-    const { begunMs } = await uploads.get(permit, uploadId(request));
+    const { begunMs } = await uploads.get(permit, getUploadId(request));
     if (Math.floor(begunMs / 1000) * 1000 !== initiatedMs)
       throw new S3Error('PreconditionFailed', 'The multipart upload was initiated at a different time.');
   }
-  await request.exchange.runBulkWrite('parts', () => uploads.abort(permit, uploadId(request)));
+  await request.exchange.runBulkWrite('parts', () => uploads.abort(permit, getUploadId(request)));
   request.answer(204);
 }
 
-export async function listParts(request: S3Request, permit: Permit, settings: Bucket): Promise<void> {
+export async function listParts(request: S3Request, permit: Permit, bucketSettings: Bucket): Promise<void> {
   const { store, bucket, key } = request;
-  const upload = await store.uploads.get(permit, uploadId(request));
+  const upload = await store.uploads.get(permit, getUploadId(request));
   const marker = request.number('part-number-marker', 0, 0, 2 ** 31 - 1);
   const limit = Math.min(request.number('max-parts', 1000, 0, 2 ** 31 - 1), 1000);
   // A whole page of parts is read, whatever the limit.
-  const { parts, isCut } = await request.exchange.runListing(LIST_PAGE_MAX, () =>
+  const { parts, isCut: isTruncated } = await request.exchange.runListing(LIST_PAGE_MAX, () =>
     store.uploads.listParts(upload.id, Math.min(marker, PARTS_MAX), limit),
   );
   // Part checksums describe the plaintext, so they are listed only for a client that has the SSE-C key.
@@ -294,7 +301,7 @@ export async function listParts(request: S3Request, permit: Permit, settings: Bu
         // The SDK's paginator ignores IsTruncated and follows this marker until it is absent.
         next === undefined ? null : ['NextPartNumberMarker', next],
         ['MaxParts', limit],
-        ['IsTruncated', isCut],
+        ['IsTruncated', isTruncated],
         upload.checksum === null ? null : ['ChecksumAlgorithm', upload.checksum.algorithm],
         upload.checksum === null ? null : ['ChecksumType', upload.checksum.type],
         ...parts.map((part): XmlNode => [
@@ -311,7 +318,7 @@ export async function listParts(request: S3Request, permit: Permit, settings: Bu
         ]),
       ],
     ],
-    abortHeaders(request, settings, upload),
+    abortHeaders(request, bucketSettings, upload),
   );
 }
 
@@ -325,73 +332,74 @@ export async function listUploads(request: S3Request, _permit: Permit, bucket: B
   const limit = Math.min(request.number('max-uploads', 1000, 0, 2 ** 31 - 1), 1000);
   const encode = encoder(request);
   const uploads: Upload[] = [];
-  const groups: string[] = [];
-  let isCut = false;
+  const commonPrefixes: string[] = [];
+  let isTruncated = false;
   let heldBytes = 0;
   // With their metadata, the uploads of one batch can take as much memory as a page of objects.
   const runBatch = (read: () => Promise<Upload[]>): Promise<Upload[]> =>
-    request.exchange.runListing(LIST_PAGE_MAX, async () => (await read()).map(withoutHeaders));
+    request.exchange.runListing(LIST_PAGE_MAX, async () => (await read()).map(stripHeaders));
   for await (const upload of store.uploads.all(bucket.name, prefix, keyMarker, runBatch)) {
     if ((upload.bucketMs ?? bucket.createdMs) !== bucket.createdMs) continue;
-    const isBehind = compareNames(upload.key, keyMarker);
-    if (keyMarker !== '' && (isBehind < 0 || (isBehind === 0 && (idMarker === '' || upload.id <= idMarker)))) continue;
+    const order = compareNames(upload.key, keyMarker);
+    if (keyMarker !== '' && (order < 0 || (order === 0 && (idMarker === '' || upload.id <= idMarker)))) continue;
     const at = delimiter === '' ? -1 : upload.key.indexOf(delimiter, prefix.length);
-    const group = at < 0 ? null : upload.key.slice(0, at + delimiter.length);
+    const commonPrefix = at < 0 ? null : upload.key.slice(0, at + delimiter.length);
     // A common prefix that is not greater than key-marker was on an earlier page.
-    if (group !== null && (groups.at(-1) === group || compareNames(group, keyMarker) <= 0)) continue;
-    if (uploads.length + groups.length === limit) {
-      isCut = limit > 0;
+    if (commonPrefix !== null && (commonPrefixes.at(-1) === commonPrefix || compareNames(commonPrefix, keyMarker) <= 0))
+      continue;
+    if (uploads.length + commonPrefixes.length === limit) {
+      isTruncated = limit > 0;
       break;
     }
     // Each upload is read separately, so many listings can be partly built at once.
-    heldBytes += JSON.stringify(group ?? upload).length;
+    heldBytes += JSON.stringify(commonPrefix ?? upload).length;
     request.exchange.reserveMemory(heldBytes);
-    if (group === null) uploads.push(upload);
-    else groups.push(group);
+    if (commonPrefix === null) uploads.push(upload);
+    else commonPrefixes.push(commonPrefix);
   }
   const last = uploads.at(-1);
-  const lastGroup = groups.at(-1);
-  const isGroupLast = lastGroup !== undefined && (last === undefined || compareNames(lastGroup, last.key) > 0);
+  const lastPrefix = commonPrefixes.at(-1);
+  const isPrefixLast = lastPrefix !== undefined && (last === undefined || compareNames(lastPrefix, last.key) > 0);
   request.answerXml([
     'ListMultipartUploadsResult',
     [
       ['Bucket', bucket.name],
       ['KeyMarker', encode(keyMarker)],
       ['UploadIdMarker', idMarker],
-      isCut ? ['NextKeyMarker', encode(isGroupLast ? lastGroup : (last?.key ?? ''))] : null,
-      isCut ? ['NextUploadIdMarker', isGroupLast ? '' : (last?.id ?? '')] : null,
+      isTruncated ? ['NextKeyMarker', encode(isPrefixLast ? lastPrefix : (last?.key ?? ''))] : null,
+      isTruncated ? ['NextUploadIdMarker', isPrefixLast ? '' : (last?.id ?? '')] : null,
       ['Prefix', encode(prefix)],
       delimiter === '' ? null : ['Delimiter', encode(delimiter)],
       query.get('encoding-type') === 'url' ? ['EncodingType', 'url'] : null,
       ['MaxUploads', limit],
-      ['IsTruncated', isCut],
-      ...uploads.map(({ key, id, owner, storageClass: ofUpload, begunMs, checksum }): XmlNode => [
+      ['IsTruncated', isTruncated],
+      ...uploads.map(({ key, id, owner, storageClass: uploadClass, begunMs, checksum }): XmlNode => [
         'Upload',
         [
           ['Key', encode(key)],
           ['UploadId', id],
           ownerNode(owner ?? '', 'Initiator'),
           ownerNode(owner ?? ''),
-          ['StorageClass', ofUpload ?? 'STANDARD'],
+          ['StorageClass', uploadClass ?? 'STANDARD'],
           ['Initiated', isoDate(begunMs)],
           checksum === null ? null : ['ChecksumAlgorithm', checksum.algorithm],
           checksum === null ? null : ['ChecksumType', checksum.type],
         ],
       ]),
-      ...groups.map((group): XmlNode => ['CommonPrefixes', [['Prefix', encode(group)]]]),
+      ...commonPrefixes.map((commonPrefix): XmlNode => ['CommonPrefixes', [['Prefix', encode(commonPrefix)]]]),
     ],
   ]);
 }
 
-function withoutHeaders({ precondition: _precondition, ...upload }: Upload): Upload {
+function stripHeaders({ precondition: _precondition, ...upload }: Upload): Upload {
   return { ...upload, meta: [], conditionHeaders: {} };
 }
 
-function uploadId({ query }: S3Request): string {
+function getUploadId({ query }: S3Request): string {
   return query.get('uploadId') ?? '';
 }
 
-function partNumber(request: S3Request): number {
+function parsePartNumber(request: S3Request): number {
   const text = request.query.get('partNumber') ?? '';
   const number = Number(text);
   if (!/^\d+$/.test(text) || number < 1 || number > PARTS_MAX)

@@ -1,4 +1,3 @@
-/** PUT, GET, HEAD and DELETE of an object. */
 import { hash } from 'node:crypto';
 import type { Permit } from '../../model/access/decision.ts';
 import type { ByteRange, WriteCondition } from '../../common/domain/object-operation.ts';
@@ -28,7 +27,7 @@ import type { S3Request } from './s3-request.ts';
 import { headerOf } from './checksum-headers.ts';
 import { UploadBody } from './upload-body.ts';
 
-/** Bytes of a body that comes in one request; larger ones come in parts. */
+/** The S3 limit for a single PUT. Larger objects require a multipart upload. */
 export const PUT_BYTES_MAX = 5 * 2 ** 30;
 
 export async function putObject(request: S3Request, permit: Permit, bucket: Bucket): Promise<void> {
@@ -47,22 +46,23 @@ export async function putObject(request: S3Request, permit: Permit, bucket: Buck
   ]);
 }
 
-/** ETag and checksum of a body that was stored. */
+/** Returns the ETag and checksum response headers for a stored body. */
 export function storedBodyHeaders(body: UploadBody): string[] {
   const { etag = '', checksum = null } = body.attributes();
-  const sum = parseChecksum(checksum);
-  const ofChecksum = sum === null ? [] : [headerOf(sum.algorithm), sum.value, 'x-amz-checksum-type', sum.type];
-  return ['etag', `"${etag ?? ''}"`, ...ofChecksum];
+  const parsed = parseChecksum(checksum);
+  const checksumFields =
+    parsed === null ? [] : [headerOf(parsed.algorithm), parsed.value, 'x-amz-checksum-type', parsed.type];
+  return ['etag', `"${etag ?? ''}"`, ...checksumFields];
 }
 
-type Stored = Parameters<S3Request['store']['objects']['put']>[1];
+type PutOptions = Parameters<S3Request['store']['objects']['put']>[1];
 
-/** Null: the client has gone, and nothing was stored. */
+/** Stores the request body. Returns null, having stored nothing, if the client disconnected. */
 export async function storeBody(
   request: S3Request,
   permit: Permit,
   body: UploadBody,
-  write: Pick<Stored, 'contentType' | 'meta' | 'condition' | 'cipher'>,
+  write: Pick<PutOptions, 'contentType' | 'meta' | 'condition' | 'cipher'>,
 ): Promise<ObjectPutOutcome | null> {
   const { exchange, store } = request;
   const { isAwaited } = exchange;
@@ -73,9 +73,9 @@ export async function storeBody(
       exchange.metrics.aborted('upload');
       return null;
     }
-    const sha256 = sha256Of(bytes);
-    const refusal = body.verify(() => sha256);
-    if (refusal !== null) throw body.error ?? s3ErrorOf(refusal.code, refusal.detail);
+    const sha256 = sha256Hex(bytes);
+    const rejection = body.verify(() => sha256);
+    if (rejection !== null) throw body.error ?? s3ErrorOf(rejection.code, rejection.detail);
     const meta = [...write.meta, ...attributesMeta(body.attributes())];
     return await store.objects.put(permit, { ...fields, meta, body: bytes, sha256 });
   }
@@ -98,45 +98,45 @@ export async function getObject(request: S3Request, permit: Permit, bucket: Buck
   const versionId = versionParameter(request);
   refuseNewCipher(request);
   checkReadInputs(request);
-  const want = { consistency: 'linearizable', wantBody: !isHead, customerKey: customerKey(request) } as const;
-  const found = await store.objects.get(permit, want, versionId);
+  const readOptions = { consistency: 'linearizable', wantBody: !isHead, customerKey: customerKey(request) } as const;
+  const found = await store.objects.get(permit, readOptions, versionId);
   if (found.kind === 'unavailable') {
-    // That there is no such part is said without the key to the object.
-    const inside = request.query.has('partNumber') ? await store.objects.find(permit, versionId) : null;
-    if (inside?.kind === 'found') await partRange(request, inside);
+    // An invalid part number takes precedence over a missing SSE-C key.
+    const metadata = request.query.has('partNumber') ? await store.objects.find(permit, versionId) : null;
+    if (metadata?.kind === 'found') await selectPart(request, metadata);
     throw s3ErrorOf(found.code, found.detail);
   }
   if (found.kind === 'absent') throw absent(request, found.marker, versionId);
   const { record, size } = found;
   if (request.identity.isPresigned || request.principal.kind === 'anonymous')
     exchange.browserHeaders = PUBLISHED_HEADER_LIST;
-  const verdict = readVerdict(request, record);
-  if (verdict === 'not-modified') return request.answer(304, notModifiedHeaders(request, bucket, record));
-  if (verdict === 'failed') throw failedWrite({ kind: 'precondition-failed', current: record.version });
-  const part = await partRange(request, found);
+  const result = readVerdict(request, record);
+  if (result === 'not-modified') return request.answer(304, notModifiedHeaders(request, bucket, record));
+  if (result === 'failed') throw failedWrite({ kind: 'precondition-failed', current: record.version });
+  const part = await selectPart(request, found);
   const rangeHeader = isRangeApplicable(request, record) ? request.header('range') : null;
-  const choice = part ?? byteRange(rangeHeader ?? undefined, size);
-  if (choice.kind === 'unsatisfiable')
+  const selection = part ?? byteRange(rangeHeader ?? undefined, size);
+  if (selection.kind === 'unsatisfiable')
     throw new S3Error('InvalidRange', 'The requested range is not satisfiable', {
       details: { ActualObjectSize: String(size), RangeRequested: request.header('range') ?? '' },
       headers: ['content-range', `bytes */${size}`],
     });
-  const range = choice.kind === 'part' ? choice.range : { offset: 0, length: size };
-  const isPart = choice.kind === 'part' && range.length > 0;
+  const range = selection.kind === 'part' ? selection.range : { offset: 0, length: size };
+  const isPartial = selection.kind === 'part' && range.length > 0;
   const headers = [
     ...request.common(),
     ...answeredHeaders(request, bucket, record),
     ...(part !== null
       ? checksumHeaders(request, part.checksum)
-      : isPart
+      : isPartial
         ? []
         : checksumHeaders(request, attributeOf(record, 'checksum'))),
     'content-length',
     String(range.length),
   ];
-  if (isPart) headers.push('content-range', `bytes ${range.offset}-${range.offset + range.length - 1}/${size}`);
+  if (isPartial) headers.push('content-range', `bytes ${range.offset}-${range.offset + range.length - 1}/${size}`);
   if (part !== null && part.count > 0) headers.push('x-amz-mp-parts-count', String(part.count));
-  await sendBody(request, found, range, isPart ? 206 : 200, headers);
+  await sendBody(request, found, range, isPartial ? 206 : 200, headers);
 }
 
 /** @throws S3Error InvalidRequest or InvalidArgument. */
@@ -149,7 +149,7 @@ function checkReadInputs(request: S3Request): void {
     throw new S3Error('InvalidRequest', 'Cannot specify both Range header and partNumber query parameter.');
 }
 
-/** Null: there is no such parameter, and the latest version is meant. */
+/** Parses the versionId parameter. Returns null if it is absent, which selects the current version. */
 export function versionParameter({ query }: S3Request): string | null {
   const id = query.get('versionId');
   if (id === undefined) return null;
@@ -160,14 +160,18 @@ export function versionParameter({ query }: S3Request): string | null {
   return id;
 }
 
-/** `marker`: the version that says that the object was deleted. */
+/**
+ * Builds the error for a missing object or version.
+ *
+ * @param marker - The delete marker that was found instead, if any.
+ */
 export function absent({ key }: S3Request, marker: FoundObject['record'] | null, versionId: string | null): S3Error {
   const headers =
     marker === null
       ? ['x-amz-delete-marker', 'false']
       : ['x-amz-delete-marker', 'true', 'x-amz-version-id', versionIdOf(marker)];
   if (marker !== null && versionId !== null)
-    return new S3Error('MethodNotAllowed', 'The version is the mark of a deleted object.', { headers });
+    return new S3Error('MethodNotAllowed', 'The specified version is a delete marker.', { headers });
   return versionId === null
     ? new S3Error('NoSuchKey', 'The specified key does not exist.', { details: { Key: key }, headers })
     : new S3Error('NoSuchVersion', 'The specified version does not exist.', {
@@ -175,34 +179,40 @@ export function absent({ key }: S3Request, marker: FoundObject['record'] | null,
       });
 }
 
-interface PartChoice {
+interface PartSelection {
   readonly kind: 'part';
   readonly range: ByteRange;
-  /** Of all parts; 0: the object was stored in one piece. */
+  /** Total number of parts; 0 if the object was not created by a multipart upload. */
   readonly count: number;
   readonly checksum: string | null;
 }
 
-/** The bytes of one part, where one is asked for. InvalidPart. */
-async function partRange({ query, store }: S3Request, { record, size }: FoundObject): Promise<PartChoice | null> {
+/**
+ * Resolves the partNumber parameter to a byte range. Returns null if it is absent.
+ *
+ * @throws S3Error InvalidPart.
+ */
+async function selectPart({ query, store }: S3Request, { record, size }: FoundObject): Promise<PartSelection | null> {
   const text = query.get('partNumber');
   if (text === undefined) return null;
   const id = attributeOf(record, 'parts');
-  const list = id === null ? null : await store.parts.read(id);
+  const manifest = id === null ? null : await store.parts.read(id);
   const number = Number(text);
-  const missing = new S3Error('InvalidPart', 'The requested part number is not satisfiable');
-  if (list === null || !attributeOf(record, 'etag')?.includes('-')) {
-    if (number !== 1) throw missing;
+  const invalidPart = new S3Error('InvalidPart', 'The requested part number is not satisfiable');
+  if (manifest === null || !attributeOf(record, 'etag')?.includes('-')) {
+    if (number !== 1) throw invalidPart;
     return { kind: 'part', range: { offset: 0, length: size }, count: 0, checksum: attributeOf(record, 'checksum') };
   }
   // Uploaded part numbers may have gaps, but clients download parts 1 to x-amz-mp-parts-count.
-  const part = list.parts[number - 1];
-  if (part === undefined) throw missing;
-  const offset = list.parts.slice(0, number - 1).reduce((bytes, previous) => bytes + previous.size, 0);
-  const ofObject = parseChecksum(attributeOf(record, 'checksum'));
+  const part = manifest.parts[number - 1];
+  if (part === undefined) throw invalidPart;
+  const offset = manifest.parts.slice(0, number - 1).reduce((bytes, previous) => bytes + previous.size, 0);
+  const objectChecksum = parseChecksum(attributeOf(record, 'checksum'));
   const checksum =
-    ofObject === null || part.checksum === null ? null : checksumText({ ...ofObject, value: part.checksum });
-  return { kind: 'part', range: { offset, length: part.size }, count: list.parts.length, checksum };
+    objectChecksum === null || part.checksum === null
+      ? null
+      : checksumText({ ...objectChecksum, value: part.checksum });
+  return { kind: 'part', range: { offset, length: part.size }, count: manifest.parts.length, checksum };
 }
 
 async function sendBody(
@@ -229,7 +239,7 @@ export async function deleteObject(request: S3Request, permit: Permit, bucket: B
 }
 
 export interface Deleted {
-  /** Of the version that was deleted, or of the mark that was made; null: neither. */
+  /** The ID of the deleted version or of the new delete marker, if any. */
   readonly versionId: string | null;
   readonly isMarker: boolean;
 }
@@ -243,7 +253,7 @@ export async function deleteOne(
   const { store, exchange } = request;
   if (versionId === null) {
     const outcome = await store.objects.delete(permit, { condition, opId: null, isAwaited: exchange.isAwaited });
-    // What a condition is about may be gone already: that is what was wanted.
+    // A conditional delete of a missing object succeeds.
     if (outcome.kind === 'precondition-failed' && outcome.current === null) return { versionId: null, isMarker: false };
     if (outcome.kind !== 'deleted') throw failedWrite(outcome);
     const { marker = null } = outcome;
@@ -257,10 +267,10 @@ export async function deleteOne(
   if (outcome.kind === 'precondition-failed') throw failedWrite(outcome);
   if (outcome.kind === 'locked')
     throw new S3Error('AccessDenied', 'Access Denied because object protected by object lock.');
-  const isShown = bucket.versioning !== 'off' || versionId !== NULL_VERSION;
-  return { versionId: isShown ? versionId : null, isMarker: outcome.wasMarker };
+  const reportsVersionId = bucket.versioning !== 'off' || versionId !== NULL_VERSION;
+  return { versionId: reportsVersionId ? versionId : null, isMarker: outcome.wasMarker };
 }
 
-function sha256Of(bytes: Buffer): string {
+function sha256Hex(bytes: Buffer): string {
   return hash('sha256', bytes, 'hex');
 }

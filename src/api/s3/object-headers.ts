@@ -1,4 +1,4 @@
-/** Headers that an object is stored with, and those that it is answered with. */
+/** Converts request headers to stored object metadata, and stored metadata to response headers. */
 import { META_BYTES_MAX, META_ENTRIES_MAX } from '../../common/domain/limits.ts';
 import type { Meta } from '../../common/domain/object-operation.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
@@ -37,8 +37,8 @@ const META_PREFIX = 'x-amz-meta-';
 const DEFAULT_TYPE = 'binary/octet-stream';
 /** An HTTP date has a four-digit year. */
 const HTTP_DATE_END_MS = Date.UTC(10_000, 0);
-const KEPT = ['cache-control', 'content-disposition', 'content-language', 'expires'] as const;
-/** Classes are taken and shown; all objects are kept in the same way. */
+const STORED_HEADERS = ['cache-control', 'content-disposition', 'content-language', 'expires'] as const;
+/** The storage class is recorded and reported but does not affect how an object is stored. */
 const STORAGE_CLASSES: readonly string[] = [
   'STANDARD',
   'REDUCED_REDUNDANCY',
@@ -68,25 +68,29 @@ export async function storedHeaders(
   bucket: Bucket,
   tags: Tags | null = null,
 ): Promise<ObjectHeaders> {
-  const given = tags ?? parseTagQuery(request.header(TAGS_HEADER) ?? '');
-  checkTags(given);
+  const objectTags = tags ?? parseTagQuery(request.header(TAGS_HEADER) ?? '');
+  checkTags(objectTags);
   const attributes: Attributes = {
-    ...Object.fromEntries(KEPT.map((name) => [name, request.header(name)])),
-    'content-encoding': contentEncoding(request),
+    ...Object.fromEntries(STORED_HEADERS.map((name) => [name, request.header(name)])),
+    'content-encoding': parseContentEncoding(request),
     'website-redirect-location': request.header('x-amz-website-redirect-location'),
     'storage-class': storageClass(request),
-    tags: tagsText(given),
+    tags: tagsText(objectTags),
     ...(await authorizeNewObject(request, permit, bucket, tags)),
-    ...lockAttributes(request, bucket),
+    ...parseLockHeaders(request, bucket),
   };
   return {
     contentType: request.header('content-type') ?? DEFAULT_TYPE,
-    meta: [...metaHeaders(request), ...attributesMeta(attributes)],
+    meta: [...parseUserMetadata(request), ...attributesMeta(attributes)],
   };
 }
 
-/** The client's own metadata. MetadataTooLarge. */
-function metaHeaders({ headers }: S3Request): Meta {
+/**
+ * Parses the x-amz-meta-* headers.
+ *
+ * @throws S3Error MetadataTooLarge or InvalidArgument.
+ */
+function parseUserMetadata({ headers }: S3Request): Meta {
   const meta: [string, string][] = [];
   let byteCount = 0;
   for (const name in headers) {
@@ -106,8 +110,8 @@ function metaHeaders({ headers }: S3Request): Meta {
   return meta;
 }
 
-/** "aws-chunked" is how the body travels, not how it is kept. */
-function contentEncoding(request: S3Request): string | null {
+/** Strips "aws-chunked", which describes the request framing and not the stored object. */
+function parseContentEncoding(request: S3Request): string | null {
   const codings = (request.header('content-encoding') ?? '')
     .split(',')
     .map((coding) => coding.trim())
@@ -116,15 +120,19 @@ function contentEncoding(request: S3Request): string | null {
 }
 
 export function storageClass(request: S3Request): string | null {
-  const wanted = request.header('x-amz-storage-class');
-  if (wanted === null || wanted === 'STANDARD') return null;
-  if (!STORAGE_CLASSES.includes(wanted))
+  const requested = request.header('x-amz-storage-class');
+  if (requested === null || requested === 'STANDARD') return null;
+  if (!STORAGE_CLASSES.includes(requested))
     throw new S3Error('InvalidStorageClass', 'The storage class you specified is not valid.');
-  return wanted;
+  return requested;
 }
 
-/** Retention and legal hold, where the client gives them. InvalidRequest, InvalidArgument. */
-function lockAttributes(request: S3Request, bucket: Bucket): Attributes {
+/**
+ * Parses the retention and legal hold headers.
+ *
+ * @throws S3Error InvalidRequest or InvalidArgument.
+ */
+function parseLockHeaders(request: S3Request, bucket: Bucket): Attributes {
   const mode = request.header('x-amz-object-lock-mode');
   const until = request.header('x-amz-object-lock-retain-until-date');
   const hold = request.header('x-amz-object-lock-legal-hold');
@@ -133,7 +141,7 @@ function lockAttributes(request: S3Request, bucket: Bucket): Attributes {
   if ((mode === null) !== (until === null))
     throw new S3Error(
       'InvalidArgument',
-      'x-amz-object-lock-retain-until-date and x-amz-object-lock-mode belong together.',
+      'x-amz-object-lock-retain-until-date and x-amz-object-lock-mode must both be supplied.',
     );
   if (hold !== null && hold !== 'ON' && hold !== 'OFF')
     throw new S3Error('InvalidArgument', 'Legal Hold must be either of "ON" or "OFF"');
@@ -143,7 +151,11 @@ function lockAttributes(request: S3Request, bucket: Bucket): Attributes {
   };
 }
 
-/** InvalidArgument. */
+/**
+ * Validates a retention period and converts it to attributes.
+ *
+ * @throws S3Error InvalidArgument.
+ */
 export function retentionAttributes(mode: string, until: string, nowMs: number): Attributes {
   if (mode !== 'GOVERNANCE' && mode !== 'COMPLIANCE')
     throw new S3Error('InvalidArgument', 'Unknown wormMode directive.');
@@ -153,7 +165,7 @@ export function retentionAttributes(mode: string, until: string, nowMs: number):
   return { 'retention-mode': mode satisfies RetentionMode, 'retain-until': String(untilMs) };
 }
 
-/** Parameters that take the place of stored headers, and the attributes of those. */
+/** Query parameters that override a stored header in the response. */
 const OVERRIDES: readonly (readonly [parameter: string, header: string, attribute: AttributeName | null])[] = [
   ['response-content-type', 'content-type', null],
   ['response-cache-control', 'cache-control', 'cache-control'],
@@ -163,17 +175,17 @@ const OVERRIDES: readonly (readonly [parameter: string, header: string, attribut
   ['response-expires', 'expires', 'expires'],
 ];
 
-/** Of a GET or HEAD, without the length. */
+/** Returns the response headers of GetObject and HeadObject, except Content-Length. */
 export function answeredHeaders(request: S3Request, bucket: Bucket, record: LiveRecord): string[] {
-  const headers = validators(record);
+  const headers = validatorHeaders(record);
   for (const [parameter, header, attribute] of OVERRIDES) {
     const stored = attribute === null ? record.contentType : attributeOf(record, attribute);
-    const wanted = request.query.get(parameter);
-    if (wanted !== undefined && !HEADER_VALUE.test(wanted))
+    const requested = request.query.get(parameter);
+    if (requested !== undefined && !HEADER_VALUE.test(requested))
       throw new S3Error('InvalidArgument', 'Header value cannot be represented using ISO-8859-1.', {
-        details: { ArgumentName: parameter, ArgumentValue: wanted },
+        details: { ArgumentName: parameter, ArgumentValue: requested },
       });
-    const value = wanted ?? stored;
+    const value = requested ?? stored;
     if (value !== null && value !== '') headers.push(header, value);
   }
   headers.push('accept-ranges', 'bytes');
@@ -184,16 +196,16 @@ export function answeredHeaders(request: S3Request, bucket: Bucket, record: Live
   add('x-amz-website-redirect-location', attributeOf(record, 'website-redirect-location'));
   add('x-amz-storage-class', attributeOf(record, 'storage-class'));
   const tagCount = tagsOf(record).length;
-  const may = (action: Action): boolean => mayAlso(request, bucket, record, action);
-  if (tagCount > 0 && may('s3:GetObjectTagging')) add('x-amz-tagging-count', String(tagCount));
+  const isAllowed = (action: Action): boolean => mayAlso(request, bucket, record, action);
+  if (tagCount > 0 && isAllowed('s3:GetObjectTagging')) add('x-amz-tagging-count', String(tagCount));
   add('x-amz-version-id', bucket.versioning === 'off' ? null : versionIdOf(record));
   const retention = retentionOf(record);
-  if (retention !== null && may('s3:GetObjectRetention')) {
+  if (retention !== null && isAllowed('s3:GetObjectRetention')) {
     add('x-amz-object-lock-mode', retention.mode);
     add('x-amz-object-lock-retain-until-date', new Date(retention.untilMs).toISOString());
   }
   const legalHold = attributeOf(record, 'legal-hold');
-  if (legalHold !== null && may('s3:GetObjectLegalHold')) add('x-amz-object-lock-legal-hold', legalHold);
+  if (legalHold !== null && isAllowed('s3:GetObjectLegalHold')) add('x-amz-object-lock-legal-hold', legalHold);
   // Expiration rules apply to the current version only.
   if (!request.query.has('versionId'))
     headers.push(...expirationHeader(request, bucket, record, sizeOf(record), modifiedMs(record)));
@@ -208,11 +220,11 @@ export function notModifiedHeaders(request: S3Request, bucket: Bucket, record: L
   );
 }
 
-function validators(record: LiveRecord): string[] {
+function validatorHeaders(record: LiveRecord): string[] {
   return ['etag', `"${etagOf(record)}"`, 'last-modified', httpDate(modifiedMs(record))];
 }
 
-/** Where the client asked for it. */
+/** Returns the checksum headers if the request has x-amz-checksum-mode: ENABLED. */
 export function checksumHeaders(request: S3Request, text: string | null): string[] {
   const checksum = parseChecksum(text);
   if (checksum === null || request.header('x-amz-checksum-mode')?.toUpperCase() !== 'ENABLED') return [];
@@ -251,7 +263,7 @@ export function abortHeaders({ store }: S3Request, { lifecycle }: Bucket, upload
   ];
 }
 
-/** Only where the bucket keeps versions. */
+/** Returns the x-amz-version-id header, or no header if there is no version ID. */
 export function versionHeader(versionId: string | null | undefined): string[] {
   return versionId === null || versionId === undefined ? [] : ['x-amz-version-id', versionId];
 }

@@ -28,7 +28,7 @@ export interface RequestInputs {
   readonly query: ReadonlyMap<string, string>;
 }
 
-/** Features that this server lacks. Ignoring one would store something other than what the client asked for. */
+/** Unimplemented features. Ignoring one would store something other than what the client requested. */
 export const UNSUPPORTED_INPUTS = new InputSet([
   'x-amz-write-offset-bytes',
   'x-amz-rename-source*',

@@ -15,11 +15,11 @@ export interface PostForm {
   readonly file: FormPart;
 }
 
-/** Names and values of all fields. AWS allows 20 KB. */
-const FIELD_BYTES_MAX = 64 * 1024;
-const FIELDS_MAX = 1000;
+/** Total size of all field names and values. AWS allows 20 KB. */
+const MAX_FIELD_BYTES = 64 * 1024;
+const MAX_FIELDS = 1000;
 /** Everything that is read before the file starts, including part headers and one socket read of the file itself. */
-const PRE_DATA_BYTES_MAX = 512 * 1024;
+const MAX_PRE_DATA_BYTES = 512 * 1024;
 const FILENAME = '${filename}';
 /** Repeated values are joined with commas, which has a meaning only for these. */
 const REPEATABLE = /^x-(?:amz-meta|amz-grant|ignore)-/;
@@ -33,7 +33,7 @@ export async function readPostForm(
   body: BodySource,
   fileBytesMax: number,
 ): Promise<PostForm> {
-  let unreadAllowance = PRE_DATA_BYTES_MAX;
+  let unreadAllowance = MAX_PRE_DATA_BYTES;
   const next = async (): Promise<Buffer | null> => {
     if (unreadAllowance < 0) throw tooLarge();
     const chunk = await body.next();
@@ -51,8 +51,8 @@ export async function readPostForm(
       return { fields: expandFilename(fields, part.head.fileName ?? ''), file: part };
     }
     byteCount += name.length;
-    if (count >= FIELDS_MAX || byteCount > FIELD_BYTES_MAX) throw tooLarge();
-    addField(fields, name, await readText(part, FIELD_BYTES_MAX - byteCount));
+    if (count >= MAX_FIELDS || byteCount > MAX_FIELD_BYTES) throw tooLarge();
+    addField(fields, name, await readText(part, MAX_FIELD_BYTES - byteCount));
     byteCount += part.byteCount;
   }
   throw new S3Error('InvalidArgument', 'POST requires exactly one file upload per request.', {
@@ -88,7 +88,7 @@ function expandFilename(fields: ReadonlyMap<string, string>, path: string): Read
       const literals = value.split(FILENAME);
       // Checked before joining, because the result is the product of two lengths that the client chooses.
       addedLength += (literals.length - 1) * filename.length;
-      if (addedLength > FIELD_BYTES_MAX) throw tooLarge();
+      if (addedLength > MAX_FIELD_BYTES) throw tooLarge();
       return [name, literals.join(filename)];
     }),
   );

@@ -84,12 +84,12 @@ async function storeFile(
   if (policy !== null) checkPostPolicy(policy, new Map([...fields, ['bucket', bucket.name]]), exchange.wallNow());
   if ((fields.get('bucket') ?? bucket.name) !== bucket.name) throw conflictingField('bucket');
   // The policy covers neither the query nor the request headers, so only the fields count.
-  const given = { headers: fieldsAsHeaders(fields), query: new Map<string, string>() };
-  const { headers, query } = selectInputs({ name: 'PostObject', isWrite: true, inputs }, given);
+  const formInputs = { headers: fieldsAsHeaders(fields), query: new Map<string, string>() };
+  const { headers, query } = selectInputs({ name: 'PostObject', isWrite: true, inputs }, formInputs);
   const upload = new S3Request(exchange, identity, { bucket: bucket.name, key }, query, service, headers);
   upload.checkExpectedOwner('x-amz-expected-bucket-owner', bucket);
   const permit = await upload.need('s3:PutObject', bucket, key);
-  const stored = await storedHeaders(upload, permit, bucket);
+  const metadata = await storedHeaders(upload, permit, bucket);
   const sizes = policy === null ? { min: 0, max: Infinity } : lengthRange(policy);
   const cipher = await newObjectCipher(upload, permit, bucket);
   const source = new VerifiedFile(file, {
@@ -99,7 +99,7 @@ async function storeFile(
     matchesSignedHash,
   });
   const outcome = await store.objects.putStream(permit, {
-    ...stored,
+    ...metadata,
     source,
     cipher,
     expectedSize: null,
@@ -161,11 +161,11 @@ function respond(request: S3Request, fields: Fields, key: string, etag: string, 
     return request.answer(303, ['location', url.href, 'etag', etag, ...headers]);
   }
   const location = objectUrl(request, key);
-  const all = ['location', location, 'etag', etag, ...headers];
+  const responseHeaders = ['location', location, 'etag', etag, ...headers];
   const status = fields.get('success_action_status');
-  if (status !== '201') return request.answer(status === '200' ? 200 : 204, all);
+  if (status !== '201') return request.answer(status === '200' ? 200 : 204, responseHeaders);
   const elements = Object.entries({ Location: location, Bucket: bucket, Key: key, ETag: etag });
-  request.answer(201, ['content-type', XML_TYPE, ...all], xmlText(['PostResponse', elements]));
+  request.answer(201, ['content-type', XML_TYPE, ...responseHeaders], xmlText(['PostResponse', elements]));
 }
 
 interface Expectations {
@@ -184,7 +184,7 @@ class VerifiedFile implements BodySource {
   readonly #file: FormPart;
   readonly #expected: Expectations;
   readonly #md5 = createHash('md5');
-  readonly #running: RunningChecksum | null;
+  readonly #hasher: RunningChecksum | null;
   #checksum = '';
   etag = '';
   error: S3Error | null = null;
@@ -192,7 +192,7 @@ class VerifiedFile implements BodySource {
   constructor(file: FormPart, expected: Expectations) {
     this.#file = file;
     this.#expected = expected;
-    this.#running = expected.checksum === null ? null : startChecksum(expected.checksum.algorithm);
+    this.#hasher = expected.checksum === null ? null : startChecksum(expected.checksum.algorithm);
   }
 
   async next(): Promise<Buffer | null> {
@@ -203,7 +203,7 @@ class VerifiedFile implements BodySource {
     }
     if (chunk !== null) {
       this.#md5.update(chunk);
-      this.#running?.update(chunk);
+      this.#hasher?.update(chunk);
     } else if (this.etag === '') {
       this.error = await this.#verify();
     }
@@ -226,7 +226,7 @@ class VerifiedFile implements BodySource {
     const { min, md5, checksum, matchesSignedHash } = this.#expected;
     const digest = this.#md5.digest();
     this.etag = digest.toString('hex');
-    this.#checksum = this.#running?.digest().toString('base64') ?? '';
+    this.#checksum = this.#hasher?.digest().toString('base64') ?? '';
     if (!(await matchesSignedHash()))
       return new S3Error('XAmzContentSHA256Mismatch', 'The body does not match x-amz-content-sha256.');
     if (this.#file.byteCount < min)

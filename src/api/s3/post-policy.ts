@@ -1,6 +1,6 @@
 /**
- * The policy of a browser's upload: what the fields of the form may be, and until when. It was signed by somebody who
- * may write; every field has to be in it, so that whoever has the form can't add to it.
+ * The signed policy of a POST Object form: an expiration time and conditions on the form fields. Every field must be
+ * covered by a condition, so that the holder of the form cannot add fields.
  * Source: [S3] "POST policy".
  */
 import { S3Error } from '../../model/objects/s3-error.ts';
@@ -15,29 +15,33 @@ type Condition =
   | { readonly kind: 'length'; readonly min: number; readonly max: number };
 
 const DATE = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?Z$/;
-const CONTENT_TYPES_MAX = 16;
+const MAX_CONTENT_TYPES = 16;
 /** Fields that need no condition. */
-const FREE: readonly string[] = ['policy', 'x-amz-signature', 'signature', 'awsaccesskeyid', 'file', 'submit'];
+const EXEMPT_FIELDS: readonly string[] = ['policy', 'x-amz-signature', 'signature', 'awsaccesskeyid', 'file', 'submit'];
 
-/** `text`: base64. InvalidPolicyDocument. */
+/**
+ * Parses a base64-encoded policy.
+ *
+ * @throws S3Error InvalidPolicyDocument.
+ */
 export function parsePostPolicy(text: string): PostPolicy {
-  const wrong = (detail: string): S3Error => new S3Error('InvalidPolicyDocument', `Invalid Policy: ${detail}`);
+  const invalidPolicy = (detail: string): S3Error => new S3Error('InvalidPolicyDocument', `Invalid Policy: ${detail}`);
   let value: unknown;
   try {
     value = JSON.parse(Buffer.from(text, 'base64').toString('utf8'));
   } catch {
-    throw wrong('Invalid JSON.');
+    throw invalidPolicy('Invalid JSON.');
   }
-  if (typeof value !== 'object' || value === null) throw wrong('Invalid JSON.');
+  if (typeof value !== 'object' || value === null) throw invalidPolicy('Invalid JSON.');
   const { expiration, conditions } = value as Readonly<Record<string, unknown>>;
   const expiresMs = typeof expiration === 'string' && DATE.test(expiration) ? Date.parse(expiration) : NaN;
-  if (Number.isNaN(expiresMs)) throw wrong('it has no valid expiration.');
-  if (!Array.isArray(conditions) || conditions.length === 0) throw wrong('it has no conditions.');
+  if (Number.isNaN(expiresMs)) throw invalidPolicy('Missing or invalid expiration.');
+  if (!Array.isArray(conditions) || conditions.length === 0) throw invalidPolicy('Missing conditions.');
   return {
     expiresMs,
     conditions: (conditions as readonly unknown[]).flatMap((condition) => {
       const parsed = parseCondition(condition);
-      if (parsed === null) throw wrong('a condition can not be read.');
+      if (parsed === null) throw invalidPolicy('Invalid condition.');
       return parsed;
     }),
   };
@@ -67,10 +71,10 @@ function parseLength(value: unknown): number {
 }
 
 /** Browsers use the last type of a list, so "image/png,text/html" must not satisfy a condition on "image/". */
-function startsWith(field: string, given: string, prefix: string): boolean {
-  if (field !== 'content-type' || prefix === '' || prefix.includes(',')) return given.startsWith(prefix);
-  const types = given.split(',', CONTENT_TYPES_MAX + 1);
-  return types.length <= CONTENT_TYPES_MAX && types.every((type) => type.trimStart().startsWith(prefix));
+function startsWith(field: string, actual: string, prefix: string): boolean {
+  if (field !== 'content-type' || prefix === '' || prefix.includes(',')) return actual.startsWith(prefix);
+  const types = actual.split(',', MAX_CONTENT_TYPES + 1);
+  return types.length <= MAX_CONTENT_TYPES && types.every((type) => type.trimStart().startsWith(prefix));
 }
 
 /** @throws S3Error AccessDenied if the policy has expired, a condition fails, or a field has no condition. */
@@ -87,17 +91,17 @@ export function checkPostPolicy(
   for (const condition of conditions) {
     if (condition.kind === 'length') continue;
     const { kind, field, value } = condition;
-    const given = fields.get(field) ?? '';
-    if (kind === 'eq' ? given !== value : !startsWith(field, given, value))
+    const actual = fields.get(field) ?? '';
+    if (kind === 'eq' ? actual !== value : !startsWith(field, actual, value))
       deny(`Policy Condition failed: ["${kind}", "$${field}", "${value}"]`);
     covered.add(field);
   }
   for (const field of fields.keys())
-    if (!covered.has(field) && !FREE.includes(field) && !/^x-(?:ignore|amz-checksum)-/.test(field))
+    if (!covered.has(field) && !EXEMPT_FIELDS.includes(field) && !/^x-(?:ignore|amz-checksum)-/.test(field))
       deny(`Extra input fields: ${field}`);
 }
 
-/** Bytes that the file may have. */
+/** Returns the allowed file size in bytes: the intersection of all content-length-range conditions. */
 export function lengthRange({ conditions }: PostPolicy): { readonly min: number; readonly max: number } {
   let range = { min: 0, max: Infinity };
   for (const condition of conditions)

@@ -22,15 +22,15 @@ import * as subresources from './subresource-handlers.ts';
 export type Handler =
   /** Needs no existing bucket. */
   | { readonly scope: 'service'; readonly action: Action; readonly handle: (request: S3Request) => Promise<void> }
-  /** Runs with a permit for the bucket or object in the request's address. */
+  /** Runs after the action is authorized on the bucket or object in the request's address. */
   | { readonly scope: 'resource'; readonly action: Action; readonly handle: buckets.BucketHandler }
-  /** Obtains its own permits, because the keys or the credentials are in the body. */
+  /** Performs its own authorization, because the keys or the credentials are in the body. */
   | { readonly scope: 'body'; readonly handle: (request: S3Request, bucket: Bucket) => Promise<void> | void };
 
 export interface Operation {
   /** As in the S3 API Reference. */
   readonly name: string;
-  /** "METHOD /BUCKET/KEY?subresource", and "with INPUT" if that input tells it from another operation. */
+  /** "METHOD /BUCKET/KEY?subresource", followed by "with INPUT" if that input distinguishes two operations. */
   readonly route: string;
   readonly isWrite: boolean;
   readonly handler: Handler;
@@ -80,7 +80,7 @@ const COPY_SOURCE = [
   ...READ_CONDITIONS.map((name) => `x-amz-copy-source-${name}`),
 ];
 
-/** The form fields of POST Object that stand for headers of PutObject. */
+/** The form fields of POST Object that correspond to PutObject headers. */
 const POST_FIELDS = new InputSet([
   ...NEW_OBJECT,
   'content-md5',
@@ -99,8 +99,8 @@ const selfAuthorized = (handle: Extract<Handler, { scope: 'body' }>['handle']): 
 
 function define(name: string, route: string, handler: Handler, inputs: readonly string[] = []): Operation {
   const subresource = /\?\S+/.exec(route)?.[0];
-  const all = [...COMMON, ...inputs, ...(subresource === undefined ? [] : [subresource])];
-  return { name, route, isWrite: /^(?:PUT|POST|DELETE)/.test(route), handler, inputs: new InputSet(all) };
+  const allInputs = [...COMMON, ...inputs, ...(subresource === undefined ? [] : [subresource])];
+  return { name, route, isWrite: /^(?:PUT|POST|DELETE)/.test(route), handler, inputs: new InputSet(allInputs) };
 }
 
 export const OPERATIONS: readonly Operation[] = [
@@ -428,17 +428,20 @@ const SUBRESOURCE_NAME = /^(?!x-|content-|cache-control$|versionId$)[a-z][a-z-]*
  */
 export function findOperation(method: string, address: Address, { headers, query }: RequestInputs): Operation {
   const path = address.bucket === null ? '/' : address.key === null && method !== 'OPTIONS' ? '/BUCKET' : '/BUCKET/KEY';
-  const named = findSubresources(method, path, query);
-  if (named.length > 1)
-    throw new S3Error('InvalidArgument', `Conflicting query string parameters: ${named.slice(0, 2).join(', ')}.`);
-  const target = named[0] === undefined ? path : `${path}?${named[0]}`;
+  const subresources = findSubresources(method, path, query);
+  if (subresources.length > 1)
+    throw new S3Error(
+      'InvalidArgument',
+      `Conflicting query string parameters: ${subresources.slice(0, 2).join(', ')}.`,
+    );
+  const target = subresources[0] === undefined ? path : `${path}?${subresources[0]}`;
   const route = `${method} ${target}`;
   const operation =
     (headers['x-amz-copy-source'] === undefined ? undefined : BY_ROUTE.get(`${route} with x-amz-copy-source`)) ??
     ((query.get('list-type') ?? '1') === '1' ? undefined : BY_ROUTE.get(`${route} with ?list-type`)) ??
     BY_ROUTE.get(route);
   if (operation !== undefined) return operation;
-  if (UNIMPLEMENTED.has(target) || (named[0] !== undefined && !SUBRESOURCES.has(named[0])))
+  if (UNIMPLEMENTED.has(target) || (subresources[0] !== undefined && !SUBRESOURCES.has(subresources[0])))
     throw new S3Error('NotImplemented', 'This S3 operation is not implemented.');
   throw new S3Error('MethodNotAllowed', 'The specified method is not allowed against this resource.');
 }
@@ -447,11 +450,11 @@ function findSubresources(method: string, path: string, query: RequestInputs['qu
   // A preflight request repeats the query of the request that it precedes.
   if (query.size === 0 || method === 'OPTIONS' || method === 'HEAD') return [];
   const parameters = [...query];
-  const known = parameters.filter(
+  const recognized = parameters.filter(
     ([name, value]) =>
       SUBRESOURCE_PATHS.has(`${path}?${name}`) || (SUBRESOURCES.has(name) && (method !== 'GET' || value === '')),
   );
-  if (known.length > 0 || method === 'GET') return known.map(([name]) => name);
+  if (recognized.length > 0 || method === 'GET') return recognized.map(([name]) => name);
   // Subresources have no value. One that S3 adds later must not overwrite or delete the resource itself.
   const unknown = parameters.find(([name, value]) => value === '' && SUBRESOURCE_NAME.test(name));
   return unknown === undefined ? [] : [unknown[0]];

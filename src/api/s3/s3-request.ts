@@ -1,4 +1,4 @@
-/** One request of an S3 client: its bucket and key, its parameters, and how answers leave. */
+/** The parsed S3 request that handlers receive, with helpers to authorize it, read its body and respond. */
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import type { Action } from '../../model/access/actions.ts';
 import { REQUEST_TAG, REQUEST_TAG_KEYS } from '../../model/access/condition-keys.ts';
@@ -32,13 +32,13 @@ export interface Address {
 
 export type Query = ReadonlyMap<string, string>;
 
-/** What all requests have in common. */
+/** Dependencies shared by all S3 requests. */
 export interface S3Service {
   readonly store: ObjectStore;
   readonly region: string;
   /** Returns the user or gateway token with this name, or null. */
   readonly findUser: (name: string) => Promise<User | null>;
-  /** Null: there is no such key. */
+  /** Returns the access key with this ID, or null. */
   readonly accessKey: (id: string) => Promise<KnownKey | null>;
   /** Limits failed POST Object signatures. Omitted: no limit. */
   readonly throttle?: SignInThrottle;
@@ -53,9 +53,9 @@ export class S3Request {
   readonly bucket: string;
   readonly key: string;
   readonly query: Query;
-  /** What the node is set to. */
+  /** The region that this node is configured with. */
   readonly region: string;
-  /** Those of the request; of a browser's form its fields. */
+  /** The request headers or, for POST Object, the form fields. */
   readonly headers: IncomingHttpHeaders;
   readonly service: S3Service;
   #s3Values: ConditionValues | undefined;
@@ -92,7 +92,7 @@ export class S3Request {
     return canonicalIdOf(this.principal) ?? 'anonymous';
   }
 
-  /** Null: it isn't there. */
+  /** Returns a header value, or null if it is absent. */
   readonly header = (name: string): string | null => {
     const value = this.headers[name];
     return value === undefined ? null : Array.isArray(value) ? value.join(',') : value;
@@ -114,7 +114,7 @@ export class S3Request {
     return new S3Request(exchange, identity, { bucket, key }, query, service, headers);
   }
 
-  /** @throws S3Error AccessDenied if the header names someone other than the bucket's owner. */
+  /** @throws S3Error AccessDenied if the header does not match the bucket's owner. */
   checkExpectedOwner(header: string, bucket: Bucket): void {
     if ((this.header(header) ?? bucket.owner) !== bucket.owner) throw accessDenied();
   }
@@ -134,7 +134,7 @@ export class S3Request {
     return (input.startsWith('?') ? this.query.get(input.slice(1)) : this.header(input)) ?? '';
   }
 
-  /** The same request, as if it had this header. */
+  /** Returns a copy of this request with the header set. */
   withHeader(name: string, value: string): S3Request {
     const { exchange, identity, bucket, key, query, service, headers } = this;
     return new S3Request(exchange, identity, { bucket, key }, query, service, { ...headers, [name]: value });
@@ -149,17 +149,19 @@ export class S3Request {
     options: Partial<Asked> = {},
   ): Promise<Permit> {
     const { principal, store, valuesOf } = this;
-    const asked = { principal, action, valuesOf, versionId, ...options };
-    const permit = await store.gatekeeper.permit(asked, bucket, key);
+    const accessRequest = { principal, action, valuesOf, versionId, ...options };
+    const permit = await store.gatekeeper.permit(accessRequest, bucket, key);
     this.exchange.audit?.recordDecision(permit !== null, action);
     if (permit === null) throw accessDenied();
     const isAllowed = async (): Promise<boolean> =>
-      (await store.gatekeeper.permit(asked, await this.reload(bucket), key)) !== null;
+      (await store.gatekeeper.permit(accessRequest, await this.reload(bucket), key)) !== null;
     recheckInFlight(this.req, action, isAllowed);
     return permit;
   }
 
-  /** Returns the bucket's current settings. If it was deleted, returns `bucket`, whose permits are then void. */
+  /**
+   * Returns the bucket's current settings. If it was deleted, returns `bucket`, for which authorizations are then void.
+   */
   async reload(bucket: Bucket): Promise<Bucket> {
     const current = await this.store.buckets.find(bucket.name);
     return current?.createdMs === bucket.createdMs ? current : bucket;
@@ -189,9 +191,14 @@ export class S3Request {
     return readDocument(this, bytesMax, checksum);
   }
 
-  /** `headers`: names and values in turn. */
+  /**
+   * Sends the response.
+   *
+   * @param headers - A flat list of alternating names and values.
+   */
   answer(status: number, headers: readonly string[] = [], body: Buffer | null = null): void {
-    const length = body === null ? (status === 204 || status === 304 ? [] : ['content-length', '0']) : lengthOf(body);
+    const length =
+      body === null ? (status === 204 || status === 304 ? [] : ['content-length', '0']) : contentLengthHeader(body);
     this.exchange.answer(status, [...this.common(), ...length, ...headers], body);
     if (!this.req.complete && announcesBody(this.req)) discardBody(this.req);
   }
@@ -200,7 +207,7 @@ export class S3Request {
     this.answer(status, ['content-type', XML_TYPE, ...headers], xmlText(root));
   }
 
-  /** Headers of every answer. */
+  /** Returns the headers that every response carries. */
   common(): string[] {
     return ['x-amz-request-id', this.exchange.requestId];
   }
@@ -270,11 +277,16 @@ export function accessDenied(): S3Error {
   return new S3Error('AccessDenied', 'Access Denied');
 }
 
-function lengthOf(body: Buffer): readonly string[] {
+function contentLengthHeader(body: Buffer): readonly string[] {
   return ['content-length', String(body.length)];
 }
 
-/** `hostBucket`: the one in the host name; "" when it is in the path. Throws an S3Error. */
+/**
+ * Parses the bucket and key from a request path.
+ *
+ * @param hostBucket - The bucket of a virtual-hosted-style request; "" for path style.
+ * @throws S3Error InvalidURI or KeyTooLongError.
+ */
 export function parseAddress(path: string, hostBucket: string): Address {
   if (hostBucket === '' && path.startsWith('//')) throw new S3Error('InvalidURI', "Couldn't parse the specified URI.");
   const at = path.indexOf('/', 1);
@@ -284,8 +296,8 @@ export function parseAddress(path: string, hostBucket: string): Address {
 }
 
 export function parseKey(key: string, bytesMax = OBJECT_KEY_BYTES_MAX): string {
-  // What follows a NUL would count as part of another object's versions.
-  if (key.includes('\0')) throw new S3Error('InvalidArgument', 'A key has no NUL.');
+  // NUL separates the key from the version in stored names, so it could alias another object's versions.
+  if (key.includes('\0')) throw new S3Error('InvalidArgument', 'An object key must not contain NUL.');
   const byteCount = Buffer.byteLength(key);
   if (byteCount > bytesMax)
     throw new S3Error('KeyTooLongError', 'Your key is too long.', {
@@ -310,14 +322,18 @@ export function parseParameters(query: string): readonly (readonly [name: string
     });
 }
 
-/** Percent-decoded once. InvalidURI. */
+/**
+ * Percent-decodes UTF-8 text once.
+ *
+ * @throws S3Error InvalidURI.
+ */
 export function decodeText(encoded: string): string {
   const bytes = percentDecode(encoded);
   if (typeof bytes === 'string') throw new S3Error('InvalidURI', bytes);
-  if (bytes.includes(0)) throw new S3Error('InvalidURI', 'A name or value has a NUL byte.');
+  if (bytes.includes(0)) throw new S3Error('InvalidURI', 'The URI contains a NUL byte.');
   try {
     return UTF8.decode(bytes);
   } catch {
-    throw new S3Error('InvalidURI', 'A name or value is not valid UTF-8 after percent-decoding.');
+    throw new S3Error('InvalidURI', 'The URI is not valid UTF-8 after percent-decoding.');
   }
 }

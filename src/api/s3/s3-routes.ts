@@ -1,6 +1,6 @@
 /**
  * Dispatches S3 requests, which share the gateway port with /v1: finds the operation, validates its inputs, authorizes
- * it and calls its handler with the resulting permit.
+ * it and calls its handler.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Action } from '../../model/access/actions.ts';
@@ -22,13 +22,13 @@ import { accessDenied, parseAddress, parseQuery, S3Request, type S3Service } fro
 import { xmlText, XML_TYPE } from './xml.ts';
 
 /** Errors quote client input, and escaping makes it up to six times as long. Longer than any valid key. */
-const ERROR_TEXT_LENGTH_MAX = 1100;
+const MAX_ERROR_TEXT_LENGTH = 1100;
 
 export interface S3RoutesDeps {
   readonly admission: Admission;
   /** Null while the node is starting. */
   readonly service: () => S3Service | null;
-  /** The bucket that is part of the host name; "" otherwise. */
+  /** Returns the bucket of a virtual-hosted-style request, or "" for path style. */
   readonly hostBucket: (req: IncomingMessage) => string;
 }
 
@@ -39,28 +39,28 @@ export class S3Routes {
     this.#deps = deps;
   }
 
-  /** Answers every request whose path isn't below /v1. */
+  /** Handles every request whose path is outside /v1. Returns false for the others. */
   tryHandle(req: IncomingMessage, res: ServerResponse): boolean {
     const { path, query } = requestTarget(req.url ?? '');
     const hostBucket = this.#deps.hostBucket(req);
     if (!path.startsWith('/') || (hostBucket === '' && isApiPath(path))) return false;
-    const isOfObject = hostBucket === '' ? path.indexOf('/', 1) > 0 && !/^\/[^/]*\/$/.test(path) : path !== '/';
+    const isObjectRequest = hostBucket === '' ? path.indexOf('/', 1) > 0 && !/^\/[^/]*\/$/.test(path) : path !== '/';
     this.#deps.admission.begin(req, res, {
-      route: isOfObject ? S3_OBJECT_ROUTE : S3_BUCKET_ROUTE,
+      route: isObjectRequest ? S3_OBJECT_ROUTE : S3_BUCKET_ROUTE,
       describe: () =>
         describeS3Request(
           req.method ?? '',
           () => parseAddress(path, hostBucket),
           () => ({ headers: req.headers, query: parseQuery(query) }),
         ),
-      refuse,
-      failed: answerError,
+      refuse: sendRejection,
+      failed: sendError,
       serve: async (exchange, identity) => {
         try {
           await this.#serve(exchange, identity, path, query, hostBucket);
         } catch (error) {
           if (error instanceof S3Error && error.code === 'AccessDenied') exchange.metrics.rejected('unauthorized');
-          answerError(exchange, error);
+          sendError(exchange, error);
         }
       },
     });
@@ -77,28 +77,28 @@ export class S3Routes {
     const service = this.#deps.service();
     if (service === null) throw new S3Error('ServiceUnavailable', 'The node is starting.');
     const address = parseAddress(path, hostBucket);
-    const received = new S3Request(exchange, identity, address, parseQuery(encodedQuery), service);
+    const rawRequest = new S3Request(exchange, identity, address, parseQuery(encodedQuery), service);
     // A presigned URL can carry headers in its query, which the first description lacks.
     exchange.audit?.set(
       describeS3Request(
         exchange.req.method ?? '',
         () => address,
-        () => received,
+        () => rawRequest,
       ),
     );
-    const operation = findOperation(exchange.req.method ?? '', address, received);
+    const operation = findOperation(exchange.req.method ?? '', address, rawRequest);
     const { handler } = operation;
     if (handler.scope === 'service') {
-      const request = received.restrictTo(operation, encodedQuery);
-      await permitService(request, handler.action);
+      const request = rawRequest.restrictTo(operation, encodedQuery);
+      await authorizeServiceAction(request, handler.action);
       return await handler.handle(request);
     }
     const { buckets } = service.store;
     // Bucket-level operations bypass the cache, so that they observe a change made through any node.
-    const bucket = await (address.key === null ? buckets.findNow(received.bucket) : buckets.find(received.bucket));
-    if (bucket === null) throw noSuchBucket(received.bucket);
-    if (exchange.req.method !== 'OPTIONS') allowOrigin(received, bucket);
-    const request = received.restrictTo(operation, encodedQuery);
+    const bucket = await (address.key === null ? buckets.findNow(rawRequest.bucket) : buckets.find(rawRequest.bucket));
+    if (bucket === null) throw noSuchBucket(rawRequest.bucket);
+    if (exchange.req.method !== 'OPTIONS') allowOrigin(rawRequest, bucket);
+    const request = rawRequest.restrictTo(operation, encodedQuery);
     request.checkExpectedOwner('x-amz-expected-bucket-owner', bucket);
     if (handler.scope === 'body') return await handler.handle(request, bucket);
     const permit = await authorizeOperation(request, operation.name, handler.action, bucket);
@@ -106,35 +106,40 @@ export class S3Routes {
   }
 }
 
-async function permitService({ exchange, store, principal, valuesOf }: S3Request, action: Action): Promise<void> {
+async function authorizeServiceAction(
+  { exchange, store, principal, valuesOf }: S3Request,
+  action: Action,
+): Promise<void> {
   const permit = await store.gatekeeper.permit({ principal, action, valuesOf }, null, null);
   exchange.audit?.recordDecision(permit !== null, action);
   if (permit === null) throw accessDenied();
 }
 
-function refuse(exchange: Exchange, refusal: Refusal | 'overload'): void {
-  answerError(
+function sendRejection(exchange: Exchange, rejection: Refusal | 'overload'): void {
+  sendError(
     exchange,
-    refusal === 'overload' ? new S3Error('SlowDown', 'Please reduce your request rate.') : refusal.s3,
+    rejection === 'overload' ? new S3Error('SlowDown', 'Please reduce your request rate.') : rejection.s3,
   );
 }
 
-function answerError(exchange: Exchange, error: unknown): void {
+function sendError(exchange: Exchange, error: unknown): void {
   const { req, res, requestId, log } = exchange;
-  const known = error instanceof DhtError ? s3ErrorOf(error.code, error.message) : error;
+  const mappedError = error instanceof DhtError ? s3ErrorOf(error.code, error.message) : error;
   if (res.headersSent) {
-    log.warn('An answer broke off', { requestId, error: String(error) });
+    log.warn('S3 response aborted after the headers were sent', { requestId, error: String(error) });
     res.destroy();
     return;
   }
-  if (!(known instanceof S3Error))
-    log.error('An S3 request failed', {
+  if (!(mappedError instanceof S3Error))
+    log.error('S3 request failed', {
       requestId,
       method: req.method,
       error: error instanceof Error ? error.stack : String(error),
     });
   const failure =
-    known instanceof S3Error ? known : new S3Error('InternalError', 'The log of the node has the details.');
+    mappedError instanceof S3Error
+      ? mappedError
+      : new S3Error('InternalError', "Internal error. See the node's log for details.");
   const { code, message, details, status } = failure;
   exchange.audit?.finish({ requestId, status, error: code });
   const { path } = requestTarget(req.url ?? '');
@@ -150,5 +155,5 @@ function answerError(exchange: Exchange, error: unknown): void {
 }
 
 function truncate(text: string): string {
-  return text.length > ERROR_TEXT_LENGTH_MAX ? `${text.slice(0, ERROR_TEXT_LENGTH_MAX).toWellFormed()}…` : text;
+  return text.length > MAX_ERROR_TEXT_LENGTH ? `${text.slice(0, MAX_ERROR_TEXT_LENGTH).toWellFormed()}…` : text;
 }

@@ -1,7 +1,3 @@
-/**
- * Settings of a bucket, each a document that is read, replaced and deleted. Those that this service doesn't have answer
- * a read with what a new bucket has, because programs stop at their start otherwise; to set one is refused clearly.
- */
 import { isPublicPolicy, parsePolicy } from '../../model/access/policy.ts';
 import { isPublicAcl } from '../../model/access/acl.ts';
 import { OBJECT_OWNERSHIPS, type Bucket, type BucketSettings, type ObjectLock } from '../../model/objects/bucket.ts';
@@ -18,25 +14,25 @@ import { parseXmlBody } from './upload-body.ts';
 import { malformed, type XmlElement, type XmlNode } from './xml.ts';
 import type { XmlDocumentName } from './xml-schemas.ts';
 
-const DOCUMENT_BYTES_MAX = 1024 * 1024;
-const POLICY_BYTES_MAX = 20 * 1024;
+const MAX_CONFIGURATION_BODY_BYTES = 1024 * 1024;
+const MAX_POLICY_BYTES = 20 * 1024;
 /**
  * Bytes of JSON that lifecycle rules, CORS rules and tags may take together. All settings of a bucket share one inline
  * record, and the rest is reserved so that a policy or an ACL can always be set.
  */
-const RULES_AND_TAGS_BYTES_MAX = 64 * 1024;
-const RETENTION_MAX = { Days: 36_500, Years: 100 };
+const MAX_RULES_AND_TAGS_BYTES = 64 * 1024;
+const MAX_RETENTION = { Days: 36_500, Years: 100 };
 const TRANSITION_SIZE_HEADER = 'x-amz-transition-default-minimum-object-size';
 const TRANSITION_SIZES = ['all_storage_classes_128K', 'varies_by_storage_class'] as const;
 
-/** The body, which has to be this document and, where it comes with a digest, the right one. */
-async function document(request: S3Request, name: XmlDocumentName): Promise<XmlElement> {
-  const bytes = await request.body(DOCUMENT_BYTES_MAX);
+/** Reads, verifies and parses the XML body of a bucket configuration request. */
+async function readConfiguration(request: S3Request, name: XmlDocumentName): Promise<XmlElement> {
+  const bytes = await request.body(MAX_CONFIGURATION_BODY_BYTES);
   if (bytes.length === 0) throw new S3Error('MissingRequestBodyError', 'Request Body is empty');
   return await parseXmlBody(request, bytes, name);
 }
 
-async function update(
+async function updateConfiguration(
   request: S3Request,
   bucket: Bucket,
   change: (bucket: Bucket) => Partial<BucketSettings>,
@@ -46,8 +42,8 @@ async function update(
   request.answer(status);
 }
 
-/** The same for what every write has to follow that begins after the answer, at any node. */
-async function updateEverywhere(
+/** Like `updateConfiguration`, but responds only once the change applies to new writes on every node. */
+async function updateConfigurationOnAllNodes(
   request: S3Request,
   bucket: Bucket,
   change: (bucket: Bucket) => Partial<BucketSettings>,
@@ -56,37 +52,39 @@ async function updateEverywhere(
   request.answer(200);
 }
 
-/** Answers with a document, or that there is none. */
-function show(request: S3Request, root: XmlNode, missing: readonly [S3Code, string] | null): Promise<void> {
+/** Responds with the document, or throws the `notFound` error if it is null. */
+function sendConfiguration(
+  request: S3Request,
+  root: XmlNode,
+  missing: readonly [S3Code, string] | null,
+): Promise<void> {
   if (root === null && missing !== null) throw new S3Error(missing[0], missing[1]);
   request.answerXml(root);
   return Promise.resolve();
 }
 
-const shows =
+const createGetHandler =
   (node: (bucket: Bucket) => XmlNode, missing: readonly [S3Code, string] | null = null): BucketHandler =>
   (request, _permit, bucket) =>
-    show(request, node(bucket), missing);
+    sendConfiguration(request, node(bucket), missing);
 
-const removes =
+const createDeleteHandler =
   (settings: Partial<BucketSettings>): BucketHandler =>
   (request, _permit, bucket) =>
-    update(request, bucket, () => settings, 204);
+    updateConfiguration(request, bucket, () => settings, 204);
 
-// ------------------------------------------------------------------------------------------------- versions and locks
-
-export const getVersioning = shows(({ versioning }) => [
+export const getVersioning = createGetHandler(({ versioning }) => [
   'VersioningConfiguration',
   [versioning === 'off' ? null : ['Status', versioning === 'enabled' ? 'Enabled' : 'Suspended']],
 ]);
 
 export const putVersioning: BucketHandler = async (request, _permit, bucket) => {
-  const root = await document(request, 'VersioningConfiguration');
+  const root = await readConfiguration(request, 'VersioningConfiguration');
   const status = root.oneOf('Status', ['Enabled', 'Suspended']);
   for (const name of ['MfaDelete', 'MFADelete'])
     if (root.child(name) !== null && root.oneOf(name, ['Enabled', 'Disabled']) === 'Enabled')
       throw new S3Error('NotImplemented', 'MFA Delete is not supported.');
-  await updateEverywhere(request, bucket, ({ objectLock }) => {
+  await updateConfigurationOnAllNodes(request, bucket, ({ objectLock }) => {
     if (objectLock !== null && status === 'Suspended')
       throw new S3Error(
         'InvalidBucketState',
@@ -96,7 +94,7 @@ export const putVersioning: BucketHandler = async (request, _permit, bucket) => 
   });
 };
 
-export const getObjectLock = shows(
+export const getObjectLock = createGetHandler(
   ({ objectLock }) => {
     if (objectLock === null) return null;
     const rule = objectLock.default;
@@ -121,11 +119,11 @@ export const getObjectLock = shows(
 );
 
 export const putObjectLock: BucketHandler = async (request, _permit, bucket) => {
-  const root = await document(request, 'ObjectLockConfiguration');
+  const root = await readConfiguration(request, 'ObjectLockConfiguration');
   root.oneOf('ObjectLockEnabled', ['Enabled']);
   const rule = root.child('Rule')?.need('DefaultRetention') ?? null;
   const objectLock: ObjectLock = { default: rule === null ? null : parseRetentionRule(rule) };
-  await updateEverywhere(request, bucket, ({ versioning }) => {
+  await updateConfigurationOnAllNodes(request, bucket, ({ versioning }) => {
     if (versioning !== 'enabled')
       throw new S3Error('InvalidBucketState', 'Versioning must be enabled on the bucket to apply Object Lock.');
     return { objectLock };
@@ -136,20 +134,20 @@ function parseRetentionRule(rule: XmlElement): NonNullable<ObjectLock['default']
   const mode = rule.oneOf('Mode', ['GOVERNANCE', 'COMPLIANCE']);
   const days = rule.textOf('Days');
   const years = rule.textOf('Years');
-  if ((days === null) === (years === null)) throw malformed('a DefaultRetention has either Days or Years');
+  if ((days === null) === (years === null)) throw malformed('DefaultRetention requires exactly one of Days and Years');
   const count = Number(days ?? years);
   const unit = days === null ? 'Years' : 'Days';
-  if (count <= 0 || count > RETENTION_MAX[unit])
-    throw new S3Error('InvalidRetentionPeriod', `${unit} must be an integer from 1 to ${RETENTION_MAX[unit]}.`);
+  if (count <= 0 || count > MAX_RETENTION[unit])
+    throw new S3Error('InvalidRetentionPeriod', `${unit} must be an integer from 1 to ${MAX_RETENTION[unit]}.`);
   return { mode, unit, count };
 }
 
-// ------------------------------------------------------------------------------------------------------------- access
-
-export const getBucketAcl = shows(({ owner, acl, access }) => aclDocument(owner, access.hasAcls ? acl : null));
+export const getBucketAcl = createGetHandler(({ owner, acl, access }) =>
+  aclDocument(owner, access.hasAcls ? acl : null),
+);
 
 export const putBucketAcl: BucketHandler = async (request, _permit, bucket) => {
-  const acl = await parseAclRequest(request, await request.body(DOCUMENT_BYTES_MAX), bucket, bucket.owner);
+  const acl = await parseAclRequest(request, await request.body(MAX_CONFIGURATION_BODY_BYTES), bucket, bucket.owner);
   await request.store.buckets.update(bucket, (current) => {
     checkBucketAcl(request, current, acl);
     return { acl };
@@ -164,7 +162,7 @@ export const getPolicy: BucketHandler = (request, _permit, { policy }) => {
 };
 
 export const putPolicy: BucketHandler = async (request, _permit, bucket) => {
-  const text = (await request.body(POLICY_BYTES_MAX)).toString('utf8');
+  const text = (await request.body(MAX_POLICY_BYTES)).toString('utf8');
   const policy = parsePolicy(text, bucket.name);
   if (typeof policy === 'string') throw new S3Error('MalformedPolicy', policy);
   const policyPrincipalIds = await resolvePrincipals(request, policy, bucket);
@@ -177,84 +175,82 @@ export const putPolicy: BucketHandler = async (request, _permit, bucket) => {
   request.answer(204);
 };
 
-export const deletePolicy = removes({ policy: null, policyPrincipalIds: [] });
+export const deletePolicy = createDeleteHandler({ policy: null, policyPrincipalIds: [] });
 
-/** Whether strangers get in, by the policy or by the access list. */
-export const getPolicyStatus = shows(({ access: { policy, acl } }) => {
+/** A bucket is public if its policy or its ACL grants public access. */
+export const getPolicyStatus = createGetHandler(({ access: { policy, acl } }) => {
   const isPublic = isPublicAcl(acl) || (policy !== null && isPublicPolicy(policy));
   return ['PolicyStatus', [['IsPublic', isPublic]]];
 });
 
-const BLOCKS = [
+const BLOCK_SETTINGS = [
   ['BlockPublicAcls', 'blockPublicAcls'],
   ['IgnorePublicAcls', 'ignorePublicAcls'],
   ['BlockPublicPolicy', 'blockPublicPolicy'],
   ['RestrictPublicBuckets', 'restrictPublicBuckets'],
 ] as const;
 
-export const getPublicAccessBlock = shows(
+export const getPublicAccessBlock = createGetHandler(
   ({ publicAccessBlock }) =>
     publicAccessBlock === null
       ? null
       : [
           'PublicAccessBlockConfiguration',
-          BLOCKS.map(([name, setting]): XmlNode => [name, publicAccessBlock[setting]]),
+          BLOCK_SETTINGS.map(([name, setting]): XmlNode => [name, publicAccessBlock[setting]]),
         ],
   ['NoSuchPublicAccessBlockConfiguration', 'The public access block configuration was not found'],
 );
 
 export const putPublicAccessBlock: BucketHandler = async (request, _permit, bucket) => {
-  const root = await document(request, 'PublicAccessBlockConfiguration');
+  const root = await readConfiguration(request, 'PublicAccessBlockConfiguration');
   const [blockPublicAcls = false, ignorePublicAcls = false, blockPublicPolicy = false, restrictPublicBuckets = false] =
-    BLOCKS.map(([name]) => root.textOf(name)?.toLowerCase() === 'true');
+    BLOCK_SETTINGS.map(([name]) => root.textOf(name)?.toLowerCase() === 'true');
   const publicAccessBlock = { blockPublicAcls, ignorePublicAcls, blockPublicPolicy, restrictPublicBuckets };
-  await update(request, bucket, () => ({ publicAccessBlock }));
+  await updateConfiguration(request, bucket, () => ({ publicAccessBlock }));
 };
 
-export const deletePublicAccessBlock = removes({ publicAccessBlock: null });
+export const deletePublicAccessBlock = createDeleteHandler({ publicAccessBlock: null });
 
-export const getOwnership = shows(
+export const getOwnership = createGetHandler(
   ({ ownership }) => (ownership === null ? null : ['OwnershipControls', [['Rule', [['ObjectOwnership', ownership]]]]]),
   ['OwnershipControlsNotFoundError', 'The bucket ownership controls were not found'],
 );
 
 export const putOwnership: BucketHandler = async (request, _permit, bucket) => {
-  const root = await document(request, 'OwnershipControls');
+  const root = await readConfiguration(request, 'OwnershipControls');
   const ownership = root.need('Rule').oneOf('ObjectOwnership', OBJECT_OWNERSHIPS);
-  await update(request, bucket, ({ acl, owner }) => {
+  await updateConfiguration(request, bucket, ({ acl, owner }) => {
     checkOwnership(ownership, acl, owner);
     return { ownership };
   });
 };
 
-export const deleteOwnership = removes({ ownership: null });
-
-// -------------------------------------------------------------------------------------------------------------- others
+export const deleteOwnership = createDeleteHandler({ ownership: null });
 
 /** The returned change throws MaxMessageLengthExceeded if it grows the settings beyond their limit. */
 function withinSizeLimit(settings: Partial<BucketSettings>): (bucket: Bucket) => Partial<BucketSettings> {
   const measure = ({ lifecycle, cors, tags }: BucketSettings): number =>
     Buffer.byteLength(JSON.stringify([lifecycle, cors, tags]));
   return (bucket) => {
-    if (measure({ ...bucket, ...settings }) <= Math.max(RULES_AND_TAGS_BYTES_MAX, measure(bucket))) return settings;
+    if (measure({ ...bucket, ...settings }) <= Math.max(MAX_RULES_AND_TAGS_BYTES, measure(bucket))) return settings;
     throw new S3Error(
       'MaxMessageLengthExceeded',
-      `The lifecycle rules, CORS rules and tags of a bucket are limited to ${RULES_AND_TAGS_BYTES_MAX} bytes in total.`,
+      `The lifecycle rules, CORS rules and tags of a bucket are limited to ${MAX_RULES_AND_TAGS_BYTES} bytes in total.`,
     );
   };
 }
 
-export const getCors = shows(
+export const getCors = createGetHandler(
   ({ cors }) => (cors.length === 0 ? null : corsDocument(cors)),
   ['NoSuchCORSConfiguration', 'The CORS configuration does not exist'],
 );
 
 export const putCors: BucketHandler = async (request, _permit, bucket) => {
-  const cors = parseCors(await document(request, 'CORSConfiguration'));
-  await update(request, bucket, withinSizeLimit({ cors }));
+  const cors = parseCors(await readConfiguration(request, 'CORSConfiguration'));
+  await updateConfiguration(request, bucket, withinSizeLimit({ cors }));
 };
 
-export const deleteCors = removes({ cors: [] });
+export const deleteCors = createDeleteHandler({ cors: [] });
 
 export const getLifecycle: BucketHandler = (request, _permit, { lifecycle, transitionMinimumSize }) => {
   if (lifecycle.length === 0)
@@ -267,39 +263,37 @@ export const getLifecycle: BucketHandler = (request, _permit, { lifecycle, trans
 };
 
 export const putLifecycle: BucketHandler = async (request, _permit, bucket) => {
-  const given = request.header(TRANSITION_SIZE_HEADER) || TRANSITION_SIZES[0];
-  if (!TRANSITION_SIZES.some((size) => size === given))
-    throw invalidArgument(TRANSITION_SIZE_HEADER, given, `The value must be ${TRANSITION_SIZES.join(' or ')}.`);
-  const root = await document(request, 'LifecycleConfiguration');
+  const minimumSize = request.header(TRANSITION_SIZE_HEADER) || TRANSITION_SIZES[0];
+  if (!TRANSITION_SIZES.some((size) => size === minimumSize))
+    throw invalidArgument(TRANSITION_SIZE_HEADER, minimumSize, `The value must be ${TRANSITION_SIZES.join(' or ')}.`);
+  const root = await readConfiguration(request, 'LifecycleConfiguration');
   let count = 0;
   const lifecycle = parseLifecycle(root, () => `${request.exchange.requestId}-${++count}`);
-  await request.store.buckets.update(bucket, withinSizeLimit({ lifecycle, transitionMinimumSize: given }));
-  request.answer(200, [TRANSITION_SIZE_HEADER, given]);
+  await request.store.buckets.update(bucket, withinSizeLimit({ lifecycle, transitionMinimumSize: minimumSize }));
+  request.answer(200, [TRANSITION_SIZE_HEADER, minimumSize]);
 };
 
-export const deleteLifecycle = removes({ lifecycle: [] });
+export const deleteLifecycle = createDeleteHandler({ lifecycle: [] });
 
-export const getBucketTagging = shows(
+export const getBucketTagging = createGetHandler(
   ({ tags }) => (tags.length === 0 ? null : taggingDocument(tags)),
   ['NoSuchTagSet', 'The TagSet does not exist'],
 );
 
 export const putBucketTagging: BucketHandler = async (request, _permit, bucket) => {
-  const tags = parseTagging(await document(request, 'Tagging'));
+  const tags = parseTagging(await readConfiguration(request, 'Tagging'));
   checkTags(tags, BUCKET_TAGS_MAX);
-  await update(request, bucket, withinSizeLimit({ tags }));
+  await updateConfiguration(request, bucket, withinSizeLimit({ tags }));
 };
 
-export const deleteBucketTagging = removes({ tags: [] });
-
-// --------------------------------------------------------------------------------------------------- what is missing
+export const deleteBucketTagging = createDeleteHandler({ tags: [] });
 
 const missing =
   (code: S3Code, message: string): BucketHandler =>
   () =>
     Promise.reject(new S3Error(code, message));
 
-export const getEncryption = shows(
+export const getEncryption = createGetHandler(
   ({ encryption }) =>
     encryption === null
       ? null
@@ -327,12 +321,12 @@ export const getEncryption = shows(
 );
 
 export const putEncryption: BucketHandler = async (request, permit, bucket) => {
-  const rule = (await document(request, 'ServerSideEncryptionConfiguration')).need('Rule');
+  const rule = (await readConfiguration(request, 'ServerSideEncryptionConfiguration')).need('Rule');
   if (rule.child('BlockedEncryptionTypes')?.children.some(({ text }) => text !== 'NONE') === true)
     throw new S3Error('NotImplemented', 'BlockedEncryptionTypes is not supported. Use a bucket policy instead.');
-  const byDefault = rule.need('ApplyServerSideEncryptionByDefault');
-  const isKms = byDefault.oneOf('SSEAlgorithm', ['AES256', NAMED]) === NAMED;
-  const keyId = byDefault.textOf('KMSMasterKeyID') ?? '';
+  const defaults = rule.need('ApplyServerSideEncryptionByDefault');
+  const isKms = defaults.oneOf('SSEAlgorithm', ['AES256', NAMED]) === NAMED;
+  const keyId = defaults.textOf('KMSMasterKeyID') ?? '';
   if (!isKms && keyId !== '')
     throw invalidArgument('KMSMasterKeyID', keyId, `KMSMasterKeyID is allowed only with the ${NAMED} algorithm.`);
   const encryption = {
@@ -341,17 +335,20 @@ export const putEncryption: BucketHandler = async (request, permit, bucket) => {
   };
   // Fails without a cluster secret, as every later PutObject would.
   await request.store.objects.newCipher(permit, encryption);
-  await updateEverywhere(request, bucket, () => ({ encryption }));
+  await updateConfigurationOnAllNodes(request, bucket, () => ({ encryption }));
 };
 
-export const deleteEncryption = removes({ encryption: null });
+export const deleteEncryption = createDeleteHandler({ encryption: null });
 
-/** Reads of settings that this service doesn't have, as a new bucket answers them. */
+/**
+ * Handlers for unimplemented bucket configuration. They return the defaults of a new bucket, because some clients read
+ * these at startup and fail on an error.
+ */
 export const UNSET = {
-  accelerate: shows(() => ['AccelerateConfiguration', []]),
-  logging: shows(() => ['BucketLoggingStatus', []]),
-  notification: shows(() => ['NotificationConfiguration', []]),
+  accelerate: createGetHandler(() => ['AccelerateConfiguration', []]),
+  logging: createGetHandler(() => ['BucketLoggingStatus', []]),
+  notification: createGetHandler(() => ['NotificationConfiguration', []]),
   replication: missing('ReplicationConfigurationNotFoundError', 'The replication configuration was not found'),
-  requestPayment: shows(() => ['RequestPaymentConfiguration', [['Payer', 'BucketOwner']]]),
+  requestPayment: createGetHandler(() => ['RequestPaymentConfiguration', [['Payer', 'BucketOwner']]]),
   website: missing('NoSuchWebsiteConfiguration', 'The specified bucket does not have a website configuration'),
 };

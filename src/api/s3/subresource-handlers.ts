@@ -1,4 +1,3 @@
-/** What belongs to an object beside its body: tags, access list, locks, attributes. */
 import type { Permit } from '../../model/access/decision.ts';
 import { attributeOf, etagOf, modifiedMs, tagsOf, tagsText, type Attributes } from '../../model/objects/attributes.ts';
 import type { Bucket } from '../../model/objects/bucket.ts';
@@ -21,19 +20,19 @@ import { checkTags, parseTagging, taggingDocument, tagQuery, TAGS_HEADER } from 
 import { parseXml, type XmlElement, type XmlNode } from './xml.ts';
 import type { XmlDocumentName } from './xml-schemas.ts';
 
-const DOCUMENT_BYTES_MAX = 256 * 1024;
+const MAX_SUBRESOURCE_BODY_BYTES = 256 * 1024;
 
-async function find(request: S3Request, permit: Permit): Promise<FoundObject> {
+async function findVersion(request: S3Request, permit: Permit): Promise<FoundObject> {
   const versionId = versionParameter(request);
-  // Tags and lists of an encrypted object are there without its key.
+  // Reading metadata does not require the SSE-C key.
   const found = await request.store.objects.find(permit, versionId);
   if (found.kind === 'unavailable') throw s3ErrorOf(found.code, found.detail);
   if (found.kind === 'absent') throw absent(request, found.marker, versionId);
   return found;
 }
 
-/** Changes the attributes of the version that the request names. */
-async function amend(
+/** Updates the attributes of the requested version and sends the response. */
+async function updateAttributes(
   request: S3Request,
   permit: Permit,
   bucket: Bucket,
@@ -43,52 +42,52 @@ async function amend(
   const versionId = versionParameter(request);
   const record = await request.store.objects.amend(permit, versionId, change);
   if (record === null) {
-    // Throws the error that tells a delete marker from a missing version.
-    await find(request, permit);
+    // Throws the specific error for a delete marker or a missing version.
+    await findVersion(request, permit);
     throw absent(request, null, versionId);
   }
   request.answer(status, versionHeader(bucket.versioning === 'off' ? null : versionIdOf(record)));
 }
 
-async function document(request: S3Request, root: XmlDocumentName): Promise<XmlElement> {
-  return parseXml(await request.body(DOCUMENT_BYTES_MAX), root);
+async function readSubresource(request: S3Request, root: XmlDocumentName): Promise<XmlElement> {
+  return parseXml(await request.body(MAX_SUBRESOURCE_BODY_BYTES), root);
 }
 
-/** Replaces a provisional permit, now that the body's condition values are in the headers of `request`. */
+/** Replaces a provisional authorization, now that the body's condition values are in the headers of `request`. */
 function reauthorize(request: S3Request, { action, key }: Permit, bucket: Bucket): Promise<Permit> {
   return request.need(action, bucket, key, versionParameter(request));
 }
 
 export async function getTagging(request: S3Request, permit: Permit, bucket: Bucket): Promise<void> {
-  const { record } = await find(request, permit);
+  const { record } = await findVersion(request, permit);
   const version = versionHeader(bucket.versioning === 'off' ? null : versionIdOf(record));
   request.answerXml(taggingDocument(tagsOf(record)), version);
 }
 
 export async function putTagging(request: S3Request, permit: Permit, bucket: Bucket): Promise<void> {
-  const tags = parseTagging(await document(request, 'Tagging'));
+  const tags = parseTagging(await readSubresource(request, 'Tagging'));
   checkTags(tags);
-  const confirmed = await reauthorize(request.withHeader(TAGS_HEADER, tagQuery(tags)), permit, bucket);
-  await amend(request, confirmed, bucket, () => ({ tags: tagsText(tags) }));
+  const finalPermit = await reauthorize(request.withHeader(TAGS_HEADER, tagQuery(tags)), permit, bucket);
+  await updateAttributes(request, finalPermit, bucket, () => ({ tags: tagsText(tags) }));
 }
 
 export async function deleteTagging(request: S3Request, permit: Permit, bucket: Bucket): Promise<void> {
-  await amend(request, permit, bucket, () => ({ tags: null }), 204);
+  await updateAttributes(request, permit, bucket, () => ({ tags: null }), 204);
 }
 
 export async function getObjectAcl(request: S3Request, permit: Permit, bucket: Bucket): Promise<void> {
-  const { record } = await find(request, permit);
+  const { record } = await findVersion(request, permit);
   request.answerXml(aclDocument(objectOwnerOf(record, bucket), bucket.access.hasAcls ? aclOf(record) : null));
 }
 
 export async function putObjectAcl(request: S3Request, permit: Permit, bucket: Bucket): Promise<void> {
-  const body = await request.body(DOCUMENT_BYTES_MAX);
-  const { record } = await find(request, permit);
+  const body = await request.body(MAX_SUBRESOURCE_BODY_BYTES);
+  const { record } = await findVersion(request, permit);
   const owner = objectOwnerOf(record, bucket);
   const acl = await parseAclRequest(request, body, { owner, acl: aclOf(record) }, bucket.owner);
   // The settings may have changed while the body arrived.
   checkObjectAcl(request, await request.store.buckets.get(bucket.name), acl);
-  await amend(request, permit, bucket, (current) => {
+  await updateAttributes(request, permit, bucket, (current) => {
     if (objectOwnerOf(current, bucket) !== owner)
       throw new S3Error('OperationAborted', 'The object was replaced during the request.');
     // An ACL stored before ACLs were disabled applies again when they are re-enabled.
@@ -97,8 +96,8 @@ export async function putObjectAcl(request: S3Request, permit: Permit, bucket: B
 }
 
 export async function getRetention(request: S3Request, permit: Permit, bucket: Bucket): Promise<void> {
-  needLock(bucket);
-  const retention = retentionOf((await find(request, permit)).record);
+  requireObjectLock(bucket);
+  const retention = retentionOf((await findVersion(request, permit)).record);
   if (retention === null)
     throw new S3Error('NoSuchObjectLockConfiguration', 'The specified object does not have a ObjectLock configuration');
   request.answerXml([
@@ -111,65 +110,66 @@ export async function getRetention(request: S3Request, permit: Permit, bucket: B
 }
 
 export async function putRetention(request: S3Request, permit: Permit, bucket: Bucket): Promise<void> {
-  const root = await document(request, 'Retention');
-  needLock(bucket);
+  const root = await readSubresource(request, 'Retention');
+  requireObjectLock(bucket);
   const now = request.exchange.wallNow();
   const mode = root.textOf('Mode');
   const until = root.textOf('RetainUntilDate');
   const isEmpty = mode === null && until === null;
   if (!isEmpty) root.oneOf('Mode', ['GOVERNANCE', 'COMPLIANCE']);
-  const wanted: Attributes = isEmpty
+  const requested: Attributes = isEmpty
     ? { 'retention-mode': null, 'retain-until': null }
     : retentionAttributes(mode ?? '', until ?? '', now);
   const isBypassed = request.flag('x-amz-bypass-governance-retention');
-  const described = request
+  const withRetention = request
     .withHeader('x-amz-object-lock-mode', mode ?? '')
     .withHeader('x-amz-object-lock-retain-until-date', until ?? '');
-  const confirmed = await reauthorize(described, permit, bucket);
-  if (isBypassed) await described.need('s3:BypassGovernanceRetention', bucket, request.key, versionParameter(request));
-  await amend(request, confirmed, bucket, (record) => {
-    const present = retentionOf(record);
-    const isLonger =
-      present !== null && mode === present.mode && Number(wanted['retain-until'] ?? 0) >= present.untilMs;
-    const isOver = present === null || present.untilMs <= now;
-    if (!isLonger && !isOver && !(isBypassed && present.mode === 'GOVERNANCE'))
-      throw new S3Error('AccessDenied', 'The retention can be made longer, not shorter or weaker.');
-    return wanted;
+  const finalPermit = await reauthorize(withRetention, permit, bucket);
+  if (isBypassed)
+    await withRetention.need('s3:BypassGovernanceRetention', bucket, request.key, versionParameter(request));
+  await updateAttributes(request, finalPermit, bucket, (record) => {
+    const existing = retentionOf(record);
+    const isExtension =
+      existing !== null && mode === existing.mode && Number(requested['retain-until'] ?? 0) >= existing.untilMs;
+    const isExpired = existing === null || existing.untilMs <= now;
+    if (!isExtension && !isExpired && !(isBypassed && existing.mode === 'GOVERNANCE'))
+      throw new S3Error('AccessDenied', 'An active retention period cannot be shortened or changed to another mode.');
+    return requested;
   });
 }
 
 export async function getLegalHold(request: S3Request, permit: Permit, bucket: Bucket): Promise<void> {
-  needLock(bucket);
-  const { record } = await find(request, permit);
+  requireObjectLock(bucket);
+  const { record } = await findVersion(request, permit);
   if (attributeOf(record, 'legal-hold') === null)
     throw new S3Error('NoSuchObjectLockConfiguration', 'The specified object does not have a ObjectLock configuration');
   request.answerXml(['LegalHold', [['Status', hasLegalHold(record) ? 'ON' : 'OFF']]]);
 }
 
 export async function putLegalHold(request: S3Request, permit: Permit, bucket: Bucket): Promise<void> {
-  const status = (await document(request, 'LegalHold')).oneOf('Status', ['ON', 'OFF']);
-  needLock(bucket);
-  const confirmed = await reauthorize(request.withHeader('x-amz-object-lock-legal-hold', status), permit, bucket);
-  await amend(request, confirmed, bucket, () => ({ 'legal-hold': status }));
+  const status = (await readSubresource(request, 'LegalHold')).oneOf('Status', ['ON', 'OFF']);
+  requireObjectLock(bucket);
+  const finalPermit = await reauthorize(request.withHeader('x-amz-object-lock-legal-hold', status), permit, bucket);
+  await updateAttributes(request, finalPermit, bucket, () => ({ 'legal-hold': status }));
 }
 
-function needLock({ objectLock }: Bucket): void {
+function requireObjectLock({ objectLock }: Bucket): void {
   if (objectLock === null) throw new S3Error('InvalidRequest', 'Bucket is missing Object Lock Configuration');
 }
 
 const ATTRIBUTES = ['ETag', 'Checksum', 'ObjectParts', 'StorageClass', 'ObjectSize'];
 
 export async function getObjectAttributes(request: S3Request, permit: Permit, bucket: Bucket): Promise<void> {
-  const wanted = (request.header('x-amz-object-attributes') ?? '').split(',').map((name) => name.trim());
-  const wrong = wanted.find((name) => !ATTRIBUTES.includes(name));
-  if (wrong !== undefined) throw new S3Error('InvalidArgument', 'Invalid attribute name specified.');
-  const { record, size } = await find(request, permit);
+  const requested = (request.header('x-amz-object-attributes') ?? '').split(',').map((name) => name.trim());
+  const invalidName = requested.find((name) => !ATTRIBUTES.includes(name));
+  if (invalidName !== undefined) throw new S3Error('InvalidArgument', 'Invalid attribute name specified.');
+  const { record, size } = await findVersion(request, permit);
   await checkCustomerKey(request, permit, record);
-  const verdict = readVerdict(request, record);
-  if (verdict === 'not-modified') return request.answer(304);
-  if (verdict === 'failed') throw failedWrite({ kind: 'precondition-failed', current: record.version });
+  const result = readVerdict(request, record);
+  if (result === 'not-modified') return request.answer(304);
+  if (result === 'failed') throw failedWrite({ kind: 'precondition-failed', current: record.version });
   const checksum = parseChecksum(attributeOf(record, 'checksum'));
-  const has = (name: string): boolean => wanted.includes(name);
+  const has = (name: string): boolean => requested.includes(name);
   request.answerXml(
     [
       'GetObjectAttributesResponse',
@@ -198,29 +198,29 @@ export async function getObjectAttributes(request: S3Request, permit: Permit, bu
   );
 }
 
-/** Null: the object was stored in one piece. */
+/** Returns null if the object was not created by a multipart upload. */
 async function partsNode(
   request: S3Request,
   record: FoundObject['record'],
   checksum: Checksum | null,
 ): Promise<XmlNode> {
   const id = attributeOf(record, 'parts');
-  const list = id === null || !etagOf(record).includes('-') ? null : await request.store.parts.read(id);
-  if (list === null) return null;
+  const manifest = id === null || !etagOf(record).includes('-') ? null : await request.store.parts.read(id);
+  if (manifest === null) return null;
   const integerHeader = (name: string): number | null => parseInteger(name, request.header(name) ?? '', 0, 2 ** 31 - 1);
   const marker = integerHeader('x-amz-part-number-marker') ?? 0;
   const limit = Math.min(integerHeader('x-amz-max-parts') ?? 1000, 1000);
   // Numbered by position, like the partNumber of GetObject.
-  const shown = list.parts.slice(marker, marker + limit).map((part, i) => ({ ...part, number: marker + i + 1 }));
+  const page = manifest.parts.slice(marker, marker + limit).map((part, i) => ({ ...part, number: marker + i + 1 }));
   return [
     'ObjectParts',
     [
-      ['PartsCount', list.parts.length],
+      ['PartsCount', manifest.parts.length],
       ['PartNumberMarker', marker],
-      ['NextPartNumberMarker', shown.at(-1)?.number ?? 0],
+      ['NextPartNumberMarker', page.at(-1)?.number ?? 0],
       ['MaxParts', limit],
-      ['IsTruncated', marker + shown.length < list.parts.length],
-      ...shown.map((part): XmlNode => [
+      ['IsTruncated', marker + page.length < manifest.parts.length],
+      ...page.map((part): XmlNode => [
         'Part',
         [
           ['PartNumber', part.number],

@@ -1,16 +1,16 @@
-/** Tags as S3 writes them: in a header, and as a document. */
+/** Parses, validates and serializes tags, both as the x-amz-tagging header and as a Tagging document. */
 import { compareNames } from '../../common/domain/name-order.ts';
 import type { Tags } from '../../model/objects/attributes.ts';
 import { S3Error } from '../../model/objects/s3-error.ts';
 import { parseParameters } from './s3-request.ts';
 import { NOT_IN_XML, type XmlElement, type XmlNode } from './xml.ts';
 
-const OBJECT_TAGS_MAX = 10;
+const MAX_OBJECT_TAGS = 10;
 export const BUCKET_TAGS_MAX = 50;
-const KEY_CHARACTERS_MAX = 128;
-const VALUE_CHARACTERS_MAX = 256;
+const MAX_KEY_LENGTH = 128;
+const MAX_VALUE_LENGTH = 256;
 
-/** Has the tags of a new object as name=value&name=value. */
+/** Carries the tags of a new object, encoded as a query string. */
 export const TAGS_HEADER = 'x-amz-tagging';
 
 export function tagQuery(tags: Tags): string {
@@ -31,14 +31,14 @@ export function parseTags(parent: XmlElement): Tags {
 }
 
 /** @throws S3Error InvalidTag. */
-export function checkTags(tags: Tags, countMax = OBJECT_TAGS_MAX): void {
+export function checkTags(tags: Tags, countMax = MAX_OBJECT_TAGS): void {
   if (tags.length > countMax) throw new S3Error('InvalidTag', `At most ${countMax} tags are allowed.`);
   if (new Set(tags.map(([name]) => name)).size < tags.length)
     throw new S3Error('InvalidTag', 'Cannot provide multiple Tags with the same key');
   for (const [name, value] of tags) {
-    if (name === '' || [...name].length > KEY_CHARACTERS_MAX || NOT_IN_XML.test(name))
+    if (name === '' || [...name].length > MAX_KEY_LENGTH || NOT_IN_XML.test(name))
       throw new S3Error('InvalidTag', 'The TagKey you have provided is invalid');
-    if ([...value].length > VALUE_CHARACTERS_MAX || NOT_IN_XML.test(value))
+    if ([...value].length > MAX_VALUE_LENGTH || NOT_IN_XML.test(value))
       throw new S3Error('InvalidTag', 'The TagValue you have provided is invalid');
   }
 }

@@ -27,10 +27,10 @@ interface BodyRequest extends HeaderSource {
   readonly identity: Identity;
 }
 
-type Refusal = { readonly code: 'DHT_ERR_DIGEST_MISMATCH'; readonly detail: string };
+type Rejection = { readonly code: 'DHT_ERR_DIGEST_MISMATCH'; readonly detail: string };
 
 /** Documents are buffered before their keys are authorized, so without a limit any user could exhaust the memory. */
-const USER_DOCUMENT_BYTES_MAX = 32 * 2 ** 20;
+const MAX_USER_DOCUMENT_BYTES = 32 * 2 ** 20;
 /** Shorter documents are never rejected. The limit on concurrent requests bounds their memory. */
 const SMALL_DOCUMENT_BYTES = 64 * 1024;
 /** By canonical user ID. Anonymous clients share the key null. */
@@ -44,14 +44,14 @@ export class UploadBody implements BodySource {
   readonly #expectedMd5: string | null;
   readonly #expected: ExpectedChecksum | null;
   readonly #checksum: RunningChecksum | null;
-  readonly #pieces: Buffer[] = [];
-  /** What the pieces that are given out lie in, and how many of them are in use. */
+  readonly #chunks: Buffer[] = [];
+  /** Maps each chunk that the consumer holds to its backing buffer and that buffer's reference count. */
   readonly #inUse = new Map<Buffer, { readonly raw: Buffer; count: number }>();
   #etag = '';
-  #sum = '';
+  #checksumValue = '';
   #byteCount = 0;
   #error: S3Error | null = null;
-  /** Bytes of the object; null: not announced. */
+  /** Decoded length in bytes, or null if the request does not declare it. */
   readonly size: number | null;
 
   /**
@@ -75,7 +75,7 @@ export class UploadBody implements BodySource {
     this.#expected = expected;
     this.#checksum = expected === null ? null : startChecksum(expected.algorithm);
     this.#raw = new RequestBody(req, exchange.res, {
-      // Heads of the pieces come on top.
+      // Allows for aws-chunked framing.
       bytesMax: 2 * bytesMax,
       onBytes: (bytes) => exchange.received(bytes.length),
     });
@@ -89,70 +89,76 @@ export class UploadBody implements BodySource {
     return body;
   }
 
-  /** Why the body was refused; null: it wasn't, as far as is known. */
+  /** The error that failed the body, or null if there has been none so far. */
   get error(): S3Error | null {
     if (this.#error !== null) return this.#error;
-    return this.#raw.failure === null ? null : new S3Error('IncompleteBody', 'The body broke off.');
+    return this.#raw.failure === null ? null : new S3Error('IncompleteBody', 'The request body was truncated.');
   }
 
   get isSmall(): boolean {
     return this.size !== null && this.size <= INLINE_BODY_BYTES_MAX;
   }
 
-  /** All of a small body. Throws an S3Error; null: the client has gone. */
+  /**
+   * Reads a whole inline-sized body. Returns null if the client disconnected.
+   *
+   * @throws S3Error IncompleteBody or SignatureDoesNotMatch.
+   */
   async collect(): Promise<Buffer | null> {
     const { req, exchange } = this.#request;
     const body = await collectBody(req, exchange.res, 2 * INLINE_BODY_BYTES_MAX);
     if (body.kind === 'broken') return null;
-    if (body.kind === 'too-large') throw new S3Error('IncompleteBody', 'The body is longer than announced.');
+    if (body.kind === 'too-large') throw new S3Error('IncompleteBody', 'The body is longer than its declared length.');
     exchange.received(body.bytes.length);
-    const pieces = this.#decoder === null ? [body.bytes] : this.#decoder.push(body.bytes);
-    const bytes = pieces.length === 1 && pieces[0] !== undefined ? pieces[0] : Buffer.concat(pieces);
-    this.#sumUp(bytes);
-    if (bytes.length !== this.size) throw new S3Error('IncompleteBody', 'The body has another length than announced.');
+    const chunks = this.#decoder === null ? [body.bytes] : this.#decoder.push(body.bytes);
+    const bytes = chunks.length === 1 && chunks[0] !== undefined ? chunks[0] : Buffer.concat(chunks);
+    this.#updateDigests(bytes);
+    if (bytes.length !== this.size)
+      throw new S3Error('IncompleteBody', 'The body length does not match the declared length.');
     return bytes;
   }
 
   async next(): Promise<Buffer | null> {
     for (;;) {
-      const piece = this.#pieces.shift();
-      if (piece !== undefined) return piece;
+      const chunk = this.#chunks.shift();
+      if (chunk !== undefined) return chunk;
       const raw = await this.#raw.next();
       if (raw === null) return null;
-      const pieces = this.#decoder === null ? [raw] : this.#decode(this.#decoder, raw);
+      const chunks = this.#decoder === null ? [raw] : this.#decode(this.#decoder, raw);
       // Consumers limit the decoded bytes that they hold, and framing can be a hundred times as large as those.
-      const isMostlyFraming = 2 * pieces.reduce((sum, { length }) => sum + length, 0) < raw.length;
-      const use = { raw, count: pieces.length };
-      for (const found of pieces) {
-        this.#sumUp(found);
-        if (!isMostlyFraming) this.#inUse.set(found, use);
-        this.#pieces.push(isMostlyFraming ? compactBuffer(found) : found);
+      const isMostlyFraming = 2 * chunks.reduce((sum, { length }) => sum + length, 0) < raw.length;
+      const backing = { raw, count: chunks.length };
+      for (const decoded of chunks) {
+        this.#updateDigests(decoded);
+        if (!isMostlyFraming) this.#inUse.set(decoded, backing);
+        this.#chunks.push(isMostlyFraming ? compactBuffer(decoded) : decoded);
       }
       if (isMostlyFraming) this.#raw.free(raw);
     }
   }
 
-  free(piece: Buffer): void {
-    const use = this.#inUse.get(piece);
-    if (use === undefined) return;
-    this.#inUse.delete(piece);
-    if (--use.count === 0) this.#raw.free(use.raw);
+  free(chunk: Buffer): void {
+    const backing = this.#inUse.get(chunk);
+    if (backing === undefined) return;
+    this.#inUse.delete(chunk);
+    if (--backing.count === 0) this.#raw.free(backing.raw);
   }
 
   release(): void {
     this.#raw.release();
   }
 
-  /** Asked after the last byte; null: the body is what it was said to be. */
-  readonly verify = (sha256: () => string): Refusal | null => {
-    this.#error = this.#verdict(sha256);
+  /** Verifies the body after its last byte has been read. Returns null if it is valid. */
+  readonly verify = (sha256: () => string): Rejection | null => {
+    this.#error = this.#findError(sha256);
     return this.#error === null ? null : { code: 'DHT_ERR_DIGEST_MISMATCH', detail: this.#error.message };
   };
 
-  /** After `verify`: ETag, and the checksum that came or was asked for. */
+  /** Returns the ETag and the requested checksum. Valid only after `verify`. */
   attributes(): Attributes {
     const { algorithm } = this.#expected ?? { algorithm: null };
-    const checksum = algorithm === null ? null : checksumText({ algorithm, type: 'FULL_OBJECT', value: this.#sum });
+    const checksum =
+      algorithm === null ? null : checksumText({ algorithm, type: 'FULL_OBJECT', value: this.#checksumValue });
     return { etag: this.#etag, checksum };
   }
 
@@ -165,24 +171,27 @@ export class UploadBody implements BodySource {
     }
   }
 
-  #sumUp(bytes: Buffer): void {
+  #updateDigests(bytes: Buffer): void {
     this.#byteCount += bytes.length;
-    // Its room was counted by what it announced, so nobody waits for the rest.
+    // Fail early, because space was reserved only for the declared length.
     if (this.size !== null && this.#byteCount > this.size) {
-      this.#error = new S3Error('IncompleteBody', 'The body is longer than announced.');
+      this.#error = new S3Error('IncompleteBody', 'The body is longer than its declared length.');
       throw this.#error;
     }
     this.#md5.update(bytes);
     this.#checksum?.update(bytes);
   }
 
-  #verdict(sha256: () => string): S3Error | null {
+  #findError(sha256: () => string): S3Error | null {
     const { payload } = this.#request.identity;
-    if (this.#decoder?.isOver === false) return new S3Error('IncompleteBody', 'The body ends before its last piece.');
+    if (this.#decoder?.isOver === false) return new S3Error('IncompleteBody', 'The body ended before the final chunk.');
     if (this.size !== null && this.#byteCount !== this.size)
-      return new S3Error('IncompleteBody', `The body has ${this.#byteCount} bytes, ${this.size} were announced.`);
+      return new S3Error(
+        'IncompleteBody',
+        `The body has ${this.#byteCount} bytes, but its declared length is ${this.size}.`,
+      );
     if (payload?.kind === 'hashed' && sha256() !== payload.sha256)
-      return new S3Error('XAmzContentSHA256Mismatch', 'The x-amz-content-sha256 is not that of the body.');
+      return new S3Error('XAmzContentSHA256Mismatch', 'The body does not match x-amz-content-sha256.');
     const md5 = this.#md5.digest();
     this.#etag = md5.toString('hex');
     if (this.#expectedMd5 !== null && md5.toString('base64') !== this.#expectedMd5)
@@ -199,8 +208,8 @@ export class UploadBody implements BodySource {
     if (declared !== null && !trailers.has(declared))
       return new S3Error('MalformedTrailerError', `The declared trailer ${declared} is missing.`);
     if (this.#checksum === null || expected === null) return null;
-    this.#sum = this.#checksum.digest().toString('base64');
-    if ([expected.value, ...trailers.values()].some((value) => value !== null && value !== this.#sum))
+    this.#checksumValue = this.#checksum.digest().toString('base64');
+    if ([expected.value, ...trailers.values()].some((value) => value !== null && value !== this.#checksumValue))
       return new S3Error('BadDigest', `The ${expected.algorithm} you specified did not match the calculated checksum.`);
     return null;
   }
@@ -247,7 +256,7 @@ export async function readDocument(
  * Counts memory against the user's limit on buffered documents until `work` has settled and the response has been sent
  * or abandoned. A client that does not read a large response keeps it in memory.
  *
- * @param countedBytes - How much of `byteCount` is the request body, which is already counted until then.
+ * @param countedBytes - The share of `byteCount` that is the request body, which `readDocument` already counts.
  * @throws S3Error SlowDown, without starting `work`.
  */
 export async function withDocumentMemory<T>(
@@ -275,7 +284,7 @@ export function parseXmlBody(request: BodyRequest, body: Buffer, document: XmlDo
 }
 
 function checkBufferedBytes(userBytes: number, requestBytes: number): void {
-  if (userBytes > USER_DOCUMENT_BYTES_MAX && requestBytes > SMALL_DOCUMENT_BYTES)
+  if (userBytes > MAX_USER_DOCUMENT_BYTES && requestBytes > SMALL_DOCUMENT_BYTES)
     throw new S3Error('SlowDown', 'Too many large request bodies are in flight for this user.');
 }
 

@@ -7,14 +7,14 @@ import type { Clock } from '../../common/ports/clock.ts';
 import { S3Error } from '../../model/objects/s3-error.ts';
 import { ROOT_ALIASES, XML_SCHEMAS, type Content, type XmlDocumentName } from './xml-schemas.ts';
 
-const CDATA_MAX = 10_000;
-const ELEMENT_ATTRIBUTES_MAX = 100;
+const MAX_CDATA_SECTIONS = 10_000;
+const MAX_ELEMENT_ATTRIBUTES = 100;
 /** sax limits the length of names, comments and other markup to 64 KiB, but checks it only between writes. */
 const WRITE_LENGTH = 16 * 1024;
 /** Character references are the slowest input: about 10 ms for this many writes. */
-const WRITES_PER_TURN = 4;
+const WRITES_PER_TICK = 4;
 /** Characters of client input that an error message quotes. */
-const QUOTED_MAX = 100;
+const MAX_QUOTED_LENGTH = 100;
 export const XML_TYPE = 'application/xml';
 const NAMESPACE = 'http://s3.amazonaws.com/doc/2006-03-01/';
 const UTF8 = new TextDecoder('utf-8', { fatal: true });
@@ -109,7 +109,7 @@ export async function parseXmlInSlices(bytes: Buffer, document: XmlDocumentName,
     const step = steps.next();
     if (step.done === true) return step.value;
     // Documents of up to 64 KiB are exempt from the memory limit, so their trees must not accumulate here.
-    if (count > WRITES_PER_TURN && count % WRITES_PER_TURN === 1)
+    if (count > WRITES_PER_TICK && count % WRITES_PER_TICK === 1)
       await new Promise<void>((resolve) => {
         clock.after(0, resolve);
       });
@@ -142,7 +142,7 @@ function* buildTree(text: string, document: XmlDocumentName): Generator<void, Xm
   let cdataCount = 0;
   let attributeCount = 0;
   parser.onattribute = () => {
-    if (++attributeCount > ELEMENT_ATTRIBUTES_MAX) throw malformed('too many attributes');
+    if (++attributeCount > MAX_ELEMENT_ATTRIBUTES) throw malformed('too many attributes');
   };
   parser.onopentag = ({ name, attributes }) => {
     attributeCount = 0;
@@ -161,17 +161,17 @@ function* buildTree(text: string, document: XmlDocumentName): Generator<void, Xm
     const closed = open.pop();
     if (closed !== undefined) validateContent(closed);
   };
-  const appendText = (more: string): void => {
+  const appendText = (fragment: string): void => {
     const element = open.at(-1)?.element;
     if (element === undefined) return;
     // The search also flattens the string, which sax builds with one heap object per character reference.
-    if (more.includes('\0')) throw malformed(`${element.name} contains an invalid character`);
-    element.text += more;
+    if (fragment.includes('\0')) throw malformed(`${element.name} contains an invalid character`);
+    element.text += fragment;
   };
   parser.ontext = appendText;
-  parser.oncdata = (more) => {
-    if (++cdataCount > CDATA_MAX) throw malformed('too many CDATA sections');
-    appendText(more);
+  parser.oncdata = (fragment) => {
+    if (++cdataCount > MAX_CDATA_SECTIONS) throw malformed('too many CDATA sections');
+    appendText(fragment);
   };
   parser.ondoctype = () => {
     throw malformed('DOCTYPE is not allowed');
@@ -193,13 +193,14 @@ function* buildTree(text: string, document: XmlDocumentName): Generator<void, Xm
 function rejectAttributes({ name, attributes }: XmlElement): void {
   const unknown = Object.keys(attributes).find((attribute) => !/^xmlns$|^(?:xmlns|xml|xsi):/.test(attribute));
   if (unknown !== undefined && name !== 'Grantee')
-    throw malformed(`unexpected attribute ${unknown.slice(0, QUOTED_MAX)}`);
+    throw malformed(`unexpected attribute ${unknown.slice(0, MAX_QUOTED_LENGTH)}`);
 }
 
 /** Returns the content model of the child. */
 function appendChild({ element, content, counts }: OpenElement, child: XmlElement): Content {
   const rule = typeof content === 'string' ? undefined : content.get(child.name);
-  if (rule === undefined) throw malformed(`unexpected element ${child.name.slice(0, QUOTED_MAX)} in ${element.name}`);
+  if (rule === undefined)
+    throw malformed(`unexpected element ${child.name.slice(0, MAX_QUOTED_LENGTH)} in ${element.name}`);
   if (rule.content === 'unsupported') throw new S3Error('NotImplemented', `${child.name} is not supported.`);
   const count = (counts.get(child.name) ?? 0) + 1;
   if (count > rule.max) throw malformed(`${element.name} allows at most ${rule.max} ${child.name}`);
@@ -229,31 +230,35 @@ function validateContent({ element, content, counts }: OpenElement): void {
 }
 
 function firstLine(error: unknown): string {
-  return (error instanceof Error ? error.message : '').split('\n', 1)[0]?.slice(0, QUOTED_MAX) ?? '';
+  return (error instanceof Error ? error.message : '').split('\n', 1)[0]?.slice(0, MAX_QUOTED_LENGTH) ?? '';
 }
 
 export function malformed(detail: string): S3Error {
   return new S3Error('MalformedXML', `The XML is not well-formed or does not match the schema: ${detail}.`);
 }
 
-/** An element to write: its name and its text or children. Null and undefined are left out. */
+/** An element to serialize: its name and its text or children. Null and undefined are omitted. */
 export type XmlNode = readonly [name: string, content: XmlContent] | null | undefined;
 export type XmlContent = string | number | boolean | readonly XmlNode[];
 
-/** Documents without a name space: clients find them by their plain names. */
-const PLAIN: readonly string[] = ['Error', 'PostResponse'];
+/** Root elements that AWS sends without a namespace. Clients match them by their unqualified names. */
+const UNQUALIFIED_ROOTS: readonly string[] = ['Error', 'PostResponse'];
 const ESCAPES: Readonly<Record<string, string>> = { '&': '&amp;', '<': '&lt;', '>': '&gt;', '"': '&quot;' };
 
 export function xmlText(root: XmlNode): Buffer {
   const parts = ['<?xml version="1.0" encoding="UTF-8"?>\n'];
-  write(parts, root, root === null || root === undefined || PLAIN.includes(root[0]) ? '' : ` xmlns="${NAMESPACE}"`);
+  write(
+    parts,
+    root,
+    root === null || root === undefined || UNQUALIFIED_ROOTS.includes(root[0]) ? '' : ` xmlns="${NAMESPACE}"`,
+  );
   return Buffer.from(parts.join(''));
 }
 
 function write(parts: string[], node: XmlNode, attributes = ''): void {
   if (node === null || node === undefined) return;
   const [name, content] = node;
-  // "xsi:type" stands behind the name.
+  // The name may be followed by attributes, such as xsi:type.
   const [tag = name] = name.split(' ');
   if (typeof content === 'object') {
     parts.push(`<${name}${attributes}>`);
@@ -266,7 +271,7 @@ function write(parts: string[], node: XmlNode, attributes = ''): void {
   parts.push(`<${name}${attributes}>${name === 'Message' ? text.replaceAll('&quot;', '"') : text}</${tag}>`);
 }
 
-/** A control character becomes a reference: no XML 1.0 has it, and every parser of S3 clients reads it. */
+/** Control characters become character references. XML 1.0 forbids these, but S3 clients accept them. */
 function escape(text: string): string {
   if (!/[&<>"\x00-\x08\x0b-\x1f]/.test(text)) return text;
   return text.replace(
