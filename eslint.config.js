@@ -325,5 +325,21 @@ export default defineConfig(
     rules: { '@typescript-eslint/no-restricted-imports': restrictedImports({ allowed: ['fs'] }) },
   },
 
+  // BlockList and the address validators do no I/O.
+  {
+    files: ['src/model/access/ip-range.ts'],
+    rules: {
+      '@typescript-eslint/no-restricted-imports': [
+        'error',
+        {
+          paths: [
+            ...restrictedImports({ allowed: ['net'] })[1].paths,
+            { name: 'node:net', allowImportNames: ['BlockList', 'isIPv4', 'isIPv6'], message: USE_PORT },
+          ],
+        },
+      ],
+    },
+  },
+
   { files: ['test/support/property-testing.ts'], rules: { '@typescript-eslint/no-restricted-imports': 'off' } },
 );

@@ -150,40 +150,48 @@ export const MUTANTS: readonly Mutant[] = [
     ['s3: principals need not exist', 'user === null && !bound.has(name)', 'false && !bound.has(name)'],
     ['s3: an ID matches by its name', 'user?.name === nameOrId ||', 'true ||'],
   ]),
-  ...mutantsOf('src/api/s3/settings-handlers.ts', API, [
+  ...mutantsOf('src/api/s3/operations/bucket-acl.ts', API, [
     ['s3: BlockPublicAcls uses stale settings', 'checkBucketAcl(request, current,', 'checkBucketAcl(request, bucket,'],
+  ]),
+  ...mutantsOf('src/api/s3/operations/bucket-policy.ts', API, [
     [
       's3: BlockPublicPolicy uses stale settings',
       'publicAccessBlock?.blockPublicPolicy',
       'bucket.publicAccessBlock?.blockPublicPolicy',
     ],
   ]),
-  ...mutantsOf('src/api/s3/subresource-handlers.ts', API, [
+  ...mutantsOf('src/api/s3/object-version.ts', API, [
     [
       's3: bodies keep their provisional permit',
       'key, versionParameter(request)); }',
       'key, versionParameter(request), { valuesOf: () => undefined, isProvisional: true }); }',
     ],
+  ]),
+  ...mutantsOf('src/api/s3/operations/object-acl.ts', API, [
     ['s3: PutObjectAcl skips BlockPublicAcls', 'checkObjectAcl(request, await', 'void (request, await'],
+  ]),
+  ...mutantsOf('src/api/s3/operations/object-retention.ts', API, [
     [
       's3: shortening retention needs no bypass permission',
       "described.need('s3:BypassGovernanceRetention'",
       "described.need('s3:PutObjectRetention'",
     ],
   ]),
-  ...mutantsOf('src/api/s3/object-handlers.ts', API, [
+  ...mutantsOf('src/api/s3/operations/delete-object.ts', API, [
     ['s3: deleting needs no bypass permission', "'s3:BypassGovernanceRetention'", 'permit.action'],
   ]),
-  ...mutantsOf('src/api/s3/copy-handler.ts', API, [
+  ...mutantsOf('src/api/s3/copy-source.ts', API, [
     [
       's3: a copy source needs no permission',
       'request.need(action, bucket, key, versionId)',
       "request.need('s3:PutObject', bucket, key, versionId)",
     ],
     ['s3: a source version needs only GetObject', "'s3:GetObjectVersion';", "'s3:GetObject';"],
+  ]),
+  ...mutantsOf('src/api/s3/operations/copy-object.ts', API, [
     ['s3: source tags need no permission', 'tags.length > 0', 'false'],
   ]),
-  ...mutantsOf('src/api/s3/delete-objects.ts', API, [
+  ...mutantsOf('src/api/s3/operations/delete-objects.ts', API, [
     ['s3: DeleteObjects deletes versions with DeleteObject', "'s3:DeleteObjectVersion'", "'s3:DeleteObject'"],
   ]),
   ...mutantsOf('src/api/s3/s3-request.ts', API, [

@@ -54,12 +54,12 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...mutantsOf(
-    'src/api/s3/bucket-handlers.ts',
+    'src/api/s3/operations/delete-bucket.ts',
     ['test/integration/s3-object-lock.test.ts'],
     [['DeleteBucket applies to a re-created bucket', 'buckets.delete(bucket)', 'buckets.delete(bucket.name)']],
   ),
   ...mutantsOf(
-    'src/api/s3/settings-handlers.ts',
+    'src/api/s3/bucket-configuration.ts',
     ['test/integration/s3-object-lock.test.ts'],
     [
       [

@@ -123,7 +123,7 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...mutantsOf(
-    'src/api/s3/object-handlers.ts',
+    'src/api/s3/operations/delete-object.ts',
     ['test/integration/s3-object-lock.test.ts'],
     [
       ['DeleteObject ignores locks', '!isLocked(record, now, isBypassed)', 'true'],
@@ -133,7 +133,7 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...mutantsOf(
-    'src/api/s3/subresource-handlers.ts',
+    'src/api/s3/operations/object-retention.ts',
     ['test/integration/s3-object-lock.test.ts'],
     [
       ['retention can be shortened', '>= present.untilMs', '>= 0'],
@@ -142,13 +142,23 @@ export const MUTANTS: readonly Mutant[] = [
       ['a bypass changes COMPLIANCE', "isBypassed && present.mode === 'GOVERNANCE'", 'isBypassed'],
       ['GOVERNANCE changes without a bypass', 'isBypassed && present.mode', 'present.mode'],
       ['PutObjectRetention bypasses without the permission', 'if (isBypassed) await', 'if (false) await'],
-      ['PutObjectLegalHold stores nothing', "{ 'legal-hold': status }", '{}'],
+      ['a bucket without Object Lock accepts locks', 'if (objectLock === null)', 'if (false)'],
+    ],
+  ),
+  ...mutantsOf(
+    'src/api/s3/operations/object-legal-hold.ts',
+    ['test/integration/s3-object-lock.test.ts'],
+    [['PutObjectLegalHold stores nothing', "{ 'legal-hold': status }", '{}']],
+  ),
+  ...mutantsOf(
+    'src/api/s3/object-version.ts',
+    ['test/integration/s3-object-lock.test.ts'],
+    [
       [
         'a lock is set on the current version instead',
         'objects.amend(permit, versionId,',
         'objects.amend(permit, null,',
       ],
-      ['a bucket without Object Lock accepts locks', 'if (objectLock === null)', 'if (false)'],
     ],
   ),
   ...mutantsOf(
@@ -160,20 +170,22 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...mutantsOf(
-    'src/api/s3/settings-handlers.ts',
+    'src/api/s3/operations/bucket-versioning.ts',
     ['test/integration/s3-object-lock.test.ts'],
-    [
-      ['versioning can be suspended under Object Lock', "objectLock !== null && status === 'Suspended'", 'false'],
-      ['Object Lock is enabled without versioning', "versioning !== 'enabled'", 'false'],
-    ],
+    [['versioning can be suspended under Object Lock', "objectLock !== null && status === 'Suspended'", 'false']],
   ),
   ...mutantsOf(
-    'src/api/s3/bucket-handlers.ts',
+    'src/api/s3/operations/object-lock-configuration.ts',
+    ['test/integration/s3-object-lock.test.ts'],
+    [['Object Lock is enabled without versioning', "versioning !== 'enabled'", 'false']],
+  ),
+  ...mutantsOf(
+    'src/api/s3/operations/create-bucket.ts',
     ['test/integration/s3-object-lock.test.ts'],
     [['CreateBucket enables Object Lock without versioning', "versioning: 'enabled',", '']],
   ),
   ...mutantsOf(
-    'src/api/s3/copy-handler.ts',
+    'src/api/s3/operations/copy-object.ts',
     ['test/integration/s3-object-lock.test.ts'],
     [
       ['a copy inherits the deletion flag', "'cache-control',", "'cache-control', 'ending',"],

@@ -173,6 +173,8 @@ function checkImport({ file, specifier }: Import): string | null {
     if (to === from || (to !== undefined && MAY_IMPORT[from].includes(to))) return null;
     return `${file}: ${from} may import ${MAY_IMPORT[from].join(', ') || 'nothing'}, not ${specifier}`;
   }
+  // eslint.config.js limits this import to BlockList and the address validators, which do no I/O.
+  if (file === 'src/model/access/ip-range.ts' && specifier === 'node:net') return null;
   if (isBuiltin(specifier)) {
     const isAllowed =
       from === 'runtime' || PURE_MODULES.has(specifier) || (from === 'api' && API_MODULES.has(specifier));

@@ -1,7 +1,7 @@
 /** Extracts the audit log fields of an S3 request. */
-import type { AuditFields } from '../http/audit-log.ts';
 import { S3Error } from '../../model/objects/s3-error.ts';
-import { parseCopySource } from './copy-handler.ts';
+import type { AuditFields } from '../http/audit-log.ts';
+import { parseCopySource } from './copy-source.ts';
 import type { RequestInputs } from './operation-inputs.ts';
 import { findOperation } from './s3-operations.ts';
 import type { Address } from './s3-request.ts';

@@ -2,18 +2,18 @@
  * Maps S3 operations to the actions and condition values that they require. access/decision.ts evaluates each action.
  * Source: [S3] "Required permissions for Amazon S3 API operations".
  */
+import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import { isPrivateAcl, type Acl } from '../../model/access/acl.ts';
 import { ofVersion, type Action } from '../../model/access/actions.ts';
 import type { ConditionValues } from '../../model/access/condition-keys.ts';
 import type { Permit } from '../../model/access/decision.ts';
-import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import { attributeOf, type Attributes, type Tags } from '../../model/objects/attributes.ts';
 import type { Bucket } from '../../model/objects/bucket.ts';
 import { aclOf, type Asked } from '../../model/objects/gatekeeper.ts';
 import type { Upload } from '../../model/objects/uploads.ts';
 import { checkBucketAcl, checkObjectAcl, hasAclHeaders, parseAclHeaders } from './acl-document.ts';
 import { s3ConditionValues, type S3Request } from './s3-request.ts';
-import { tagQuery, TAGS_HEADER } from './tag-document.ts';
+import { encodeTagQuery, TAGS_HEADER } from './tag-document.ts';
 
 /** Condition keys that describe the new object. For a multipart upload, CreateMultipartUpload sets them. */
 const NEW_OBJECT_KEYS = /^s3:(?:RequestObjectTag|object-lock-|x-amz-(?:acl|grant-|server-side-|storage-|website-))/;
@@ -75,7 +75,7 @@ function deferKeys(request: S3Request, keys: RegExp | undefined): Partial<Asked>
 }
 
 /** Returns the headers of CreateMultipartUpload against which the rest of the upload is authorized. */
-export function conditionHeadersOf({ headers }: S3Request): Readonly<Record<string, string>> {
+export function pickConditionHeaders({ headers }: S3Request): Readonly<Record<string, string>> {
   const names = Object.keys(headers).filter((name) => NEW_OBJECT_HEADERS.test(name));
   return Object.fromEntries(names.map((name) => [name, String(headers[name])]));
 }
@@ -94,7 +94,7 @@ export async function authorizeNewObject(
   bucket: Bucket,
   copiedTags: Tags | null,
 ): Promise<Attributes> {
-  const request = copiedTags === null ? original : original.withHeader(TAGS_HEADER, tagQuery(copiedTags));
+  const request = copiedTags === null ? original : original.withHeader(TAGS_HEADER, encodeTagQuery(copiedTags));
   const { key } = putPermit;
   const permit = copiedTags === null ? putPermit : await request.need('s3:PutObject', bucket, key);
   const authorize = (action: Action, mode: NonNullable<Asked['mode']> = 'upload-option'): Promise<Permit> =>
@@ -144,7 +144,7 @@ function newObjectOwner(request: S3Request, { source }: Permit, { owner, ownersh
 }
 
 /** Whether the client may also perform `action` on the object version that it has just read. */
-export function mayAlso(request: S3Request, bucket: Bucket, record: LiveRecord, action: Action): boolean {
+export function isAllowedOnRecord(request: S3Request, bucket: Bucket, record: LiveRecord, action: Action): boolean {
   const { principal, valuesOf, store, key } = request;
   const versionId = request.query.get('versionId') ?? null;
   const accessRequest = { principal, valuesOf, versionId, action: versionId === null ? action : ofVersion(action) };

@@ -23,7 +23,7 @@ export class AwsChunkedDecoder {
   readonly #chain: ChunkChain | null;
   /** Keyed by lowercase name. Verified once `isComplete` is true. The caller must check that none is missing. */
   readonly trailers = new Map<string, string>();
-  #state: 'header' | 'data' | 'data-end' | 'trailers' | 'over' = 'header';
+  #state: 'header' | 'data' | 'data-end' | 'trailers' | 'complete' = 'header';
   #partialLine = '';
   #bytesLeft = 0;
   #previousSignature: string;
@@ -39,7 +39,7 @@ export class AwsChunkedDecoder {
   }
 
   get isOver(): boolean {
-    return this.#state === 'over';
+    return this.#state === 'complete';
   }
 
   /**
@@ -64,7 +64,8 @@ export class AwsChunkedDecoder {
       const end = bytes.indexOf(LINE_FEED, at);
       const line = this.#partialLine + bytes.toString('latin1', at, end < 0 ? bytes.length : end);
       if (line.length > MAX_LINE_BYTES) throw malformedChunk('line too long');
-      if (this.#state === 'over' && line !== '' && line !== '\r') throw malformedChunk('data after the final chunk');
+      if (this.#state === 'complete' && line !== '' && line !== '\r')
+        throw malformedChunk('data after the final chunk');
       this.#partialLine = end < 0 ? line : '';
       if (end < 0) break;
       at = end + 1;
@@ -84,13 +85,13 @@ export class AwsChunkedDecoder {
       return;
     }
     if (++this.#trailerLineCount > MAX_TRAILER_LINES) throw malformedChunk('too many lines after the final chunk');
-    if (this.#state === 'over') return;
+    if (this.#state === 'complete') return;
     if (line !== '') return this.#parseTrailer(line);
     // minio-go ends its checksum trailer with LF CRLF, which looks like a blank line before the trailer signature.
     const isSignaturePending = this.#chain !== null && this.trailers.size > 0 && !this.trailers.has(TRAILER_SIGNATURE);
     if (this.#isAfterBareLineFeed && isSignaturePending) return;
     this.#verifyTrailers();
-    this.#state = 'over';
+    this.#state = 'complete';
   }
 
   #parseChunkHeader(line: string): void {

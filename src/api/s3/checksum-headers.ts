@@ -6,11 +6,13 @@
 import {
   CHECKSUM_ALGORITHMS,
   isChecksum,
+  parseChecksum,
   type ChecksumAlgorithm,
   type ChecksumType,
   type ChecksumValue,
 } from '../../model/objects/checksums.ts';
 import { S3Error } from '../../model/objects/s3-error.ts';
+import type { XmlNode } from './xml.ts';
 
 /** A request, or the fields of a POST form. */
 export interface HeaderSource {
@@ -32,7 +34,7 @@ const ALL_ALGORITHMS = [...CHECKSUM_ALGORITHMS, ...UNSUPPORTED_ALGORITHMS];
 /** AWS SDKs send the first; POST forms and minio-go send the second. */
 const ALGORITHM_HEADERS = ['x-amz-sdk-checksum-algorithm', 'x-amz-checksum-algorithm'];
 
-export function headerOf(algorithm: string): string {
+export function checksumHeaderName(algorithm: string): string {
   return PREFIX + algorithm.toLowerCase();
 }
 
@@ -67,7 +69,7 @@ export function parseChecksumType(request: HeaderSource): ChecksumType | null {
 /** Returns the single x-amz-checksum-ALGORITHM header with its value unvalidated, or null if there is none. */
 export function headerChecksum(request: HeaderSource): ChecksumValue | null {
   const checksums = ALL_ALGORITHMS.flatMap((name) => {
-    const value = request.header(headerOf(name));
+    const value = request.header(checksumHeaderName(name));
     return value === null ? [] : [{ algorithm: requireAlgorithm(name), value }];
   });
   if (checksums.length > 1) throw multipleChecksums();
@@ -105,10 +107,20 @@ export function expectedChecksum(
   if (uploadAlgorithm !== null && algorithm !== uploadAlgorithm)
     throw new S3Error('InvalidRequest', `The multipart upload uses ${uploadAlgorithm} checksums, not ${algorithm}.`);
   if (header !== null && !isChecksum(algorithm, header.value))
-    throw new S3Error('BadDigest', `Value for ${headerOf(algorithm)} header is invalid.`);
+    throw new S3Error('BadDigest', `Value for ${checksumHeaderName(algorithm)} header is invalid.`);
   return { algorithm, value: header?.value ?? null, isTrailing: trailer !== null };
 }
 
 function multipleChecksums(): S3Error {
   return new S3Error('InvalidRequest', 'Expecting a single x-amz-checksum- header or trailer.');
+}
+
+export function checksumNodes(text: string | null | undefined): readonly XmlNode[] {
+  const checksum = parseChecksum(text ?? null);
+  return checksum === null
+    ? []
+    : [
+        [`Checksum${checksum.algorithm}`, checksum.value],
+        ['ChecksumType', checksum.type],
+      ];
 }

@@ -49,7 +49,7 @@ export function parsePrecondition(request: S3Request): Precondition | null {
  * @param inherited - The precondition with which the multipart upload was created.
  * @throws S3Error InvalidRequest if the request has a different one, or as `parsePrecondition` does.
  */
-export function writeCondition(
+export function parseWriteCondition(
   request: S3Request,
   inherited: Precondition | null = null,
 ): { readonly condition: WriteCondition; readonly isMatchWanted: boolean } {
@@ -78,7 +78,7 @@ export function etagCondition(header: string, mustMatch: boolean): WriteConditio
  * @param header - Returns the value of a DeleteObject header, or null if it is absent.
  * @throws S3Error InvalidArgument.
  */
-export function deleteCondition(header: (name: string) => string | null): WriteCondition {
+export function parseDeleteCondition(header: (name: string) => string | null): WriteCondition {
   const etag = header('if-match');
   const date = header('x-amz-if-match-last-modified-time');
   const size = header('x-amz-if-match-size');
@@ -114,14 +114,14 @@ export function isRangeApplicable(request: S3Request, record: LiveRecord): boole
   return validator === null || validator === `"${etagOf(record)}"` || validator === etagOf(record);
 }
 
-export type ReadVerdict = 'go-on' | 'not-modified' | 'failed';
+export type ReadConditionResult = 'proceed' | 'not-modified' | 'failed';
 
 /**
  * Evaluates the preconditions of a read.
  *
  * @param prefix - "x-amz-copy-source-" to evaluate those of a copy source.
  */
-export function readVerdict(request: S3Request, record: LiveRecord, prefix = ''): ReadVerdict {
+export function evaluateReadConditions(request: S3Request, record: LiveRecord, prefix = ''): ReadConditionResult {
   const header = (name: string): string | null => request.header(prefix + name);
   const date = (name: string): number | null => {
     const text = header(name);
@@ -139,6 +139,6 @@ export function readVerdict(request: S3Request, record: LiveRecord, prefix = '')
   } else if (unmodifiedSince !== null && seconds > unmodifiedSince) return 'failed';
   const ifNoneMatch = header('if-none-match');
   const modifiedSince = date('if-modified-since');
-  if (ifNoneMatch !== null) return matches(parseEtags(ifNoneMatch), record) ? 'not-modified' : 'go-on';
-  return modifiedSince !== null && modifiedSince <= now && seconds <= modifiedSince ? 'not-modified' : 'go-on';
+  if (ifNoneMatch !== null) return matches(parseEtags(ifNoneMatch), record) ? 'not-modified' : 'proceed';
+  return modifiedSince !== null && modifiedSince <= now && seconds <= modifiedSince ? 'not-modified' : 'proceed';
 }

@@ -62,7 +62,7 @@ export function corsDocument(rules: readonly CorsRule[]): XmlNode {
 }
 
 /** Sets the CORS response headers if a rule matches the request. */
-export function allowOrigin(request: Pick<S3Request, 'header' | 'exchange' | 'req'>, bucket: Bucket): void {
+export function applyCorsHeaders(request: Pick<S3Request, 'header' | 'exchange' | 'req'>, bucket: Bucket): void {
   const origin = request.header('origin');
   if (origin === null) return;
   // As on AWS, Access-Control-Request-Method takes precedence over the actual method.
@@ -83,7 +83,7 @@ const PREFLIGHT_DENIED =
  *
  * @throws S3Error BadRequest, or AccessForbidden if no rule matches.
  */
-export function answerPreflight(request: S3Request, bucket: Bucket): void {
+export function handlePreflight(request: S3Request, bucket: Bucket): void {
   const origin = request.header('origin');
   const method = request.header('access-control-request-method');
   if (origin === null || method === null)

@@ -3,7 +3,7 @@ const ISO_8601 = /^(\d{4}-\d\d-\d\d)(?:T(\d\d:\d\d(?::\d\d(?:\.\d{1,9})?)?)(Z|[+
 const FOUR_DIGIT_YEARS_END_MS = Date.UTC(10_000, 0);
 
 /** Formats milliseconds since 1970 as in S3's XML documents: 2026-12-31T23:59:59.000Z. */
-export function isoDate(ms: number): string {
+export function formatIsoDate(ms: number): string {
   return new Date(ms).toISOString();
 }
 
@@ -15,5 +15,5 @@ export function parseIsoDate(text: string): number | null {
   const [, day, time = '00:00', offset = 'Z'] = ISO_8601.exec(text) ?? [];
   const ms = Date.parse(`${day ?? ''}T${time}${offset}`);
   if (day === undefined || Number.isNaN(ms) || ms >= FOUR_DIGIT_YEARS_END_MS) return null;
-  return isoDate(Date.parse(day)).startsWith(day) ? ms : null;
+  return formatIsoDate(Date.parse(day)).startsWith(day) ? ms : null;
 }

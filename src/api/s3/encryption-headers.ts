@@ -1,7 +1,7 @@
 /** Request and response headers for server-side encryption: SSE-S3, SSE-KMS and SSE-C. */
 import { createHash } from 'node:crypto';
-import type { Permit } from '../../model/access/decision.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
+import type { Permit } from '../../model/access/decision.ts';
 import type { Bucket } from '../../model/objects/bucket.ts';
 import {
   encryptionOf,
@@ -18,7 +18,7 @@ const SSE_C_PREFIX = `${SSE_HEADER}-customer`;
 const COPY_SOURCE_SSE_C_PREFIX = 'x-amz-copy-source-server-side-encryption-customer';
 const ALGORITHM = 'AES256';
 /** There is no external KMS. Any key ID is accepted, and its key is derived from the cluster secret. */
-export const NAMED = 'aws:kms';
+export const KMS_ALGORITHM = 'aws:kms';
 const KMS_KEY_ID_HEADER = `${SSE_HEADER}-aws-kms-key-id`;
 const DEFAULT_KMS_KEY_ID = 'aws/s3';
 
@@ -78,15 +78,15 @@ export async function newObjectCipher(request: S3Request, permit: Permit, bucket
       'Server Side Encryption with Customer provided key is incompatible with the encryption method specified',
     );
   const keyName = request.header(KMS_KEY_ID_HEADER);
-  if (sseAlgorithm !== null && sseAlgorithm !== ALGORITHM && sseAlgorithm !== NAMED)
+  if (sseAlgorithm !== null && sseAlgorithm !== ALGORITHM && sseAlgorithm !== KMS_ALGORITHM)
     throw new S3Error('InvalidArgument', 'The encryption method specified is not supported');
-  if (sseAlgorithm !== NAMED && keyName !== null && keyName !== '')
+  if (sseAlgorithm !== KMS_ALGORITHM && keyName !== null && keyName !== '')
     throw new S3Error('InvalidArgument', 'A KMS key ID requires x-amz-server-side-encryption: aws:kms.');
   const keySource =
     customer ??
     (sseAlgorithm === null
       ? bucket.encryption
-      : { keyName: sseAlgorithm === NAMED ? parseKmsKeyId(keyName ?? '') : null });
+      : { keyName: sseAlgorithm === KMS_ALGORITHM ? parseKmsKeyId(keyName ?? '') : null });
   return keySource === null ? null : await request.store.objects.newCipher(permit, keySource);
 }
 
@@ -105,7 +105,7 @@ export async function checkCustomerKey(request: S3Request, permit: Permit, recor
  *
  * @throws S3Error InvalidArgument.
  */
-export function refuseNewCipher(request: S3Request): void {
+export function rejectSseOnRead(request: S3Request): void {
   if (request.header(SSE_HEADER) !== null)
     throw new S3Error('InvalidArgument', `The ${SSE_HEADER} header is not valid for read requests.`);
 }
@@ -122,5 +122,5 @@ function toHeaders(encryption: Encryption | null): string[] {
   if (encryption === null) return [];
   const { customerMd5, keyName = null } = encryption;
   if (customerMd5 !== null) return [`${SSE_C_PREFIX}-algorithm`, ALGORITHM, `${SSE_C_PREFIX}-key-md5`, customerMd5];
-  return keyName === null ? [SSE_HEADER, ALGORITHM] : [SSE_HEADER, NAMED, KMS_KEY_ID_HEADER, keyName];
+  return keyName === null ? [SSE_HEADER, ALGORITHM] : [SSE_HEADER, KMS_ALGORITHM, KMS_KEY_ID_HEADER, keyName];
 }

@@ -1,5 +1,5 @@
 /** Resolves grantees and policy principals. Access is never given to a name that a future user could claim. */
-import type { PrincipalIds, Policy } from '../../model/access/policy.ts';
+import type { Policy, PrincipalIds } from '../../model/access/policy.ts';
 import { isOwner, owner, ROOT_USER, userNameOf, type User } from '../../model/access/principal.ts';
 import type { Bucket } from '../../model/objects/bucket.ts';
 import { S3Error } from '../../model/objects/s3-error.ts';

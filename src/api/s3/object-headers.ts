@@ -24,14 +24,14 @@ import { expiryOf, findUploadAbort, type LifecycleUpload } from '../../model/obj
 import { retentionOf } from '../../model/objects/object-lock.ts';
 import { S3Error } from '../../model/objects/s3-error.ts';
 import { versionIdOf } from '../../model/objects/versions.ts';
+import { HEADER_VALUE } from '../http/header-values.ts';
 import { httpDate } from '../http/http-date.ts';
-import { authorizeNewObject, mayAlso } from './authorization.ts';
+import { authorizeNewObject, isAllowedOnRecord } from './authorization.ts';
+import { checksumHeaderName } from './checksum-headers.ts';
 import { parseIsoDate } from './dates.ts';
 import { encryptionHeaders } from './encryption-headers.ts';
-import { HEADER_VALUE } from '../http/header-values.ts';
 import { invalidArgument, type S3Request } from './s3-request.ts';
 import { checkTags, parseTagQuery, TAGS_HEADER } from './tag-document.ts';
-import { headerOf } from './checksum-headers.ts';
 
 const META_PREFIX = 'x-amz-meta-';
 const DEFAULT_TYPE = 'binary/octet-stream';
@@ -62,7 +62,7 @@ export interface ObjectHeaders {
  * @param tags - For CopyObject, the tags that the copy gets.
  * @throws S3Error
  */
-export async function storedHeaders(
+export async function parseObjectHeaders(
   request: S3Request,
   permit: Permit,
   bucket: Bucket,
@@ -176,7 +176,7 @@ const OVERRIDES: readonly (readonly [parameter: string, header: string, attribut
 ];
 
 /** Returns the response headers of GetObject and HeadObject, except Content-Length. */
-export function answeredHeaders(request: S3Request, bucket: Bucket, record: LiveRecord): string[] {
+export function objectResponseHeaders(request: S3Request, bucket: Bucket, record: LiveRecord): string[] {
   const headers = validatorHeaders(record);
   for (const [parameter, header, attribute] of OVERRIDES) {
     const stored = attribute === null ? record.contentType : attributeOf(record, attribute);
@@ -196,7 +196,7 @@ export function answeredHeaders(request: S3Request, bucket: Bucket, record: Live
   add('x-amz-website-redirect-location', attributeOf(record, 'website-redirect-location'));
   add('x-amz-storage-class', attributeOf(record, 'storage-class'));
   const tagCount = tagsOf(record).length;
-  const isAllowed = (action: Action): boolean => mayAlso(request, bucket, record, action);
+  const isAllowed = (action: Action): boolean => isAllowedOnRecord(request, bucket, record, action);
   if (tagCount > 0 && isAllowed('s3:GetObjectTagging')) add('x-amz-tagging-count', String(tagCount));
   add('x-amz-version-id', bucket.versioning === 'off' ? null : versionIdOf(record));
   const retention = retentionOf(record);
@@ -214,7 +214,7 @@ export function answeredHeaders(request: S3Request, bucket: Bucket, record: Live
 
 /** The headers that a cache updates from a 304 response. Source: [RFC 9110] "304 Not Modified". */
 export function notModifiedHeaders(request: S3Request, bucket: Bucket, record: LiveRecord): string[] {
-  const headers = answeredHeaders(request, bucket, record);
+  const headers = objectResponseHeaders(request, bucket, record);
   return headers.filter((_, i) =>
     /^(?:etag|last-modified|cache-control|expires|x-amz-version-id)$/.test(headers[i - (i % 2)] ?? ''),
   );
@@ -228,7 +228,7 @@ function validatorHeaders(record: LiveRecord): string[] {
 export function checksumHeaders(request: S3Request, text: string | null): string[] {
   const checksum = parseChecksum(text);
   if (checksum === null || request.header('x-amz-checksum-mode')?.toUpperCase() !== 'ENABLED') return [];
-  return [headerOf(checksum.algorithm), checksum.value, 'x-amz-checksum-type', checksum.type];
+  return [checksumHeaderName(checksum.algorithm), checksum.value, 'x-amz-checksum-type', checksum.type];
 }
 
 /**

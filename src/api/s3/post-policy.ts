@@ -3,6 +3,7 @@
  * covered by a condition, so that the holder of the form cannot add fields.
  * Source: [S3] "POST policy".
  */
+import { z } from 'zod';
 import { S3Error } from '../../model/objects/s3-error.ts';
 
 export interface PostPolicy {
@@ -19,55 +20,38 @@ const MAX_CONTENT_TYPES = 16;
 /** Fields that need no condition. */
 const EXEMPT_FIELDS: readonly string[] = ['policy', 'x-amz-signature', 'signature', 'awsaccesskeyid', 'file', 'submit'];
 
-/**
- * Parses a base64-encoded policy.
- *
- * @throws S3Error InvalidPolicyDocument.
- */
+const OPERATOR = z.string().toLowerCase();
+const LENGTH = z.union([z.literal(Infinity), z.number().min(0), z.string().regex(/^\d+$/).transform(Number)]);
+const CONDITION = z.union([
+  z
+    .tuple([OPERATOR.pipe(z.literal('content-length-range')), LENGTH, LENGTH])
+    .refine(([, min, max]) => min <= max)
+    .transform(([, min, max]): Condition[] => [{ kind: 'length', min, max }]),
+  z
+    .tuple([OPERATOR.pipe(z.enum(['eq', 'starts-with'])), z.string().startsWith('$'), z.string()])
+    .transform(([kind, field, value]): Condition[] => [{ kind, field: field.slice(1).toLowerCase(), value }]),
+  // z.record would silently drop a condition on "__proto__".
+  z
+    .custom<object>((value) => typeof value === 'object' && value !== null && !Array.isArray(value))
+    .transform((fields): unknown[] => Object.entries(fields))
+    .pipe(z.array(z.tuple([z.string().toLowerCase(), z.string()])).min(1))
+    .transform((entries) => entries.map(([field, value]): Condition => ({ kind: 'eq', field, value }))),
+]);
+const POLICY = z.object({
+  expiration: z.string().regex(DATE).transform(Date.parse).pipe(z.number()),
+  conditions: z.array(z.unknown()).min(1),
+});
+
+/** Parses a base64-encoded policy. @throws S3Error InvalidPolicyDocument. */
 export function parsePostPolicy(text: string): PostPolicy {
-  const invalidPolicy = (detail: string): S3Error => new S3Error('InvalidPolicyDocument', `Invalid Policy: ${detail}`);
-  let value: unknown;
   try {
-    value = JSON.parse(Buffer.from(text, 'base64').toString('utf8'));
-  } catch {
-    throw invalidPolicy('Invalid JSON.');
+    const { expiration, conditions } = POLICY.parse(JSON.parse(Buffer.from(text, 'base64').toString('utf8')));
+    // Parsed one at a time, so that a long invalid list fails at its first entry.
+    return { expiresMs: expiration, conditions: conditions.flatMap((condition) => CONDITION.parse(condition)) };
+  } catch (error) {
+    const detail = error instanceof z.ZodError ? 'Missing or invalid expiration or conditions.' : 'Invalid JSON.';
+    throw new S3Error('InvalidPolicyDocument', `Invalid Policy: ${detail}`);
   }
-  if (typeof value !== 'object' || value === null) throw invalidPolicy('Invalid JSON.');
-  const { expiration, conditions } = value as Readonly<Record<string, unknown>>;
-  const expiresMs = typeof expiration === 'string' && DATE.test(expiration) ? Date.parse(expiration) : NaN;
-  if (Number.isNaN(expiresMs)) throw invalidPolicy('Missing or invalid expiration.');
-  if (!Array.isArray(conditions) || conditions.length === 0) throw invalidPolicy('Missing conditions.');
-  return {
-    expiresMs,
-    conditions: (conditions as readonly unknown[]).flatMap((condition) => {
-      const parsed = parseCondition(condition);
-      if (parsed === null) throw invalidPolicy('Invalid condition.');
-      return parsed;
-    }),
-  };
-}
-
-function parseCondition(condition: unknown): readonly Condition[] | null {
-  if (Array.isArray(condition)) {
-    const [operator, first, second] = condition as readonly unknown[];
-    const kind = typeof operator === 'string' ? operator.toLowerCase() : '';
-    if (condition.length !== 3) return null;
-    if (kind === 'content-length-range') {
-      const [min, max] = [parseLength(first), parseLength(second)];
-      return min >= 0 && max >= min ? [{ kind: 'length', min, max }] : null;
-    }
-    if ((kind !== 'eq' && kind !== 'starts-with') || typeof first !== 'string' || typeof second !== 'string')
-      return null;
-    return first.startsWith('$') ? [{ kind, field: first.slice(1).toLowerCase(), value: second }] : null;
-  }
-  if (typeof condition !== 'object' || condition === null) return null;
-  const entries = Object.entries(condition as Readonly<Record<string, unknown>>);
-  if (entries.length === 0 || entries.some(([, value]) => typeof value !== 'string')) return null;
-  return entries.map(([field, value]) => ({ kind: 'eq', field: field.toLowerCase(), value: String(value) }));
-}
-
-function parseLength(value: unknown): number {
-  return typeof value === 'number' || (typeof value === 'string' && /^\d+$/.test(value)) ? Number(value) : NaN;
 }
 
 /** Browsers use the last type of a list, so "image/png,text/html" must not satisfy a condition on "image/". */

@@ -6,24 +6,68 @@
 import type { Action } from '../../model/access/actions.ts';
 import type { Bucket } from '../../model/objects/bucket.ts';
 import { S3Error } from '../../model/objects/s3-error.ts';
-import * as buckets from './bucket-handlers.ts';
-import { copyObject } from './copy-handler.ts';
-import { answerPreflight } from './cors.ts';
-import { deleteObjects } from './delete-objects.ts';
-import * as listings from './listing-handlers.ts';
-import * as multipart from './multipart-handlers.ts';
-import { deleteObject, getObject, putObject } from './object-handlers.ts';
+import { handlePreflight } from './cors.ts';
 import { InputSet, type RequestInputs } from './operation-inputs.ts';
-import { postObject } from './post-object.ts';
-import type { Address, S3Request } from './s3-request.ts';
-import * as settings from './settings-handlers.ts';
-import * as subresources from './subresource-handlers.ts';
+import type { Address, ResourceHandler, S3Request } from './s3-request.ts';
+import { abortMultipartUpload } from './operations/abort-multipart-upload.ts';
+import { getBucketAcl, putBucketAcl } from './operations/bucket-acl.ts';
+import { deleteBucketCors, getBucketCors, putBucketCors } from './operations/bucket-cors.ts';
+import { deleteBucketEncryption, getBucketEncryption, putBucketEncryption } from './operations/bucket-encryption.ts';
+import {
+  deleteBucketLifecycle,
+  getBucketLifecycleConfiguration,
+  putBucketLifecycleConfiguration,
+} from './operations/bucket-lifecycle.ts';
+import {
+  deleteBucketOwnershipControls,
+  getBucketOwnershipControls,
+  putBucketOwnershipControls,
+} from './operations/bucket-ownership-controls.ts';
+import {
+  deleteBucketPolicy,
+  getBucketPolicy,
+  getBucketPolicyStatus,
+  putBucketPolicy,
+} from './operations/bucket-policy.ts';
+import { deleteBucketTagging, getBucketTagging, putBucketTagging } from './operations/bucket-tagging.ts';
+import { getBucketVersioning, putBucketVersioning } from './operations/bucket-versioning.ts';
+import { completeMultipartUpload } from './operations/complete-multipart-upload.ts';
+import { copyObject } from './operations/copy-object.ts';
+import { createBucket } from './operations/create-bucket.ts';
+import { createMultipartUpload } from './operations/create-multipart-upload.ts';
+import { deleteBucket } from './operations/delete-bucket.ts';
+import { deleteObject } from './operations/delete-object.ts';
+import { deleteObjects } from './operations/delete-objects.ts';
+import { getBucketLocation } from './operations/get-bucket-location.ts';
+import { getObjectAttributes } from './operations/get-object-attributes.ts';
+import { getObject } from './operations/get-object.ts';
+import { headBucket } from './operations/head-bucket.ts';
+import { listBuckets } from './operations/list-buckets.ts';
+import { listMultipartUploads } from './operations/list-multipart-uploads.ts';
+import { listObjectVersions } from './operations/list-object-versions.ts';
+import { listObjects, listObjectsV2 } from './operations/list-objects.ts';
+import { listParts } from './operations/list-parts.ts';
+import { getObjectAcl, putObjectAcl } from './operations/object-acl.ts';
+import { getObjectLegalHold, putObjectLegalHold } from './operations/object-legal-hold.ts';
+import { getObjectLockConfiguration, putObjectLockConfiguration } from './operations/object-lock-configuration.ts';
+import { getObjectRetention, putObjectRetention } from './operations/object-retention.ts';
+import { deleteObjectTagging, getObjectTagging, putObjectTagging } from './operations/object-tagging.ts';
+import { postObject } from './operations/post-object.ts';
+import {
+  deletePublicAccessBlock,
+  getPublicAccessBlock,
+  putPublicAccessBlock,
+} from './operations/public-access-block.ts';
+import { putObject } from './operations/put-object.ts';
+import { UNIMPLEMENTED_CONFIGURATION } from './operations/unimplemented-configuration.ts';
+import { uploadPartCopy } from './operations/upload-part-copy.ts';
+import { uploadPart } from './operations/upload-part.ts';
 
 export type Handler =
   /** Needs no existing bucket. */
   | { readonly scope: 'service'; readonly action: Action; readonly handle: (request: S3Request) => Promise<void> }
   /** Runs after the action is authorized on the bucket or object in the request's address. */
-  | { readonly scope: 'resource'; readonly action: Action; readonly handle: buckets.BucketHandler }
+  | { readonly scope: 'resource'; readonly action: Action; readonly handle: ResourceHandler }
   /** Performs its own authorization, because the keys or the credentials are in the body. */
   | { readonly scope: 'body'; readonly handle: (request: S3Request, bucket: Bucket) => Promise<void> | void };
 
@@ -89,7 +133,7 @@ const POST_FIELDS = new InputSet([
   'x-amz-expected-bucket-owner',
 ]);
 
-const requires = (action: Action, handle: buckets.BucketHandler): Handler => ({ scope: 'resource', action, handle });
+const requires = (action: Action, handle: ResourceHandler): Handler => ({ scope: 'resource', action, handle });
 const onService = (action: Action, handle: (request: S3Request) => Promise<void>): Handler => ({
   scope: 'service',
   action,
@@ -105,30 +149,26 @@ function define(name: string, route: string, handler: Handler, inputs: readonly 
 
 export const OPERATIONS: readonly Operation[] = [
   // Buckets.
-  define('ListBuckets', 'GET /', onService('s3:ListAllMyBuckets', buckets.listBuckets), [
+  define('ListBuckets', 'GET /', onService('s3:ListAllMyBuckets', listBuckets), [
     '?max-buckets',
     '?continuation-token',
     '?prefix',
     '?bucket-region',
   ]),
-  define('CreateBucket', 'PUT /BUCKET', onService('s3:CreateBucket', buckets.createBucket), [
+  define('CreateBucket', 'PUT /BUCKET', onService('s3:CreateBucket', createBucket), [
     ...BODY,
     ...ACL,
     'x-amz-bucket-object-lock-enabled',
     'x-amz-object-ownership',
     'x-amz-bucket-namespace',
   ]),
-  define('HeadBucket', 'HEAD /BUCKET', requires('s3:ListBucket', buckets.headBucket)),
-  define('DeleteBucket', 'DELETE /BUCKET', requires('s3:DeleteBucket', buckets.deleteBucket)),
-  define('GetBucketLocation', 'GET /BUCKET?location', requires('s3:GetBucketLocation', buckets.bucketLocation)),
+  define('HeadBucket', 'HEAD /BUCKET', requires('s3:ListBucket', headBucket)),
+  define('DeleteBucket', 'DELETE /BUCKET', requires('s3:DeleteBucket', deleteBucket)),
+  define('GetBucketLocation', 'GET /BUCKET?location', requires('s3:GetBucketLocation', getBucketLocation)),
 
   // Listings.
-  define('ListObjects', 'GET /BUCKET', requires('s3:ListBucket', listings.listObjects), [
-    ...LISTING,
-    '?max-keys',
-    '?marker',
-  ]),
-  define('ListObjectsV2', 'GET /BUCKET with ?list-type', requires('s3:ListBucket', listings.listObjectsV2), [
+  define('ListObjects', 'GET /BUCKET', requires('s3:ListBucket', listObjects), [...LISTING, '?max-keys', '?marker']),
+  define('ListObjectsV2', 'GET /BUCKET with ?list-type', requires('s3:ListBucket', listObjectsV2), [
     ...LISTING,
     '?max-keys',
     '?continuation-token',
@@ -136,7 +176,7 @@ export const OPERATIONS: readonly Operation[] = [
     '?start-after',
     '?list-type',
   ]),
-  define('ListObjectVersions', 'GET /BUCKET?versions', requires('s3:ListBucketVersions', listings.listObjectVersions), [
+  define('ListObjectVersions', 'GET /BUCKET?versions', requires('s3:ListBucketVersions', listObjectVersions), [
     ...LISTING,
     '?max-keys',
     '?key-marker',
@@ -144,132 +184,136 @@ export const OPERATIONS: readonly Operation[] = [
   ]),
 
   // Bucket configuration.
-  define('GetBucketVersioning', 'GET /BUCKET?versioning', requires('s3:GetBucketVersioning', settings.getVersioning)),
+  define('GetBucketVersioning', 'GET /BUCKET?versioning', requires('s3:GetBucketVersioning', getBucketVersioning)),
   define(
     'PutBucketVersioning',
     'PUT /BUCKET?versioning',
-    requires('s3:PutBucketVersioning', settings.putVersioning),
+    requires('s3:PutBucketVersioning', putBucketVersioning),
     BODY,
   ),
   define(
     'GetObjectLockConfiguration',
     'GET /BUCKET?object-lock',
-    requires('s3:GetBucketObjectLockConfiguration', settings.getObjectLock),
+    requires('s3:GetBucketObjectLockConfiguration', getObjectLockConfiguration),
   ),
   define(
     'PutObjectLockConfiguration',
     'PUT /BUCKET?object-lock',
-    requires('s3:PutBucketObjectLockConfiguration', settings.putObjectLock),
+    requires('s3:PutBucketObjectLockConfiguration', putObjectLockConfiguration),
     BODY,
   ),
-  define('GetBucketAcl', 'GET /BUCKET?acl', requires('s3:GetBucketAcl', settings.getBucketAcl)),
-  define('PutBucketAcl', 'PUT /BUCKET?acl', requires('s3:PutBucketAcl', settings.putBucketAcl), [...BODY, ...ACL]),
-  define('GetBucketPolicy', 'GET /BUCKET?policy', requires('s3:GetBucketPolicy', settings.getPolicy)),
-  define('PutBucketPolicy', 'PUT /BUCKET?policy', requires('s3:PutBucketPolicy', settings.putPolicy), BODY),
-  define('DeleteBucketPolicy', 'DELETE /BUCKET?policy', requires('s3:DeleteBucketPolicy', settings.deletePolicy)),
+  define('GetBucketAcl', 'GET /BUCKET?acl', requires('s3:GetBucketAcl', getBucketAcl)),
+  define('PutBucketAcl', 'PUT /BUCKET?acl', requires('s3:PutBucketAcl', putBucketAcl), [...BODY, ...ACL]),
+  define('GetBucketPolicy', 'GET /BUCKET?policy', requires('s3:GetBucketPolicy', getBucketPolicy)),
+  define('PutBucketPolicy', 'PUT /BUCKET?policy', requires('s3:PutBucketPolicy', putBucketPolicy), BODY),
+  define('DeleteBucketPolicy', 'DELETE /BUCKET?policy', requires('s3:DeleteBucketPolicy', deleteBucketPolicy)),
   define(
     'GetBucketPolicyStatus',
     'GET /BUCKET?policyStatus',
-    requires('s3:GetBucketPolicyStatus', settings.getPolicyStatus),
+    requires('s3:GetBucketPolicyStatus', getBucketPolicyStatus),
   ),
   define(
     'GetPublicAccessBlock',
     'GET /BUCKET?publicAccessBlock',
-    requires('s3:GetBucketPublicAccessBlock', settings.getPublicAccessBlock),
+    requires('s3:GetBucketPublicAccessBlock', getPublicAccessBlock),
   ),
   define(
     'PutPublicAccessBlock',
     'PUT /BUCKET?publicAccessBlock',
-    requires('s3:PutBucketPublicAccessBlock', settings.putPublicAccessBlock),
+    requires('s3:PutBucketPublicAccessBlock', putPublicAccessBlock),
     BODY,
   ),
   define(
     'DeletePublicAccessBlock',
     'DELETE /BUCKET?publicAccessBlock',
-    requires('s3:PutBucketPublicAccessBlock', settings.deletePublicAccessBlock),
+    requires('s3:PutBucketPublicAccessBlock', deletePublicAccessBlock),
   ),
   define(
     'GetBucketOwnershipControls',
     'GET /BUCKET?ownershipControls',
-    requires('s3:GetBucketOwnershipControls', settings.getOwnership),
+    requires('s3:GetBucketOwnershipControls', getBucketOwnershipControls),
   ),
   define(
     'PutBucketOwnershipControls',
     'PUT /BUCKET?ownershipControls',
-    requires('s3:PutBucketOwnershipControls', settings.putOwnership),
+    requires('s3:PutBucketOwnershipControls', putBucketOwnershipControls),
     BODY,
   ),
   define(
     'DeleteBucketOwnershipControls',
     'DELETE /BUCKET?ownershipControls',
-    requires('s3:PutBucketOwnershipControls', settings.deleteOwnership),
+    requires('s3:PutBucketOwnershipControls', deleteBucketOwnershipControls),
   ),
-  define('GetBucketCors', 'GET /BUCKET?cors', requires('s3:GetBucketCORS', settings.getCors)),
-  define('PutBucketCors', 'PUT /BUCKET?cors', requires('s3:PutBucketCORS', settings.putCors), BODY),
-  define('DeleteBucketCors', 'DELETE /BUCKET?cors', requires('s3:PutBucketCORS', settings.deleteCors)),
+  define('GetBucketCors', 'GET /BUCKET?cors', requires('s3:GetBucketCORS', getBucketCors)),
+  define('PutBucketCors', 'PUT /BUCKET?cors', requires('s3:PutBucketCORS', putBucketCors), BODY),
+  define('DeleteBucketCors', 'DELETE /BUCKET?cors', requires('s3:PutBucketCORS', deleteBucketCors)),
   define(
     'GetBucketLifecycleConfiguration',
     'GET /BUCKET?lifecycle',
-    requires('s3:GetLifecycleConfiguration', settings.getLifecycle),
+    requires('s3:GetLifecycleConfiguration', getBucketLifecycleConfiguration),
   ),
   define(
     'PutBucketLifecycleConfiguration',
     'PUT /BUCKET?lifecycle',
-    requires('s3:PutLifecycleConfiguration', settings.putLifecycle),
+    requires('s3:PutLifecycleConfiguration', putBucketLifecycleConfiguration),
     [...BODY, 'x-amz-transition-default-minimum-object-size'],
   ),
   define(
     'DeleteBucketLifecycle',
     'DELETE /BUCKET?lifecycle',
-    requires('s3:PutLifecycleConfiguration', settings.deleteLifecycle),
+    requires('s3:PutLifecycleConfiguration', deleteBucketLifecycle),
   ),
-  define('GetBucketTagging', 'GET /BUCKET?tagging', requires('s3:GetBucketTagging', settings.getBucketTagging)),
-  define('PutBucketTagging', 'PUT /BUCKET?tagging', requires('s3:PutBucketTagging', settings.putBucketTagging), BODY),
-  define(
-    'DeleteBucketTagging',
-    'DELETE /BUCKET?tagging',
-    requires('s3:PutBucketTagging', settings.deleteBucketTagging),
-  ),
+  define('GetBucketTagging', 'GET /BUCKET?tagging', requires('s3:GetBucketTagging', getBucketTagging)),
+  define('PutBucketTagging', 'PUT /BUCKET?tagging', requires('s3:PutBucketTagging', putBucketTagging), BODY),
+  define('DeleteBucketTagging', 'DELETE /BUCKET?tagging', requires('s3:PutBucketTagging', deleteBucketTagging)),
   define(
     'GetBucketEncryption',
     'GET /BUCKET?encryption',
-    requires('s3:GetEncryptionConfiguration', settings.getEncryption),
+    requires('s3:GetEncryptionConfiguration', getBucketEncryption),
   ),
   define(
     'PutBucketEncryption',
     'PUT /BUCKET?encryption',
-    requires('s3:PutEncryptionConfiguration', settings.putEncryption),
+    requires('s3:PutEncryptionConfiguration', putBucketEncryption),
     BODY,
   ),
   define(
     'DeleteBucketEncryption',
     'DELETE /BUCKET?encryption',
-    requires('s3:PutEncryptionConfiguration', settings.deleteEncryption),
+    requires('s3:PutEncryptionConfiguration', deleteBucketEncryption),
   ),
 
   // Configuration that cannot be set. Clients read it at startup, so these return the defaults of a new bucket.
   define(
     'GetBucketAccelerateConfiguration',
     'GET /BUCKET?accelerate',
-    requires('s3:GetAccelerateConfiguration', settings.UNSET.accelerate),
+    requires('s3:GetAccelerateConfiguration', UNIMPLEMENTED_CONFIGURATION.accelerate),
   ),
-  define('GetBucketLogging', 'GET /BUCKET?logging', requires('s3:GetBucketLogging', settings.UNSET.logging)),
+  define(
+    'GetBucketLogging',
+    'GET /BUCKET?logging',
+    requires('s3:GetBucketLogging', UNIMPLEMENTED_CONFIGURATION.logging),
+  ),
   define(
     'GetBucketNotificationConfiguration',
     'GET /BUCKET?notification',
-    requires('s3:GetBucketNotification', settings.UNSET.notification),
+    requires('s3:GetBucketNotification', UNIMPLEMENTED_CONFIGURATION.notification),
   ),
   define(
     'GetBucketReplication',
     'GET /BUCKET?replication',
-    requires('s3:GetReplicationConfiguration', settings.UNSET.replication),
+    requires('s3:GetReplicationConfiguration', UNIMPLEMENTED_CONFIGURATION.replication),
   ),
   define(
     'GetBucketRequestPayment',
     'GET /BUCKET?requestPayment',
-    requires('s3:GetBucketRequestPayment', settings.UNSET.requestPayment),
+    requires('s3:GetBucketRequestPayment', UNIMPLEMENTED_CONFIGURATION.requestPayment),
   ),
-  define('GetBucketWebsite', 'GET /BUCKET?website', requires('s3:GetBucketWebsite', settings.UNSET.website)),
+  define(
+    'GetBucketWebsite',
+    'GET /BUCKET?website',
+    requires('s3:GetBucketWebsite', UNIMPLEMENTED_CONFIGURATION.website),
+  ),
 
   // Objects.
   define('GetObject', 'GET /BUCKET/KEY', requires('s3:GetObject', getObject), READ),
@@ -301,67 +345,51 @@ export const OPERATIONS: readonly Operation[] = [
     selfAuthorized((request, bucket) => postObject(request, bucket, POST_FIELDS)),
     ['content-type'],
   ),
-  define('PreflightRequest', 'OPTIONS /BUCKET/KEY', selfAuthorized(answerPreflight), ['access-control-request-*']),
+  define('PreflightRequest', 'OPTIONS /BUCKET/KEY', selfAuthorized(handlePreflight), ['access-control-request-*']),
 
   // Object subresources.
-  define(
-    'GetObjectAttributes',
-    'GET /BUCKET/KEY?attributes',
-    requires('s3:GetObjectAttributes', subresources.getObjectAttributes),
-    [VERSION, SSE_C, ...READ_CONDITIONS, 'x-amz-object-attributes', 'x-amz-max-parts', 'x-amz-part-number-marker'],
-  ),
-  define('GetObjectTagging', 'GET /BUCKET/KEY?tagging', requires('s3:GetObjectTagging', subresources.getTagging), [
+  define('GetObjectAttributes', 'GET /BUCKET/KEY?attributes', requires('s3:GetObjectAttributes', getObjectAttributes), [
+    VERSION,
+    SSE_C,
+    ...READ_CONDITIONS,
+    'x-amz-object-attributes',
+    'x-amz-max-parts',
+    'x-amz-part-number-marker',
+  ]),
+  define('GetObjectTagging', 'GET /BUCKET/KEY?tagging', requires('s3:GetObjectTagging', getObjectTagging), [VERSION]),
+  define('PutObjectTagging', 'PUT /BUCKET/KEY?tagging', requires('s3:PutObjectTagging', putObjectTagging), [
+    VERSION,
+    ...BODY,
+  ]),
+  define('DeleteObjectTagging', 'DELETE /BUCKET/KEY?tagging', requires('s3:DeleteObjectTagging', deleteObjectTagging), [
     VERSION,
   ]),
-  define('PutObjectTagging', 'PUT /BUCKET/KEY?tagging', requires('s3:PutObjectTagging', subresources.putTagging), [
+  define('GetObjectAcl', 'GET /BUCKET/KEY?acl', requires('s3:GetObjectAcl', getObjectAcl), [VERSION]),
+  define('PutObjectAcl', 'PUT /BUCKET/KEY?acl', requires('s3:PutObjectAcl', putObjectAcl), [VERSION, ...BODY, ...ACL]),
+  define('GetObjectRetention', 'GET /BUCKET/KEY?retention', requires('s3:GetObjectRetention', getObjectRetention), [
+    VERSION,
+  ]),
+  define('PutObjectRetention', 'PUT /BUCKET/KEY?retention', requires('s3:PutObjectRetention', putObjectRetention), [
+    VERSION,
+    ...BODY,
+    BYPASS,
+  ]),
+  define('GetObjectLegalHold', 'GET /BUCKET/KEY?legal-hold', requires('s3:GetObjectLegalHold', getObjectLegalHold), [
+    VERSION,
+  ]),
+  define('PutObjectLegalHold', 'PUT /BUCKET/KEY?legal-hold', requires('s3:PutObjectLegalHold', putObjectLegalHold), [
     VERSION,
     ...BODY,
   ]),
-  define(
-    'DeleteObjectTagging',
-    'DELETE /BUCKET/KEY?tagging',
-    requires('s3:DeleteObjectTagging', subresources.deleteTagging),
-    [VERSION],
-  ),
-  define('GetObjectAcl', 'GET /BUCKET/KEY?acl', requires('s3:GetObjectAcl', subresources.getObjectAcl), [VERSION]),
-  define('PutObjectAcl', 'PUT /BUCKET/KEY?acl', requires('s3:PutObjectAcl', subresources.putObjectAcl), [
-    VERSION,
-    ...BODY,
-    ...ACL,
-  ]),
-  define(
-    'GetObjectRetention',
-    'GET /BUCKET/KEY?retention',
-    requires('s3:GetObjectRetention', subresources.getRetention),
-    [VERSION],
-  ),
-  define(
-    'PutObjectRetention',
-    'PUT /BUCKET/KEY?retention',
-    requires('s3:PutObjectRetention', subresources.putRetention),
-    [VERSION, ...BODY, BYPASS],
-  ),
-  define(
-    'GetObjectLegalHold',
-    'GET /BUCKET/KEY?legal-hold',
-    requires('s3:GetObjectLegalHold', subresources.getLegalHold),
-    [VERSION],
-  ),
-  define(
-    'PutObjectLegalHold',
-    'PUT /BUCKET/KEY?legal-hold',
-    requires('s3:PutObjectLegalHold', subresources.putLegalHold),
-    [VERSION, ...BODY],
-  ),
 
   // Multipart uploads.
-  define('CreateMultipartUpload', 'POST /BUCKET/KEY?uploads', requires('s3:PutObject', multipart.beginUpload), [
+  define('CreateMultipartUpload', 'POST /BUCKET/KEY?uploads', requires('s3:PutObject', createMultipartUpload), [
     ...NEW_OBJECT,
     ...WRITE_CONDITIONS,
     'x-amz-checksum-algorithm',
     'x-amz-checksum-type',
   ]),
-  define('UploadPart', 'PUT /BUCKET/KEY?uploadId', requires('s3:PutObject', multipart.uploadPart), [
+  define('UploadPart', 'PUT /BUCKET/KEY?uploadId', requires('s3:PutObject', uploadPart), [
     '?partNumber',
     ...BODY,
     SSE_C,
@@ -369,10 +397,10 @@ export const OPERATIONS: readonly Operation[] = [
   define(
     'UploadPartCopy',
     'PUT /BUCKET/KEY?uploadId with x-amz-copy-source',
-    requires('s3:PutObject', multipart.copyPart),
+    requires('s3:PutObject', uploadPartCopy),
     ['?partNumber', ...COPY_SOURCE, 'x-amz-copy-source-range', SSE_C],
   ),
-  define('CompleteMultipartUpload', 'POST /BUCKET/KEY?uploadId', requires('s3:PutObject', multipart.completeUpload), [
+  define('CompleteMultipartUpload', 'POST /BUCKET/KEY?uploadId', requires('s3:PutObject', completeMultipartUpload), [
     ...BODY,
     ...WRITE_CONDITIONS,
     SSE_C,
@@ -381,10 +409,10 @@ export const OPERATIONS: readonly Operation[] = [
   define(
     'AbortMultipartUpload',
     'DELETE /BUCKET/KEY?uploadId',
-    requires('s3:AbortMultipartUpload', multipart.abortUpload),
+    requires('s3:AbortMultipartUpload', abortMultipartUpload),
     ['x-amz-if-match-initiated-time'],
   ),
-  define('ListParts', 'GET /BUCKET/KEY?uploadId', requires('s3:ListMultipartUploadParts', multipart.listParts), [
+  define('ListParts', 'GET /BUCKET/KEY?uploadId', requires('s3:ListMultipartUploadParts', listParts), [
     '?max-parts',
     '?part-number-marker',
     SSE_C,
@@ -392,7 +420,7 @@ export const OPERATIONS: readonly Operation[] = [
   define(
     'ListMultipartUploads',
     'GET /BUCKET?uploads',
-    requires('s3:ListBucketMultipartUploads', multipart.listUploads),
+    requires('s3:ListBucketMultipartUploads', listMultipartUploads),
     [...LISTING, '?key-marker', '?upload-id-marker', '?max-uploads'],
   ),
 ];
@@ -429,11 +457,8 @@ const SUBRESOURCE_NAME = /^(?!x-|content-|cache-control$|versionId$)[a-z][a-z-]*
 export function findOperation(method: string, address: Address, { headers, query }: RequestInputs): Operation {
   const path = address.bucket === null ? '/' : address.key === null && method !== 'OPTIONS' ? '/BUCKET' : '/BUCKET/KEY';
   const subresources = findSubresources(method, path, query);
-  if (subresources.length > 1)
-    throw new S3Error(
-      'InvalidArgument',
-      `Conflicting query string parameters: ${subresources.slice(0, 2).join(', ')}.`,
-    );
+  if (length > 1)
+    throw new S3Error('InvalidArgument', `Conflicting query string parameters: ${slice(0, 2).join(', ')}.`);
   const target = subresources[0] === undefined ? path : `${path}?${subresources[0]}`;
   const route = `${method} ${target}`;
   const operation =

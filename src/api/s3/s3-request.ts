@@ -1,17 +1,17 @@
 /** The parsed S3 request that handlers receive, with helpers to authorize it, read its body and respond. */
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
+import { OBJECT_KEY_BYTES_MAX } from '../../common/domain/limits.ts';
 import type { Action } from '../../model/access/actions.ts';
 import { REQUEST_TAG, REQUEST_TAG_KEYS } from '../../model/access/condition-keys.ts';
 import type { Permit } from '../../model/access/decision.ts';
 import type { ConditionValues } from '../../model/access/policy.ts';
 import { canonicalIdOf, type Principal, type User } from '../../model/access/principal.ts';
-import { OBJECT_KEY_BYTES_MAX } from '../../common/domain/limits.ts';
+import type { KnownKey } from '../../model/identity/identities.ts';
 import type { Bucket } from '../../model/objects/bucket.ts';
 import type { Asked } from '../../model/objects/gatekeeper.ts';
 import { DAY_MS } from '../../model/objects/lifecycle-rules.ts';
-import { S3Error } from '../../model/objects/s3-error.ts';
 import type { ObjectStore } from '../../model/objects/object-store.ts';
-import type { KnownKey } from '../../model/identity/identities.ts';
+import { S3Error } from '../../model/objects/s3-error.ts';
 import type { Identity } from '../http/access.ts';
 import { announcesBody, discardBody } from '../http/body-collector.ts';
 import type { Exchange } from '../http/exchange.ts';
@@ -19,11 +19,11 @@ import { present, requestValues } from '../http/request-values.ts';
 import { recheckInFlight } from '../http/revocation.ts';
 import type { SignInThrottle } from '../http/sign-in-throttle.ts';
 import { percentDecode } from '../v1/objects/object-name.ts';
-import { isoDate, parseIsoDate } from './dates.ts';
-import { rejectQueryHeaders, selectInputs } from './operation-inputs.ts';
 import { expectedChecksum } from './checksum-headers.ts';
+import { formatIsoDate, parseIsoDate } from './dates.ts';
+import { rejectQueryHeaders, selectInputs } from './operation-inputs.ts';
 import { readDocument } from './upload-body.ts';
-import { xmlText, XML_TYPE, type XmlNode } from './xml.ts';
+import { XML_TYPE, xmlText, type XmlNode } from './xml.ts';
 
 export interface Address {
   readonly bucket: string | null;
@@ -255,7 +255,7 @@ function inputValues(
   if (name.startsWith('object-lock-ret') || name === 'object-lock-remaining-retention-days') {
     const untilMs = parseIsoDate(header('x-amz-object-lock-retain-until-date') ?? '');
     if (untilMs === null) return [];
-    return [name.endsWith('days') ? String(Math.ceil((untilMs - nowMs) / DAY_MS)) : isoDate(untilMs)];
+    return [name.endsWith('days') ? String(Math.ceil((untilMs - nowMs) / DAY_MS)) : formatIsoDate(untilMs)];
   }
   const value = header(name.startsWith('object-lock-') ? `x-amz-${name}` : name) ?? '';
   if (value === '') return [];
@@ -337,3 +337,5 @@ export function decodeText(encoded: string): string {
     throw new S3Error('InvalidURI', 'The URI is not valid UTF-8 after percent-decoding.');
   }
 }
+
+export type ResourceHandler = (request: S3Request, permit: Permit, bucket: Bucket) => Promise<void>;

@@ -3,8 +3,8 @@
  * it and calls its handler.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import type { Action } from '../../model/access/actions.ts';
 import { DhtError } from '../../common/domain/error-catalogue.ts';
+import type { Action } from '../../model/access/actions.ts';
 import { noSuchBucket } from '../../model/objects/buckets.ts';
 import { s3ErrorOf } from '../../model/objects/failures.ts';
 import { S3Error } from '../../model/objects/s3-error.ts';
@@ -15,11 +15,11 @@ import type { Exchange } from '../http/exchange.ts';
 import { S3_BUCKET_ROUTE, S3_OBJECT_ROUTE } from '../http/gateway-metrics.ts';
 import { isApiPath, requestTarget } from '../http/request-target.ts';
 import { describeS3Request } from './audit-fields.ts';
-import { allowOrigin } from './cors.ts';
 import { authorizeOperation } from './authorization.ts';
+import { applyCorsHeaders } from './cors.ts';
 import { findOperation } from './s3-operations.ts';
 import { accessDenied, parseAddress, parseQuery, S3Request, type S3Service } from './s3-request.ts';
-import { xmlText, XML_TYPE } from './xml.ts';
+import { XML_TYPE, xmlText } from './xml.ts';
 
 /** Errors quote client input, and escaping makes it up to six times as long. Longer than any valid key. */
 const MAX_ERROR_TEXT_LENGTH = 1100;
@@ -97,7 +97,7 @@ export class S3Routes {
     // Bucket-level operations bypass the cache, so that they observe a change made through any node.
     const bucket = await (address.key === null ? buckets.findNow(rawRequest.bucket) : buckets.find(rawRequest.bucket));
     if (bucket === null) throw noSuchBucket(rawRequest.bucket);
-    if (exchange.req.method !== 'OPTIONS') allowOrigin(rawRequest, bucket);
+    if (exchange.req.method !== 'OPTIONS') applyCorsHeaders(rawRequest, bucket);
     const request = rawRequest.restrictTo(operation, encodedQuery);
     request.checkExpectedOwner('x-amz-expected-bucket-owner', bucket);
     if (handler.scope === 'body') return await handler.handle(request, bucket);

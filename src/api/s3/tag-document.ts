@@ -6,14 +6,14 @@ import { parseParameters } from './s3-request.ts';
 import { NOT_IN_XML, type XmlElement, type XmlNode } from './xml.ts';
 
 const MAX_OBJECT_TAGS = 10;
-export const BUCKET_TAGS_MAX = 50;
+export const MAX_BUCKET_TAGS = 50;
 const MAX_KEY_LENGTH = 128;
 const MAX_VALUE_LENGTH = 256;
 
 /** Carries the tags of a new object, encoded as a query string. */
 export const TAGS_HEADER = 'x-amz-tagging';
 
-export function tagQuery(tags: Tags): string {
+export function encodeTagQuery(tags: Tags): string {
   return tags.map((tag) => tag.map(encodeURIComponent).join('=')).join('&');
 }
 

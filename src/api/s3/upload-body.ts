@@ -3,10 +3,10 @@
  * verifies the length, payload hash, Content-MD5 and checksum. A body that fails verification has no effect.
  */
 import { createHash, hash, type Hash } from 'node:crypto';
-import { canonicalIdOf } from '../../model/access/principal.ts';
 import { DhtError } from '../../common/domain/error-catalogue.ts';
-import type { BodySource } from '../../common/domain/object-operation.ts';
 import { INLINE_BODY_BYTES_MAX } from '../../common/domain/limits.ts';
+import type { BodySource } from '../../common/domain/object-operation.ts';
+import { canonicalIdOf } from '../../model/access/principal.ts';
 import type { Attributes } from '../../model/objects/attributes.ts';
 import { checksumText, startChecksum, type RunningChecksum } from '../../model/objects/checksums.ts';
 import { S3Error } from '../../model/objects/s3-error.ts';
@@ -16,9 +16,9 @@ import { compactBuffer } from '../http/chunk-queue.ts';
 import type { Exchange } from '../http/exchange.ts';
 import { RequestBody } from '../v1/objects/request-body.ts';
 import { AwsChunkedDecoder } from './aws-chunked.ts';
-import { expectedChecksum, headerOf, type ExpectedChecksum, type HeaderSource } from './checksum-headers.ts';
-import { parseXmlInSlices, type XmlElement } from './xml.ts';
+import { checksumHeaderName, expectedChecksum, type ExpectedChecksum, type HeaderSource } from './checksum-headers.ts';
 import type { XmlDocumentName } from './xml-schemas.ts';
+import { parseXmlInSlices, type XmlElement } from './xml.ts';
 
 /** The parts of an S3Request that reading its body needs. */
 interface BodyRequest extends HeaderSource {
@@ -71,7 +71,7 @@ export class UploadBody implements BodySource {
       });
     if (expected?.isTrailing === true && this.#decoder === null)
       throw new S3Error('InvalidRequest', 'x-amz-trailer requires an aws-chunked body.');
-    this.#expectedMd5 = md5Header(request);
+    this.#expectedMd5 = parseContentMd5(request);
     this.#expected = expected;
     this.#checksum = expected === null ? null : startChecksum(expected.algorithm);
     this.#raw = new RequestBody(req, exchange.res, {
@@ -201,7 +201,7 @@ export class UploadBody implements BodySource {
 
   #verifyChecksum(): S3Error | null {
     const expected = this.#expected;
-    const declared = expected?.isTrailing === true ? headerOf(expected.algorithm) : null;
+    const declared = expected?.isTrailing === true ? checksumHeaderName(expected.algorithm) : null;
     const trailers = this.#decoder?.trailers ?? new Map<string, string>();
     if ([...trailers.keys()].some((name) => name !== declared))
       return new S3Error('MalformedTrailerError', 'The body has a trailer that x-amz-trailer does not declare.');
@@ -322,7 +322,7 @@ function decodedLength(request: BodyRequest): number | null {
   return Number(text);
 }
 
-export function md5Header(request: BodyRequest): string | null {
+export function parseContentMd5(request: BodyRequest): string | null {
   const text = request.header('content-md5');
   if (text === null) return null;
   if (Buffer.from(text, 'base64').length !== 16) throw new S3Error('InvalidDigest', 'The Content-MD5 is not valid.');

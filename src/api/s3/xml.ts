@@ -58,7 +58,7 @@ export class XmlElement {
   /** @throws S3Error MalformedXML if the child is missing. */
   need(name: string): XmlElement {
     const found = this.child(name);
-    if (found === null) throw malformed(`${this.name} requires ${name}`);
+    if (found === null) throw malformedXml(`${this.name} requires ${name}`);
     return found;
   }
 
@@ -66,7 +66,7 @@ export class XmlElement {
   oneOf<T extends string>(name: string, values: readonly T[]): T {
     const { text } = this.need(name);
     const found = values.find((value) => value === text);
-    if (found === undefined) throw malformed(`${name} must be one of ${values.join(', ')}`);
+    if (found === undefined) throw malformedXml(`${name} must be one of ${values.join(', ')}`);
     return found;
   }
 
@@ -121,7 +121,7 @@ function* parseSteps(bytes: Buffer, document: XmlDocumentName): Generator<void, 
     return yield* buildTree(decode(bytes), document);
   } catch (error) {
     if (error instanceof S3Error && error.code !== 'MalformedXML') throw error;
-    const failure = error instanceof S3Error ? error : malformed(firstLine(error));
+    const failure = error instanceof S3Error ? error : malformedXml(firstLine(error));
     throw document === 'AccessControlPolicy' ? new S3Error('MalformedACLError', failure.message) : failure;
   }
 }
@@ -130,7 +130,7 @@ function* parseSteps(bytes: Buffer, document: XmlDocumentName): Generator<void, 
 function decode(bytes: Buffer): string {
   const text = UTF8.decode(bytes);
   const encoding = /^<\?xml[^>]{1,80}?encoding\s?=\s?["']([\w-]{1,40})/.exec(text)?.[1] ?? 'UTF-8';
-  if (!/^utf-?8$/i.test(encoding) && text.length !== bytes.length) throw malformed('the encoding must be UTF-8');
+  if (!/^utf-?8$/i.test(encoding) && text.length !== bytes.length) throw malformedXml('the encoding must be UTF-8');
   return text;
 }
 
@@ -142,7 +142,7 @@ function* buildTree(text: string, document: XmlDocumentName): Generator<void, Xm
   let cdataCount = 0;
   let attributeCount = 0;
   parser.onattribute = () => {
-    if (++attributeCount > MAX_ELEMENT_ATTRIBUTES) throw malformed('too many attributes');
+    if (++attributeCount > MAX_ELEMENT_ATTRIBUTES) throw malformedXml('too many attributes');
   };
   parser.onopentag = ({ name, attributes }) => {
     attributeCount = 0;
@@ -153,7 +153,7 @@ function* buildTree(text: string, document: XmlDocumentName): Generator<void, Xm
       parent === undefined &&
       (roots.push(element) > 1 || (ROOT_ALIASES.get(element.name) ?? element.name) !== document)
     )
-      throw malformed(`expected a single ${document} element`);
+      throw malformedXml(`expected a single ${document} element`);
     const content = parent === undefined ? XML_SCHEMAS[document] : appendChild(parent, element);
     open.push({ element, content, counts: new Map() });
   };
@@ -165,16 +165,16 @@ function* buildTree(text: string, document: XmlDocumentName): Generator<void, Xm
     const element = open.at(-1)?.element;
     if (element === undefined) return;
     // The search also flattens the string, which sax builds with one heap object per character reference.
-    if (fragment.includes('\0')) throw malformed(`${element.name} contains an invalid character`);
+    if (fragment.includes('\0')) throw malformedXml(`${element.name} contains an invalid character`);
     element.text += fragment;
   };
   parser.ontext = appendText;
   parser.oncdata = (fragment) => {
-    if (++cdataCount > MAX_CDATA_SECTIONS) throw malformed('too many CDATA sections');
+    if (++cdataCount > MAX_CDATA_SECTIONS) throw malformedXml('too many CDATA sections');
     appendText(fragment);
   };
   parser.ondoctype = () => {
-    throw malformed('DOCTYPE is not allowed');
+    throw malformedXml('DOCTYPE is not allowed');
   };
   parser.onerror = (error) => {
     throw error;
@@ -185,7 +185,7 @@ function* buildTree(text: string, document: XmlDocumentName): Generator<void, Xm
     yield;
   }
   parser.close();
-  if (roots[0] === undefined) throw malformed(`expected a single ${document} element`);
+  if (roots[0] === undefined) throw malformedXml(`expected a single ${document} element`);
   return roots[0];
 }
 
@@ -193,17 +193,17 @@ function* buildTree(text: string, document: XmlDocumentName): Generator<void, Xm
 function rejectAttributes({ name, attributes }: XmlElement): void {
   const unknown = Object.keys(attributes).find((attribute) => !/^xmlns$|^(?:xmlns|xml|xsi):/.test(attribute));
   if (unknown !== undefined && name !== 'Grantee')
-    throw malformed(`unexpected attribute ${unknown.slice(0, MAX_QUOTED_LENGTH)}`);
+    throw malformedXml(`unexpected attribute ${unknown.slice(0, MAX_QUOTED_LENGTH)}`);
 }
 
 /** Returns the content model of the child. */
 function appendChild({ element, content, counts }: OpenElement, child: XmlElement): Content {
   const rule = typeof content === 'string' ? undefined : content.get(child.name);
   if (rule === undefined)
-    throw malformed(`unexpected element ${child.name.slice(0, MAX_QUOTED_LENGTH)} in ${element.name}`);
+    throw malformedXml(`unexpected element ${child.name.slice(0, MAX_QUOTED_LENGTH)} in ${element.name}`);
   if (rule.content === 'unsupported') throw new S3Error('NotImplemented', `${child.name} is not supported.`);
   const count = (counts.get(child.name) ?? 0) + 1;
-  if (count > rule.max) throw malformed(`${element.name} allows at most ${rule.max} ${child.name}`);
+  if (count > rule.max) throw malformedXml(`${element.name} allows at most ${rule.max} ${child.name}`);
   counts.set(child.name, count);
   element.children.push(child);
   return rule.content;
@@ -212,28 +212,28 @@ function appendChild({ element, content, counts }: OpenElement, child: XmlElemen
 function validateContent({ element, content, counts }: OpenElement): void {
   const { name, text } = element;
   // A lone surrogate cannot be stored in a key or sent in a header.
-  if (!text.isWellFormed()) throw malformed(`${name} contains an invalid character`);
+  if (!text.isWellFormed()) throw malformedXml(`${name} contains an invalid character`);
   // An object key may contain these, and tags are checked by `checkTags`.
   if (name !== 'Key' && name !== 'Value' && NOT_IN_XML.test(text))
-    throw malformed(`${name} contains an invalid character`);
+    throw malformedXml(`${name} contains an invalid character`);
   if (content === 'string') return;
   element.text = text.trim();
-  if (content === 'integer' && !/^-?\d{1,19}$/.test(element.text)) throw malformed(`${name} must be an integer`);
+  if (content === 'integer' && !/^-?\d{1,19}$/.test(element.text)) throw malformedXml(`${name} must be an integer`);
   if (content === 'boolean') {
-    if (!/^(?:true|false|1|0)$/i.test(element.text)) throw malformed(`${name} must be true or false`);
+    if (!/^(?:true|false|1|0)$/i.test(element.text)) throw malformedXml(`${name} must be true or false`);
     element.text = String(/^[t1]/i.test(element.text));
   }
   if (typeof content === 'string') return;
-  if (element.text !== '') throw malformed(`${name} must not contain text`);
+  if (element.text !== '') throw malformedXml(`${name} must not contain text`);
   for (const [child, { min }] of content)
-    if ((counts.get(child) ?? 0) < min) throw malformed(`${name} requires ${child}`);
+    if ((counts.get(child) ?? 0) < min) throw malformedXml(`${name} requires ${child}`);
 }
 
 function firstLine(error: unknown): string {
   return (error instanceof Error ? error.message : '').split('\n', 1)[0]?.slice(0, MAX_QUOTED_LENGTH) ?? '';
 }
 
-export function malformed(detail: string): S3Error {
+export function malformedXml(detail: string): S3Error {
   return new S3Error('MalformedXML', `The XML is not well-formed or does not match the schema: ${detail}.`);
 }
 

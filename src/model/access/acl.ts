@@ -1,4 +1,4 @@
-/** Access control lists of buckets and objects: who else may read or write. Source: [S3] "Access control list". */
+/** Bucket and object ACLs. Source: [S3] "Access control list". */
 import type { Action } from './actions.ts';
 import { canonicalIdOf, type Principal } from './principal.ts';
 
@@ -13,7 +13,7 @@ export interface AclGrant {
   readonly permission: Permission;
 }
 
-/** Null: the owner alone has access. */
+/** A list of grants. Where an ACL is null, only the owner has access. */
 export type Acl = readonly AclGrant[];
 
 export const CANNED_ACLS = [
@@ -26,25 +26,25 @@ export const CANNED_ACLS = [
 ] as const;
 export type CannedAcl = (typeof CANNED_ACLS)[number];
 
-/** The list that a canned ACL stands for. */
+/** Expands a canned ACL into its grants. */
 export function expandAcl(canned: CannedAcl, owner: string, bucketOwner: string): Acl {
-  const full: AclGrant = { grantee: { user: owner }, permission: 'FULL_CONTROL' };
-  const all = (permission: Permission): AclGrant => ({ grantee: { group: 'all' }, permission });
-  const ofBucketOwner = (permission: Permission): Acl =>
-    owner === bucketOwner ? [full] : [full, { grantee: { user: bucketOwner }, permission }];
+  const ownerGrant: AclGrant = { grantee: { user: owner }, permission: 'FULL_CONTROL' };
+  const grantToAllUsers = (permission: Permission): AclGrant => ({ grantee: { group: 'all' }, permission });
+  const withBucketOwner = (permission: Permission): Acl =>
+    owner === bucketOwner ? [ownerGrant] : [ownerGrant, { grantee: { user: bucketOwner }, permission }];
   switch (canned) {
     case 'private':
-      return [full];
+      return [ownerGrant];
     case 'public-read':
-      return [full, all('READ')];
+      return [ownerGrant, grantToAllUsers('READ')];
     case 'public-read-write':
-      return [full, all('READ'), all('WRITE')];
+      return [ownerGrant, grantToAllUsers('READ'), grantToAllUsers('WRITE')];
     case 'authenticated-read':
-      return [full, { grantee: { group: 'users' }, permission: 'READ' }];
+      return [ownerGrant, { grantee: { group: 'users' }, permission: 'READ' }];
     case 'bucket-owner-read':
-      return ofBucketOwner('READ');
+      return withBucketOwner('READ');
     case 'bucket-owner-full-control':
-      return ofBucketOwner('FULL_CONTROL');
+      return withBucketOwner('FULL_CONTROL');
   }
 }
 
@@ -57,10 +57,10 @@ export function isPrivateAcl(acl: Acl, ...owners: readonly string[]): boolean {
   return acl.every(({ grantee }) => 'user' in grantee && owners.includes(grantee.user));
 }
 
-export function aclAllows(acl: Acl, principal: Principal, wanted: Permission, isPublicIgnored: boolean): boolean {
+export function aclAllows(acl: Acl, principal: Principal, required: Permission, isPublicIgnored: boolean): boolean {
   const id = canonicalIdOf(principal);
   return acl.some(({ grantee, permission }) => {
-    if (permission !== wanted && permission !== 'FULL_CONTROL') return false;
+    if (permission !== required && permission !== 'FULL_CONTROL') return false;
     if ('user' in grantee) return grantee.user === id;
     return !isPublicIgnored && (grantee.group === 'all' || id !== null);
   });
@@ -68,7 +68,7 @@ export function aclAllows(acl: Acl, principal: Principal, wanted: Permission, is
 
 type Permissions = Readonly<Partial<Record<Action, Permission>>>;
 
-/** What the list of a bucket has to allow for an action; no list of a bucket allows the others. */
+/** The bucket ACL permission that each action requires. A bucket ACL cannot allow an unlisted action. */
 export const BUCKET_PERMISSIONS: Permissions = {
   's3:ListBucket': 'READ',
   's3:ListBucketVersions': 'READ',
@@ -82,7 +82,7 @@ export const BUCKET_PERMISSIONS: Permissions = {
   's3:PutBucketAcl': 'WRITE_ACP',
 };
 
-/** The same for the list of an object. */
+/** The object ACL permission that each action requires. */
 export const OBJECT_PERMISSIONS: Permissions = {
   's3:GetObject': 'READ',
   's3:GetObjectVersion': 'READ',

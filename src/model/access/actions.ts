@@ -1,6 +1,6 @@
 /**
- * What can be done, in S3's words, and which right each needs. Both interfaces speak of the same actions: a GET of
- * /v1/objects/photos/a.jpg is an s3:GetObject of a.jpg in photos.
+ * The S3 actions and the user permission that each requires. The /v1 API uses the same actions: GET
+ * /v1/objects/photos/a.jpg is s3:GetObject on key a.jpg in bucket photos.
  */
 
 /**
@@ -81,8 +81,8 @@ export function rightFor(action: Action): Right {
   return ACTIONS[action];
 }
 
-/** What S3 has and this service never does: a policy may speak of it. */
-const OTHERS =
+/** S3 actions that this server does not implement. A policy may still name them. */
+const UNIMPLEMENTED_ACTIONS =
   'CreateBucketMetadataTableConfiguration DeleteBucketMetadataTableConfiguration DeleteBucketWebsite ' +
   'GetAnalyticsConfiguration GetBucketMetadataTableConfiguration GetIntelligentTieringConfiguration ' +
   'GetInventoryConfiguration GetMetricsConfiguration GetObjectTorrent GetObjectVersionForReplication ' +
@@ -93,7 +93,7 @@ const OTHERS =
 
 export const KNOWN_ACTIONS: readonly string[] = [
   ...Object.keys(ACTIONS),
-  ...OTHERS.split(' ').map((name) => `s3:${name}`),
+  ...UNIMPLEMENTED_ACTIONS.split(' ').map((name) => `s3:${name}`),
 ];
 
 /** Returns the resource type of an action, or null if a bucket policy never governs it. */
@@ -104,8 +104,8 @@ export function resourceTypeOf(action: string): 'bucket' | 'object' | null {
     : 'bucket';
 }
 
-/** Earlier versions need a right of their own. */
-const OF_VERSIONS: Readonly<Partial<Record<Action, Action>>> = {
+/** Access by version ID requires a separate action. */
+const VERSIONED_ACTIONS: Readonly<Partial<Record<Action, Action>>> = {
   's3:GetObject': 's3:GetObjectVersion',
   's3:GetObjectTagging': 's3:GetObjectVersionTagging',
   's3:GetObjectAttributes': 's3:GetObjectVersionAttributes',
@@ -116,7 +116,7 @@ const OF_VERSIONS: Readonly<Partial<Record<Action, Action>>> = {
   's3:DeleteObjectTagging': 's3:DeleteObjectVersionTagging',
 };
 
-/** The same about one version that the request names. */
+/** Returns the action that is required when the request specifies a version ID. */
 export function ofVersion(action: Action): Action {
-  return OF_VERSIONS[action] ?? action;
+  return VERSIONED_ACTIONS[action] ?? action;
 }

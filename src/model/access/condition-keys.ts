@@ -69,16 +69,16 @@ const SPELLINGS = new Map([...SCOPES.keys()].map((key) => [key.toLowerCase(), ke
 
 /** Returns the canonical spelling of a key, or null if it is unsupported. Only a tag key is case-sensitive. */
 export function canonicalKey(key: string): string | null {
-  const name = withoutTagKey(key);
+  const name = stripTagKey(key);
   const spelling = SPELLINGS.get(name.toLowerCase());
   return spelling === undefined || (name.endsWith('/') && name === key) ? null : spelling + key.slice(name.length);
 }
 
 /** @param key - In canonical spelling. */
 export function appliesTo(key: string, action: string): boolean {
-  return SCOPES.get(withoutTagKey(key))?.(action) ?? false;
+  return SCOPES.get(stripTagKey(key))?.(action) ?? false;
 }
 
-function withoutTagKey(key: string): string {
+function stripTagKey(key: string): string {
   return key.slice(0, key.indexOf('/') + 1) || key;
 }

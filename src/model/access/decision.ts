@@ -1,9 +1,9 @@
 /**
- * The only place that decides who may do what. Every bucket and object operation takes a permit, and only `decide`
- * issues one, so a route that skips authorization does not compile.
+ * The single authorization decision point. Every bucket and object operation takes an `Authorization`, and only
+ * `decide` issues one, so a route that skips authorization does not compile.
  *
- * In order: an administrator may do everything; a policy Deny is final; the bucket owner may do everything else; then
- * the user's grants, the policy, and the bucket and object ACLs may each allow. Everything else is denied.
+ * Evaluation order: an administrator is always allowed; a policy Deny is final; the bucket owner is allowed; then the
+ * user's grants, the policy, and the bucket and object ACLs may each allow. Everything else is denied.
  */
 import { aclAllows, BUCKET_PERMISSIONS, OBJECT_PERMISSIONS, type Acl } from './acl.ts';
 import { rightFor, type Action, type Right } from './actions.ts';
@@ -17,7 +17,7 @@ import {
 } from './policy.ts';
 import { canonicalIdOf, isOwner, type Principal } from './principal.ts';
 
-/** What keeps strangers out whatever lists and policies say. */
+/** The Block Public Access settings, which override public ACLs and policies. */
 export interface PublicAccessBlock {
   readonly blockPublicAcls: boolean;
   readonly ignorePublicAcls: boolean;
@@ -25,7 +25,7 @@ export interface PublicAccessBlock {
   readonly restrictPublicBuckets: boolean;
 }
 
-/** What a bucket says about access to it. */
+/** The bucket settings that affect authorization. */
 export interface BucketAccess {
   /** Creation time in Unix milliseconds. Distinguishes the bucket from others that had or will have its name. */
   readonly createdMs?: number;
@@ -33,7 +33,7 @@ export interface BucketAccess {
   readonly acl: Acl;
   readonly policy: Policy | null;
   readonly publicAccessBlock: PublicAccessBlock | null;
-  /** False: access lists count for nothing. */
+  /** False if Object Ownership has disabled ACLs. */
   readonly hasAcls: boolean;
   /** Versioning is enabled, so overwrites and deletes keep the previous version. */
   readonly isVersioned: boolean;
@@ -52,15 +52,15 @@ export type PermitSource = 'user' | 'bucket-owner' | 'grant' | 'policy' | 'acl' 
 export interface AccessRequest {
   readonly principal: Principal;
   readonly action: Action;
-  /** Null: the action is about none, or the name is in none. */
+  /** Null for a service-level action, or for a /v1 object name outside any bucket. */
   readonly bucket: string | null;
-  /** Null: the action is about the bucket itself. */
+  /** Null for a bucket-level action. */
   readonly key: string | null;
-  /** Null: there is no such bucket. */
+  /** Null if the bucket does not exist. */
   readonly settings: BucketAccess | null;
-  /** Null: there is no such object. Undefined: nobody has looked yet. */
+  /** Null if the object does not exist; undefined if it has not been read yet. */
   readonly object?: ObjectAccess | null;
-  /** What the object said of access to it, as one text; null: there was none. Undefined: nobody has looked. */
+  /** A serialized snapshot of the object's owner, ACL and tags. Null and undefined as for `object`. */
   readonly seen?: string | null;
   readonly valuesOf: ConditionValues;
   readonly sharedBudget?: PolicyRequest['sharedBudget'];
@@ -73,15 +73,17 @@ export interface AccessRequest {
   readonly mode?: 'upload-option' | 'unless-denied';
 }
 
-class IssuedPermit {
+class IssuedAuthorization {
   readonly #isIssued = true;
-  /** The permit does not apply to another bucket of the same name. Undefined: it is not tied to a bucket. */
+  /** Prevents use on another bucket of the same name. Undefined if the authorization is not tied to a bucket. */
   readonly bucketCreatedMs: number | undefined;
   readonly principal: Principal;
   readonly action: Action;
   readonly bucket: string | null;
   readonly key: string | null;
-  /** What it hangs on: it counts for an object that still says the same. Undefined: it hangs on no object. */
+  /**
+   * The authorization holds only while the object matches this snapshot. Undefined if it does not depend on the object.
+   */
   readonly seen: string | null | undefined;
   readonly source: PermitSource;
 
@@ -95,7 +97,7 @@ class IssuedPermit {
     this.key = key;
   }
 
-  /** The object's name in the ring; the bucket's own for what is about the bucket. */
+  /** The full name of the resource: "bucket/key", or "bucket" for a bucket-level action. */
   get name(): string {
     if (this.bucket === null) return this.key ?? '';
     return this.key === null ? this.bucket : `${this.bucket}/${this.key}`;
@@ -106,53 +108,54 @@ class IssuedPermit {
   }
 }
 
-/** That the principal may do this. Only `decide` gives one. */
-export type Permit = IssuedPermit;
+/** Proof that a principal may perform an action on a resource. Only `decide` can create one. */
+export type Permit = IssuedAuthorization;
 
 export type Decision =
   | { readonly kind: 'granted'; readonly permit: Permit }
   | { readonly kind: 'denied' }
-  /** It hangs on the object's own access list or tags. */
-  | { readonly kind: 'ask-object' };
+  /** The decision depends on the object's ACL or tags. The caller must read the object and decide again. */
+  | { readonly kind: 'needs-object' };
 
 const DENIED: Decision = { kind: 'denied' };
-const ASK_OBJECT: Decision = { kind: 'ask-object' };
+const NEEDS_OBJECT: Decision = { kind: 'needs-object' };
 
-/** With these a bucket's owner can always take back a policy that locks everybody out. */
-const ABOUT_POLICY: readonly Action[] = ['s3:GetBucketPolicy', 's3:PutBucketPolicy', 's3:DeleteBucketPolicy'];
+/** Always allowed for the bucket owner, so that a policy that denies everything can be removed. */
+const POLICY_ACTIONS: readonly Action[] = ['s3:GetBucketPolicy', 's3:PutBucketPolicy', 's3:DeleteBucketPolicy'];
 
 const LISTINGS: readonly Action[] = ['s3:ListBucket', 's3:ListBucketVersions', 's3:ListBucketMultipartUploads'];
 
 /** What WRITE in a bucket ACL includes for the object being uploaded. */
 const UPLOAD_OPTIONS: readonly Action[] = ['s3:PutObjectAcl', 's3:PutObjectTagging'];
 
+/** Evaluates an access request. Performs no I/O. */
 export function decide(request: AccessRequest): Decision {
   const { principal, action, settings } = request;
-  if (isOwner(principal)) return granted(request, 'user');
+  if (isOwner(principal)) return allow(request, 'user');
   const id = canonicalIdOf(principal);
-  // An empty list would tell an anonymous client that there are no buckets.
-  if (action === 's3:ListAllMyBuckets') return id === null ? DENIED : granted(request, 'user');
+  // Deny anonymous clients instead of returning a misleading empty list.
+  if (action === 's3:ListAllMyBuckets') return id === null ? DENIED : allow(request, 'user');
   if (action === 's3:CreateBucket' && principal.kind === 'user' && principal.mayCreateBuckets)
-    return granted(request, 'user');
+    return allow(request, 'user');
 
   const isBucketOwner = settings !== null && settings.owner === id;
-  const verdict = verdictOf(request);
-  if (isBucketOwner && ABOUT_POLICY.includes(action)) return granted(request, 'bucket-owner');
-  if (verdict === 'deny') return DENIED;
-  if (verdict === 'unknown') return ASK_OBJECT;
-  if (request.mode === 'unless-denied') return granted(request, 'implied');
-  if (isBucketOwner) return granted(request, 'bucket-owner');
-  if (hasGrant(request)) return granted(request, 'grant');
+  const policyResult = evaluateBucketPolicy(request);
+  if (isBucketOwner && POLICY_ACTIONS.includes(action)) return allow(request, 'bucket-owner');
+  if (policyResult === 'deny') return DENIED;
+  if (policyResult === 'unknown') return NEEDS_OBJECT;
+  if (request.mode === 'unless-denied') return allow(request, 'implied');
+  if (isBucketOwner) return allow(request, 'bucket-owner');
+  if (hasGrant(request)) return allow(request, 'grant');
   if (settings === null) return DENIED;
-  if (verdict === 'allow' && !isPolicyRestricted(settings)) return granted(request, 'policy');
+  if (policyResult === 'allow' && !isPolicyRestricted(settings)) return allow(request, 'policy');
   return settings.hasAcls ? decideByAcl(request, settings) : DENIED;
 }
 
-function granted(request: AccessRequest, source: PermitSource): Decision {
-  return { kind: 'granted', permit: new IssuedPermit(request, source) };
+function allow(request: AccessRequest, source: PermitSource): Decision {
+  return { kind: 'granted', permit: new IssuedAuthorization(request, source) };
 }
 
-function verdictOf(request: AccessRequest): Verdict {
+function evaluateBucketPolicy(request: AccessRequest): Verdict {
   const { settings, bucket } = request;
   const policy = settings?.policy ?? null;
   if (policy === null || bucket === null) return 'none';
@@ -168,35 +171,35 @@ function decideByAcl(request: AccessRequest, settings: BucketAccess): Decision {
   const { principal, action, key, object } = request;
   const isPublicIgnored = settings.publicAccessBlock?.ignorePublicAcls === true;
   const isUploadOption = request.mode === 'upload-option' && UPLOAD_OPTIONS.includes(action);
-  const ofBucket = isUploadOption ? 'WRITE' : BUCKET_PERMISSIONS[action];
-  if (ofBucket !== undefined)
-    return aclAllows(settings.acl, principal, ofBucket, isPublicIgnored) ? granted(request, 'acl') : DENIED;
-  const ofObject = key === null ? undefined : OBJECT_PERMISSIONS[action];
-  if (ofObject === undefined || object === null) return DENIED;
-  if (object === undefined) return ASK_OBJECT;
+  const bucketPermission = isUploadOption ? 'WRITE' : BUCKET_PERMISSIONS[action];
+  if (bucketPermission !== undefined)
+    return aclAllows(settings.acl, principal, bucketPermission, isPublicIgnored) ? allow(request, 'acl') : DENIED;
+  const objectPermission = key === null ? undefined : OBJECT_PERMISSIONS[action];
+  if (objectPermission === undefined || object === null) return DENIED;
+  if (object === undefined) return NEEDS_OBJECT;
   const isObjectOwner = object.owner !== null && object.owner === canonicalIdOf(principal);
-  if (isObjectOwner && (object.isWriterOwned || mayWriteWithoutGrant(request, settings)))
-    return granted(request, 'acl');
+  if (isObjectOwner && (object.isWriterOwned || mayWriteWithoutGrant(request, settings))) return allow(request, 'acl');
   // Older releases made a user who wrote under a grant the owner. That must not outlive the grant.
   const acl = isObjectOwner ? object.acl.filter(({ grantee }) => 'group' in grantee) : object.acl;
-  return aclAllows(acl, principal, ofObject, isPublicIgnored) ? granted(request, 'acl') : DENIED;
+  return aclAllows(acl, principal, objectPermission, isPublicIgnored) ? allow(request, 'acl') : DENIED;
 }
 
 /** Whether the bucket's policy or ACL admits some upload of this key by the principal. */
 function mayWriteWithoutGrant(request: AccessRequest, settings: BucketAccess): boolean {
   const valuesOf: ConditionValues = (key) => (key.startsWith('s3:') ? undefined : request.valuesOf(key));
   const upload = { ...request, action: 's3:PutObject', valuesOf, isProvisional: true } as const;
-  if (verdictOf(upload) === 'allow' && !isPolicyRestricted(settings)) return true;
+  if (evaluateBucketPolicy(upload) === 'allow' && !isPolicyRestricted(settings)) return true;
   return decideByAcl(upload, settings).kind === 'granted';
 }
 
-/** A grant covers everything below its prefix, and listings that stay below it. */
+/** A grant covers every key under its prefix, and listings that are confined to that prefix. */
 function hasGrant(request: AccessRequest): boolean {
   const { principal, action, bucket, key, valuesOf } = request;
   if (principal.kind !== 'user') return false;
-  const below = key ?? (LISTINGS.includes(action) ? (valuesOf('s3:prefix')?.[0] ?? '') : '');
-  const resource = bucket === null ? below : `${bucket}/${below}`;
-  const covers = (right: Right): boolean => (right === 'backup' ? isBackupAction(request) : right === rightFor(action));
+  const keyOrPrefix = key ?? (LISTINGS.includes(action) ? (valuesOf('s3:prefix')?.[0] ?? '') : '');
+  const resource = bucket === null ? keyOrPrefix : `${bucket}/${keyOrPrefix}`;
+  const covers = (permission: Right): boolean =>
+    permission === 'backup' ? isBackupAction(request) : permission === rightFor(action);
   return principal.grants.some((grant) => resource.startsWith(grant.resource) && grant.rights.some(covers));
 }
 

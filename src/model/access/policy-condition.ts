@@ -3,7 +3,7 @@
  * Source: [IAM] "IAM JSON policy elements: Condition operators", "Single-valued vs. multivalued context keys".
  */
 import { canonicalKey } from './condition-keys.ts';
-import { parseIp, parseRange, rangeContains } from './ip-range.ts';
+import { createRangeMatcher, parseIp, parseRange } from './ip-range.ts';
 import { matches, parsePattern, type Budget, type Pattern, type Variable } from './wildcard.ts';
 
 /** The state of one policy evaluation. */
@@ -13,7 +13,7 @@ export interface MatchContext {
 }
 
 /** Tests one value of the request against all values of a condition. */
-type Matcher = (given: string, context: MatchContext) => boolean;
+type Matcher = (actual: string, context: MatchContext) => boolean;
 
 export interface Condition {
   /** The positive form: StringEquals for StringNotEquals. */
@@ -32,7 +32,7 @@ const OPERATOR = /^(?:(ForAllValues|ForAnyValue):)?([A-Za-z]+?)(IfExists)?$/;
 const NEGATED =
   /^(?:(?:String|Arn)Not(?:Equals|Like)|StringNotEqualsIgnoreCase|(?:Numeric|Date)NotEquals|NotIpAddress)$/;
 const STRING_OPERATOR = /^(?:(?:String|Arn)(?:Equals|Like)|StringEqualsIgnoreCase)$/;
-const COMPARISONS: ReadonlyMap<string, (given: number, wanted: number) => boolean> = new Map([
+const COMPARISONS: ReadonlyMap<string, (actual: number, expected: number) => boolean> = new Map([
   ['Equals', (a: number, b: number) => a === b],
   ['LessThan', (a, b) => a < b],
   ['LessThanEquals', (a, b) => a <= b],
@@ -46,78 +46,90 @@ const COMPARISONS: ReadonlyMap<string, (given: number, wanted: number) => boolea
  */
 export function parseCondition(
   name: string,
-  writtenKey: string,
-  written: readonly string[],
+  rawKey: string,
+  rawValues: readonly string[],
   hasVariables: boolean,
 ): Condition | string {
   const [, set, base = '', ifExists] = OPERATOR.exec(name) ?? [];
   const isNegated = NEGATED.test(base);
   const operator = isNegated ? base.replace('Not', '') : base;
-  const key = canonicalKey(writtenKey);
+  const key = canonicalKey(rawKey);
   // The request's copy source is normalized to "bucket/key".
-  const values = key === 's3:x-amz-copy-source' ? written.map((value) => value.replace(/^\//, '')) : written;
+  const values = key === 's3:x-amz-copy-source' ? rawValues.map((value) => value.replace(/^\//, '')) : rawValues;
   const isString = STRING_OPERATOR.test(operator);
   const syntax = { hasWildcards: !operator.startsWith('StringEquals'), hasVariables };
   const patterns = isString ? parseAll(values, (value) => parsePattern(value, syntax)) : [];
   const matchesAny = isString ? patterns && stringMatcher(operator, patterns) : typedMatcher(operator, values);
   if (matchesAny === undefined || (operator === 'Null' && name !== 'Null'))
     return `Unsupported condition operator "${name}".`;
-  if (key === null) return `Unsupported condition key "${writtenKey}".`;
+  if (key === null) return `Unsupported condition key "${rawKey}".`;
   if (values.length === 0) return `Condition ${name} on ${key} has no values.`;
   if (matchesAny === null || patterns === null) return `Condition ${name} on ${key} has an invalid value.`;
   const setOperator = set === 'ForAllValues' || set === 'ForAnyValue' ? set : null;
   return { operator, isNegated, isIfExists: ifExists !== undefined, setOperator, key, values, patterns, matchesAny };
 }
 
-/** @param given - The request's values for the condition key. */
-export function isMet(condition: Condition, given: readonly string[], context: MatchContext): boolean {
+/**
+ * Evaluates a condition.
+ *
+ * @param actual - The request's values for the condition key.
+ */
+export function isMet(condition: Condition, actual: readonly string[], context: MatchContext): boolean {
   const { operator, isNegated, isIfExists, setOperator, matchesAny } = condition;
-  if (operator === 'Null') return matchesAny(String(given.length === 0), context);
-  if (given.length === 0 && isIfExists) return true;
+  if (operator === 'Null') return matchesAny(String(actual.length === 0), context);
+  if (actual.length === 0 && isIfExists) return true;
   const isMatch = (value: string): boolean => matchesAny(value, context);
-  if (setOperator === null) return given.some(isMatch) !== isNegated;
+  if (setOperator === null) return actual.some(isMatch) !== isNegated;
   const holds = (value: string): boolean => isMatch(value) !== isNegated;
-  return setOperator === 'ForAllValues' ? given.every(holds) : given.some(holds);
+  return setOperator === 'ForAllValues' ? actual.every(holds) : actual.some(holds);
 }
 
 function stringMatcher(operator: string, patterns: readonly Pattern[]): Matcher {
   if (operator !== 'StringEqualsIgnoreCase')
-    return (given, { budget, resolve }) => patterns.some((pattern) => matches(pattern, given, budget, resolve));
+    return (actual, { budget, resolve }) => patterns.some((pattern) => matches(pattern, actual, budget, resolve));
   const lowerCased = patterns.map((pattern) =>
     pattern.map((segment) => segment.map((token) => (typeof token === 'string' ? token.toLowerCase() : token))),
   );
-  return (given, { budget, resolve }) => {
+  return (actual, { budget, resolve }) => {
     const lowerCase = (value: string | null): string | null => {
       budget.steps -= value?.length ?? 0;
       return budget.steps < 0 ? null : (value?.toLowerCase() ?? null);
     };
-    const text = lowerCase(given) ?? '';
+    const text = lowerCase(actual) ?? '';
     return lowerCased.some((pattern) => matches(pattern, text, budget, (variable) => lowerCase(resolve(variable))));
   };
 }
 
 /** Returns null if a value is invalid for the operator, and undefined if the operator is unknown. */
 function typedMatcher(operator: string, values: readonly string[]): Matcher | null | undefined {
-  if (operator === 'Bool' || operator === 'Null') return matcherOf(values, parseBoolean, parseBoolean, Object.is);
-  if (operator === 'IpAddress') return matcherOf(values, parseRange, parseIp, (ip, range) => rangeContains(range, ip));
+  if (operator === 'Bool' || operator === 'Null')
+    return createMatcher(values, parseBoolean, parseBoolean, (expected) => (actual) => expected.includes(actual));
+  if (operator === 'IpAddress') return createMatcher(values, parseRange, parseIp, createRangeMatcher);
   const [, type, comparison = ''] = /^(Numeric|Date)(.*)$/.exec(operator) ?? [];
   const compare = COMPARISONS.get(comparison);
   const parse = type === 'Date' ? parseTime : parseNumber;
-  return compare && matcherOf(values, parse, parse, compare);
+  if (compare === undefined) return undefined;
+  return createMatcher(
+    values,
+    parse,
+    parse,
+    (expected) => (actual) => expected.some((value) => compare(actual, value)),
+  );
 }
 
-function matcherOf<Wanted, Given>(
+function createMatcher<Expected, Actual>(
   values: readonly string[],
-  parseWanted: (text: string) => Wanted | null,
-  parseGiven: (text: string) => Given | null,
-  test: (given: Given, wanted: Wanted) => boolean,
+  parseExpected: (text: string) => Expected | null,
+  parseActual: (text: string) => Actual | null,
+  createTest: (expected: readonly Expected[]) => (actual: Actual) => boolean,
 ): Matcher | null {
-  const wanted = parseAll(values, parseWanted);
-  if (wanted === null) return null;
+  const expected = parseAll(values, parseExpected);
+  if (expected === null) return null;
+  const test = createTest(expected);
   return (text, { budget }) => {
-    budget.steps -= text.length + wanted.length;
-    const given = budget.steps < 0 ? null : parseGiven(text);
-    return given !== null && wanted.some((value) => test(given, value));
+    budget.steps -= text.length + expected.length;
+    const actual = budget.steps < 0 ? null : parseActual(text);
+    return actual !== null && test(actual);
   };
 }
 

@@ -98,13 +98,13 @@ export function storedPolicy(text: string, bucket: string, principalIds: Princip
 }
 
 function parseDocument(text: string, bucket: string, isStored: boolean): Policy {
-  const document = objectOf(parseJson(text), 'The policy', POLICY_ELEMENTS);
+  const document = requireObject(parseJson(text), 'The policy', POLICY_ELEMENTS);
   if (!isStored) {
     rejectDuplicateKeys(text);
     if (!VERSIONS.includes(document['Version'])) fail('Version must be "2012-10-17" or "2008-10-17".');
   }
   const context = { bucket, isStored, hasVariables: document['Version'] === '2012-10-17' };
-  const statements = listOf(document['Statement']);
+  const statements = toList(document['Statement']);
   if (statements.length === 0) fail('The policy has no Statement.');
   return statements.flatMap((statement) => parseStatement(statement, context) ?? []);
 }
@@ -133,13 +133,13 @@ function rejectDuplicateKeys(text: string): void {
 
 /** Returns null for a stored Allow that cannot be evaluated. */
 function parseStatement(value: unknown, context: Context): Statement | null {
-  const elements = objectOf(value, 'A Statement', STATEMENT_ELEMENTS);
+  const elements = requireObject(value, 'A Statement', STATEMENT_ELEMENTS);
   const { Effect: effect } = elements;
   if (effect !== 'Allow' && effect !== 'Deny') fail('Effect must be Allow or Deny.');
   const isDeny = effect === 'Deny';
   const principals = parsePrincipals(elements['Principal'], isDeny, context);
-  const [actions, isNotAction] = negatable(elements, 'Action');
-  const [resources, isNotResource] = negatable(elements, 'Resource');
+  const [actions, isNotAction] = parseNegatable(elements, 'Action');
+  const [resources, isNotResource] = parseNegatable(elements, 'Resource');
   const patterns = resources.map((resource) => parseResource(resource, context));
   const conditions = parseConditions(elements['Condition'], context);
   const error = [...patterns, ...conditions].find((parsed) => typeof parsed === 'string');
@@ -163,9 +163,9 @@ function parsePrincipals(value: unknown, isDeny: boolean, { isStored }: Context)
   const { AWS: aws, CanonicalUser: canonical, ...others } = isObject(value) ? value : { AWS: value };
   const [otherType] = Object.keys(others);
   if (otherType !== undefined && !isStored) fail(`Unsupported Principal type "${otherType}".`);
-  const written = [aws, canonical].flatMap((list) => stringsOf(list) ?? fail('Invalid Principal.'));
-  if (written.length === 0) fail('A Statement needs a Principal.');
-  return written.flatMap((principal) => {
+  const rawValues = [aws, canonical].flatMap((list) => toStrings(list) ?? fail('Invalid Principal.'));
+  if (rawValues.length === 0) fail('A Statement needs a Principal.');
+  return rawValues.flatMap((principal) => {
     if (principal === '*' || USER_ID.test(principal)) return [principal];
     // There are no accounts here, so an ARN with an account ID names a user of some other system.
     const [, account, name] = USER_ARN.exec(principal) ?? [];
@@ -175,10 +175,10 @@ function parsePrincipals(value: unknown, isDeny: boolean, { isStored }: Context)
   });
 }
 
-function negatable(elements: JsonObject, name: string): readonly [values: readonly string[], isNegated: boolean] {
+function parseNegatable(elements: JsonObject, name: string): readonly [values: readonly string[], isNegated: boolean] {
   const isNegated = `Not${name}` in elements;
   if (isNegated && name in elements) fail(`A Statement has both ${name} and Not${name}.`);
-  const values = stringsOf(elements[isNegated ? `Not${name}` : name]) ?? [];
+  const values = toStrings(elements[isNegated ? `Not${name}` : name]) ?? [];
   if (values.length === 0) fail(`A Statement has no ${name}.`);
   return [values, isNegated];
 }
@@ -197,11 +197,11 @@ function parseResource(resource: string, { bucket, isStored, hasVariables }: Con
 }
 
 function parseConditions(value: unknown, { isStored, hasVariables }: Context): readonly (Condition | string)[] {
-  return Object.entries(value === undefined ? {} : objectOf(value, 'Condition')).flatMap(([name, block]) => {
-    const entries = Object.entries(objectOf(block, `Condition ${name}`));
+  return Object.entries(value === undefined ? {} : requireObject(value, 'Condition')).flatMap(([name, block]) => {
+    const entries = Object.entries(requireObject(block, `Condition ${name}`));
     if (entries.length === 0 && !isStored) fail(`Condition ${name} has no keys.`);
     return entries.map(([key, values]) => {
-      const condition = parseCondition(name, key, stringsOf(values) ?? [], hasVariables);
+      const condition = parseCondition(name, key, toStrings(values) ?? [], hasVariables);
       return typeof condition === 'string' ? condition : (variableError(condition.patterns) ?? condition);
     });
   });
@@ -215,7 +215,7 @@ function variableError(patterns: readonly Pattern[]): string | null {
 }
 
 /** Rejects unknown actions, condition keys that no action has, and a Deny that can never apply. */
-function checkApplicability(statement: Statement, written: readonly string[], bucket: string): void {
+function checkApplicability(statement: Statement, rawValues: readonly string[], bucket: string): void {
   const { isDeny, isNotAction, resources, isNotResource, conditions } = statement;
   const hasResourceFor = {
     bucket: resources.some((pattern) => isBucket(pattern, bucket)) !== isNotResource,
@@ -227,16 +227,16 @@ function checkApplicability(statement: Statement, written: readonly string[], bu
     const type = resourceTypeOf(action);
     return type !== null && hasResourceFor[type];
   };
-  const named = new Set<string>();
-  for (const text of new Set(written)) {
+  const namedActions = new Set<string>();
+  for (const text of new Set(rawValues)) {
     const pattern = actionPattern(text);
     const actions = KNOWN_ACTIONS.filter((action) => matches(pattern, action.toLowerCase()));
     if (actions.length === 0) fail(`Unknown action "${text}".`);
     if (isDeny && !isNotAction && !actions.some(hasResource))
       fail(`Action "${text}" does not apply to any resource in the statement.`);
-    for (const action of actions) named.add(action);
+    for (const action of actions) namedActions.add(action);
   }
-  const actions = KNOWN_ACTIONS.filter((action) => named.has(action) !== isNotAction && hasResource(action));
+  const actions = KNOWN_ACTIONS.filter((action) => namedActions.has(action) !== isNotAction && hasResource(action));
   if (isDeny && actions.length === 0) fail('No action applies to any resource in the statement.');
   const inapplicable = conditions.find(({ key }) => !actions.some((action) => appliesTo(key, action)));
   if (inapplicable !== undefined)
@@ -263,19 +263,19 @@ function isObject(value: unknown): value is JsonObject {
   return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
 
-function objectOf(value: unknown, what: string, allowedKeys?: readonly string[]): JsonObject {
-  if (!isObject(value)) fail(`${what} is not a JSON object.`);
+function requireObject(value: unknown, label: string, allowedKeys?: readonly string[]): JsonObject {
+  if (!isObject(value)) fail(`${label} is not a JSON object.`);
   const unsupported = Object.keys(value).find((key) => allowedKeys?.includes(key) === false);
-  if (unsupported !== undefined) fail(`${what} has the unsupported element "${unsupported}".`);
+  if (unsupported !== undefined) fail(`${label} has the unsupported element "${unsupported}".`);
   return value;
 }
 
-function listOf(value: unknown): readonly unknown[] {
+function toList(value: unknown): readonly unknown[] {
   return value === undefined ? [] : Array.isArray(value) ? (value as readonly unknown[]) : [value];
 }
 
 /** Returns null unless the value is a scalar or a list of scalars. */
-function stringsOf(value: unknown): readonly string[] | null {
-  const items = listOf(value);
+function toStrings(value: unknown): readonly string[] | null {
+  const items = toList(value);
   return items.some((item) => typeof item === 'object') ? null : items.map(String);
 }

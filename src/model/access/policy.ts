@@ -4,7 +4,7 @@
  */
 import type { Action } from './actions.ts';
 import { appliesTo, canonicalKey, type ConditionValues } from './condition-keys.ts';
-import { IPV4_BITS, parseRange, type IpRange } from './ip-range.ts';
+import { ADDRESS_BITS, parseRange, type IpRange } from './ip-range.ts';
 import { isMet, type Condition, type MatchContext } from './policy-condition.ts';
 import { ARN_PREFIX, type Policy, type Statement } from './policy-parser.ts';
 import { canonicalIdOf, nameOf, type Principal } from './principal.ts';
@@ -31,33 +31,33 @@ export interface PolicyRequest {
 }
 
 /** About a millisecond. Typical policies take a few hundred steps, and 20 KB of prefix patterns under 100,000. */
-const EVALUATION_STEPS_MAX = 400_000;
+const MAX_EVALUATION_STEPS = 400_000;
 /** The broadest aws:SourceIp ranges that are not public. */
-const IPV4_PREFIX_MIN = 8;
-const IPV6_PREFIX_MIN = 32;
+const MIN_IPV4_PREFIX = 8;
+const MIN_IPV6_PREFIX = 32;
 /** Stops a policy from covering the internet with many /8 ranges. */
-const IPV4_ADDRESSES_MAX = 2 ** 28;
+const MAX_IPV4_ADDRESSES = 2 ** 28;
 
-/** An evaluation that exceeds its CPU budget denies. */
+/** Evaluates a bucket policy for a request. Returns "deny" if the evaluation exceeds its CPU budget. */
 export function evaluatePolicy(policy: Policy, request: PolicyRequest): Verdict {
   const { sharedBudget = { steps: Infinity } } = request;
-  const steps = Math.min(EVALUATION_STEPS_MAX, sharedBudget.steps);
+  const steps = Math.min(MAX_EVALUATION_STEPS, sharedBudget.steps);
   const evaluation = new Evaluation(request, { steps });
-  const verdict = evaluateStatements(policy, request, evaluation);
+  const result = evaluateStatements(policy, request, evaluation);
   sharedBudget.steps -= steps - evaluation.budget.steps;
-  return verdict;
+  return result;
 }
 
 function evaluateStatements(policy: Policy, request: PolicyRequest, evaluation: Evaluation): Verdict {
-  let verdict: Verdict = 'none';
+  let result: Verdict = 'none';
   for (const statement of policy) {
     const applies = evaluation.applies(statement) ?? (request.isProvisional === true ? !statement.isDeny : undefined);
     if (evaluation.budget.steps < 0) return 'deny';
-    if (applies === undefined) verdict = 'unknown';
+    if (applies === undefined) result = 'unknown';
     else if (applies && statement.isDeny) return 'deny';
-    else if (applies && verdict === 'none') verdict = 'allow';
+    else if (applies && result === 'none') result = 'allow';
   }
-  return verdict;
+  return result;
 }
 
 class Evaluation implements MatchContext {
@@ -79,11 +79,12 @@ class Evaluation implements MatchContext {
   applies(statement: Statement): boolean | undefined {
     const { isDeny, principals, actions, isNotAction, resources, isNotResource, conditions } = statement;
     const [id, name] = [canonicalIdOf(this.#request.principal), nameOf(this.#request.principal)];
-    if (!principals.some((one) => one === '*' || one === id || (isDeny && one === name))) return false;
+    if (!principals.some((candidate) => candidate === '*' || candidate === id || (isDeny && candidate === name)))
+      return false;
     if (actions.some((pattern) => matches(pattern, this.#action, this.budget)) === isNotAction) return false;
     const tests = [
       () => resources.some((pattern) => matches(pattern, this.#resource, this.budget, this.resolve)) !== isNotResource,
-      ...conditions.map((condition) => () => isMet(condition, this.#valuesOf(condition.key), this)),
+      ...conditions.map((condition) => () => isMet(condition, this.#getValues(condition.key), this)),
     ];
     let isKnown = true;
     for (const test of tests) {
@@ -96,9 +97,9 @@ class Evaluation implements MatchContext {
   }
 
   readonly resolve = ({ key, fallback }: Variable): string | null =>
-    this.#valuesOf(canonicalKey(key) ?? key)[0] ?? fallback;
+    this.#getValues(canonicalKey(key) ?? key)[0] ?? fallback;
 
-  #valuesOf(key: string): readonly string[] {
+  #getValues(key: string): readonly string[] {
     if (!this.#values.has(key)) this.#values.set(key, requestValues(this.#request, key));
     const values = this.#values.get(key);
     if (values === undefined) this.#unknownReads++;
@@ -122,13 +123,16 @@ export function isPublicPolicy(policy: Policy): boolean {
   for (const { isDeny, principals, conditions } of policy) {
     if (isDeny || !principals.includes('*')) continue;
     // The other forms are also met by requests that lack the key or have any other value.
-    const limits = conditions.filter((one) => !one.isNegated && !one.isIfExists && one.setOperator !== 'ForAllValues');
+    const limits = conditions.filter(
+      (candidate) => !candidate.isNegated && !candidate.isIfExists && candidate.setOperator !== 'ForAllValues',
+    );
     if (limits.some(namesFixedUsers)) continue;
     const ranges = limits.map(narrowRanges).find((found) => found !== null);
     if (ranges === undefined) return true;
-    for (const { bits, prefixLength } of ranges) if (bits === IPV4_BITS) ipv4Addresses += 2 ** (bits - prefixLength);
+    for (const { family, prefixLength } of ranges)
+      if (family === 'ipv4') ipv4Addresses += 2 ** (ADDRESS_BITS.ipv4 - prefixLength);
   }
-  return ipv4Addresses > IPV4_ADDRESSES_MAX;
+  return ipv4Addresses > MAX_IPV4_ADDRESSES;
 }
 
 function namesFixedUsers({ operator, key, values }: Condition): boolean {
@@ -143,7 +147,7 @@ function namesFixedUsers({ operator, key, values }: Condition): boolean {
 function narrowRanges({ operator, key, values }: Condition): readonly IpRange[] | null {
   if (operator !== 'IpAddress' || key !== 'aws:SourceIp') return null;
   const ranges = values.flatMap((value) => parseRange(value) ?? []);
-  const isNarrow = ({ bits, prefixLength }: IpRange): boolean =>
-    prefixLength >= (bits === IPV4_BITS ? IPV4_PREFIX_MIN : IPV6_PREFIX_MIN);
+  const isNarrow = ({ family, prefixLength }: IpRange): boolean =>
+    prefixLength >= (family === 'ipv4' ? MIN_IPV4_PREFIX : MIN_IPV6_PREFIX);
   return ranges.every(isNarrow) ? ranges : null;
 }

@@ -1,13 +1,19 @@
-/** Who asks. */
+/** The identity behind a request: a user, with grants and roles, or an anonymous client. */
 import type { Right } from './actions.ts';
 
-/** What a user may do with all names that begin with `resource`: "photos/2026/", "photos/", or "" for all. */
+/**
+ * Permissions on every object whose "bucket/key" starts with `resource`, such as "photos/2026/", or "" for all.
+ * `rights` is the stored and public field name.
+ */
 export interface Grant {
   readonly resource: string;
   readonly rights: readonly Right[];
 }
 
-/** see: status and events. run: join and leave. own: users, keys, recovery; whoever has it may do everything. */
+/**
+ * The stored and public role names. `see` (viewer) reads status and events. `run` (operator) adds and removes nodes.
+ * `own` (admin) is unrestricted, including users, access keys and recovery.
+ */
 export const ROLES = ['see', 'run', 'own'] as const;
 export type Role = (typeof ROLES)[number];
 
@@ -17,7 +23,7 @@ export interface User {
   /** The canonical user ID if it differs from the name, which happens when a deleted user's name is reused. */
   readonly id?: string;
   readonly grants: readonly Grant[];
-  /** Whoever creates a bucket owns it. */
+  /** The creator of a bucket becomes its owner. */
   readonly mayCreateBuckets: boolean;
   readonly roles: readonly Role[];
 }
@@ -26,7 +32,7 @@ export type Principal = User | { readonly kind: 'anonymous' };
 
 export const ANONYMOUS: Principal = { kind: 'anonymous' };
 
-/** A user who may do everything. */
+/** Returns a user with the admin role. */
 export function owner(name: string): User {
   return { kind: 'user', name, grants: [], mayCreateBuckets: true, roles: ['own'] };
 }
@@ -43,18 +49,18 @@ export function isOwner(principal: Principal): boolean {
 export function retainsPermissions(previous: User, current: User | null | undefined): boolean {
   if (current === null || current === undefined || canonicalIdOf(current) !== canonicalIdOf(previous)) return false;
   if (isOwner(current)) return true;
-  const isKept = ({ resource, rights }: Grant): boolean => {
+  const isRetained = ({ resource, rights }: Grant): boolean => {
     const covering = current.grants.filter((grant) => resource.startsWith(grant.resource));
-    return rights.every((right) => covering.some((grant) => grant.rights.includes(right)));
+    return rights.every((permission) => covering.some((grant) => grant.rights.includes(permission)));
   };
   return (
     (current.mayCreateBuckets || !previous.mayCreateBuckets) &&
     previous.roles.every((role) => current.roles.includes(role)) &&
-    (JSON.stringify(previous.grants) === JSON.stringify(current.grants) || previous.grants.every(isKept))
+    (JSON.stringify(previous.grants) === JSON.stringify(current.grants) || previous.grants.every(isRetained))
   );
 }
 
-/** Null: nobody. */
+/** Returns the user name, or null for an anonymous client. */
 export function nameOf(principal: Principal): string | null {
   return principal.kind === 'user' ? principal.name : null;
 }
@@ -64,7 +70,7 @@ export function canonicalIdOf(principal: Principal): string | null {
   return principal.kind === 'user' ? (principal.id ?? principal.name) : null;
 }
 
-/** Returns the ID of the user who has a name after `deletions` earlier users of that name were deleted. */
+/** Returns the canonical ID for a user name that `deletions` deleted users have had before. */
 export function canonicalId(name: string, deletions: number): string {
   return deletions === 0 ? name : `${name}~${deletions + 1}`;
 }

@@ -1,37 +1,36 @@
 /**
- * Documents that are asked for with every request, kept for a few seconds. One that gets old is read again in the
- * background while it still counts, so that requests don't wait; one that is too old is waited for. What this node
- * changes itself it forgets at once; a change elsewhere counts here after `oldMs` at the latest.
+ * A stale-while-revalidate cache for documents that every request needs. A local change invalidates its entry
+ * immediately; a change made through another node is visible within `maxAgeMs`.
  */
+import { LRUCache } from 'lru-cache';
 import { DhtError } from '../../common/domain/error-catalogue.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Document, Documents } from './documents.ts';
 
 export interface DocumentCacheOptions {
-  /** Milliseconds for which a document is used as it is. */
+  /** Age at which a hit triggers a background refresh. */
   readonly freshMs: number;
-  /** Milliseconds after which it isn't used any more. */
+  /** Age at which an entry is no longer served and the caller waits for a read. */
   readonly oldMs: number;
   readonly countMax: number;
   /**
-   * Documents read at a time that this node hasn't got; others wait for their turn. Left out: any number. Whoever may
-   * make up names can't keep the ring busy with them, and those that are known don't wait.
+   * Limit on concurrent reads of uncached documents; unlimited if omitted. Stops clients from overloading the cluster
+   * with nonexistent names. Refreshes of cached documents are exempt.
    */
   readonly strangersMax?: number;
 }
 
-/** A change counts everywhere within five seconds. */
+/** A change is visible on every node within five seconds. */
 export const SETTINGS_CACHE: DocumentCacheOptions = { freshMs: 2_000, oldMs: 5_000, countMax: 10_000 };
 
 /** A client that disconnects leaves its lookup queued, so the connection limit does not bound the queue. */
-const WAITING_READS_MAX = 1024;
+const MAX_QUEUED_READS = 1024;
 
-/** Stored JSON of all cached documents. Parsed, it takes up to six times as much. */
-const CACHED_BYTES_MAX = 8 * 2 ** 20;
+/** Limit on the stored JSON of all cached documents. Parsed, it takes up to six times as much memory. */
+const MAX_CACHED_BYTES = 8 * 2 ** 20;
 
 interface Entry<T> {
-  readonly byteCount: number;
   readonly value: T;
   readonly readAt: MonotonicMs;
 }
@@ -41,13 +40,13 @@ export class DocumentCache<T> {
   readonly #clock: Clock;
   readonly #parse: (document: Document) => T;
   readonly #options: DocumentCacheOptions;
-  readonly #entries = new Map<string, Entry<T>>();
-  readonly #reading = new Map<string, Promise<T | null>>();
-  /** What those get who came while it was being read. */
-  readonly #joined = new Map<string, Promise<T | null>>();
-  readonly #waiting: (() => void)[] = [];
-  #strangers = 0;
-  #byteCount = 0;
+  /** Ages come from the clock port. The library's TTL would start a real timer. */
+  readonly #entries: LRUCache<string, Entry<T>>;
+  readonly #pendingReads = new Map<string, Promise<T | null>>();
+  /** The shared result for callers that arrived while a read was in flight. */
+  readonly #joinedReads = new Map<string, Promise<T | null>>();
+  readonly #queue: (() => void)[] = [];
+  #activeMisses = 0;
 
   constructor(
     documents: Documents,
@@ -59,9 +58,15 @@ export class DocumentCache<T> {
     this.#clock = clock;
     this.#parse = parse;
     this.#options = options;
+    this.#entries = new LRUCache({ max: options.countMax, maxSize: MAX_CACHED_BYTES });
   }
 
-  /** Null: there is none; that isn't remembered. A promise only where it has to be read; rejects with a DhtError. */
+  /**
+   * Returns the parsed document, synchronously on a cache hit. Resolves to null if it does not exist; that result is
+   * not cached.
+   *
+   * @throws DhtError, as a rejection, if the read fails.
+   */
   get(name: string): T | Promise<T | null> {
     const entry = this.#entries.get(name);
     const ageMs = entry === undefined ? Infinity : elapsedMs(entry.readAt, this.#clock.monotonicNow());
@@ -71,75 +76,60 @@ export class DocumentCache<T> {
   }
 
   forget(name: string): void {
-    this.#evict(name);
-    this.#reading.delete(name);
-    this.#joined.delete(name);
-  }
-
-  #insert(name: string, entry: Entry<T>): void {
-    this.#entries.set(name, entry);
-    this.#byteCount += entry.byteCount;
-    for (const oldest of this.#entries.keys()) {
-      if (this.#entries.size <= this.#options.countMax && this.#byteCount <= CACHED_BYTES_MAX) return;
-      this.#evict(oldest);
-    }
-  }
-
-  #evict(name: string): void {
-    this.#byteCount -= this.#entries.get(name)?.byteCount ?? 0;
     this.#entries.delete(name);
+    this.#pendingReads.delete(name);
+    this.#joinedReads.delete(name);
   }
 
   #read(name: string): Promise<T | null> {
-    const present = this.#reading.get(name);
-    if (present !== undefined) return this.#join(name, present);
+    const pending = this.#pendingReads.get(name);
+    if (pending !== undefined) return this.#join(name, pending);
     const readAt = this.#clock.monotonicNow();
-    const isStrange = this.#options.strangersMax !== undefined && !this.#entries.has(name);
-    const reading = (isStrange ? this.#readInTurn(name) : this.#documents.read(name)).then(
+    const isThrottled = this.#options.strangersMax !== undefined && !this.#entries.has(name);
+    const read = (isThrottled ? this.#readThrottled(name) : this.#documents.read(name)).then(
       (document) => {
         const value = document === null ? null : this.#parse(document);
-        // Forgotten meanwhile: what was read may be from before the change.
-        if (this.#reading.get(name) !== reading) return value;
-        this.#reading.delete(name);
-        this.#evict(name);
-        if (value !== null) this.#insert(name, { value, readAt, byteCount: document?.byteCount ?? 0 });
+        // Invalidated during the read, so the result may predate the change.
+        if (this.#pendingReads.get(name) !== read) return value;
+        this.#pendingReads.delete(name);
+        this.#entries.delete(name);
+        if (value !== null) this.#entries.set(name, { value, readAt }, { size: document?.byteCount || 1 });
         return value;
       },
       (error: unknown) => {
-        if (this.#reading.get(name) === reading) this.#reading.delete(name);
+        if (this.#pendingReads.get(name) === read) this.#pendingReads.delete(name);
         throw error;
       },
     );
-    this.#reading.set(name, reading);
-    return reading;
+    this.#pendingReads.set(name, read);
+    return read;
   }
 
-  /** A document may have been made since that read began, so whoever joined it doesn't take a "no" from it. */
-  #join(name: string, present: Promise<T | null>): Promise<T | null> {
-    const others = this.#joined.get(name);
-    if (others !== undefined) return others;
-    const end = (): void => {
-      if (this.#joined.get(name) === joined) this.#joined.delete(name);
+  /** Joins a read in flight. A null result is read again, because the document may have been created since it began. */
+  #join(name: string, pending: Promise<T | null>): Promise<T | null> {
+    const existing = this.#joinedReads.get(name);
+    if (existing !== undefined) return existing;
+    const cleanUp = (): void => {
+      if (this.#joinedReads.get(name) === sharedRead) this.#joinedReads.delete(name);
     };
-    const joined = present.finally(end).then((value) => value ?? this.#read(name));
-    this.#joined.set(name, joined);
-    return joined;
+    const sharedRead = pending.finally(cleanUp).then((value) => value ?? this.#read(name));
+    this.#joinedReads.set(name, sharedRead);
+    return sharedRead;
   }
 
-  async #readInTurn(name: string): Promise<Document | null> {
-    const { strangersMax = Infinity } = this.#options;
-    if (this.#strangers < strangersMax) this.#strangers++;
-    else if (this.#waiting.length >= WAITING_READS_MAX)
+  async #readThrottled(name: string): Promise<Document | null> {
+    if (this.#activeMisses < (this.#options.strangersMax ?? Infinity)) this.#activeMisses++;
+    else if (this.#queue.length >= MAX_QUEUED_READS)
       throw new DhtError('DHT_ERR_OVERLOADED', 'Too many lookups are queued.');
     else
       await new Promise<void>((resolve) => {
-        this.#waiting.push(resolve);
+        this.#queue.push(resolve);
       });
     try {
       return await this.#documents.read(name);
     } finally {
-      const next = this.#waiting.shift();
-      if (next === undefined) this.#strangers--;
+      const next = this.#queue.shift();
+      if (next === undefined) this.#activeMisses--;
       else next();
     }
   }

@@ -1,6 +1,6 @@
 /**
- * Small JSON documents in the ring: the settings of a bucket, the rights of a user. Each is an object under a reserved
- * name, so that a change is atomic and a read sees the last one.
+ * Small JSON documents, such as bucket settings and user permissions. Each is stored as an object under a reserved
+ * name, so updates are atomic and reads are linearizable.
  */
 import type { Ballot } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalogue.ts';
@@ -19,8 +19,8 @@ export interface Document {
 export type DocumentObjects = Pick<ObjectService, 'get' | 'put' | 'delete' | 'list'>;
 
 const JSON_TYPE = 'application/json';
-/** Tries of a change that others get ahead of. */
-const CHANGES_MAX = 16;
+/** Attempts of a compare-and-swap update under contention. */
+const MAX_UPDATE_ATTEMPTS = 16;
 
 export class Documents {
   readonly #objects: DocumentObjects;
@@ -29,7 +29,11 @@ export class Documents {
     this.#objects = objects;
   }
 
-  /** Null: there is none. Rejects with a DhtError when the ring can't tell. */
+  /**
+   * Returns the document, or null if it does not exist.
+   *
+   * @throws DhtError if no quorum is available.
+   */
   async read(name: string): Promise<Document | null> {
     const found = await this.#objects.get({ name, consistency: 'linearizable', wantBody: true });
     if (found.kind === 'absent') return null;
@@ -39,7 +43,11 @@ export class Documents {
     return { value: JSON.parse(body.toString('utf8')) as unknown, version, createdMs, byteCount: body.length };
   }
 
-  /** False: the condition doesn't hold, and nothing was changed. Rejects with a DhtError. */
+  /**
+   * Writes the document. Returns false, without writing, if the condition fails.
+   *
+   * @throws DhtError
+   */
   async write(name: string, value: unknown, condition: WriteCondition): Promise<boolean> {
     const outcome = await this.#objects.put({
       name,
@@ -55,21 +63,23 @@ export class Documents {
   }
 
   /**
-   * Reads, changes and writes until nobody else was in between. `change` returns the new value, or null to leave it.
-   * Returns what is there then; null: there is no such document.
+   * Updates a document with a compare-and-swap loop.
+   *
+   * @param change - Returns the new value, or null to keep the current one. May be called several times.
+   * @returns The resulting value, or null if the document does not exist.
    */
   async change<T>(name: string, change: (document: Document) => T | null): Promise<unknown> {
-    for (let i = 0; i < CHANGES_MAX; i++) {
+    for (let i = 0; i < MAX_UPDATE_ATTEMPTS; i++) {
       const document = await this.read(name);
       if (document === null) return null;
-      const changed = change(document);
-      if (changed === null) return document.value;
-      if (await this.write(name, changed, { kind: 'version', versions: [document.version] })) return changed;
+      const newValue = change(document);
+      if (newValue === null) return document.value;
+      if (await this.write(name, newValue, { kind: 'version', versions: [document.version] })) return newValue;
     }
-    throw new DhtError('DHT_ERR_OVERLOADED', 'others keep changing the same settings');
+    throw new DhtError('DHT_ERR_OVERLOADED', 'Too many concurrent updates to the same settings.');
   }
 
-  /** False: the condition doesn't hold. */
+  /** Deletes the document. Returns false if the condition fails. */
   async remove(name: string, condition: WriteCondition): Promise<boolean> {
     const outcome = await this.#objects.delete({ name, condition, opId: null });
     if (outcome.kind === 'deleted') return true;
@@ -77,7 +87,7 @@ export class Documents {
     throw new DhtError(outcome.code, outcome.detail);
   }
 
-  /** Names behind the prefix, in order, without it. */
+  /** Lists the names that start with `prefix`, in order and with the prefix removed. */
   async names(prefix: string): Promise<readonly string[]> {
     const names: string[] = [];
     let cursor: string | null = null;

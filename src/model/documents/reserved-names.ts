@@ -1,23 +1,26 @@
 /**
- * Names of registers that clients never see: what the ring keeps about buckets, users and uploads. They begin with NUL,
- * which no client's name has, so that they are replicated, repaired and moved like any object, and sort before all of
- * them.
+ * Reserved object names for internal metadata. They are replicated, repaired and rebalanced like any object. Each
+ * starts with NUL, which client names cannot contain, so they sort first. All of these names are stored.
  *
- *   bucket/NAME                    its settings              upload/BUCKET/KEY NUL ID     an upload in parts under way
- *   user/NAME                      rights                    part/ID/NUMBER/UNIQUE        one part's bytes
- *   key/ID                         an access key             parts/ID                     of which parts an object is
- *   revoked-sessions/ID            console sessions of an access key that were signed out
- *   closed                         nobody gets in without a key
- *   vault                          what seals the keys       version/BUCKET/KEY NUL ORDER an earlier version
+ *   bucket/NAME                    bucket settings
+ *   user/NAME                      user permissions
+ *   key/ID                         access key
+ *   revoked-sessions/ID            signed-out console sessions of an access key
+ *   closed                         present if the cluster requires authentication
+ *   vault                          the keyring's wrapped master key
+ *   upload/BUCKET/KEY NUL ID       in-progress multipart upload
+ *   part/ID/NUMBER/UNIQUE          data of one part
+ *   parts/ID                       manifest of a multipart object
+ *   version/BUCKET/KEY NUL ORDER   noncurrent version
  */
 import { RESERVED_MARK } from '../../common/domain/reserved-name.ts';
 
-/** Where a listing of clients' names begins. */
+/** The lower bound for listing client objects, which skips all reserved names. */
 export const FIRST_CLIENT_NAME = { name: '\x01', isInclusive: true } as const;
 
 export const BUCKET_PREFIX = `${RESERVED_MARK}bucket/`;
 export const USER_PREFIX = `${RESERVED_MARK}user/`;
-/** Followed by a user name. Counts the deleted users who had it. */
+/** Followed by a user name. Counts the deleted users with that name. */
 export const DELETED_USER_PREFIX = `${RESERVED_MARK}deleted-user/`;
 export const KEY_PREFIX = `${RESERVED_MARK}key/`;
 export const REVOKED_SESSIONS_PREFIX = `${RESERVED_MARK}revoked-sessions/`;
@@ -28,5 +31,8 @@ export const PART_PREFIX = `${RESERVED_MARK}part/`;
 export const PARTS_PREFIX = `${RESERVED_MARK}parts/`;
 export const VERSION_PREFIX = `${RESERVED_MARK}version/`;
 
-/** Separates a key from what follows it, below every character that a key may have: so keys keep their order. */
+/**
+ * Terminates an object key inside a reserved name. It sorts before every valid key character, which preserves key
+ * order.
+ */
 export const KEY_END = '\0';

@@ -1,46 +1,52 @@
 /**
- * Whether the ring is for people with keys. A node with a root key says so in the ring, so that another one, which was
- * started without any, lets in only who has a key.
+ * Tracks whether the cluster requires authentication. A node that has a root key records this in the cluster, so that
+ * nodes started without one also reject unauthenticated requests.
  */
 import type { Documents } from '../documents/documents.ts';
 import { CLOSED_NAME } from '../documents/reserved-names.ts';
 
 export class ClosedRing {
   readonly #documents: Documents;
-  #isClosed: boolean | null = null;
-  #looking: Promise<void> | null = null;
+  #isRequired: boolean | null = null;
+  #pendingRefresh: Promise<void> | null = null;
 
   constructor(documents: Documents) {
     this.#documents = documents;
   }
 
-  /** Null: nobody has been able to look yet. */
+  /** Null until the first successful read. */
   get isClosed(): boolean | null {
-    return this.#isClosed;
+    return this.#isRequired;
   }
 
   /**
-   * Closes it for good. `share` makes the root key known to the ring and ends the earlier one, whose id is remembered
-   * until that is done. Rejects with a DhtError, or as `share` does: then call it again.
+   * Permanently enables authentication. Safe to retry after a failure.
+   *
+   * @param share - Publishes the root key and revokes the previous one, whose ID stays stored until `share` succeeds.
+   * @throws DhtError, or any error from `share`.
    */
-  async close(rootKeyId: string, share: (earlierId: string | null) => Promise<void>): Promise<void> {
-    const present = await this.#documents.read(CLOSED_NAME);
-    if (present === null) await this.#documents.write(CLOSED_NAME, {}, { kind: 'absent' });
-    this.#isClosed = true;
-    const { root = null } = (present?.value ?? {}) as { readonly root?: string };
+  async close(rootKeyId: string, share: (previousId: string | null) => Promise<void>): Promise<void> {
+    const existing = await this.#documents.read(CLOSED_NAME);
+    if (existing === null) await this.#documents.write(CLOSED_NAME, {}, { kind: 'absent' });
+    this.#isRequired = true;
+    const { root = null } = (existing?.value ?? {}) as { readonly root?: string };
     await share(root);
     if (root !== rootKeyId) await this.#documents.write(CLOSED_NAME, { root: rootKeyId }, { kind: 'none' });
   }
 
-  /** Requests of the same moment share one look. Rejects with a DhtError when a majority can't tell. */
+  /**
+   * Rereads the setting. Concurrent callers share one read.
+   *
+   * @throws DhtError if no quorum is available.
+   */
   look(): Promise<void> {
-    this.#looking ??= this.#look().finally(() => {
-      this.#looking = null;
+    this.#pendingRefresh ??= this.#read().finally(() => {
+      this.#pendingRefresh = null;
     });
-    return this.#looking;
+    return this.#pendingRefresh;
   }
 
-  async #look(): Promise<void> {
-    this.#isClosed = (await this.#documents.read(CLOSED_NAME)) !== null;
+  async #read(): Promise<void> {
+    this.#isRequired = (await this.#documents.read(CLOSED_NAME)) !== null;
   }
 }

@@ -1,9 +1,8 @@
 /**
- * Users and their access keys, kept in the ring. A key is an id and a secret: programs that speak S3 sign with it, and
- * whoever uses /v1 shows it. What a user may do is the same behind each of their keys.
+ * Users and their access keys, stored in the cluster. S3 clients sign requests with a key's secret, and /v1 clients
+ * present it directly. All keys of a user have the same permissions.
  *
- * The root key comes from the settings and not from the ring: it works while the ring can't be read, and nobody can
- * delete it.
+ * The root key comes from the node's configuration, so it works without a quorum and cannot be deleted.
  */
 import { RIGHTS } from '../access/actions.ts';
 import {
@@ -31,26 +30,26 @@ export interface Credential {
   readonly secret: string;
 }
 
-/** A key that may be used now, and who is behind it. */
+/** A valid access key and its user. */
 export interface KnownKey extends Credential {
   readonly user: User;
   /** Distinguishes a key from a deleted one with the same ID. Absent for the root key and for gateway tokens. */
   readonly createdMs?: number;
 }
 
-/** What is shown of a key: never its secret. */
+/** An access key as listed, without its secret. */
 export interface KeyView {
   readonly id: string;
   readonly user: string;
   readonly createdMs: number;
-  /** Null: never. */
+  /** Null if the key does not expire. */
   readonly expiresMs: number | null;
-  /** Null: not yet, as far as was noted; up to an hour late. */
+  /** Null if no use has been recorded. May lag by up to an hour. */
   readonly lastUsedMs: number | null;
 }
 
 export interface NewKey {
-  /** Null: a random one. */
+  /** Null to generate a random credential. */
   readonly credential: Credential | null;
   readonly expiresMs: number | null;
 }
@@ -61,7 +60,7 @@ export interface IdentitiesDeps {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
-  /** Null: there is none. */
+  /** Returns the configured root key, or null. */
   readonly rootKey: () => Credential | null;
   /** Whether a gateway token has this name. */
   readonly isTokenName?: (name: string) => boolean;
@@ -72,7 +71,7 @@ interface StoredKey {
   readonly user: string;
   /** The user's canonical ID, if it differs from the name. */
   readonly userId?: string;
-  /** Sealed. */
+  /** Encrypted by the keyring. */
   readonly secret: string;
   readonly createdMs: number;
   readonly expiresMs: number | null;
@@ -80,15 +79,15 @@ interface StoredKey {
 }
 
 const USER_NAME = /^[A-Za-z0-9][A-Za-z0-9._@-]{0,62}$/;
-/** As S3 clients and configuration files take them: no "/", which separates the parts of a signature's scope. */
+/** Excludes "/", which separates the fields of a SigV4 credential scope. */
 const KEY_ID = /^[A-Za-z0-9_.-]{3,128}$/;
-const SECRET_CHARACTERS_MIN = 8;
-const SECRET_CHARACTERS_MAX = 128;
-const KEYS_OF_USER_MAX = 100;
-/** Lookups of keys at a time that this node hasn't seen: anybody can make some up. */
-const STRANGE_KEYS_MAX = 16;
-/** A key's last use is noted this often. */
-const NOTE_USE_MS = 3600_000;
+const MIN_SECRET_LENGTH = 8;
+const MAX_SECRET_LENGTH = 128;
+const MAX_KEYS_PER_USER = 100;
+/** Limits concurrent lookups of uncached keys, because an unauthenticated client can send arbitrary key IDs. */
+const UNCACHED_KEY_CONCURRENCY = 16;
+/** Minimum interval between updates of a key's last-used time. */
+const LAST_USED_INTERVAL_MS = 3600_000;
 
 export class Identities {
   readonly #deps: IdentitiesDeps;
@@ -99,10 +98,17 @@ export class Identities {
     this.#deps = deps;
     const { documents, clock } = deps;
     this.#users = new DocumentCache(documents, clock, parseUser);
-    this.#keys = new DocumentCache(documents, clock, parseKey, { ...SETTINGS_CACHE, strangersMax: STRANGE_KEYS_MAX });
+    this.#keys = new DocumentCache(documents, clock, parseKey, {
+      ...SETTINGS_CACHE,
+      strangersMax: UNCACHED_KEY_CONCURRENCY,
+    });
   }
 
-  /** Null: there is no such key, or it has expired. Rejects with a DhtError when the ring can't tell. */
+  /**
+   * Returns the access key, or null if it does not exist or has expired.
+   *
+   * @throws DhtError if no quorum is available.
+   */
   async key(id: string): Promise<KnownKey | null> {
     const root = this.#deps.rootKey();
     if (root !== null && root.id === id) return { ...root, user: owner(ROOT) };
@@ -113,13 +119,11 @@ export class Identities {
     const user = key.user === ROOT ? owner(ROOT) : await this.#users.get(USER_PREFIX + key.user);
     // A key can outlive its user if the deletion failed midway. It must not pass to a new user of that name.
     if (user === null || canonicalIdOf(user) !== (key.userId ?? key.user)) return null;
-    const opened = await this.#secretOf(key);
-    if (now - (key.lastUsedMs ?? 0) >= NOTE_USE_MS) this.#noteUse(id, now);
-    // Nodes that have the root key in their settings do not know when it was stored.
-    return { id, secret: opened, user, ...(key.user !== ROOT && { createdMs: key.createdMs }) };
+    const secret = await this.#decryptSecret(key);
+    if (now - (key.lastUsedMs ?? 0) >= LAST_USED_INTERVAL_MS) this.#recordUse(id, now);
+    // Omit `createdMs` for the root key, to match nodes that take it from their configuration.
+    return { id, secret, user, ...(key.user !== ROOT && { createdMs: key.createdMs }) };
   }
-
-  // ------------------------------------------------------------------------------------------------------------- users
 
   async users(): Promise<readonly User[]> {
     const names = await this.#deps.documents.names(USER_PREFIX);
@@ -138,22 +142,22 @@ export class Identities {
    */
   async saveUser({ name, grants, mayCreateBuckets, roles }: Omit<User, 'kind'>, mode: 'create' | 'any'): Promise<void> {
     const { documents, isTokenName } = this.#deps;
-    if (!USER_NAME.test(name)) throw invalid('A user name has 1 to 63 letters, digits and . _ @ -.');
+    if (!USER_NAME.test(name)) throw invalid('A user name must have 1 to 63 characters: letters, digits and . _ @ -.');
     const permissions = { grants, mayCreateBuckets, roles };
     const update = ({ value }: Document): object => ({ ...(value as object), ...permissions });
     let isWritten = mode === 'any' && (await documents.change(USER_PREFIX + name, update)) !== null;
     if (!isWritten) {
       if (RESERVED_USER_NAMES.includes(name) || isTokenName?.(name) === true)
         throw invalid(`The name "${name}" belongs to a built-in principal or a gateway token.`);
-      const id = canonicalId(name, await this.#deletionsOf(name));
+      const id = canonicalId(name, await this.#countDeletions(name));
       const user = { name, ...(id !== name && { id }), ...permissions };
       isWritten = await documents.write(USER_PREFIX + name, user, { kind: mode === 'create' ? 'absent' : 'none' });
     }
     this.#users.forget(USER_PREFIX + name);
-    if (!isWritten) throw new DhtError('DHT_ERR_CONFLICT', `There is a user ${name} already.`);
+    if (!isWritten) throw new DhtError('DHT_ERR_CONFLICT', `User ${name} already exists.`);
   }
 
-  async #deletionsOf(name: string): Promise<number> {
+  async #countDeletions(name: string): Promise<number> {
     const document = await this.#deps.documents.read(DELETED_USER_PREFIX + name);
     return document === null ? 0 : (document.value as { readonly deletions: number }).deletions;
   }
@@ -161,20 +165,18 @@ export class Identities {
   /** Deletes a user and its keys. Its buckets and objects stay, and a new user of that name does not inherit them. */
   async deleteUser(name: string): Promise<void> {
     const { documents } = this.#deps;
-    // Counted first: after a crash, a skipped ID is harmless and a reused one is not.
+    // Increment the count first: after a crash, a skipped ID is harmless and a reused one is not.
     if ((await documents.read(USER_PREFIX + name)) !== null)
       await documents.write(
         DELETED_USER_PREFIX + name,
-        { deletions: (await this.#deletionsOf(name)) + 1 },
+        { deletions: (await this.#countDeletions(name)) + 1 },
         { kind: 'none' },
       );
-    // First the user: without one, none of the keys is valid any more.
+    // Delete the user before its keys, which invalidates all of them at once.
     await documents.remove(USER_PREFIX + name, { kind: 'none' });
     this.#users.forget(USER_PREFIX + name);
     for (const { id } of await this.keysOf(name)) await this.deleteKey(id);
   }
-
-  // -------------------------------------------------------------------------------------------------------------- keys
 
   async keysOf(user: string | null): Promise<readonly KeyView[]> {
     const { documents } = this.#deps;
@@ -183,28 +185,32 @@ export class Identities {
     return keys
       .flatMap((document) => (document === null ? [] : [parseKey(document)]))
       .filter((key) => user === null || key.user === user)
-      .map(({ id, user: of, createdMs, expiresMs, lastUsedMs }) => ({
+      .map(({ id, user: userName, createdMs, expiresMs, lastUsedMs }) => ({
         id,
-        user: of,
+        user: userName,
         createdMs,
         expiresMs,
         lastUsedMs,
       }));
   }
 
-  /** The only answer that has the secret. DHT_ERR_REQUEST_INVALID, DHT_ERR_CONFLICT. */
+  /**
+   * Creates an access key. This is the only management call that returns the secret.
+   *
+   * @throws DhtError DHT_ERR_REQUEST_INVALID, DHT_ERR_NOT_FOUND or DHT_ERR_CONFLICT.
+   */
   async createKey(user: string, { credential, expiresMs }: NewKey): Promise<Credential> {
     const { documents, vault, clock } = this.#deps;
-    const { id, secret } = credential ?? this.#newCredential();
-    if (!KEY_ID.test(id)) throw invalid('An access key has 3 to 128 letters, digits and _ . -.');
-    if (secret.length < SECRET_CHARACTERS_MIN || secret.length > SECRET_CHARACTERS_MAX || /[^\x21-\x7e]/.test(secret))
-      throw invalid(`A secret key has ${SECRET_CHARACTERS_MIN} to ${SECRET_CHARACTERS_MAX} characters of ASCII.`);
+    const { id, secret } = credential ?? this.#generateCredential();
+    if (!KEY_ID.test(id)) throw invalid('An access key ID must have 3 to 128 characters: letters, digits and _ . -.');
+    if (secret.length < MIN_SECRET_LENGTH || secret.length > MAX_SECRET_LENGTH || /[^\x21-\x7e]/.test(secret))
+      throw invalid(`A secret key must have ${MIN_SECRET_LENGTH} to ${MAX_SECRET_LENGTH} printable ASCII characters.`);
     // A cached user could be a deleted one of the same name.
     this.#users.forget(USER_PREFIX + user);
     const holder = await this.user(user);
-    if (holder === null) throw new DhtError('DHT_ERR_NOT_FOUND', `There is no user ${user}.`);
-    if ((await this.keysOf(user)).length >= KEYS_OF_USER_MAX)
-      throw new DhtError('DHT_ERR_CONFLICT', `The user has ${KEYS_OF_USER_MAX} keys; delete some first.`);
+    if (holder === null) throw new DhtError('DHT_ERR_NOT_FOUND', `User ${user} does not exist.`);
+    if ((await this.keysOf(user)).length >= MAX_KEYS_PER_USER)
+      throw new DhtError('DHT_ERR_CONFLICT', `Too many access keys for this user (limit ${MAX_KEYS_PER_USER}).`);
     const stored: StoredKey = {
       id,
       user,
@@ -216,33 +222,35 @@ export class Identities {
     };
     const isFree = id !== this.#deps.rootKey()?.id;
     if (!isFree || !(await documents.write(KEY_PREFIX + id, stored, { kind: 'absent' })))
-      throw new DhtError('DHT_ERR_CONFLICT', `There is an access key ${id} already.`);
+      throw new DhtError('DHT_ERR_CONFLICT', `Access key ${id} already exists.`);
     this.#keys.forget(KEY_PREFIX + id);
     return { id, secret };
   }
 
   /**
-   * Keeps this node's root key in the ring, for nodes that are started without one. `earlierId`: of the root key that
-   * was there before; it ends.
+   * Stores this node's root key in the cluster, for nodes that are started without one.
+   *
+   * @param previousId - The ID of the previous root key, which is revoked.
    */
-  async shareRootKey(earlierId: string | null): Promise<void> {
+  async shareRootKey(previousId: string | null): Promise<void> {
     const root = this.#deps.rootKey();
     if (root === null) return;
     const { documents, vault, clock } = this.#deps;
     const name = KEY_PREFIX + root.id;
-    const present = await this.#storedKey(root.id);
-    const isThere = present !== null && (present.user !== ROOT || (await this.#secretOf(present)) === root.secret);
-    if (!isThere) {
+    const existing = await this.#readKey(root.id);
+    const isStored =
+      existing !== null && (existing.user !== ROOT || (await this.#decryptSecret(existing)) === root.secret);
+    if (!isStored) {
       const [secret, createdMs] = [await vault.seal(root.secret, name), clock.wallNow()];
       const stored: StoredKey = { id: root.id, user: ROOT, secret, createdMs, expiresMs: null, lastUsedMs: null };
       await documents.write(name, stored, { kind: 'none' });
       this.#keys.forget(name);
     }
-    if (earlierId === null || earlierId === root.id) return;
-    if ((await this.#storedKey(earlierId))?.user === ROOT) await this.deleteKey(earlierId);
+    if (previousId === null || previousId === root.id) return;
+    if ((await this.#readKey(previousId))?.user === ROOT) await this.deleteKey(previousId);
   }
 
-  async #storedKey(id: string): Promise<StoredKey | null> {
+  async #readKey(id: string): Promise<StoredKey | null> {
     const document = await this.#deps.documents.read(KEY_PREFIX + id);
     return document === null ? null : parseKey(document);
   }
@@ -253,7 +261,7 @@ export class Identities {
     this.#keys.forget(KEY_PREFIX + id);
   }
 
-  #newCredential(): Credential {
+  #generateCredential(): Credential {
     const { random } = this.#deps;
     return {
       id: `DHT${random.hex(9).toUpperCase().slice(0, 17)}`,
@@ -261,26 +269,26 @@ export class Identities {
     };
   }
 
-  readonly #opened = new WeakMap<object, string>();
+  readonly #decryptedSecrets = new WeakMap<object, string>();
 
-  /** Opened once for each time that the key was read. */
-  async #secretOf(key: StoredKey): Promise<string> {
-    let secret = this.#opened.get(key);
+  /** Decrypts the secret once per cached key record. */
+  async #decryptSecret(key: StoredKey): Promise<string> {
+    let secret = this.#decryptedSecrets.get(key);
     if (secret === undefined) {
       secret = await this.#deps.vault.open(key.secret, KEY_PREFIX + key.id);
-      this.#opened.set(key, secret);
+      this.#decryptedSecrets.set(key, secret);
     }
     return secret;
   }
 
-  #noteUse(id: string, now: number): void {
+  #recordUse(id: string, now: number): void {
     const change = ({ value }: Document): unknown => {
       const stored = value as StoredKey;
-      return now - (stored.lastUsedMs ?? 0) < NOTE_USE_MS ? null : { ...stored, lastUsedMs: now };
+      return now - (stored.lastUsedMs ?? 0) < LAST_USED_INTERVAL_MS ? null : { ...stored, lastUsedMs: now };
     };
     this.#keys.forget(KEY_PREFIX + id);
     void this.#deps.documents.change(KEY_PREFIX + id, change).catch((error: unknown) => {
-      this.#deps.log.debug('The use of an access key could not be noted', { detail: String(error) });
+      this.#deps.log.debug('Failed to record access key use', { detail: String(error) });
     });
   }
 }
@@ -305,7 +313,7 @@ function parseKey({ value }: Document): StoredKey {
   return value as StoredKey;
 }
 
-/** What a newer version may have added counts for nothing here. */
+/** Used to ignore roles and permissions that a newer release may have stored. */
 function isOneOf<T extends string>(known: readonly T[]): (text: string) => text is T {
-  return (text): text is T => known.some((one) => one === text);
+  return (text): text is T => known.some((candidate) => candidate === text);
 }

@@ -36,7 +36,7 @@ export class Gatekeeper {
   /** `key` null: about the bucket itself. Null: denied. Rejects with a DhtError when the ring can't tell. */
   async permit(asked: Asked, bucket: Bucket | null, key: string | null): Promise<Permit | null> {
     const first = decide(accessRequest(asked, bucket, key, undefined));
-    if (first.kind !== 'ask-object') return first.kind === 'granted' ? first.permit : null;
+    if (first.kind !== 'needs-object') return first.kind === 'granted' ? first.permit : null;
     const record =
       key === null || bucket === null ? null : await this.#record(bucket.name, key, asked.versionId ?? null);
     const permit = this.permitOn(asked, bucket, key, record);

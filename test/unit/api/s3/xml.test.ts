@@ -4,7 +4,8 @@ import type { XmlDocumentName } from '../../../../src/api/s3/xml-schemas.ts';
 import type { S3Error } from '../../../../src/model/objects/s3-error.ts';
 import { fc } from '../../../support/property-testing.ts';
 
-const deleteRequest = (object: string, more = ''): string => `<Delete><Object>${object}</Object>${more}</Delete>`;
+const deleteRequest = (object: string, siblings = ''): string =>
+  `<Delete><Object>${object}</Object>${siblings}</Delete>`;
 const parseDelete = (text: string) => parseXml(Buffer.from(text), 'Delete');
 
 function errorCode(body: string | Buffer, document: XmlDocumentName = 'Delete'): string | null {

@@ -25,16 +25,16 @@ const BLOCK = {
   restrictPublicBuckets: false,
 };
 
-const settings = (more: Partial<BucketAccess> = {}): BucketAccess => ({
+const settings = (overrides: Partial<BucketAccess> = {}): BucketAccess => ({
   owner: 'anna',
   acl: [],
   policy: null,
   publicAccessBlock: null,
   hasAcls: true,
   isVersioned: false,
-  ...more,
+  ...overrides,
 });
-const request = (principal: Principal, more: Partial<AccessRequest> = {}): AccessRequest => ({
+const request = (principal: Principal, overrides: Partial<AccessRequest> = {}): AccessRequest => ({
   principal,
   action: 's3:GetObject',
   bucket: 'photos',
@@ -42,9 +42,10 @@ const request = (principal: Principal, more: Partial<AccessRequest> = {}): Acces
   settings: settings(),
   object: null,
   valuesOf: () => [],
-  ...more,
+  ...overrides,
 });
-const kind = (principal: Principal, more: Partial<AccessRequest> = {}): string => decide(request(principal, more)).kind;
+const decisionKind = (principal: Principal, overrides: Partial<AccessRequest> = {}): string =>
+  decide(request(principal, overrides)).kind;
 const policy = (members: object): Policy => {
   const statement = {
     Principal: '*',
@@ -55,78 +56,83 @@ const policy = (members: object): Policy => {
   return parsePolicy(JSON.stringify({ Statement: statement }), 'photos') as Policy;
 };
 
-test('a permit says who may do what to which object', () => {
+test('an authorization records the principal, action and object', () => {
   const decision = decide(request(OWNER));
   expect(decision).toMatchObject({ permit: { principal: OWNER, action: 's3:GetObject', name: 'photos/2026/a.jpg' } });
 });
 
-test("a bucket is its owner's and the service's owner's alone, unless something else allows", () => {
-  expect(kind(OWNER)).toBe('granted');
-  expect(kind(owner('root'))).toBe('granted');
-  expect(kind(BERT)).toBe('denied');
-  expect(kind(ANONYMOUS)).toBe('denied');
-  expect(kind(OWNER, { settings: null })).toBe('denied');
+test('by default only the bucket owner and administrators have access', () => {
+  expect(decisionKind(OWNER)).toBe('granted');
+  expect(decisionKind(owner('root'))).toBe('granted');
+  expect(decisionKind(BERT)).toBe('denied');
+  expect(decisionKind(ANONYMOUS)).toBe('denied');
+  expect(decisionKind(OWNER, { settings: null })).toBe('denied');
 });
 
 test.each<readonly [string, Partial<AccessRequest>, boolean]>([
   ['2026/a.jpg', {}, true],
   ['2025/a.jpg', { key: '2025/a.jpg' }, false],
   ['another bucket', { bucket: 'photos2' }, false],
-  ['another right', { action: 's3:PutObject' }, false],
-  ['the bucket', { action: 's3:GetBucketVersioning', key: null }, false],
-  ['the bucket with a prefix', { action: 's3:GetBucketVersioning', key: null, valuesOf: () => ['2026/'] }, false],
-  ['a listing below', { action: 's3:ListBucket', key: null, valuesOf: () => ['2026/'] }, true],
-  ['a listing beside', { action: 's3:ListBucket', key: null, valuesOf: () => ['2025/'] }, false],
-  ['a listing of all', { action: 's3:ListBucket', key: null }, false],
-  ['a name in no bucket', { bucket: null, settings: null, key: 'photos/2026/x' }, true],
-  ['another name in no bucket', { bucket: null, settings: null, key: 'photos/2025/x' }, false],
-])('a grant for photos/2026/ and %s', (_what, more, isGranted) => {
+  ['an action that needs another permission', { action: 's3:PutObject' }, false],
+  ['a bucket-level action', { action: 's3:GetBucketVersioning', key: null }, false],
+  [
+    'a bucket-level action with a prefix parameter',
+    { action: 's3:GetBucketVersioning', key: null, valuesOf: () => ['2026/'] },
+    false,
+  ],
+  ['a listing inside the prefix', { action: 's3:ListBucket', key: null, valuesOf: () => ['2026/'] }, true],
+  ['a listing outside the prefix', { action: 's3:ListBucket', key: null, valuesOf: () => ['2025/'] }, false],
+  ['a listing of the whole bucket', { action: 's3:ListBucket', key: null }, false],
+  ['a matching name outside any bucket', { bucket: null, settings: null, key: 'photos/2026/x' }, true],
+  ['a non-matching name outside any bucket', { bucket: null, settings: null, key: 'photos/2025/x' }, false],
+])('evaluates a grant on photos/2026/ for %s', (_name, overrides, isGranted) => {
   const reader = user('bert', [{ resource: 'photos/2026/', rights: ['read', 'list'] }]);
-  expect(kind(reader, more)).toBe(isGranted ? 'granted' : 'denied');
+  expect(decisionKind(reader, overrides)).toBe(isGranted ? 'granted' : 'denied');
 });
 
 test('listing buckets requires a user, and creating one requires the permission', () => {
   const service = { bucket: null, key: null, settings: null };
-  expect(kind(ANONYMOUS, { ...service, action: 's3:ListAllMyBuckets' })).toBe('denied');
-  expect(kind(BERT, { ...service, action: 's3:ListAllMyBuckets' })).toBe('granted');
-  expect(kind(BERT, { ...service, action: 's3:CreateBucket' })).toBe('denied');
+  expect(decisionKind(ANONYMOUS, { ...service, action: 's3:ListAllMyBuckets' })).toBe('denied');
+  expect(decisionKind(BERT, { ...service, action: 's3:ListAllMyBuckets' })).toBe('granted');
+  expect(decisionKind(BERT, { ...service, action: 's3:CreateBucket' })).toBe('denied');
 });
 
-describe('a policy', () => {
-  const all = user('bert', [{ resource: '', rights: RIGHTS }]);
-  const denies = settings({ policy: policy({ Effect: 'Deny' }) });
-  const allows = settings({ policy: policy({ Effect: 'Allow' }) });
+describe('bucket policies', () => {
+  const fullyGranted = user('bert', [{ resource: '', rights: RIGHTS }]);
+  const denySettings = settings({ policy: policy({ Effect: 'Deny' }) });
+  const allowSettings = settings({ policy: policy({ Effect: 'Allow' }) });
 
-  test('that denies wins over grants and over the owner of the bucket, who can still take it back', () => {
-    for (const principal of [all, OWNER]) expect(kind(principal, { settings: denies })).toBe('denied');
-    const about: readonly Action[] = ['s3:GetBucketPolicy', 's3:PutBucketPolicy', 's3:DeleteBucketPolicy'];
-    for (const action of about) {
-      expect(kind(OWNER, { settings: denies, key: null, action })).toBe('granted');
-      expect(kind(all, { settings: denies, key: null, action })).toBe('denied');
+  test('a Deny overrides grants and bucket ownership, but the owner can still change the policy', () => {
+    for (const principal of [fullyGranted, OWNER])
+      expect(decisionKind(principal, { settings: denySettings })).toBe('denied');
+    const policyActions: readonly Action[] = ['s3:GetBucketPolicy', 's3:PutBucketPolicy', 's3:DeleteBucketPolicy'];
+    for (const action of policyActions) {
+      expect(decisionKind(OWNER, { settings: denySettings, key: null, action })).toBe('granted');
+      expect(decisionKind(fullyGranted, { settings: denySettings, key: null, action })).toBe('denied');
     }
-    expect(kind(owner('root'), { settings: denies })).toBe('granted');
+    expect(decisionKind(owner('root'), { settings: denySettings })).toBe('granted');
   });
 
-  test('that allows lets strangers in, unless the bucket restricts what is public', () => {
-    expect(kind(ANONYMOUS, { settings: allows })).toBe('granted');
-    const restricted = { ...allows, publicAccessBlock: { ...BLOCK, restrictPublicBuckets: true } };
-    expect(kind(ANONYMOUS, { settings: restricted })).toBe('denied');
-    expect(kind(OWNER, { settings: restricted })).toBe('granted');
+  test('an Allow admits anonymous clients unless RestrictPublicBuckets is set', () => {
+    expect(decisionKind(ANONYMOUS, { settings: allowSettings })).toBe('granted');
+    const restricted = { ...allowSettings, publicAccessBlock: { ...BLOCK, restrictPublicBuckets: true } };
+    expect(decisionKind(ANONYMOUS, { settings: restricted })).toBe('denied');
+    expect(decisionKind(OWNER, { settings: restricted })).toBe('granted');
   });
 
-  test('that hangs on tags has them asked for', () => {
+  test('a condition on object tags requires reading the object', () => {
     const tagged = settings({
       policy: policy({ Effect: 'Deny', Condition: { StringEquals: { 's3:ExistingObjectTag/a': 'b' } } }),
     });
     const unknown = { settings: tagged, valuesOf: () => undefined };
-    expect(kind(OWNER, unknown)).toBe('ask-object');
-    expect(kind(OWNER, { ...unknown, valuesOf: () => ['b'] })).toBe('denied');
-    expect(kind(OWNER, { ...unknown, valuesOf: () => ['c'] })).toBe('granted');
+    expect(decisionKind(OWNER, unknown)).toBe('needs-object');
+    expect(decisionKind(OWNER, { ...unknown, valuesOf: () => ['b'] })).toBe('denied');
+    expect(decisionKind(OWNER, { ...unknown, valuesOf: () => ['c'] })).toBe('granted');
   });
 });
 
-describe('access lists', () => {
-  /** What strangers, users and the bucket's owner get from an object of "carl". */
+describe('ACLs', () => {
+  /** Expected read access to an object that carl owns. */
   const EXPECTED: Readonly<Record<CannedAcl, readonly [anonymous: boolean, user: boolean, bucketOwner: boolean]>> = {
     private: [false, false, false],
     'public-read': [true, true, true],
@@ -135,47 +141,50 @@ describe('access lists', () => {
     'bucket-owner-read': [false, false, true],
     'bucket-owner-full-control': [false, false, true],
   };
-  const objectOf = (acl: Acl): { readonly object: ObjectAccess } => ({
+  const withObjectAcl = (acl: Acl): { readonly object: ObjectAccess } => ({
     object: { owner: 'carl', acl, isWriterOwned: true },
   });
-  // The owner of the bucket has access by being that; so another one is named here.
-  const inBucketOf = (name: string): Partial<AccessRequest> => ({ settings: settings({ owner: name }) });
+  // A bucket owner has access regardless of the ACL, so these cases use another owner.
+  const withBucketOwner = (name: string): Partial<AccessRequest> => ({ settings: settings({ owner: name }) });
 
-  test.each(CANNED_ACLS)('%s of an object', (canned) => {
+  test.each(CANNED_ACLS)('applies the canned object ACL %s', (canned) => {
     const acl = expandAcl(canned, 'carl', 'anna');
-    const found = [ANONYMOUS, BERT, OWNER].map((one) => kind(one, { ...objectOf(acl), ...inBucketOf('dora') }));
-    expect(found.map((one) => one === 'granted')).toEqual(EXPECTED[canned]);
-    expect(kind(user('carl'), objectOf(acl))).toBe('granted');
+    const decisions = [ANONYMOUS, BERT, OWNER].map((candidate) =>
+      decisionKind(candidate, { ...withObjectAcl(acl), ...withBucketOwner('dora') }),
+    );
+    expect(decisions.map((candidate) => candidate === 'granted')).toEqual(EXPECTED[canned]);
+    expect(decisionKind(user('carl'), withObjectAcl(acl))).toBe('granted');
     expect(isPublicAcl(acl)).toBe(/^(?:public|authenticated)/.test(canned));
   });
 
-  const open = settings({ acl: expandAcl('public-read-write', 'anna', 'anna') });
+  const publicSettings = settings({ acl: expandAcl('public-read-write', 'anna', 'anna') });
 
-  test('of a bucket let others list and write, and neither read nor administer', () => {
-    const allowed = (action: Action, key: string | null): string => kind(ANONYMOUS, { settings: open, action, key });
-    expect(allowed('s3:ListBucket', null)).toBe('granted');
-    expect(allowed('s3:PutObject', 'a')).toBe('granted');
-    expect(allowed('s3:GetObject', 'a')).toBe('denied');
-    expect(allowed('s3:PutBucketAcl', null)).toBe('denied');
-    expect(allowed('s3:DeleteBucket', null)).toBe('denied');
+  test('a public-read-write bucket ACL allows listing and writing, but not reading or administration', () => {
+    const decideAnonymous = (action: Action, key: string | null): string =>
+      decisionKind(ANONYMOUS, { settings: publicSettings, action, key });
+    expect(decideAnonymous('s3:ListBucket', null)).toBe('granted');
+    expect(decideAnonymous('s3:PutObject', 'a')).toBe('granted');
+    expect(decideAnonymous('s3:GetObject', 'a')).toBe('denied');
+    expect(decideAnonymous('s3:PutBucketAcl', null)).toBe('denied');
+    expect(decideAnonymous('s3:DeleteBucket', null)).toBe('denied');
   });
 
-  test('count for nothing where the bucket says so', () => {
-    const asked = { action: 's3:ListBucket', key: null } as const;
-    expect(kind(BERT, { ...asked, settings: { ...open, hasAcls: false } })).toBe('denied');
-    const ignored = { ...open, publicAccessBlock: { ...BLOCK, ignorePublicAcls: true } };
-    expect(kind(BERT, { ...asked, settings: ignored })).toBe('denied');
+  test('disabled ACLs grant nothing, and IgnorePublicAcls ignores only public grants', () => {
+    const accessRequest = { action: 's3:ListBucket', key: null } as const;
+    expect(decisionKind(BERT, { ...accessRequest, settings: { ...publicSettings, hasAcls: false } })).toBe('denied');
+    const ignored = { ...publicSettings, publicAccessBlock: { ...BLOCK, ignorePublicAcls: true } };
+    expect(decisionKind(BERT, { ...accessRequest, settings: ignored })).toBe('denied');
     const forBert: Acl = [{ grantee: { user: 'bert' }, permission: 'READ' }];
-    expect(kind(BERT, { ...asked, settings: { ...ignored, acl: forBert } })).toBe('granted');
+    expect(decisionKind(BERT, { ...accessRequest, settings: { ...ignored, acl: forBert } })).toBe('granted');
   });
 
-  test('of an object are asked for only where they matter', () => {
-    const unseen = (principal: Principal, action: Action): string => {
+  test('the object ACL is read only if it can affect the decision', () => {
+    const decideWithoutObject = (principal: Principal, action: Action): string => {
       const { object: _seen, ...rest } = request(principal, { action });
       return decide(rest).kind;
     };
-    expect(unseen(BERT, 's3:GetObject')).toBe('ask-object');
-    expect(unseen(OWNER, 's3:GetObject')).toBe('granted');
-    expect(unseen(BERT, 's3:PutObject')).toBe('denied');
+    expect(decideWithoutObject(BERT, 's3:GetObject')).toBe('needs-object');
+    expect(decideWithoutObject(OWNER, 's3:GetObject')).toBe('granted');
+    expect(decideWithoutObject(BERT, 's3:PutObject')).toBe('denied');
   });
 });

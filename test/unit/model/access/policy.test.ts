@@ -13,76 +13,87 @@ import { ANONYMOUS, type Principal } from '../../../../src/model/access/principa
 const BUCKET = 'arn:aws:s3:::photos';
 const ANNA: Principal = { kind: 'user', name: 'anna', grants: [], mayCreateBuckets: false, roles: [] };
 
-type Members = Readonly<Record<string, unknown>>;
-const statement = (members: Members = {}): Members => ({
+type Elements = Readonly<Record<string, unknown>>;
+const statement = (elements: Elements = {}): Elements => ({
   Effect: 'Allow',
   Principal: '*',
   Action: 's3:GetObject',
   Resource: `${BUCKET}/*`,
-  ...members,
+  ...elements,
 });
 
-function policyOf(...statements: readonly Members[]): Policy {
+function createPolicy(...statements: readonly Elements[]): Policy {
   const policy = parsePolicy(JSON.stringify({ Version: '2012-10-17', Statement: statements }), 'photos');
   if (typeof policy === 'string') throw new Error(policy);
   return policy;
 }
 
-interface Asked {
+interface RequestOverrides {
   readonly principal?: Principal;
   readonly action?: Action;
   readonly key?: string | null;
   readonly values?: Readonly<Record<string, readonly string[]>>;
 }
-const verdict = (policy: Policy, { values = {}, ...asked }: Asked = {}): Verdict =>
+const evaluate = (policy: Policy, { values = {}, ...input }: RequestOverrides = {}): Verdict =>
   evaluatePolicy(policy, {
     principal: ANONYMOUS,
     action: 's3:GetObject',
     bucket: 'photos',
     key: 'a.jpg',
     valuesOf: (name) => values[name] ?? [],
-    ...asked,
+    ...input,
   });
 
-describe('a statement', () => {
-  test.each<readonly [string, Members, Asked, Verdict]>([
-    ['is about what it names', {}, {}, 'allow'],
-    ['is not about other actions', {}, { action: 's3:PutObject' }, 'none'],
-    ['is not about the bucket itself', {}, { action: 's3:ListBucket', key: null }, 'none'],
-    ['may have wildcards in an action, in any case', { Action: 'S3:get*' }, {}, 'allow'],
-    ['may name all actions but one', { Action: undefined, NotAction: 's3:PutObject' }, {}, 'allow'],
-    ['may leave out this one', { Action: undefined, NotAction: 's3:Get*' }, {}, 'none'],
-    ['may have wildcards in a resource', { Resource: `${BUCKET}/?.j*` }, {}, 'allow'],
-    ['takes the case of a key for what it is', { Resource: `${BUCKET}/A.jpg` }, {}, 'none'],
-    ['may name all resources but some', { Resource: undefined, NotResource: `${BUCKET}/b*` }, {}, 'allow'],
-    ['may leave out this resource', { Resource: undefined, NotResource: `${BUCKET}/a*` }, {}, 'none'],
-    ['may be for one user', { Principal: { AWS: 'arn:aws:iam:::user/anna' } }, { principal: ANNA }, 'allow'],
-    ['is not for others', { Principal: { AWS: 'arn:aws:iam:::user/bert' } }, { principal: ANNA }, 'none'],
-    ['is not for who has the end of a name', { Principal: { AWS: 'joanna' } }, { principal: ANNA }, 'none'],
-    ['for a user is not for strangers', { Principal: { AWS: 'anna' } }, {}, 'none'],
-  ])('%s', (_what, members, asked, expected) => {
-    expect(verdict(policyOf(statement(members)), asked)).toBe(expected);
+describe('statements', () => {
+  test.each<readonly [string, Elements, RequestOverrides, Verdict]>([
+    ['matches the named action and resource', {}, {}, 'allow'],
+    ['does not match another action', {}, { action: 's3:PutObject' }, 'none'],
+    ['an object resource does not match the bucket', {}, { action: 's3:ListBucket', key: null }, 'none'],
+    ['Action supports wildcards and is case-insensitive', { Action: 'S3:get*' }, {}, 'allow'],
+    ['NotAction matches unlisted actions', { Action: undefined, NotAction: 's3:PutObject' }, {}, 'allow'],
+    ['NotAction excludes listed actions', { Action: undefined, NotAction: 's3:Get*' }, {}, 'none'],
+    ['Resource supports wildcards', { Resource: `${BUCKET}/?.j*` }, {}, 'allow'],
+    ['Resource is case-sensitive', { Resource: `${BUCKET}/A.jpg` }, {}, 'none'],
+    ['NotResource matches unlisted resources', { Resource: undefined, NotResource: `${BUCKET}/b*` }, {}, 'allow'],
+    ['NotResource excludes listed resources', { Resource: undefined, NotResource: `${BUCKET}/a*` }, {}, 'none'],
+    [
+      'Principal matches the named user',
+      { Principal: { AWS: 'arn:aws:iam:::user/anna' } },
+      { principal: ANNA },
+      'allow',
+    ],
+    [
+      'Principal does not match another user',
+      { Principal: { AWS: 'arn:aws:iam:::user/bert' } },
+      { principal: ANNA },
+      'none',
+    ],
+    ['Principal does not match a suffix of the name', { Principal: { AWS: 'joanna' } }, { principal: ANNA }, 'none'],
+    ['a named Principal does not match anonymous clients', { Principal: { AWS: 'anna' } }, {}, 'none'],
+  ])('%s', (_name, elements, input, expected) => {
+    expect(evaluate(createPolicy(statement(elements)), input)).toBe(expected);
   });
 
-  test('that denies wins over all that allow, in any order', () => {
+  test('a Deny overrides an Allow in either order', () => {
     const [allow, deny] = [statement({ Action: '*' }), statement({ Effect: 'Deny' })];
-    for (const policy of [policyOf(allow, deny), policyOf(deny, allow)]) {
-      expect(verdict(policy)).toBe('deny');
-      expect(verdict(policy, { action: 's3:PutObject' })).toBe('allow');
+    for (const policy of [createPolicy(allow, deny), createPolicy(deny, allow)]) {
+      expect(evaluate(policy)).toBe('deny');
+      expect(evaluate(policy, { action: 's3:PutObject' })).toBe('allow');
     }
   });
 });
 
-describe('a condition', () => {
+describe('conditions', () => {
   const KEY = 'aws:SourceIp';
-  const holds = (operator: string, wanted: unknown, given: readonly string[]): boolean =>
-    verdict(policyOf(statement({ Condition: { [operator]: { [KEY]: wanted } } })), { values: { [KEY]: given } }) ===
-    'allow';
+  const holds = (operator: string, policyValue: unknown, requestValues: readonly string[]): boolean =>
+    evaluate(createPolicy(statement({ Condition: { [operator]: { [KEY]: policyValue } } })), {
+      values: { [KEY]: requestValues },
+    }) === 'allow';
 
-  test('may write the name of what it asks in any case', () => {
+  test('condition keys are case-insensitive', () => {
     const Condition = { StringEquals: { 'AWS:sourceip': 'a', 's3:existingobjecttag/Color': 'red' } };
     const values = { [KEY]: ['a'], 's3:ExistingObjectTag/Color': ['red'] };
-    expect(verdict(policyOf(statement({ Condition })), { values })).toBe('allow');
+    expect(evaluate(createPolicy(statement({ Condition })), { values })).toBe('allow');
   });
 
   test.each<readonly [string, unknown, string, boolean]>([
@@ -116,8 +127,8 @@ describe('a condition', () => {
     ['DateLessThan', '2026-01-01T00:00:00Z', '1767225601', false],
     ['Null', true, 'a', false],
     ['Null', false, 'a', true],
-  ])('%s %j of %s: %s', (operator, wanted, given, expected) => {
-    expect(holds(operator, wanted, [given])).toBe(expected);
+  ])('%s %j against %s: %s', (operator, policyValue, requestValues, expected) => {
+    expect(holds(operator, policyValue, [requestValues])).toBe(expected);
   });
 
   test.each([
@@ -129,11 +140,11 @@ describe('a condition', () => {
     ['ForAnyValue:StringNotEquals', false],
     ['ForAnyValue:StringEqualsIfExists', true],
     ['ForAllValues:StringNotEquals', true],
-  ])('%s of a value that the request has not: %s', (operator, expected) => {
+  ])('%s with a missing key: %s', (operator, expected) => {
     expect(holds(operator, 'a', [])).toBe(expected);
   });
 
-  test('counts for all values or for any', () => {
+  test('ForAllValues and ForAnyValue apply to multivalued keys', () => {
     expect(holds('ForAllValues:StringEquals', ['a', 'b'], ['a', 'b'])).toBe(true);
     expect(holds('ForAllValues:StringEquals', ['a', 'b'], ['a', 'c'])).toBe(false);
     expect(holds('ForAnyValue:StringEquals', ['a', 'b'], ['a', 'c'])).toBe(true);
@@ -142,27 +153,27 @@ describe('a condition', () => {
     expect(holds('StringNotEquals', ['a', 'b'], ['a', 'c'])).toBe(false);
   });
 
-  test('is one of several that all have to hold', () => {
+  test('every condition of a statement must hold', () => {
     const Condition = {
       StringEquals: { 'aws:Referer': 'a', 'aws:UserAgent': 'b' },
       Bool: { 'aws:SecureTransport': 'true' },
     };
     const values = { 'aws:Referer': ['a'], 'aws:UserAgent': ['b'], 'aws:SecureTransport': ['true'] };
-    const policy = policyOf(statement({ Condition }));
-    expect(verdict(policy, { values })).toBe('allow');
+    const policy = createPolicy(statement({ Condition }));
+    expect(evaluate(policy, { values })).toBe('allow');
     for (const name of Object.keys(values))
-      expect(verdict(policy, { values: { ...values, [name]: ['other'] } })).toBe('none');
+      expect(evaluate(policy, { values: { ...values, [name]: ['other'] } })).toBe('none');
   });
 
-  test('on what is not known yet leaves the answer open, unless another statement denies', () => {
-    const open = statement({ Condition: { StringEquals: { 's3:ExistingObjectTag/a': 'b' } } });
+  test('an unknown value makes the result unknown, unless another statement denies', () => {
+    const tagStatement = statement({ Condition: { StringEquals: { 's3:ExistingObjectTag/a': 'b' } } });
     const request = { principal: ANONYMOUS, action: 's3:GetObject', bucket: 'photos', key: 'a' } as const;
-    const asked = (...statements: readonly Members[]): Verdict =>
-      evaluatePolicy(policyOf(...statements), { ...request, valuesOf: () => undefined });
-    expect(asked(open)).toBe('unknown');
-    expect(asked({ ...open, Effect: 'Deny' }, statement())).toBe('unknown');
-    expect(asked(statement(), { ...open, Effect: 'Deny' })).toBe('unknown');
-    expect(asked(open, statement({ Effect: 'Deny' }))).toBe('deny');
+    const input = (...statements: readonly Elements[]): Verdict =>
+      evaluatePolicy(createPolicy(...statements), { ...request, valuesOf: () => undefined });
+    expect(input(tagStatement)).toBe('unknown');
+    expect(input({ ...tagStatement, Effect: 'Deny' }, statement())).toBe('unknown');
+    expect(input(statement(), { ...tagStatement, Effect: 'Deny' })).toBe('unknown');
+    expect(input(tagStatement, statement({ Effect: 'Deny' }))).toBe('deny');
   });
 });
 
@@ -193,12 +204,12 @@ test.each<readonly [string, unknown]>([
   ['"s3:ExistingObjectTag"', { Statement: [statement({ Condition: { Null: { 's3:ExistingObjectTag': true } } })] }],
   ['has no values', { Statement: [statement({ Condition: { StringEquals: { 'aws:Referer': [] } } })] }],
   ['has no values', { Statement: [statement({ Condition: { StringEquals: { 'aws:Referer': {} } } })] }],
-])('a policy is refused: %s (%j)', (message, policy) => {
+])('rejects an invalid policy: %s (%j)', (message, policy) => {
   expect(parsePolicy(typeof policy === 'string' ? policy : JSON.stringify(policy), 'photos')).toContain(message);
 });
 
-describe('a stored policy that would be refused today', () => {
-  const stored = (...statements: readonly Members[]): Policy =>
+describe('a stored policy that fails current validation', () => {
+  const parseStored = (...statements: readonly Elements[]): Policy =>
     storedPolicy(JSON.stringify({ Statement: statements }), 'photos');
 
   test.each([
@@ -206,26 +217,26 @@ describe('a stored policy that would be refused today', () => {
     { StringNotEqualsIfExists: { 'aws:SourceVpce': 'a' } },
     { StringMatches: { 'aws:Referer': 'a' } },
     { IpAddress: { 'aws:SourceIp': 'home' } },
-  ])('denies what it may deny, and allows nothing: %j', (Condition) => {
-    expect(verdict(stored(statement(), statement({ Effect: 'Deny', Condition })))).toBe('deny');
-    expect(verdict(stored(statement({ Condition })))).toBe('none');
+  ])('an unsupported condition matches in a Deny but not in an Allow: %j', (Condition) => {
+    expect(evaluate(parseStored(statement(), statement({ Effect: 'Deny', Condition })))).toBe('deny');
+    expect(evaluate(parseStored(statement({ Condition })))).toBe('none');
     const narrow = { Effect: 'Deny', Action: 's3:PutObject', Condition };
-    expect(verdict(stored(statement(), statement(narrow)))).toBe('allow');
+    expect(evaluate(parseStored(statement(), statement(narrow)))).toBe('allow');
   });
 
-  test('still has the conditions that can be judged', () => {
+  test('supported conditions are still evaluated', () => {
     const Condition = { StringEquals: { 'aws:SourceVpce': 'a', 'aws:Referer': 'b' } };
-    const policy = stored(statement(), statement({ Effect: 'Deny', Condition }));
-    expect(verdict(policy, { values: { 'aws:Referer': ['b'] } })).toBe('deny');
-    expect(verdict(policy, { values: { 'aws:Referer': ['c'] } })).toBe('allow');
+    const policy = parseStored(statement(), statement({ Effect: 'Deny', Condition }));
+    expect(evaluate(policy, { values: { 'aws:Referer': ['b'] } })).toBe('deny');
+    expect(evaluate(policy, { values: { 'aws:Referer': ['c'] } })).toBe('allow');
   });
 
-  test('denies everything when it can not be read', () => {
-    expect(verdict(storedPolicy('{', 'photos'))).toBe('deny');
+  test('an unparsable policy denies everything', () => {
+    expect(evaluate(storedPolicy('{', 'photos'))).toBe('deny');
   });
 });
 
-test.each<readonly [boolean, Members]>([
+test.each<readonly [boolean, Elements]>([
   [true, {}],
   [true, { Principal: { AWS: '*' } }],
   [true, { Condition: { StringLike: { 'aws:Referer': '*' } } }],
@@ -250,18 +261,18 @@ test.each<readonly [boolean, Members]>([
   [false, { Principal: { AWS: 'anna' } }],
   [false, { Effect: 'Deny' }],
   [false, { Condition: { IpAddress: { 'aws:SourceIp': '10.0.0.0/8' } } }],
-  // Whoever sends nothing gets in.
+  // A request that omits the header satisfies these.
   [true, { Condition: { StringEqualsIfExists: { 'aws:Referer': 'ours' } } }],
   [true, { Condition: { 'ForAllValues:StringEquals': { 'aws:Referer': 'ours' } } }],
   [true, { Condition: { StringLike: { 'aws:Referer': '**' } } }],
-])('is public: %s (%j)', (isPublic, members) => {
-  expect(isPublicPolicy(policyOf(statement(members)))).toBe(isPublic);
+])('is public: %s (%j)', (isPublic, elements) => {
+  expect(isPublicPolicy(createPolicy(statement(elements)))).toBe(isPublic);
 });
 
-const errorOf = (members: Members): Policy | string =>
-  parsePolicy(JSON.stringify({ Version: '2012-10-17', Statement: statement(members) }), 'photos');
+const parseStatement = (elements: Elements): Policy | string =>
+  parsePolicy(JSON.stringify({ Version: '2012-10-17', Statement: statement(elements) }), 'photos');
 
-test.each<readonly [string, Members]>([
+test.each<readonly [string, Elements]>([
   ['"NotPrincipal"', { Principal: undefined, NotPrincipal: { AWS: 'anna' } }],
   ['Invalid principal', { Principal: { AWS: 'arn:aws:iam:::user/*' } }],
   ['Invalid principal', { Principal: { AWS: 'arn:aws:iam:::role/anna' } }],
@@ -285,11 +296,11 @@ test.each<readonly [string, Members]>([
   ['does not apply to any resource', { Effect: 'Deny', Action: 's3:CreateBucket', Resource: '*' }],
   ['does not apply to any resource', { Effect: 'Deny', Resource: undefined, NotResource: `${BUCKET}/*` }],
   ['No action applies', { Effect: 'Deny', Action: undefined, NotAction: '*' }],
-])('rejects a statement that would not be enforced: %s (%j)', (message, members) => {
-  expect(errorOf(members)).toContain(message);
+])('rejects a statement that would not be enforced: %s (%j)', (message, elements) => {
+  expect(parseStatement(elements)).toContain(message);
 });
 
-test.each<Members>([
+test.each<Elements>([
   { Resource: BUCKET },
   { Effect: 'Deny', Action: 's3:*', Resource: BUCKET },
   { Effect: 'Deny', Action: ['s3:GetObject', 's3:ListBucket'], Resource: `${BUCKET}*` },
@@ -301,8 +312,8 @@ test.each<Members>([
     Action: ['s3:ListBucketMultipartUploads', 's3:PutBucketObjectLockConfiguration'],
     Resource: BUCKET,
   },
-])('accepts %j', (members) => {
-  expect(errorOf(members)).toHaveLength(1);
+])('accepts %j', (elements) => {
+  expect(parseStatement(elements)).toHaveLength(1);
 });
 
 test('rejects an unknown Version and duplicate keys', () => {
@@ -314,41 +325,43 @@ test('rejects an unknown Version and duplicate keys', () => {
 });
 
 describe('principals', () => {
-  const SUCCESSOR: Principal = { ...ANNA, id: 'anna~2' };
-  const stored = (members: Members, ids: readonly (readonly [string, string])[] = []): Policy =>
-    storedPolicy(JSON.stringify({ Statement: statement(members) }), 'photos', ids);
+  const RECREATED_ANNA: Principal = { ...ANNA, id: 'anna~2' };
+  const parseStored = (elements: Elements, ids: readonly (readonly [string, string])[] = []): Policy =>
+    storedPolicy(JSON.stringify({ Statement: statement(elements) }), 'photos', ids);
 
-  test('CanonicalUser counts next to AWS', () => {
-    const policy = policyOf(statement({ Principal: { AWS: 'bert', CanonicalUser: 'anna' } }));
-    expect(verdict(policy, { principal: ANNA })).toBe('allow');
+  test('CanonicalUser can be combined with AWS', () => {
+    const policy = createPolicy(statement({ Principal: { AWS: 'bert', CanonicalUser: 'anna' } }));
+    expect(evaluate(policy, { principal: ANNA })).toBe('allow');
   });
 
   test('an account principal grants nothing', () => {
-    const policy = policyOf(statement({ Principal: { AWS: 'arn:aws:iam::anna:root' } }));
-    expect(verdict(policy, { principal: ANNA })).toBe('none');
+    const policy = createPolicy(statement({ Principal: { AWS: 'arn:aws:iam::anna:root' } }));
+    expect(evaluate(policy, { principal: ANNA })).toBe('none');
   });
 
-  test("a new user of a deleted user's name is subject to a Deny but gains nothing from an Allow", () => {
+  test("a user who reuses a deleted user's name is subject to its Deny but not its Allow", () => {
     const Principal = { AWS: 'anna' };
-    expect(verdict(stored({ Principal }), { principal: SUCCESSOR })).toBe('none');
-    expect(verdict(stored({ Principal }, [['anna', 'anna~2']]), { principal: SUCCESSOR })).toBe('allow');
-    expect(verdict(stored({ Principal, Effect: 'Deny' }, [['anna', 'anna~9']]), { principal: SUCCESSOR })).toBe('deny');
+    expect(evaluate(parseStored({ Principal }), { principal: RECREATED_ANNA })).toBe('none');
+    expect(evaluate(parseStored({ Principal }, [['anna', 'anna~2']]), { principal: RECREATED_ANNA })).toBe('allow');
+    expect(
+      evaluate(parseStored({ Principal, Effect: 'Deny' }, [['anna', 'anna~9']]), { principal: RECREATED_ANNA }),
+    ).toBe('deny');
   });
 
-  test('a stored policy fails closed on what is now rejected, and keeps its account IDs', () => {
-    const asked = { principal: ANNA };
-    for (const members of [{ Principal: { AWS: 'arn:aws:iam:::user/*' } }, { Principal: 'anna', Action: 'ec2:*' }]) {
-      expect(verdict(stored({ ...members, Effect: 'Deny' }), asked)).toBe('deny');
-      expect(verdict(stored(members), asked)).not.toBe('allow');
+  test('a stored policy fails closed on invalid elements, and still accepts ARNs with account IDs', () => {
+    const input = { principal: ANNA };
+    for (const elements of [{ Principal: { AWS: 'arn:aws:iam:::user/*' } }, { Principal: 'anna', Action: 'ec2:*' }]) {
+      expect(evaluate(parseStored({ ...elements, Effect: 'Deny' }), input)).toBe('deny');
+      expect(evaluate(parseStored(elements), input)).not.toBe('allow');
     }
-    expect(verdict(stored({ Principal: { AWS: 'arn:aws:iam::1:user/anna' } }), asked)).toBe('allow');
+    expect(evaluate(parseStored({ Principal: { AWS: 'arn:aws:iam::1:user/anna' } }), input)).toBe('allow');
     const Statement = statement({ Effect: 'Deny', Resource: `${BUCKET}/\${unknown}` });
-    expect(verdict(storedPolicy(JSON.stringify({ Version: '2012-10-17', Statement }), 'photos'))).toBe('deny');
+    expect(evaluate(storedPolicy(JSON.stringify({ Version: '2012-10-17', Statement }), 'photos'))).toBe('deny');
   });
 });
 
 describe('policy variables', () => {
-  test.each<readonly [string, Asked, Verdict]>([
+  test.each<readonly [string, RequestOverrides, Verdict]>([
     ['${aws:username}/*', { principal: ANNA, key: 'anna/a' }, 'allow'],
     ['${AWS:UserId}/*', { principal: ANNA, key: 'anna/a' }, 'allow'],
     ['${aws:PrincipalType}/*', { key: 'Anonymous/a' }, 'allow'],
@@ -361,38 +374,38 @@ describe('policy variables', () => {
     ['${*}', { key: 'a' }, 'none'],
     ['${aws:UserAgent}', { key: 'a', values: { 'aws:UserAgent': ['*'] } }, 'none'],
     ['${aws:UserAgent}', { key: 'a', values: { 'aws:UserAgent': ['?'] } }, 'none'],
-  ])('%s for %j: %s', (key, asked, expected) => {
-    expect(verdict(policyOf(statement({ Resource: `${BUCKET}/${key}` })), asked)).toBe(expected);
+  ])('%s for %j: %s', (key, input, expected) => {
+    expect(evaluate(createPolicy(statement({ Resource: `${BUCKET}/${key}` })), input)).toBe(expected);
   });
 
   test('expand in condition values', () => {
     const Condition = { StringNotLike: { 's3:prefix': '${aws:username}/*' } };
-    const policy = policyOf(statement({ Effect: 'Deny', Action: 's3:ListBucket', Resource: BUCKET, Condition }));
+    const policy = createPolicy(statement({ Effect: 'Deny', Action: 's3:ListBucket', Resource: BUCKET, Condition }));
     const listing = { action: 's3:ListBucket', key: null, values: { 's3:prefix': ['anna/'] } } as const;
-    expect(verdict(policy, { ...listing, principal: ANNA })).toBe('none');
-    expect(verdict(policy, listing)).toBe('deny');
+    expect(evaluate(policy, { ...listing, principal: ANNA })).toBe('none');
+    expect(evaluate(policy, listing)).toBe('deny');
   });
 
   test.each([undefined, '2008-10-17'])('are literal text in Version %s', (Version) => {
     const text = JSON.stringify({ Version, Statement: statement({ Resource: `${BUCKET}/\${aws:username}` }) });
     const policy = parsePolicy(text, 'photos') as Policy;
-    expect(verdict(policy, { principal: ANNA, key: 'anna' })).toBe('none');
-    expect(verdict(policy, { principal: ANNA, key: '${aws:username}' })).toBe('allow');
+    expect(evaluate(policy, { principal: ANNA, key: 'anna' })).toBe('none');
+    expect(evaluate(policy, { principal: ANNA, key: '${aws:username}' })).toBe('allow');
   });
 });
 
 test.each(['s3:prefix', 's3:x-amz-acl', 's3:x-amz-server-side-encryption', 's3:RequestObjectTag/a', 's3:VersionId'])(
   'a GetObject cannot satisfy a condition on %s',
   (key) => {
-    const policy = policyOf(statement({ Action: '*', Resource: '*', Condition: { StringEquals: { [key]: 'a' } } }));
-    expect(verdict(policy, { values: { [key]: ['a'] } })).toBe('none');
+    const policy = createPolicy(statement({ Action: '*', Resource: '*', Condition: { StringEquals: { [key]: 'a' } } }));
+    expect(evaluate(policy, { values: { [key]: ['a'] } })).toBe('none');
   },
 );
 
 test('a provisional evaluation resolves unknown values in favor of the client', () => {
   const Condition = { StringEquals: { 'aws:Referer': 'a' } };
   const request = { principal: ANNA, action: 's3:GetObject', bucket: 'photos', key: 'a', isProvisional: true } as const;
-  const policy = policyOf(statement({ Condition }), statement({ Effect: 'Deny', Condition }));
+  const policy = createPolicy(statement({ Condition }), statement({ Effect: 'Deny', Condition }));
   expect(evaluatePolicy(policy, { ...request, valuesOf: () => undefined })).toBe('allow');
   expect(evaluatePolicy(policy, { ...request, valuesOf: () => ['a'] })).toBe('deny');
 });
@@ -402,15 +415,15 @@ describe('the evaluation budget', () => {
 
   test('covers 20 KB of prefix and suffix patterns', () => {
     const Resource = Array.from({ length: 600 }, (_, i) => (i % 2 === 0 ? `${BUCKET}/a${i}/*` : `${BUCKET}/*.${i}`));
-    expect(verdict(policyOf(statement({ Effect: 'Deny', Resource }), statement()), { key })).toBe('allow');
+    expect(evaluate(createPolicy(statement({ Effect: 'Deny', Resource }), statement()), { key })).toBe('allow');
   });
 
-  test.each<Members>([
+  test.each<Elements>([
     { Resource: Array.from({ length: 35 }, () => `${BUCKET}/*${'a?'.repeat(250)}b*`) },
     { Condition: { StringLike: { 'aws:Referer': Array.from({ length: 2500 }, () => '*a?b*') } } },
-  ])('denies once it is exhausted (%#)', (members) => {
-    const policy = policyOf(statement({ Effect: 'Deny', ...members }), statement());
-    expect(verdict(policy, { key, values: { 'aws:Referer': ['a'.repeat(16_384)] } })).toBe('deny');
-    expect(verdict(policy, { key: 'a', values: { 'aws:Referer': ['a'] } })).toBe('allow');
+  ])('denies once it is exhausted (%#)', (elements) => {
+    const policy = createPolicy(statement({ Effect: 'Deny', ...elements }), statement());
+    expect(evaluate(policy, { key, values: { 'aws:Referer': ['a'.repeat(16_384)] } })).toBe('deny');
+    expect(evaluate(policy, { key: 'a', values: { 'aws:Referer': ['a'] } })).toBe('allow');
   });
 });

@@ -2,14 +2,18 @@ import { expect, test } from '@jest/globals';
 import { matches, parsePattern } from '../../../../src/model/access/wildcard.ts';
 import { fc } from '../../../support/property-testing.ts';
 
-const textOf = (...characters: readonly string[]): fc.Arbitrary<string> =>
+const arbitraryText = (...characters: readonly string[]): fc.Arbitrary<string> =>
   fc.string({ unit: fc.constantFrom(...characters), maxLength: 7 });
 
 test('matches the same texts as the equivalent regular expression', () => {
-  const property = fc.property(textOf('a', 'b', '😀', '*', '?'), textOf('a', 'b', '😀'), (written, text) => {
-    const pattern = parsePattern(written, { hasWildcards: true, hasVariables: true }) ?? [];
-    const expression = new RegExp(`^${written.replaceAll('?', '.').replaceAll('*', '.*')}$`, 'u');
-    expect(matches(pattern, text)).toBe(expression.test(text));
-  });
+  const property = fc.property(
+    arbitraryText('a', 'b', '😀', '*', '?'),
+    arbitraryText('a', 'b', '😀'),
+    (source, text) => {
+      const pattern = parsePattern(source, { hasWildcards: true, hasVariables: true }) ?? [];
+      const expression = new RegExp(`^${source.replaceAll('?', '.').replaceAll('*', '.*')}$`, 'u');
+      expect(matches(pattern, text)).toBe(expression.test(text));
+    },
+  );
   fc.assert(property, { numRuns: 5000 });
 });

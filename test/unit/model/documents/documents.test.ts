@@ -2,7 +2,7 @@ import { expect, test } from '@jest/globals';
 import { Documents } from '../../../../src/model/documents/documents.ts';
 import { MemoryObjects } from '../../../support/memory-objects.ts';
 
-test('changes that meet are all made', async () => {
+test('concurrent updates are all applied', async () => {
   const documents = new Documents(new MemoryObjects());
   await documents.write('a', 0, { kind: 'absent' });
   const add = ({ value }: { readonly value: unknown }): number => Number(value) + 1;
@@ -11,7 +11,7 @@ test('changes that meet are all made', async () => {
   expect(await documents.change('none', add)).toBeNull();
 });
 
-test('a condition that does not hold changes nothing', async () => {
+test('a failed condition leaves the document unchanged', async () => {
   const documents = new Documents(new MemoryObjects());
   expect(await documents.write('a', 1, { kind: 'absent' })).toBe(true);
   const first = await documents.read('a');
@@ -23,7 +23,7 @@ test('a condition that does not hold changes nothing', async () => {
   expect(await documents.read('a')).toBeNull();
 });
 
-test('names are all found, over many pages', async () => {
+test('lists names across multiple pages', async () => {
   const documents = new Documents(new MemoryObjects());
   const names = Array.from({ length: 1100 }, (_, i) => String(i).padStart(4, '0'));
   for (const name of names) await documents.write(`a/${name}`, 1, { kind: 'none' });

@@ -3,18 +3,18 @@ import { Documents } from '../../../../src/model/documents/documents.ts';
 import { ClosedRing } from '../../../../src/model/identity/closed-ring.ts';
 import { MemoryObjects } from '../../../support/memory-objects.ts';
 
-test('a root key that could not be handed over ends at the next try', async () => {
+test('retries revoking the previous root key after a failed rotation', async () => {
   const documents = new Documents(new MemoryObjects());
-  const earlier: (string | null)[] = [];
+  const previousIds: (string | null)[] = [];
   const share = (id: string | null): Promise<void> => {
-    earlier.push(id);
-    return earlier.length === 2 ? Promise.reject(new Error('no quorum')) : Promise.resolve();
+    previousIds.push(id);
+    return previousIds.length === 2 ? Promise.reject(new Error('no quorum')) : Promise.resolve();
   };
   await new ClosedRing(documents).close('first', share);
-  const ring = new ClosedRing(documents);
-  await expect(ring.close('second', share)).rejects.toThrow('no quorum');
-  expect(ring.isClosed).toBe(true);
-  await ring.close('second', share);
-  await ring.close('second', share);
-  expect(earlier).toEqual([null, 'first', 'first', 'second']);
+  const requirement = new ClosedRing(documents);
+  await expect(requirement.close('second', share)).rejects.toThrow('no quorum');
+  expect(requirement.isClosed).toBe(true);
+  await requirement.close('second', share);
+  await requirement.close('second', share);
+  expect(previousIds).toEqual([null, 'first', 'first', 'second']);
 });

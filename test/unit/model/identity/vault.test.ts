@@ -7,48 +7,51 @@ import { s3ErrorOf } from '../../../../src/model/objects/failures.ts';
 import { MemoryObjects } from '../../../support/memory-objects.ts';
 
 const [OLD, NEW] = [Buffer.alloc(32, 1), Buffer.alloc(32, 2)];
-const vaultOf = (registers: MemoryObjects, ...keys: readonly Buffer[]): Vault =>
+const createKeyring = (registers: MemoryObjects, ...keys: readonly Buffer[]): Vault =>
   new Vault({ documents: new Documents(registers), random: new NodeRandom(), sealingKeys: () => keys });
 
-test('a sealed secret is opened by every node of the cluster, as what it was sealed for', async () => {
+test('any node decrypts a secret, but only with the same context and intact ciphertext', async () => {
   const registers = new MemoryObjects();
-  const sealed = await vaultOf(registers, OLD).seal('hello', 'key a');
-  expect(Buffer.from(sealed, 'base64').toString('latin1')).not.toContain('hello');
-  expect(await vaultOf(registers, OLD).open(sealed, 'key a')).toBe('hello');
-  const damaged = { code: 'DHT_ERR_DATA_DAMAGED' };
-  await expect(vaultOf(registers, OLD).open(sealed, 'key b')).rejects.toMatchObject(damaged);
-  const changed = Buffer.from(sealed, 'base64');
+  const ciphertext = await createKeyring(registers, OLD).seal('hello', 'key a');
+  expect(Buffer.from(ciphertext, 'base64').toString('latin1')).not.toContain('hello');
+  expect(await createKeyring(registers, OLD).open(ciphertext, 'key a')).toBe('hello');
+  const corruptionError = { code: 'DHT_ERR_DATA_DAMAGED' };
+  await expect(createKeyring(registers, OLD).open(ciphertext, 'key b')).rejects.toMatchObject(corruptionError);
+  const changed = Buffer.from(ciphertext, 'base64');
   changed[changed.length - 1] = (changed.at(-1) ?? 0) ^ 1;
-  for (const wrong of [changed.toString('base64'), '', 'AAAA'])
-    await expect(vaultOf(registers, OLD).open(wrong, 'key a')).rejects.toMatchObject(damaged);
+  for (const invalid of [changed.toString('base64'), '', 'AAAA'])
+    await expect(createKeyring(registers, OLD).open(invalid, 'key a')).rejects.toMatchObject(corruptionError);
 });
 
-test('nobody opens it with another cluster secret, or with none', async () => {
+test('decryption fails with a different or missing cluster secret', async () => {
   const registers = new MemoryObjects();
-  const sealed = await vaultOf(registers, OLD).seal('hello', 'key a');
-  for (const vault of [vaultOf(registers, NEW), vaultOf(registers)])
-    await expect(vault.open(sealed, 'key a')).rejects.toMatchObject({ code: 'DHT_ERR_SECRET_NEEDED' });
+  const ciphertext = await createKeyring(registers, OLD).seal('hello', 'key a');
+  for (const keyring of [createKeyring(registers, NEW), createKeyring(registers)])
+    await expect(keyring.open(ciphertext, 'key a')).rejects.toMatchObject({ code: 'DHT_ERR_SECRET_NEEDED' });
 });
 
-test('a ring without a secret says what to set, to clients of S3 too', async () => {
-  const failure = await vaultOf(new MemoryObjects())
+test('a missing cluster secret names the flag to set and maps to S3 NotImplemented', async () => {
+  const failure = await createKeyring(new MemoryObjects())
     .seal('hello', 'photos/a')
     .catch((error: unknown) => error);
   expect(failure).toMatchObject({ message: expect.stringContaining('--cluster-secret-file') as unknown });
   expect(s3ErrorOf((failure as DhtError).code, '')).toMatchObject({ code: 'NotImplemented', status: 501 });
 });
 
-test('a new cluster secret takes over while the old one is still known', async () => {
+test('rewraps the master key when the cluster secret is rotated', async () => {
   const registers = new MemoryObjects();
-  const sealed = await vaultOf(registers, OLD).seal('hello', 'key a');
-  await vaultOf(registers, NEW, OLD).prepare();
-  expect(await vaultOf(registers, NEW).open(sealed, 'key a')).toBe('hello');
-  await expect(vaultOf(registers, OLD).open(sealed, 'key a')).rejects.toMatchObject({ code: 'DHT_ERR_SECRET_NEEDED' });
+  const ciphertext = await createKeyring(registers, OLD).seal('hello', 'key a');
+  await createKeyring(registers, NEW, OLD).prepare();
+  expect(await createKeyring(registers, NEW).open(ciphertext, 'key a')).toBe('hello');
+  await expect(createKeyring(registers, OLD).open(ciphertext, 'key a')).rejects.toMatchObject({
+    code: 'DHT_ERR_SECRET_NEEDED',
+  });
 });
 
-test('nodes that begin at the same moment seal under one key', async () => {
+test('nodes that initialize concurrently agree on one master key', async () => {
   const registers = new MemoryObjects();
-  const vaults = [1, 2, 3].map(() => vaultOf(registers, OLD));
-  const sealed = await Promise.all(vaults.map((vault) => vault.seal('hello', 'x')));
-  for (const vault of vaults) for (const one of sealed) expect(await vault.open(one, 'x')).toBe('hello');
+  const keyrings = [1, 2, 3].map(() => createKeyring(registers, OLD));
+  const ciphertext = await Promise.all(keyrings.map((keyring) => keyring.seal('hello', 'x')));
+  for (const keyring of keyrings)
+    for (const candidate of ciphertext) expect(await keyring.open(candidate, 'x')).toBe('hello');
 });

@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, expect, jest, test } from '@jest/globals';
 import { RequestBody } from '../../../../src/api/v1/objects/request-body.ts';
-import { storeCopy } from '../../../../src/api/s3/copy-handler.ts';
+import { storeCopy } from '../../../../src/api/s3/copy-source.ts';
 import type { FoundObject } from '../../../../src/model/objects/objects.ts';
 import { S3Gateway } from '../../../support/s3-gateway.ts';
 

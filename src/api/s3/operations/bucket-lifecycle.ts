@@ -1,20 +1,52 @@
 /**
- * Parses and serializes LifecycleConfiguration. A rule is either applied with all of its conditions or rejected.
+ * The lifecycle configuration operations. A rule is either applied with all of its conditions or rejected.
  * Source: [S3] "Lifecycle configuration elements".
  */
-import { DAY_MS, type LifecycleRule } from '../../model/objects/lifecycle-rules.ts';
-import { S3Error } from '../../model/objects/s3-error.ts';
-import { isoDate, parseIsoDate } from './dates.ts';
-import { checkTags, parseTags } from './tag-document.ts';
-import { malformed, type XmlElement, type XmlNode } from './xml.ts';
+import { DAY_MS, type LifecycleRule } from '../../../model/objects/lifecycle-rules.ts';
+import { S3Error } from '../../../model/objects/s3-error.ts';
+import { createDeleteHandler, readConfiguration, withinSizeLimit } from '../bucket-configuration.ts';
+import { formatIsoDate, parseIsoDate } from '../dates.ts';
+import { invalidArgument, type ResourceHandler } from '../s3-request.ts';
+import { checkTags, parseTags } from '../tag-document.ts';
+import { malformedXml, type XmlElement, type XmlNode } from '../xml.ts';
+
+const TRANSITION_SIZE_HEADER = 'x-amz-transition-default-minimum-object-size';
+const TRANSITION_SIZES = ['all_storage_classes_128K', 'varies_by_storage_class'] as const;
 
 const MAX_ID_LENGTH = 255;
+
+export const getBucketLifecycleConfiguration: ResourceHandler = (
+  request,
+  _permit,
+  { lifecycle, transitionMinimumSize },
+) => {
+  if (lifecycle.length === 0)
+    throw new S3Error('NoSuchLifecycleConfiguration', 'The lifecycle configuration does not exist');
+  request.answerXml(lifecycleDocument(lifecycle), [
+    TRANSITION_SIZE_HEADER,
+    transitionMinimumSize ?? TRANSITION_SIZES[0],
+  ]);
+  return Promise.resolve();
+};
+
+export const putBucketLifecycleConfiguration: ResourceHandler = async (request, _permit, bucket) => {
+  const minimumSize = request.header(TRANSITION_SIZE_HEADER) || TRANSITION_SIZES[0];
+  if (!TRANSITION_SIZES.some((size) => size === minimumSize))
+    throw invalidArgument(TRANSITION_SIZE_HEADER, minimumSize, `The value must be ${TRANSITION_SIZES.join(' or ')}.`);
+  const root = await readConfiguration(request, 'LifecycleConfiguration');
+  let count = 0;
+  const lifecycle = parseLifecycle(root, () => `${request.exchange.requestId}-${++count}`);
+  await request.store.buckets.update(bucket, withinSizeLimit({ lifecycle, transitionMinimumSize: minimumSize }));
+  request.answer(200, [TRANSITION_SIZE_HEADER, minimumSize]);
+};
+
+export const deleteBucketLifecycle = createDeleteHandler({ lifecycle: [] });
 
 /**
  * @param newId - Generates an ID for a rule that has none.
  * @throws S3Error MalformedXML, InvalidArgument, InvalidRequest, InvalidTag, or NotImplemented for transitions.
  */
-export function parseLifecycle(root: XmlElement, newId: () => string): readonly LifecycleRule[] {
+function parseLifecycle(root: XmlElement, newId: () => string): readonly LifecycleRule[] {
   const rules = root.all('Rule').map((rule) => parseRule(rule, newId));
   if (new Set(rules.map(({ id }) => id)).size < rules.length)
     throw new S3Error('InvalidArgument', 'Rule ID must be unique. Found same ID for more than one rule');
@@ -65,8 +97,8 @@ function parseFilter(rule: XmlElement): Filter {
   const and = filter?.child('And') ?? null;
   const scopes = [rule, filter, and].filter((scope) => scope !== null);
   const prefixes = scopes.flatMap((scope) => scope.textOf('Prefix') ?? []);
-  if (filter === null && prefixes.length === 0) throw malformed('Rule requires Filter');
-  if (and?.children.length === 0) throw malformed('And requires a condition');
+  if (filter === null && prefixes.length === 0) throw malformedXml('Rule requires Filter');
+  if (and?.children.length === 0) throw malformedXml('And requires a condition');
   const prefix = prefixes.reduce((longest, other) => (other.length > longest.length ? other : longest), '');
   if (!prefixes.every((other) => prefix.startsWith(other)))
     throw new S3Error('InvalidRequest', 'The rule has conflicting prefixes.');
@@ -94,7 +126,7 @@ function parseExpiration(element: XmlElement | null): LifecycleRule['expiration'
     ...(element.textOf('ExpiredObjectDeleteMarker') === 'true' ? [{ markers: true } as const] : []),
   ];
   if (actions.length > 1 || element.children.length === 0)
-    throw malformed('Expiration requires exactly one of Days, Date and ExpiredObjectDeleteMarker');
+    throw malformedXml('Expiration requires exactly one of Days, Date and ExpiredObjectDeleteMarker');
   return actions[0] ?? null;
 }
 
@@ -108,14 +140,14 @@ function parseDate(element: XmlElement): number | null {
   const date = element.textOf('Date');
   if (date === null) return null;
   const atMs = parseIsoDate(date);
-  if (atMs === null) throw malformed(`the Date of ${element.name} must be in ISO 8601 format`);
+  if (atMs === null) throw malformedXml(`the Date of ${element.name} must be in ISO 8601 format`);
   // Go clients serialize an unset time as the year 1, which would expire every object at once.
   if (atMs <= 0) throw new S3Error('InvalidArgument', "'Date' must be after 1970-01-01");
   if (atMs % DAY_MS !== 0) throw new S3Error('InvalidArgument', "'Date' must be at midnight GMT");
   return atMs;
 }
 
-export function lifecycleDocument(rules: readonly LifecycleRule[]): XmlNode {
+function lifecycleDocument(rules: readonly LifecycleRule[]): XmlNode {
   return ['LifecycleConfiguration', rules.map(ruleNode)];
 }
 
@@ -147,7 +179,7 @@ function ruleNode(rule: LifecycleRule): XmlNode {
 function expirationNode({ expiration, keepsMarkers }: LifecycleRule): XmlNode {
   if (expiration === null) return keepsMarkers === true ? ['Expiration', [['ExpiredObjectDeleteMarker', false]]] : null;
   if ('days' in expiration) return ['Expiration', [['Days', expiration.days]]];
-  if ('atMs' in expiration) return ['Expiration', [['Date', isoDate(expiration.atMs)]]];
+  if ('atMs' in expiration) return ['Expiration', [['Date', formatIsoDate(expiration.atMs)]]];
   return ['Expiration', [['ExpiredObjectDeleteMarker', true]]];
 }
 

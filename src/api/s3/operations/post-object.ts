@@ -5,36 +5,36 @@
  */
 import { createHash } from 'node:crypto';
 import type { IncomingHttpHeaders } from 'node:http';
-import { nameOf } from '../../model/access/principal.ts';
-import { DhtError } from '../../common/domain/error-catalogue.ts';
-import type { BodySource } from '../../common/domain/object-operation.ts';
-import { attributesMeta } from '../../model/objects/attributes.ts';
-import type { Bucket } from '../../model/objects/bucket.ts';
-import { checksumText, startChecksum, type RunningChecksum } from '../../model/objects/checksums.ts';
-import { failedWrite, s3ErrorOf } from '../../model/objects/failures.ts';
-import { S3Error } from '../../model/objects/s3-error.ts';
-import { recheckKey, type Identity } from '../http/access.ts';
-import { redactKeyId } from '../http/audit-log.ts';
-import { asHeaders } from '../http/header-values.ts';
-import { formSignature } from '../http/signature.ts';
-import type { FormPart } from '../v1/objects/form-reader.ts';
-import { RequestBody } from '../v1/objects/request-body.ts';
-import { expectedChecksum, headerOf, type ExpectedChecksum } from './checksum-headers.ts';
-import { cipherHeaders, newObjectCipher } from './encryption-headers.ts';
-import { PUT_BYTES_MAX } from './object-handlers.ts';
-import { storedHeaders, versionHeader } from './object-headers.ts';
-import { objectUrl } from './object-url.ts';
-import { selectInputs, type InputSet } from './operation-inputs.ts';
-import { conflictingField, readPostForm, type PostForm } from './post-form.ts';
-import { checkPostPolicy, lengthRange, parsePostPolicy } from './post-policy.ts';
-import { invalidArgument, parseKey, S3Request } from './s3-request.ts';
-import { checkTags, parseTagging, tagQuery, TAGS_HEADER } from './tag-document.ts';
-import { md5Header } from './upload-body.ts';
-import { parseXml, xmlText, XML_TYPE } from './xml.ts';
-
-type Fields = PostForm['fields'];
+import { DhtError } from '../../../common/domain/error-catalogue.ts';
+import type { BodySource } from '../../../common/domain/object-operation.ts';
+import { nameOf } from '../../../model/access/principal.ts';
+import { attributesMeta } from '../../../model/objects/attributes.ts';
+import type { Bucket } from '../../../model/objects/bucket.ts';
+import { checksumText, startChecksum, type RunningChecksum } from '../../../model/objects/checksums.ts';
+import { failedWrite, s3ErrorOf } from '../../../model/objects/failures.ts';
+import { S3Error } from '../../../model/objects/s3-error.ts';
+import { recheckKey, type Identity } from '../../http/access.ts';
+import { redactKeyId } from '../../http/audit-log.ts';
+import { asHeaders } from '../../http/header-values.ts';
+import { formSignature } from '../../http/signature.ts';
+import type { FormPart } from '../../v1/objects/form-reader.ts';
+import { RequestBody } from '../../v1/objects/request-body.ts';
+import { checksumHeaderName, expectedChecksum, type ExpectedChecksum } from '../checksum-headers.ts';
+import { cipherHeaders, newObjectCipher } from '../encryption-headers.ts';
+import { parseObjectHeaders, versionHeader } from '../object-headers.ts';
+import { objectUrl } from '../object-url.ts';
+import { selectInputs, type InputSet } from '../operation-inputs.ts';
+import { conflictingField, readPostForm, type PostForm } from '../post-form.ts';
+import { checkPostPolicy, lengthRange, parsePostPolicy } from '../post-policy.ts';
+import { invalidArgument, parseKey, S3Request } from '../s3-request.ts';
+import { checkTags, encodeTagQuery, parseTagging, TAGS_HEADER } from '../tag-document.ts';
+import { parseContentMd5 } from '../upload-body.ts';
+import { parseXml, XML_TYPE, xmlText } from '../xml.ts';
+import { MAX_PUT_BYTES } from './put-object.ts';
 
 const HEADER_FIELD = /^(?:x-amz-|content-|if-|cache-control$|expires$)/;
+
+type Fields = PostForm['fields'];
 
 /** @param inputs - The form fields that are honored as headers. */
 export async function postObject(request: S3Request, bucket: Bucket, inputs: InputSet): Promise<void> {
@@ -44,7 +44,7 @@ export async function postObject(request: S3Request, bucket: Bucket, inputs: Inp
   const signedHash = identity.payload?.kind === 'hashed' ? identity.payload.sha256 : null;
   const sha256 = signedHash === null ? null : createHash('sha256');
   const body = new RequestBody(req, exchange.res, {
-    bytesMax: 2 * PUT_BYTES_MAX,
+    bytesMax: 2 * MAX_PUT_BYTES,
     onBytes: (bytes) => {
       sha256?.update(bytes);
       exchange.received(bytes.length);
@@ -56,7 +56,7 @@ export async function postObject(request: S3Request, bucket: Bucket, inputs: Inp
     return sha256.copy().digest('hex') === signedHash;
   };
   try {
-    const form = await readPostForm(req.headers, body, PUT_BYTES_MAX);
+    const form = await readPostForm(req.headers, body, MAX_PUT_BYTES);
     // The policy or ACL may have changed while the fields arrived.
     await storeFile(request, await request.reload(bucket), inputs, form, matchesSignedHash);
   } catch (error) {
@@ -89,12 +89,12 @@ async function storeFile(
   const upload = new S3Request(exchange, identity, { bucket: bucket.name, key }, query, service, headers);
   upload.checkExpectedOwner('x-amz-expected-bucket-owner', bucket);
   const permit = await upload.need('s3:PutObject', bucket, key);
-  const metadata = await storedHeaders(upload, permit, bucket);
+  const metadata = await parseObjectHeaders(upload, permit, bucket);
   const sizes = policy === null ? { min: 0, max: Infinity } : lengthRange(policy);
   const cipher = await newObjectCipher(upload, permit, bucket);
   const source = new VerifiedFile(file, {
     ...sizes,
-    md5: md5Header(upload),
+    md5: parseContentMd5(upload),
     checksum: expectedChecksum(upload, null),
     matchesSignedHash,
   });
@@ -126,7 +126,7 @@ function fieldsAsHeaders(fields: Fields): IncomingHttpHeaders {
   if (tagging !== undefined) {
     const tags = parseTagging(parseXml(Buffer.from(tagging), 'Tagging'));
     checkTags(tags);
-    add(TAGS_HEADER, tagQuery(tags));
+    add(TAGS_HEADER, encodeTagQuery(tags));
   }
   return asHeaders([...headers]);
 }
@@ -219,7 +219,7 @@ class VerifiedFile implements BodySource {
     const { checksum } = this.#expected;
     return checksum === null
       ? []
-      : [headerOf(checksum.algorithm), this.#checksum, 'x-amz-checksum-type', 'FULL_OBJECT'];
+      : [checksumHeaderName(checksum.algorithm), this.#checksum, 'x-amz-checksum-type', 'FULL_OBJECT'];
   }
 
   async #verify(): Promise<S3Error | null> {

@@ -1,17 +1,18 @@
 /** DeleteObjects: deletes up to 1,000 keys or versions, each authorized separately. */
-import type { Budget } from '../../model/access/wildcard.ts';
-import { OBJECT_NAME_BYTES_MAX } from '../../common/domain/limits.ts';
-import { compareNames } from '../../common/domain/name-order.ts';
-import type { Bucket } from '../../model/objects/bucket.ts';
-import { S3Error } from '../../model/objects/s3-error.ts';
-import { DhtError } from '../../common/domain/error-catalogue.ts';
-import { s3ErrorOf } from '../../model/objects/failures.ts';
-import { isVersionId } from '../../model/objects/versions.ts';
-import { deleteCondition } from './conditions.ts';
-import { deleteOne } from './object-handlers.ts';
-import { accessDenied, parseKey, type S3Request } from './s3-request.ts';
-import { withDocumentMemory } from './upload-body.ts';
-import { malformed, parseXmlInSlices, type XmlElement, type XmlNode } from './xml.ts';
+import pMap from 'p-map';
+import { DhtError } from '../../../common/domain/error-catalogue.ts';
+import { OBJECT_NAME_BYTES_MAX } from '../../../common/domain/limits.ts';
+import { compareNames } from '../../../common/domain/name-order.ts';
+import type { Budget } from '../../../model/access/wildcard.ts';
+import type { Bucket } from '../../../model/objects/bucket.ts';
+import { s3ErrorOf } from '../../../model/objects/failures.ts';
+import { S3Error } from '../../../model/objects/s3-error.ts';
+import { isVersionId } from '../../../model/objects/versions.ts';
+import { parseDeleteCondition } from '../conditions.ts';
+import { accessDenied, parseKey, type S3Request } from '../s3-request.ts';
+import { withDocumentMemory } from '../upload-body.ts';
+import { malformedXml, parseXmlInSlices, type XmlElement, type XmlNode } from '../xml.ts';
+import { deleteObjectOrVersion } from './delete-object.ts';
 
 const MAX_BODY_BYTES = 4 * 2 ** 20;
 /** The body is parsed before any key is authorized, and a maximum-size body takes about a second. */
@@ -53,26 +54,25 @@ async function deleteEntries(request: S3Request, initialBucket: Bucket, body: Bu
   // The policy or ACL may have changed while the body arrived.
   const bucket = await request.reload(initialBucket);
   const objects = root.all('Object');
-  if (objects.some((object) => object.textOf('Key') === '')) throw malformed('Key must not be empty');
+  if (objects.some((object) => object.textOf('Key') === '')) throw malformedXml('Key must not be empty');
   const isQuiet = root.textOf('Quiet') === 'true';
   const results: XmlNode[] = [];
   const budget = { steps: request.principal.kind === 'anonymous' ? MAX_ANONYMOUS_POLICY_STEPS : Infinity };
   // Versions of the same key must be deleted sequentially.
   const byKey = Map.groupBy(objects, (object) => object.need('Key').text);
-  const queue = [...byKey.entries()].sort(([a], [b]) => compareNames(a, b));
-  const worker = async (): Promise<void> => {
-    for (let next = queue.shift(); next !== undefined; next = queue.shift())
-      for (const object of next[1]) {
-        const node = await deleteEntry(request, bucket, object, budget);
-        results.push(node);
-        // A denied key involves no I/O, so without this a thousand policy evaluations would block the event loop.
-        if (node?.[0] === 'Error' && bucket.policy !== null)
-          await new Promise<void>((resolve) => {
-            request.exchange.clock.after(0, resolve);
-          });
-      }
+  const groups = [...byKey].sort(([a], [b]) => compareNames(a, b)).map(([, versions]) => versions);
+  const deleteVersions = async (versions: readonly XmlElement[]): Promise<void> => {
+    for (const object of versions) {
+      const node = await deleteEntry(request, bucket, object, budget);
+      results.push(node);
+      // A denied key involves no I/O, so without this a thousand policy evaluations would block the event loop.
+      if (node?.[0] === 'Error' && bucket.policy !== null)
+        await new Promise<void>((resolve) => {
+          request.exchange.clock.after(0, resolve);
+        });
+    }
   };
-  await Promise.all(Array.from({ length: DELETE_CONCURRENCY }, worker));
+  await pMap(groups, deleteVersions, { concurrency: DELETE_CONCURRENCY });
   request.answerXml(['DeleteResult', results.filter((node) => !isQuiet || node?.[0] === 'Error')]);
 }
 
@@ -102,8 +102,8 @@ async function deleteEntry(
     );
     if (permit === null) throw accessDenied();
     isAuthorized = true;
-    const condition = deleteCondition((header) => object.textOf(CONDITION_ELEMENTS[header] ?? ''));
-    const deleted = await deleteOne(request, permit, bucket, { versionId, condition });
+    const condition = parseDeleteCondition((header) => object.textOf(CONDITION_ELEMENTS[header] ?? ''));
+    const deleted = await deleteObjectOrVersion(request, permit, bucket, { versionId, condition });
     const createdVersionId = deleted.isMarker && versionId === null ? deleted.versionId : null;
     const fields = { action, key, versionId, createdVersionId, deleteMarker: deleted.isMarker || undefined };
     audit?.finishItem(fields, true, { requestId, status: 200 });

@@ -1,0 +1,74 @@
+import type { Bucket, BucketSettings } from '../../model/objects/bucket.ts';
+import { S3Error, type S3Code } from '../../model/objects/s3-error.ts';
+import type { ResourceHandler, S3Request } from './s3-request.ts';
+import { parseXmlBody } from './upload-body.ts';
+import type { XmlDocumentName } from './xml-schemas.ts';
+import type { XmlElement, XmlNode } from './xml.ts';
+
+export const MAX_CONFIGURATION_BODY_BYTES = 1024 * 1024;
+/**
+ * Bytes of JSON that lifecycle rules, CORS rules and tags may take together. All settings of a bucket share one inline
+ * record, and the rest is reserved so that a policy or an ACL can always be set.
+ */
+const MAX_RULES_AND_TAGS_BYTES = 64 * 1024;
+
+/** Reads, verifies and parses the XML body of a bucket configuration request. */
+export async function readConfiguration(request: S3Request, name: XmlDocumentName): Promise<XmlElement> {
+  const bytes = await request.body(MAX_CONFIGURATION_BODY_BYTES);
+  if (bytes.length === 0) throw new S3Error('MissingRequestBodyError', 'Request Body is empty');
+  return await parseXmlBody(request, bytes, name);
+}
+
+export async function updateConfiguration(
+  request: S3Request,
+  bucket: Bucket,
+  change: (bucket: Bucket) => Partial<BucketSettings>,
+  status = 200,
+): Promise<void> {
+  await request.store.buckets.update(bucket, change);
+  request.answer(status);
+}
+
+/** Like `updateConfiguration`, but responds only once the change applies to new writes on every node. */
+export async function updateConfigurationOnAllNodes(
+  request: S3Request,
+  bucket: Bucket,
+  change: (bucket: Bucket) => Partial<BucketSettings>,
+): Promise<void> {
+  await request.store.buckets.updateEverywhere(bucket, change);
+  request.answer(200);
+}
+
+/** Responds with the document, or throws the `notFound` error if it is null. */
+function sendConfiguration(
+  request: S3Request,
+  root: XmlNode,
+  notFound: readonly [S3Code, string] | null,
+): Promise<void> {
+  if (root === null && notFound !== null) throw new S3Error(notFound[0], notFound[1]);
+  request.answerXml(root);
+  return Promise.resolve();
+}
+
+export const createGetHandler =
+  (node: (bucket: Bucket) => XmlNode, notFound: readonly [S3Code, string] | null = null): ResourceHandler =>
+  (request, _permit, bucket) =>
+    sendConfiguration(request, node(bucket), notFound);
+
+export const createDeleteHandler =
+  (settings: Partial<BucketSettings>): ResourceHandler =>
+  (request, _permit, bucket) =>
+    updateConfiguration(request, bucket, () => settings, 204);
+
+/** The returned change throws MaxMessageLengthExceeded if it grows the settings beyond their limit. */
+export function withinSizeLimit(settings: Partial<BucketSettings>): (bucket: Bucket) => Partial<BucketSettings> {
+  const measure = ({ lifecycle, cors, tags }: BucketSettings): number =>
+    Buffer.byteLength(JSON.stringify([lifecycle, cors, tags]));
+  return (bucket) => {
+    if (measure({ ...bucket, ...settings }) <= Math.max(MAX_RULES_AND_TAGS_BYTES, measure(bucket))) return settings;
+    throw new S3Error(
+      'MaxMessageLengthExceeded',
+      `The lifecycle rules, CORS rules and tags of a bucket are limited to ${MAX_RULES_AND_TAGS_BYTES} bytes in total.`,
+    );
+  };
+}

@@ -1,0 +1,87 @@
+import type { LiveRecord } from '../../common/domain/stored-object.ts';
+import { attributeOf, etagOf, modifiedMs, sizeOf } from '../../model/objects/attributes.ts';
+import type { Bucket } from '../../model/objects/bucket.ts';
+import { parseChecksum } from '../../model/objects/checksums.ts';
+import { objectOwnerOf } from '../../model/objects/gatekeeper.ts';
+import { S3Error } from '../../model/objects/s3-error.ts';
+import { ownerNode } from './acl-document.ts';
+import { formatIsoDate } from './dates.ts';
+import type { S3Request } from './s3-request.ts';
+import type { XmlNode } from './xml.ts';
+
+const MAX_KEYS = 1000;
+
+export interface ListingRequest {
+  readonly prefix: string;
+  readonly delimiter: string | null;
+  readonly limit: number;
+  readonly encode: (text: string) => string;
+  readonly isEncoded: boolean;
+}
+
+export function parseListing(request: S3Request): ListingRequest {
+  const { query } = request;
+  const delimiter = query.get('delimiter') ?? '';
+  return {
+    prefix: query.get('prefix') ?? '',
+    delimiter: delimiter === '' ? null : delimiter,
+    limit: Math.min(request.number('max-keys', MAX_KEYS, 0, 2 ** 31 - 1), MAX_KEYS),
+    encode: createKeyEncoder(request),
+    isEncoded: query.get('encoding-type') === 'url',
+  };
+}
+
+/**
+ * Returns the key encoder that encoding-type selects: identity, or percent-encoding that preserves slashes.
+ *
+ * @throws S3Error InvalidArgument.
+ */
+export function createKeyEncoder({ query }: S3Request): (text: string) => string {
+  const type = query.get('encoding-type');
+  if (type === undefined) return (text) => text;
+  if (type !== 'url') throw new S3Error('InvalidArgument', 'Invalid Encoding Method specified in Request');
+  return (text) =>
+    encodeURIComponent(text)
+      .replaceAll('%2F', '/')
+      .replace(/[!'()*]/g, escapeCharacter);
+}
+
+function escapeCharacter(character: string): string {
+  return `%${character.charCodeAt(0).toString(16).toUpperCase()}`;
+}
+
+/** Builds the response elements that all object listings share. */
+export function pageNodes(
+  bucket: Bucket,
+  { delimiter, limit, encode, isEncoded }: ListingRequest,
+  { next, commonPrefixes }: { readonly next: object | null; readonly commonPrefixes: readonly string[] },
+  extraNodes: readonly XmlNode[],
+  entries: readonly XmlNode[],
+): readonly XmlNode[] {
+  return [
+    ['Name', bucket.name],
+    ...extraNodes,
+    ['MaxKeys', limit],
+    delimiter === null ? null : ['Delimiter', encode(delimiter)],
+    isEncoded ? ['EncodingType', 'url'] : null,
+    ['IsTruncated', next !== null],
+    ...entries,
+    ...commonPrefixes.map((text): XmlNode => ['CommonPrefixes', [['Prefix', encode(text)]]]),
+  ];
+}
+
+export function objectNodes(record: LiveRecord): readonly XmlNode[] {
+  const checksum = parseChecksum(attributeOf(record, 'checksum'));
+  return [
+    ['LastModified', formatIsoDate(modifiedMs(record))],
+    ['ETag', `"${etagOf(record)}"`],
+    checksum === null ? null : ['ChecksumAlgorithm', checksum.algorithm],
+    checksum === null ? null : ['ChecksumType', checksum.type],
+    ['Size', sizeOf(record)],
+    ['StorageClass', attributeOf(record, 'storage-class') ?? 'STANDARD'],
+  ];
+}
+
+export function objectOwnerNode(record: LiveRecord, bucket: Bucket): XmlNode {
+  return ownerNode(objectOwnerOf(record, bucket));
+}

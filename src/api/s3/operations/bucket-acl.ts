@@ -1,0 +1,16 @@
+import { aclDocument, checkBucketAcl, parseAclRequest } from '../acl-document.ts';
+import { createGetHandler, MAX_CONFIGURATION_BODY_BYTES } from '../bucket-configuration.ts';
+import type { ResourceHandler } from '../s3-request.ts';
+
+export const getBucketAcl = createGetHandler(({ owner, acl, access }) =>
+  aclDocument(owner, access.hasAcls ? acl : null),
+);
+
+export const putBucketAcl: ResourceHandler = async (request, _permit, bucket) => {
+  const acl = await parseAclRequest(request, await request.body(MAX_CONFIGURATION_BODY_BYTES), bucket, bucket.owner);
+  await request.store.buckets.update(bucket, (current) => {
+    checkBucketAcl(request, current, acl);
+    return { acl };
+  });
+  request.answer(200);
+};

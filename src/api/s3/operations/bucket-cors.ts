@@ -1,0 +1,21 @@
+import {
+  createDeleteHandler,
+  createGetHandler,
+  readConfiguration,
+  updateConfiguration,
+  withinSizeLimit,
+} from '../bucket-configuration.ts';
+import { corsDocument, parseCors } from '../cors.ts';
+import type { ResourceHandler } from '../s3-request.ts';
+
+export const getBucketCors = createGetHandler(
+  ({ cors }) => (cors.length === 0 ? null : corsDocument(cors)),
+  ['NoSuchCORSConfiguration', 'The CORS configuration does not exist'],
+);
+
+export const putBucketCors: ResourceHandler = async (request, _permit, bucket) => {
+  const cors = parseCors(await readConfiguration(request, 'CORSConfiguration'));
+  await updateConfiguration(request, bucket, withinSizeLimit({ cors }));
+};
+
+export const deleteBucketCors = createDeleteHandler({ cors: [] });

@@ -1,0 +1,60 @@
+import { S3Error } from '../../../model/objects/s3-error.ts';
+import {
+  createDeleteHandler,
+  createGetHandler,
+  readConfiguration,
+  updateConfigurationOnAllNodes,
+} from '../bucket-configuration.ts';
+import { KMS_ALGORITHM, parseKmsKeyId } from '../encryption-headers.ts';
+import { invalidArgument, type ResourceHandler } from '../s3-request.ts';
+
+export const getBucketEncryption = createGetHandler(
+  ({ encryption }) =>
+    encryption === null
+      ? null
+      : [
+          'ServerSideEncryptionConfiguration',
+          [
+            [
+              'Rule',
+              [
+                [
+                  'ApplyServerSideEncryptionByDefault',
+                  encryption.keyName === null
+                    ? [['SSEAlgorithm', 'AES256']]
+                    : [
+                        ['SSEAlgorithm', KMS_ALGORITHM],
+                        ['KMSMasterKeyID', encryption.keyName],
+                      ],
+                ],
+                ['BucketKeyEnabled', encryption.isBucketKeyEnabled ?? false],
+              ],
+            ],
+          ],
+        ],
+  ['ServerSideEncryptionConfigurationNotFoundError', 'The server side encryption configuration was not found'],
+);
+
+export const putBucketEncryption: ResourceHandler = async (request, permit, bucket) => {
+  const rule = (await readConfiguration(request, 'ServerSideEncryptionConfiguration')).need('Rule');
+  if (rule.child('BlockedEncryptionTypes')?.children.some(({ text }) => text !== 'NONE') === true)
+    throw new S3Error('NotImplemented', 'BlockedEncryptionTypes is not supported. Use a bucket policy instead.');
+  const defaults = rule.need('ApplyServerSideEncryptionByDefault');
+  const isKms = defaults.oneOf('SSEAlgorithm', ['AES256', KMS_ALGORITHM]) === KMS_ALGORITHM;
+  const keyId = defaults.textOf('KMSMasterKeyID') ?? '';
+  if (!isKms && keyId !== '')
+    throw invalidArgument(
+      'KMSMasterKeyID',
+      keyId,
+      `KMSMasterKeyID is allowed only with the ${KMS_ALGORITHM} algorithm.`,
+    );
+  const encryption = {
+    keyName: isKms ? parseKmsKeyId(keyId) : null,
+    isBucketKeyEnabled: rule.textOf('BucketKeyEnabled') === 'true',
+  };
+  // Fails without a cluster secret, as every later PutObject would.
+  await request.store.objects.newCipher(permit, encryption);
+  await updateConfigurationOnAllNodes(request, bucket, () => ({ encryption }));
+};
+
+export const deleteBucketEncryption = createDeleteHandler({ encryption: null });

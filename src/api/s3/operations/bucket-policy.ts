@@ -1,0 +1,37 @@
+import { isPublicAcl } from '../../../model/access/acl.ts';
+import { isPublicPolicy, parsePolicy } from '../../../model/access/policy.ts';
+import type { Bucket, BucketSettings } from '../../../model/objects/bucket.ts';
+import { S3Error } from '../../../model/objects/s3-error.ts';
+import { createDeleteHandler, createGetHandler } from '../bucket-configuration.ts';
+import { resolvePrincipals } from '../known-users.ts';
+import type { ResourceHandler } from '../s3-request.ts';
+
+const MAX_POLICY_BYTES = 20 * 1024;
+
+export const getBucketPolicy: ResourceHandler = (request, _permit, { policy }) => {
+  if (policy === null) throw new S3Error('NoSuchBucketPolicy', 'The bucket policy does not exist');
+  request.answer(200, ['content-type', 'application/json'], Buffer.from(policy));
+  return Promise.resolve();
+};
+
+export const putBucketPolicy: ResourceHandler = async (request, _permit, bucket) => {
+  const text = (await request.body(MAX_POLICY_BYTES)).toString('utf8');
+  const policy = parsePolicy(text, bucket.name);
+  if (typeof policy === 'string') throw new S3Error('MalformedPolicy', policy);
+  const policyPrincipalIds = await resolvePrincipals(request, policy, bucket);
+  const change = ({ publicAccessBlock }: Bucket): Partial<BucketSettings> => {
+    if (publicAccessBlock?.blockPublicPolicy === true && isPublicPolicy(policy))
+      throw new S3Error('AccessDenied', 'Public policies are blocked by the BlockPublicPolicy setting.');
+    return { policy: text, policyPrincipalIds };
+  };
+  await request.store.buckets.update(bucket, change);
+  request.answer(204);
+};
+
+export const deleteBucketPolicy = createDeleteHandler({ policy: null, policyPrincipalIds: [] });
+
+/** A bucket is public if its policy or its ACL grants public access. */
+export const getBucketPolicyStatus = createGetHandler(({ access: { policy, acl } }) => {
+  const isPublic = isPublicAcl(acl) || (policy !== null && isPublicPolicy(policy));
+  return ['PolicyStatus', [['IsPublic', isPublic]]];
+});

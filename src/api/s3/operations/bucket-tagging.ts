@@ -1,0 +1,22 @@
+import {
+  createDeleteHandler,
+  createGetHandler,
+  readConfiguration,
+  updateConfiguration,
+  withinSizeLimit,
+} from '../bucket-configuration.ts';
+import type { ResourceHandler } from '../s3-request.ts';
+import { checkTags, MAX_BUCKET_TAGS, parseTagging, taggingDocument } from '../tag-document.ts';
+
+export const getBucketTagging = createGetHandler(
+  ({ tags }) => (tags.length === 0 ? null : taggingDocument(tags)),
+  ['NoSuchTagSet', 'The TagSet does not exist'],
+);
+
+export const putBucketTagging: ResourceHandler = async (request, _permit, bucket) => {
+  const tags = parseTagging(await readConfiguration(request, 'Tagging'));
+  checkTags(tags, MAX_BUCKET_TAGS);
+  await updateConfiguration(request, bucket, withinSizeLimit({ tags }));
+};
+
+export const deleteBucketTagging = createDeleteHandler({ tags: [] });

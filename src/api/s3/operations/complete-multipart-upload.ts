@@ -1,0 +1,104 @@
+import type { Permit } from '../../../model/access/decision.ts';
+import { attributeOf } from '../../../model/objects/attributes.ts';
+import type { Bucket } from '../../../model/objects/bucket.ts';
+import { S3Error } from '../../../model/objects/s3-error.ts';
+import { PARTS_MAX, type WantedPart } from '../../../model/objects/uploads.ts';
+import { authorizeCompletion } from '../authorization.ts';
+import {
+  checksumNodes,
+  headerChecksum,
+  parseChecksumType,
+  requireAlgorithm,
+  trailingChecksum,
+} from '../checksum-headers.ts';
+import { parseWriteCondition } from '../conditions.ts';
+import { customerKey, encryptionHeaders } from '../encryption-headers.ts';
+import { getUploadId, lacksCustomerKey } from '../multipart-request.ts';
+import { expirationHeader, versionHeader } from '../object-headers.ts';
+import { objectUrl } from '../object-url.ts';
+import type { S3Request } from '../s3-request.ts';
+import { parseXmlBody } from '../upload-body.ts';
+import { malformedXml, type XmlElement } from '../xml.ts';
+
+/** Fits 10,000 parts, each with a checksum. */
+const MAX_COMPLETION_BYTES = 4 * 2 ** 20;
+
+export async function completeMultipartUpload(
+  request: S3Request,
+  permit: Permit,
+  bucketSettings: Bucket,
+): Promise<void> {
+  const document = await request.body(MAX_COMPLETION_BYTES, trailingChecksum(request));
+  await request.exchange.runBulkWrite('parts', () => completeFromDocument(request, permit, bucketSettings, document));
+}
+
+async function completeFromDocument(
+  request: S3Request,
+  permit: Permit,
+  bucketSettings: Bucket,
+  document: Buffer,
+): Promise<void> {
+  const parts = parseParts(await parseXmlBody(request, document, 'CompleteMultipartUpload'));
+  const expected = {
+    size: parseObjectSize(request),
+    checksum: headerChecksum(request),
+    checksumType: parseChecksumType(request),
+    customerKey: customerKey(request),
+  };
+  const upload = await request.store.uploads.find(permit, getUploadId(request));
+  if (upload !== null) await authorizeCompletion(request, await request.reload(bucketSettings), upload);
+  const completed = await request.store.uploads.complete(permit, getUploadId(request), parts, {
+    ...parseWriteCondition(request, upload?.precondition),
+    ...expected,
+    isAwaited: request.exchange.isAwaited,
+  });
+  const { bucket, key } = request;
+  request.answerXml(
+    [
+      'CompleteMultipartUploadResult',
+      [
+        ['Location', objectUrl(request, key)],
+        ['Bucket', bucket],
+        ['Key', key],
+        ['ETag', `"${completed.etag}"`],
+        ...checksumNodes(completed.checksum),
+      ],
+    ],
+    [
+      ...versionHeader(completed.versionId),
+      ...expirationHeader(request, bucketSettings, completed, Number(attributeOf(completed, 'size'))),
+      ...(lacksCustomerKey(request, completed) ? [] : encryptionHeaders(completed)),
+    ],
+  );
+}
+
+function parseObjectSize(request: S3Request): number | null {
+  const text = request.header('x-amz-mp-object-size');
+  if (text === null) return null;
+  if (!/^\d{1,15}$/.test(text))
+    throw new S3Error('InvalidRequest', 'x-amz-mp-object-size must be a non-negative integer.');
+  return Number(text);
+}
+
+/** @throws S3Error MalformedXML, InvalidArgument, InvalidPartOrder */
+function parseParts(root: XmlElement): WantedPart[] {
+  const parts = root.all('Part').map(parsePart);
+  if (parts.length === 0) throw malformedXml('at least one Part is required');
+  if (parts.length > PARTS_MAX)
+    throw new S3Error('InvalidArgument', `A multipart upload has at most ${PARTS_MAX} parts, not ${parts.length}.`);
+  // Dropping one of two entries with the same number would silently truncate the object.
+  if (parts.some(({ number }, i) => number <= (parts[i - 1]?.number ?? 0)))
+    throw new S3Error('InvalidPartOrder', 'Part numbers must be unique and in ascending order.');
+  return parts;
+}
+
+function parsePart(part: XmlElement): WantedPart {
+  const number = part.integerOf('PartNumber', 1);
+  if (number === null) throw malformedXml('Part requires PartNumber');
+  const etag = part.need('ETag').text.trim();
+  const checksums = part.children
+    .filter(({ name, text }) => name.startsWith('Checksum') && text.trim() !== '')
+    .map(({ name, text }) => ({ algorithm: requireAlgorithm(name.slice('Checksum'.length)), value: text.trim() }));
+  if (checksums.length > 1) throw new S3Error('InvalidPart', `Part ${number} has more than one checksum.`);
+  return { number, etag: etag.replace(/^"(.*)"$/, '$1'), checksum: checksums[0] ?? null };
+}

@@ -1,0 +1,152 @@
+import type { LiveRecord } from '../../../common/domain/stored-object.ts';
+import type { Permit } from '../../../model/access/decision.ts';
+import {
+  amendedMeta,
+  attributeOf,
+  isAttributeName,
+  pickAttributes,
+  tagsOf,
+  userMeta,
+  type AttributeName,
+} from '../../../model/objects/attributes.ts';
+import type { Bucket } from '../../../model/objects/bucket.ts';
+import { parseChecksum } from '../../../model/objects/checksums.ts';
+import { failedWrite, s3ErrorOf } from '../../../model/objects/failures.ts';
+import { ifUnchanged, type FoundObject } from '../../../model/objects/objects.ts';
+import { S3Error } from '../../../model/objects/s3-error.ts';
+import { isMarker, NULL_VERSION } from '../../../model/objects/versions.ts';
+import { checksumNodes, parseAlgorithm } from '../checksum-headers.ts';
+import { parseWriteCondition } from '../conditions.ts';
+import { openCopySource, parseCopySource, rejectCopyPayload, sourceVersionHeader, storeCopy } from '../copy-source.ts';
+import { formatIsoDate } from '../dates.ts';
+import { cipherHeaders, newObjectCipher } from '../encryption-headers.ts';
+import { expirationHeader, parseObjectHeaders, versionHeader, type ObjectHeaders } from '../object-headers.ts';
+import type { S3Request } from '../s3-request.ts';
+import { parseTagQuery, TAGS_HEADER } from '../tag-document.ts';
+import type { XmlNode } from '../xml.ts';
+import { MAX_PUT_BYTES } from './put-object.ts';
+
+/** The only attributes that a copy inherits. The others describe the source version or its internal state. */
+const COPIED_ATTRIBUTES: readonly AttributeName[] = [
+  'cache-control',
+  'content-disposition',
+  'content-encoding',
+  'content-language',
+  'expires',
+];
+
+const MAX_SELF_COPY_ATTEMPTS = 3;
+
+/** Headers that make it legal to copy an object onto itself. */
+const SELF_COPY_HEADERS = [
+  'x-amz-checksum-algorithm',
+  'x-amz-server-side-encryption',
+  'x-amz-server-side-encryption-customer-algorithm',
+  'x-amz-copy-source-server-side-encryption-customer-algorithm',
+  'x-amz-storage-class',
+  'x-amz-website-redirect-location',
+  'x-amz-tagging-directive',
+];
+
+export async function copyObject(request: S3Request, permit: Permit, bucket: Bucket): Promise<void> {
+  await rejectCopyPayload(request);
+  for (let i = 0; i < MAX_SELF_COPY_ATTEMPTS; i++) if (await tryCopy(request, permit, bucket)) return;
+  throw new S3Error('SlowDown', 'The object was modified concurrently while being copied onto itself.');
+}
+
+/** Returns false, without responding, if the object changed while it was being copied onto itself. */
+async function tryCopy(request: S3Request, permit: Permit, bucket: Bucket): Promise<boolean> {
+  const { condition: requestedCondition, isMatchWanted } = parseWriteCondition(request);
+  const current = await findCurrentIfSourceIsNull(request, permit);
+  const source = await openCopySource(request);
+  const { found, bucket: sourceBucket, key, versionId } = source;
+  const directive = request.header('x-amz-metadata-directive') ?? 'COPY';
+  const isReplaceable = versionId === null || versionId === NULL_VERSION;
+  const isSelfCopy = sourceBucket.name === bucket.name && key === request.key && isReplaceable;
+  const isUnchanged = directive === 'COPY' && SELF_COPY_HEADERS.every((name) => request.header(name) === null);
+  if (isSelfCopy && isUnchanged && versionId === null)
+    throw new S3Error(
+      'InvalidRequest',
+      "This copy request is illegal because it is trying to copy an object to itself without changing the object's " +
+        'metadata, storage class, website redirect location or encryption attributes.',
+    );
+  if (found.size > MAX_PUT_BYTES)
+    throw new S3Error('InvalidRequest', 'The copy source is larger than 5 GiB. Use UploadPartCopy.');
+  const tags = areTagsCopied(request) ? tagsOf(found.record) : parseTagQuery(request.header(TAGS_HEADER) ?? '');
+  if (areTagsCopied(request) && tags.length > 0)
+    await request.need(
+      versionId === null ? 's3:GetObjectTagging' : 's3:GetObjectVersionTagging',
+      sourceBucket,
+      key,
+      versionId,
+    );
+  const headers = applyMetadataDirective(
+    request,
+    await parseObjectHeaders(request, permit, bucket, tags),
+    found,
+    directive,
+  );
+  const cipher = await newObjectCipher(request, permit, bucket);
+  // As on AWS, a copy always has a checksum.
+  const algorithm =
+    parseAlgorithm(request.header('x-amz-checksum-algorithm')) ??
+    parseChecksum(attributeOf(found.record, 'checksum'))?.algorithm ??
+    'CRC64NVME';
+  // Clients copy in place to change metadata. That must not restore a body that was concurrently replaced or deleted.
+  const target = current ?? found.record;
+  const condition = isSelfCopy ? ifUnchanged(target, requestedCondition) : requestedCondition;
+  if (condition === null)
+    throw failedWrite(
+      { kind: 'precondition-failed', current: isMarker(target) ? null : target.version },
+      isMatchWanted,
+    );
+  const { outcome, etag, checksum } = await storeCopy(found, algorithm, headers, (body) =>
+    body.kind === 'bytes'
+      ? request.store.objects.put(permit, { ...body.write, condition, cipher, body: body.bytes, opId: null })
+      : request.store.objects.putStream(permit, { ...body.write, condition, cipher, opId: null }),
+  );
+  if (isSelfCopy && outcome.kind === 'precondition-failed') return false;
+  if (outcome.kind !== 'stored') throw failedWrite(outcome, isMatchWanted);
+  const root: XmlNode = [
+    'CopyObjectResult',
+    [['ETag', `"${etag}"`], ['LastModified', formatIsoDate(request.exchange.wallNow())], ...checksumNodes(checksum)],
+  ];
+  request.answerXml(root, [
+    ...versionHeader(outcome.versionId),
+    ...sourceVersionHeader(source),
+    ...cipherHeaders(cipher),
+    ...expirationHeader(request, bucket, headers, found.size),
+  ]);
+  return true;
+}
+
+/**
+ * For a copy of the target's own null version, returns the current version or delete marker; otherwise null. Call it
+ * before reading the source: a write that replaces the null version after that also changes the returned record.
+ */
+async function findCurrentIfSourceIsNull(request: S3Request, permit: Permit): Promise<LiveRecord | null> {
+  const { name, key, versionId } = parseCopySource(request.header('x-amz-copy-source') ?? '');
+  if (name !== request.bucket || key !== request.key || versionId !== NULL_VERSION) return null;
+  const current = await request.store.objects.find(permit, null);
+  if (current.kind === 'unavailable') throw s3ErrorOf(current.code, current.detail);
+  return current.kind === 'found' ? current.record : current.marker;
+}
+
+/** Takes the metadata from the source, or from the request if the directive is REPLACE. */
+function applyMetadataDirective(
+  request: S3Request,
+  requestHeaders: ObjectHeaders,
+  { record }: FoundObject,
+  directive: string,
+): ObjectHeaders {
+  for (const value of [directive, request.header('x-amz-tagging-directive') ?? 'COPY'])
+    if (value !== 'COPY' && value !== 'REPLACE') throw new S3Error('InvalidArgument', `Unknown directive "${value}".`);
+  if (directive === 'REPLACE') return requestHeaders;
+  const attributes = requestHeaders.meta.filter(([name]) => isAttributeName(name));
+  const meta = [...userMeta(record), ...amendedMeta({ meta: attributes }, pickAttributes(record, COPIED_ATTRIBUTES))];
+  return { contentType: record.contentType, meta };
+}
+
+function areTagsCopied(request: S3Request): boolean {
+  return request.header('x-amz-tagging-directive') !== 'REPLACE';
+}

@@ -1,0 +1,55 @@
+import { isOwner } from '../../../model/access/principal.ts';
+import { OBJECT_OWNERSHIPS } from '../../../model/objects/bucket.ts';
+import { S3Error } from '../../../model/objects/s3-error.ts';
+import { checkOwnership, hasAclHeaders, parseAclHeaders } from '../acl-document.ts';
+import type { S3Request } from '../s3-request.ts';
+import { checkTags, MAX_BUCKET_TAGS, parseTags } from '../tag-document.ts';
+import { parseXml } from '../xml.ts';
+
+const MAX_CONFIGURATION_BYTES = 64 * 1024;
+
+export async function createBucket(request: S3Request): Promise<void> {
+  const { bucket, store, principal } = request;
+  const body = await request.body(MAX_CONFIGURATION_BYTES);
+  const configuration = body.length === 0 ? null : parseXml(body, 'CreateBucketConfiguration');
+  const location = configuration?.textOf('LocationConstraint') ?? null;
+  if (location !== null && location !== '' && !/^[a-z0-9-]{1,64}$/i.test(location))
+    throw new S3Error('InvalidLocationConstraint', 'The specified location-constraint is not valid');
+  const owner = request.user;
+  const acl = hasAclHeaders(request) ? await parseAclHeaders(request, owner, owner) : null;
+  const ownershipHeader = request.header('x-amz-object-ownership');
+  const ownership =
+    ownershipHeader === null ? null : OBJECT_OWNERSHIPS.find((candidate) => candidate === ownershipHeader);
+  if (ownership === undefined)
+    throw new S3Error('InvalidArgument', `Invalid ObjectOwnership: ${ownershipHeader ?? ''}`);
+  checkOwnership(ownership ?? null, acl, owner);
+  const hasLock = request.flag('x-amz-bucket-object-lock-enabled');
+  if ((request.header('x-amz-bucket-namespace') ?? 'global') !== 'global')
+    throw new S3Error('NotImplemented', 'Only the global bucket namespace is supported.');
+  const tags = configuration?.children.filter(({ name }) => name === 'Tags').flatMap(parseTags) ?? [];
+  checkTags(tags, MAX_BUCKET_TAGS);
+  try {
+    await store.buckets.create(
+      bucket,
+      {
+        owner,
+        acl,
+        tags,
+        location: location === '' ? null : location,
+        ...(ownership !== null && { ownership }),
+        ...(hasLock && { versioning: 'enabled', objectLock: { default: null } }),
+      },
+      isOwner(principal),
+    );
+  } catch (error) {
+    // As on AWS, re-creating one's own bucket succeeds only in us-east-1.
+    const isAlreadyOwned = error instanceof S3Error && error.code === 'BucketAlreadyOwnedByYou';
+    if (!isAlreadyOwned || hasLock || !['', 'us-east-1'].includes(location ?? '')) throw error;
+    const existing = await store.buckets.get(bucket);
+    // Success would claim that these settings were applied.
+    if (tags.length > 0 || (ownership ?? existing.ownership) !== existing.ownership) throw error;
+    if (acl !== null || existing.acl !== null)
+      throw new S3Error('BucketAlreadyExists', 'The bucket already exists with a different ACL.');
+  }
+  request.answer(200, ['location', `/${bucket}`]);
+}

@@ -1,0 +1,57 @@
+import type { Permit } from '../../../model/access/decision.ts';
+import { attributeOf, attributesMeta } from '../../../model/objects/attributes.ts';
+import type { Bucket } from '../../../model/objects/bucket.ts';
+import { isCrc, type ChecksumAlgorithm, type ChecksumType } from '../../../model/objects/checksums.ts';
+import { S3Error } from '../../../model/objects/s3-error.ts';
+import { pickConditionHeaders } from '../authorization.ts';
+import { parseAlgorithm, parseChecksumType } from '../checksum-headers.ts';
+import { parsePrecondition } from '../conditions.ts';
+import { cipherHeaders, newObjectCipher } from '../encryption-headers.ts';
+import { abortHeaders, parseObjectHeaders, storageClass } from '../object-headers.ts';
+import type { S3Request } from '../s3-request.ts';
+
+export async function createMultipartUpload(request: S3Request, permit: Permit, bucket: Bucket): Promise<void> {
+  const headers = await parseObjectHeaders(request, permit, bucket);
+  const precondition = parsePrecondition(request);
+  const algorithm = parseAlgorithm(request.header('x-amz-checksum-algorithm'));
+  const type = resolveChecksumType(parseChecksumType(request), algorithm);
+  const cipher = await newObjectCipher(request, permit, bucket);
+  const encryption = cipher === null ? null : JSON.stringify(cipher.encryption);
+  const upload = await request.store.uploads.begin({
+    bucket: bucket.name,
+    bucketMs: bucket.createdMs,
+    key: permit.key ?? '',
+    owner: attributeOf(headers, 'owner') ?? request.user,
+    contentType: headers.contentType,
+    meta: [...headers.meta, ...attributesMeta({ encryption })],
+    storageClass: storageClass(request),
+    conditionHeaders: pickConditionHeaders(request),
+    checksum: algorithm === null ? null : { algorithm, type },
+    ...(precondition !== null && { precondition }),
+  });
+  const checksumHeaders =
+    algorithm === null ? [] : ['x-amz-checksum-algorithm', algorithm, 'x-amz-checksum-type', type];
+  request.answerXml(
+    [
+      'InitiateMultipartUploadResult',
+      [
+        ['Bucket', bucket.name],
+        ['Key', permit.key ?? ''],
+        ['UploadId', upload.id],
+      ],
+    ],
+    [...checksumHeaders, ...cipherHeaders(cipher), ...abortHeaders(request, bucket, upload)],
+  );
+}
+
+/** Applies the default type. @throws S3Error InvalidRequest if the algorithm does not support the given type. */
+function resolveChecksumType(requestedType: ChecksumType | null, algorithm: ChecksumAlgorithm | null): ChecksumType {
+  if (requestedType === null) return algorithm === 'CRC64NVME' ? 'FULL_OBJECT' : 'COMPOSITE';
+  if (algorithm === null) throw new S3Error('InvalidRequest', 'x-amz-checksum-type requires x-amz-checksum-algorithm.');
+  if (requestedType === 'COMPOSITE' ? algorithm === 'CRC64NVME' : !isCrc(algorithm))
+    throw new S3Error(
+      'InvalidRequest',
+      `The ${requestedType} checksum type cannot be used with the ${algorithm} algorithm.`,
+    );
+  return requestedType;
+}

@@ -1,0 +1,56 @@
+import type { WriteCondition } from '../../../common/domain/object-operation.ts';
+import type { Permit } from '../../../model/access/decision.ts';
+import type { Bucket } from '../../../model/objects/bucket.ts';
+import { failedWrite } from '../../../model/objects/failures.ts';
+import { isLocked } from '../../../model/objects/object-lock.ts';
+import type { FoundObject } from '../../../model/objects/objects.ts';
+import { S3Error } from '../../../model/objects/s3-error.ts';
+import { NULL_VERSION } from '../../../model/objects/versions.ts';
+import { parseDeleteCondition } from '../conditions.ts';
+import { versionHeader } from '../object-headers.ts';
+import { parseVersionId } from '../object-version.ts';
+import type { S3Request } from '../s3-request.ts';
+
+export async function deleteObject(request: S3Request, permit: Permit, bucket: Bucket): Promise<void> {
+  const versionId = parseVersionId(request);
+  const deleted = await deleteObjectOrVersion(request, permit, bucket, {
+    versionId,
+    condition: parseDeleteCondition(request.header),
+  });
+  const headers: string[] = [];
+  if (deleted.isMarker) headers.push('x-amz-delete-marker', 'true');
+  request.answer(204, [...headers, ...versionHeader(deleted.versionId)]);
+}
+
+export interface DeleteResult {
+  /** The ID of the deleted version or of the new delete marker, if any. */
+  readonly versionId: string | null;
+  readonly isMarker: boolean;
+}
+
+export async function deleteObjectOrVersion(
+  request: S3Request,
+  permit: Permit,
+  bucket: Bucket,
+  { versionId, condition }: { readonly versionId: string | null; readonly condition: WriteCondition },
+): Promise<DeleteResult> {
+  const { store, exchange } = request;
+  if (versionId === null) {
+    const outcome = await store.objects.delete(permit, { condition, opId: null, isAwaited: exchange.isAwaited });
+    // A conditional delete of a missing object succeeds.
+    if (outcome.kind === 'precondition-failed' && outcome.current === null) return { versionId: null, isMarker: false };
+    if (outcome.kind !== 'deleted') throw failedWrite(outcome);
+    const { marker = null } = outcome;
+    return { versionId: marker, isMarker: marker !== null };
+  }
+  const isBypassed = request.flag('x-amz-bypass-governance-retention');
+  if (isBypassed) await request.need('s3:BypassGovernanceRetention', bucket, permit.key, versionId);
+  const now = exchange.wallNow();
+  const mayDelete = (record: FoundObject['record']): boolean => !isLocked(record, now, isBypassed);
+  const outcome = await store.objects.deleteVersion(permit, versionId, mayDelete, condition);
+  if (outcome.kind === 'precondition-failed') throw failedWrite(outcome);
+  if (outcome.kind === 'locked')
+    throw new S3Error('AccessDenied', 'Access Denied because object protected by object lock.');
+  const reportsVersionId = bucket.versioning !== 'off' || versionId !== NULL_VERSION;
+  return { versionId: reportsVersionId ? versionId : null, isMarker: outcome.wasMarker };
+}

@@ -1,0 +1,90 @@
+import type { Permit } from '../../../model/access/decision.ts';
+import { attributeOf, etagOf, modifiedMs } from '../../../model/objects/attributes.ts';
+import type { Bucket } from '../../../model/objects/bucket.ts';
+import { parseChecksum, type Checksum } from '../../../model/objects/checksums.ts';
+import { failedWrite } from '../../../model/objects/failures.ts';
+import type { FoundObject } from '../../../model/objects/objects.ts';
+import { S3Error } from '../../../model/objects/s3-error.ts';
+import { versionIdOf } from '../../../model/objects/versions.ts';
+import { httpDate } from '../../http/http-date.ts';
+import { evaluateReadConditions } from '../conditions.ts';
+import { checkCustomerKey } from '../encryption-headers.ts';
+import { versionHeader } from '../object-headers.ts';
+import { findVersion } from '../object-version.ts';
+import { parseInteger, type S3Request } from '../s3-request.ts';
+import type { XmlNode } from '../xml.ts';
+
+const ATTRIBUTES = ['ETag', 'Checksum', 'ObjectParts', 'StorageClass', 'ObjectSize'];
+
+export async function getObjectAttributes(request: S3Request, permit: Permit, bucket: Bucket): Promise<void> {
+  const requested = (request.header('x-amz-object-attributes') ?? '').split(',').map((name) => name.trim());
+  const invalidName = requested.find((name) => !ATTRIBUTES.includes(name));
+  if (invalidName !== undefined) throw new S3Error('InvalidArgument', 'Invalid attribute name specified.');
+  const { record, size } = await findVersion(request, permit);
+  await checkCustomerKey(request, permit, record);
+  const result = evaluateReadConditions(request, record);
+  if (result === 'not-modified') return request.answer(304);
+  if (result === 'failed') throw failedWrite({ kind: 'precondition-failed', current: record.version });
+  const checksum = parseChecksum(attributeOf(record, 'checksum'));
+  const has = (name: string): boolean => requested.includes(name);
+  request.answerXml(
+    [
+      'GetObjectAttributesResponse',
+      [
+        has('ETag') ? ['ETag', etagOf(record)] : null,
+        has('Checksum') && checksum !== null
+          ? [
+              'Checksum',
+              [
+                // Unlike HeadObject, AWS omits the "-N" suffix here; ObjectParts has the count.
+                [`Checksum${checksum.algorithm}`, checksum.value.replace(/-\d+$/, '')],
+                ['ChecksumType', checksum.type],
+              ],
+            ]
+          : null,
+        has('ObjectParts') ? await partsNode(request, record, checksum) : null,
+        has('StorageClass') ? ['StorageClass', attributeOf(record, 'storage-class') ?? 'STANDARD'] : null,
+        has('ObjectSize') ? ['ObjectSize', size] : null,
+      ],
+    ],
+    [
+      'last-modified',
+      httpDate(modifiedMs(record)),
+      ...versionHeader(bucket.versioning === 'off' ? null : versionIdOf(record)),
+    ],
+  );
+}
+
+/** Returns null if the object was not created by a multipart upload. */
+async function partsNode(
+  request: S3Request,
+  record: FoundObject['record'],
+  checksum: Checksum | null,
+): Promise<XmlNode> {
+  const id = attributeOf(record, 'parts');
+  const manifest = id === null || !etagOf(record).includes('-') ? null : await request.store.parts.read(id);
+  if (manifest === null) return null;
+  const integerHeader = (name: string): number | null => parseInteger(name, request.header(name) ?? '', 0, 2 ** 31 - 1);
+  const marker = integerHeader('x-amz-part-number-marker') ?? 0;
+  const limit = Math.min(integerHeader('x-amz-max-parts') ?? 1000, 1000);
+  // Numbered by position, like the partNumber of GetObject.
+  const page = manifest.parts.slice(marker, marker + limit).map((part, i) => ({ ...part, number: marker + i + 1 }));
+  return [
+    'ObjectParts',
+    [
+      ['PartsCount', manifest.parts.length],
+      ['PartNumberMarker', marker],
+      ['NextPartNumberMarker', page.at(-1)?.number ?? 0],
+      ['MaxParts', limit],
+      ['IsTruncated', marker + page.length < manifest.parts.length],
+      ...page.map((part): XmlNode => [
+        'Part',
+        [
+          ['PartNumber', part.number],
+          ['Size', part.size],
+          checksum === null || part.checksum === null ? null : [`Checksum${checksum.algorithm}`, part.checksum],
+        ],
+      ]),
+    ],
+  ];
+}

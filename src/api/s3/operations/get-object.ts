@@ -1,0 +1,125 @@
+import type { ByteRange } from '../../../common/domain/object-operation.ts';
+import type { Permit } from '../../../model/access/decision.ts';
+import { attributeOf } from '../../../model/objects/attributes.ts';
+import type { Bucket } from '../../../model/objects/bucket.ts';
+import { checksumText, parseChecksum } from '../../../model/objects/checksums.ts';
+import { failedWrite, s3ErrorOf } from '../../../model/objects/failures.ts';
+import type { FoundObject } from '../../../model/objects/objects.ts';
+import { S3Error } from '../../../model/objects/s3-error.ts';
+import { PARTS_MAX } from '../../../model/objects/uploads.ts';
+import { PUBLISHED_HEADER_LIST } from '../../http/browser-headers.ts';
+import { answerPieces } from '../../v1/objects/answer-pieces.ts';
+import { byteRange } from '../../v1/objects/byte-range.ts';
+import { evaluateReadConditions, isRangeApplicable } from '../conditions.ts';
+import { customerKey, rejectSseOnRead } from '../encryption-headers.ts';
+import { checksumHeaders, notModifiedHeaders, objectResponseHeaders } from '../object-headers.ts';
+import { notFoundError, parseVersionId } from '../object-version.ts';
+import type { S3Request } from '../s3-request.ts';
+
+export async function getObject(request: S3Request, permit: Permit, bucket: Bucket): Promise<void> {
+  const { store, exchange } = request;
+  const isHead = request.req.method === 'HEAD';
+  const versionId = parseVersionId(request);
+  rejectSseOnRead(request);
+  checkReadInputs(request);
+  const readOptions = { consistency: 'linearizable', wantBody: !isHead, customerKey: customerKey(request) } as const;
+  const found = await store.objects.get(permit, readOptions, versionId);
+  if (found.kind === 'unavailable') {
+    // An invalid part number takes precedence over a missing SSE-C key.
+    const metadata = request.query.has('partNumber') ? await store.objects.find(permit, versionId) : null;
+    if (metadata?.kind === 'found') await selectPart(request, metadata);
+    throw s3ErrorOf(found.code, found.detail);
+  }
+  if (found.kind === 'absent') throw notFoundError(request, found.marker, versionId);
+  const { record, size } = found;
+  if (request.identity.isPresigned || request.principal.kind === 'anonymous')
+    exchange.browserHeaders = PUBLISHED_HEADER_LIST;
+  const result = evaluateReadConditions(request, record);
+  if (result === 'not-modified') return request.answer(304, notModifiedHeaders(request, bucket, record));
+  if (result === 'failed') throw failedWrite({ kind: 'precondition-failed', current: record.version });
+  const part = await selectPart(request, found);
+  const rangeHeader = isRangeApplicable(request, record) ? request.header('range') : null;
+  const selection = part ?? byteRange(rangeHeader ?? undefined, size);
+  if (selection.kind === 'unsatisfiable')
+    throw new S3Error('InvalidRange', 'The requested range is not satisfiable', {
+      details: { ActualObjectSize: String(size), RangeRequested: request.header('range') ?? '' },
+      headers: ['content-range', `bytes */${size}`],
+    });
+  const range = selection.kind === 'part' ? selection.range : { offset: 0, length: size };
+  const isPartial = selection.kind === 'part' && range.length > 0;
+  const headers = [
+    ...request.common(),
+    ...objectResponseHeaders(request, bucket, record),
+    ...(part !== null
+      ? checksumHeaders(request, part.checksum)
+      : isPartial
+        ? []
+        : checksumHeaders(request, attributeOf(record, 'checksum'))),
+    'content-length',
+    String(range.length),
+  ];
+  if (isPartial) headers.push('content-range', `bytes ${range.offset}-${range.offset + range.length - 1}/${size}`);
+  if (part !== null && part.count > 0) headers.push('x-amz-mp-parts-count', String(part.count));
+  await sendBody(request, found, range, isPartial ? 206 : 200, headers);
+}
+
+/** @throws S3Error InvalidRequest or InvalidArgument. */
+function checkReadInputs(request: S3Request): void {
+  const { query, principal } = request;
+  // Otherwise anyone could craft a URL that serves a public image as an executable.
+  if (principal.kind === 'anonymous' && query.keys().some((name) => name.startsWith('response-')))
+    throw new S3Error('InvalidRequest', 'Request specific response headers cannot be used for anonymous GET requests.');
+  if (request.number('partNumber', 0, 1, PARTS_MAX) > 0 && request.header('range') !== null)
+    throw new S3Error('InvalidRequest', 'Cannot specify both Range header and partNumber query parameter.');
+}
+
+interface PartSelection {
+  readonly kind: 'part';
+  readonly range: ByteRange;
+  /** Total number of parts; 0 if the object was not created by a multipart upload. */
+  readonly count: number;
+  readonly checksum: string | null;
+}
+
+/**
+ * Resolves the partNumber parameter to a byte range. Returns null if it is absent.
+ *
+ * @throws S3Error InvalidPart.
+ */
+async function selectPart({ query, store }: S3Request, { record, size }: FoundObject): Promise<PartSelection | null> {
+  const text = query.get('partNumber');
+  if (text === undefined) return null;
+  const id = attributeOf(record, 'parts');
+  const manifest = id === null ? null : await store.parts.read(id);
+  const number = Number(text);
+  const invalidPart = new S3Error('InvalidPart', 'The requested part number is not satisfiable');
+  if (manifest === null || !attributeOf(record, 'etag')?.includes('-')) {
+    if (number !== 1) throw invalidPart;
+    return { kind: 'part', range: { offset: 0, length: size }, count: 0, checksum: attributeOf(record, 'checksum') };
+  }
+  // Uploaded part numbers may have gaps, but clients download parts 1 to x-amz-mp-parts-count.
+  const part = manifest.parts[number - 1];
+  if (part === undefined) throw invalidPart;
+  const offset = manifest.parts.slice(0, number - 1).reduce((bytes, previous) => bytes + previous.size, 0);
+  const objectChecksum = parseChecksum(attributeOf(record, 'checksum'));
+  const checksum =
+    objectChecksum === null || part.checksum === null
+      ? null
+      : checksumText({ ...objectChecksum, value: part.checksum });
+  return { kind: 'part', range: { offset, length: part.size }, count: manifest.parts.length, checksum };
+}
+
+async function sendBody(
+  { exchange, req }: S3Request,
+  found: FoundObject,
+  range: ByteRange,
+  status: number,
+  headers: string[],
+): Promise<void> {
+  if (req.method === 'HEAD') return exchange.answer(status, headers, null);
+  if (found.body !== null) {
+    exchange.sent(range.length);
+    return exchange.answer(status, headers, found.body.subarray(range.offset, range.offset + range.length));
+  }
+  await answerPieces(exchange, found, range, status, headers);
+}

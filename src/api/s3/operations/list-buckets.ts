@@ -1,0 +1,45 @@
+import type { Bucket } from '../../../model/objects/bucket.ts';
+import { ownerNode } from '../acl-document.ts';
+import { formatIsoDate } from '../dates.ts';
+import type { S3Request } from '../s3-request.ts';
+import type { XmlNode } from '../xml.ts';
+
+export async function listBuckets(request: S3Request): Promise<void> {
+  const { store, principal, query } = request;
+  const limit = request.number('max-buckets', 10_000, 1, 10_000);
+  const prefix = query.get('prefix') ?? '';
+  const token = query.get('continuation-token') ?? '';
+  const isInRegion = (query.get('bucket-region') || request.region) === request.region;
+  const summarize = ({ name, createdMs }: Bucket): Pick<Bucket, 'name' | 'createdMs'> => ({ name, createdMs });
+  const page: ReturnType<typeof summarize>[] = [];
+  let next: string | null = null;
+  const buckets = await store.buckets.allOf(principal, summarize, request.exchange.isAwaited);
+  await request.exchange.recheckAccess();
+  for (const bucket of buckets) {
+    if (!isInRegion || !bucket.name.startsWith(prefix) || bucket.name <= token) continue;
+    if (page.length === limit) {
+      next = page.at(-1)?.name ?? null;
+      break;
+    }
+    page.push(bucket);
+  }
+  request.answerXml([
+    'ListAllMyBucketsResult',
+    [
+      ownerNode(request.user),
+      [
+        'Buckets',
+        page.map(({ name, createdMs }): XmlNode => [
+          'Bucket',
+          [
+            ['Name', name],
+            ['CreationDate', formatIsoDate(createdMs)],
+            ['BucketRegion', request.region],
+          ],
+        ]),
+      ],
+      prefix === '' ? null : ['Prefix', prefix],
+      next === null ? null : ['ContinuationToken', next],
+    ],
+  ]);
+}

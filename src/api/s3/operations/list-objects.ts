@@ -1,0 +1,86 @@
+import type { Permit } from '../../../model/access/decision.ts';
+import type { Bucket } from '../../../model/objects/bucket.ts';
+import { listKeys, resolveMarker, type KeysPage, type ListPlace } from '../../../model/objects/listing.ts';
+import { S3Error } from '../../../model/objects/s3-error.ts';
+import { objectNodes, objectOwnerNode, pageNodes, parseListing, type ListingRequest } from '../listing-request.ts';
+import type { S3Request } from '../s3-request.ts';
+import type { XmlNode } from '../xml.ts';
+
+export async function listObjects(request: S3Request, _permit: Permit, bucket: Bucket): Promise<void> {
+  const listing = parseListing(request);
+  const { prefix, encode } = listing;
+  const marker = request.query.get('marker') ?? '';
+  await respondWithKeys(request, bucket, listing, {
+    after: marker === '' ? null : resolveMarker(marker, listing),
+    hasOwner: true,
+    extraNodes: ({ next }) => [
+      // As on AWS, ListObjects (V1) does not encode Prefix.
+      ['Prefix', prefix],
+      ['Marker', encode(marker)],
+      next === null ? null : ['NextMarker', encode(next.text)],
+    ],
+  });
+}
+
+export async function listObjectsV2(request: S3Request, _permit: Permit, bucket: Bucket): Promise<void> {
+  const { query } = request;
+  const listing = parseListing(request);
+  const { prefix, encode } = listing;
+  if (!['2', ''].includes(query.get('list-type') ?? ''))
+    throw new S3Error('InvalidArgument', 'Invalid List Type specified in Request');
+  const token = query.get('continuation-token');
+  const startAfter = query.get('start-after') ?? '';
+  await respondWithKeys(request, bucket, listing, {
+    after:
+      token !== undefined && token !== ''
+        ? parseToken(token)
+        : startAfter === ''
+          ? null
+          : resolveMarker(startAfter, listing),
+    hasOwner: request.flag('?fetch-owner'),
+    extraNodes: ({ next, objects, commonPrefixes }) => [
+      ['Prefix', encode(prefix)],
+      startAfter === '' ? null : ['StartAfter', encode(startAfter)],
+      token === undefined ? null : ['ContinuationToken', token],
+      next === null ? null : ['NextContinuationToken', encodeToken(next)],
+      ['KeyCount', objects.length + commonPrefixes.length],
+    ],
+  });
+}
+
+interface KeyListingOptions {
+  readonly after: ListPlace | null;
+  readonly hasOwner: boolean;
+  /** Returns the response elements that differ between V1 and V2. */
+  readonly extraNodes: (page: KeysPage) => readonly XmlNode[];
+}
+
+async function respondWithKeys(
+  request: S3Request,
+  bucket: Bucket,
+  listing: ListingRequest,
+  { after, hasOwner, extraNodes }: KeyListingOptions,
+): Promise<void> {
+  const { objects } = request.store;
+  const { prefix, delimiter, limit, encode } = listing;
+  const options = { bucket: bucket.name, prefix, delimiter, limit, after };
+  const page = await request.exchange.runListing(limit, () =>
+    listKeys((listRequest) => objects.list(listRequest), options),
+  );
+  const contents = page.objects.map(({ key, record }): XmlNode => [
+    'Contents',
+    [['Key', encode(key)], ...objectNodes(record), hasOwner ? objectOwnerNode(record, bucket) : null],
+  ]);
+  request.answerXml(['ListBucketResult', pageNodes(bucket, listing, page, extraNodes(page), contents)]);
+}
+
+function encodeToken({ kind, text }: ListPlace): string {
+  return Buffer.from(`${kind === 'key' ? 'k' : 'g'}${text}`).toString('base64url');
+}
+
+function parseToken(token: string): ListPlace {
+  const text = Buffer.from(token, 'base64url').toString('utf8');
+  const kind = text.startsWith('k') ? 'key' : text.startsWith('g') ? 'group' : null;
+  if (kind === null) throw new S3Error('InvalidArgument', 'The continuation token provided is incorrect');
+  return { kind, text: text.slice(1) };
+}

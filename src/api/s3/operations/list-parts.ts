@@ -1,0 +1,59 @@
+import { LIST_PAGE_MAX } from '../../../common/domain/limits.ts';
+import type { Permit } from '../../../model/access/decision.ts';
+import type { Bucket } from '../../../model/objects/bucket.ts';
+import { PARTS_MAX, verifyCustomerKey } from '../../../model/objects/uploads.ts';
+import { ownerNode } from '../acl-document.ts';
+import { formatIsoDate } from '../dates.ts';
+import { customerKey } from '../encryption-headers.ts';
+import { getUploadId, lacksCustomerKey } from '../multipart-request.ts';
+import { abortHeaders } from '../object-headers.ts';
+import type { S3Request } from '../s3-request.ts';
+import type { XmlNode } from '../xml.ts';
+
+export async function listParts(request: S3Request, permit: Permit, bucketSettings: Bucket): Promise<void> {
+  const { store, bucket, key } = request;
+  const upload = await store.uploads.get(permit, getUploadId(request));
+  const marker = request.number('part-number-marker', 0, 0, 2 ** 31 - 1);
+  const limit = Math.min(request.number('max-parts', 1000, 0, 2 ** 31 - 1), 1000);
+  // A whole page of parts is read, whatever the limit.
+  const { parts, isCut: isTruncated } = await request.exchange.runListing(LIST_PAGE_MAX, () =>
+    store.uploads.listParts(upload.id, Math.min(marker, PARTS_MAX), limit),
+  );
+  // Part checksums describe the plaintext, so they are listed only for a client that has the SSE-C key.
+  const hidesChecksums = lacksCustomerKey(request, upload);
+  if (!hidesChecksums) verifyCustomerKey(upload, customerKey(request));
+  const next = parts.at(-1)?.number;
+  request.answerXml(
+    [
+      'ListPartsResult',
+      [
+        ['Bucket', bucket],
+        ['Key', key],
+        ['UploadId', upload.id],
+        ownerNode(upload.owner ?? '', 'Initiator'),
+        ownerNode(upload.owner ?? ''),
+        ['StorageClass', upload.storageClass ?? 'STANDARD'],
+        ['PartNumberMarker', marker],
+        // The SDK's paginator ignores IsTruncated and follows this marker until it is absent.
+        next === undefined ? null : ['NextPartNumberMarker', next],
+        ['MaxParts', limit],
+        ['IsTruncated', isTruncated],
+        upload.checksum === null ? null : ['ChecksumAlgorithm', upload.checksum.algorithm],
+        upload.checksum === null ? null : ['ChecksumType', upload.checksum.type],
+        ...parts.map((part): XmlNode => [
+          'Part',
+          [
+            ['PartNumber', part.number],
+            ['LastModified', formatIsoDate(part.modifiedMs)],
+            ['ETag', `"${part.etag}"`],
+            ['Size', part.size],
+            part.checksum === null || part.algorithm === null || upload.checksum === null || hidesChecksums
+              ? null
+              : [`Checksum${part.algorithm}`, part.checksum],
+          ],
+        ]),
+      ],
+    ],
+    abortHeaders(request, bucketSettings, upload),
+  );
+}

@@ -1,0 +1,59 @@
+import type { Permit } from '../../../model/access/decision.ts';
+import type { Attributes } from '../../../model/objects/attributes.ts';
+import type { Bucket } from '../../../model/objects/bucket.ts';
+import { retentionOf } from '../../../model/objects/object-lock.ts';
+import { S3Error } from '../../../model/objects/s3-error.ts';
+import { formatIsoDate } from '../dates.ts';
+import { retentionAttributes } from '../object-headers.ts';
+import {
+  findVersion,
+  parseVersionId,
+  readSubresource,
+  reauthorize,
+  requireObjectLock,
+  updateAttributes,
+} from '../object-version.ts';
+import type { S3Request } from '../s3-request.ts';
+
+export async function getObjectRetention(request: S3Request, permit: Permit, bucket: Bucket): Promise<void> {
+  requireObjectLock(bucket);
+  const retention = retentionOf((await findVersion(request, permit)).record);
+  if (retention === null)
+    throw new S3Error('NoSuchObjectLockConfiguration', 'The specified object does not have a ObjectLock configuration');
+  request.answerXml([
+    'Retention',
+    [
+      ['Mode', retention.mode],
+      ['RetainUntilDate', formatIsoDate(retention.untilMs)],
+    ],
+  ]);
+}
+
+export async function putObjectRetention(request: S3Request, permit: Permit, bucket: Bucket): Promise<void> {
+  const root = await readSubresource(request, 'Retention');
+  requireObjectLock(bucket);
+  const now = request.exchange.wallNow();
+  const mode = root.textOf('Mode');
+  const until = root.textOf('RetainUntilDate');
+  const isEmpty = mode === null && until === null;
+  if (!isEmpty) root.oneOf('Mode', ['GOVERNANCE', 'COMPLIANCE']);
+  const requested: Attributes = isEmpty
+    ? { 'retention-mode': null, 'retain-until': null }
+    : retentionAttributes(mode ?? '', until ?? '', now);
+  const isBypassed = request.flag('x-amz-bypass-governance-retention');
+  const withRetention = request
+    .withHeader('x-amz-object-lock-mode', mode ?? '')
+    .withHeader('x-amz-object-lock-retain-until-date', until ?? '');
+  const finalPermit = await reauthorize(withRetention, permit, bucket);
+  if (isBypassed)
+    await withRetention.need('s3:BypassGovernanceRetention', bucket, request.key, parseVersionId(request));
+  await updateAttributes(request, finalPermit, bucket, (record) => {
+    const existing = retentionOf(record);
+    const isExtension =
+      existing !== null && mode === existing.mode && Number(requested['retain-until'] ?? 0) >= existing.untilMs;
+    const isExpired = existing === null || existing.untilMs <= now;
+    if (!isExtension && !isExpired && !(isBypassed && existing.mode === 'GOVERNANCE'))
+      throw new S3Error('AccessDenied', 'An active retention period cannot be shortened or changed to another mode.');
+    return requested;
+  });
+}

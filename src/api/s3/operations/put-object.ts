@@ -1,0 +1,82 @@
+import { hash } from 'node:crypto';
+import type { Permit } from '../../../model/access/decision.ts';
+import { attributesMeta } from '../../../model/objects/attributes.ts';
+import type { Bucket } from '../../../model/objects/bucket.ts';
+import { parseChecksum } from '../../../model/objects/checksums.ts';
+import { failedWrite, s3ErrorOf } from '../../../model/objects/failures.ts';
+import type { ObjectPutOutcome } from '../../../model/objects/objects.ts';
+import { checksumHeaderName } from '../checksum-headers.ts';
+import { parseWriteCondition } from '../conditions.ts';
+import { cipherHeaders, newObjectCipher } from '../encryption-headers.ts';
+import { expirationHeader, parseObjectHeaders, versionHeader } from '../object-headers.ts';
+import type { S3Request } from '../s3-request.ts';
+import { UploadBody } from '../upload-body.ts';
+
+/** The S3 limit for a single PUT. Larger objects require a multipart upload. */
+export const MAX_PUT_BYTES = 5 * 2 ** 30;
+
+export async function putObject(request: S3Request, permit: Permit, bucket: Bucket): Promise<void> {
+  const { condition, isMatchWanted } = parseWriteCondition(request);
+  const headers = await parseObjectHeaders(request, permit, bucket);
+  const cipher = await newObjectCipher(request, permit, bucket);
+  const body = UploadBody.forObject(request, MAX_PUT_BYTES);
+  const outcome = await storeBody(request, permit, body, { ...headers, condition, cipher });
+  if (outcome === null) return;
+  if (outcome.kind !== 'stored') throw body.error ?? failedWrite(outcome, isMatchWanted);
+  request.answer(200, [
+    ...storedBodyHeaders(body),
+    ...versionHeader(outcome.versionId),
+    ...cipherHeaders(cipher),
+    ...expirationHeader(request, bucket, headers, outcome.receipt.size),
+  ]);
+}
+
+/** Returns the ETag and checksum response headers for a stored body. */
+export function storedBodyHeaders(body: UploadBody): string[] {
+  const { etag = '', checksum = null } = body.attributes();
+  const parsed = parseChecksum(checksum);
+  const checksumFields =
+    parsed === null ? [] : [checksumHeaderName(parsed.algorithm), parsed.value, 'x-amz-checksum-type', parsed.type];
+  return ['etag', `"${etag ?? ''}"`, ...checksumFields];
+}
+
+type PutOptions = Parameters<S3Request['store']['objects']['put']>[1];
+
+/** Stores the request body. Returns null, having stored nothing, if the client disconnected. */
+async function storeBody(
+  request: S3Request,
+  permit: Permit,
+  body: UploadBody,
+  write: Pick<PutOptions, 'contentType' | 'meta' | 'condition' | 'cipher'>,
+): Promise<ObjectPutOutcome | null> {
+  const { exchange, store } = request;
+  const { isAwaited } = exchange;
+  const fields = { ...write, opId: null, isAwaited };
+  if (body.isSmall) {
+    const bytes = await body.collect();
+    if (bytes === null) {
+      exchange.metrics.aborted('upload');
+      return null;
+    }
+    const sha256 = sha256Hex(bytes);
+    const rejection = body.verify(() => sha256);
+    if (rejection !== null) throw body.error ?? s3ErrorOf(rejection.code, rejection.detail);
+    const meta = [...write.meta, ...attributesMeta(body.attributes())];
+    return await store.objects.put(permit, { ...fields, meta, body: bytes, sha256 });
+  }
+  try {
+    return await store.objects.putStream(permit, {
+      ...fields,
+      source: body,
+      expectedSize: null,
+      verify: body.verify,
+      metaOfBody: () => attributesMeta(body.attributes()),
+    });
+  } finally {
+    body.release();
+  }
+}
+
+function sha256Hex(bytes: Buffer): string {
+  return hash('sha256', bytes, 'hex');
+}
