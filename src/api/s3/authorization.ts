@@ -47,10 +47,10 @@ export async function authorizeOperation(
   const options = bucket.access.policy === null ? {} : await conditionOptions(request, operation);
   const authorize = (requiredAction: Action): Promise<Permit> =>
     request.need(versionId === null ? requiredAction : ofVersion(requiredAction), bucket, key, versionId, options);
-  const permit = await authorize(action);
-  if (action !== 's3:GetObjectAttributes') return permit;
-  const readPermit = await authorize('s3:GetObject');
-  return permit.seen === undefined ? readPermit : permit;
+  const authz = await authorize(action);
+  if (action !== 's3:GetObjectAttributes') return authz;
+  const readAuthz = await authorize('s3:GetObject');
+  return authz.seen === undefined ? readAuthz : authz;
 }
 
 async function conditionOptions(request: S3Request, operation: string): Promise<Partial<Asked>> {
@@ -70,8 +70,8 @@ function uploadConditions(request: S3Request, { conditionHeaders, begunMs }: Upl
 
 function deferKeys(request: S3Request, keys: RegExp | undefined): Partial<Asked> {
   if (keys === undefined) return {};
-  const valuesOf: ConditionValues = (key) => (keys.test(key) ? undefined : request.valuesOf(key));
-  return { valuesOf, isProvisional: true };
+  const conditionValues: ConditionValues = (key) => (keys.test(key) ? undefined : request.valuesOf(key));
+  return { valuesOf: conditionValues, isProvisional: true };
 }
 
 /** Returns the headers of CreateMultipartUpload against which the rest of the upload is authorized. */
@@ -83,23 +83,23 @@ export function pickConditionHeaders({ headers }: S3Request): Readonly<Record<st
 /**
  * Authorizes the ACL, tags and Object Lock settings of a new object.
  *
- * @param putPermit - The authorization for s3:PutObject.
+ * @param putAuthz - The authorization for s3:PutObject.
  * @param copiedTags - For CopyObject, the tags of the copy. Its authorization is provisional until they are known.
  * @returns The object's owner and ACL.
  * @throws S3Error AccessDenied, or an error for an invalid ACL.
  */
 export async function authorizeNewObject(
   original: S3Request,
-  putPermit: Permit,
+  putAuthz: Permit,
   bucket: Bucket,
   copiedTags: Tags | null,
 ): Promise<Attributes> {
   const request = copiedTags === null ? original : original.withHeader(TAGS_HEADER, encodeTagQuery(copiedTags));
-  const { key } = putPermit;
-  const permit = copiedTags === null ? putPermit : await request.need('s3:PutObject', bucket, key);
+  const { key } = putAuthz;
+  const authz = copiedTags === null ? putAuthz : await request.need('s3:PutObject', bucket, key);
   const authorize = (action: Action, mode: NonNullable<Asked['mode']> = 'upload-option'): Promise<Permit> =>
     request.need(action, bucket, key, null, { mode });
-  const owner = newObjectOwner(request, permit, bucket);
+  const owner = newObjectOwner(request, authz, bucket);
   const acl: Acl | null = hasAclHeaders(request) ? await parseAclHeaders(request, owner, bucket.owner) : null;
   // Clients send "private" and "bucket-owner-full-control" by default, and neither shares the object.
   if (acl !== null)
@@ -145,8 +145,13 @@ function newObjectOwner(request: S3Request, { source }: Permit, { owner, ownersh
 
 /** Whether the client may also perform `action` on the object version that it has just read. */
 export function isAllowedOnRecord(request: S3Request, bucket: Bucket, record: LiveRecord, action: Action): boolean {
-  const { principal, valuesOf, store, key } = request;
+  const { principal, valuesOf: conditionValues, store, key } = request;
   const versionId = request.query.get('versionId') ?? null;
-  const accessRequest = { principal, valuesOf, versionId, action: versionId === null ? action : ofVersion(action) };
+  const accessRequest = {
+    principal,
+    valuesOf: conditionValues,
+    versionId,
+    action: versionId === null ? action : ofVersion(action),
+  };
   return store.gatekeeper.permitOn(accessRequest, bucket, key, record) !== null;
 }

@@ -52,12 +52,12 @@ function sendConfiguration(
 
 export const createGetHandler =
   (node: (bucket: Bucket) => XmlNode, notFound: readonly [S3Code, string] | null = null): ResourceHandler =>
-  (request, _permit, bucket) =>
+  (request, _authz, bucket) =>
     sendConfiguration(request, node(bucket), notFound);
 
 export const createDeleteHandler =
   (settings: Partial<BucketSettings>): ResourceHandler =>
-  (request, _permit, bucket) =>
+  (request, _authz, bucket) =>
     updateConfiguration(request, bucket, () => settings, 204);
 
 /** The returned change throws MaxMessageLengthExceeded if it grows the settings beyond their limit. */

@@ -55,10 +55,10 @@ export function parseWriteCondition(
 ): { readonly condition: WriteCondition; readonly isMatchWanted: boolean } {
   const precondition = parsePrecondition(request) ?? inherited;
   if (precondition === null) return { condition: NONE, isMatchWanted: false };
-  const { etags, isMatchWanted } = precondition;
-  if (inherited !== null && (inherited.etags !== etags || inherited.isMatchWanted !== isMatchWanted))
+  const { etags, isMatchWanted: isIfMatch } = precondition;
+  if (inherited !== null && (inherited.etags !== etags || inherited.isMatchWanted !== isIfMatch))
     throw new S3Error('InvalidRequest', 'The precondition differs from that of CreateMultipartUpload.');
-  return { condition: etagCondition(etags, isMatchWanted), isMatchWanted };
+  return { condition: etagCondition(etags, isIfMatch), isMatchWanted: isIfMatch };
 }
 
 export function etagCondition(header: string, mustMatch: boolean): WriteCondition {

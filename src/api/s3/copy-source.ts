@@ -70,13 +70,13 @@ export async function openCopySource(request: S3Request): Promise<CopySource> {
   if (bucket === null) throw noSuchBucket(name);
   request.checkExpectedOwner('x-amz-source-expected-bucket-owner', bucket);
   const action = versionId === null ? 's3:GetObject' : 's3:GetObjectVersion';
-  const permit = await request.need(action, bucket, key, versionId);
+  const authz = await request.need(action, bucket, key, versionId);
   const readOptions = {
     consistency: 'linearizable',
     wantBody: true,
     customerKey: customerKey(request, 'copy source'),
   } as const;
-  const found = await request.store.objects.get(permit, readOptions, versionId);
+  const found = await request.store.objects.get(authz, readOptions, versionId);
   if (found.kind === 'unavailable') throw s3ErrorOf(found.code, found.detail);
   if (found.kind === 'absent') {
     if (versionId === null)

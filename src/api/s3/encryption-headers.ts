@@ -69,7 +69,7 @@ export function customerKey(request: S3Request, target: 'object' | 'copy source'
  *
  * @throws S3Error InvalidArgument or NotImplemented.
  */
-export async function newObjectCipher(request: S3Request, permit: Permit, bucket: Bucket): Promise<BodyCipher | null> {
+export async function newObjectCipher(request: S3Request, authz: Permit, bucket: Bucket): Promise<BodyCipher | null> {
   const customer = customerKey(request);
   const sseAlgorithm = request.header(SSE_HEADER);
   if (customer !== null && sseAlgorithm !== null)
@@ -87,7 +87,7 @@ export async function newObjectCipher(request: S3Request, permit: Permit, bucket
     (sseAlgorithm === null
       ? bucket.encryption
       : { keyName: sseAlgorithm === KMS_ALGORITHM ? parseKmsKeyId(keyName ?? '') : null });
-  return keySource === null ? null : await request.store.objects.newCipher(permit, keySource);
+  return keySource === null ? null : await request.store.objects.newCipher(authz, keySource);
 }
 
 /**
@@ -95,9 +95,9 @@ export async function newObjectCipher(request: S3Request, permit: Permit, bucket
  *
  * @throws S3Error InvalidRequest.
  */
-export async function checkCustomerKey(request: S3Request, permit: Permit, record: LiveRecord): Promise<void> {
+export async function checkCustomerKey(request: S3Request, authz: Permit, record: LiveRecord): Promise<void> {
   if (encryptionOf(record)?.customerMd5 === null) return;
-  await request.store.objects.cipherOf(permit, record, customerKey(request));
+  await request.store.objects.cipherOf(authz, record, customerKey(request));
 }
 
 /**

@@ -5,10 +5,10 @@ import { PARTS_MAX, verifyCustomerKey, type Upload } from '../../model/objects/u
 import { customerKey } from './encryption-headers.ts';
 import type { S3Request } from './s3-request.ts';
 
-export function resolvePartCipher(request: S3Request, permit: Permit, upload: Upload): Promise<BodyCipher | null> {
+export function resolvePartCipher(request: S3Request, authz: Permit, upload: Upload): Promise<BodyCipher | null> {
   const key = customerKey(request);
   verifyCustomerKey(upload, key);
-  return request.store.objects.cipherOf(permit, upload, key);
+  return request.store.objects.cipherOf(authz, upload, key);
 }
 
 export function lacksCustomerKey(request: S3Request, upload: Pick<Upload, 'meta'>): boolean {

@@ -64,7 +64,7 @@ export interface ObjectHeaders {
  */
 export async function parseObjectHeaders(
   request: S3Request,
-  permit: Permit,
+  authz: Permit,
   bucket: Bucket,
   tags: Tags | null = null,
 ): Promise<ObjectHeaders> {
@@ -76,7 +76,7 @@ export async function parseObjectHeaders(
     'website-redirect-location': request.header('x-amz-website-redirect-location'),
     'storage-class': storageClass(request),
     tags: tagsText(objectTags),
-    ...(await authorizeNewObject(request, permit, bucket, tags)),
+    ...(await authorizeNewObject(request, authz, bucket, tags)),
     ...parseLockHeaders(request, bucket),
   };
   return {

@@ -46,10 +46,10 @@ export function notFoundError(
       });
 }
 
-export async function findVersion(request: S3Request, permit: Permit): Promise<FoundObject> {
+export async function findVersion(request: S3Request, authz: Permit): Promise<FoundObject> {
   const versionId = parseVersionId(request);
   // Reading metadata does not require the SSE-C key.
-  const found = await request.store.objects.find(permit, versionId);
+  const found = await request.store.objects.find(authz, versionId);
   if (found.kind === 'unavailable') throw s3ErrorOf(found.code, found.detail);
   if (found.kind === 'absent') throw notFoundError(request, found.marker, versionId);
   return found;
@@ -58,16 +58,16 @@ export async function findVersion(request: S3Request, permit: Permit): Promise<F
 /** Updates the attributes of the requested version and sends the response. */
 export async function updateAttributes(
   request: S3Request,
-  permit: Permit,
+  authz: Permit,
   bucket: Bucket,
   change: (record: FoundObject['record']) => Attributes,
   status = 200,
 ): Promise<void> {
   const versionId = parseVersionId(request);
-  const record = await request.store.objects.amend(permit, versionId, change);
+  const record = await request.store.objects.amend(authz, versionId, change);
   if (record === null) {
     // Throws the specific error for a delete marker or a missing version.
-    await findVersion(request, permit);
+    await findVersion(request, authz);
     throw notFoundError(request, null, versionId);
   }
   request.answer(status, versionHeader(bucket.versioning === 'off' ? null : versionIdOf(record)));

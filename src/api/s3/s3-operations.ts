@@ -457,8 +457,11 @@ const SUBRESOURCE_NAME = /^(?!x-|content-|cache-control$|versionId$)[a-z][a-z-]*
 export function findOperation(method: string, address: Address, { headers, query }: RequestInputs): Operation {
   const path = address.bucket === null ? '/' : address.key === null && method !== 'OPTIONS' ? '/BUCKET' : '/BUCKET/KEY';
   const subresources = findSubresources(method, path, query);
-  if (length > 1)
-    throw new S3Error('InvalidArgument', `Conflicting query string parameters: ${slice(0, 2).join(', ')}.`);
+  if (subresources.length > 1)
+    throw new S3Error(
+      'InvalidArgument',
+      `Conflicting query string parameters: ${subresources.slice(0, 2).join(', ')}.`,
+    );
   const target = subresources[0] === undefined ? path : `${path}?${subresources[0]}`;
   const route = `${method} ${target}`;
   const operation =

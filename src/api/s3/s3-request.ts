@@ -148,15 +148,15 @@ export class S3Request {
     versionId: string | null = null,
     options: Partial<Asked> = {},
   ): Promise<Permit> {
-    const { principal, store, valuesOf } = this;
-    const accessRequest = { principal, action, valuesOf, versionId, ...options };
-    const permit = await store.gatekeeper.permit(accessRequest, bucket, key);
-    this.exchange.audit?.recordDecision(permit !== null, action);
-    if (permit === null) throw accessDenied();
+    const { principal, store, valuesOf: conditionValues } = this;
+    const accessRequest = { principal, action, valuesOf: conditionValues, versionId, ...options };
+    const authz = await store.gatekeeper.permit(accessRequest, bucket, key);
+    this.exchange.audit?.recordDecision(authz !== null, action);
+    if (authz === null) throw accessDenied();
     const isAllowed = async (): Promise<boolean> =>
       (await store.gatekeeper.permit(accessRequest, await this.reload(bucket), key)) !== null;
     recheckInFlight(this.req, action, isAllowed);
-    return permit;
+    return authz;
   }
 
   /**
@@ -338,4 +338,5 @@ export function decodeText(encoded: string): string {
   }
 }
 
-export type ResourceHandler = (request: S3Request, permit: Permit, bucket: Bucket) => Promise<void>;
+/** Handles an operation that has been authorized on a bucket or object. */
+export type ResourceHandler = (request: S3Request, authz: Permit, bucket: Bucket) => Promise<void>;

@@ -101,18 +101,18 @@ export class S3Routes {
     const request = rawRequest.restrictTo(operation, encodedQuery);
     request.checkExpectedOwner('x-amz-expected-bucket-owner', bucket);
     if (handler.scope === 'body') return await handler.handle(request, bucket);
-    const permit = await authorizeOperation(request, operation.name, handler.action, bucket);
-    await handler.handle(request, permit, bucket);
+    const authz = await authorizeOperation(request, operation.name, handler.action, bucket);
+    await handler.handle(request, authz, bucket);
   }
 }
 
 async function authorizeServiceAction(
-  { exchange, store, principal, valuesOf }: S3Request,
+  { exchange, store, principal, valuesOf: conditionValues }: S3Request,
   action: Action,
 ): Promise<void> {
-  const permit = await store.gatekeeper.permit({ principal, action, valuesOf }, null, null);
-  exchange.audit?.recordDecision(permit !== null, action);
-  if (permit === null) throw accessDenied();
+  const authz = await store.gatekeeper.permit({ principal, action, valuesOf: conditionValues }, null, null);
+  exchange.audit?.recordDecision(authz !== null, action);
+  if (authz === null) throw accessDenied();
 }
 
 function sendRejection(exchange: Exchange, rejection: Refusal | 'overload'): void {

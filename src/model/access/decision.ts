@@ -186,17 +186,17 @@ function decideByAcl(request: AccessRequest, settings: BucketAccess): Decision {
 
 /** Whether the bucket's policy or ACL admits some upload of this key by the principal. */
 function mayWriteWithoutGrant(request: AccessRequest, settings: BucketAccess): boolean {
-  const valuesOf: ConditionValues = (key) => (key.startsWith('s3:') ? undefined : request.valuesOf(key));
-  const upload = { ...request, action: 's3:PutObject', valuesOf, isProvisional: true } as const;
+  const conditionValues: ConditionValues = (key) => (key.startsWith('s3:') ? undefined : request.valuesOf(key));
+  const upload = { ...request, action: 's3:PutObject', valuesOf: conditionValues, isProvisional: true } as const;
   if (evaluateBucketPolicy(upload) === 'allow' && !isPolicyRestricted(settings)) return true;
   return decideByAcl(upload, settings).kind === 'granted';
 }
 
 /** A grant covers every key under its prefix, and listings that are confined to that prefix. */
 function hasGrant(request: AccessRequest): boolean {
-  const { principal, action, bucket, key, valuesOf } = request;
+  const { principal, action, bucket, key, valuesOf: conditionValues } = request;
   if (principal.kind !== 'user') return false;
-  const keyOrPrefix = key ?? (LISTINGS.includes(action) ? (valuesOf('s3:prefix')?.[0] ?? '') : '');
+  const keyOrPrefix = key ?? (LISTINGS.includes(action) ? (conditionValues('s3:prefix')?.[0] ?? '') : '');
   const resource = bucket === null ? keyOrPrefix : `${bucket}/${keyOrPrefix}`;
   const covers = (permission: Right): boolean =>
     permission === 'backup' ? isBackupAction(request) : permission === rightFor(action);

@@ -160,8 +160,8 @@ function parseStatement(value: unknown, context: Context): Statement | null {
 }
 
 function parsePrincipals(value: unknown, isDeny: boolean, { isStored }: Context): readonly string[] {
-  const { AWS: aws, CanonicalUser: canonical, ...others } = isObject(value) ? value : { AWS: value };
-  const [otherType] = Object.keys(others);
+  const { AWS: aws, CanonicalUser: canonical, ...otherTypes } = isObject(value) ? value : { AWS: value };
+  const [otherType] = Object.keys(otherTypes);
   if (otherType !== undefined && !isStored) fail(`Unsupported Principal type "${otherType}".`);
   const rawValues = [aws, canonical].flatMap((list) => toStrings(list) ?? fail('Invalid Principal.'));
   if (rawValues.length === 0) fail('A Statement needs a Principal.');

@@ -109,12 +109,12 @@ class Evaluation implements MatchContext {
 
 /** A key that does not apply to the action has no value, so an ignored header or parameter cannot satisfy it. */
 function requestValues(request: PolicyRequest, key: string): readonly string[] | undefined {
-  const { principal, action, partOf, valuesOf } = request;
+  const { principal, action, partOf, valuesOf: conditionValues } = request;
   const name = nameOf(principal);
   if (key === 'aws:username') return name === null ? [] : [name];
   if (key === 'aws:userid') return [canonicalIdOf(principal) ?? 'anonymous'];
   if (key === 'aws:PrincipalType') return [name === null ? 'Anonymous' : 'User'];
-  return appliesTo(key, partOf ?? action) ? valuesOf(key) : [];
+  return appliesTo(key, partOf ?? action) ? conditionValues(key) : [];
 }
 
 /** A policy is public unless every Allow is limited to fixed users or to narrow IP ranges. */

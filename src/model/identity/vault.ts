@@ -74,8 +74,8 @@ export class Vault {
       const document = await documents.read(VAULT_NAME);
       if (document === null) {
         const key = Buffer.from(random.hex(KEY_BYTES), 'hex');
-        const ciphertext = encryptGcm(activeKey, key, VAULT_NAME, random).toString('base64');
-        if (await documents.write(VAULT_NAME, { key: ciphertext }, { kind: 'absent' })) return key;
+        const wrappedKey = encryptGcm(activeKey, key, VAULT_NAME, random).toString('base64');
+        if (await documents.write(VAULT_NAME, { key: wrappedKey }, { kind: 'absent' })) return key;
         continue;
       }
       const wrappedKey = Buffer.from(String((document.value as { readonly key?: unknown }).key), 'base64');

@@ -1,6 +1,7 @@
 /**
- * What S3 keeps of an object beside its body and the user's metadata: ETag, headers, tags, access list. It stands in
- * the record's metadata under names that begin with "!", which no client can send, so the format of records stays.
+ * System metadata of an object: ETag, headers, tags, ACL and internal state. Attributes are stored in the record's
+ * metadata under names that start with "!", which clients cannot use. All attribute names are part of the stored
+ * format.
  */
 import { ballotWallMs } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalogue.ts';
@@ -9,7 +10,7 @@ import type { Meta } from '../../common/domain/object-operation.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 
 export type AttributeName =
-  /** MD5 in hex; with "-N" of one in N parts. */
+  /** Hex MD5. A multipart object with N parts has the suffix "-N". */
   | 'etag'
   | 'cache-control'
   | 'content-disposition'
@@ -20,35 +21,35 @@ export type AttributeName =
   | 'storage-class'
   /** ALGORITHM:FULL_OBJECT|COMPOSITE:base64 */
   | 'checksum'
-  /** JSON: [name, value] each. */
+  /** A JSON array of [key, value] pairs. */
   | 'tags'
   | 'owner'
   /** The owner is a writer admitted by the bucket's ACL or policy. */
   | 'writer-owned'
   /** JSON: an Acl. */
   | 'acl'
-  /** Milliseconds since 1970, where the record is newer than the object. */
+  /** Last-modified time in Unix milliseconds, if the record was rewritten after the object was created. */
   | 'modified'
-  /** The body is in parts (parts.ts): id of the upload, and bytes in all. */
+  /** For a multipart object (parts.ts): the manifest ID, and the total size in bytes. */
   | 'parts'
   | 'size'
-  /** Of a part: name of the upload's register. */
+  /** For a part: the register name of its multipart upload. */
   | 'upload'
-  /** Id of the version, where it isn't that of the record. */
+  /** The version ID, if it is not derived from the record's ballot. */
   | 'version'
-  /** The record's own version is the id. */
+  /** The version ID is derived from the record's ballot. */
   | 'versioned'
-  /** Clock of the write that made the version, where it has no id and the record is newer. */
+  /** For a null version whose record was rewritten: the HLC timestamp of the original write. */
   | 'clock'
-  /** Of a filed version: clock of the record that it was copied from. */
+  /** For a noncurrent version: the HLC timestamp of the record that it was copied from. */
   | 'filed'
-  /** Of a filed version: somebody makes it the latest again, or did. */
+  /** For a noncurrent version: it is being, or has been, promoted to current. */
   | 'returning'
   /** The current version is being deleted permanently and can no longer be locked or become noncurrent (R20). */
   | 'ending'
-  /** "marker": there is no object, it was deleted in this version. */
+  /** "marker" for a delete marker. */
   | 'deleted'
-  /** GOVERNANCE or COMPLIANCE, and milliseconds since 1970. */
+  /** GOVERNANCE or COMPLIANCE, and the retain-until date in Unix milliseconds. */
   | 'retention-mode'
   | 'retain-until'
   | 'legal-hold'
@@ -57,25 +58,25 @@ export type AttributeName =
 
 export type Attributes = { readonly [K in AttributeName]?: string | null };
 
-const MARK = '!';
-/** Bytes of all names and values: with them a record still fits the head of a frame. */
-const HEAD_BYTES_MAX = 24 * 1024;
-/** A character takes up to three bytes of UTF-8. */
-const PIECE_CHARACTERS = Math.floor(META_BYTES_MAX / 3);
+const ATTRIBUTE_PREFIX = '!';
+/** Limit on all metadata names and values, so that a record fits in a frame header. */
+const MAX_TOTAL_META_BYTES = 24 * 1024;
+/** A UTF-16 code unit takes up to three bytes of UTF-8. */
+const CHUNK_LENGTH = Math.floor(META_BYTES_MAX / 3);
 
 export function attributeOf({ meta }: Pick<LiveRecord, 'meta'>, name: AttributeName): string | null {
-  const wanted = MARK + name;
+  const storedName = ATTRIBUTE_PREFIX + name;
   let text: string | null = null;
-  // A long text is in several pieces.
-  for (const [field, value] of meta) if (field === wanted) text = text === null ? value : text + value;
+  // A long value is split across several entries.
+  for (const [field, value] of meta) if (field === storedName) text = text === null ? value : text + value;
   return text;
 }
 
 export function isAttributeName(name: string): boolean {
-  return name.startsWith(MARK);
+  return name.startsWith(ATTRIBUTE_PREFIX);
 }
 
-/** What the client gave. */
+/** Returns the user-defined metadata. */
 export function userMeta({ meta }: Pick<LiveRecord, 'meta'>): Meta {
   return meta.some(([name]) => isAttributeName(name)) ? meta.filter(([name]) => !isAttributeName(name)) : meta;
 }
@@ -90,27 +91,27 @@ export function attributesMeta(attributes: Attributes): Meta {
   for (const name in attributes) {
     const text = attributes[name as AttributeName] ?? null;
     if (text === null) continue;
-    for (const piece of pieces(text)) meta.push([MARK + name, piece]);
+    for (const chunk of chunks(text)) meta.push([ATTRIBUTE_PREFIX + name, chunk]);
   }
   return meta;
 }
 
-/** At least one; no character is cut in two. */
-function pieces(text: string): readonly string[] {
-  const found: string[] = [];
+/** Splits a value into one or more chunks without breaking a surrogate pair. */
+function chunks(text: string): readonly string[] {
+  const parts: string[] = [];
   let at = 0;
   do {
-    let end = Math.min(at + PIECE_CHARACTERS, text.length);
+    let end = Math.min(at + CHUNK_LENGTH, text.length);
     if (end < text.length && !text.slice(at, end).isWellFormed()) end--;
-    found.push(text.slice(at, end));
+    parts.push(text.slice(at, end));
     at = end;
   } while (at < text.length);
-  return found;
+  return parts;
 }
 
-/** The record's metadata with these attributes in place of those of the same names. */
+/** Returns the record's metadata with these attributes replaced. A null value removes the attribute. */
 export function amendedMeta({ meta }: Pick<LiveRecord, 'meta'>, attributes: Attributes): Meta {
-  const replaced = Object.keys(attributes).map((name) => MARK + name);
+  const replaced = Object.keys(attributes).map((name) => ATTRIBUTE_PREFIX + name);
   return [...meta.filter(([name]) => !replaced.includes(name)), ...attributesMeta(attributes)];
 }
 
@@ -122,7 +123,7 @@ export function etagOf(record: LiveRecord): string {
   return attributeOf(record, 'etag') ?? `${(attributeOf(record, 'parts') ?? record.body.sha256).slice(0, 32)}-1`;
 }
 
-/** Bytes of the object, also where its body is in parts. */
+/** Returns the object size in bytes. For a multipart object this is the total of its parts. */
 export function sizeOf(record: LiveRecord): number {
   const size = record.body.size === 0 ? attributeOf(record, 'size') : null;
   return size === null ? record.body.size : Number(size);
@@ -134,20 +135,21 @@ export function modifiedMs(record: LiveRecord): number {
 }
 
 /**
- * No replica could take a record with more: its write would be tried until its time is up, and hold up others.
- * DHT_ERR_REQUEST_INVALID.
+ * Rejects metadata that no replica would accept. Such a write would be retried until its deadline and block others.
+ *
+ * @throws DhtError DHT_ERR_REQUEST_INVALID.
  */
 export function checkHead({ contentType, meta }: Pick<LiveRecord, 'contentType' | 'meta'>): void {
   const bytes = meta.flat().map((text) => Buffer.byteLength(text));
   const isTooLong =
     Buffer.byteLength(contentType) > CONTENT_TYPE_BYTES_MAX ||
     bytes.some((count) => count > META_BYTES_MAX) ||
-    bytes.reduce((sum, count) => sum + count, 0) > HEAD_BYTES_MAX;
+    bytes.reduce((sum, count) => sum + count, 0) > MAX_TOTAL_META_BYTES;
   if (isTooLong)
     throw new DhtError(
       'DHT_ERR_REQUEST_INVALID',
-      `The object's headers, tags and access list are too long: a content type may have ${CONTENT_TYPE_BYTES_MAX} ` +
-        `bytes, one value ${META_BYTES_MAX}, all together ${HEAD_BYTES_MAX}.`,
+      `The object's headers, tags and ACL are too large (limits: ${CONTENT_TYPE_BYTES_MAX} bytes for the ` +
+        `content type, ${META_BYTES_MAX} per value, ${MAX_TOTAL_META_BYTES} in total).`,
     );
 }
 

@@ -1,7 +1,8 @@
-/** A bucket's settings, as they are kept in the ring. */
+/** Bucket settings. Their property names are part of the stored format. */
+import { LRUCache } from 'lru-cache';
 import type { Acl } from '../access/acl.ts';
 import type { BucketAccess, PublicAccessBlock } from '../access/decision.ts';
-import { storedPolicy, type PrincipalIds } from '../access/policy.ts';
+import { storedPolicy, type Policy, type PrincipalIds } from '../access/policy.ts';
 import type { Document } from '../documents/documents.ts';
 import type { Tags } from './attributes.ts';
 import type { ServiceKey } from './encryption.ts';
@@ -19,7 +20,7 @@ export interface CorsRule {
 export type RetentionMode = 'GOVERNANCE' | 'COMPLIANCE';
 
 export interface ObjectLock {
-  /** What new objects get; null: nothing. */
+  /** The default retention for new objects, or null for none. */
   readonly default: {
     readonly mode: RetentionMode;
     readonly unit: 'Days' | 'Years';
@@ -32,35 +33,35 @@ export type ObjectOwnership = (typeof OBJECT_OWNERSHIPS)[number];
 
 export interface Amount {
   readonly bytes: number;
-  /** Earlier versions count too. */
+  /** Includes noncurrent versions. */
   readonly objects: number;
 }
 
 export interface Usage extends Amount {
-  /** Milliseconds since 1970. */
+  /** When usage was measured, in Unix milliseconds. */
   readonly countedMs: number;
 }
 
-/** Null: no limit. */
+/** A null limit means unlimited. */
 export interface QuotaLimits {
   readonly bytes: number | null;
   readonly objects: number | null;
 }
 
 export interface Quota extends QuotaLimits {
-  /** Null: nobody has counted yet. */
+  /** Null until usage is first measured. */
   readonly used: Usage | null;
 }
 
 export interface BucketSettings {
-  /** closing: somebody is deleting it and looks whether it is empty. */
+  /** `closing`: a DeleteBucket is checking that the bucket is empty. */
   readonly state: 'open' | 'closing';
   readonly owner: string;
-  /** Null: none was given, so the owner alone has access. */
+  /** Null if no ACL was set, in which case only the owner has access. */
   readonly acl: Acl | null;
-  /** Null: none was given, which is the same as ObjectWriter. */
+  /** Null if not set, which is equivalent to ObjectWriter. */
   readonly ownership: ObjectOwnership | null;
-  /** As it was given when the bucket was made. */
+  /** The LocationConstraint of CreateBucket. */
   readonly location: string | null;
   readonly versioning: 'off' | 'enabled' | 'suspended';
   readonly policy: string | null;
@@ -72,11 +73,11 @@ export interface BucketSettings {
   /** TransitionDefaultMinimumObjectSize. There are no transitions, so it is only read back. */
   readonly transitionMinimumSize?: string;
   readonly tags: Tags;
-  /** Null: objects can't be locked, and never will be. */
+  /** Null if Object Lock is not enabled. */
   readonly objectLock: ObjectLock | null;
-  /** What new objects are encrypted with; null: nothing, unless they ask for it. */
+  /** Default encryption for new objects, or null for none. */
   readonly encryption: (ServiceKey & { readonly isBucketKeyEnabled?: boolean }) | null;
-  /** Null: it may hold any amount. */
+  /** Null if the bucket has no quota. */
   readonly quota: Quota | null;
 }
 
@@ -105,11 +106,14 @@ export function newBucket(owner: string): BucketSettings {
   };
 }
 
-/** Text of all policies that stay parsed. Parsed, a character takes up to 100 bytes of heap. */
-const PARSED_POLICY_CHARACTERS_MAX = 512 * 1024;
-/** Oldest first. Kept outside the buckets, so that neither cached buckets nor requests in flight retain a policy. */
-const parsedPolicies = new Map<PolicySource, BucketAccess['policy']>();
-let parsedCharacters = 0;
+/** Total source length of the cached policies. Parsed, one character takes up to 100 bytes of heap. */
+const MAX_CACHED_POLICY_LENGTH = 512 * 1024;
+/** Kept outside the buckets, so that neither cached buckets nor requests in flight retain a parsed policy. */
+const parsedPolicies = new LRUCache<PolicySource, Policy>({
+  maxSize: MAX_CACHED_POLICY_LENGTH,
+  sizeCalculation: (_policy, { text }) => text.length || 1,
+  memoMethod: ({ text, bucket, principalIds }) => storedPolicy(text, bucket, principalIds),
+});
 
 interface PolicySource {
   readonly text: string;
@@ -117,22 +121,8 @@ interface PolicySource {
   readonly principalIds: BucketSettings['policyPrincipalIds'];
 }
 
-function loadPolicy(source: PolicySource): BucketAccess['policy'] {
-  const cached = parsedPolicies.get(source);
-  if (cached !== undefined) return cached;
-  const policy = storedPolicy(source.text, source.bucket, source.principalIds);
-  parsedPolicies.set(source, policy);
-  parsedCharacters += source.text.length;
-  for (const oldest of parsedPolicies.keys()) {
-    if (parsedCharacters <= PARSED_POLICY_CHARACTERS_MAX) break;
-    parsedPolicies.delete(oldest);
-    parsedCharacters -= oldest.text.length;
-  }
-  return policy;
-}
-
 export function bucketOf(name: string, { value, createdMs }: Omit<Document, 'byteCount'>): Bucket {
-  // Settings that a later version added have their defaults in older documents.
+  // Apply defaults for settings that older documents lack.
   const settings = { ...newBucket(''), ...(value as BucketSettings) };
   const { owner, acl, ownership, publicAccessBlock } = settings;
   const { policy: text, policyPrincipalIds: principalIds } = settings;
@@ -144,7 +134,7 @@ export function bucketOf(name: string, { value, createdMs }: Omit<Document, 'byt
     owner,
     acl: acl ?? [],
     get policy() {
-      return source === null ? null : loadPolicy(source);
+      return source === null ? null : parsedPolicies.memo(source);
     },
     publicAccessBlock,
     hasAcls,
@@ -156,12 +146,12 @@ export function bucketOf(name: string, { value, createdMs }: Omit<Document, 'byt
 const NAME = /^[a-z0-9](?:[a-z0-9.-]{1,61})[a-z0-9]$/;
 const IP_ADDRESS = /^\d+\.\d+\.\d+\.\d+$/;
 
-/** Whether S3 allows the name: it has to be a host name too. */
+/** Whether the name follows the S3 bucket naming rules, which make it a valid host name. */
 export function isBucketName(name: string): boolean {
   return NAME.test(name) && !IP_ADDRESS.test(name) && !/\.\.|\.-|-\./.test(name);
 }
 
-/** The bucket and the key that make the name; null: it is in none. */
+/** Splits "bucket/key". Returns null if the name does not have that form. */
 export function splitName(name: string): { readonly bucket: string; readonly key: string } | null {
   const at = name.indexOf('/');
   if (at < 0 || at === name.length - 1) return null;

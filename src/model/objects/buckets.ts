@@ -1,14 +1,13 @@
 /**
- * Buckets: made, changed, listed and deleted. Nothing in the ring spans names, so deleting takes care of writes that
- * are under way elsewhere:
+ * Creates, updates, lists and deletes buckets. There are no multi-key transactions, so DeleteBucket uses a state
+ * machine to handle writes in flight on other nodes:
  *
- *   open --delete--> closing --it is empty--> gone
- *     ^                 |
- *     '--it isn't-------'
+ *   open --DeleteBucket--> closing --empty--> deleted
+ *     ^                       |
+ *     '------not empty--------'
  *
- * Whoever wrote an object looks at the bucket again afterwards (`confirm`): while it is open, the object will be seen
- * by anybody who closes it later; once it is gone, the writer takes the object back. Writes of the same moment share
- * one look.
+ * A writer rereads the bucket after each write (`confirmExists`). If it is open, any later DeleteBucket will find the
+ * object. If it is deleted, the writer rolls the object back. Concurrent writes share one read.
  */
 import { canonicalIdOf, isOwner, type Principal } from '../access/principal.ts';
 import type { ObjectService } from '../../common/domain/object-operation.ts';
@@ -27,18 +26,18 @@ export interface BucketsDeps {
   readonly documents: Documents;
   readonly objects: Pick<ObjectService, 'list'>;
   readonly clock: Clock;
-  /** Whether the ring has no other node. */
+  /** Whether this is the only node in the cluster. */
   readonly isAlone: () => boolean;
 }
 
-/** A name means whichever bucket has it now. A bucket means that one, and not a later bucket of the same name. */
+/** A name refers to whichever bucket currently has it. A `Bucket` never refers to a later bucket of the same name. */
 export type BucketTarget = string | Pick<Bucket, 'name' | 'createdMs'>;
 
-/** Milliseconds between two looks at a bucket that somebody is deleting, and until it counts as abandoned. */
+/** How often a writer polls a closing bucket, and how long until the deletion counts as abandoned. */
 const CLOSING_POLL_MS = 50;
-const CLOSING_MS_MAX = 10_000;
+const CLOSING_TIMEOUT_MS = 10_000;
 /** Concurrent listings of all buckets. Each holds every name. */
-const LISTINGS_MAX = 4;
+const LISTING_CONCURRENCY = 4;
 const READ_CONCURRENCY = 32;
 /** Milliseconds for which a scan of buckets may block the event loop. */
 const SCAN_SLICE_MS = 10;
@@ -47,22 +46,26 @@ export class Buckets {
   readonly #listings: FairSemaphore;
   readonly #deps: BucketsDeps;
   readonly #cache: DocumentCache<Bucket>;
-  /** Looks that have not begun yet, by bucket. */
-  readonly #confirming = new Map<string, Promise<boolean>>();
-  readonly #looking = new Map<string, Promise<boolean>>();
+  /** Existence checks that have not started yet, by bucket. */
+  readonly #queuedChecks = new Map<string, Promise<boolean>>();
+  readonly #runningChecks = new Map<string, Promise<boolean>>();
 
   constructor(deps: BucketsDeps) {
     this.#deps = deps;
-    this.#listings = new FairSemaphore(deps.clock, LISTINGS_MAX);
+    this.#listings = new FairSemaphore(deps.clock, LISTING_CONCURRENCY);
     this.#cache = new DocumentCache(deps.documents, deps.clock, parseBucket);
   }
 
-  /** Null: there is none. May be some seconds old. Rejects with a DhtError when the ring can't tell. */
+  /**
+   * Returns the cached bucket, which may be a few seconds stale, or null.
+   *
+   * @throws DhtError if no quorum is available.
+   */
   async find(name: string): Promise<Bucket | null> {
     return isBucketName(name) ? await this.#cache.get(BUCKET_PREFIX + name) : null;
   }
 
-  /** The same, as it is now. */
+  /** Like `find`, but bypasses the cache. */
   async findNow(name: string): Promise<Bucket | null> {
     this.#cache.forget(BUCKET_PREFIX + name);
     return await this.find(name);
@@ -120,26 +123,31 @@ export class Buckets {
   }
 
   /**
-   * `mayAdopt`: also over objects that are there already, which somebody stored over /v1. BucketAlreadyExists,
-   * BucketAlreadyOwnedByYou, InvalidBucketName.
+   * Creates a bucket.
+   *
+   * @param mayAdopt - Whether the bucket may take over objects that /v1 has already stored under its name.
+   * @throws S3Error BucketAlreadyExists, BucketAlreadyOwnedByYou or InvalidBucketName.
    */
   async create(name: string, settings: Partial<BucketSettings> & { owner: string }, mayAdopt: boolean): Promise<void> {
     if (!isBucketName(name))
-      throw new S3Error('InvalidBucketName', 'A bucket has 3 to 63 lower-case letters, digits, dots and dashes.');
+      throw new S3Error(
+        'InvalidBucketName',
+        'A bucket name must have 3 to 63 characters: lowercase letters, digits, dots and hyphens.',
+      );
     const { documents } = this.#deps;
     const existing = await documents.read(BUCKET_PREFIX + name);
     if (existing === null && !mayAdopt && !(await this.#isEmpty(name)))
       throw new S3Error(
         'BucketAlreadyExists',
-        `Objects below ${name}/ exist without a bucket; only an operator can make the bucket over them.`,
+        `Objects already exist under ${name}/. Only an administrator can create a bucket over them.`,
       );
     const isCreated = existing === null && (await this.#insert(name, { ...newBucket(settings.owner), ...settings }));
     this.#cache.forget(BUCKET_PREFIX + name);
     if (isCreated) return;
     const other = await this.find(name);
     throw other?.owner === settings.owner
-      ? new S3Error('BucketAlreadyOwnedByYou', 'You have a bucket of this name already.')
-      : new S3Error('BucketAlreadyExists', 'Somebody has a bucket of this name already.');
+      ? new S3Error('BucketAlreadyOwnedByYou', 'You already own a bucket with this name.')
+      : new S3Error('BucketAlreadyExists', 'The requested bucket name is not available.');
   }
 
   /** Returns false if the bucket exists. */
@@ -149,7 +157,7 @@ export class Buckets {
     if (await documents.write(register, { name, ...settings }, { kind: 'unused' })) return true;
     if ((await documents.read(register)) !== null) return false;
     // Other nodes may still cache a deleted bucket of this name, and would apply its owner and settings to this one.
-    await this.#untilKnown();
+    await this.#waitForCacheExpiry();
     return await documents.write(register, { name, ...settings }, { kind: 'absent' });
   }
 
@@ -160,7 +168,7 @@ export class Buckets {
    * @throws S3Error NoSuchBucket.
    */
   async update(target: BucketTarget, change: (bucket: Bucket) => Partial<BucketSettings> | null): Promise<void> {
-    const name = nameOf(target);
+    const name = getTargetName(target);
     const changed = await this.#deps.documents.change(BUCKET_PREFIX + name, (document) => {
       if (typeof target !== 'string' && document.createdMs !== target.createdMs) throw noSuchBucket(name);
       const settings = change(parseBucket(document));
@@ -173,11 +181,11 @@ export class Buckets {
   /** Like `update`, but returns only after the previous settings have expired from every node's cache. */
   async updateEverywhere(target: BucketTarget, change: (bucket: Bucket) => Partial<BucketSettings>): Promise<void> {
     await this.update(target, change);
-    await this.#untilKnown();
+    await this.#waitForCacheExpiry();
   }
 
-  /** Until every node has what was changed. */
-  async #untilKnown(): Promise<void> {
+  /** Waits until every node's cached settings have expired. */
+  async #waitForCacheExpiry(): Promise<void> {
     if (this.#deps.isAlone()) return;
     await new Promise<void>((resolve) => {
       this.#deps.clock.after(SETTINGS_CACHE.oldMs, resolve);
@@ -192,43 +200,46 @@ export class Buckets {
    * @see docs/internals/protocol.md#r17
    */
   async delete(target: BucketTarget): Promise<void> {
-    const name = nameOf(target);
+    const name = getTargetName(target);
     const register = BUCKET_PREFIX + name;
     const { documents } = this.#deps;
     await this.update(target, () => ({ state: 'closing' }));
     const closing = await documents.read(register);
     if (closing === null) throw noSuchBucket(name);
     // Writes to a reopened bucket are acknowledged, and the listing below could miss them.
-    if (parseBucket(closing).state !== 'closing') throw changedMeanwhile();
+    if (parseBucket(closing).state !== 'closing') throw concurrentChangeError();
     try {
       if (!(await this.#isEmpty(name)))
-        throw new S3Error('BucketNotEmpty', 'The bucket still has objects or versions of them.');
+        throw new S3Error(
+          'BucketNotEmpty',
+          'The bucket you tried to delete is not empty. Delete all objects and versions first.',
+        );
     } catch (error) {
       await this.#reopen(name);
       throw error;
     }
-    const isGone = await documents.remove(register, { kind: 'version', versions: [closing.version] });
+    const isDeleted = await documents.remove(register, { kind: 'version', versions: [closing.version] });
     this.#cache.forget(register);
-    if (!isGone) throw changedMeanwhile();
+    if (!isDeleted) throw concurrentChangeError();
   }
 
-  /** Whether the bucket is there after a write that is over now. */
+  /** Returns whether the bucket still exists, from a read that starts after this call. Call it after a write. */
   confirm(name: string): Promise<boolean> {
-    const next = this.#confirming.get(name);
+    const next = this.#queuedChecks.get(name);
     if (next !== undefined) return next;
-    const before = this.#looking.get(name) ?? Promise.resolve(true);
-    const looking = before
+    const previous = this.#runningChecks.get(name) ?? Promise.resolve(true);
+    const check = previous
       .catch(() => true)
       .then(() => {
-        this.#confirming.delete(name);
-        this.#looking.set(name, looking);
+        this.#queuedChecks.delete(name);
+        this.#runningChecks.set(name, check);
         return this.#isOpen(name);
       })
       .finally(() => {
-        if (this.#looking.get(name) === looking) this.#looking.delete(name);
+        if (this.#runningChecks.get(name) === check) this.#runningChecks.delete(name);
       });
-    this.#confirming.set(name, looking);
-    return looking;
+    this.#queuedChecks.set(name, check);
+    return check;
   }
 
   async #isOpen(name: string): Promise<boolean> {
@@ -238,7 +249,7 @@ export class Buckets {
       if (document === null) return false;
       if (parseBucket(document).state === 'open') return true;
       // The DeleteBucket has crashed or is slow. The bucket now holds an object, so it must stay.
-      if (waitedMs >= CLOSING_MS_MAX) return await this.#reopen(name);
+      if (waitedMs >= CLOSING_TIMEOUT_MS) return await this.#reopen(name);
       await new Promise<void>((resolve) => {
         clock.after(CLOSING_POLL_MS, resolve);
       });
@@ -264,7 +275,7 @@ export class Buckets {
   }
 }
 
-function nameOf(target: BucketTarget): string {
+function getTargetName(target: BucketTarget): string {
   return typeof target === 'string' ? target : target.name;
 }
 
@@ -272,8 +283,8 @@ export function noSuchBucket(name: string): S3Error {
   return new S3Error('NoSuchBucket', 'The specified bucket does not exist', { details: { BucketName: name } });
 }
 
-function changedMeanwhile(): S3Error {
-  return new S3Error('OperationAborted', 'Somebody changed the bucket at the same time; try again.');
+function concurrentChangeError(): S3Error {
+  return new S3Error('OperationAborted', 'The bucket was modified concurrently. Try again.');
 }
 
 function parseBucket(document: Document): Bucket {

@@ -1,10 +1,10 @@
-/** Checksums that clients give or ask for. Source: [S3] "Checking object integrity". */
+/** Object checksums. Source: [S3] "Checking object integrity". */
 import { createHash, hash } from 'node:crypto';
 import { createCrc, joinCrcs, type CrcAlgorithm } from '../../common/encoding/crc.ts';
 
 export const CHECKSUM_ALGORITHMS = ['CRC32', 'CRC32C', 'CRC64NVME', 'MD5', 'SHA1', 'SHA256', 'SHA512'] as const;
 export type ChecksumAlgorithm = (typeof CHECKSUM_ALGORITHMS)[number];
-/** FULL_OBJECT: of all bytes. COMPOSITE: of the checksums of the parts. */
+/** FULL_OBJECT covers the object's bytes. COMPOSITE is a checksum of the part checksums. */
 export type ChecksumType = 'FULL_OBJECT' | 'COMPOSITE';
 
 export interface ChecksumValue {
@@ -40,13 +40,13 @@ export function startChecksum(algorithm: ChecksumAlgorithm): RunningChecksum {
   return isCrc(algorithm) ? createCrc(algorithm) : createHash(algorithm.toLowerCase());
 }
 
-/** Whether the text is the base64 of a checksum of this kind. */
+/** Whether the text is a well-formed base64 checksum for the algorithm. */
 export function isChecksum(algorithm: ChecksumAlgorithm, text: string): boolean {
   const bytes = Buffer.from(text, 'base64');
   return bytes.length === DIGEST_BYTES[algorithm] && bytes.toString('base64') === text;
 }
 
-/** Of an object in parts, out of theirs. */
+/** Computes the checksum of a multipart object from its part checksums. */
 export function joinedChecksum(
   algorithm: ChecksumAlgorithm,
   type: ChecksumType,
@@ -56,12 +56,12 @@ export function joinedChecksum(
     const sums = parts.map(({ checksum, size }) => ({ sum: Buffer.from(checksum, 'base64'), length: size }));
     return { algorithm, type, value: joinCrcs(algorithm, sums).toString('base64') };
   }
-  const running = startChecksum(algorithm);
-  for (const { checksum } of parts) running.update(Buffer.from(checksum, 'base64'));
-  return { algorithm, type: 'COMPOSITE', value: `${running.digest().toString('base64')}-${parts.length}` };
+  const hasher = startChecksum(algorithm);
+  for (const { checksum } of parts) hasher.update(Buffer.from(checksum, 'base64'));
+  return { algorithm, type: 'COMPOSITE', value: `${hasher.digest().toString('base64')}-${parts.length}` };
 }
 
-/** MD5 of the parts' MD5s, as S3 makes the ETag of an object in parts. */
+/** Computes the ETag of a multipart object: the MD5 of the parts' MD5s, with the suffix "-N". */
 export function joinedEtag(etags: readonly string[]): string {
   return `${hash('md5', Buffer.from(etags.join(''), 'hex'), 'hex')}-${etags.length}`;
 }

@@ -1,7 +1,7 @@
 /**
- * Bodies that are encrypted before they reach the replicas: with a key that the client sends each time and that is kept
- * nowhere, or with one of the service, which lies sealed beside the object. AES-256 in counter mode: the length stays,
- * and reading can begin anywhere. That nothing was changed is shown by the checksums that every body has.
+ * Server-side encryption, applied before data reaches the replicas. An SSE-C key arrives with each request and is never
+ * stored. An SSE-S3 or SSE-KMS data key is stored, wrapped, in the object's metadata. AES-256-CTR preserves length and
+ * allows range reads; integrity relies on the body checksums.
  * Source: [S3] "Protecting data with server-side encryption".
  */
 import { createCipheriv, createDecipheriv, createHash, hash } from 'node:crypto';
@@ -15,38 +15,38 @@ export const KEY_BYTES = 32;
 const BLOCK_BYTES = 16;
 const ALGORITHM = 'aes-256-ctr';
 
-/** Seals keys of the service: nobody can open them without the cluster secret. */
+/** Wraps and unwraps data keys. Requires the cluster secret. */
 export interface Sealer {
-  seal(text: string, about: string): Promise<string>;
-  open(sealed: string, about: string): Promise<string>;
+  seal(text: string, context: string): Promise<string>;
+  open(ciphertext: string, context: string): Promise<string>;
 }
 
-/** As it stands beside the object. */
+/** The encryption metadata that is stored with an object. */
 export interface Encryption {
-  /** Base64 of the MD5 of the client's key; null: it is the service's. */
+  /** Base64 MD5 of the SSE-C key; null for a server-managed key. */
   readonly customerMd5: string | null;
-  /** The service's key, sealed; null: it is the client's. */
+  /** The wrapped data key; null for SSE-C. This is the stored field name. */
   readonly sealedKey: string | null;
-  /** The name under which the service's key was asked for; null: it has none. */
+  /** The KMS key ID; null unless the object uses SSE-KMS. */
   readonly keyName?: string | null;
-  /** Hex. Never the same for two bodies. */
+  /** The IV in hex, unique to each body. */
   readonly start: string;
 }
 
-/** What encrypts and decrypts one object. */
+/** The data key and encryption metadata of one object. */
 export interface BodyCipher {
   readonly key: Buffer;
   readonly encryption: Encryption;
 }
 
-/** A key that came with a request. */
+/** An SSE-C key from a request. */
 export interface CustomerKey {
   readonly key: Buffer;
   /** Base64. */
   readonly md5: string;
 }
 
-/** A key of the service. `keyName`: an object can only be opened under the name that it was written with; null: any. */
+/** Selects a server-managed key: SSE-KMS with the key ID `keyName`, or SSE-S3 if that is null. */
 export interface ServiceKey {
   readonly keyName: string | null;
 }
@@ -56,47 +56,60 @@ export function encryptionOf(record: Pick<LiveRecord, 'meta'>): Encryption | nul
   return text === null ? null : (JSON.parse(text) as Encryption);
 }
 
-/** `name`: of the object; its sealed key opens no other one. */
+/**
+ * Creates the cipher for a new object.
+ *
+ * @param name - The object's full name, to which the wrapped key is bound.
+ */
 export async function newCipher(
-  wanted: CustomerKey | ServiceKey,
-  sealer: Sealer,
+  keySource: CustomerKey | ServiceKey,
+  keyWrapper: Sealer,
   random: Random,
   name: string,
 ): Promise<BodyCipher> {
   const start = random.hex(BLOCK_BYTES);
-  if ('key' in wanted) return { key: wanted.key, encryption: { customerMd5: wanted.md5, sealedKey: null, start } };
-  const { keyName } = wanted;
+  if ('key' in keySource)
+    return { key: keySource.key, encryption: { customerMd5: keySource.md5, sealedKey: null, start } };
+  const { keyName } = keySource;
   const key = random.hex(KEY_BYTES);
-  const sealedKey = await sealer.seal(key, usageOf(name, keyName));
-  return { key: Buffer.from(key, 'hex'), encryption: { customerMd5: null, sealedKey, keyName, start } };
+  const wrappedKey = await keyWrapper.seal(key, wrappingContext(name, keyName));
+  return { key: Buffer.from(key, 'hex'), encryption: { customerMd5: null, sealedKey: wrappedKey, keyName, start } };
 }
 
-/** The service's key of an object. DhtError: it is another object's, or the cluster secret is another one. */
+/**
+ * Unwraps an object's data key.
+ *
+ * @throws DhtError if it belongs to another object or the cluster secret differs.
+ */
 export async function openKey(
-  sealedKey: string,
+  wrappedKey: string,
   encryption: Encryption,
-  sealer: Sealer,
+  keyWrapper: Sealer,
   name: string,
 ): Promise<BodyCipher> {
-  const key = await sealer.open(sealedKey, usageOf(name, encryption.keyName ?? null));
+  const key = await keyWrapper.open(wrappedKey, wrappingContext(name, encryption.keyName ?? null));
   return { key: Buffer.from(key, 'hex'), encryption };
 }
 
-function usageOf(name: string, keyName: string | null): string {
+function wrappingContext(name: string, keyName: string | null): string {
   return keyName === null ? name : `${keyName}\n${name}`;
 }
 
-/** Where the counter begins: each part of an object has a place of its own. `part`: what tells it apart; null: none. */
-function startOf({ start }: Encryption, part: string | null): Buffer {
+/**
+ * Derives the IV. Each part has its own.
+ *
+ * @param part - The part's unique ID, or null for a single-part object.
+ */
+function deriveIv({ start }: Encryption, part: string | null): Buffer {
   const iv = Buffer.from(start, 'hex');
   return part === null ? iv : hash('sha256', Buffer.concat([iv, Buffer.from(part)]), 'buffer').subarray(0, BLOCK_BYTES);
 }
 
-/** Encrypts a body while it is read; the digest that `verify` gets is that of the plain bytes. */
+/** Encrypts a body as it is read. `verify` still receives the digest of the plaintext. */
 export function encrypted<
   T extends { readonly source: BodySource; readonly verify: (sha256: () => string) => unknown },
 >(request: T, { key, encryption }: BodyCipher, part: string | null): T {
-  const cipher = createCipheriv(ALGORITHM, key, startOf(encryption, part));
+  const cipher = createCipheriv(ALGORITHM, key, deriveIv(encryption, part));
   const plain = createHash('sha256');
   const { source, verify } = request;
   return {
@@ -104,12 +117,12 @@ export function encrypted<
     verify: () => verify(() => plain.copy().digest('hex')),
     source: {
       next: async () => {
-        const piece = await source.next();
-        if (piece === null) return null;
-        plain.update(piece);
-        const sealed = cipher.update(piece);
-        source.free?.(piece);
-        return sealed;
+        const chunk = await source.next();
+        if (chunk === null) return null;
+        plain.update(chunk);
+        const ciphertext = cipher.update(chunk);
+        source.free?.(chunk);
+        return ciphertext;
       },
       free: freeBuffer,
     },
@@ -117,28 +130,28 @@ export function encrypted<
 }
 
 export function encryptedBytes(bytes: Buffer, { key, encryption }: BodyCipher): Buffer {
-  return createCipheriv(ALGORITHM, key, startOf(encryption, null)).update(bytes);
+  return createCipheriv(ALGORITHM, key, deriveIv(encryption, null)).update(bytes);
 }
 
 export function decryptedBytes(bytes: Buffer, { key, encryption }: BodyCipher): Buffer {
-  return createDecipheriv(ALGORITHM, key, startOf(encryption, null)).update(bytes);
+  return createDecipheriv(ALGORITHM, key, deriveIv(encryption, null)).update(bytes);
 }
 
-/** Decrypts what is read from `range.offset` on. */
+/** Decrypts a reader that starts at `range.offset`. */
 export function decrypted(reader: BodyReader, range: ByteRange, cipher: BodyCipher, part: string | null): BodyReader {
   const { key, encryption } = cipher;
   const counter =
-    BigInt(`0x${startOf(encryption, part).toString('hex')}`) + BigInt(Math.floor(range.offset / BLOCK_BYTES));
+    BigInt(`0x${deriveIv(encryption, part).toString('hex')}`) + BigInt(Math.floor(range.offset / BLOCK_BYTES));
   const start = (counter % 2n ** 128n).toString(16).padStart(2 * BLOCK_BYTES, '0');
   const decipher = createDecipheriv(ALGORITHM, key, Buffer.from(start, 'hex'));
-  // The key stream of the block in which the range begins.
+  // Skip the keystream from the start of the block to the start of the range.
   decipher.update(Buffer.alloc(range.offset % BLOCK_BYTES));
   return {
     next: async () => {
-      const piece = await reader.next();
-      if (piece === null) return null;
-      const plain = decipher.update(piece);
-      reader.free?.(piece);
+      const chunk = await reader.next();
+      if (chunk === null) return null;
+      const plain = decipher.update(chunk);
+      reader.free?.(chunk);
       return plain;
     },
     // Left to the garbage collector, the plaintext of many concurrent downloads takes hundreds of MiB.

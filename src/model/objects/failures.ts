@@ -1,4 +1,4 @@
-/** How operations on objects fail, in S3's words. */
+/** Maps internal errors and write failures to S3 errors. */
 import { assertNever } from '../../common/domain/assert.ts';
 import type { ErrorCode } from '../../common/domain/error-catalogue.ts';
 import type { WriteFailure } from '../../common/domain/object-operation.ts';
@@ -28,17 +28,21 @@ export function s3ErrorOf(code: ErrorCode, detail: string): S3Error {
   return new S3Error(CODES[code] ?? 'InternalError', detail);
 }
 
-/** `isMatchWanted`: the condition was one on what is there (If-Match), which fails otherwise where nothing is. */
-export function failedWrite(failure: WriteFailure, isMatchWanted = false): S3Error {
+/**
+ * Converts a write failure.
+ *
+ * @param isIfMatch - The condition was If-Match, so a missing object is NoSuchKey.
+ */
+export function failedWrite(failure: WriteFailure, isIfMatch = false): S3Error {
   switch (failure.kind) {
     case 'precondition-failed':
-      return isMatchWanted && failure.current === null
-        ? new S3Error('NoSuchKey', 'The key that the condition is about does not exist.')
-        : new S3Error('PreconditionFailed', 'At least one of the conditions does not hold.');
+      return isIfMatch && failure.current === null
+        ? new S3Error('NoSuchKey', 'The specified key does not exist.')
+        : new S3Error('PreconditionFailed', 'At least one of the preconditions you specified did not hold.');
     case 'not-applied':
-      return s3ErrorOf(failure.code, `Nothing was changed: ${failure.detail}.`);
+      return s3ErrorOf(failure.code, `The write was not applied: ${failure.detail}.`);
     case 'unknown':
-      return s3ErrorOf(failure.code, `The change may or may not have been made: ${failure.detail}.`);
+      return s3ErrorOf(failure.code, `The write may or may not have been applied: ${failure.detail}.`);
     default:
       return assertNever(failure);
   }

@@ -6,7 +6,7 @@ import type { LiveRecord } from '../../common/domain/stored-object.ts';
 const PAGE_SIZE = 100;
 
 /**
- * Returns the first record under a prefix that matches `wanted`.
+ * Returns the first record under a prefix that matches `predicate`.
  *
  * A page that reaches its deadline can be short or empty. Only a null cursor proves that nothing follows.
  *
@@ -16,13 +16,13 @@ const PAGE_SIZE = 100;
 export async function findFirst(
   objects: Pick<ObjectService, 'list'>,
   prefix: string,
-  wanted: (record: LiveRecord) => boolean = () => true,
+  predicate: (record: LiveRecord) => boolean = () => true,
 ): Promise<{ readonly name: string; readonly record: LiveRecord } | null> {
   let cursor: string | null = null;
   do {
     const page = await objects.list({ prefix, delimiter: null, limit: PAGE_SIZE, cursor, records: 'all' });
     if (page.kind === 'failed') throw new DhtError(page.code, page.detail);
-    for (const { name, record } of page.objects) if (record !== undefined && wanted(record)) return { name, record };
+    for (const { name, record } of page.objects) if (record !== undefined && predicate(record)) return { name, record };
     cursor = page.cursor;
   } while (cursor !== null);
   return null;

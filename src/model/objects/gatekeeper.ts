@@ -1,4 +1,4 @@
-/** Loads the bucket and object state that access/decision.ts needs, and returns its permit. */
+/** Loads the bucket and object state that access/decision.ts needs, and returns its authorization. */
 import { decide, type AccessRequest, type ObjectAccess, type Permit } from '../access/decision.ts';
 import { OBJECT_PERMISSIONS, type Acl } from '../access/acl.ts';
 import type { Action } from '../access/actions.ts';
@@ -22,7 +22,7 @@ export interface Asked extends Pick<AccessRequest, 'isProvisional' | 'mode' | 's
   readonly principal: Principal;
   readonly action: Action;
   readonly valuesOf: ConditionValues;
-  /** The version that it is about, with an access list and tags of its own; null or left out: the latest. */
+  /** The version whose ACL and tags apply. Null or omitted for the current version. */
   readonly versionId?: string | null;
 }
 
@@ -33,88 +33,96 @@ export class Gatekeeper {
     this.#deps = deps;
   }
 
-  /** `key` null: about the bucket itself. Null: denied. Rejects with a DhtError when the ring can't tell. */
-  async permit(asked: Asked, bucket: Bucket | null, key: string | null): Promise<Permit | null> {
-    const first = decide(accessRequest(asked, bucket, key, undefined));
-    if (first.kind !== 'needs-object') return first.kind === 'granted' ? first.permit : null;
+  /**
+   * Authorizes an action on a bucket or object.
+   *
+   * @param key - Null for a bucket-level action.
+   * @returns Null if access is denied.
+   * @throws DhtError if the object must be read and no quorum is available.
+   */
+  async permit(query: Asked, bucket: Bucket | null, key: string | null): Promise<Permit | null> {
+    const decision = decide(toAccessRequest(query, bucket, key, undefined));
+    if (decision.kind !== 'needs-object') return decision.kind === 'granted' ? decision.permit : null;
     const record =
-      key === null || bucket === null ? null : await this.#record(bucket.name, key, asked.versionId ?? null);
-    const permit = this.permitOn(asked, bucket, key, record);
-    if (permit !== null || record !== null || key === null || OBJECT_PERMISSIONS[asked.action] !== 'READ')
-      return permit;
-    // A client that may list the key gets NoSuchKey instead of AccessDenied. The permit is void if the key appears.
-    const mayList = (await this.permit(listingOf(asked, key), bucket, null)) !== null;
-    return mayList ? this.permitOn({ ...asked, mode: 'unless-denied' }, bucket, key, null) : null;
+      key === null || bucket === null ? null : await this.#readVersion(bucket.name, key, query.versionId ?? null);
+    const authz = this.permitOn(query, bucket, key, record);
+    if (authz !== null || record !== null || key === null || OBJECT_PERMISSIONS[query.action] !== 'READ') return authz;
+    // A client that may list the key gets NoSuchKey instead of AccessDenied. The authorization is void if the key is
+    // created.
+    const mayList = (await this.permit(toListingQuery(query, key), bucket, null)) !== null;
+    return mayList ? this.permitOn({ ...query, mode: 'unless-denied' }, bucket, key, null) : null;
   }
 
-  /** Like `permit`, for an object version that has already been read. `record` is null if it does not exist. */
-  permitOn(asked: Asked, bucket: Bucket | null, key: string | null, record: LiveRecord | null): Permit | null {
-    const decision = decide(accessRequest(asked, bucket, key, record));
+  /** Like `authorize`, for an object version that has already been read. `record` is null if it does not exist. */
+  permitOn(query: Asked, bucket: Bucket | null, key: string | null, record: LiveRecord | null): Permit | null {
+    const decision = decide(toAccessRequest(query, bucket, key, record));
     return decision.kind === 'granted' ? decision.permit : null;
   }
 
   /**
-   * Which of these actions the principal may do in the bucket, as far as that hangs on no single object. `prefix`: of
-   * objects whose names begin so; null: the actions are about the bucket itself.
+   * Returns the actions that are not denied, without reading any object.
+   *
+   * @param prefix - The key prefix that the actions apply to, or null for bucket-level actions.
    */
   allowed(
-    { principal, valuesOf }: Omit<Asked, 'action'>,
+    { principal, valuesOf: conditionValues }: Omit<Asked, 'action'>,
     { name, access }: Bucket,
     prefix: string | null,
     actions: readonly Action[],
   ): readonly Action[] {
-    const request = { principal, valuesOf, bucket: name, key: prefix, settings: access };
+    const request = { principal, valuesOf: conditionValues, bucket: name, key: prefix, settings: access };
     return actions.filter((action) => decide({ ...request, action }).kind !== 'denied');
   }
 
   /**
-   * Like `permit`, for a /v1 name. The name is in a bucket if its first segment names one.
+   * Like `authorize`, for a /v1 name. The name is in a bucket if its first segment is the name of one.
    *
    * @throws DhtError DHT_ERR_REQUEST_INVALID for a write to a bucket with a key that is too long for S3.
    */
-  async permitName(asked: Asked, name: string): Promise<Permit | null> {
-    // S3 cannot address "photos/", which would block DeleteBucket. An owner may only read or delete an existing one.
+  async permitName(query: Asked, name: string): Promise<Permit | null> {
+    // S3 cannot address the name "photos/", so such an object would block DeleteBucket. Only an administrator may read
+    // or delete an existing one.
     const isKeyless = name.indexOf('/') === name.length - 1;
-    const isRestricted = asked.action === 's3:PutObject' || !isOwner(asked.principal);
+    const isRestricted = query.action === 's3:PutObject' || !isOwner(query.principal);
     if (isKeyless && isRestricted && (await this.#deps.buckets.find(name.slice(0, -1))) !== null) return null;
-    const place = splitName(name);
-    const bucket = place === null ? null : await this.#deps.buckets.find(place.bucket);
-    if (bucket === null || place === null) return await this.permit(asked, null, name);
-    const permit = await this.permit(asked, bucket, place.key);
-    if (permit !== null && asked.action === 's3:PutObject' && Buffer.byteLength(place.key) > OBJECT_KEY_BYTES_MAX)
+    const location = splitName(name);
+    const bucket = location === null ? null : await this.#deps.buckets.find(location.bucket);
+    if (bucket === null || location === null) return await this.permit(query, null, name);
+    const authz = await this.permit(query, bucket, location.key);
+    if (authz !== null && query.action === 's3:PutObject' && Buffer.byteLength(location.key) > OBJECT_KEY_BYTES_MAX)
       throw new DhtError('DHT_ERR_REQUEST_INVALID', `A key in a bucket has at most ${OBJECT_KEY_BYTES_MAX} bytes.`);
-    return permit;
+    return authz;
   }
 
-  /** For a listing of all names that begin so, in a bucket if they are all in one. */
-  async permitListing(asked: Omit<Asked, 'action'>, prefix: string): Promise<Permit | null> {
+  /** Authorizes a /v1 listing by prefix. If the prefix lies within a bucket, that bucket's settings apply. */
+  async permitListing(query: Omit<Asked, 'action'>, prefix: string): Promise<Permit | null> {
     const at = prefix.indexOf('/');
     const bucket = at < 0 ? null : await this.#deps.buckets.find(prefix.slice(0, at));
     return bucket === null
-      ? await this.permit({ ...asked, action: 's3:ListBucket' }, null, prefix)
-      : await this.permit(listingOf(asked, prefix.slice(at + 1)), bucket, null);
+      ? await this.permit({ ...query, action: 's3:ListBucket' }, null, prefix)
+      : await this.permit(toListingQuery(query, prefix.slice(at + 1)), bucket, null);
   }
 
-  /** Of the places that these names are in, the buckets that may not be listed: `permitListing` judges only one. */
-  async unlisted(asked: Omit<Asked, 'action'>, names: readonly string[]): Promise<ReadonlySet<string>> {
-    if (isOwner(asked.principal)) return new Set();
+  /** Returns the "bucket/" prefixes among `names` that the principal may not list. For listings that span buckets. */
+  async unlisted(query: Omit<Asked, 'action'>, names: readonly string[]): Promise<ReadonlySet<string>> {
+    if (isOwner(query.principal)) return new Set();
     const hidden = new Set<string>();
-    const buckets = [...new Set(names.map(placeOf))].map((place) => place.slice(0, -1));
+    const buckets = [...new Set(names.map(placeOf))].map((location) => location.slice(0, -1));
     await this.#deps.buckets.scan(buckets, async (bucket) => {
-      if ((await this.permit(listingOf(asked, ''), bucket, null)) === null) hidden.add(`${bucket.name}/`);
+      if ((await this.permit(toListingQuery(query, ''), bucket, null)) === null) hidden.add(`${bucket.name}/`);
     });
     return hidden;
   }
 
-  /** Null: there is no such object or version. */
-  async #record(bucket: string, key: string, versionId: string | null): Promise<LiveRecord | null> {
-    const latest = await this.#read(`${bucket}/${key}`);
-    if (versionId === null || (latest !== null && versionIdOf(latest) === versionId)) return latest;
+  /** Returns null if the object or version does not exist. */
+  async #readVersion(bucket: string, key: string, versionId: string | null): Promise<LiveRecord | null> {
+    const current = await this.#read(`${bucket}/${key}`);
+    if (versionId === null || (current !== null && versionIdOf(current) === versionId)) return current;
     if (!isVersionId(versionId)) return null;
     if (versionId !== NULL_VERSION) return await this.#read(versionName(bucket, key, parseInt(versionId, 16)));
     const isNull = (record: LiveRecord): boolean => versionIdOf(record) === NULL_VERSION;
-    const filed = await findFiled(this.#deps.registers, bucket, key, isNull);
-    return filed === null || isMarker(filed.record) ? null : filed.record;
+    const noncurrent = await findFiled(this.#deps.registers, bucket, key, isNull);
+    return noncurrent === null || isMarker(noncurrent.record) ? null : noncurrent.record;
   }
 
   async #read(name: string): Promise<LiveRecord | null> {
@@ -125,31 +133,37 @@ export class Gatekeeper {
 }
 
 /** @param record - Undefined if the object has not been read yet. */
-function accessRequest(
-  asked: Asked,
+function toAccessRequest(
+  query: Asked,
   bucket: Bucket | null,
   key: string | null,
   record: LiveRecord | null | undefined,
 ): AccessRequest {
-  const { versionId = null } = asked;
+  const { versionId = null } = query;
   let tags: Tags | undefined;
-  const valuesOf: ConditionValues = (name) => {
+  const conditionValues: ConditionValues = (name) => {
     if (name === 's3:VersionId') return versionId === null ? [] : [versionId];
-    if (!name.startsWith(EXISTING_TAG)) return asked.valuesOf(name);
+    if (!name.startsWith(EXISTING_TAG)) return query.valuesOf(name);
     tags ??= record === null ? [] : record && tagsOf(record);
     return tags?.flatMap(([tag, value]) => (EXISTING_TAG + tag === name ? [value] : []));
   };
-  const request = { ...asked, bucket: bucket?.name ?? null, key, settings: bucket?.access ?? null, valuesOf };
-  // The object's tags are never assumed in the client's favor: the handler could not tell that they were.
+  const request = {
+    ...query,
+    bucket: bucket?.name ?? null,
+    key,
+    settings: bucket?.access ?? null,
+    valuesOf: conditionValues,
+  };
+  // Unknown object tags never count in the client's favor, because the handler would not authorize again.
   if (record === undefined) return { ...request, isProvisional: false };
   return { ...request, object: record && objectAccess(record), seen: record && accessText(record) };
 }
 
-function listingOf({ principal, valuesOf }: Omit<Asked, 'action'>, prefix: string): Asked {
+function toListingQuery({ principal, valuesOf: conditionValues }: Omit<Asked, 'action'>, prefix: string): Asked {
   return {
     principal,
     action: 's3:ListBucket',
-    valuesOf: (name) => (name === 's3:prefix' ? [prefix] : valuesOf(name)),
+    valuesOf: (name) => (name === 's3:prefix' ? [prefix] : conditionValues(name)),
   };
 }
 
@@ -163,18 +177,18 @@ export function objectOwnerOf(record: LiveRecord, bucket: Bucket): string {
   return (bucket.access.hasAcls ? attributeOf(record, 'owner') : null) ?? bucket.owner;
 }
 
-/** All that a decision can hang on. */
+/** Serializes the attributes that an authorization decision can depend on. */
 export function accessText(record: LiveRecord): string {
   return JSON.stringify((['owner', 'acl', 'tags'] as const).map((name) => attributeOf(record, name)));
 }
 
-/** Null: none was given. */
+/** Returns the object's ACL, or null if none was set. */
 export function aclOf(record: Pick<LiveRecord, 'meta'>): Acl | null {
   const text = attributeOf(record, 'acl');
   return text === null ? null : (JSON.parse(text) as Acl);
 }
 
-/** Up to the first "/", which ends the name of the bucket if it is in one; "": it is in none. */
+/** Returns the name up to and including its first "/", or "" if it has none. */
 export function placeOf(name: string): string {
   return name.slice(0, name.indexOf('/') + 1);
 }

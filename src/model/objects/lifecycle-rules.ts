@@ -1,6 +1,4 @@
-/**
- * Rules by which a bucket forgets objects, and which of them are due. Source: [S3] "Managing your storage lifecycle".
- */
+/** Lifecycle rules and when they are due. Source: [S3] "Managing your storage lifecycle". */
 import type { Tags } from './attributes.ts';
 
 export interface LifecycleRule {
@@ -10,7 +8,7 @@ export interface LifecycleRule {
   readonly tags: Tags;
   readonly sizeAbove: number | null;
   readonly sizeBelow: number | null;
-  /** Whether the filter was written as a Filter element or as the older Prefix, to show it the same way again. */
+  /** The XML form in which the filter was written, so that it is returned in the same form. */
   readonly form: 'filter' | 'and' | 'prefix';
   /** Whether an empty prefix was spelled out. Terraform polls until it reads back exactly the rule that it wrote. */
   readonly hasPrefixElement?: boolean;
@@ -50,10 +48,7 @@ export function isRuleFor(rule: LifecycleRule, { key, size, tags }: LifecycleObj
   );
 }
 
-/**
- * When so many days are over: at the next midnight (UTC) after them, as S3 has it. `dayMs`: shorter in tests, and then
- * without the midnight.
- */
+/** Adds days to a time and, as S3 does, rounds up to midnight UTC. A shortened test day is not rounded. */
 export function afterDays(fromMs: number, days: number, dayMs: number): number {
   const due = fromMs + days * dayMs;
   return dayMs === DAY_MS ? Math.ceil(due / DAY_MS) * DAY_MS : due;
@@ -61,7 +56,7 @@ export function afterDays(fromMs: number, days: number, dayMs: number): number {
 
 export const DAY_MS = 24 * 3600 * 1000;
 
-/** When the rules delete the object, and which does; null: never. */
+/** Returns the earliest expiration time of the object and the ID of the rule that sets it, or null if none applies. */
 export function expiryOf(
   rules: readonly LifecycleRule[],
   object: LifecycleObject,

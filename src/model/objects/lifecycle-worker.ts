@@ -53,9 +53,9 @@ export interface LifecycleAction {
 }
 
 export interface LifecycleOptions {
-  /** Milliseconds between two walks. */
+  /** Interval between scans. */
   readonly walkMs: number;
-  /** Milliseconds that a day of a rule lasts: shorter in tests. */
+  /** The length of a rule's day; shorter in tests. */
   readonly dayMs: number;
 }
 
@@ -66,9 +66,9 @@ interface ScanResult {
   lastError: string | null;
 }
 
-/** Who acts when nobody asked. */
-const SERVICE = owner('lifecycle');
-const PAGE = 500;
+/** The built-in principal for lifecycle actions. */
+const LIFECYCLE_PRINCIPAL = owner('lifecycle');
+const PAGE_SIZE = 500;
 
 export class LifecycleWorker {
   readonly #deps: LifecycleWorkerDeps;
@@ -89,7 +89,7 @@ export class LifecycleWorker {
     this.#timer = this.#deps.clock.after(this.#options.walkMs, () => {
       void this.walk()
         .catch((error: unknown) => {
-          this.#deps.log.warn('Lifecycle rules could not be carried out; the next walk tries again', {
+          this.#deps.log.warn('Lifecycle scan failed; the next scan retries', {
             detail: String(error),
           });
         })
@@ -145,7 +145,7 @@ export class LifecycleWorker {
   async *#versions({ name }: Bucket): AsyncGenerator<ListedVersion> {
     let after: VersionsRequest['after'] = null;
     do {
-      const request = { bucket: name, prefix: '', delimiter: null, limit: PAGE };
+      const request = { bucket: name, prefix: '', delimiter: null, limit: PAGE_SIZE };
       const page = await listVersions(this.#deps.registers, { ...request, after });
       for (const version of page.versions) {
         if (this.#isStopped) return;
@@ -166,9 +166,9 @@ export class LifecycleWorker {
       // Removing a marker that hides a version would restore the object. Older versions cannot appear later.
       const isOlder = (other: LiveRecord): boolean => clockOf(other) < clockOf(record);
       if ((await findFiled(registers, bucket.name, key, isOlder)) !== null) return false;
-      const permit = servicePermit('s3:DeleteObject', bucket, key);
+      const authz = authorizeLifecycle('s3:DeleteObject', bucket, key);
       return await this.#deleteVersion(
-        permit,
+        authz,
         version,
         async (_, isCurrent) => isCurrent && isDue(await this.#currentRules(bucket)),
       );
@@ -178,7 +178,7 @@ export class LifecycleWorker {
     const condition = { kind: 'version', versions: [record.version] } as const;
     const action = { operation: 'DeleteObject', bucket: bucket.name, key } as const;
     const outcome = await objects
-      .delete(servicePermit('s3:DeleteObject', bucket, key), { condition, opId: null })
+      .delete(authorizeLifecycle('s3:DeleteObject', bucket, key), { condition, opId: null })
       .catch((error: unknown) => this.#reportUnknown(action, error));
     if (outcome.kind === 'unknown') this.#reportUnknown(action, new DhtError(outcome.code, outcome.detail));
     if (outcome.kind === 'deleted') {
@@ -204,26 +204,26 @@ export class LifecycleWorker {
     const required = (rules: readonly LifecycleRule[], record: LiveRecord): number =>
       newerVersionsRequired(rules, lifecycleObject(key, record), modifiedMs(successor.record), this.#time());
     if (newerNoncurrent < required(bucket.lifecycle, version.record)) return false;
-    const permit = servicePermit('s3:DeleteObjectVersion', bucket, key);
-    return await this.#deleteVersion(permit, version, async (record, isCurrent) => {
+    const authz = authorizeLifecycle('s3:DeleteObjectVersion', bucket, key);
+    return await this.#deleteVersion(authz, version, async (record, isCurrent) => {
       if (isCurrent || isLocked(record, this.#time().nowMs, false)) return false;
       // While the successor exists, this version has been noncurrent ever since the successor was created.
-      const found = await this.#readVersion(permit, successor.versionId);
+      const found = await this.#readVersion(authz, successor.versionId);
       if (found === null || clockOf(found) !== clockOf(successor.record)) return false;
-      return await this.#hasNewerNoncurrent(permit, record, required(await this.#currentRules(bucket), record));
+      return await this.#hasNewerNoncurrent(authz, record, required(await this.#currentRules(bucket), record));
     });
   }
 
-  /** Deletes the listed version if `mayDelete` agrees. Returns false if it was kept or no longer exists. */
-  async #deleteVersion(permit: Permit, listed: ListedVersion, mayDelete: MayDelete): Promise<boolean> {
+  /** Deletes the listed version if `mayDelete` returns true. Returns false if it was kept or no longer exists. */
+  async #deleteVersion(authz: Permit, listed: ListedVersion, mayDelete: MayDelete): Promise<boolean> {
     let isApproved = false;
-    const deletion = this.#deps.objects.deleteVersion(permit, listed.versionId, async (record, isCurrent) => {
+    const deletion = this.#deps.objects.deleteVersion(authz, listed.versionId, async (record, isCurrent) => {
       // The ID "null" may belong to a newer version by now.
       isApproved = clockOf(record) === clockOf(listed.record) && (await mayDelete(record, isCurrent));
       return isApproved;
     });
     const { key, versionId, isMarker: deleteMarker } = listed;
-    const action = { operation: 'DeleteObject', bucket: permit.bucket, key, versionId, deleteMarker } as const;
+    const action = { operation: 'DeleteObject', bucket: authz.bucket, key, versionId, deleteMarker } as const;
     const outcome = await deletion.catch((error: unknown) => {
       if (isApproved) this.#reportUnknown(action, error);
       throw error;
@@ -239,15 +239,15 @@ export class LifecycleWorker {
   }
 
   /** Whether at least `count` noncurrent versions are newer than `record`. */
-  async #hasNewerNoncurrent(permit: Permit, record: LiveRecord, count: number): Promise<boolean> {
+  async #hasNewerNoncurrent(authz: Permit, record: LiveRecord, count: number): Promise<boolean> {
     if (count === 0 || count === Infinity) return count === 0;
-    const current = await this.#readVersion(permit, null);
+    const current = await this.#readVersion(authz, null);
     if (current === null) return false;
     // The current version can also have a copy among the noncurrent ones.
     const isBetween = (other: LiveRecord): boolean =>
       clockOf(other) > clockOf(record) && clockOf(other) < clockOf(current);
     const ids = new Set<string>();
-    await findFiled(this.#deps.registers, permit.bucket ?? '', permit.key ?? '', (other) => {
+    await findFiled(this.#deps.registers, authz.bucket ?? '', authz.key ?? '', (other) => {
       if (isBetween(other)) ids.add(versionIdOf(other));
       return ids.size >= count || clockOf(other) <= clockOf(record);
     });
@@ -255,8 +255,8 @@ export class LifecycleWorker {
   }
 
   /** Returns a version or delete marker, or null. A null ID means the current one. */
-  async #readVersion(permit: Permit, versionId: string | null): Promise<LiveRecord | null> {
-    const found = await this.#deps.objects.find(permit, versionId);
+  async #readVersion(authz: Permit, versionId: string | null): Promise<LiveRecord | null> {
+    const found = await this.#deps.objects.find(authz, versionId);
     if (found.kind === 'unavailable') throw new DhtError(found.code, found.detail);
     return found.kind === 'found' ? found.record : found.marker;
   }
@@ -306,9 +306,16 @@ function lifecycleObject(key: string, record: LiveRecord): LifecycleObject {
   return { key, size: sizeOf(record), tags: tagsOf(record), modifiedMs: modifiedMs(record) };
 }
 
-function servicePermit(action: 's3:DeleteObject' | 's3:DeleteObjectVersion', bucket: Bucket, key: string): Permit {
-  const request = { principal: SERVICE, action, bucket: bucket.name, key, settings: bucket.access, valuesOf: () => [] };
+function authorizeLifecycle(action: 's3:DeleteObject' | 's3:DeleteObjectVersion', bucket: Bucket, key: string): Permit {
+  const request = {
+    principal: LIFECYCLE_PRINCIPAL,
+    action,
+    bucket: bucket.name,
+    key,
+    settings: bucket.access,
+    valuesOf: () => [],
+  };
   const decision = decide(request);
-  if (decision.kind !== 'granted') throw new Error('the service may delete what is due');
+  if (decision.kind !== 'granted') throw new Error('The lifecycle principal must always be authorized.');
   return decision.permit;
 }

@@ -1,6 +1,6 @@
 /**
- * Listings of one bucket: objects, and versions. A page says exactly whether more follows, so one entry more than
- * wanted is looked for. The next page begins behind the last entry by name, whatever was written in between.
+ * Lists the objects or versions of one bucket. Each page reads one extra entry so that IsTruncated is exact. The next
+ * page resumes after the last entry by name, regardless of concurrent writes.
  */
 import { DhtError } from '../../common/domain/error-catalogue.ts';
 import { LIST_PAGE_MAX } from '../../common/domain/limits.ts';
@@ -16,15 +16,14 @@ export interface ListedKey {
   readonly record: LiveRecord;
 }
 
-/** The last of a page: a key, or all keys of a group. */
+/** The last entry of a page: a key, or a common prefix (`group`). */
 export type ListPlace =
   { readonly kind: 'key'; readonly text: string } | { readonly kind: 'group'; readonly text: string };
 
 export interface KeysPage {
-  /** Objects and common prefixes together, in order. */
   readonly objects: readonly ListedKey[];
   readonly commonPrefixes: readonly string[];
-  /** Null: nothing follows. */
+  /** Null on the last page. */
   readonly next: ListPlace | null;
 }
 
@@ -33,7 +32,7 @@ export interface KeysRequest {
   readonly prefix: string;
   readonly delimiter: string | null;
   readonly limit: number;
-  /** Only what is behind it. */
+  /** Exclusive start position. */
   readonly after: ListPlace | null;
 }
 
@@ -55,17 +54,21 @@ export async function listWithoutUserMeta(
   return { ...page, objects };
 }
 
-/** Rejects with a DhtError. */
+/**
+ * Lists one page of current objects and common prefixes.
+ *
+ * @throws DhtError
+ */
 export async function listKeys(list: List, request: KeysRequest): Promise<KeysPage> {
   const { bucket, prefix, delimiter, limit } = request;
   const start = `${bucket}/`;
   const items: (ListedKey | string)[] = [];
-  let from = request.after === null ? null : behindPlace(start, request.after);
+  let from = request.after === null ? null : positionAfter(start, request.after);
   if (limit === 0 || from === undefined) return { objects: [], commonPrefixes: [], next: null };
   let cursor: string | null = null;
   do {
-    const wanted = Math.min(limit + 1 - items.length, LIST_PAGE_MAX);
-    const page = await list({ prefix: start + prefix, delimiter, limit: wanted, cursor, from, records: 'all' });
+    const pageLimit = Math.min(limit + 1 - items.length, LIST_PAGE_MAX);
+    const page = await list({ prefix: start + prefix, delimiter, limit: pageLimit, cursor, from, records: 'all' });
     if (page.kind === 'failed') throw new DhtError(page.code, page.detail);
     const found = [
       ...page.objects.flatMap(({ name, record }) =>
@@ -73,16 +76,16 @@ export async function listKeys(list: List, request: KeysRequest): Promise<KeysPa
       ),
       ...page.commonPrefixes.map((name) => name.slice(start.length)),
     ];
-    items.push(...found.sort((a, b) => compareNames(textOf(a), textOf(b))));
+    items.push(...found.sort((a, b) => compareNames(getItemKey(a), getItemKey(b))));
     cursor = page.cursor;
     from = null;
   } while (cursor !== null && items.length <= limit);
-  const shown = items.slice(0, limit);
-  const last = shown.at(-1);
+  const pageItems = items.slice(0, limit);
+  const last = pageItems.at(-1);
   return {
-    objects: shown.filter((item) => typeof item !== 'string'),
-    commonPrefixes: shown.filter((item) => typeof item === 'string'),
-    next: items.length <= limit || last === undefined ? null : placeOf(last),
+    objects: pageItems.filter((item) => typeof item !== 'string'),
+    commonPrefixes: pageItems.filter((item) => typeof item === 'string'),
+    next: items.length <= limit || last === undefined ? null : toPosition(last),
   };
 }
 
@@ -100,16 +103,16 @@ export function resolveMarker(
     : { kind: 'group', text: marker.slice(0, at + (delimiter?.length ?? 0)) };
 }
 
-function textOf(item: ListedKey | string): string {
+function getItemKey(item: ListedKey | string): string {
   return typeof item === 'string' ? item : item.key;
 }
 
-function placeOf(item: ListedKey | string): ListPlace {
+function toPosition(item: ListedKey | string): ListPlace {
   return typeof item === 'string' ? { kind: 'group', text: item } : { kind: 'key', text: item.key };
 }
 
-/** Undefined: nothing can be behind it. */
-function behindPlace(start: string, { kind, text }: ListPlace): From | undefined {
+/** Returns the start position that follows an entry, or undefined if no name can follow it. */
+function positionAfter(start: string, { kind, text }: ListPlace): From | undefined {
   if (kind === 'key') return { name: start + text, isInclusive: false };
   const next = behindPrefix(start + text);
   return next === null ? undefined : { name: next, isInclusive: true };
@@ -126,127 +129,139 @@ export interface ListedVersion {
 export interface VersionsPage {
   readonly versions: readonly ListedVersion[];
   readonly commonPrefixes: readonly string[];
-  /** The last of the page, when more follows. A group has no version. */
+  /** The last entry, if the page is truncated. A common prefix has no version ID. */
   readonly next: { readonly key: string; readonly versionId: string | null } | null;
 }
 
 export interface VersionsRequest extends Omit<KeysRequest, 'after'> {
-  /** Only what is behind it: behind that version, or behind all of the key's. */
+  /** Exclusive start position: after that version or, if the ID is null, after all versions of the key. */
   readonly after: { readonly key: string; readonly versionId: string | null } | null;
 }
 
-/** Latest versions and filed ones, merged by key, newest first. Rejects with a DhtError. */
+/**
+ * Lists one page of current and noncurrent versions, ordered by key and then newest first.
+ *
+ * @throws DhtError
+ */
 export async function listVersions(
   registers: Pick<ObjectService, 'list'>,
   { bucket, prefix, delimiter, limit, after }: VersionsRequest,
 ): Promise<VersionsPage> {
   const versions: ListedVersion[] = [];
   const commonPrefixes: string[] = [];
-  const none: VersionsPage = { versions, commonPrefixes, next: null };
-  if (limit === 0) return none;
+  const finalPage: VersionsPage = { versions, commonPrefixes, next: null };
+  if (limit === 0) return finalPage;
   const pageLimit = Math.min(limit + 1, LIST_PAGE_MAX);
-  const latest = new Walk(registers, { start: `${bucket}/`, prefix, keyEnd: null, pageLimit });
-  const filed = new Walk(registers, { start: `${VERSION_PREFIX}${bucket}/`, prefix, keyEnd: KEY_END, pageLimit });
+  const current = new KeyScanner(registers, { start: `${bucket}/`, prefix, keyEnd: null, pageLimit });
+  const noncurrent = new KeyScanner(registers, {
+    start: `${VERSION_PREFIX}${bucket}/`,
+    prefix,
+    keyEnd: KEY_END,
+    pageLimit,
+  });
   const resumed = after !== null && after.versionId !== null ? after : null;
   if (after !== null) {
-    const place = resolveMarker(after.key, { prefix, delimiter });
-    const next = place.kind === 'group' ? behindPrefix(place.text) : resumed === null ? `${after.key}\x01` : after.key;
-    if (next === null) return none;
-    latest.skipTo(next);
-    filed.skipTo(next);
+    const position = resolveMarker(after.key, { prefix, delimiter });
+    const next =
+      position.kind === 'group' ? behindPrefix(position.text) : resumed === null ? `${after.key}\x01` : after.key;
+    if (next === null) return finalPage;
+    current.skipTo(next);
+    noncurrent.skipTo(next);
   }
   let last: VersionsPage['next'] = null;
-  let presentKey: string | null = null;
-  let presentIds = new Set<string>();
+  let currentKey: string | null = null;
+  let seenIds = new Set<string>();
   let newestClock = 0;
   let isResumed = resumed === null;
   for (;;) {
     // A write copies the current version to the noncurrent range and then replaces it. Reading that range after each
     // page of current versions finds the version in at least one of the two.
-    const pagesBefore = latest.pagesRead;
-    const ofLatest = await latest.head();
-    if (latest.pagesRead > pagesBefore) filed.discardPage();
-    const ofFiled = await filed.head();
-    const isFiledNext = ofFiled !== null && (ofLatest === null || compareNames(ofFiled.key, ofLatest.key) < 0);
-    const item = isFiledNext ? ofFiled : ofLatest;
-    // A deleted null version has left no position. Like MinIO, list the key again rather than omit its older versions.
+    const pagesBefore = current.pagesRead;
+    const currentHead = await current.head();
+    if (current.pagesRead > pagesBefore) noncurrent.discardPage();
+    const noncurrentHead = await noncurrent.head();
+    const isNoncurrentNext =
+      noncurrentHead !== null && (currentHead === null || compareNames(noncurrentHead.key, currentHead.key) < 0);
+    const item = isNoncurrentNext ? noncurrentHead : currentHead;
+    // A deleted null version has no position to resume from. Like MinIO, list the key again rather than omit its older
+    // versions.
     if (!isResumed && resumed?.versionId === NULL_VERSION && item?.key !== resumed.key) {
       const keyStart = { key: resumed.key, versionId: idOf(Number.MAX_SAFE_INTEGER) };
       return await listVersions(registers, { bucket, prefix, delimiter, limit, after: keyStart });
     }
-    if (item === null) return none;
+    if (item === null) return finalPage;
     const { key, record } = item;
     const at = delimiter === null ? -1 : key.indexOf(delimiter, prefix.length);
-    const group = at < 0 || delimiter === null ? null : key.slice(0, at + delimiter.length);
+    const commonPrefix = at < 0 || delimiter === null ? null : key.slice(0, at + delimiter.length);
     if (versions.length + commonPrefixes.length === limit) {
-      const isShown = group === null && presentKey === key && presentIds.has(versionIdOf(record));
-      if (!isShown) return { versions, commonPrefixes, next: last };
+      const isDuplicate = commonPrefix === null && currentKey === key && seenIds.has(versionIdOf(record));
+      if (!isDuplicate) return { versions, commonPrefixes, next: last };
     }
-    if (group !== null) {
-      commonPrefixes.push(group);
-      last = { key: group, versionId: null };
-      const next = behindPrefix(group);
-      if (next === null) return none;
-      latest.skipTo(next);
-      filed.skipTo(next);
+    if (commonPrefix !== null) {
+      commonPrefixes.push(commonPrefix);
+      last = { key: commonPrefix, versionId: null };
+      const next = behindPrefix(commonPrefix);
+      if (next === null) return finalPage;
+      current.skipTo(next);
+      noncurrent.skipTo(next);
       continue;
     }
-    (isFiledNext ? filed : latest).take();
-    const isFirst = presentKey !== key;
+    (isNoncurrentNext ? noncurrent : current).take();
+    const isFirst = currentKey !== key;
     if (isFirst) {
-      presentIds = new Set();
+      seenIds = new Set();
       newestClock = clockOf(record);
     }
-    presentKey = key;
+    currentKey = key;
     const versionId = versionIdOf(record);
-    // A crash left it twice.
-    if (presentIds.has(versionId)) continue;
+    // The version is stored as both current and noncurrent, for example after a crash.
+    if (seenIds.has(versionId)) continue;
     // Written after the current version was read; it would be listed out of order.
     if (clockOf(record) > newestClock) continue;
-    presentIds.add(versionId);
+    seenIds.add(versionId);
     if (!isResumed && resumed?.key === key) {
-      const { versionId: lastShown } = resumed;
-      isResumed = versionId === lastShown;
-      // The marker's version may have been deleted, but its ID is its clock.
-      if (isResumed || lastShown === NULL_VERSION || idOf(clockOf(record)) > (lastShown ?? '')) continue;
+      const { versionId: markerId } = resumed;
+      isResumed = versionId === markerId;
+      // The marker's version may have been deleted, but IDs are timestamps and can still be compared.
+      if (isResumed || markerId === NULL_VERSION || idOf(clockOf(record)) > (markerId ?? '')) continue;
     }
     versions.push({ key, versionId, isLatest: isFirst, isMarker: isMarker(record), record });
     last = { key, versionId };
   }
 }
 
-interface WalkOptions {
-  /** What comes before the keys. */
+interface ScannerOptions {
+  /** The name prefix that precedes the key. */
   readonly start: string;
   readonly prefix: string;
-  /** What ends a key in the name; null: nothing follows it. */
+  /** The separator that follows the key in a name, or null if the name ends with the key. */
   readonly keyEnd: string | null;
   readonly pageLimit: number;
 }
 
-/** Registers below a start in the order of their keys, read page by page. */
-class Walk {
+/** Iterates over the registers under a prefix in key order, one page at a time. */
+class KeyScanner {
   readonly #registers: Pick<ObjectService, 'list'>;
-  readonly #options: WalkOptions;
+  readonly #options: ScannerOptions;
   #objects: readonly ListedObject[] = [];
   #at = 0;
   #cursor: string | null = null;
   #from: NonNullable<From> | null = null;
   #isRead = false;
-  /** Where the entries that were neither taken nor skipped begin. */
+  /** The start of the entries that have been neither consumed nor skipped. */
   #position: NonNullable<From> | null = null;
   pagesRead = 0;
 
-  constructor(registers: Pick<ObjectService, 'list'>, options: WalkOptions) {
+  constructor(registers: Pick<ObjectService, 'list'>, options: ScannerOptions) {
     this.#registers = registers;
     this.#options = options;
   }
 
-  /** Null at the end. */
+  /** Returns the next entry without consuming it, or null at the end. */
   async head(): Promise<ListedKey | null> {
     for (;;) {
       const object = this.#objects[this.#at];
-      if (object?.record !== undefined) return { key: this.#keyOf(object.name), record: object.record };
+      if (object?.record !== undefined) return { key: this.#extractKey(object.name), record: object.record };
       if (object !== undefined) this.#at++;
       else if (this.#isRead && this.#cursor === null) return null;
       else await this.#read();
@@ -266,13 +281,13 @@ class Walk {
     this.#isRead = false;
   }
 
-  /** Goes on with the first key that isn't before this one. */
+  /** Advances to the first key that is not less than `key`. */
   skipTo(key: string): void {
     this.#position = { name: this.#options.start + key, isInclusive: true };
-    const isBefore = ({ name }: ListedObject): boolean => compareNames(this.#keyOf(name), key) < 0;
-    const left = this.#objects.slice(this.#at).findIndex((object) => !isBefore(object));
-    this.#at = left < 0 ? this.#objects.length : this.#at + left;
-    if (left >= 0 || (this.#isRead && this.#cursor === null)) return;
+    const isBefore = ({ name }: ListedObject): boolean => compareNames(this.#extractKey(name), key) < 0;
+    const offset = this.#objects.slice(this.#at).findIndex((object) => !isBefore(object));
+    this.#at = offset < 0 ? this.#objects.length : this.#at + offset;
+    if (offset >= 0 || (this.#isRead && this.#cursor === null)) return;
     this.discardPage();
   }
 
@@ -294,7 +309,7 @@ class Walk {
     this.pagesRead++;
   }
 
-  #keyOf(name: string): string {
+  #extractKey(name: string): string {
     const { start, keyEnd } = this.#options;
     const key = name.slice(start.length);
     return keyEnd === null ? key : key.slice(0, key.lastIndexOf(keyEnd));

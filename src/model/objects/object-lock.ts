@@ -1,4 +1,4 @@
-/** Whether a version is protected from being deleted. Source: [S3] "Locking objects with Object Lock". */
+/** Object Lock: retention and legal holds. Source: [S3] "Locking objects with Object Lock". */
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import { attributeOf, type Attributes } from './attributes.ts';
 import type { Bucket, RetentionMode } from './bucket.ts';
@@ -6,7 +6,7 @@ import { DAY_MS } from './lifecycle-rules.ts';
 
 export interface Retention {
   readonly mode: RetentionMode;
-  /** Milliseconds since 1970. */
+  /** Unix milliseconds. */
   readonly untilMs: number;
 }
 
@@ -22,14 +22,18 @@ export function hasLegalHold(record: LiveRecord): boolean {
   return attributeOf(record, 'legal-hold') === 'ON';
 }
 
-/** `isBypassed`: who asks may delete what is only under GOVERNANCE. */
+/**
+ * Whether the version is protected from deletion.
+ *
+ * @param isBypassed - The caller bypasses GOVERNANCE retention.
+ */
 export function isLocked(record: LiveRecord, nowMs: number, isBypassed: boolean): boolean {
   if (hasLegalHold(record)) return true;
   const retention = retentionOf(record);
   return retention !== null && retention.untilMs > nowMs && !(isBypassed && retention.mode === 'GOVERNANCE');
 }
 
-/** What a new object gets from its bucket. */
+/** Returns the retention attributes that a new object inherits from its bucket. */
 export function defaultRetention({ objectLock }: Bucket, nowMs: number): Attributes {
   const rule = objectLock?.default ?? null;
   if (rule === null) return {};

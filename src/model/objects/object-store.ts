@@ -1,4 +1,4 @@
-/** Everything that clients do with buckets and objects, over one service of registers. */
+/** Assembles the bucket and object services on top of the linearizable register service. */
 import type { ObjectService } from '../../common/domain/object-operation.ts';
 import { ALL_RULES, type Rules } from '../../common/domain/rules.ts';
 import { Documents } from '../documents/documents.ts';
@@ -21,13 +21,13 @@ export interface ObjectStoreDeps {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
-  /** Whether this node is the one that looks after the name now. */
+  /** Whether this node is currently responsible for background work on the name. */
   readonly owns: (name: string) => boolean;
-  /** Whether the ring has no other node; left out: it has none. */
+  /** Whether this is the only node in the cluster. Defaults to true. */
   readonly isAlone?: () => boolean;
-  /** Keeps the keys of encrypted objects. */
+  /** Wraps the data keys of encrypted objects. */
   readonly sealer: Sealer;
-  /** All of them, when left out. */
+  /** Defaults to all rules enabled. */
   readonly rules?: Rules;
   readonly onLifecycleAction?: (action: LifecycleAction) => void;
 }
@@ -35,7 +35,6 @@ export interface ObjectStoreDeps {
 export interface ObjectStoreOptions {
   readonly sweeper: SweeperOptions;
   readonly lifecycle: LifecycleOptions;
-  /** The usual ones, when left out. */
   readonly usage?: UsageCounterOptions;
 }
 
@@ -49,18 +48,28 @@ export class ObjectStore {
   readonly gatekeeper: Gatekeeper;
   readonly lifecycle: LifecycleWorker;
   readonly usage: UsageCounter;
-  readonly #sweeper: Sweeper;
+  readonly #collector: Sweeper;
 
   constructor(deps: ObjectStoreDeps, options: ObjectStoreOptions) {
-    const { registers, clock, random, log, owns, sealer, isAlone = () => true, rules = ALL_RULES } = deps;
+    const { registers, clock, random, log, owns, sealer: keyWrapper, isAlone = () => true, rules = ALL_RULES } = deps;
     const documents = new Documents(registers);
     const buckets = new Buckets({ documents, objects: registers, clock, isAlone });
     const parts = new PartsLists(registers, rules, clock);
     const onPartsUnused = (id: string): void => {
-      this.#sweeper.unused(id);
+      this.#collector.unused(id);
     };
     const quotas = new Quotas();
-    const objects = new Objects({ registers, buckets, quotas, parts, clock, random, sealer, rules, onPartsUnused });
+    const objects = new Objects({
+      registers,
+      buckets,
+      quotas,
+      parts,
+      clock,
+      random,
+      sealer: keyWrapper,
+      rules,
+      onPartsUnused,
+    });
     const uploads = new Uploads({ registers, documents, objects, buckets, quotas, parts, clock, random });
     this.registers = registers;
     this.documents = documents;
@@ -74,18 +83,18 @@ export class ObjectStore {
       options.lifecycle,
     );
     this.usage = new UsageCounter({ registers, buckets, owns, clock, log }, options.usage ?? USAGE_OPTIONS);
-    this.#sweeper = new Sweeper({ registers, parts, uploads, owns, clock, log, rules }, options.sweeper);
+    this.#collector = new Sweeper({ registers, parts, uploads, owns, clock, log, rules }, options.sweeper);
   }
 
-  /** Begins what goes on in the background. */
+  /** Starts garbage collection, lifecycle processing and usage counting. */
   start(): void {
-    this.#sweeper.start();
+    this.#collector.start();
     this.lifecycle.start();
     this.usage.start();
   }
 
   stop(): void {
-    this.#sweeper.stop();
+    this.#collector.stop();
     this.lifecycle.stop();
     this.usage.stop();
   }

@@ -1,8 +1,8 @@
 /**
- * Objects in parts. Each part is an object of its own under a reserved name, so a large object lies on many nodes and
- * needs none that has room for all of it. The object itself has an empty body, and names the list of its parts; a list
- * never changes once it is complete.
+ * Multipart objects. Each part is stored under its own reserved name, so a large object is spread across nodes and need
+ * not fit on any one. The object's record has an empty body and references a manifest, whose parts never change.
  */
+import { LRUCache } from 'lru-cache';
 import { ballotText } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalogue.ts';
 import type {
@@ -21,32 +21,32 @@ import { decrypted, type BodyCipher } from './encryption.ts';
 
 export interface Part {
   readonly number: number;
-  /** Tells uploads of the same part apart. */
+  /** Distinguishes uploads of the same part number. */
   readonly unique: string;
   readonly size: number;
   /** MD5 in hex. */
   readonly etag: string;
-  /** Base64, of the algorithm that the upload began with; null: none. */
+  /** Base64, in the algorithm of the multipart upload; null if there is none. */
   readonly checksum: string | null;
 }
 
 export interface PartsList {
-  /** aborted: there will never be an object of these parts. */
+  /** `aborted`: these parts will never form an object. */
   readonly state: 'complete' | 'aborted';
   readonly bucket: string;
   readonly key: string;
   readonly parts: readonly Part[];
-  /** Milliseconds since 1970. */
+  /** When the upload was completed or aborted, in Unix milliseconds. */
   readonly decidedMs: number;
 }
 
-const LISTS_KEPT_MAX = 256;
+const MAX_CACHED_MANIFESTS = 256;
 /** Parts of all cached manifests. Each takes about 200 bytes of heap. */
-const CACHED_PARTS_MAX = 200_000;
+const MAX_CACHED_PARTS = 200_000;
 /** Parts that a download looks up in the manifest at a time. */
 const WINDOW_PARTS = 64;
 /** Stored JSON of all manifests that are being loaded. */
-const LOADING_BYTES_MAX = 16 * 2 ** 20;
+const MAX_LOADING_BYTES = 16 * 2 ** 20;
 const JSON_TYPE = 'application/json';
 const PART_DIGITS = 5;
 
@@ -54,12 +54,12 @@ export function partName(id: string, { number, unique }: Pick<Part, 'number' | '
   return `${partsPrefix(id)}${String(number).padStart(PART_DIGITS, '0')}/${unique}`;
 }
 
-/** What the names of all parts of an upload begin with. */
+/** Returns the name prefix shared by all parts of an upload. */
 export function partsPrefix(id: string): string {
   return `${PART_PREFIX}${id}/`;
 }
 
-/** `prefix`: that of its upload. */
+/** @param prefix - The `partsPrefix` of the part's upload. */
 export function parsePartName(name: string, prefix: string): Pick<Part, 'number' | 'unique'> {
   const rest = name.slice(prefix.length);
   return { number: Number(rest.slice(0, PART_DIGITS)), unique: rest.slice(PART_DIGITS + 1) };
@@ -68,24 +68,29 @@ export function parsePartName(name: string, prefix: string): Pick<Part, 'number'
 export class PartsLists {
   readonly #objects: ObjectService;
   readonly #rules: Rules;
-  /** Complete ones, the latest used last. */
-  readonly #kept = new Map<string, PartsList>();
+  /** Complete manifests, by ID. */
+  readonly #cache = new LRUCache<string, PartsList>({
+    max: MAX_CACHED_MANIFESTS,
+    maxSize: MAX_CACHED_PARTS,
+    sizeCalculation: ({ parts }) => parts.length || 1,
+  });
   readonly #loading = new Map<string, Promise<PartsList>>();
   readonly #loadingBytes: FairSemaphore;
 
   constructor(objects: ObjectService, rules: Rules, clock: Clock) {
-    this.#loadingBytes = new FairSemaphore(clock, LOADING_BYTES_MAX);
+    this.#loadingBytes = new FairSemaphore(clock, MAX_LOADING_BYTES);
     this.#objects = objects;
     this.#rules = rules;
   }
 
-  /** Null: there is none. Rejects with a DhtError. */
+  /**
+   * Returns the manifest, or null if it does not exist.
+   *
+   * @throws DhtError
+   */
   async read(id: string): Promise<PartsList | null> {
-    const kept = this.#kept.get(id);
-    if (kept !== undefined) {
-      this.#keep(id, kept);
-      return kept;
-    }
+    const cached = this.#cache.get(id);
+    if (cached !== undefined) return cached;
     const found = await this.#objects.get({ name: PARTS_PREFIX + id, consistency: 'linearizable', wantBody: true });
     if (found.kind === 'absent') return null;
     if (found.kind === 'unavailable') throw new DhtError(found.code, found.detail);
@@ -100,36 +105,36 @@ export class PartsLists {
     const { size } = found.record.body;
     const body =
       found.body ?? (await this.#loadingBytes.run('', size, () => collect(found.open({ offset: 0, length: size }))));
-    const list = JSON.parse(body.toString('utf8')) as PartsList;
-    if (list.state === 'complete') this.#keep(id, list);
-    return list;
+    const manifest = JSON.parse(body.toString('utf8')) as PartsList;
+    if (manifest.state === 'complete') this.#cache.set(id, manifest);
+    return manifest;
   }
 
-  /** Decides what becomes of the upload: whoever comes first. False: somebody decided before. */
-  decide(id: string, list: PartsList): Promise<boolean> {
-    return this.#write(id, list, { kind: this.#rules.partsDecidedOnce ? 'unused' : 'none' });
+  /** Records the outcome of an upload. The first writer wins; later ones get false. */
+  decide(id: string, manifest: PartsList): Promise<boolean> {
+    return this.#write(id, manifest, { kind: this.#rules.partsDecidedOnce ? 'unused' : 'none' });
   }
 
-  /** There is no object of these parts, though there was to be one. They are deleted once that is certain. */
+  /** Marks a complete manifest as aborted. The garbage collector deletes its parts once no object references them. */
   async abandon(id: string): Promise<void> {
-    const list = await this.read(id);
-    if (list === null) return;
-    this.#kept.delete(id);
-    await this.#write(id, { ...list, state: 'aborted' }, { kind: 'present' });
+    const manifest = await this.read(id);
+    if (manifest === null) return;
+    this.#cache.delete(id);
+    await this.#write(id, { ...manifest, state: 'aborted' }, { kind: 'present' });
   }
 
-  /** Its parts are gone. */
+  /** Deletes the manifest. Call it after deleting its parts. */
   async remove(id: string): Promise<void> {
-    this.#kept.delete(id);
+    this.#cache.delete(id);
     const outcome = await this.#objects.delete({ name: PARTS_PREFIX + id, condition: { kind: 'none' }, opId: null });
     if (outcome.kind !== 'deleted' && outcome.kind !== 'precondition-failed')
       throw new DhtError(outcome.code, outcome.detail);
   }
 
-  async #write(id: string, list: PartsList, condition: WriteCondition): Promise<boolean> {
+  async #write(id: string, manifest: PartsList, condition: WriteCondition): Promise<boolean> {
     const outcome = await this.#objects.putStream({
       name: PARTS_PREFIX + id,
-      source: sourceOf(Buffer.from(JSON.stringify(list))),
+      source: sourceOf(Buffer.from(JSON.stringify(manifest))),
       expectedSize: null,
       verify: () => null,
       contentType: JSON_TYPE,
@@ -148,45 +153,34 @@ export class PartsLists {
    * @param cipher - Null if the parts are not encrypted.
    */
   open(id: string, range: ByteRange, cipher: BodyCipher | null): BodyReader {
-    const locate = async (rest: ByteRange): Promise<Stretch[]> =>
-      stretchesOf(id, (await this.read(id))?.parts ?? [], rest);
+    const locate = async (rest: ByteRange): Promise<PartSlice[]> =>
+      sliceParts(id, (await this.read(id))?.parts ?? [], rest);
     return new PartsReader(this.#objects, locate, range, cipher);
-  }
-
-  #keep(id: string, list: PartsList): void {
-    this.#kept.delete(id);
-    this.#kept.set(id, list);
-    let partCount = [...this.#kept.values()].reduce((sum, { parts }) => sum + parts.length, 0);
-    for (const [oldest, { parts }] of this.#kept) {
-      if (this.#kept.size <= LISTS_KEPT_MAX && partCount <= CACHED_PARTS_MAX) return;
-      this.#kept.delete(oldest);
-      partCount -= parts.length;
-    }
   }
 }
 
-interface Stretch {
+interface PartSlice {
   readonly name: string;
   readonly unique: string;
   readonly range: ByteRange;
 }
 
-/** Reads a range of the object out of one part after the other; looks up the next one while the present one is read. */
+/** Reads a byte range part by part, opening the next part while the current one is read. */
 class PartsReader implements BodyReader {
   readonly #objects: ObjectService;
-  readonly #locate: (range: ByteRange) => Promise<Stretch[]>;
+  readonly #locate: (range: ByteRange) => Promise<PartSlice[]>;
   #unopened: ByteRange;
   /** The first parts of `#unopened`. */
-  #window: Stretch[] = [];
+  #window: PartSlice[] = [];
   readonly #cipher: BodyCipher | null;
   readonly #readers = new Map<Buffer, BodyReader>();
-  #present: BodyReader | null = null;
+  #current: BodyReader | null = null;
   #next: Promise<BodyReader> | null = null;
   #isCancelled = false;
 
   constructor(
     objects: ObjectService,
-    locate: (range: ByteRange) => Promise<Stretch[]>,
+    locate: (range: ByteRange) => Promise<PartSlice[]>,
     range: ByteRange,
     cipher: BodyCipher | null,
   ) {
@@ -198,35 +192,35 @@ class PartsReader implements BodyReader {
 
   async next(): Promise<Buffer | null> {
     for (;;) {
-      if (this.#present === null) {
+      if (this.#current === null) {
         const next = this.#next ?? this.#openNext();
         if (next === null) return null;
-        this.#present = await next;
+        this.#current = await next;
         this.#next = this.#openNext();
-        // It is waited for when its turn comes.
+        // A rejection is handled when this part is awaited.
         this.#next?.catch(() => undefined);
       }
       if (this.#isCancelled) {
         this.cancel();
         return null;
       }
-      const piece = await this.#present.next();
-      if (piece !== null) {
-        this.#readers.set(piece, this.#present);
-        return piece;
+      const chunk = await this.#current.next();
+      if (chunk !== null) {
+        this.#readers.set(chunk, this.#current);
+        return chunk;
       }
-      this.#present = null;
+      this.#current = null;
     }
   }
 
-  free(piece: Buffer): void {
-    this.#readers.get(piece)?.free?.(piece);
-    this.#readers.delete(piece);
+  free(chunk: Buffer): void {
+    this.#readers.get(chunk)?.free?.(chunk);
+    this.#readers.delete(chunk);
   }
 
   cancel(): void {
     this.#isCancelled = true;
-    this.#present?.cancel();
+    this.#current?.cancel();
     void this.#next?.then(
       (reader) => reader.cancel(),
       () => undefined,
@@ -239,53 +233,53 @@ class PartsReader implements BodyReader {
 
   async #open(): Promise<BodyReader> {
     if (this.#window.length === 0) this.#window = await this.#locate(this.#unopened);
-    const stretch = this.#window.shift();
-    if (stretch === undefined)
-      throw new DhtError('DHT_ERR_NOT_FOUND', 'the object was replaced or deleted while it was read');
-    const { name, unique, range } = stretch;
+    const slice = this.#window.shift();
+    if (slice === undefined)
+      throw new DhtError('DHT_ERR_NOT_FOUND', 'The object was replaced or deleted during the read.');
+    const { name, unique, range } = slice;
     this.#unopened = { offset: this.#unopened.offset + range.length, length: this.#unopened.length - range.length };
     const found = await this.#objects.get({ name, consistency: 'linearizable', wantBody: true });
     if (found.kind === 'unavailable') throw new DhtError(found.code, found.detail);
     if (found.kind === 'absent')
-      throw new DhtError('DHT_ERR_NOT_FOUND', 'the object was replaced or deleted while it was read');
+      throw new DhtError('DHT_ERR_NOT_FOUND', 'The object was replaced or deleted during the read.');
     const reader = found.open(range);
     return this.#cipher === null ? reader : decrypted(reader, range, this.#cipher, unique);
   }
 }
 
 /** Returns the first WINDOW_PARTS parts of a range. */
-function stretchesOf(id: string, parts: readonly Part[], { offset, length }: ByteRange): Stretch[] {
-  const stretches: Stretch[] = [];
-  let beginAt = 0;
+function sliceParts(id: string, parts: readonly Part[], { offset, length }: ByteRange): PartSlice[] {
+  const slices: PartSlice[] = [];
+  let partOffset = 0;
   for (const part of parts) {
-    const from = Math.max(offset, beginAt);
-    const to = Math.min(offset + length, beginAt + part.size);
+    const from = Math.max(offset, partOffset);
+    const to = Math.min(offset + length, partOffset + part.size);
     const { unique } = part;
-    const inPart = { offset: from - beginAt, length: to - from };
-    if (from < to) stretches.push({ name: partName(id, part), unique, range: inPart });
-    if (stretches.length === WINDOW_PARTS) break;
-    beginAt += part.size;
+    const inPart = { offset: from - partOffset, length: to - from };
+    if (from < to) slices.push({ name: partName(id, part), unique, range: inPart });
+    if (slices.length === WINDOW_PARTS) break;
+    partOffset += part.size;
   }
-  return stretches;
+  return slices;
 }
 
-/** All bytes of a body that is known to be small. */
+/** Reads a whole body into memory. Use it only for bodies that are known to be small. */
 export async function collect(reader: Pick<BodyReader, 'next' | 'free'>): Promise<Buffer> {
-  const pieces: Buffer[] = [];
-  for (let piece = await reader.next(); piece !== null; piece = await reader.next()) {
-    pieces.push(Buffer.from(piece));
-    reader.free?.(piece);
+  const chunks: Buffer[] = [];
+  for (let chunk = await reader.next(); chunk !== null; chunk = await reader.next()) {
+    chunks.push(Buffer.from(chunk));
+    reader.free?.(chunk);
   }
-  return Buffer.concat(pieces);
+  return Buffer.concat(chunks);
 }
 
 export function sourceOf(bytes: Buffer): BodySource {
   let rest: Buffer | null = bytes;
   return {
     next: () => {
-      const piece = rest;
+      const chunk = rest;
       rest = null;
-      return Promise.resolve(piece === null || piece.length === 0 ? null : piece);
+      return Promise.resolve(chunk === null || chunk.length === 0 ? null : chunk);
     },
   };
 }

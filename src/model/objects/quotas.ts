@@ -1,7 +1,7 @@
 /**
- * How much a bucket may hold. What it holds is counted now and then (usage-counter.ts); until the next count each node
- * adds what it writes itself. So a quota is exact where one node takes all writes, and between two counts the others
- * can go beyond it together. Buckets without a quota have no part in this.
+ * Bucket quotas. Usage is measured periodically (usage-counter.ts), and between measurements each node adds its own
+ * writes. A quota is therefore exact if one node takes all writes; several nodes can together exceed it until the next
+ * measurement.
  */
 import type { PutStreamRequest, WriteFailure } from '../../common/domain/object-operation.ts';
 import { sizeOf } from './attributes.ts';
@@ -9,43 +9,47 @@ import type { Amount, Bucket, Quota } from './bucket.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import { isMarker } from './versions.ts';
 
-type Streamed = Pick<PutStreamRequest, 'source' | 'expectedSize' | 'verify'>;
+type StreamedWrite = Pick<PutStreamRequest, 'source' | 'expectedSize' | 'verify'>;
 
 interface Ledger {
-  /** The count that it follows. */
+  /** The time of the measurement that this ledger is relative to. */
   countedMs: number;
-  /** Since that count. */
+  /** Net writes through this node since that measurement. */
   written: Amount;
-  /** Of writes that are under way. */
+  /** Reserved by writes in flight. */
   pending: Amount;
 }
 
-const NOTHING: Amount = { bytes: 0, objects: 0 };
+const ZERO: Amount = { bytes: 0, objects: 0 };
 
 export class Quotas {
   readonly #ledgers = new Map<string, Ledger>();
 
-  /** Writes if there is room for so much. */
+  /** Runs `write` if the quota allows `amount`; otherwise returns a DHT_ERR_QUOTA_EXCEEDED failure. */
   async within<T extends { readonly kind: string }>(
     bucket: Bucket,
     quota: Quota,
     amount: Amount,
-    write: (claim: Claim) => Promise<T>,
+    write: (reservation: Claim) => Promise<T>,
   ): Promise<T | WriteFailure> {
-    const claim = new Claim(quota, this.#ledgerOf(bucket.name, quota));
-    if (!claim.take(amount)) return claim.refusal;
+    const reservation = new Claim(quota, this.#getLedger(bucket.name, quota));
+    if (!reservation.take(amount)) return reservation.refusal;
     let isStored = false;
     try {
-      const outcome = await write(claim);
+      const outcome = await write(reservation);
       isStored = outcome.kind === 'stored' || outcome.kind === 'unknown';
       return outcome;
     } finally {
-      claim.settle(isStored);
+      reservation.settle(isStored);
     }
   }
 
-  /** The same for a body that is still to come; one of unknown length takes room as it comes. `objects`: how many. */
-  stream<R extends Streamed, T extends { readonly kind: string }>(
+  /**
+   * Like `withReservation`, for a streamed body. A body of unknown length reserves quota as it arrives.
+   *
+   * @param objects - The number of objects that the write adds.
+   */
+  stream<R extends StreamedWrite, T extends { readonly kind: string }>(
     bucket: Bucket,
     quota: Quota,
     request: R,
@@ -53,86 +57,86 @@ export class Quotas {
     write: (request: R) => Promise<T>,
   ): Promise<T | WriteFailure> {
     const bytes = request.expectedSize ?? request.source.size ?? null;
-    return this.within(bucket, quota, { bytes: bytes ?? 0, objects }, (claim) =>
-      write(bytes === null ? claim.limited(request) : request),
+    return this.within(bucket, quota, { bytes: bytes ?? 0, objects }, (reservation) =>
+      write(bytes === null ? reservation.limited(request) : request),
     );
   }
 
-  /** A version is gone for good. */
+  /** Credits a permanently deleted version. */
   released(bucket: string | null, record: LiveRecord): void {
     if (bucket !== null && !isMarker(record)) this.freed(bucket, { bytes: sizeOf(record), objects: 1 });
   }
 
-  /** The bucket holds so much less. */
+  /** Credits freed space to the bucket. */
   freed(bucket: string, amount: Amount): void {
     const ledger = this.#ledgers.get(bucket);
-    if (ledger !== undefined) ledger.written = sum(ledger.written, negative(amount));
+    if (ledger !== undefined) ledger.written = sum(ledger.written, negate(amount));
   }
 
-  #ledgerOf(bucket: string, { used }: Quota): Ledger {
+  #getLedger(bucket: string, { used }: Quota): Ledger {
     const countedMs = used?.countedMs ?? 0;
-    const ledger = this.#ledgers.get(bucket) ?? { countedMs, written: NOTHING, pending: NOTHING };
-    // Another one, even if it seems older: the clock of another node may have been ahead.
-    if (ledger.countedMs !== countedMs) Object.assign(ledger, { countedMs, written: NOTHING });
+    const ledger = this.#ledgers.get(bucket) ?? { countedMs, written: ZERO, pending: ZERO };
+    // Reset on any different measurement, even an older one: the previous node's clock may have been ahead.
+    if (ledger.countedMs !== countedMs) Object.assign(ledger, { countedMs, written: ZERO });
     this.#ledgers.set(bucket, ledger);
     return ledger;
   }
 }
 
-/** What one write takes. */
+/** The quota reserved by one write. */
 export class Claim {
   readonly #quota: Quota;
   readonly #ledger: Ledger;
-  #taken = NOTHING;
+  #reserved = ZERO;
 
   constructor(quota: Quota, ledger: Ledger) {
     this.#quota = quota;
     this.#ledger = ledger;
   }
 
-  /** False: there is no room for so much more. */
+  /** Reserves more quota. Returns false if that would exceed a limit. */
   take(amount: Amount): boolean {
     const { bytes, objects } = sum(this.#used, amount);
     const { bytes: bytesMax, objects: objectsMax } = this.#quota;
     if (amount.bytes > 0 && bytesMax !== null && bytes > bytesMax) return false;
     if (amount.objects > 0 && objectsMax !== null && objects > objectsMax) return false;
-    this.#taken = sum(this.#taken, amount);
+    this.#reserved = sum(this.#reserved, amount);
     this.#ledger.pending = sum(this.#ledger.pending, amount);
     return true;
   }
 
   settle(isStored: boolean): void {
     const { pending, written } = this.#ledger;
-    this.#ledger.pending = sum(pending, negative(this.#taken));
-    if (isStored) this.#ledger.written = sum(written, this.#taken);
+    this.#ledger.pending = sum(pending, negate(this.#reserved));
+    if (isStored) this.#ledger.written = sum(written, this.#reserved);
   }
 
   get refusal(): WriteFailure & { readonly kind: 'not-applied' } {
-    // Without what this write has taken itself.
-    const { bytes, objects } = sum(this.#used, negative(this.#taken));
+    // Exclude this write's own reservation.
+    const { bytes, objects } = sum(this.#used, negate(this.#reserved));
     const limits = [
       ...(this.#quota.bytes === null ? [] : [`${bytes} of ${this.#quota.bytes} bytes`]),
       ...(this.#quota.objects === null ? [] : [`${objects} of ${this.#quota.objects} objects`]),
     ];
-    const detail = `the bucket has a quota, and no room for this: it holds ${limits.join(' and ')}`;
+    const detail = `bucket quota exceeded (using ${limits.join(' and ')})`;
     return { kind: 'not-applied', code: 'DHT_ERR_QUOTA_EXCEEDED', detail };
   }
 
-  /** A body of unknown length ends where the room does, and is refused then. */
-  limited<R extends Streamed>(request: R): R {
+  /** Cuts off a body of unknown length when the quota is exhausted, and fails its verification. */
+  limited<R extends StreamedWrite>(request: R): R {
     const { source, verify } = request;
     let isFull = false;
     return {
       ...request,
       source: {
         next: async () => {
-          const piece = isFull ? null : await source.next();
-          if (piece === null || this.take({ bytes: piece.length, objects: 0 })) return piece;
+          const chunk = isFull ? null : await source.next();
+          if (chunk === null || this.take({ bytes: chunk.length, objects: 0 })) return chunk;
           isFull = true;
-          source.free?.(piece);
+          source.free?.(chunk);
           return null;
         },
-        free: (piece: Buffer) => source.free?.(piece),
+        free: (chunk: Buffer) => source.free?.(chunk),
       },
       verify: (sha256: () => string) => (isFull ? this.refusal : verify(sha256)),
     };
@@ -140,11 +144,11 @@ export class Claim {
 
   get #used(): Amount {
     const { written, pending } = this.#ledger;
-    return sum(this.#quota.used ?? NOTHING, sum(written, pending));
+    return sum(this.#quota.used ?? ZERO, sum(written, pending));
   }
 }
 
-function negative({ bytes, objects }: Amount): Amount {
+function negate({ bytes, objects }: Amount): Amount {
   return { bytes: -bytes, objects: -objects };
 }
 

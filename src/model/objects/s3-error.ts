@@ -1,4 +1,4 @@
-/** Errors as S3 names them, with their HTTP status. Source: [S3] "Error responses". */
+/** S3 error codes and their HTTP status codes. Source: [S3] "Error responses". */
 const STATUS = {
   AccessDenied: 403,
   AccessControlListNotSupported: 400,
@@ -81,11 +81,11 @@ const STATUS = {
 
 export type S3Code = keyof typeof STATUS;
 
-/** Ends a request. Thrown, because most of what S3 wants takes several steps, each of which may fail. */
+/** An error that the dispatcher sends to the client as an S3 error response. */
 export class S3Error extends Error {
   override readonly name = 'S3Error';
   readonly code: S3Code;
-  /** Elements beside Code and Message. */
+  /** Additional elements of the Error document. */
   readonly details: Readonly<Record<string, string>>;
   readonly headers: readonly string[];
 

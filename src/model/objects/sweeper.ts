@@ -1,11 +1,10 @@
 /**
- * Deletes what no object needs any more: parts of replaced and deleted objects, of uploads that were given up, and of
- * buckets that are gone. A list of parts is in use while the object or one of its filed versions names it. Parts go
- * when they were found unused twice, `graceMs` apart: readers that are in the middle of them get that long, and so does
- * a version that is just being filed.
+ * Garbage collection of parts that belong to replaced or deleted objects, aborted uploads and deleted buckets. A
+ * manifest is live while a current or noncurrent version references it. Parts are deleted after two checks, `graceMs`
+ * apart, both find them unreferenced. The delay protects reads in flight and versions that are being archived.
  *
- * What this node replaces it looks at after that time. Everything else, after a crash say, is found by walking all
- * lists that the node owns, slowly.
+ * Objects replaced through this node are checked after the grace period. A slow periodic scan of the manifests that the
+ * node owns finds everything else, such as garbage left by a crash.
  */
 import { DhtError } from '../../common/domain/error-catalogue.ts';
 import { LIST_PAGE_MAX } from '../../common/domain/limits.ts';
@@ -27,7 +26,7 @@ export interface SweeperDeps {
   readonly registers: ObjectService;
   readonly parts: PartsLists;
   readonly uploads: Uploads;
-  /** Whether this node is the one that looks after the name now. */
+  /** Whether this node is currently responsible for background work on the name. */
   readonly owns: (name: string) => boolean;
   readonly clock: Clock;
   readonly log: Log;
@@ -35,24 +34,24 @@ export interface SweeperDeps {
 }
 
 export interface SweeperOptions {
-  /** Milliseconds between the two looks. Higher: slow readers get longer; lower: the space is free earlier. */
+  /** Delay between the two checks. A higher value gives slow readers more time; a lower one frees space sooner. */
   readonly graceMs: number;
-  /** Milliseconds between two walks over all lists. */
+  /** Interval between full scans. */
   readonly walkMs: number;
-  /** Lists waiting for their second look; the walk finds the others. */
+  /** Limit on manifests that await their second check. The scan finds any that are dropped. */
   readonly waitingMax: number;
 }
 
 export const SWEEPER_OPTIONS: SweeperOptions = { graceMs: 600_000, walkMs: 3600_000, waitingMax: 10_000 };
 
-/** Milliseconds after which a part that belongs to no upload was left by a crash. */
-const FORGOTTEN_MS = 24 * 3600_000;
+/** Age after which a part without an upload is considered orphaned. */
+const ORPHAN_AGE_MS = 24 * 3600_000;
 
 /**
  * A scan skips younger manifests. Between writing the manifest and the object, a PutObject may have to copy a large
  * current version to make it noncurrent, which can take longer than the grace period.
  */
-const MANIFEST_AGE_MS_MIN = 3600_000;
+const MIN_MANIFEST_AGE_MS = 3600_000;
 
 /** The grace periods of a batch delete end together, and each deletion holds a manifest and a page of parts. */
 const DELETION_CONCURRENCY = 32;
@@ -60,10 +59,10 @@ const DELETION_CONCURRENCY = 32;
 export class Sweeper {
   readonly #deps: SweeperDeps;
   readonly #options: SweeperOptions;
-  /** By id, what ends the wait for the second look. */
+  /** Timers for the second check, by manifest ID. */
   readonly #waiting = new Map<string, Timer>();
   readonly #deletions: FairSemaphore;
-  #walk: Timer | null = null;
+  #scanTimer: Timer | null = null;
   #isStopped = false;
 
   constructor(deps: SweeperDeps, options: SweeperOptions) {
@@ -73,59 +72,60 @@ export class Sweeper {
   }
 
   start(): void {
-    this.#walkLater();
+    this.#scheduleScan();
   }
 
   stop(): void {
     this.#isStopped = true;
-    this.#walk?.cancel();
+    this.#scanTimer?.cancel();
     for (const timer of this.#waiting.values()) timer.cancel();
     this.#waiting.clear();
   }
 
-  /** These parts were found unused for the first time. */
+  /** Schedules the second check for a manifest that was found unreferenced. */
   unused(id: string): void {
     if (this.#isStopped || this.#waiting.has(id) || this.#waiting.size >= this.#options.waitingMax) return;
     const graceMs = this.#deps.rules.partsLookedAtTwice ? this.#options.graceMs : 0;
     const timer = this.#deps.clock.after(graceMs, () => {
       void this.#deletions.run('', 1, () => {
         this.#waiting.delete(id);
-        return this.#tried(() => this.#deleteUnused(id));
+        return this.#logErrors(() => this.#deleteUnused(id));
       });
     });
     this.#waiting.set(id, timer);
   }
 
-  /** Looks at everything that this node owns. */
+  /** Scans the uploads, manifests and parts that this node owns. */
   async walk(): Promise<void> {
-    for await (const rest of this.#ids(UPLOAD_PREFIX, null)) {
+    for await (const rest of this.#listIds(UPLOAD_PREFIX, null)) {
       if (this.#isStopped) return;
-      if (this.#deps.owns(UPLOAD_PREFIX + rest)) await this.#tried(() => this.#lookAtUpload(UPLOAD_PREFIX + rest));
+      if (this.#deps.owns(UPLOAD_PREFIX + rest))
+        await this.#logErrors(() => this.#abortIfBucketDeleted(UPLOAD_PREFIX + rest));
     }
-    for await (const id of this.#ids(PARTS_PREFIX, null)) {
+    for await (const id of this.#listIds(PARTS_PREFIX, null)) {
       if (this.#isStopped) return;
-      if (this.#deps.owns(PARTS_PREFIX + id)) await this.#tried(() => this.#scheduleIfUnused(id));
+      if (this.#deps.owns(PARTS_PREFIX + id)) await this.#logErrors(() => this.#scheduleIfUnused(id));
     }
-    for await (const id of this.#ids(PART_PREFIX, '/')) {
+    for await (const id of this.#listIds(PART_PREFIX, '/')) {
       if (this.#isStopped) return;
-      if (this.#deps.owns(PARTS_PREFIX + id)) await this.#tried(() => this.#collectOrphanedParts(id));
+      if (this.#deps.owns(PARTS_PREFIX + id)) await this.#logErrors(() => this.#collectOrphanedParts(id));
     }
   }
 
-  #walkLater(): void {
-    this.#walk = this.#deps.clock.after(this.#options.walkMs, () => {
-      void this.#tried(() => this.walk()).then(() => {
-        if (!this.#isStopped) this.#walkLater();
+  #scheduleScan(): void {
+    this.#scanTimer = this.#deps.clock.after(this.#options.walkMs, () => {
+      void this.#logErrors(() => this.walk()).then(() => {
+        if (!this.#isStopped) this.#scheduleScan();
       });
     });
   }
 
-  /** What fails is tried again with the next walk. */
-  async #tried(work: () => Promise<void>): Promise<void> {
+  /** The next scan retries anything that fails. */
+  async #logErrors(work: () => Promise<void>): Promise<void> {
     try {
       await work();
     } catch (error) {
-      this.#deps.log.debug('Unused parts could not be looked at', { detail: String(error) });
+      this.#deps.log.debug('Garbage collection of parts failed', { detail: String(error) });
     }
   }
 
@@ -133,7 +133,7 @@ export class Sweeper {
     const { parts, clock, rules } = this.#deps;
     const manifest = await parts.read(id);
     if (manifest === null) return;
-    if (rules.partsLookedAtTwice && clock.wallNow() - manifest.decidedMs < MANIFEST_AGE_MS_MIN) return;
+    if (rules.partsLookedAtTwice && clock.wallNow() - manifest.decidedMs < MIN_MANIFEST_AGE_MS) return;
     if (await this.#isUnused(id)) this.unused(id);
   }
 
@@ -146,16 +146,17 @@ export class Sweeper {
 
   async #isUnused(id: string): Promise<boolean> {
     const { parts, uploads, clock } = this.#deps;
-    const list = await parts.read(id);
-    if (list === null) return false;
-    // As long as it is there, a part that comes late is known to be of no use.
-    if (list.state === 'aborted' && clock.wallNow() - list.decidedMs < FORGOTTEN_MS) return false;
-    // It can still be completed. The object comes before the upload goes, so this is asked first.
-    if ((await uploads.read(uploadName({ ...list, id }))) !== null) return false;
-    return !(await this.#isNamed(id, list));
+    const manifest = await parts.read(id);
+    if (manifest === null) return false;
+    // Keep an aborted manifest for a while, so that a part that arrives late is recognized as garbage.
+    if (manifest.state === 'aborted' && clock.wallNow() - manifest.decidedMs < ORPHAN_AGE_MS) return false;
+    // The upload can still be completed. Completion writes the object before it deletes the upload, so check the upload
+    // first.
+    if ((await uploads.read(uploadName({ ...manifest, id }))) !== null) return false;
+    return !(await this.#isReferenced(id, manifest));
   }
 
-  async #isNamed(id: string, { bucket, key }: PartsList): Promise<boolean> {
+  async #isReferenced(id: string, { bucket, key }: PartsList): Promise<boolean> {
     const { registers } = this.#deps;
     const names = (record: LiveRecord): boolean => attributeOf(record, 'parts') === id;
     const found = await registers.get({ name: `${bucket}/${key}`, consistency: 'linearizable', wantBody: false });
@@ -164,16 +165,16 @@ export class Sweeper {
     return (await findFiled(registers, bucket, key, names)) !== null;
   }
 
-  /** Uploads end with their bucket. */
-  async #lookAtUpload(name: string): Promise<void> {
+  /** Aborts an upload whose bucket was deleted or re-created. */
+  async #abortIfBucketDeleted(name: string): Promise<void> {
     const { registers, uploads } = this.#deps;
     const upload = await uploads.read(name);
     if (upload === null) return;
     const bucket = BUCKET_PREFIX + upload.bucket;
     const found = await registers.get({ name: bucket, consistency: 'linearizable', wantBody: false });
     const { bucketMs } = upload;
-    const isAnother = found.kind === 'found' && bucketMs !== undefined && found.record.createdMs !== bucketMs;
-    if (found.kind === 'absent' || isAnother) await uploads.discard(upload);
+    const isRecreated = found.kind === 'found' && bucketMs !== undefined && found.record.createdMs !== bucketMs;
+    if (found.kind === 'absent' || isRecreated) await uploads.discard(upload);
   }
 
   /** Deletes parts that have neither a manifest nor a multipart upload. A crash leaves those behind. */
@@ -181,15 +182,15 @@ export class Sweeper {
     const { registers, parts, uploads, clock } = this.#deps;
     if ((await parts.read(id)) !== null) return;
     const part = await findFirst(registers, partsPrefix(id));
-    if (part === null || clock.wallNow() - part.record.createdMs < FORGOTTEN_MS) return;
+    if (part === null || clock.wallNow() - part.record.createdMs < ORPHAN_AGE_MS) return;
     const upload = attributeOf(part.record, 'upload');
     if (upload !== null && (await uploads.read(upload)) !== null) return;
     // The upload may be gone because it has just been completed. Its manifest is written first, so read that again.
     if ((await parts.read(id)) === null) await uploads.deleteParts(id, () => true);
   }
 
-  /** Yields the names between the prefix and the delimiter, page by page: all of a cluster's may not fit in memory. */
-  async *#ids(prefix: string, delimiter: string | null): AsyncGenerator<string> {
+  /** Yields the names between the prefix and the delimiter, page by page, because they may not all fit in memory. */
+  async *#listIds(prefix: string, delimiter: string | null): AsyncGenerator<string> {
     const { registers } = this.#deps;
     let cursor: string | null = null;
     do {

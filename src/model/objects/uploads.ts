@@ -1,13 +1,14 @@
 /**
- * Uploads in parts. An upload, each of its parts, and the list that completes it are registers of their own:
+ * Multipart uploads. The upload, each part and the manifest are separate registers:
  *
- *   open --complete: the list is written--> the object is written --> the upload is gone, its parts are the object's
- *     '----abort: the list says so--------> the parts are deleted ---> the upload is gone
+ *   Complete:  write the manifest          --> write the object --> delete the upload
+ *   Abort:     write an aborted manifest   --> delete the parts --> delete the upload
  *
- * A list is written once, so of Complete and Abort the first wins, on whichever nodes they run. A Complete that breaks
- * off between list and object is brought to its end by the next try.
+ * The manifest is created only once, so the first of Complete and Abort wins, on any nodes. If a Complete is
+ * interrupted between the manifest and the object, a retry finishes it.
  */
 import { hash } from 'node:crypto';
+import pMap from 'p-map';
 import { DhtError } from '../../common/domain/error-catalogue.ts';
 import { ID_HEX_LENGTH, type OpId } from '../../common/domain/ids.ts';
 import { LIST_PAGE_MAX, OPERATION_DEADLINE_MS } from '../../common/domain/limits.ts';
@@ -45,14 +46,15 @@ import type { Quotas } from './quotas.ts';
 import { S3Error } from './s3-error.ts';
 import { NULL_VERSION, versionIdOf } from './versions.ts';
 
-/** What an upload began with. */
+/** The stored parameters of CreateMultipartUpload. */
 export interface Upload {
   readonly id: string;
   readonly bucket: string;
-  /** When that was made: uploads end with their bucket, though another one of its name may follow. */
+  /** The bucket's creation time. An upload does not carry over to a later bucket of the same name. */
   readonly bucketMs?: number;
   readonly key: string;
   readonly owner: string | null;
+  /** Initiation time in Unix milliseconds. */
   readonly begunMs: number;
   readonly contentType: string;
   /** The object's metadata and attributes. */
@@ -68,6 +70,7 @@ export interface Upload {
 /** An If-Match or If-None-Match header. */
 export interface Precondition {
   readonly etags: string;
+  /** True for If-Match, false for If-None-Match. This is the stored field name. */
   readonly isMatchWanted: boolean;
 }
 
@@ -75,7 +78,7 @@ export interface StoredPart extends Part {
   /** The algorithm of `checksum`. */
   readonly algorithm: ChecksumAlgorithm | null;
   readonly modifiedMs: number;
-  /** Of two uploads of a part the one that ended last has the higher. */
+  /** HLC timestamp. Among uploads of one part number, the highest wins. */
   readonly hlc: number;
 }
 
@@ -123,17 +126,15 @@ export interface UploadsDeps {
 
 export const PARTS_MAX = 10_000;
 export const PART_BYTES_MAX = 5 * 2 ** 30;
-const PART_BYTES_MIN = 5 * 2 ** 20;
+const MIN_PART_BYTES = 5 * 2 ** 20;
 const ID = /^[0-9a-f]{32}$/;
 const TIME_DIGITS = 12;
-/** Milliseconds after which nobody can be writing the object of a completed upload any more. */
-const COMPLETING_MS_MAX = 2 * OPERATION_DEADLINE_MS;
-/** Uploads read side by side. */
-const READS_MAX = 32;
+/** Time after the manifest is written by which any CompleteMultipartUpload has finished or timed out. */
+const MAX_COMPLETION_MS = 2 * OPERATION_DEADLINE_MS;
+const READ_CONCURRENCY = 32;
 /** Each listing in flight holds a page while its uploads are read, and no memory limit counts it. */
-const UPLOADS_PAGE_MAX = 3 * READS_MAX;
-/** Parts deleted side by side. */
-const DELETES_MAX = 16;
+const UPLOADS_PAGE_SIZE = 3 * READ_CONCURRENCY;
+const DELETE_CONCURRENCY = 16;
 
 export class Uploads {
   readonly #deps: UploadsDeps;
@@ -146,21 +147,25 @@ export class Uploads {
     checkHead(upload);
     const { clock, random, documents } = this.#deps;
     const begunMs = clock.wallNow();
-    // Ids of one key are in the order of their times.
+    // The time prefix makes the upload IDs of a key sort by initiation time.
     const time = Math.floor(begunMs).toString(16).padStart(TIME_DIGITS, '0');
-    const begun: Upload = { ...upload, id: time + random.hex(10), begunMs };
-    await documents.write(uploadName(begun), begun, { kind: 'absent' });
-    return begun;
+    const created: Upload = { ...upload, id: time + random.hex(10), begunMs };
+    await documents.write(uploadName(created), created, { kind: 'absent' });
+    return created;
   }
 
-  /** NoSuchUpload. */
-  async get(permit: Permit, id: string): Promise<Upload> {
-    const upload = await this.find(permit, id);
+  /**
+   * Like `find`.
+   *
+   * @throws S3Error NoSuchUpload.
+   */
+  async get(authz: Permit, id: string): Promise<Upload> {
+    const upload = await this.find(authz, id);
     if (upload === null) throw noSuchUpload();
     return upload;
   }
 
-  /** Stores one part; a later one of the same number takes its place. */
+  /** Stores one part. A later upload of the same part number supersedes it. */
   async putPart(upload: Upload, number: number, body: Omit<StreamObject, 'condition' | 'opId'>): Promise<PutOutcome> {
     const { registers, random, buckets, quotas } = this.#deps;
     const unique = random.hex(8);
@@ -175,20 +180,21 @@ export class Uploads {
       : await quotas.stream(bucket, quota, request, 0, write);
   }
 
-  /** The latest of each number above `after`, in order, and whether there are more. */
-  async listParts(id: string, after: number, limit: number): Promise<{ parts: StoredPart[]; isCut: boolean }> {
+  /** Lists the latest upload of each part number greater than `after`, in order. */
+  async listParts(id: string, after: number, limit: number): Promise<{ parts: StoredPart[]; isTruncated: boolean }> {
     const parts = await this.#storedParts(id, after, limit + 1);
-    return { parts: parts.slice(0, limit), isCut: parts.length > limit };
+    return { parts: parts.slice(0, limit), isTruncated: parts.length > limit };
   }
 
   /**
-   * Makes the object of the parts. Again with the same parts it gives the same answer. NoSuchUpload, InvalidPart,
-   * InvalidPartOrder, EntityTooSmall, and as a write of the object fails.
+   * Completes a multipart upload. A retry with the same parts returns the same result.
+   *
+   * @throws S3Error NoSuchUpload, InvalidPart, EntityTooSmall, or any error of the object write.
    */
   async complete(
-    permit: Permit,
+    authz: Permit,
     id: string,
-    wanted: readonly WantedPart[],
+    requested: readonly WantedPart[],
     { size, checksum: expectedChecksum, checksumType, customerKey, ...write }: CompleteWrite,
   ): Promise<Completed> {
     const expected = {
@@ -198,37 +204,37 @@ export class Uploads {
       customerKey: customerKey ?? null,
     };
     const { parts, clock, objects } = this.#deps;
-    const upload = await this.find(permit, id);
-    if (upload === null) return await this.#completedBefore(permit, id, wanted, expected);
-    const decided = await parts.read(id);
-    // Before the list is written the upload can still go on.
-    if (decided === null && write.condition.kind !== 'none') await this.#checkCondition(permit, write);
-    const list = decided ?? (await this.#decide(upload, wanted, expected));
-    if (list.state === 'aborted') throw noSuchUpload();
-    const attributes = attributesOf(upload, list);
+    const upload = await this.find(authz, id);
+    if (upload === null) return await this.#replayCompletion(authz, id, requested, expected);
+    const existing = await parts.read(id);
+    // Check before writing the manifest, so that a failed precondition leaves the upload open.
+    if (existing === null && write.condition.kind !== 'none') await this.#checkCondition(authz, write);
+    const manifest = existing ?? (await this.#writeManifest(upload, requested, expected));
+    if (manifest.state === 'aborted') throw noSuchUpload();
+    const attributes = completedAttributes(upload, manifest);
     const meta = [...upload.meta, ...attributesMeta(attributes)];
     // A previous or concurrent request may have written the manifest.
-    verifyCompletion({ meta }, list, wanted, expected);
-    const outcome = await objects.put(permit, {
+    verifyCompletion({ meta }, manifest, requested, expected);
+    const outcome = await objects.put(authz, {
       ...write,
       body: Buffer.alloc(0),
       cipher: null,
       contentType: upload.contentType,
       meta,
       opId: hash('sha256', `complete ${id}`, 'hex').slice(0, ID_HEX_LENGTH) as OpId,
-      firstSentMs: Math.min(list.decidedMs, clock.wallNow()),
+      firstSentMs: Math.min(manifest.decidedMs, clock.wallNow()),
     });
     if (outcome.kind !== 'stored') throw failedWrite(outcome, write.isMatchWanted);
-    // As long as the upload is there, somebody can bring this to its end.
-    await this.#deleteOthers(id, list);
-    await this.#forget(upload);
+    // Delete the upload last, so that a retry can finish the cleanup.
+    await this.#deleteUnlistedParts(id, manifest);
+    await this.#deleteUpload(upload);
     const { etag = '', checksum = null } = attributes;
     return { etag: etag ?? '', checksum, versionId: outcome.versionId ?? null, meta };
   }
 
-  /** NoSuchUpload; OperationAborted while it is being completed. */
-  async abort(permit: Permit, id: string): Promise<void> {
-    const upload = await this.get(permit, id);
+  /** @throws S3Error NoSuchUpload, or OperationAborted while the upload is being completed. */
+  async abort(authz: Permit, id: string): Promise<void> {
+    const upload = await this.get(authz, id);
     await this.discard(upload);
   }
 
@@ -241,17 +247,17 @@ export class Uploads {
     const { parts, clock } = this.#deps;
     const { id, bucket, key } = upload;
     const aborted: PartsList = { state: 'aborted', bucket, key, parts: [], decidedMs: clock.wallNow() };
-    const list = (await parts.decide(id, aborted)) ? aborted : ((await parts.read(id)) ?? aborted);
-    if (list.state === 'complete' && clock.wallNow() - list.decidedMs < COMPLETING_MS_MAX)
-      throw new S3Error('OperationAborted', 'The upload is being completed; try again when that is over.');
+    const manifest = (await parts.decide(id, aborted)) ? aborted : ((await parts.read(id)) ?? aborted);
+    if (manifest.state === 'complete' && clock.wallNow() - manifest.decidedMs < MAX_COMPLETION_MS)
+      throw new S3Error('OperationAborted', 'The multipart upload is being completed. Try again later.');
     // An object may reference the parts in the manifest, even after an earlier abort marked the manifest as aborted.
     // Only the garbage collector deletes those.
-    await this.#deleteOthers(id, list);
-    if (list.state === 'complete') await parts.abandon(id);
-    await this.#forget(upload);
+    await this.#deleteUnlistedParts(id, manifest);
+    if (manifest.state === 'complete') await parts.abandon(id);
+    await this.#deleteUpload(upload);
   }
 
-  /** Deletes the parts that `isUnused` names. Returns the bytes of those that were still there. */
+  /** Deletes the parts that match `isUnused`. Returns the number of bytes freed. */
   async deleteParts(id: string, isUnused: (part: Pick<Part, 'number' | 'unique'>) => boolean): Promise<number> {
     const { registers } = this.#deps;
     let bytes = 0;
@@ -261,30 +267,31 @@ export class Uploads {
       const page = await registers.list({ prefix, delimiter: null, limit: LIST_PAGE_MAX, cursor });
       if (page.kind === 'failed') throw new DhtError(page.code, page.detail);
       const unused = page.objects.filter(({ name }) => isUnused(parsePartName(name, prefix)));
-      for (let at = 0; at < unused.length; at += DELETES_MAX)
-        await Promise.all(
-          unused.slice(at, at + DELETES_MAX).map(async ({ name, size }) => {
-            const outcome = await registers.delete({ name, condition: { kind: 'none' }, opId: null });
-            if (outcome.kind !== 'deleted' && outcome.kind !== 'precondition-failed')
-              throw new DhtError(outcome.code, outcome.detail);
-            // Others may be deleting them too.
-            if (outcome.kind === 'deleted' && outcome.wasPresent) bytes += size;
-          }),
-        );
+      const deletePart = async ({ name, size }: ListedObject): Promise<void> => {
+        const outcome = await registers.delete({ name, condition: { kind: 'none' }, opId: null });
+        if (outcome.kind !== 'deleted' && outcome.kind !== 'precondition-failed')
+          throw new DhtError(outcome.code, outcome.detail);
+        // Do not count a part that a concurrent request deleted.
+        if (outcome.kind === 'deleted' && outcome.wasPresent) bytes += size;
+      };
+      await pMap(unused, deletePart, { concurrency: DELETE_CONCURRENCY });
       cursor = page.cursor;
     } while (cursor !== null);
     return bytes;
   }
 
-  async #checkCondition(permit: Permit, { condition, isMatchWanted }: Omit<CompleteWrite, 'checksum'>): Promise<void> {
-    const found = await this.#deps.objects.find(permit, null);
+  async #checkCondition(
+    authz: Permit,
+    { condition, isMatchWanted: isIfMatch }: Omit<CompleteWrite, 'checksum'>,
+  ): Promise<void> {
+    const found = await this.#deps.objects.find(authz, null);
     if (found.kind === 'unavailable') throw s3ErrorOf(found.code, found.detail);
     const record = found.kind === 'found' ? found.record : null;
     if (!isConditionMet(condition, record))
-      throw failedWrite({ kind: 'precondition-failed', current: record?.version ?? null }, isMatchWanted);
+      throw failedWrite({ kind: 'precondition-failed', current: record?.version ?? null }, isIfMatch);
   }
 
-  /** `name`: of its register. Null: it is over. */
+  /** Reads an upload by its register name. Returns null if it does not exist. */
   async read(name: string): Promise<Upload | null> {
     const document = await this.#deps.documents.read(name);
     return document === null ? null : (document.value as Upload);
@@ -308,13 +315,13 @@ export class Uploads {
       const page: ListOutcome = await this.#deps.registers.list({
         prefix: start + prefix,
         delimiter: null,
-        limit: UPLOADS_PAGE_MAX,
+        limit: UPLOADS_PAGE_SIZE,
         cursor,
         from: { name: start + from, isInclusive: true },
       });
       if (page.kind === 'failed') throw new DhtError(page.code, page.detail);
-      for (let at = 0; at < page.objects.length; at += READS_MAX) {
-        const batch = page.objects.slice(at, at + READS_MAX);
+      for (let at = 0; at < page.objects.length; at += READ_CONCURRENCY) {
+        const batch = page.objects.slice(at, at + READ_CONCURRENCY);
         yield* await runBatch(async () =>
           (await Promise.all(batch.map(({ name }) => this.read(name)))).filter((upload) => upload !== null),
         );
@@ -323,17 +330,17 @@ export class Uploads {
     } while (cursor !== null);
   }
 
-  /** Null: it is over, or never began. */
+  /** Returns the in-progress upload, or null if it was completed or aborted, or never existed. */
   async find({ bucket, key }: Pick<Permit, 'bucket' | 'key'>, id: string): Promise<Upload | null> {
     const name = uploadName({ bucket: bucket ?? '', key: key ?? '', id });
     const upload = ID.test(id) ? await this.read(name) : null;
     if (upload?.bucketMs === undefined) return upload;
     const { buckets } = this.#deps;
-    // The bucket may be remembered as it was.
-    const isOfPresent =
+    // The cached bucket may be stale.
+    const isInCurrentBucket =
       (await buckets.find(upload.bucket))?.createdMs === upload.bucketMs ||
       (await buckets.findNow(upload.bucket))?.createdMs === upload.bucketMs;
-    return isOfPresent ? upload : null;
+    return isInCurrentBucket ? upload : null;
   }
 
   async #storedParts(id: string, after: number, limit: number, numbers?: ReadonlySet<number>): Promise<StoredPart[]> {
@@ -364,34 +371,43 @@ export class Uploads {
     return parts;
   }
 
-  /** Writes the list, or finds the one that somebody wrote meanwhile. */
-  async #decide(upload: Upload, wanted: readonly WantedPart[], expected: Required<ExpectedObject>): Promise<PartsList> {
+  /** Writes the manifest, or returns the one that a concurrent request wrote. */
+  async #writeManifest(
+    upload: Upload,
+    requested: readonly WantedPart[],
+    expected: Required<ExpectedObject>,
+  ): Promise<PartsList> {
     const { parts, clock } = this.#deps;
-    const numbers = new Set(wanted.map(({ number }) => number));
-    const chosen = choose(wanted, await this.#storedParts(upload.id, 0, PARTS_MAX, numbers), upload);
+    const numbers = new Set(requested.map(({ number }) => number));
+    const resolvedParts = resolveParts(requested, await this.#storedParts(upload.id, 0, PARTS_MAX, numbers), upload);
     const { id, bucket, key } = upload;
-    const list: PartsList = { state: 'complete', bucket, key, parts: chosen, decidedMs: clock.wallNow() };
+    const manifest: PartsList = { state: 'complete', bucket, key, parts: resolvedParts, decidedMs: clock.wallNow() };
     // Verify before writing the manifest, so that the client can correct a rejected request.
-    verifyCompletion({ meta: [...upload.meta, ...attributesMeta(attributesOf(upload, list))] }, list, wanted, expected);
-    if (await parts.decide(id, list)) return list;
+    verifyCompletion(
+      { meta: [...upload.meta, ...attributesMeta(completedAttributes(upload, manifest))] },
+      manifest,
+      requested,
+      expected,
+    );
+    if (await parts.decide(id, manifest)) return manifest;
     const other = await parts.read(id);
     if (other?.state !== 'complete') throw noSuchUpload();
     return other;
   }
 
-  async #completedBefore(
-    permit: Permit,
+  async #replayCompletion(
+    authz: Permit,
     id: string,
-    wanted: readonly WantedPart[],
+    requested: readonly WantedPart[],
     expected: Required<ExpectedObject>,
   ): Promise<Completed> {
-    const found = await this.#deps.registers.get({ name: permit.name, consistency: 'linearizable', wantBody: false });
+    const found = await this.#deps.registers.get({ name: authz.name, consistency: 'linearizable', wantBody: false });
     if (found.kind === 'unavailable') throw new DhtError(found.code, found.detail);
     if (found.kind === 'absent' || attributeOf(found.record, 'parts') !== id) throw noSuchUpload();
     const { record } = found;
-    const list = await this.#deps.parts.read(id);
-    if (list === null) throw noSuchUpload();
-    verifyCompletion(record, list, wanted, expected);
+    const manifest = await this.#deps.parts.read(id);
+    if (manifest === null) throw noSuchUpload();
+    verifyCompletion(record, manifest, requested, expected);
     const versionId = versionIdOf(record);
     return {
       meta: record.meta,
@@ -402,19 +418,22 @@ export class Uploads {
   }
 
   /** Deletes the parts that are not in the manifest. */
-  async #deleteOthers(id: string, { bucket, parts }: PartsList): Promise<void> {
+  async #deleteUnlistedParts(id: string, { bucket, parts }: PartsList): Promise<void> {
     const used = new Set(parts.map(({ unique }) => unique));
     const bytes = await this.deleteParts(id, ({ unique }) => !used.has(unique));
     this.#deps.quotas.freed(bucket, { bytes, objects: 0 });
   }
 
-  async #forget(upload: Upload): Promise<void> {
+  async #deleteUpload(upload: Upload): Promise<void> {
     await this.#deps.documents.remove(uploadName(upload), { kind: 'none' });
   }
 }
 
 export function noSuchUpload(): S3Error {
-  return new S3Error('NoSuchUpload', 'There is no such upload: it was completed or aborted, or never began.');
+  return new S3Error(
+    'NoSuchUpload',
+    'The specified multipart upload does not exist. It may have been completed or aborted.',
+  );
 }
 
 export function uploadName({ bucket, key, id }: Pick<Upload, 'bucket' | 'key' | 'id'>): string {
@@ -437,20 +456,28 @@ function storedPart({ name, record }: ListedObject, prefix: string): StoredPart 
 }
 
 /** Resolves the requested parts to stored parts. @throws S3Error InvalidPart, EntityTooSmall, InvalidRequest */
-function choose(wanted: readonly WantedPart[], stored: readonly StoredPart[], { checksum }: Upload): readonly Part[] {
+function resolveParts(
+  requested: readonly WantedPart[],
+  stored: readonly StoredPart[],
+  { checksum }: Upload,
+): readonly Part[] {
   const byNumber = new Map(stored.map((part) => [part.number, part]));
-  return wanted.map((want, i) => {
-    const part = byNumber.get(want.number);
+  return requested.map((request, i) => {
+    const part = byNumber.get(request.number);
     if (
       part === undefined ||
-      !isSamePart(part, want) ||
-      (want.checksum?.algorithm ?? part.algorithm) !== part.algorithm
+      !isSamePart(part, request) ||
+      (request.checksum?.algorithm ?? part.algorithm) !== part.algorithm
     )
-      throw new S3Error('InvalidPart', `Part ${want.number} was not uploaded, or its ETag or checksum differs.`);
-    if (part.size < PART_BYTES_MIN && i < wanted.length - 1)
-      throw new S3Error('EntityTooSmall', `Part ${part.number} has ${part.size} bytes; all but the last need 5 MiB.`, {
-        details: { PartNumber: String(part.number), ETag: part.etag },
-      });
+      throw new S3Error('InvalidPart', `Part ${request.number} was not uploaded, or its ETag or checksum differs.`);
+    if (part.size < MIN_PART_BYTES && i < requested.length - 1)
+      throw new S3Error(
+        'EntityTooSmall',
+        `Part ${part.number} has ${part.size} bytes. Every part except the last must be at least 5 MiB.`,
+        {
+          details: { PartNumber: String(part.number), ETag: part.etag },
+        },
+      );
     if (checksum !== null && part.algorithm !== checksum.algorithm)
       throw new S3Error(
         'InvalidRequest',
@@ -477,10 +504,11 @@ function isSamePart(part: Part, { number, etag, checksum }: WantedPart): boolean
 function verifyCompletion(
   object: { readonly meta: Meta },
   { parts }: PartsList,
-  wanted: readonly WantedPart[],
+  requested: readonly WantedPart[],
   expected: Required<ExpectedObject>,
 ): void {
-  const isSame = parts.length === wanted.length && wanted.every((want, i) => parts[i] && isSamePart(parts[i], want));
+  const isSame =
+    parts.length === requested.length && requested.every((request, i) => parts[i] && isSamePart(parts[i], request));
   if (!isSame) throw new S3Error('InvalidPart', 'The multipart upload was completed with different parts.');
   // As on AWS, the SSE-C key is optional unless checksums of the plaintext are involved.
   if (expected.customerKey !== null || parts.some(({ checksum }) => checksum !== null))
@@ -531,7 +559,7 @@ export function verifyCustomerKey(upload: { readonly meta: Meta }, key: Customer
   );
 }
 
-function attributesOf({ id, checksum }: Upload, { parts }: PartsList): Attributes {
+function completedAttributes({ id, checksum }: Upload, { parts }: PartsList): Attributes {
   const sums = parts.map((part) => ({ checksum: part.checksum ?? '', size: part.size }));
   return {
     etag: joinedEtag(parts.map(({ etag }) => etag)),

@@ -1,6 +1,6 @@
 /**
- * Counts what buckets with a quota hold: the owner of a bucket's register walks its names, slowly, and writes the sum
- * into the bucket's settings, where every node finds it. One bucket at a time.
+ * Measures the usage of buckets that have a quota. The node that owns a bucket's register scans it, throttled and one
+ * bucket at a time, and stores the total in the bucket's settings for all nodes to read.
  */
 import { DhtError } from '../../common/domain/error-catalogue.ts';
 import { LIST_PAGE_MAX } from '../../common/domain/limits.ts';
@@ -17,16 +17,16 @@ import { isMarker } from './versions.ts';
 export interface UsageCounterDeps {
   readonly registers: Pick<ObjectService, 'list'>;
   readonly buckets: Buckets;
-  /** Whether this node is the one that looks after the name now. */
+  /** Whether this node is currently responsible for background work on the name. */
   readonly owns: (name: string) => boolean;
   readonly clock: Clock;
   readonly log: Log;
 }
 
 export interface UsageCounterOptions {
-  /** Milliseconds between two walks. Lower: quotas are kept more closely; higher: less work. */
+  /** Interval between scans. A lower value enforces quotas more closely at a higher cost. */
   readonly walkMs: number;
-  /** Milliseconds between two pages of names. */
+  /** Delay between listing pages. */
   readonly pauseMs: number;
 }
 
@@ -37,8 +37,8 @@ export class UsageCounter {
   readonly #options: UsageCounterOptions;
   #timer: Timer | null = null;
   #isStopped = false;
-  /** The count that is under way, or the last one. */
-  #counting: Promise<void> = Promise.resolve();
+  /** The tail of the queue of counts. */
+  #queueTail: Promise<void> = Promise.resolve();
   /** Counts that have not started, by bucket. Requests share them, so that the queue is bounded. */
   readonly #queued = new Map<string, Promise<void>>();
 
@@ -60,27 +60,27 @@ export class UsageCounter {
     this.#timer?.cancel();
   }
 
-  /** Counts every bucket with a quota that this node looks after. Never rejects. */
+  /** Counts every bucket with a quota that this node owns. Never rejects. */
   async walk(): Promise<void> {
     const { buckets, owns } = this.#deps;
     const names = await buckets.names().catch(() => []);
     for (const name of names) if (owns(BUCKET_PREFIX + name)) await this.count(name);
   }
 
-  /** Counts this one, when its turn comes. Never rejects: the next walk tries again. */
+  /** Queues a count of one bucket. Never rejects; the next scan retries a failure. */
   count(name: string): Promise<void> {
     const queued = this.#queued.get(name);
     if (queued !== undefined) return queued;
-    this.#counting = this.#counting
+    this.#queueTail = this.#queueTail
       .then(() => {
         this.#queued.delete(name);
         return this.#count(name);
       })
       .catch((error: unknown) => {
-        this.#deps.log.debug('A bucket could not be counted', { bucket: name, detail: String(error) });
+        this.#deps.log.debug('Failed to measure bucket usage', { bucket: name, detail: String(error) });
       });
-    this.#queued.set(name, this.#counting);
-    return this.#counting;
+    this.#queued.set(name, this.#queueTail);
+    return this.#queueTail;
   }
 
   async #count(name: string): Promise<void> {
@@ -90,25 +90,25 @@ export class UsageCounter {
     let bytes = 0;
     let objects = 0;
     for (const prefix of [`${name}/`, `${VERSION_PREFIX}${name}/`])
-      for await (const { record, size } of this.#each(prefix)) {
+      for await (const { record, size } of this.#listAll(prefix)) {
         if (record !== undefined && isMarker(record)) continue;
         bytes += record === undefined ? size : sizeOf(record);
         objects += 1;
       }
-    for await (const upload of this.#each(`${UPLOAD_PREFIX}${name}/`)) {
+    for await (const upload of this.#listAll(`${UPLOAD_PREFIX}${name}/`)) {
       const id = upload.name.slice(upload.name.lastIndexOf(KEY_END) + KEY_END.length);
-      for await (const { size } of this.#each(partsPrefix(id))) bytes += size;
+      for await (const { size } of this.#listAll(partsPrefix(id))) bytes += size;
     }
     if (this.#isStopped) return;
     const amount: Amount = { bytes, objects };
     const used = { ...amount, countedMs: clock.wallNow() };
-    // Who is deleting the bucket needs it to stay as it is.
+    // A write to a closing bucket would make its DeleteBucket fail.
     await buckets.update(bucket, ({ quota, state }) =>
       quota === null || state === 'closing' ? null : { quota: { ...quota, used } },
     );
   }
 
-  async *#each(prefix: string): AsyncGenerator<ListedObject> {
+  async *#listAll(prefix: string): AsyncGenerator<ListedObject> {
     const { registers, clock } = this.#deps;
     let cursor: string | null = null;
     do {

@@ -1,10 +1,9 @@
 /**
- * Versions of an object. The object's own register always has the latest one, or the mark that it was deleted; before
- * that is replaced, it is filed under a reserved name. Registers of one key are in the order of its versions, the
- * newest first.
+ * Object versions. The object's own register holds the current version or delete marker. Before it is replaced, it is
+ * archived under a reserved name; the noncurrent names of a key sort newest first.
  *
- * An id is the clock part of the ballot that made the version: for one name these only rise. A version from a time
- * without versioning has the id "null".
+ * A version ID is the HLC timestamp of the ballot that created the version, which increases monotonically for each key.
+ * A version written while versioning was off or suspended has the ID "null".
  */
 import type { ObjectService } from '../../common/domain/object-operation.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
@@ -30,19 +29,18 @@ export function isVersionId(text: string): boolean {
   return text === NULL_VERSION || ID.test(text);
 }
 
-/** Whether the record says that there is no object any more. */
 export function isMarker(record: Pick<LiveRecord, 'meta'>): boolean {
   return attributeOf(record, 'deleted') !== null;
 }
 
-/** Clock of the write that made the version: other attributes don't change it. */
+/** Returns the HLC timestamp of the write that created the version. Metadata updates do not change it. */
 export function clockOf(record: LiveRecord): number {
   const id = versionIdOf(record);
   if (id !== NULL_VERSION) return parseInt(id, 16);
   return Number(attributeOf(record, 'clock') ?? record.version.hlc);
 }
 
-/** Where a version is filed. */
+/** Returns the register name of a noncurrent version. */
 export function versionName(bucket: string, key: string, clock: number): string {
   const order = Number.MAX_SAFE_INTEGER - clock;
   return `${versionsPrefix(bucket, key)}${order.toString(16).padStart(ID_DIGITS, '0')}`;
@@ -57,12 +55,16 @@ export interface FiledVersion {
   readonly record: LiveRecord;
 }
 
-/** Returns the newest noncurrent version of the key that matches `wanted`, or null. Rejects with a DhtError. */
+/**
+ * Returns the newest noncurrent version of the key that matches `predicate`, or null.
+ *
+ * @throws DhtError
+ */
 export function findFiled(
   objects: Pick<ObjectService, 'list'>,
   bucket: string,
   key: string,
-  wanted: (record: LiveRecord) => boolean,
+  predicate: (record: LiveRecord) => boolean,
 ): Promise<FiledVersion | null> {
-  return findFirst(objects, versionsPrefix(bucket, key), wanted);
+  return findFirst(objects, versionsPrefix(bucket, key), predicate);
 }

@@ -171,7 +171,7 @@ withBrowser('the settings of a bucket', () => {
     await page.keyboard.press('Escape');
     await page.getByRole('link', { name: 'small' }).click();
     await page.getByLabel('Files to upload').setInputFiles([textFile('two.txt', 'x'.repeat(600_000))]);
-    await page.getByText('the bucket has a quota').waitFor();
+    await page.getByText('bucket quota exceeded').waitFor();
   });
 
   test.each([

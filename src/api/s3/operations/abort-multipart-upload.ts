@@ -4,7 +4,7 @@ import { parseHttpDate } from '../../http/http-date.ts';
 import { getUploadId } from '../multipart-request.ts';
 import type { S3Request } from '../s3-request.ts';
 
-export async function abortMultipartUpload(request: S3Request, permit: Permit): Promise<void> {
+export async function abortMultipartUpload(request: S3Request, authz: Permit): Promise<void> {
   const { uploads } = request.store;
   const initiated = request.header('x-amz-if-match-initiated-time');
   if (initiated !== null) {
@@ -12,10 +12,10 @@ export async function abortMultipartUpload(request: S3Request, permit: Permit): 
     if (initiatedMs === null)
       throw new S3Error('InvalidArgument', 'x-amz-if-match-initiated-time must be an HTTP date.');
     // The initiation time of an upload ID never changes, so this check cannot go stale.
-    const { begunMs } = await uploads.get(permit, getUploadId(request));
+    const { begunMs } = await uploads.get(authz, getUploadId(request));
     if (Math.floor(begunMs / 1000) * 1000 !== initiatedMs)
       throw new S3Error('PreconditionFailed', 'The multipart upload was initiated at a different time.');
   }
-  await request.exchange.runBulkWrite('parts', () => uploads.abort(permit, getUploadId(request)));
+  await request.exchange.runBulkWrite('parts', () => uploads.abort(authz, getUploadId(request)));
   request.answer(204);
 }

@@ -6,7 +6,7 @@ export const getBucketAcl = createGetHandler(({ owner, acl, access }) =>
   aclDocument(owner, access.hasAcls ? acl : null),
 );
 
-export const putBucketAcl: ResourceHandler = async (request, _permit, bucket) => {
+export const putBucketAcl: ResourceHandler = async (request, _authz, bucket) => {
   const acl = await parseAclRequest(request, await request.body(MAX_CONFIGURATION_BODY_BYTES), bucket, bucket.owner);
   await request.store.buckets.update(bucket, (current) => {
     checkBucketAcl(request, current, acl);

@@ -13,7 +13,7 @@ export const getBucketCors = createGetHandler(
   ['NoSuchCORSConfiguration', 'The CORS configuration does not exist'],
 );
 
-export const putBucketCors: ResourceHandler = async (request, _permit, bucket) => {
+export const putBucketCors: ResourceHandler = async (request, _authz, bucket) => {
   const cors = parseCors(await readConfiguration(request, 'CORSConfiguration'));
   await updateConfiguration(request, bucket, withinSizeLimit({ cors }));
 };

@@ -35,7 +35,7 @@ export const getBucketEncryption = createGetHandler(
   ['ServerSideEncryptionConfigurationNotFoundError', 'The server side encryption configuration was not found'],
 );
 
-export const putBucketEncryption: ResourceHandler = async (request, permit, bucket) => {
+export const putBucketEncryption: ResourceHandler = async (request, authz, bucket) => {
   const rule = (await readConfiguration(request, 'ServerSideEncryptionConfiguration')).need('Rule');
   if (rule.child('BlockedEncryptionTypes')?.children.some(({ text }) => text !== 'NONE') === true)
     throw new S3Error('NotImplemented', 'BlockedEncryptionTypes is not supported. Use a bucket policy instead.');
@@ -53,7 +53,7 @@ export const putBucketEncryption: ResourceHandler = async (request, permit, buck
     isBucketKeyEnabled: rule.textOf('BucketKeyEnabled') === 'true',
   };
   // Fails without a cluster secret, as every later PutObject would.
-  await request.store.objects.newCipher(permit, encryption);
+  await request.store.objects.newCipher(authz, encryption);
   await updateConfigurationOnAllNodes(request, bucket, () => ({ encryption }));
 };
 

@@ -17,7 +17,7 @@ const MAX_ID_LENGTH = 255;
 
 export const getBucketLifecycleConfiguration: ResourceHandler = (
   request,
-  _permit,
+  _authz,
   { lifecycle, transitionMinimumSize },
 ) => {
   if (lifecycle.length === 0)
@@ -29,7 +29,7 @@ export const getBucketLifecycleConfiguration: ResourceHandler = (
   return Promise.resolve();
 };
 
-export const putBucketLifecycleConfiguration: ResourceHandler = async (request, _permit, bucket) => {
+export const putBucketLifecycleConfiguration: ResourceHandler = async (request, _authz, bucket) => {
   const minimumSize = request.header(TRANSITION_SIZE_HEADER) || TRANSITION_SIZES[0];
   if (!TRANSITION_SIZES.some((size) => size === minimumSize))
     throw invalidArgument(TRANSITION_SIZE_HEADER, minimumSize, `The value must be ${TRANSITION_SIZES.join(' or ')}.`);

@@ -13,7 +13,7 @@ export const getBucketOwnershipControls = createGetHandler(
   ['OwnershipControlsNotFoundError', 'The bucket ownership controls were not found'],
 );
 
-export const putBucketOwnershipControls: ResourceHandler = async (request, _permit, bucket) => {
+export const putBucketOwnershipControls: ResourceHandler = async (request, _authz, bucket) => {
   const root = await readConfiguration(request, 'OwnershipControls');
   const ownership = root.need('Rule').oneOf('ObjectOwnership', OBJECT_OWNERSHIPS);
   await updateConfiguration(request, bucket, ({ acl, owner }) => {

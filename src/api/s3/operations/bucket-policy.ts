@@ -8,13 +8,13 @@ import type { ResourceHandler } from '../s3-request.ts';
 
 const MAX_POLICY_BYTES = 20 * 1024;
 
-export const getBucketPolicy: ResourceHandler = (request, _permit, { policy }) => {
+export const getBucketPolicy: ResourceHandler = (request, _authz, { policy }) => {
   if (policy === null) throw new S3Error('NoSuchBucketPolicy', 'The bucket policy does not exist');
   request.answer(200, ['content-type', 'application/json'], Buffer.from(policy));
   return Promise.resolve();
 };
 
-export const putBucketPolicy: ResourceHandler = async (request, _permit, bucket) => {
+export const putBucketPolicy: ResourceHandler = async (request, _authz, bucket) => {
   const text = (await request.body(MAX_POLICY_BYTES)).toString('utf8');
   const policy = parsePolicy(text, bucket.name);
   if (typeof policy === 'string') throw new S3Error('MalformedPolicy', policy);

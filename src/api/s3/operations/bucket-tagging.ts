@@ -13,7 +13,7 @@ export const getBucketTagging = createGetHandler(
   ['NoSuchTagSet', 'The TagSet does not exist'],
 );
 
-export const putBucketTagging: ResourceHandler = async (request, _permit, bucket) => {
+export const putBucketTagging: ResourceHandler = async (request, _authz, bucket) => {
   const tags = parseTagging(await readConfiguration(request, 'Tagging'));
   checkTags(tags, MAX_BUCKET_TAGS);
   await updateConfiguration(request, bucket, withinSizeLimit({ tags }));

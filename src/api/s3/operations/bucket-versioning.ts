@@ -7,7 +7,7 @@ export const getBucketVersioning = createGetHandler(({ versioning }) => [
   [versioning === 'off' ? null : ['Status', versioning === 'enabled' ? 'Enabled' : 'Suspended']],
 ]);
 
-export const putBucketVersioning: ResourceHandler = async (request, _permit, bucket) => {
+export const putBucketVersioning: ResourceHandler = async (request, _authz, bucket) => {
   const root = await readConfiguration(request, 'VersioningConfiguration');
   const status = root.oneOf('Status', ['Enabled', 'Suspended']);
   for (const name of ['MfaDelete', 'MFADelete'])

@@ -25,16 +25,16 @@ const MAX_COMPLETION_BYTES = 4 * 2 ** 20;
 
 export async function completeMultipartUpload(
   request: S3Request,
-  permit: Permit,
+  authz: Permit,
   bucketSettings: Bucket,
 ): Promise<void> {
   const document = await request.body(MAX_COMPLETION_BYTES, trailingChecksum(request));
-  await request.exchange.runBulkWrite('parts', () => completeFromDocument(request, permit, bucketSettings, document));
+  await request.exchange.runBulkWrite('parts', () => completeFromDocument(request, authz, bucketSettings, document));
 }
 
 async function completeFromDocument(
   request: S3Request,
-  permit: Permit,
+  authz: Permit,
   bucketSettings: Bucket,
   document: Buffer,
 ): Promise<void> {
@@ -45,9 +45,9 @@ async function completeFromDocument(
     checksumType: parseChecksumType(request),
     customerKey: customerKey(request),
   };
-  const upload = await request.store.uploads.find(permit, getUploadId(request));
+  const upload = await request.store.uploads.find(authz, getUploadId(request));
   if (upload !== null) await authorizeCompletion(request, await request.reload(bucketSettings), upload);
-  const completed = await request.store.uploads.complete(permit, getUploadId(request), parts, {
+  const completed = await request.store.uploads.complete(authz, getUploadId(request), parts, {
     ...parseWriteCondition(request, upload?.precondition),
     ...expected,
     isAwaited: request.exchange.isAwaited,

@@ -48,16 +48,16 @@ const SELF_COPY_HEADERS = [
   'x-amz-tagging-directive',
 ];
 
-export async function copyObject(request: S3Request, permit: Permit, bucket: Bucket): Promise<void> {
+export async function copyObject(request: S3Request, authz: Permit, bucket: Bucket): Promise<void> {
   await rejectCopyPayload(request);
-  for (let i = 0; i < MAX_SELF_COPY_ATTEMPTS; i++) if (await tryCopy(request, permit, bucket)) return;
+  for (let i = 0; i < MAX_SELF_COPY_ATTEMPTS; i++) if (await tryCopy(request, authz, bucket)) return;
   throw new S3Error('SlowDown', 'The object was modified concurrently while being copied onto itself.');
 }
 
 /** Returns false, without responding, if the object changed while it was being copied onto itself. */
-async function tryCopy(request: S3Request, permit: Permit, bucket: Bucket): Promise<boolean> {
-  const { condition: requestedCondition, isMatchWanted } = parseWriteCondition(request);
-  const current = await findCurrentIfSourceIsNull(request, permit);
+async function tryCopy(request: S3Request, authz: Permit, bucket: Bucket): Promise<boolean> {
+  const { condition: requestedCondition, isMatchWanted: isIfMatch } = parseWriteCondition(request);
+  const current = await findCurrentIfSourceIsNull(request, authz);
   const source = await openCopySource(request);
   const { found, bucket: sourceBucket, key, versionId } = source;
   const directive = request.header('x-amz-metadata-directive') ?? 'COPY';
@@ -82,11 +82,11 @@ async function tryCopy(request: S3Request, permit: Permit, bucket: Bucket): Prom
     );
   const headers = applyMetadataDirective(
     request,
-    await parseObjectHeaders(request, permit, bucket, tags),
+    await parseObjectHeaders(request, authz, bucket, tags),
     found,
     directive,
   );
-  const cipher = await newObjectCipher(request, permit, bucket);
+  const cipher = await newObjectCipher(request, authz, bucket);
   // As on AWS, a copy always has a checksum.
   const algorithm =
     parseAlgorithm(request.header('x-amz-checksum-algorithm')) ??
@@ -96,17 +96,14 @@ async function tryCopy(request: S3Request, permit: Permit, bucket: Bucket): Prom
   const target = current ?? found.record;
   const condition = isSelfCopy ? ifUnchanged(target, requestedCondition) : requestedCondition;
   if (condition === null)
-    throw failedWrite(
-      { kind: 'precondition-failed', current: isMarker(target) ? null : target.version },
-      isMatchWanted,
-    );
+    throw failedWrite({ kind: 'precondition-failed', current: isMarker(target) ? null : target.version }, isIfMatch);
   const { outcome, etag, checksum } = await storeCopy(found, algorithm, headers, (body) =>
     body.kind === 'bytes'
-      ? request.store.objects.put(permit, { ...body.write, condition, cipher, body: body.bytes, opId: null })
-      : request.store.objects.putStream(permit, { ...body.write, condition, cipher, opId: null }),
+      ? request.store.objects.put(authz, { ...body.write, condition, cipher, body: body.bytes, opId: null })
+      : request.store.objects.putStream(authz, { ...body.write, condition, cipher, opId: null }),
   );
   if (isSelfCopy && outcome.kind === 'precondition-failed') return false;
-  if (outcome.kind !== 'stored') throw failedWrite(outcome, isMatchWanted);
+  if (outcome.kind !== 'stored') throw failedWrite(outcome, isIfMatch);
   const root: XmlNode = [
     'CopyObjectResult',
     [['ETag', `"${etag}"`], ['LastModified', formatIsoDate(request.exchange.wallNow())], ...checksumNodes(checksum)],
@@ -124,10 +121,10 @@ async function tryCopy(request: S3Request, permit: Permit, bucket: Bucket): Prom
  * For a copy of the target's own null version, returns the current version or delete marker; otherwise null. Call it
  * before reading the source: a write that replaces the null version after that also changes the returned record.
  */
-async function findCurrentIfSourceIsNull(request: S3Request, permit: Permit): Promise<LiveRecord | null> {
+async function findCurrentIfSourceIsNull(request: S3Request, authz: Permit): Promise<LiveRecord | null> {
   const { name, key, versionId } = parseCopySource(request.header('x-amz-copy-source') ?? '');
   if (name !== request.bucket || key !== request.key || versionId !== NULL_VERSION) return null;
-  const current = await request.store.objects.find(permit, null);
+  const current = await request.store.objects.find(authz, null);
   if (current.kind === 'unavailable') throw s3ErrorOf(current.code, current.detail);
   return current.kind === 'found' ? current.record : current.marker;
 }

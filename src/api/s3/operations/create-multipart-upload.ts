@@ -10,17 +10,17 @@ import { cipherHeaders, newObjectCipher } from '../encryption-headers.ts';
 import { abortHeaders, parseObjectHeaders, storageClass } from '../object-headers.ts';
 import type { S3Request } from '../s3-request.ts';
 
-export async function createMultipartUpload(request: S3Request, permit: Permit, bucket: Bucket): Promise<void> {
-  const headers = await parseObjectHeaders(request, permit, bucket);
+export async function createMultipartUpload(request: S3Request, authz: Permit, bucket: Bucket): Promise<void> {
+  const headers = await parseObjectHeaders(request, authz, bucket);
   const precondition = parsePrecondition(request);
   const algorithm = parseAlgorithm(request.header('x-amz-checksum-algorithm'));
   const type = resolveChecksumType(parseChecksumType(request), algorithm);
-  const cipher = await newObjectCipher(request, permit, bucket);
+  const cipher = await newObjectCipher(request, authz, bucket);
   const encryption = cipher === null ? null : JSON.stringify(cipher.encryption);
   const upload = await request.store.uploads.begin({
     bucket: bucket.name,
     bucketMs: bucket.createdMs,
-    key: permit.key ?? '',
+    key: authz.key ?? '',
     owner: attributeOf(headers, 'owner') ?? request.user,
     contentType: headers.contentType,
     meta: [...headers.meta, ...attributesMeta({ encryption })],
@@ -36,7 +36,7 @@ export async function createMultipartUpload(request: S3Request, permit: Permit, 
       'InitiateMultipartUploadResult',
       [
         ['Bucket', bucket.name],
-        ['Key', permit.key ?? ''],
+        ['Key', authz.key ?? ''],
         ['UploadId', upload.id],
       ],
     ],

@@ -11,9 +11,9 @@ import { versionHeader } from '../object-headers.ts';
 import { parseVersionId } from '../object-version.ts';
 import type { S3Request } from '../s3-request.ts';
 
-export async function deleteObject(request: S3Request, permit: Permit, bucket: Bucket): Promise<void> {
+export async function deleteObject(request: S3Request, authz: Permit, bucket: Bucket): Promise<void> {
   const versionId = parseVersionId(request);
-  const deleted = await deleteObjectOrVersion(request, permit, bucket, {
+  const deleted = await deleteObjectOrVersion(request, authz, bucket, {
     versionId,
     condition: parseDeleteCondition(request.header),
   });
@@ -30,13 +30,13 @@ export interface DeleteResult {
 
 export async function deleteObjectOrVersion(
   request: S3Request,
-  permit: Permit,
+  authz: Permit,
   bucket: Bucket,
   { versionId, condition }: { readonly versionId: string | null; readonly condition: WriteCondition },
 ): Promise<DeleteResult> {
   const { store, exchange } = request;
   if (versionId === null) {
-    const outcome = await store.objects.delete(permit, { condition, opId: null, isAwaited: exchange.isAwaited });
+    const outcome = await store.objects.delete(authz, { condition, opId: null, isAwaited: exchange.isAwaited });
     // A conditional delete of a missing object succeeds.
     if (outcome.kind === 'precondition-failed' && outcome.current === null) return { versionId: null, isMarker: false };
     if (outcome.kind !== 'deleted') throw failedWrite(outcome);
@@ -44,10 +44,10 @@ export async function deleteObjectOrVersion(
     return { versionId: marker, isMarker: marker !== null };
   }
   const isBypassed = request.flag('x-amz-bypass-governance-retention');
-  if (isBypassed) await request.need('s3:BypassGovernanceRetention', bucket, permit.key, versionId);
+  if (isBypassed) await request.need('s3:BypassGovernanceRetention', bucket, authz.key, versionId);
   const now = exchange.wallNow();
   const mayDelete = (record: FoundObject['record']): boolean => !isLocked(record, now, isBypassed);
-  const outcome = await store.objects.deleteVersion(permit, versionId, mayDelete, condition);
+  const outcome = await store.objects.deleteVersion(authz, versionId, mayDelete, condition);
   if (outcome.kind === 'precondition-failed') throw failedWrite(outcome);
   if (outcome.kind === 'locked')
     throw new S3Error('AccessDenied', 'Access Denied because object protected by object lock.');

@@ -93,17 +93,17 @@ async function deleteEntry(
       throw new S3Error('NoSuchVersion', 'Invalid version id specified');
     await request.exchange.recheckAccess();
     const bucket = await request.reload(initialBucket);
-    const { store, principal, valuesOf } = request;
-    const permit = await store.gatekeeper.permit(
-      { principal, action, valuesOf, versionId, sharedBudget },
+    const { store, principal, valuesOf: conditionValues } = request;
+    const authz = await store.gatekeeper.permit(
+      { principal, action, valuesOf: conditionValues, versionId, sharedBudget },
       bucket,
       // A bucket can hold longer keys that /v1 wrote before the bucket was created. Their versions must be deletable.
       versionId === null ? parseKey(key) : parseKey(key, OBJECT_NAME_BYTES_MAX - `${bucket.name}/`.length),
     );
-    if (permit === null) throw accessDenied();
+    if (authz === null) throw accessDenied();
     isAuthorized = true;
     const condition = parseDeleteCondition((header) => object.textOf(CONDITION_ELEMENTS[header] ?? ''));
-    const deleted = await deleteObjectOrVersion(request, permit, bucket, { versionId, condition });
+    const deleted = await deleteObjectOrVersion(request, authz, bucket, { versionId, condition });
     const createdVersionId = deleted.isMarker && versionId === null ? deleted.versionId : null;
     const fields = { action, key, versionId, createdVersionId, deleteMarker: deleted.isMarker || undefined };
     audit?.finishItem(fields, true, { requestId, status: 200 });

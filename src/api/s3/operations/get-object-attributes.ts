@@ -16,12 +16,12 @@ import type { XmlNode } from '../xml.ts';
 
 const ATTRIBUTES = ['ETag', 'Checksum', 'ObjectParts', 'StorageClass', 'ObjectSize'];
 
-export async function getObjectAttributes(request: S3Request, permit: Permit, bucket: Bucket): Promise<void> {
+export async function getObjectAttributes(request: S3Request, authz: Permit, bucket: Bucket): Promise<void> {
   const requested = (request.header('x-amz-object-attributes') ?? '').split(',').map((name) => name.trim());
   const invalidName = requested.find((name) => !ATTRIBUTES.includes(name));
   if (invalidName !== undefined) throw new S3Error('InvalidArgument', 'Invalid attribute name specified.');
-  const { record, size } = await findVersion(request, permit);
-  await checkCustomerKey(request, permit, record);
+  const { record, size } = await findVersion(request, authz);
+  await checkCustomerKey(request, authz, record);
   const result = evaluateReadConditions(request, record);
   if (result === 'not-modified') return request.answer(304);
   if (result === 'failed') throw failedWrite({ kind: 'precondition-failed', current: record.version });

@@ -16,17 +16,18 @@ import { checksumHeaders, notModifiedHeaders, objectResponseHeaders } from '../o
 import { notFoundError, parseVersionId } from '../object-version.ts';
 import type { S3Request } from '../s3-request.ts';
 
-export async function getObject(request: S3Request, permit: Permit, bucket: Bucket): Promise<void> {
+/** Also serves HeadObject. */
+export async function getObject(request: S3Request, authz: Permit, bucket: Bucket): Promise<void> {
   const { store, exchange } = request;
   const isHead = request.req.method === 'HEAD';
   const versionId = parseVersionId(request);
   rejectSseOnRead(request);
   checkReadInputs(request);
   const readOptions = { consistency: 'linearizable', wantBody: !isHead, customerKey: customerKey(request) } as const;
-  const found = await store.objects.get(permit, readOptions, versionId);
+  const found = await store.objects.get(authz, readOptions, versionId);
   if (found.kind === 'unavailable') {
     // An invalid part number takes precedence over a missing SSE-C key.
-    const metadata = request.query.has('partNumber') ? await store.objects.find(permit, versionId) : null;
+    const metadata = request.query.has('partNumber') ? await store.objects.find(authz, versionId) : null;
     if (metadata?.kind === 'found') await selectPart(request, metadata);
     throw s3ErrorOf(found.code, found.detail);
   }

@@ -10,7 +10,7 @@ import type { S3Request } from '../s3-request.ts';
 import type { XmlNode } from '../xml.ts';
 
 /** Lists in-progress multipart uploads, ordered by key and initiation time. */
-export async function listMultipartUploads(request: S3Request, _permit: Permit, bucket: Bucket): Promise<void> {
+export async function listMultipartUploads(request: S3Request, _authz: Permit, bucket: Bucket): Promise<void> {
   const { query, store } = request;
   const prefix = query.get('prefix') ?? '';
   const delimiter = query.get('delimiter') ?? '';

@@ -9,7 +9,7 @@ import { objectNodes, objectOwnerNode, pageNodes, parseListing } from '../listin
 import type { S3Request } from '../s3-request.ts';
 import type { XmlNode } from '../xml.ts';
 
-export async function listObjectVersions(request: S3Request, _permit: Permit, bucket: Bucket): Promise<void> {
+export async function listObjectVersions(request: S3Request, _authz: Permit, bucket: Bucket): Promise<void> {
   const { store, query } = request;
   const listing = parseListing(request);
   const { prefix, delimiter, limit, encode } = listing;

@@ -6,7 +6,7 @@ import { objectNodes, objectOwnerNode, pageNodes, parseListing, type ListingRequ
 import type { S3Request } from '../s3-request.ts';
 import type { XmlNode } from '../xml.ts';
 
-export async function listObjects(request: S3Request, _permit: Permit, bucket: Bucket): Promise<void> {
+export async function listObjects(request: S3Request, _authz: Permit, bucket: Bucket): Promise<void> {
   const listing = parseListing(request);
   const { prefix, encode } = listing;
   const marker = request.query.get('marker') ?? '';
@@ -22,7 +22,7 @@ export async function listObjects(request: S3Request, _permit: Permit, bucket: B
   });
 }
 
-export async function listObjectsV2(request: S3Request, _permit: Permit, bucket: Bucket): Promise<void> {
+export async function listObjectsV2(request: S3Request, _authz: Permit, bucket: Bucket): Promise<void> {
   const { query } = request;
   const listing = parseListing(request);
   const { prefix, encode } = listing;

@@ -10,13 +10,13 @@ import { abortHeaders } from '../object-headers.ts';
 import type { S3Request } from '../s3-request.ts';
 import type { XmlNode } from '../xml.ts';
 
-export async function listParts(request: S3Request, permit: Permit, bucketSettings: Bucket): Promise<void> {
+export async function listParts(request: S3Request, authz: Permit, bucketSettings: Bucket): Promise<void> {
   const { store, bucket, key } = request;
-  const upload = await store.uploads.get(permit, getUploadId(request));
+  const upload = await store.uploads.get(authz, getUploadId(request));
   const marker = request.number('part-number-marker', 0, 0, 2 ** 31 - 1);
   const limit = Math.min(request.number('max-parts', 1000, 0, 2 ** 31 - 1), 1000);
   // A whole page of parts is read, whatever the limit.
-  const { parts, isCut: isTruncated } = await request.exchange.runListing(LIST_PAGE_MAX, () =>
+  const { parts, isTruncated: isTruncated } = await request.exchange.runListing(LIST_PAGE_MAX, () =>
     store.uploads.listParts(upload.id, Math.min(marker, PARTS_MAX), limit),
   );
   // Part checksums describe the plaintext, so they are listed only for a client that has the SSE-C key.

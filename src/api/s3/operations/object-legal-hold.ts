@@ -6,17 +6,17 @@ import { S3Error } from '../../../model/objects/s3-error.ts';
 import { findVersion, readSubresource, reauthorize, requireObjectLock, updateAttributes } from '../object-version.ts';
 import type { S3Request } from '../s3-request.ts';
 
-export async function getObjectLegalHold(request: S3Request, permit: Permit, bucket: Bucket): Promise<void> {
+export async function getObjectLegalHold(request: S3Request, authz: Permit, bucket: Bucket): Promise<void> {
   requireObjectLock(bucket);
-  const { record } = await findVersion(request, permit);
+  const { record } = await findVersion(request, authz);
   if (attributeOf(record, 'legal-hold') === null)
     throw new S3Error('NoSuchObjectLockConfiguration', 'The specified object does not have a ObjectLock configuration');
   request.answerXml(['LegalHold', [['Status', hasLegalHold(record) ? 'ON' : 'OFF']]]);
 }
 
-export async function putObjectLegalHold(request: S3Request, permit: Permit, bucket: Bucket): Promise<void> {
+export async function putObjectLegalHold(request: S3Request, authz: Permit, bucket: Bucket): Promise<void> {
   const status = (await readSubresource(request, 'LegalHold')).oneOf('Status', ['ON', 'OFF']);
   requireObjectLock(bucket);
-  const finalPermit = await reauthorize(request.withHeader('x-amz-object-lock-legal-hold', status), permit, bucket);
-  await updateAttributes(request, finalPermit, bucket, () => ({ 'legal-hold': status }));
+  const finalAuthz = await reauthorize(request.withHeader('x-amz-object-lock-legal-hold', status), authz, bucket);
+  await updateAttributes(request, finalAuthz, bucket, () => ({ 'legal-hold': status }));
 }

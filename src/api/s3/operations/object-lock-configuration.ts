@@ -30,7 +30,7 @@ export const getObjectLockConfiguration = createGetHandler(
   ['ObjectLockConfigurationNotFoundError', 'Object Lock configuration does not exist for this bucket'],
 );
 
-export const putObjectLockConfiguration: ResourceHandler = async (request, _permit, bucket) => {
+export const putObjectLockConfiguration: ResourceHandler = async (request, _authz, bucket) => {
   const root = await readConfiguration(request, 'ObjectLockConfiguration');
   root.oneOf('ObjectLockEnabled', ['Enabled']);
   const rule = root.child('Rule')?.need('DefaultRetention') ?? null;

@@ -15,9 +15,9 @@ import {
 } from '../object-version.ts';
 import type { S3Request } from '../s3-request.ts';
 
-export async function getObjectRetention(request: S3Request, permit: Permit, bucket: Bucket): Promise<void> {
+export async function getObjectRetention(request: S3Request, authz: Permit, bucket: Bucket): Promise<void> {
   requireObjectLock(bucket);
-  const retention = retentionOf((await findVersion(request, permit)).record);
+  const retention = retentionOf((await findVersion(request, authz)).record);
   if (retention === null)
     throw new S3Error('NoSuchObjectLockConfiguration', 'The specified object does not have a ObjectLock configuration');
   request.answerXml([
@@ -29,7 +29,7 @@ export async function getObjectRetention(request: S3Request, permit: Permit, buc
   ]);
 }
 
-export async function putObjectRetention(request: S3Request, permit: Permit, bucket: Bucket): Promise<void> {
+export async function putObjectRetention(request: S3Request, authz: Permit, bucket: Bucket): Promise<void> {
   const root = await readSubresource(request, 'Retention');
   requireObjectLock(bucket);
   const now = request.exchange.wallNow();
@@ -44,10 +44,10 @@ export async function putObjectRetention(request: S3Request, permit: Permit, buc
   const withRetention = request
     .withHeader('x-amz-object-lock-mode', mode ?? '')
     .withHeader('x-amz-object-lock-retain-until-date', until ?? '');
-  const finalPermit = await reauthorize(withRetention, permit, bucket);
+  const finalAuthz = await reauthorize(withRetention, authz, bucket);
   if (isBypassed)
     await withRetention.need('s3:BypassGovernanceRetention', bucket, request.key, parseVersionId(request));
-  await updateAttributes(request, finalPermit, bucket, (record) => {
+  await updateAttributes(request, finalAuthz, bucket, (record) => {
     const existing = retentionOf(record);
     const isExtension =
       existing !== null && mode === existing.mode && Number(requested['retain-until'] ?? 0) >= existing.untilMs;

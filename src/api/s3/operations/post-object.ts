@@ -88,17 +88,17 @@ async function storeFile(
   const { headers, query } = selectInputs({ name: 'PostObject', isWrite: true, inputs }, formInputs);
   const upload = new S3Request(exchange, identity, { bucket: bucket.name, key }, query, service, headers);
   upload.checkExpectedOwner('x-amz-expected-bucket-owner', bucket);
-  const permit = await upload.need('s3:PutObject', bucket, key);
-  const metadata = await parseObjectHeaders(upload, permit, bucket);
+  const authz = await upload.need('s3:PutObject', bucket, key);
+  const metadata = await parseObjectHeaders(upload, authz, bucket);
   const sizes = policy === null ? { min: 0, max: Infinity } : lengthRange(policy);
-  const cipher = await newObjectCipher(upload, permit, bucket);
+  const cipher = await newObjectCipher(upload, authz, bucket);
   const source = new VerifiedFile(file, {
     ...sizes,
     md5: parseContentMd5(upload),
     checksum: expectedChecksum(upload, null),
     matchesSignedHash,
   });
-  const outcome = await store.objects.putStream(permit, {
+  const outcome = await store.objects.putStream(authz, {
     ...metadata,
     source,
     cipher,

@@ -25,7 +25,7 @@ export const getPublicAccessBlock = createGetHandler(
   ['NoSuchPublicAccessBlockConfiguration', 'The public access block configuration was not found'],
 );
 
-export const putPublicAccessBlock: ResourceHandler = async (request, _permit, bucket) => {
+export const putPublicAccessBlock: ResourceHandler = async (request, _authz, bucket) => {
   const root = await readConfiguration(request, 'PublicAccessBlockConfiguration');
   const [blockPublicAcls = false, ignorePublicAcls = false, blockPublicPolicy = false, restrictPublicBuckets = false] =
     BLOCK_SETTINGS.map(([name]) => root.textOf(name)?.toLowerCase() === 'true');

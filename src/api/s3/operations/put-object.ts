@@ -15,14 +15,14 @@ import { UploadBody } from '../upload-body.ts';
 /** The S3 limit for a single PUT. Larger objects require a multipart upload. */
 export const MAX_PUT_BYTES = 5 * 2 ** 30;
 
-export async function putObject(request: S3Request, permit: Permit, bucket: Bucket): Promise<void> {
-  const { condition, isMatchWanted } = parseWriteCondition(request);
-  const headers = await parseObjectHeaders(request, permit, bucket);
-  const cipher = await newObjectCipher(request, permit, bucket);
+export async function putObject(request: S3Request, authz: Permit, bucket: Bucket): Promise<void> {
+  const { condition, isMatchWanted: isIfMatch } = parseWriteCondition(request);
+  const headers = await parseObjectHeaders(request, authz, bucket);
+  const cipher = await newObjectCipher(request, authz, bucket);
   const body = UploadBody.forObject(request, MAX_PUT_BYTES);
-  const outcome = await storeBody(request, permit, body, { ...headers, condition, cipher });
+  const outcome = await storeBody(request, authz, body, { ...headers, condition, cipher });
   if (outcome === null) return;
-  if (outcome.kind !== 'stored') throw body.error ?? failedWrite(outcome, isMatchWanted);
+  if (outcome.kind !== 'stored') throw body.error ?? failedWrite(outcome, isIfMatch);
   request.answer(200, [
     ...storedBodyHeaders(body),
     ...versionHeader(outcome.versionId),
@@ -45,7 +45,7 @@ type PutOptions = Parameters<S3Request['store']['objects']['put']>[1];
 /** Stores the request body. Returns null, having stored nothing, if the client disconnected. */
 async function storeBody(
   request: S3Request,
-  permit: Permit,
+  authz: Permit,
   body: UploadBody,
   write: Pick<PutOptions, 'contentType' | 'meta' | 'condition' | 'cipher'>,
 ): Promise<ObjectPutOutcome | null> {
@@ -62,10 +62,10 @@ async function storeBody(
     const rejection = body.verify(() => sha256);
     if (rejection !== null) throw body.error ?? s3ErrorOf(rejection.code, rejection.detail);
     const meta = [...write.meta, ...attributesMeta(body.attributes())];
-    return await store.objects.put(permit, { ...fields, meta, body: bytes, sha256 });
+    return await store.objects.put(authz, { ...fields, meta, body: bytes, sha256 });
   }
   try {
-    return await store.objects.putStream(permit, {
+    return await store.objects.putStream(authz, {
       ...fields,
       source: body,
       expectedSize: null,

@@ -8,15 +8,15 @@ import { cipherHeaders } from '../encryption-headers.ts';
 import { getUploadId, parsePartNumber, resolvePartCipher } from '../multipart-request.ts';
 import type { S3Request } from '../s3-request.ts';
 
-export async function uploadPartCopy(request: S3Request, permit: Permit): Promise<void> {
+export async function uploadPartCopy(request: S3Request, authz: Permit): Promise<void> {
   const number = parsePartNumber(request);
   const { uploads } = request.store;
-  const upload = await uploads.get(permit, getUploadId(request));
+  const upload = await uploads.get(authz, getUploadId(request));
   await rejectCopyPayload(request);
   const source = await openCopySource(request);
   const { found } = source;
   const range = parseCopyRange(request.header('x-amz-copy-source-range'), found.size);
-  const cipher = await resolvePartCipher(request, permit, upload);
+  const cipher = await resolvePartCipher(request, authz, upload);
   const headers = { contentType: '', meta: [] };
   const { outcome, etag, checksum } = await storeCopy(
     found,

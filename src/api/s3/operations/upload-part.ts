@@ -9,10 +9,10 @@ import type { S3Request } from '../s3-request.ts';
 import { UploadBody } from '../upload-body.ts';
 import { storedBodyHeaders } from './put-object.ts';
 
-export async function uploadPart(request: S3Request, permit: Permit): Promise<void> {
+export async function uploadPart(request: S3Request, authz: Permit): Promise<void> {
   const number = parsePartNumber(request);
-  const upload = await request.store.uploads.get(permit, getUploadId(request));
-  const cipher = await resolvePartCipher(request, permit, upload);
+  const upload = await request.store.uploads.get(authz, getUploadId(request));
+  const cipher = await resolvePartCipher(request, authz, upload);
   const body = UploadBody.forObject(
     request,
     PART_BYTES_MAX,

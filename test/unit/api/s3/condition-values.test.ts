@@ -3,8 +3,8 @@ import { s3ConditionValues } from '../../../../src/api/s3/s3-request.ts';
 
 test('x-amz-tagging is parsed once, however many tag keys a policy tests', () => {
   const header = jest.fn(() => 'a=1&b=2');
-  const valuesOf = s3ConditionValues({ header, query: new Map() }, () => 0);
+  const conditionValues = s3ConditionValues({ header, query: new Map() }, () => 0);
   const keys = ['s3:RequestObjectTag/a', 's3:RequestObjectTag/c', 's3:RequestObjectTagKeys'];
-  expect(keys.map(valuesOf)).toEqual([['1'], [], ['a', 'b']]);
+  expect(keys.map(conditionValues)).toEqual([['1'], [], ['a', 'b']]);
   expect(header).toHaveBeenCalledTimes(1);
 });

@@ -58,7 +58,8 @@ const policy = (members: object): Policy => {
 
 test('an authorization records the principal, action and object', () => {
   const decision = decide(request(OWNER));
-  expect(decision).toMatchObject({ permit: { principal: OWNER, action: 's3:GetObject', name: 'photos/2026/a.jpg' } });
+  const authz = decision.kind === 'granted' ? decision.permit : null;
+  expect(authz).toMatchObject({ principal: OWNER, action: 's3:GetObject', name: 'photos/2026/a.jpg' });
 });
 
 test('by default only the bucket owner and administrators have access', () => {

@@ -5,16 +5,16 @@ import { versionName } from '../../../../src/model/objects/versions.ts';
 import { ownersPermit } from '../../../support/memory-store.ts';
 import { BUCKET, StoreFixture, streamOf, UNCONDITIONAL, WRITE } from '../../../support/store-fixture.ts';
 
-const PERMIT = ownersPermit(BUCKET, 'a');
+const AUTHZ = ownersPermit(BUCKET, 'a');
 const LATE = { ...WRITE, body: Buffer.from('late') };
 const isRemoval = (operation: string, name: string): boolean =>
   operation === 'delete' && name === BUCKET_PREFIX + BUCKET;
 
 describe('DeleteBucket', () => {
   test.each([
-    ['an object', PERMIT.name],
+    ['an object', AUTHZ.name],
     ['a noncurrent version', versionName(BUCKET, 'a', 1)],
-  ])('finds %s behind an empty page', async (_what, name) => {
+  ])('finds %s after an empty page', async (_name, name) => {
     const fixture = await StoreFixture.create();
     await fixture.registers.put({ ...LATE, name });
     fixture.timeOutFirstPages();
@@ -49,7 +49,7 @@ describe('DeleteBucket', () => {
       const fixture = await StoreFixture.create({ versioning });
       let write: Promise<unknown> = Promise.resolve();
       fixture.before(isRemoval, async () => {
-        write = fixture.peer.objects.put(PERMIT, LATE);
+        write = fixture.peer.objects.put(AUTHZ, LATE);
         await new Promise(setImmediate);
       });
       await fixture.node.buckets.delete(BUCKET);
@@ -64,9 +64,9 @@ describe('DeleteBucket', () => {
     await fixture.peer.buckets.delete(BUCKET);
     fixture.before(
       (operation, name) => operation === 'get' && name === BUCKET_PREFIX + BUCKET,
-      () => fixture.registers.put({ ...WRITE, name: PERMIT.name, body: Buffer.from('written through /v1') }),
+      () => fixture.registers.put({ ...WRITE, name: AUTHZ.name, body: Buffer.from('written through /v1') }),
     );
-    await fixture.node.objects.put(PERMIT, LATE);
+    await fixture.node.objects.put(AUTHZ, LATE);
     expect(await fixture.read()).toBe('written through /v1');
   });
 });
@@ -78,7 +78,7 @@ test('a write is rolled back if the bucket is deleted just before the write woul
     (operation, actual) => operation === 'put' && actual === name,
     () => fixture.registers.delete({ ...UNCONDITIONAL, name }),
   );
-  expect(await fixture.run(fixture.node.objects.put(PERMIT, LATE))).toMatchObject({ code: 'DHT_ERR_NOT_FOUND' });
+  expect(await fixture.run(fixture.node.objects.put(AUTHZ, LATE))).toMatchObject({ code: 'DHT_ERR_NOT_FOUND' });
   expect(fixture.registers.names()).toEqual([]);
 });
 
@@ -90,7 +90,7 @@ test('only one of two requests re-creates a bucket', async () => {
   expect(results.map(({ status }) => status)).toEqual(['fulfilled', 'rejected']);
 });
 
-test('CreateBucket finds objects without a bucket behind an empty page', async () => {
+test('CreateBucket finds pre-existing /v1 objects after an empty page', async () => {
   const fixture = await StoreFixture.create();
   await fixture.registers.put({ ...LATE, name: 'other/a' });
   fixture.timeOutFirstPages();
@@ -101,16 +101,16 @@ test('CreateBucket finds objects without a bucket behind an empty page', async (
 describe('a request that was authorized for a deleted bucket', () => {
   test('cannot change the objects of a new bucket with that name', async () => {
     const fixture = await StoreFixture.create();
-    const permit = await fixture.authorize();
+    const authz = await fixture.authorize();
     await fixture.recreateBucket();
     await fixture.put('data');
     const { objects } = fixture.node;
     const noBucket = { code: 'DHT_ERR_NOT_FOUND' };
-    expect(await objects.put(permit, LATE)).toMatchObject(noBucket);
-    expect(await objects.putStream(permit, streamOf('late'))).toMatchObject(noBucket);
-    expect(await objects.delete(permit, UNCONDITIONAL)).toMatchObject(noBucket);
-    await expect(objects.deleteVersion(permit, 'null', () => true)).rejects.toMatchObject(noBucket);
-    await expect(objects.amend(permit, null, () => ({ tags: null }))).rejects.toMatchObject(noBucket);
+    expect(await objects.put(authz, LATE)).toMatchObject(noBucket);
+    expect(await objects.putStream(authz, streamOf('late'))).toMatchObject(noBucket);
+    expect(await objects.delete(authz, UNCONDITIONAL)).toMatchObject(noBucket);
+    await expect(objects.deleteVersion(authz, 'null', () => true)).rejects.toMatchObject(noBucket);
+    await expect(objects.amend(authz, null, () => ({ tags: null }))).rejects.toMatchObject(noBucket);
     expect(await fixture.versions()).toEqual(['data']);
   });
 

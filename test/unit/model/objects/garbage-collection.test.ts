@@ -16,16 +16,16 @@ import { silentLog } from '../../../support/silent-log.ts';
 import { BUCKET, forEachInterleaving, StoreFixture, streamOf } from '../../../support/store-fixture.ts';
 
 const { graceMs } = SWEEPER_OPTIONS;
-const PERMIT = ownersPermit(BUCKET, 'a');
+const AUTHZ = ownersPermit(BUCKET, 'a');
 
-function collectorOf({ registers, clock, node: { parts, uploads } }: StoreFixture): Sweeper {
+function createCollector({ registers, clock, node: { parts, uploads } }: StoreFixture): Sweeper {
   const deps = { registers, parts, uploads, clock, owns: () => true, log: silentLog, rules: ALL_RULES };
   return new Sweeper(deps, SWEEPER_OPTIONS);
 }
 
 /** Scans once and waits for the second check. */
 async function collect(fixture: StoreFixture): Promise<void> {
-  await collectorOf(fixture).walk();
+  await createCollector(fixture).walk();
   await fixture.advance(graceMs + 1);
 }
 
@@ -80,8 +80,8 @@ describe('referenced parts are kept', () => {
         uploads: UPLOAD_PREFIX,
         manifests: PARTS_PREFIX,
         buckets: BUCKET_PREFIX,
-      }).map(([what, prefix]) => [
-        `${what} are unavailable`,
+      }).map(([resource, prefix]) => [
+        `${resource} are unavailable`,
         (fixture: StoreFixture) => fixture.failReads((name) => name.startsWith(prefix) && name !== prefix),
       ]),
     ),
@@ -109,7 +109,7 @@ describe('referenced parts are kept', () => {
 
   test('of an incomplete upload that is scheduled for collection by mistake', async () => {
     const fixture = await StoreFixture.create();
-    collectorOf(fixture).unused((await fixture.startUpload('data')).id);
+    createCollector(fixture).unused((await fixture.startUpload('data')).id);
     await fixture.advance(graceMs + 1);
     expect(count(fixture)).toBe(1);
   });
@@ -133,7 +133,7 @@ describe('referenced parts are kept', () => {
       const upload = await fixture.startUpload('data');
       await fixture.complete(upload);
       const marker = await fixture.delete();
-      collectorOf(fixture).unused(upload.id);
+      createCollector(fixture).unused(upload.id);
       return {
         fixture,
         work: () => fixture.advance(graceMs + 1),
@@ -147,7 +147,7 @@ describe('referenced parts are kept', () => {
       const fixture = await StoreFixture.create({ versioning: 'enabled' });
       return {
         fixture,
-        work: () => fixture.peer.objects.putStream(PERMIT, streamOf('data')),
+        work: () => fixture.peer.objects.putStream(AUTHZ, streamOf('data')),
         concurrent: () => collect(fixture),
         check: async () => expect(await fixture.read()).toBe('data'),
       };
@@ -169,7 +169,7 @@ describe('unreferenced parts are deleted', () => {
     const fixture = await StoreFixture.create();
     await fixture.complete(await fixture.startUpload('data'));
     await fixture.advance(DAY_MS);
-    await collectorOf(fixture).walk();
+    await createCollector(fixture).walk();
     await fixture.advance(graceMs - 1);
     await fixture.put('new');
     await fixture.advance(graceMs - 1);
@@ -197,10 +197,10 @@ describe('unreferenced parts are deleted', () => {
     expect(count(fixture)).toBe(0);
   });
 
-  test.each(['deleted', 're-created'])('when the bucket of their upload is %s', async (how) => {
+  test.each(['deleted', 're-created'])('when the bucket of their upload is %s', async (action) => {
     const fixture = await StoreFixture.create();
     await fixture.startUpload('data');
-    await (how === 'deleted' ? fixture.peer.buckets.delete(BUCKET) : fixture.recreateBucket());
+    await (action === 'deleted' ? fixture.peer.buckets.delete(BUCKET) : fixture.recreateBucket());
     await collect(fixture);
     expect([count(fixture), count(fixture, UPLOAD_PREFIX)]).toEqual([0, 0]);
   });
@@ -208,7 +208,7 @@ describe('unreferenced parts are deleted', () => {
   test('without affecting other uploads', async () => {
     const fixture = await StoreFixture.create();
     const [aborted, other] = [await fixture.startUpload('aborted'), await fixture.startUpload('data')];
-    await fixture.node.uploads.abort(PERMIT, aborted.id);
+    await fixture.node.uploads.abort(AUTHZ, aborted.id);
     await fixture.complete(other);
     expect([count(fixture), await fixture.read()]).toEqual([1, 'data']);
   });
@@ -224,7 +224,7 @@ describe('AbortMultipartUpload', () => {
       return {
         fixture,
         work: () => record('complete', fixture.complete(upload)),
-        concurrent: () => record('abort', fixture.node.uploads.abort(PERMIT, upload.id)),
+        concurrent: () => record('abort', fixture.node.uploads.abort(AUTHZ, upload.id)),
         check: async () => {
           expect(succeeded).toHaveLength(1);
           expect(await fixture.read()).toBe(succeeded[0] === 'complete' ? 'data' : null);
@@ -237,8 +237,8 @@ describe('AbortMultipartUpload', () => {
     const upload = await interruptedUpload(fixture, 'delete', UPLOAD_PREFIX);
     await fixture.advance(2 * DAY_MS);
     crashAt(fixture, 'delete', UPLOAD_PREFIX);
-    await expect(fixture.node.uploads.abort(PERMIT, upload.id)).rejects.toThrow('crash');
-    await fixture.node.uploads.abort(PERMIT, upload.id);
+    await expect(fixture.node.uploads.abort(AUTHZ, upload.id)).rejects.toThrow('crash');
+    await fixture.node.uploads.abort(AUTHZ, upload.id);
     await collect(fixture);
     expect(await fixture.read()).toBe('data');
   });
@@ -247,7 +247,7 @@ describe('AbortMultipartUpload', () => {
     const fixture = await StoreFixture.create();
     const upload = await interruptedUpload(fixture, 'delete', UPLOAD_PREFIX);
     fixture.failReads((name) => name.startsWith(PARTS_PREFIX));
-    await expect(fixture.node.uploads.abort(PERMIT, upload.id)).rejects.toMatchObject({ code: 'DHT_ERR_NO_QUORUM' });
+    await expect(fixture.node.uploads.abort(AUTHZ, upload.id)).rejects.toMatchObject({ code: 'DHT_ERR_NO_QUORUM' });
     expect(count(fixture)).toBe(1);
   });
 
@@ -255,10 +255,10 @@ describe('AbortMultipartUpload', () => {
     const fixture = await StoreFixture.create();
     const upload = await fixture.startUpload('data');
     fixture.before(
-      (operation, name) => operation === 'put' && name === PERMIT.name,
+      (operation, name) => operation === 'put' && name === AUTHZ.name,
       async () => {
         await fixture.advance(DAY_MS / 2);
-        await fixture.node.uploads.abort(PERMIT, upload.id);
+        await fixture.node.uploads.abort(AUTHZ, upload.id);
         await collect(fixture);
       },
     );
@@ -285,7 +285,7 @@ describe('a retried CompleteMultipartUpload', () => {
     const upload = await interruptedUpload(fixture, 'put', `${BUCKET}/a`);
     await fixture.advance(graceMs);
     crashAt(fixture, 'delete', UPLOAD_PREFIX);
-    await expect(fixture.node.uploads.abort(PERMIT, upload.id)).rejects.toThrow('crash');
+    await expect(fixture.node.uploads.abort(AUTHZ, upload.id)).rejects.toThrow('crash');
     await expect(fixture.complete(upload, fixture.node)).rejects.toMatchObject({ code: 'NoSuchUpload' });
   });
 

@@ -17,8 +17,8 @@ const BERT: Principal = {
   roles: [],
 };
 
-/** Whether somebody may do it, in a bucket with one object "a" that has the tag colour=red. */
-async function may(
+/** Authorizes the action in a bucket whose only object, "a", has the tag color=red. */
+async function isAllowed(
   principal: Principal,
   action: Action,
   key: string,
@@ -28,13 +28,19 @@ async function may(
   const documents = new Documents(registers);
   const buckets = new Buckets({ documents, objects: registers, clock: new NodeClock(), isAlone: () => true });
   await buckets.create('photos', { ...newBucket('anna'), ...settings }, true);
-  const meta = attributesMeta({ tags: '[["colour","red"]]' });
+  const meta = attributesMeta({ tags: '[["color","red"]]' });
   const condition = { kind: 'none' } as const;
   await registers.put({ name: 'photos/a', body: Buffer.from('a'), contentType: '', meta, condition, opId: null });
-  const valuesOf = (name: string): readonly string[] =>
+  const conditionValues = (name: string): readonly string[] =>
     name === 'aws:username' && principal.kind === 'user' ? [principal.name] : [];
   const bucket = await buckets.get('photos');
-  return (await new Gatekeeper({ buckets, registers }).permit({ principal, action, valuesOf }, bucket, key)) !== null;
+  return (
+    (await new Gatekeeper({ buckets, registers }).permit(
+      { principal, action, valuesOf: conditionValues },
+      bucket,
+      key,
+    )) !== null
+  );
 }
 
 const policy = (Effect: string, Action: string, Condition: object): Partial<BucketSettings> => ({
@@ -43,28 +49,28 @@ const policy = (Effect: string, Action: string, Condition: object): Partial<Buck
   }),
 });
 
-test('a policy sees the tags of the object', async () => {
-  const tagged = (colour: string): Partial<BucketSettings> =>
-    policy('Allow', 's3:GetObject', { StringEquals: { 's3:ExistingObjectTag/colour': colour } });
-  expect(await may(ANONYMOUS, 's3:GetObject', 'a', tagged('red'))).toBe(true);
-  expect(await may(ANONYMOUS, 's3:GetObject', 'a', tagged('blue'))).toBe(false);
+test("a policy condition can test the object's tags", async () => {
+  const tagged = (color: string): Partial<BucketSettings> =>
+    policy('Allow', 's3:GetObject', { StringEquals: { 's3:ExistingObjectTag/color': color } });
+  expect(await isAllowed(ANONYMOUS, 's3:GetObject', 'a', tagged('red'))).toBe(true);
+  expect(await isAllowed(ANONYMOUS, 's3:GetObject', 'a', tagged('blue'))).toBe(false);
   const otherKey = policy('Allow', 's3:GetObject', { StringEquals: { 's3:ExistingObjectTag/size': 'red' } });
-  expect(await may(ANONYMOUS, 's3:GetObject', 'a', otherKey)).toBe(false);
+  expect(await isAllowed(ANONYMOUS, 's3:GetObject', 'a', otherKey)).toBe(false);
 });
 
-test('who may list the bucket may know that an object is not there, and others may not', async () => {
-  expect(await may(BERT, 's3:GetObject', 'none', {})).toBe(true);
-  expect(await may(BERT, 's3:GetObject', 'a', {})).toBe(false);
-  expect(await may(ANONYMOUS, 's3:GetObject', 'none', {})).toBe(false);
-  const ifTagged = policy('Allow', 's3:DeleteObject', { StringEquals: { 's3:ExistingObjectTag/colour': 'red' } });
-  expect(await may(BERT, 's3:DeleteObject', 'none', ifTagged)).toBe(false);
+test('only a principal that may list the bucket can learn that a key is missing', async () => {
+  expect(await isAllowed(BERT, 's3:GetObject', 'none', {})).toBe(true);
+  expect(await isAllowed(BERT, 's3:GetObject', 'a', {})).toBe(false);
+  expect(await isAllowed(ANONYMOUS, 's3:GetObject', 'none', {})).toBe(false);
+  const ifTagged = policy('Allow', 's3:DeleteObject', { StringEquals: { 's3:ExistingObjectTag/color': 'red' } });
+  expect(await isAllowed(BERT, 's3:DeleteObject', 'none', ifTagged)).toBe(false);
 });
 
-test('a policy that denies a new object without a tag is not forgotten because nothing is there', async () => {
+test('a Deny on a missing tag also applies when the object does not exist', async () => {
   const denied = policy('Deny', 's3:PutObject', {
-    Null: { 's3:ExistingObjectTag/colour': 'true' },
+    Null: { 's3:ExistingObjectTag/color': 'true' },
     StringEquals: { 'aws:username': 'bert' },
   });
-  expect(await may(BERT, 's3:PutObject', 'a', denied)).toBe(true);
-  expect(await may(BERT, 's3:PutObject', 'none', denied)).toBe(false);
+  expect(await isAllowed(BERT, 's3:PutObject', 'a', denied)).toBe(true);
+  expect(await isAllowed(BERT, 's3:PutObject', 'none', denied)).toBe(false);
 });

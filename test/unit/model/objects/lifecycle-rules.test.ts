@@ -9,7 +9,7 @@ import {
 
 const NOON = Date.UTC(2026, 0, 1, 12);
 const OBJECT = { key: 'logs/a', size: 10, tags: [['a', 'b']], modifiedMs: NOON } as const;
-const rule = (more: Partial<LifecycleRule> = {}): LifecycleRule => ({
+const rule = (overrides: Partial<LifecycleRule> = {}): LifecycleRule => ({
   id: 'x',
   isEnabled: true,
   prefix: '',
@@ -20,7 +20,7 @@ const rule = (more: Partial<LifecycleRule> = {}): LifecycleRule => ({
   expiration: { days: 1 },
   noncurrent: null,
   abortUploadsDays: null,
-  ...more,
+  ...overrides,
 });
 
 test.each<readonly [boolean, Partial<LifecycleRule>]>([
@@ -43,17 +43,17 @@ test.each<readonly [boolean, Partial<LifecycleRule>]>([
   [true, { sizeAbove: 9, sizeBelow: 11 }],
   [false, { sizeAbove: 10 }],
   [false, { sizeBelow: 10 }],
-])('%s: %j', (isFor, more) => {
-  expect(isRuleFor(rule(more), OBJECT)).toBe(isFor);
+])('filter matches: %s for %j', (expected, overrides) => {
+  expect(isRuleFor(rule(overrides), OBJECT)).toBe(expected);
 });
 
-test('days are over at the midnight that follows them, and in tests at once', () => {
+test('expiration rounds up to midnight UTC, except with a shortened test day', () => {
   expect(afterDays(NOON, 1, DAY_MS)).toBe(Date.UTC(2026, 0, 3));
   expect(afterDays(Date.UTC(2026, 0, 1), 1, DAY_MS)).toBe(Date.UTC(2026, 0, 2));
   expect(afterDays(NOON, 2, 1000)).toBe(NOON + 2000);
 });
 
-test('the first rule that is due counts', () => {
+test('the earliest expiration wins', () => {
   const date = { atMs: Date.UTC(2026, 0, 2) };
   const rules = [rule({ id: 'days' }), rule({ id: 'date', expiration: date }), rule({ id: 'off', isEnabled: false })];
   expect(expiryOf(rules, OBJECT, DAY_MS)).toEqual({ atMs: date.atMs, rule: 'date' });

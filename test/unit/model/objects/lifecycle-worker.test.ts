@@ -90,7 +90,7 @@ describe('NoncurrentVersionExpiration', () => {
     expect(await scanAfter(fixture, 0.1)).toEqual(['third']);
   });
 
-  test('does not take an older version for the successor when the listing repeats a key', async () => {
+  test('does not mistake an older version for the successor when the listing repeats a key', async () => {
     const fixture = await setUp(NONCURRENT, 'off');
     // The first page of 500 ends with the null version of "a". Deleting it makes the next page repeat the key.
     for (let i = 0; i < 497; i++) await fixture.put('other', {}, String(i));

@@ -1,9 +1,10 @@
-/** Listings of a bucket against a naive model: all keys sorted, filtered and grouped at once. */
+/** Compares bucket listings with a naive model that sorts, filters and groups all keys at once. */
 import { expect, test } from '@jest/globals';
 import { owner } from '../../../../src/model/access/principal.ts';
 import { compareNames } from '../../../../src/common/domain/name-order.ts';
 import { NodeClock } from '../../../../src/platform/runtime/node-clock.ts';
 import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
+import type { Sealer } from '../../../../src/model/objects/encryption.ts';
 import { DAY_MS } from '../../../../src/model/objects/lifecycle-rules.ts';
 import { listKeys, listVersions, type ListPlace, type VersionsPage } from '../../../../src/model/objects/listing.ts';
 import { ObjectStore } from '../../../../src/model/objects/object-store.ts';
@@ -13,26 +14,26 @@ import { fc } from '../../../support/property-testing.ts';
 import { silentLog } from '../../../support/silent-log.ts';
 
 const BUCKET = 'photos';
-/** Few characters, so that prefixes and groups meet; among them the first, the last and one beyond UTF-16 units. */
-const keyOf = (min: number) =>
+/** A small alphabet makes prefixes collide. It includes the lowest and highest code units and a surrogate pair. */
+const arbitraryKey = (min: number) =>
   fc.string({ unit: fc.constantFrom('a', 'b', '/', '\x01', '\uffff', '😀'), minLength: min, maxLength: 4 });
 const request = fc.record({
-  prefix: fc.oneof(fc.constant(''), keyOf(0)),
+  prefix: fc.oneof(fc.constant(''), arbitraryKey(0)),
   delimiter: fc.constantFrom(null, '/', 'a/', 'b'),
   limit: fc.integer({ min: 1, max: 5 }),
 });
 
-/** What stands for a key in a listing: itself, or the group that it is in. */
-const shownAs = (key: string, prefix: string, delimiter: string | null): string => {
+/** Returns the listing entry for a key: the key itself, or its common prefix. */
+const toEntry = (key: string, prefix: string, delimiter: string | null): string => {
   const at = delimiter === null ? -1 : key.indexOf(delimiter, prefix.length);
   return at < 0 || delimiter === null ? `key ${key}` : `group ${key.slice(0, at + delimiter.length)}`;
 };
 
-/** Those of a page, which shows groups behind the others, each kind in order. */
-function inOrder(expected: readonly string[], shown: readonly string[]): readonly string[] {
-  const found = expected.filter((one) => shown.includes(one));
-  const isGroup = (one: string): boolean => one.startsWith('group ');
-  expect(shown).toEqual([...found.filter((one) => !isGroup(one)), ...found.filter(isGroup)]);
+/** Asserts that a page has sorted keys followed by sorted common prefixes. Returns its entries in merged order. */
+function checkPageOrder(expected: readonly string[], entries: readonly string[]): readonly string[] {
+  const found = expected.filter((item) => entries.includes(item));
+  const isGroup = (item: string): boolean => item.startsWith('group ');
+  expect(entries).toEqual([...found.filter((item) => !isGroup(item)), ...found.filter(isGroup)]);
   return found;
 }
 
@@ -48,24 +49,24 @@ async function putAll(registers: MemoryObjects, names: readonly string[]): Promi
     });
 }
 
-test('pages of keys have every key once, in order, and say exactly whether more follows', async () => {
+test('pagination returns every key once and in order, and reports truncation exactly', async () => {
   await fc.assert(
-    fc.asyncProperty(fc.uniqueArray(keyOf(1), { maxLength: 15 }), request, async (keys, wanted) => {
+    fc.asyncProperty(fc.uniqueArray(arbitraryKey(1), { maxLength: 15 }), request, async (keys, options) => {
       const registers = new MemoryObjects();
       await putAll(registers, [...keys.map((key) => `${BUCKET}/${key}`), 'photos', 'photos2/a', 'photo/a']);
-      const { prefix, delimiter, limit } = wanted;
+      const { prefix, delimiter, limit } = options;
       const sorted = keys.filter((key) => key.startsWith(prefix)).sort(compareNames);
-      const expected = [...new Set(sorted.map((key) => shownAs(key, prefix, delimiter)))];
+      const expected = [...new Set(sorted.map((key) => toEntry(key, prefix, delimiter)))];
       const found: string[] = [];
       let after: ListPlace | null = null;
       do {
-        const page = await listKeys((one) => registers.list(one), { bucket: BUCKET, ...wanted, after });
-        const shown = [
+        const page = await listKeys((item) => registers.list(item), { bucket: BUCKET, ...options, after });
+        const entries = [
           ...page.objects.map(({ key }) => `key ${key}`),
-          ...page.commonPrefixes.map((one) => `group ${one}`),
+          ...page.commonPrefixes.map((item) => `group ${item}`),
         ];
-        expect(shown).toHaveLength(Math.min(limit, expected.length - found.length));
-        found.push(...inOrder(expected, shown));
+        expect(entries).toHaveLength(Math.min(limit, expected.length - found.length));
+        found.push(...checkPageOrder(expected, entries));
         after = page.next;
         expect(after === null).toBe(found.length === expected.length);
       } while (after !== null);
@@ -75,63 +76,63 @@ test('pages of keys have every key once, in order, and say exactly whether more 
 });
 
 /** Puts (true) and deletes (false) of keys. */
-const changes = fc.array(fc.tuple(keyOf(1), fc.boolean()), { maxLength: 15 });
+const changes = fc.array(fc.tuple(arbitraryKey(1), fc.boolean()), { maxLength: 15 });
 
-test('pages of versions have every version once, and a listing shows no folder in which all is deleted', async () => {
+test('pagination returns every version once; ListObjects omits prefixes with only delete markers', async () => {
   await fc.assert(
-    fc.asyncProperty(changes, request, async (made, { prefix, delimiter, limit }) => {
+    fc.asyncProperty(changes, request, async (operations, { prefix, delimiter, limit }) => {
       const registers = new MemoryObjects();
       const [clock, random] = [new NodeClock(), new NodeRandom()];
-      const sealer = { seal: () => Promise.reject(new Error()), open: () => Promise.reject(new Error()) };
+      const keyWrapper: Sealer = { seal: () => Promise.reject(new Error()), open: () => Promise.reject(new Error()) };
       const store = new ObjectStore(
-        { registers, clock, random, log: silentLog, owns: () => true, sealer },
+        { registers, clock, random, log: silentLog, owns: () => true, sealer: keyWrapper },
         { sweeper: SWEEPER_OPTIONS, lifecycle: { walkMs: DAY_MS, dayMs: DAY_MS } },
       );
       await store.buckets.create(BUCKET, { owner: 'anna', versioning: 'enabled' }, true);
       const bucket = await store.buckets.get(BUCKET);
       const versions = new Map<string, string[]>();
-      for (const [key, isPut] of made) {
-        const asked = { principal: owner('anna'), action: 's3:PutObject', valuesOf: () => [] } as const;
-        const permit = await store.gatekeeper.permit(asked, bucket, key);
-        if (permit === null) throw new Error('no permit');
+      for (const [key, isPut] of operations) {
+        const query = { principal: owner('anna'), action: 's3:PutObject', valuesOf: () => [] } as const;
+        const authz = await store.gatekeeper.permit(query, bucket, key);
+        if (authz === null) throw new Error('access denied');
         const write = { condition: { kind: 'none' }, opId: null } as const;
         const outcome = isPut
-          ? await store.objects.put(permit, { ...write, body: Buffer.from('x'), contentType: '', meta: [] })
-          : await store.objects.delete(permit, write);
+          ? await store.objects.put(authz, { ...write, body: Buffer.from('x'), contentType: '', meta: [] })
+          : await store.objects.delete(authz, write);
         const id = 'versionId' in outcome ? outcome.versionId : 'marker' in outcome ? outcome.marker : undefined;
         versions.set(key, [`${key} ${String(id)} ${isPut ? 'object' : 'marker'}`, ...(versions.get(key) ?? [])]);
       }
       const keys = [...versions.keys()].filter((key) => key.startsWith(prefix)).sort(compareNames);
       const expected = new Set(
         keys.flatMap((key) => {
-          const shown = shownAs(key, prefix, delimiter);
-          return shown.startsWith('group') ? [shown] : (versions.get(key) ?? []);
+          const entries = toEntry(key, prefix, delimiter);
+          return entries.startsWith('group') ? [entries] : (versions.get(key) ?? []);
         }),
       );
       const found: string[] = [];
       let after: VersionsPage['next'] = null;
       do {
         const page: VersionsPage = await listVersions(registers, { bucket: BUCKET, prefix, delimiter, limit, after });
-        const shown = [
+        const entries = [
           ...page.versions.map(
             ({ key, versionId, isMarker }) => `${key} ${versionId} ${isMarker ? 'marker' : 'object'}`,
           ),
-          ...page.commonPrefixes.map((one) => `group ${one}`),
+          ...page.commonPrefixes.map((item) => `group ${item}`),
         ];
-        expect(shown).toHaveLength(Math.min(limit, expected.size - found.length));
-        found.push(...inOrder([...expected], shown));
+        expect(entries).toHaveLength(Math.min(limit, expected.size - found.length));
+        found.push(...checkPageOrder([...expected], entries));
         after = page.next;
         expect(after === null).toBe(found.length === expected.size);
       } while (after !== null);
       expect(found).toEqual([...expected]);
 
-      const present = keys.filter((key) => versions.get(key)?.[0]?.endsWith('object'));
+      const liveKeys = keys.filter((key) => versions.get(key)?.[0]?.endsWith('object'));
       const groups = new Set(
-        present.map((key) => shownAs(key, prefix, delimiter)).filter((one) => one.startsWith('g')),
+        liveKeys.map((key) => toEntry(key, prefix, delimiter)).filter((item) => item.startsWith('g')),
       );
       const all = { bucket: BUCKET, prefix, delimiter, limit: 100, after: null };
-      const { commonPrefixes } = await listKeys((one) => store.objects.list(one), all);
-      expect(commonPrefixes.map((one) => `group ${one}`)).toEqual([...groups]);
+      const { commonPrefixes } = await listKeys((item) => store.objects.list(item), all);
+      expect(commonPrefixes.map((item) => `group ${item}`)).toEqual([...groups]);
     }),
   );
 });

@@ -10,17 +10,17 @@ const until = (mode: string, ms: number): Attributes => ({ 'retention-mode': mod
 test.each<readonly [string, Attributes, boolean, boolean]>([
   ['no lock', {}, false, false],
   ['a legal hold', { 'legal-hold': 'ON' }, true, true],
-  ['a legal hold that was lifted', { 'legal-hold': 'OFF' }, false, false],
+  ['a released legal hold', { 'legal-hold': 'OFF' }, false, false],
   ['governance', until('GOVERNANCE', NOW + 1), true, false],
   ['compliance', until('COMPLIANCE', NOW + 1), true, true],
-  ['compliance that is over', until('COMPLIANCE', NOW), false, false],
-  ['a hold beside governance', { ...until('GOVERNANCE', NOW + 1), 'legal-hold': 'ON' }, true, true],
-])('%s', (_what, attributes, isHeld, isHeldWithBypass) => {
+  ['expired compliance retention', until('COMPLIANCE', NOW), false, false],
+  ['a legal hold with governance retention', { ...until('GOVERNANCE', NOW + 1), 'legal-hold': 'ON' }, true, true],
+])('%s', (_name, attributes, isHeld, isHeldWithBypass) => {
   const record = { meta: attributesMeta(attributes) } as LiveRecord;
   expect([isLocked(record, NOW, false), isLocked(record, NOW, true)]).toEqual([isHeld, isHeldWithBypass]);
 });
 
-test('a new object gets what its bucket says', () => {
+test('a new object inherits the default retention of its bucket', () => {
   const bucket = (unit: 'Days' | 'Years') =>
     ({ objectLock: { default: { mode: 'COMPLIANCE', unit, count: 1 } } }) as unknown as Bucket;
   expect(defaultRetention(bucket('Days'), NOW)).toEqual(until('COMPLIANCE', Date.UTC(2026, 0, 2)));

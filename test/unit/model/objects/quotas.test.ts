@@ -1,4 +1,4 @@
-/** What a bucket with a quota takes, what it refuses, and how its content is counted. */
+/** Quota enforcement and usage counting. */
 import { beforeEach, describe, expect, test } from '@jest/globals';
 import type { Permit } from '../../../../src/model/access/decision.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
@@ -9,22 +9,22 @@ import type { ObjectStore } from '../../../../src/model/objects/object-store.ts'
 import { MemoryObjects } from '../../../support/memory-objects.ts';
 import { memoryStore, ownersPermit } from '../../../support/memory-store.ts';
 
-const ANY = { condition: { kind: 'none' }, opId: null } as const;
-const HEAD = { ...ANY, contentType: '', meta: [] } as const;
+const UNCONDITIONAL = { condition: { kind: 'none' }, opId: null } as const;
+const WRITE = { ...UNCONDITIONAL, contentType: '', meta: [] } as const;
 
 let registers: MemoryObjects;
 let store: ObjectStore;
 
-async function bucket(limits: QuotaLimits, settings: Partial<BucketSettings> = {}): Promise<void> {
+async function createBucket(limits: QuotaLimits, settings: Partial<BucketSettings> = {}): Promise<void> {
   await store.buckets.create('photos', { owner: 'anna', quota: { ...limits, used: null }, ...settings }, false);
 }
 
-const put = (key: string, size: number, of = store): Promise<PutOutcome> =>
-  of.objects.put(ownersPermit('photos', key), { ...HEAD, body: Buffer.alloc(size) });
+const put = (key: string, size: number, node = store): Promise<PutOutcome> =>
+  node.objects.put(ownersPermit('photos', key), { ...WRITE, body: Buffer.alloc(size) });
 const remove = (key: string): Promise<{ readonly kind: string }> =>
-  store.objects.delete(ownersPermit('photos', key), ANY);
+  store.objects.delete(ownersPermit('photos', key), UNCONDITIONAL);
 
-/** Pieces of ten bytes; how many were taken. */
+/** A body of `count` ten-byte chunks. `taken` counts the chunks that were read. */
 function source(count: number, size: number | null = null): BodySource & { taken: number } {
   const body = {
     taken: 0,
@@ -35,15 +35,19 @@ function source(count: number, size: number | null = null): BodySource & { taken
 }
 const putStream = (key: string, body: BodySource): Promise<PutOutcome> =>
   store.objects.putStream(ownersPermit('photos', key), {
-    ...HEAD,
+    ...WRITE,
     source: body,
     expectedSize: null,
     verify: () => null,
   });
 
-/** An upload in parts. */
-async function begin(): Promise<{ permit: Permit; upload: Upload; part: (body: BodySource) => Promise<PutOutcome> }> {
-  const permit = ownersPermit('photos', 'film');
+/** Creates a multipart upload. */
+async function createUpload(): Promise<{
+  authz: Permit;
+  upload: Upload;
+  part: (body: BodySource) => Promise<PutOutcome>;
+}> {
+  const authz = ownersPermit('photos', 'film');
   const upload = await store.uploads.begin({
     bucket: 'photos',
     key: 'film',
@@ -54,8 +58,8 @@ async function begin(): Promise<{ permit: Permit; upload: Upload; part: (body: B
     checksum: null,
   });
   const part = (body: BodySource): Promise<PutOutcome> =>
-    store.uploads.putPart(upload, 1, { ...HEAD, source: body, expectedSize: null, verify: () => null });
-  return { permit, upload, part };
+    store.uploads.putPart(upload, 1, { ...WRITE, source: body, expectedSize: null, verify: () => null });
+  return { authz, upload, part };
 }
 
 const FULL = { kind: 'not-applied', code: 'DHT_ERR_QUOTA_EXCEEDED' };
@@ -66,17 +70,17 @@ beforeEach(() => {
   store = memoryStore(registers, ALL_RULES);
 });
 
-describe('a quota of bytes', () => {
-  test('refuses what does not fit any more, and lets in what does', async () => {
-    await bucket({ bytes: 100, objects: null });
+describe('a byte quota', () => {
+  test('rejects a write that exceeds it and accepts one that fits', async () => {
+    await createBucket({ bytes: 100, objects: null });
     expect(await put('a', 60)).toMatchObject(STORED);
     expect(await put('b', 41)).toMatchObject(FULL);
     expect(await put('b', 40)).toMatchObject(STORED);
     expect(await put('c', 0)).toMatchObject(STORED);
   });
 
-  test('knows what was replaced and deleted here', async () => {
-    await bucket({ bytes: 100, objects: null });
+  test('credits overwrites and deletes on the same node', async () => {
+    await createBucket({ bytes: 100, objects: null });
     for (let i = 0; i < 10; i++) expect(await put('a', 50)).toMatchObject(STORED);
     expect(await put('b', 50)).toMatchObject(STORED);
     expect(await put('c', 50)).toMatchObject(FULL);
@@ -84,18 +88,18 @@ describe('a quota of bytes', () => {
     expect(await put('c', 50)).toMatchObject(STORED);
   });
 
-  test('holds for writes at the same time, and gives back what a failed one took', async () => {
-    await bucket({ bytes: 100, objects: null });
+  test('holds under concurrent writes, and releases the reservation of a failed write', async () => {
+    await createBucket({ bytes: 100, objects: null });
     const outcomes = await Promise.all(['a', 'b', 'c'].map((key) => put(key, 50)));
     expect(outcomes.filter(({ kind }) => kind === 'stored')).toHaveLength(2);
     await remove('a');
-    const write = { ...HEAD, condition: { kind: 'absent' }, body: Buffer.alloc(50) } as const;
+    const write = { ...WRITE, condition: { kind: 'absent' }, body: Buffer.alloc(50) } as const;
     expect(await store.objects.put(ownersPermit('photos', 'b'), write)).toMatchObject({ kind: 'precondition-failed' });
     expect(await put('d', 50)).toMatchObject(STORED);
   });
 
-  test('refuses a body of known length before it is read, and ends others where the room does', async () => {
-    await bucket({ bytes: 45, objects: null });
+  test('rejects a body of known length before reading it, and cuts off others at the limit', async () => {
+    await createBucket({ bytes: 45, objects: null });
     const [known, unknown, small] = [source(5, 50), source(1000), source(4)];
     expect(await putStream('a', known)).toMatchObject(FULL);
     expect(known.taken).toBe(0);
@@ -105,9 +109,9 @@ describe('a quota of bytes', () => {
     expect(await putStream('a', small)).toMatchObject(STORED);
   });
 
-  test('counts the parts of uploads, and gives back those of one that is given up', async () => {
-    await bucket({ bytes: 45, objects: null });
-    const { upload, part } = await begin();
+  test('counts uploaded parts, and releases them when the upload is aborted', async () => {
+    await createBucket({ bytes: 45, objects: null });
+    const { upload, part } = await createUpload();
     expect(await part(source(4))).toMatchObject(STORED);
     expect(await part(source(4))).toMatchObject(FULL);
     expect(await put('a', 10)).toMatchObject(FULL);
@@ -115,9 +119,9 @@ describe('a quota of bytes', () => {
     expect(await put('a', 45)).toMatchObject(STORED);
   });
 
-  test('an upload that is given up many times at once makes room once', async () => {
-    await bucket({ bytes: 100, objects: null });
-    const { upload, part } = await begin();
+  test('releases space only once when an upload is aborted concurrently', async () => {
+    await createBucket({ bytes: 100, objects: null });
+    const { upload, part } = await createUpload();
     expect(await part(source(4))).toMatchObject(STORED);
     registers.before = async (operation) => {
       if (operation === 'delete') await new Promise(setImmediate);
@@ -126,35 +130,35 @@ describe('a quota of bytes', () => {
     expect(await put('a', 101)).toMatchObject(FULL);
   });
 
-  test('completing an upload needs no room, and its parts count for the object from then on', async () => {
-    await bucket({ bytes: 45, objects: null });
-    const { permit, upload, part } = await begin();
+  test('charges nothing for completing an upload, then counts its parts as the object', async () => {
+    await createBucket({ bytes: 45, objects: null });
+    const { authz, upload, part } = await createUpload();
     expect(await part(source(2))).toMatchObject(STORED);
     expect(await part(source(2))).toMatchObject(STORED);
     expect(await put('a', 10)).toMatchObject(FULL);
     await store.usage.count('photos');
     expect((await store.buckets.get('photos')).quota?.used).toMatchObject({ bytes: 40, objects: 0 });
-    const wanted = [{ number: 1, etag: null, checksum: null }];
+    const parts = [{ number: 1, etag: null, checksum: null }];
     const write = { condition: { kind: 'none' }, isMatchWanted: false, checksum: null } as const;
-    await store.uploads.complete(permit, upload.id, wanted, write);
+    await store.uploads.complete(authz, upload.id, parts, write);
     await store.usage.count('photos');
     expect((await store.buckets.get('photos')).quota?.used).toMatchObject({ bytes: 20, objects: 1 });
     expect(await put('a', 25)).toMatchObject(STORED);
   });
 });
 
-test('a quota of objects counts names, and deletes are always allowed', async () => {
-  await bucket({ bytes: null, objects: 2 }, { versioning: 'enabled' });
+test('an object quota counts versions and always allows deletes', async () => {
+  await createBucket({ bytes: null, objects: 2 }, { versioning: 'enabled' });
   for (const key of ['a', 'a']) expect(await put(key, 5)).toMatchObject(STORED);
   expect(await put('b', 5)).toMatchObject(FULL);
   expect(await remove('a')).toMatchObject({ kind: 'deleted' });
   await store.usage.count('photos');
-  // Both versions are still there; the mark that hides them is none.
+  // Both versions count; the delete marker does not.
   expect((await store.buckets.get('photos')).quota?.used).toMatchObject({ bytes: 10, objects: 2 });
 });
 
-test('a count brings in what other nodes wrote', async () => {
-  await bucket({ bytes: 100, objects: null });
+test('a usage scan includes writes through other nodes', async () => {
+  await createBucket({ bytes: 100, objects: null });
   const other = memoryStore(registers, ALL_RULES, 'other');
   expect(await put('a', 60)).toMatchObject(STORED);
   expect(await put('b', 60, other)).toMatchObject(STORED);
@@ -164,7 +168,7 @@ test('a count brings in what other nodes wrote', async () => {
   expect(await put('c', 40)).toMatchObject(STORED);
 });
 
-test('a count counts although the clock of whoever counted before was ahead', async () => {
+test('a usage scan takes effect even if the previous one has a future timestamp', async () => {
   const used = { bytes: 0, objects: 0, countedMs: 1e15 };
   await store.buckets.create('photos', { owner: 'anna', quota: { bytes: 100, objects: null, used } }, false);
   expect(await put('a', 60)).toMatchObject(STORED);

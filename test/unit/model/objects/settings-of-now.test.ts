@@ -1,4 +1,4 @@
-/** What one node changes of a bucket, or that it is gone, every other node says at once when it is asked. */
+/** Changes to bucket settings through one node, as observed by another node that has them cached. */
 import { describe, expect, test } from '@jest/globals';
 import { Documents } from '../../../../src/model/documents/documents.ts';
 import { NodeClock } from '../../../../src/platform/runtime/node-clock.ts';
@@ -11,97 +11,95 @@ import { listVersions } from '../../../../src/model/objects/listing.ts';
 import { MemoryObjects } from '../../../support/memory-objects.ts';
 import { memoryStore, ownersPermit } from '../../../support/memory-store.ts';
 
-test('a bucket is shown as it is now, not as this node remembers it', async () => {
+test('an uncached read observes an update or deletion through another node', async () => {
   const objects = new MemoryObjects();
-  const node = (): Buckets =>
+  const createNode = (): Buckets =>
     new Buckets({ documents: new Documents(objects), objects, clock: new NodeClock(), isAlone: () => true });
-  const [one, other] = [node(), node()];
-  await one.create('photos', { owner: 'anna' }, false);
+  const [item, other] = [createNode(), createNode()];
+  await item.create('photos', { owner: 'anna' }, false);
   expect(await other.find('photos')).toMatchObject({ versioning: 'off' });
-  await one.update('photos', () => ({ versioning: 'enabled' }));
+  await item.update('photos', () => ({ versioning: 'enabled' }));
   expect(await other.findNow('photos')).toMatchObject({ versioning: 'enabled' });
   expect(await other.find('photos')).toMatchObject({ versioning: 'enabled' });
-  await one.delete('photos');
+  await item.delete('photos');
   expect(await other.findNow('photos')).toBeNull();
   expect(await other.find('photos')).toBeNull();
 });
 
-describe('versioning that is enabled at one node', () => {
-  const PERMIT = ownersPermit('photos', 'a');
+describe('enabling versioning through one node', () => {
+  const AUTHZ = ownersPermit('photos', 'a');
   const WRITE = { condition: { kind: 'none' }, opId: null, contentType: '', meta: [] } as const;
-  const WANTED = { consistency: 'linearizable', wantBody: true } as const;
+  const READ = { consistency: 'linearizable', wantBody: true } as const;
 
-  interface Ring {
+  interface Cluster {
     readonly one: ObjectStore;
     readonly other: ObjectStore;
-    /** As PutBucketVersioning does it, until it answers. */
+    /** Enables versioning as PutBucketVersioning does, including its wait for cache expiry. */
     readonly enable: () => Promise<void>;
-    /** Lets time pass until it has ended. */
+    /** Advances simulated time until `work` completes. */
     readonly ended: (work: Promise<void>) => Promise<void>;
     readonly versions: () => Promise<readonly string[]>;
   }
 
-  /** Two nodes, of which the other one has just used the bucket. */
-  async function ring(): Promise<Ring> {
+  /** Creates two nodes. `other` has the bucket in its cache. */
+  async function createCluster(): Promise<Cluster> {
     const [registers, events] = [new MemoryObjects(), new EventQueue()];
     const clock = new SimClock(events);
-    const one = memoryStore(registers, ALL_RULES, 'one', clock);
+    const item = memoryStore(registers, ALL_RULES, 'one', clock);
     const other = memoryStore(registers, ALL_RULES, 'other', clock);
-    await one.buckets.create('photos', { owner: 'anna' }, false);
+    await item.buckets.create('photos', { owner: 'anna' }, false);
     await put(other, 'first');
-    const ended = async (work: Promise<void>): Promise<void> => {
-      let isOver = false;
-      const over = work.then(() => {
-        isOver = true;
+    const runUntilDone = async (work: Promise<void>): Promise<void> => {
+      let isDone = false;
+      const done = work.then(() => {
+        isDone = true;
       });
       for (;;) {
         await new Promise(setImmediate);
-        const event = isOver ? null : events.pop();
-        if (event === null) return await over;
+        const event = isDone ? null : events.pop();
+        if (event === null) return await done;
         clock.advanceTo(event.atMs);
         event.run?.();
       }
     };
     const enable = (): Promise<void> =>
-      ended(one.buckets.updateEverywhere('photos', () => ({ versioning: 'enabled' })));
+      runUntilDone(item.buckets.updateEverywhere('photos', () => ({ versioning: 'enabled' })));
     const versions = async (): Promise<readonly string[]> => {
       const request = { bucket: 'photos', prefix: '', delimiter: null, limit: 10, after: null };
       const page = await listVersions(registers, request);
-      const found = await Promise.all(
-        page.versions.map((version) => one.objects.get(PERMIT, WANTED, version.versionId)),
-      );
+      const found = await Promise.all(page.versions.map((version) => item.objects.get(AUTHZ, READ, version.versionId)));
       return found.map((version) => (version.kind === 'found' ? String(version.body) : version.kind));
     };
-    return { one, other, enable, ended, versions };
+    return { one: item, other, enable, ended: runUntilDone, versions };
   }
 
   const put = async (store: ObjectStore, text: string): Promise<string> =>
-    (await store.objects.put(PERMIT, { ...WRITE, body: Buffer.from(text) })).kind;
+    (await store.objects.put(AUTHZ, { ...WRITE, body: Buffer.from(text) })).kind;
 
-  test('keeps what is overwritten at another one right afterwards', async () => {
-    const { other, enable, versions } = await ring();
+  test('preserves a version that another node overwrites immediately afterward', async () => {
+    const { other, enable, versions } = await createCluster();
     await enable();
     expect(await put(other, 'second')).toBe('stored');
     expect(await versions()).toEqual(['second', 'first']);
   });
 
-  test('counts from the beginning in a bucket that takes the place of another', async () => {
-    const { one, other, ended, versions } = await ring();
-    await one.objects.delete(PERMIT, { condition: { kind: 'none' }, opId: null });
-    await one.buckets.delete('photos');
-    await ended(one.buckets.create('photos', { owner: 'anna', versioning: 'enabled' }, false));
+  test('takes effect immediately in a re-created bucket', async () => {
+    const { one: item, other, ended: runUntilDone, versions } = await createCluster();
+    await item.objects.delete(AUTHZ, { condition: { kind: 'none' }, opId: null });
+    await item.buckets.delete('photos');
+    await runUntilDone(item.buckets.create('photos', { owner: 'anna', versioning: 'enabled' }, false));
     for (const text of ['second', 'third']) expect(await put(other, text)).toBe('stored');
     expect(await versions()).toEqual(['third', 'second']);
   });
 
-  test('keeps a version from a write that began before, and from a delete', async () => {
-    const { one, other, enable, versions } = await ring();
+  test('rejects an unversioned write that was already in flight', async () => {
+    const { one: item, other, enable, versions } = await createCluster();
     const { promise: bytes, resolve: send } = Promise.withResolvers<Buffer | null>();
-    const pieces = [bytes, Promise.resolve(null)];
-    const source = { next: () => pieces.shift() ?? Promise.resolve(null) };
-    const uploaded = other.objects.putStream(PERMIT, { ...WRITE, source, expectedSize: null, verify: () => null });
+    const chunks = [bytes, Promise.resolve(null)];
+    const source = { next: () => chunks.shift() ?? Promise.resolve(null) };
+    const uploaded = other.objects.putStream(AUTHZ, { ...WRITE, source, expectedSize: null, verify: () => null });
     await enable();
-    await put(one, 'second');
+    await put(item, 'second');
     send(Buffer.from('late'));
     expect(await uploaded).toMatchObject({ kind: 'not-applied', code: 'DHT_ERR_OVERLOADED' });
     expect(await versions()).toEqual(['second', 'first']);
@@ -109,9 +107,9 @@ describe('versioning that is enabled at one node', () => {
     expect(await versions()).toEqual(['third', 'second', 'first']);
   });
 
-  test('that an earlier bucket of the name had does not hold up a new one', async () => {
-    const { one, other, versions } = await ring();
-    await one.objects.amend(PERMIT, null, () => ({ version: '00000000000001' }));
+  test('in a deleted bucket does not permanently block writes to its replacement', async () => {
+    const { one: item, other, versions } = await createCluster();
+    await item.objects.amend(AUTHZ, null, () => ({ version: '00000000000001' }));
     expect([await put(other, 'second'), await put(other, 'third')]).toEqual(['not-applied', 'stored']);
     expect(await versions()).toEqual(['third']);
   });

@@ -17,19 +17,19 @@ import {
   WRITE,
 } from '../../../support/store-fixture.ts';
 
-const PERMIT = ownersPermit(BUCKET, 'a');
+const AUTHZ = ownersPermit(BUCKET, 'a');
 const LATE = { ...WRITE, body: Buffer.from('late') };
 const LOCK_ENABLED = { versioning: 'enabled', objectLock: { default: null } } as const;
 const RETRY = { kind: 'not-applied', code: 'DHT_ERR_OVERLOADED' };
 const WRITES: Record<string, (objects: Objects) => Promise<unknown>> = {
-  PutObject: (objects) => objects.put(PERMIT, LATE),
-  'streamed PutObject': (objects) => objects.putStream(PERMIT, streamOf('late')),
-  DeleteObject: (objects) => objects.delete(PERMIT, UNCONDITIONAL),
-  DeleteObjectVersion: (objects) => objects.deleteVersion(PERMIT, 'null', (record) => !hasLegalHold(record)),
+  PutObject: (objects) => objects.put(AUTHZ, LATE),
+  'streamed PutObject': (objects) => objects.putStream(AUTHZ, streamOf('late')),
+  DeleteObject: (objects) => objects.delete(AUTHZ, UNCONDITIONAL),
+  DeleteObjectVersion: (objects) => objects.deleteVersion(AUTHZ, 'null', (record) => !hasLegalHold(record)),
 };
 
 describe.each(['off', 'suspended'] as const)('a request that began with versioning %s', (versioning) => {
-  describe.each(['current', 'noncurrent'])('keeps a %s null version that is locked meanwhile:', (position) => {
+  describe.each(['current', 'noncurrent'])('keeps a %s null version that is locked concurrently:', (position) => {
     test.each(Object.entries(WRITES))('%s', (_name, write) =>
       forEachInterleaving(async () => {
         const fixture = await StoreFixture.create({ versioning });
@@ -64,13 +64,13 @@ test('a write under suspended versioning keeps a noncurrent null version that is
     await fixture.put('newer');
     await fixture.configure({ versioning: 'suspended' });
     const name = must(
-      fixture.registers.names().find((one) => one.startsWith(VERSION_PREFIX)),
+      fixture.registers.names().find((item) => item.startsWith(VERSION_PREFIX)),
       'version',
     );
     let isLocked = false;
     return {
       fixture,
-      work: () => fixture.node.objects.put(PERMIT, LATE),
+      work: () => fixture.node.objects.put(AUTHZ, LATE),
       // A PutObjectLegalHold that located the version before the write began.
       concurrent: async () => {
         const current = fixture.registers.registers.get(name)?.record;
@@ -102,7 +102,7 @@ test('a write under suspended versioning keeps a null version that is newer than
       await fixture.put('newest');
     },
   );
-  await fixture.node.objects.put(PERMIT, LATE);
+  await fixture.node.objects.put(AUTHZ, LATE);
   expect(await fixture.versions()).toEqual(['newest', 'newer']);
 });
 
@@ -116,19 +116,19 @@ test.each(Object.entries(WRITES).slice(0, 3))('an unversioned %s keeps a version
   expect(await fixture.read(versionId)).toBe('data');
 });
 
-test('an unknown outcome is not reported as "not applied" when a later round meets a version', async () => {
+test('an unknown outcome is not reported as "not applied" when a later round finds a protected version', async () => {
   const fixture = await StoreFixture.create();
   await fixture.put('data', LEGAL_HOLD);
   const put = fixture.registers.put.bind(fixture.registers);
   const unknown = { kind: 'unknown', code: 'DHT_ERR_OUTCOME_UNKNOWN', detail: '' } as const;
   fixture.registers.put = (request) => put(request).then(() => unknown);
-  expect(await fixture.node.objects.put(PERMIT, LATE)).toEqual(unknown);
+  expect(await fixture.node.objects.put(AUTHZ, LATE)).toEqual(unknown);
 });
 
 test('a locked version that is left over from a deleted bucket is not overwritten', async () => {
   const fixture = await StoreFixture.create();
   await fixture.put('data', { 'retention-mode': 'GOVERNANCE', 'retain-until': String(2 ** 50), versioned: 'yes' });
-  expect(await fixture.node.objects.put(PERMIT, LATE)).toMatchObject({ code: 'DHT_ERR_FORBIDDEN' });
+  expect(await fixture.node.objects.put(AUTHZ, LATE)).toMatchObject({ code: 'DHT_ERR_FORBIDDEN' });
 });
 
 describe('a slow unversioned upload fails', () => {
@@ -141,7 +141,7 @@ describe('a slow unversioned upload fails', () => {
     const fixture = await StoreFixture.create();
     await fixture.put('data');
     const enable = () => fixture.run(fixture.peer.buckets.updateEverywhere(BUCKET, () => ({ versioning: 'enabled' })));
-    expect(await fixture.node.objects.putStream(PERMIT, uploadWhile(enable))).toMatchObject(RETRY);
+    expect(await fixture.node.objects.putStream(AUTHZ, uploadWhile(enable))).toMatchObject(RETRY);
     expect(await fixture.versions()).toEqual(['data']);
   });
 
@@ -152,8 +152,8 @@ describe('a slow unversioned upload fails', () => {
       await fixture.put('data');
       const encryption = { keyName: null };
       const enable = () => fixture.run(fixture.peer.buckets.updateEverywhere(BUCKET, () => ({ encryption })));
-      expect(await fixture.node.objects.putStream(PERMIT, uploadWhile(enable))).toMatchObject(RETRY);
-      expect(await fixture.node.objects.put(PERMIT, { ...LATE, cipher: null })).toMatchObject(RETRY);
+      expect(await fixture.node.objects.putStream(AUTHZ, uploadWhile(enable))).toMatchObject(RETRY);
+      expect(await fixture.node.objects.put(AUTHZ, { ...LATE, cipher: null })).toMatchObject(RETRY);
       expect(await fixture.versions()).toEqual(['data']);
     },
   );
@@ -165,7 +165,7 @@ describe('a slow unversioned upload fails', () => {
       await fixture.advance(SETTINGS_CACHE.oldMs);
       fixture.failReads((name) => name === BUCKET_PREFIX + BUCKET);
     });
-    expect(await fixture.node.objects.putStream(PERMIT, upload)).toMatchObject({ code: 'DHT_ERR_NO_QUORUM' });
+    expect(await fixture.node.objects.putStream(AUTHZ, upload)).toMatchObject({ code: 'DHT_ERR_NO_QUORUM' });
     expect(await fixture.read()).toBe('data');
   });
 
@@ -173,15 +173,15 @@ describe('a slow unversioned upload fails', () => {
     const fixture = await StoreFixture.create();
     await fixture.peer.buckets.delete(BUCKET);
     const request = { principal: owner('anna'), action: 's3:PutObject', valuesOf: () => [] } as const;
-    const permit = must(await fixture.node.gatekeeper.permitName(request, PERMIT.name), 'permit');
+    const authz = must(await fixture.node.gatekeeper.permitName(request, AUTHZ.name), 'authorization');
     const upload = uploadWhile(async () => {
       await fixture.run(fixture.peer.buckets.create(BUCKET, { owner: 'bob' }, false));
       await fixture.put('data');
     });
-    expect(await fixture.node.objects.putStream(permit, upload)).toMatchObject(RETRY);
+    expect(await fixture.node.objects.putStream(authz, upload)).toMatchObject(RETRY);
     await fixture.configure(LOCK_ENABLED);
     await fixture.update(null, LEGAL_HOLD);
-    expect(await fixture.node.objects.put(permit, LATE)).toMatchObject(RETRY);
+    expect(await fixture.node.objects.put(authz, LATE)).toMatchObject(RETRY);
     expect(await fixture.versions()).toEqual(['data']);
   });
 });
@@ -196,7 +196,7 @@ function restoreBeforeRead(fixture: StoreFixture, marker: string, then: () => Pr
     async () => {
       await fixture.deleteVersion(marker);
       fixture.before(
-        (operation, name) => operation === 'put' && name === PERMIT.name,
+        (operation, name) => operation === 'put' && name === AUTHZ.name,
         () => Promise.reject(new Error('crash')),
       );
       await expect(fixture.put('interrupted')).rejects.toThrow('crash');
@@ -207,13 +207,13 @@ function restoreBeforeRead(fixture: StoreFixture, marker: string, then: () => Pr
 
 describe('a legal hold stays in effect', () => {
   const isHeld = async ({ node }: StoreFixture, versionId: string): Promise<boolean> =>
-    (await node.objects.deleteVersion(PERMIT, versionId, (record) => !hasLegalHold(record))).kind === 'locked';
+    (await node.objects.deleteVersion(AUTHZ, versionId, (record) => !hasLegalHold(record))).kind === 'locked';
 
   test('if its version becomes current while it is set', async () => {
     const fixture = await StoreFixture.create(LOCK_ENABLED);
     const versionId = await fixture.put('data');
     restoreBeforeRead(fixture, await fixture.delete(), () => Promise.resolve());
-    await fixture.node.objects.amend(PERMIT, versionId, () => LEGAL_HOLD);
+    await fixture.node.objects.amend(AUTHZ, versionId, () => LEGAL_HOLD);
     expect(await isHeld(fixture, versionId)).toBe(true);
   });
 
@@ -223,7 +223,7 @@ describe('a legal hold stays in effect', () => {
       const versionId = await fixture.put('data');
       return {
         fixture,
-        work: () => fixture.node.objects.put(PERMIT, LATE),
+        work: () => fixture.node.objects.put(AUTHZ, LATE),
         concurrent: () => fixture.update(versionId, LEGAL_HOLD).then(() => fixture.put('newer')),
         check: async () => expect(await isHeld(fixture, versionId)).toBe(true),
       };
@@ -239,7 +239,7 @@ describe('DeleteObjectVersion', () => {
       let isLocked = false;
       return {
         fixture,
-        work: () => fixture.node.objects.deleteVersion(PERMIT, versionId, (record) => !hasLegalHold(record)),
+        work: () => fixture.node.objects.deleteVersion(AUTHZ, versionId, (record) => !hasLegalHold(record)),
         concurrent: async () => (isLocked = await fixture.update(versionId, LEGAL_HOLD)),
         check: async () => {
           await fixture.put('next');
@@ -256,7 +256,7 @@ describe('DeleteObjectVersion', () => {
       const versionId = await fixture.put('deleted');
       return {
         fixture,
-        work: () => fixture.node.objects.deleteVersion(PERMIT, versionId, () => true),
+        work: () => fixture.node.objects.deleteVersion(AUTHZ, versionId, () => true),
         concurrent: () => fixture.put('new'),
         check: async () => expect(await fixture.versions()).toEqual(older === '' ? ['new'] : ['new', older]),
       };
@@ -267,7 +267,7 @@ describe('DeleteObjectVersion', () => {
     const fixture = await StoreFixture.create(LOCK_ENABLED);
     const versionId = await fixture.put('data');
     restoreBeforeRead(fixture, await fixture.delete(), () => fixture.update(versionId, LEGAL_HOLD));
-    await fixture.node.objects.deleteVersion(PERMIT, versionId, (record) => !hasLegalHold(record));
+    await fixture.node.objects.deleteVersion(AUTHZ, versionId, (record) => !hasLegalHold(record));
     await fixture.put('next');
     expect(await fixture.versions()).toEqual(['next', 'data']);
   });
@@ -283,14 +283,14 @@ describe('DeleteObjectVersion', () => {
       },
       () => fixture.put('new'),
     );
-    await fixture.node.objects.deleteVersion(PERMIT, 'null', () => true);
+    await fixture.node.objects.deleteVersion(AUTHZ, 'null', () => true);
     expect(await fixture.versions()).toEqual(['new']);
   });
 
   test('keeps a version that fails the condition', async () => {
     const fixture = await StoreFixture.create({ versioning: 'enabled' });
     const versionId = await fixture.put('data');
-    const outcome = await fixture.node.objects.deleteVersion(PERMIT, versionId, () => true, { kind: 'absent' });
+    const outcome = await fixture.node.objects.deleteVersion(AUTHZ, versionId, () => true, { kind: 'absent' });
     expect([outcome.kind, await fixture.read()]).toEqual(['precondition-failed', 'data']);
   });
 });
@@ -301,7 +301,7 @@ test('concurrent writes each keep their version', () =>
     await fixture.put('first');
     return {
       fixture,
-      work: () => fixture.node.objects.put(PERMIT, LATE),
+      work: () => fixture.node.objects.put(AUTHZ, LATE),
       concurrent: () => fixture.put('other'),
       check: async () => expect((await fixture.versions()).map(String).toSorted()).toEqual(['first', 'late', 'other']),
     };
@@ -313,9 +313,9 @@ test('a write fails if the current version cannot be read or kept', async () => 
   const put = fixture.registers.put.bind(fixture.registers);
   const failure = { kind: 'not-applied', code: 'DHT_ERR_NO_QUORUM', detail: '' } as const;
   fixture.registers.put = async (request) => (request.name.startsWith(VERSION_PREFIX) ? failure : await put(request));
-  await expect(fixture.node.objects.put(PERMIT, LATE)).rejects.toMatchObject({ code: failure.code });
-  const recover = fixture.failReads((name) => name === PERMIT.name);
-  await expect(fixture.node.objects.put(PERMIT, LATE)).rejects.toMatchObject({ code: failure.code });
+  await expect(fixture.node.objects.put(AUTHZ, LATE)).rejects.toMatchObject({ code: failure.code });
+  const recover = fixture.failReads((name) => name === AUTHZ.name);
+  await expect(fixture.node.objects.put(AUTHZ, LATE)).rejects.toMatchObject({ code: failure.code });
   recover();
   expect(await fixture.versions()).toEqual(['data']);
 });

@@ -50,14 +50,14 @@ test.each([
   const responses = Array.from({ length: 30 }, () => gateway.send(method, target, { body }));
   while (barrier.count < 24) await sleep(5);
   await sleep(100);
-  const runningOfOne = barrier.count;
+  const runningForOneUser = barrier.count;
   responses.push(...Array.from({ length: 10 }, () => gateway.send(method, target, { body, credential })));
   while (barrier.count < 32) await sleep(5);
   await sleep(100);
   const running = barrier.count;
   barrier.release();
   await Promise.all(responses);
-  expect([runningOfOne, running, barrier.count]).toEqual([24, 32, 40]);
+  expect([runningForOneUser, running, barrier.count]).toEqual([24, 32, 40]);
 });
 
 test("a document counts against its user's limit until the handler returns", async () => {
