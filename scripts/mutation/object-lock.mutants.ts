@@ -142,7 +142,6 @@ export const MUTANTS: readonly Mutant[] = [
       ['a bypass changes COMPLIANCE', "isBypassed && present.mode === 'GOVERNANCE'", 'isBypassed'],
       ['GOVERNANCE changes without a bypass', 'isBypassed && present.mode', 'present.mode'],
       ['PutObjectRetention bypasses without the permission', 'if (isBypassed) await', 'if (false) await'],
-      ['a bucket without Object Lock accepts locks', 'if (objectLock === null)', 'if (false)'],
     ],
   ),
   ...mutantsOf(
@@ -154,6 +153,7 @@ export const MUTANTS: readonly Mutant[] = [
     'src/api/s3/object-version.ts',
     ['test/integration/s3-object-lock.test.ts'],
     [
+      ['a bucket without Object Lock accepts locks', 'if (objectLock === null)', 'if (false)'],
       [
         'a lock is set on the current version instead',
         'objects.amend(permit, versionId,',

@@ -20,23 +20,12 @@ const MAX_CONTENT_TYPES = 16;
 /** Fields that need no condition. */
 const EXEMPT_FIELDS: readonly string[] = ['policy', 'x-amz-signature', 'signature', 'awsaccesskeyid', 'file', 'submit'];
 
-const OPERATOR = z.string().toLowerCase();
-const LENGTH = z.union([z.literal(Infinity), z.number().min(0), z.string().regex(/^\d+$/).transform(Number)]);
-const CONDITION = z.union([
-  z
-    .tuple([OPERATOR.pipe(z.literal('content-length-range')), LENGTH, LENGTH])
-    .refine(([, min, max]) => min <= max)
-    .transform(([, min, max]): Condition[] => [{ kind: 'length', min, max }]),
-  z
-    .tuple([OPERATOR.pipe(z.enum(['eq', 'starts-with'])), z.string().startsWith('$'), z.string()])
-    .transform(([kind, field, value]): Condition[] => [{ kind, field: field.slice(1).toLowerCase(), value }]),
-  // z.record would silently drop a condition on "__proto__".
-  z
-    .custom<object>((value) => typeof value === 'object' && value !== null && !Array.isArray(value))
-    .transform((fields): unknown[] => Object.entries(fields))
-    .pipe(z.array(z.tuple([z.string().toLowerCase(), z.string()])).min(1))
-    .transform((entries) => entries.map(([field, value]): Condition => ({ kind: 'eq', field, value }))),
-]);
+const LOWERCASE = z.string().toLowerCase();
+const LENGTH = z.union([z.number().min(0), z.literal(Infinity), z.string().regex(/^\d+$/).transform(Number)]);
+const LENGTH_CONDITION = z.tuple([z.string(), LENGTH, LENGTH]).refine(([, min, max]) => min <= max);
+const MATCH_CONDITION = z.tuple([LOWERCASE.pipe(z.enum(['eq', 'starts-with'])), LOWERCASE.startsWith('$'), z.string()]);
+/** The entries of an object. z.record would silently drop a condition on "__proto__". */
+const EXACT_CONDITIONS = z.array(z.tuple([LOWERCASE, z.string()])).min(1);
 const POLICY = z.object({
   expiration: z.string().regex(DATE).transform(Date.parse).pipe(z.number()),
   conditions: z.array(z.unknown()).min(1),
@@ -46,12 +35,25 @@ const POLICY = z.object({
 export function parsePostPolicy(text: string): PostPolicy {
   try {
     const { expiration, conditions } = POLICY.parse(JSON.parse(Buffer.from(text, 'base64').toString('utf8')));
-    // Parsed one at a time, so that a long invalid list fails at its first entry.
-    return { expiresMs: expiration, conditions: conditions.flatMap((condition) => CONDITION.parse(condition)) };
+    return { expiresMs: expiration, conditions: conditions.flatMap(parseCondition) };
   } catch (error) {
     const detail = error instanceof z.ZodError ? 'Missing or invalid expiration or conditions.' : 'Invalid JSON.';
     throw new S3Error('InvalidPolicyDocument', `Invalid Policy: ${detail}`);
   }
+}
+
+/** Selects the schema up front. Failed branches of a z.union are slow, and this runs for anonymous clients. */
+function parseCondition(condition: unknown): readonly Condition[] {
+  if (!Array.isArray(condition)) {
+    const entries = typeof condition === 'object' ? Object.entries(condition ?? {}) : [];
+    return EXACT_CONDITIONS.parse(entries).map(([field, value]) => ({ kind: 'eq', field, value }));
+  }
+  if (LOWERCASE.parse(condition[0]) === 'content-length-range') {
+    const [, min, max] = LENGTH_CONDITION.parse(condition);
+    return [{ kind: 'length', min, max }];
+  }
+  const [kind, field, value] = MATCH_CONDITION.parse(condition);
+  return [{ kind, field: field.slice(1), value }];
 }
 
 /** Browsers use the last type of a list, so "image/png,text/html" must not satisfy a condition on "image/". */
