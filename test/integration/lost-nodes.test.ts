@@ -81,7 +81,7 @@ describe('nodes that are gone for good', () => {
       expect(done).toMatchObject({ exitCode: 0 });
       await until(async () => (await last.ring()).members.length === 1, 20_000, 'a ring of one');
       await expectAll(last);
-      expect((await dht(last, 'status')).text).toContain('recovered with possible loss of data');
+      expect((await dht(last, 'status')).text).toContain('recovered with possible data loss');
 
       const fresh = await ring.startNew([last]);
       await until(
@@ -103,7 +103,7 @@ describe('nodes that are gone for good', () => {
       await lose(lost);
       await until(
         async () =>
-          (await first.ring()).members.some((member) => member.trouble?.includes('will be taken out in') === true),
+          (await first.ring()).members.some((member) => member.trouble?.includes('will be removed in') === true),
         30_000,
         'its fate is told',
       );

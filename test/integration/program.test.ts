@@ -116,7 +116,7 @@ describe('dht node', () => {
     const args = ['node', '--port', String(port), '--http-port', '0', '--admin-port', '0', '--host', '127.0.0.1'];
     const canceled = new Program(args);
     const second = new Program(args);
-    const waitMessage = 'another process uses the data directory; waiting for it to end';
+    const waitMessage = 'Data directory is locked by another process; waiting for it to exit';
     await Promise.all([canceled.logged(waitMessage), second.logged(waitMessage)]);
     canceled.process.kill('SIGTERM');
     expect(await canceled.exit).toBe(0);

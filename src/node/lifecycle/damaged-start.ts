@@ -1,18 +1,15 @@
 /**
- * What a node does that can't read its own log back. It must never vote again under its old id, for it may have
- * forgotten a promise; and it must not throw away what perhaps only it has. So it asks the other members, as a node
- * without a ring:
+ * Decides how a node starts when its log is corrupt. It must never vote under its old ID again, because it may have
+ * lost a promise. It also must not discard data that no other node has. It therefore fetches the newest layout from the
+ * other members.
  *
- *   newest layout that any of them shows
- *     this node isn't in it any more --------------------------------------------> renew: nobody counts on it
- *     every set of replicas it is in, and the voters, have a live majority
- *     without it -----------------------------------------------------------------> renew: that majority has all
- *                                                                                   acknowledged writes
- *     otherwise: asks again for a while, then the start ends with what is missing; nothing on disk has changed
+ * The node renews its identity if it is no longer in that layout, or if the voters and all of its replica sets have a
+ * live majority without it (that majority holds every acknowledged write). Otherwise it retries until a timeout and
+ * then fails to start, leaving the disk unchanged.
  *
- * To renew: a new node id with an empty log, which replaces the lost member by the steps of a join; the old log stays
- * beside it, and body files stay as they are. A ring of one or two can't do without any member, so there it never
- * happens by itself.
+ * Renewal creates a new node ID with an empty log, which replaces the lost member through a normal join. The old log
+ * and the body files are kept. A cluster of one or two nodes needs every member, so it never renews automatically.
+ *
  * Source: protocol#damaged-starts, R11, R16; [ProtocolAware18] "Safety"; [Amnesia17].
  */
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -24,33 +21,35 @@ import type { Clock } from '../../common/ports/clock.ts';
 import { allReplicaSets } from '../../cluster/ring/placement.ts';
 
 export interface DamagedStartDeps {
-  /** Calls under an id that no ring knows. */
+  /** Makes calls under a temporary node ID that belongs to no cluster. */
   readonly caller: PeerCaller;
   readonly clock: Clock;
 }
 
 export interface DamagedStartOptions {
-  /** Milliseconds until it is given up. */
+  /** Total time to keep retrying. */
   readonly waitMs: number;
-  /** Milliseconds between two rounds of questions. */
+  /** Delay between attempts. */
   readonly retryMs: number;
   readonly callTimeoutMs: number;
 }
 
 export interface DamagedNode {
   readonly nodeId: NodeId;
-  /** Where members may be: of the last layout that could be read, and seeds. */
+  /** Member addresses from the last readable layout, plus the seeds. */
   readonly addresses: readonly string[];
 }
 
 export type DamagedOutcome =
-  /** `rejoin`: addresses of the ring's other members. */
+  /**
+   * `rejoin` lists the addresses of the other members. `needed` means that the cluster may depend on this node's data.
+   */
   { readonly kind: 'renew'; readonly rejoin: readonly string[] } | { readonly kind: 'needed'; readonly detail: string };
 
-const SILENT = 'no member of the ring answers';
-const FORKED =
-  'the nodes that answer are in different rings, and nobody can tell which one needs this node: ' +
-  'start it with addresses of one of them in --join, or stop the other ring';
+const NO_MEMBER_REACHABLE = 'no cluster member is reachable';
+const CLUSTER_FORKED =
+  'the reachable nodes belong to different clusters, so it is unclear which one needs this node; pass the ' +
+  'addresses of only one cluster in --join, or stop the other cluster';
 
 export async function decideDamagedStart(
   deps: DamagedStartDeps,
@@ -58,50 +57,54 @@ export async function decideDamagedStart(
   node: DamagedNode,
 ): Promise<DamagedOutcome> {
   const { clock } = deps;
-  const beganAt = clock.monotonicNow();
+  const startedAt = clock.monotonicNow();
   const addresses = new Set(node.addresses);
   for (;;) {
-    const { layout, live, isForked } = await askAll(deps, options, addresses);
-    const missing = isForked ? FORKED : layout === null ? SILENT : lackingWithout(layout, node.nodeId, live);
-    if (layout !== null && missing === null) {
+    const { layout, live, isForked } = await fetchLayouts(deps, options, addresses);
+    const blocker = isForked
+      ? CLUSTER_FORKED
+      : layout === null
+        ? NO_MEMBER_REACHABLE
+        : lackingWithout(layout, node.nodeId, live);
+    if (layout !== null && blocker === null) {
       return {
         kind: 'renew',
         rejoin: layout.members.filter((member) => member.nodeId !== node.nodeId).map((member) => member.advertise),
       };
     }
     for (const member of layout?.members ?? []) if (member.nodeId !== node.nodeId) addresses.add(member.advertise);
-    if (elapsedMs(beganAt, clock.monotonicNow()) >= options.waitMs) return { kind: 'needed', detail: missing ?? '' };
+    if (elapsedMs(startedAt, clock.monotonicNow()) >= options.waitMs) return { kind: 'needed', detail: blocker ?? '' };
     await new Promise<void>((resolve) => {
       clock.after(options.retryMs, resolve);
     });
   }
 }
 
-/** What the ring lacks without the node, in words; null: nothing. */
+/** Describes which quorum would be lost without the node. Returns null if none would. */
 export function lackingWithout(layout: Layout, nodeId: NodeId, live: ReadonlySet<NodeId>): string | null {
   if (!layout.members.some((member) => member.nodeId === nodeId)) return null;
   const hasMajority = (set: readonly NodeId[]): boolean =>
     set.filter((id) => id !== nodeId && live.has(id)).length > set.length / 2;
-  const arcs = allReplicaSets(layout);
-  const lacking = arcs.filter((arc) => [arc.old, arc.new].some((set) => set.includes(nodeId) && !hasMajority(set)));
+  const ranges = allReplicaSets(layout);
+  const rangesWithoutQuorum = ranges.filter((range) =>
+    [range.old, range.new].some((set) => set.includes(nodeId) && !hasMajority(set)),
+  );
   const down = layout.members
     .filter((member) => member.nodeId !== nodeId && !live.has(member.nodeId))
     .map((member) => member.name);
-  const who = down.length === 0 ? 'the ring is too small' : `down: ${down.join(', ')}`;
-  if (lacking.length > 0)
-    return `${lacking.length} of ${arcs.length} arcs have no live majority without this node (${who})`;
-  return hasMajority(layout.voters)
-    ? null
-    : `the voters of the layout have no live majority without this node (${who})`;
+  const cause = down.length === 0 ? 'the cluster is too small' : `down: ${down.join(', ')}`;
+  if (rangesWithoutQuorum.length > 0)
+    return `${rangesWithoutQuorum.length} of ${ranges.length} token ranges have no quorum without this node (${cause})`;
+  return hasMajority(layout.voters) ? null : `the layout voters have no quorum without this node (${cause})`;
 }
 
-async function askAll(
+async function fetchLayouts(
   deps: DamagedStartDeps,
   options: DamagedStartOptions,
   addresses: ReadonlySet<string>,
 ): Promise<{ readonly layout: Layout | null; readonly live: ReadonlySet<NodeId>; readonly isForked: boolean }> {
   const live = new Set<NodeId>();
-  const shown: Layout[] = [];
+  const layouts: Layout[] = [];
   await Promise.all(
     [...addresses].map(async (advertise) => {
       const outcome = await deps.caller.call<'layout-fetch'>(
@@ -112,12 +115,12 @@ async function askAll(
       if (outcome.kind !== 'reply' || outcome.reply.kind !== 'layout-reply') return;
       live.add(outcome.from);
       const { layout } = outcome.reply;
-      if (layout !== null) shown.push(layout);
+      if (layout !== null) layouts.push(layout);
     }),
   );
   let newest: Layout | null = null;
   let isForked = false;
-  for (const layout of shown) {
+  for (const layout of layouts) {
     const descent = newest === null ? 'follows' : descentOf(layout, newest);
     if (descent === 'forked' || descent === 'foreign') isForked = true;
     else if (descent !== 'older') newest = layout;

@@ -59,7 +59,7 @@ export class DhtNode implements NodeService {
   readonly #deps: NodeDeps;
   readonly #options: NodeOptions;
   readonly #counters: NodeCounters;
-  readonly #ringProgress: RingProgressMetrics;
+  readonly #layoutMetrics: RingProgressMetrics;
   readonly #status: StatusReporter;
   readonly #commands: MembershipCommands;
   readonly #monitor: NodeMonitor;
@@ -98,7 +98,7 @@ export class DhtNode implements NodeService {
       meter,
       whenAssembled(({ store }) => ({ nodeId: store.nodeId, ring: this.ring() })),
     );
-    this.#ringProgress = new RingProgressMetrics(
+    this.#layoutMetrics = new RingProgressMetrics(
       meter,
       clock,
       () => this.#assembledParts?.member.driver.current() ?? null,
@@ -116,7 +116,7 @@ export class DhtNode implements NodeService {
         startedAtMs,
       })),
     );
-    this.#monitor = new NodeMonitor(context, this.#status, this.#counters, this.#ringProgress);
+    this.#monitor = new NodeMonitor(context, this.#status, this.#counters, this.#layoutMetrics);
   }
 
   /**
@@ -157,7 +157,7 @@ export class DhtNode implements NodeService {
         this.#monitor.publishChanges();
       },
       onJoinAttempted: (result) => {
-        this.#ringProgress.attempted(result);
+        this.#layoutMetrics.attempted(result);
       },
       onJoined: () => {
         this.#commands.settleJoin({ kind: 'joined' });
@@ -341,12 +341,12 @@ export class DhtNode implements NodeService {
 
   /** Sets the source of the orchestrator's desired member count (null if unknown). It is read on each scrape. */
   expectMembers(getCount: () => number | null): void {
-    this.#ringProgress.expect(getCount);
+    this.#layoutMetrics.expect(getCount);
   }
 
   #onLayout(layout: Layout): void {
     this.#counters.onLayout(layout);
-    this.#ringProgress.layoutChanged();
+    this.#layoutMetrics.layoutChanged();
     this.#deps.log.info('Adopted layout', {
       epoch: layout.epoch,
       phase: layout.phase,

@@ -1,6 +1,6 @@
 /**
- * Assembly: a node's core between its log on disk and its connections, once, before anything runs. The peer client also
- * serves calls to this node itself, so the core is looked up when it is needed.
+ * Connects the node core to on-disk storage and peer connections. The peer client also handles calls to the local node,
+ * so it depends on the core and the core depends on it. The reference to the core is therefore resolved lazily.
  */
 import { must } from '../../common/domain/assert.ts';
 import { addressText, type NodeAddress } from '../../common/domain/node-address.ts';
@@ -34,7 +34,7 @@ export interface NodeParts extends Omit<NodeCore, 'replication' | 'router'> {
   readonly eventLog: EventLog;
   readonly removals: Removals;
   readonly history: CapacityHistory;
-  /** Closes connections and the store. */
+  /** Closes all connections and the store. */
   readonly close: () => Promise<void>;
 }
 
@@ -44,19 +44,19 @@ export async function assembleNode(
   counters: NodeCounters,
   events: NodeEvents,
 ): Promise<NodeParts> {
-  const address = await concreteAddress(deps, options);
+  const address = await resolveAddress(deps, options);
   const names = { name: addressText(address), advertise: options.advertise ?? addressText(address) };
   const meters = new PeerMeters(deps.meter);
-  const late: { core?: NodeCore } = {};
+  const lazy: { core?: NodeCore } = {};
 
-  const onCorrupt = (key: ObjectKey): void => late.core?.repair.corrupt(key);
+  const onCorrupt = (key: ObjectKey): void => lazy.core?.repair.corrupt(key);
   const storage = await openStorage(deps, options, address, { counters, events, meters, onCorrupt });
   const { store, diskWatch, operations } = storage;
   const handler: RequestHandler = {
     handle: (from, request, deadlineMs, epoch) =>
-      must(late.core ?? null, 'the core').router.handle(from, request, deadlineMs, epoch),
+      must(lazy.core ?? null, 'node core').router.handle(from, request, deadlineMs, epoch),
   };
-  const member = (): RingMember | null => late.core?.member ?? null;
+  const member = (): RingMember | null => lazy.core?.member ?? null;
   const peers = connectPeers(deps, options, names, { meters, store, handler, member });
   const { caller } = peers;
   const { onReleased } = events;
@@ -67,9 +67,9 @@ export async function assembleNode(
   };
   const history = new CapacityHistory({ clock: deps.clock, disk: deps.disk, directory, measure });
   const capacity = (): Promise<CapacityReply> =>
-    capacityReply(store, must(late.core ?? null, 'the core').repair, history);
+    capacityReply(store, must(lazy.core ?? null, 'node core').repair, history);
   const core = buildCore({ ...deps, store, operations, caller, events, onReleased, capacity }, options, names);
-  late.core = core;
+  lazy.core = core;
   const { replication, repair } = core;
   const scrub = new Scrub(
     { disk: diskWatch.disk, clock: deps.clock, store, onVerified: counters.scrubbed, onCorrupt: repair.corrupt },
@@ -93,7 +93,7 @@ export async function assembleNode(
     removals: new Removals(core.member.driver),
     history,
     close: async () => {
-      // On a full volume others here wait for the log.
+      // On a full volume, the components stopped below may be blocked on a log write.
       await store.endWaiting();
       await Promise.all([caller.stop(), peers.server.stop(), replication.close()]);
       await Promise.all([scrub.stop(), history.close()]);
@@ -107,8 +107,8 @@ async function closeStorage({ store, diskWatch }: NodeStorage): Promise<void> {
   await diskWatch.stop();
 }
 
-/** Port 0 becomes a free one: the port is part of the node's name, so it has to be known before the store is opened. */
-async function concreteAddress({ network }: NodeDeps, { address, listenHost }: NodeOptions): Promise<NodeAddress> {
+/** Resolves port 0 to a free port. The port is part of the node name, which is needed to open the store. */
+async function resolveAddress({ network }: NodeDeps, { address, listenHost }: NodeOptions): Promise<NodeAddress> {
   if (address.port !== 0) return address;
   const probe = await network.listen(listenHost, 0, (stream) => {
     stream.destroy();

@@ -1,6 +1,6 @@
 /**
- * The core of a node: all that keeps the protocol, between a store and a way to call peers. Where these two come from
- * is not its business: a node has a log on its disk and connections, a simulation may have both in memory.
+ * The protocol components of a node, independent of how storage and transport are implemented. Production uses the
+ * on-disk log and TCP connections; simulations may use in-memory versions of both.
  */
 import { Transfers } from '../../kv/bodies/transfers.ts';
 import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
@@ -20,7 +20,7 @@ export interface NodeCoreDeps extends RingMemberDeps {
   readonly store: RepairStore;
   readonly operations: StoreOperations;
   readonly onReleased: () => void;
-  /** How full this node is, for whoever asks. */
+  /** Returns this node's reply to a `capacity` request. */
   readonly capacity: () => Promise<CapacityReply>;
 }
 
@@ -33,13 +33,16 @@ export interface NodeCore {
   readonly transfers: Transfers;
   readonly replication: Replication;
   readonly repair: Repair;
-  /** Answers what peers ask. */
+  /** Handles incoming peer requests. */
   readonly router: RequestRouter;
-  /** Ends everything that acts by itself; what is in work may still answer. */
+  /** Stops all timers and background tasks. Requests in flight may still complete. */
   readonly halt: () => void;
 }
 
-/** Replication and repair need each other: the one tells what it notices, the other chooses values through it. */
+/**
+ * Builds the core. Replication and repair depend on each other: replication reports stale replicas to repair, and
+ * repair runs consensus rounds through the coordinator.
+ */
 export function buildCore(
   deps: NodeCoreDeps,
   options: NodeCoreOptions,
@@ -55,8 +58,8 @@ export function buildCore(
     tuning,
   );
   const { coordinator } = replication;
-  const onCaught: RepairDeps['onCaught'] = (epoch, arcEnds) => {
-    member.driver.dispatch({ kind: 'caught', epoch, arcEnds });
+  const onCaught: RepairDeps['onCaught'] = (epoch, rangeEnds) => {
+    member.driver.dispatch({ kind: 'caught', epoch, arcEnds: rangeEnds });
   };
   const repair: Repair = new Repair({ ...shared, log, random, transfers, coordinator, onReleased, onCaught }, tuning);
   const router = new RequestRouter({ member, replication, repair, capacity });

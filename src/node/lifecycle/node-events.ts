@@ -1,7 +1,7 @@
 import type { RingMemberEvents } from '../../cluster/membership/driver/membership-driver.ts';
 import type { NodeEnd } from './node-options.ts';
 
-/** What the assembled parts tell the node. */
+/** Callbacks from the node's components to `DhtNode`. */
 export interface NodeEvents extends RingMemberEvents {
   onHeldUp: (detail: string | null) => void;
   onEnd: (end: NodeEnd) => void;

@@ -1,10 +1,10 @@
-/** The node's gauges: ring, ownership, store and moves, read when Prometheus asks. */
+/** Gauges for cluster state, ownership, storage and rebalancing, computed on each scrape. */
 import type { Meter } from '../../common/ports/meter.ts';
 import { majorityOf } from '../../kv/register/joint-quorum.ts';
 import type { NodeState, NodeView, RingView, StorageView } from '../status/node-service.ts';
 import type { StoreTotals } from '../../storage/register-store.ts';
 
-/** What the gauges show at one scrape. */
+/** The node state at one scrape. */
 export interface NodeLook {
   readonly node: NodeView;
   readonly ring: RingView;
@@ -17,47 +17,47 @@ export interface NodeLook {
 interface Gauge {
   readonly name: string;
   readonly help: string;
-  readonly value: (look: NodeLook) => number;
+  readonly value: (snapshot: NodeLook) => number;
 }
 
-/** One series for each of `values`, under `label`. */
-interface LabelledGauge<T extends string> {
+/** A gauge with one series per label value. */
+interface LabeledGauge<T extends string> {
   readonly name: string;
   readonly help: string;
   readonly label: string;
   readonly values: readonly T[];
-  readonly value: (look: NodeLook, of: T) => number;
+  readonly value: (snapshot: NodeLook, labelValue: T) => number;
 }
 
 const RING: readonly Gauge[] = [
   {
     name: 'dht_ring_epoch',
-    help: 'Epoch of the layout this node has made durable.',
+    help: "Epoch of this node's latest durable layout.",
     value: ({ node }) => node.epoch,
   },
   {
     name: 'dht_ring_owned_ratio',
-    help: 'Part of the ring that this node owns, 0 to 1.',
-    value: (look) => ownMember(look)?.ownedShare ?? 0,
+    help: 'Fraction of the ring that this node owns, from 0 to 1.',
+    value: (snapshot) => findLocalMember(snapshot)?.ownedShare ?? 0,
   },
   {
     name: 'dht_ring_held_ratio',
-    help: 'Part of the ring that this node holds a copy of, 0 to 1.',
-    value: (look) => ownMember(look)?.heldShare ?? 0,
+    help: 'Fraction of the ring that this node replicates, from 0 to 1.',
+    value: (snapshot) => findLocalMember(snapshot)?.heldShare ?? 0,
   },
   {
     name: 'dht_replication_factor',
-    help: 'Copies that each object has: min(n, members).',
+    help: 'Effective replication factor: the configured value, capped at the number of members.',
     value: ({ ring }) => ring.replicationFactor,
   },
   {
     name: 'dht_rebalance_active',
-    help: '1 while the layout is moving.',
+    help: '1 while a rebalance is in progress.',
     value: ({ ring }) => (ring.phase === 'moving' ? 1 : 0),
   },
   {
     name: 'dht_rebalance_pending_objects',
-    help: 'Registers that wait here for catch-up or for confirmations.',
+    help: 'Registers on this node awaiting catch-up or acknowledgment by their new replicas.',
     value: ({ ring }) => ring.moves.keysLeft,
   },
 ];
@@ -70,37 +70,39 @@ const STORE: readonly Gauge[] = [
   },
   {
     name: 'dht_storage_registers',
-    help: 'Registers in the local index: objects, tombstones and bare promises.',
+    help: 'Registers in the local index: objects, tombstones, and promises without a value.',
     value: ({ totals }) => totals.registers,
   },
   {
     name: 'dht_storage_tombstones',
-    help: 'Delete markers in the local store: each stays until all replicas have the same one and it is a day old.',
+    help: 'Tombstones in the local store. Each is purged once all replicas have it and it is a day old.',
     value: ({ totals }) => totals.tombstones,
   },
   {
     name: 'dht_storage_objects_bytes',
-    help: 'Bytes of the bodies of live objects in the local store.',
+    help: 'Total size of the live objects in the local store.',
     value: ({ totals }) => totals.bodyBytes,
   },
   {
     name: 'dht_storage_log_bytes',
-    help: 'Bytes of the log on disk.',
+    help: 'Size of the log on disk.',
     value: ({ totals }) => totals.logBytes,
   },
   {
     name: 'dht_storage_index_bytes',
-    help: 'Memory that the index of all names takes, as counted from its entries.',
+    help: 'Estimated memory used by the key index.',
     value: ({ space }) => space.indexBytes,
   },
   {
     name: 'dht_storage_index_max_bytes',
-    help: 'Memory that the index may take. From 80 % on new names of clients are refused, from 100 % on copies too.',
+    help:
+      'Memory limit of the key index. Client writes to new keys are rejected from 80%, and repair writes from ' +
+      '100%.',
     value: ({ space }) => space.indexBytesMax,
   },
   {
     name: 'dht_storage_scrub_last_success_timestamp_seconds',
-    help: 'When all objects were last verified; process start until then.',
+    help: 'Time at which the last full scrub finished, or the process start time if none has.',
     value: ({ space, startedAtMs }) => Math.floor((space.scrub.lastPassAtMs ?? startedAtMs) / 1000),
   },
 ];
@@ -113,102 +115,105 @@ const VOLUME: readonly Gauge[] = [
   },
   {
     name: 'dht_storage_disk_available_bytes',
-    help: 'Space on the data volume usable by an unprivileged process.',
+    help: 'Space on the data volume available to an unprivileged process.',
     value: ({ space }) => space.freeBytes,
   },
   {
     name: 'dht_storage_inode_capacity',
-    help: 'Files and directories that the data volume can hold; 0 when it has no limit or does not tell.',
+    help: 'Total inodes on the data volume; 0 if unlimited or unknown.',
     value: ({ space }) => space.totalInodes,
   },
   {
     name: 'dht_storage_inodes_available',
-    help: 'Files and directories that can still be made on the data volume. Each object above 128 KiB is a file.',
+    help: 'Free inodes on the data volume. Each object larger than 128 KiB uses one.',
     value: ({ space }) => space.freeInodes,
   },
   {
     name: 'dht_storage_disk_used_bytes',
-    help:
-      'Bytes of the files of the local store: log, checkpoint, large bodies and ballast, without bodies that are ' +
-      'just coming in.',
+    help: 'Disk space used by the log, checkpoints, large bodies and ballast, excluding uploads in progress.',
     value: ({ diskUsedBytes }) => diskUsedBytes,
   },
   {
     name: 'dht_storage_ballast_bytes',
-    help: 'Bytes set aside on the data volume so that deletes can always be logged.',
+    help: 'Space reserved on the data volume so that deletes can always be logged.',
     value: ({ space }) => space.ballastBytes,
   },
   {
     name: 'dht_storage_read_only',
-    help: '1 while files are refused to protect the volume.',
+    help: '1 while writes are rejected because the volume is full.',
     value: ({ space }) => (space.isReadOnly ? 1 : 0),
   },
 ];
 
-const STATE: LabelledGauge<NodeState> = {
+const STATE: LabeledGauge<NodeState> = {
   name: 'dht_node_state',
-  help: 'State of this node: 1 for the present one.',
+  help: '1 for the current state of this node, 0 for all other states.',
   label: 'state',
   values: ['starting', 'joining', 'serving', 'leaving', 'left', 'damaged', 'stopped'],
   value: ({ node }, state) => (node.state === state ? 1 : 0),
 };
 
-const MEMBERS: LabelledGauge<RingView['members'][number]['liveness']> = {
+const MEMBERS: LabeledGauge<RingView['members'][number]['liveness']> = {
   name: 'dht_ring_members',
-  help: 'Members of the layout by their liveness as seen here.',
+  help: 'Cluster members by liveness, as seen by this node.',
   label: 'state',
   values: ['alive', 'restarting', 'suspect', 'down', 'unknown'],
   value: ({ ring }, liveness) => ring.members.filter((member) => member.liveness === liveness).length,
 };
 
-const RANGES: LabelledGauge<'healthy' | 'degraded' | 'unavailable'> = {
+const RANGES: LabeledGauge<'healthy' | 'degraded' | 'unavailable'> = {
   name: 'dht_ring_ranges',
-  help: 'Arcs of the ring by what their live replicas allow, as seen here.',
+  help: 'Token ranges by availability, as seen by this node.',
   label: 'status',
   values: ['healthy', 'degraded', 'unavailable'],
   value: ({ ring }, status) => ring.arcs[status],
 };
 
-const QUORUM: LabelledGauge<'read' | 'write'> = {
+const QUORUM: LabeledGauge<'read' | 'write'> = {
   name: 'dht_replication_quorum',
-  help: 'Replicas that have to answer: a majority, for reads as for writes.',
+  help: 'Number of replicas in a quorum. Reads and writes both need a majority.',
   label: 'op',
   values: ['read', 'write'],
   value: ({ ring }) => (ring.replicationFactor === 0 ? 0 : majorityOf(ring.replicationFactor)),
 };
 
-/** `look`: null before the node is assembled. */
-export function registerNodeGauges(meter: Meter, look: () => NodeLook | null): void {
+/** @param getSnapshot - Returns null until the node is assembled. */
+export function registerNodeGauges(meter: Meter, getSnapshot: () => NodeLook | null): void {
   const refreshers = [
     ...[...RING, ...STORE, ...VOLUME].map((gauge) => registerGauge(meter, gauge)),
-    registerLabelled(meter, STATE),
-    registerLabelled(meter, MEMBERS),
-    registerLabelled(meter, RANGES),
-    registerLabelled(meter, QUORUM),
+    registerLabeledGauge(meter, STATE),
+    registerLabeledGauge(meter, MEMBERS),
+    registerLabeledGauge(meter, RANGES),
+    registerLabeledGauge(meter, QUORUM),
   ];
   meter.onScrape(() => {
-    const now = look();
-    if (now !== null) for (const refresh of refreshers) refresh(now);
+    const snapshot = getSnapshot();
+    if (snapshot !== null) for (const refresh of refreshers) refresh(snapshot);
   });
 }
 
-function registerGauge(meter: Meter, { name, help, value }: Gauge): (look: NodeLook) => void {
+function registerGauge(meter: Meter, { name, help, value }: Gauge): (snapshot: NodeLook) => void {
   const gauge = meter.gauge({ name, help });
-  return (look) => {
-    gauge.set(value(look));
+  return (snapshot) => {
+    gauge.set(value(snapshot));
   };
 }
 
-function registerLabelled<T extends string>(
+function registerLabeledGauge<T extends string>(
   meter: Meter,
-  { name, help, label, values, value }: LabelledGauge<T>,
-): (look: NodeLook) => void {
-  const gauge = meter.gauge({ name, help, labelNames: [label], initial: values.map((of) => ({ [label]: of })) });
-  return (look) => {
-    for (const of of values) gauge.set(value(look, of), { [label]: of });
+  { name, help, label, values, value }: LabeledGauge<T>,
+): (snapshot: NodeLook) => void {
+  const gauge = meter.gauge({
+    name,
+    help,
+    labelNames: [label],
+    initial: values.map((labelValue) => ({ [label]: labelValue })),
+  });
+  return (snapshot) => {
+    for (const labelValue of values) gauge.set(value(snapshot, labelValue), { [label]: labelValue });
   };
 }
 
-function ownMember({ node, ring }: NodeLook): RingView['members'][number] | undefined {
+function findLocalMember({ node, ring }: NodeLook): RingView['members'][number] | undefined {
   return ring.members.find((member) => member.nodeId === node.nodeId);
 }

@@ -20,17 +20,17 @@ export class NodeMonitor {
   readonly #node: NodeContext;
   readonly #status: StatusReporter;
   readonly #counters: NodeCounters;
-  readonly #ringProgress: RingProgressMetrics;
+  readonly #layoutMetrics: RingProgressMetrics;
   #snapshot: RingLook = NO_LOOK;
   #timer: Timer | null = null;
   #lastTickAt: MonotonicMs;
   #wasPartitioned = false;
 
-  constructor(node: NodeContext, status: StatusReporter, counters: NodeCounters, ringProgress: RingProgressMetrics) {
+  constructor(node: NodeContext, status: StatusReporter, counters: NodeCounters, layoutMetrics: RingProgressMetrics) {
     this.#node = node;
     this.#status = status;
     this.#counters = counters;
-    this.#ringProgress = ringProgress;
+    this.#layoutMetrics = layoutMetrics;
     this.#lastTickAt = node.deps.clock.monotonicNow();
   }
 
@@ -45,7 +45,7 @@ export class NodeMonitor {
 
   /** Takes a cluster snapshot and publishes the changes since the previous one as events. */
   publishChanges(): void {
-    if (this.#status.state().state === 'serving') this.#ringProgress.serves();
+    if (this.#status.state().state === 'serving') this.#layoutMetrics.serves();
     const layout = this.#parts.member.driver.current()?.layout ?? null;
     const { underReplicatedObjects, comparisonsLeft } = this.#status.repair();
     const snapshot: RingLook = {

@@ -1,6 +1,6 @@
 /**
- * What a node is told, and the adapters it gets. Nothing here has a default: `main.ts` maps the settings, the simulator
- * gives what a test wants.
+ * Configuration and dependencies of a node. There are no defaults here: production derives the values from the
+ * settings, and the simulator supplies its own.
  */
 import type { ErrorCode } from '../../common/domain/error-catalogue.ts';
 import type { NodeAddress } from '../../common/domain/node-address.ts';
@@ -23,61 +23,61 @@ export interface NodeDeps {
   readonly disk: Disk;
   readonly log: Log;
   readonly meter: Meter;
-  /** p99 of the event loop's delay since the last call. */
+  /** Returns the p99 event-loop delay since the previous call. */
   readonly loopDelayMs: () => number;
-  /** Asked with this node's id before it founds a ring; null: nobody has to be asked. */
+  /** Must authorize this node before it bootstraps a cluster. Null if no authorization is required. */
   readonly mayFound: ((nodeId: NodeId) => Promise<FoundingPermit>) | null;
-  /** ALL_RULES outside tests. */
+  /** Always `ALL_RULES`, except in tests. */
   readonly rules: Rules;
 }
 
 export interface RingOptions {
-  /** M. */
+  /** M: the ring has 2^M positions. */
   readonly keyBits: number;
-  /** n. */
+  /** Replication factor. */
   readonly replicas: number;
   readonly tokensPerNode: number;
   readonly candidatesPerToken: number;
 }
 
 export interface NodeOptions {
-  /** Names the node. Port 0: any free port. */
+  /** Also serves as the node name. Port 0 selects a free port. */
   readonly address: NodeAddress;
-  /** `host:port` that peers dial; null: the address itself. */
+  /** The `host:port` that peers dial. Null means `address`. */
   readonly advertise: string | null;
-  /** Interface to listen on. */
+  /** Network interface to listen on. */
   readonly listenHost: string;
-  /** The node's files are in `<dataDirectory>/<host>_<port>/`. */
+  /** The node stores its files in `<dataDirectory>/<host>_<port>/`. */
   readonly dataDirectory: string;
-  /** Seeds, `host:port` each. Empty: an empty node founds its own ring. */
+  /** Seed addresses as `host:port`. Without seeds, an empty node bootstraps its own cluster. */
   readonly join: readonly string[];
-  /** The first k of `join` are the initial names that found a ring together. */
+  /** Number of leading `join` entries that bootstrap the cluster together. */
   readonly bootstrapExpect: number;
-  /** Stay alone until told. */
+  /** Wait for an explicit join command instead of bootstrapping a cluster. */
   readonly isJoinOff: boolean;
   readonly ring: RingOptions;
   readonly zone: string;
   readonly weight: number;
-  /** Milliseconds that a member is down until it is taken out of the ring; null: never. */
+  /** How long a member may be down before it is removed automatically. Null disables automatic removal. */
   readonly outAfterMs: number | null;
-  /** Metrics of each other member: n² series in a ring of n. */
+  /** Export per-peer metrics, which adds n² series in a cluster of n nodes. */
   readonly metricsPerPeer: boolean;
   readonly transport: 'tls-psk' | 'plaintext';
-  /** Of the peer protocol, that this node speaks. */
+  /** Supported peer protocol versions. */
   readonly versions: VersionSpan;
   readonly tuning: NodeTuning;
 }
 
-/** Why a node is no more. */
+/** The reason why a node terminated. */
 export type NodeEnd =
-  /** It was stopped, as for a restart. */
+  /** Graceful shutdown. The node remains a member. */
   | { readonly kind: 'stopped' }
-  /** It left the ring and handed everything over. */
+  /** The node left the cluster after handing off all data. */
   | { readonly kind: 'left' }
   /**
-   * Its log lost acknowledged state (rule R16), or another process runs with its identity: `stop` sets the log aside;
-   * started again it joins as a new node.
+   * The log lost acknowledged state (R16), or another process is running with the same identity. `stop` archives the
+   * log, and the next start joins as a new node.
    */
   | { readonly kind: 'identity-lost'; readonly detail: string }
-  /** The disk failed to keep a write, or gave back something else than was written. */
+  /** The disk failed a write or returned corrupt data. */
   | { readonly kind: 'failed'; readonly code: ErrorCode; readonly detail: string };

@@ -1,4 +1,4 @@
-/** The node among its peers: who it is to them, and both directions of calls. */
+/** Creates the node's peer client and peer server, and the identity that both present to peers. */
 import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
 import type { RingMember } from '../../cluster/membership/driver/ring-member.ts';
 import type { LocalNode } from '../../rpc/peer/local-node.ts';
@@ -18,7 +18,7 @@ export interface NodePeersDeps {
   readonly meters: PeerMeters;
   readonly store: ObjectStore;
   readonly handler: RequestHandler;
-  /** Null while the node is being built. */
+  /** Returns null until the node is assembled. */
   readonly member: () => RingMember | null;
 }
 

@@ -1,6 +1,4 @@
-/**
- * The node's store on its data volume, under watch: how long it answers nothing, and what is done and said about it.
- */
+/** Opens the node's store and monitors its data volume for failures and stalls. */
 import type { NodeAddress } from '../../common/domain/node-address.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { PeerMeters } from '../../rpc/peer/peer-meters.ts';
@@ -17,7 +15,7 @@ export interface NodeStorageDeps {
   readonly counters: NodeCounters;
   readonly events: NodeEvents;
   readonly meters: PeerMeters;
-  /** Stored bytes of the register aren't what was written. */
+  /** Called when a register's stored data is corrupt. */
   readonly onCorrupt: (key: ObjectKey) => void;
 }
 
@@ -47,12 +45,12 @@ export async function openStorage(
   return { store, diskWatch, operations };
 }
 
-/** The directory `host_port` under the data directory, as the original exercise has it. */
+/** Returns the node's `<host>_<port>` subdirectory of the data directory. */
 export function nodeDirectory(dataDirectory: string, address: NodeAddress): string {
   return `${dataDirectory}/${address.host.replaceAll(':', '-')}_${address.port}`;
 }
 
-/** `fail`: the disk can't be used any more, so the node ends. */
+/** Starts the disk monitor. The returned `fail` callback terminates the node after a fatal disk error. */
 function watchDisk(
   { disk, clock, log, meter }: NodeDeps,
   { tuning }: NodeOptions,
@@ -61,11 +59,11 @@ function watchDisk(
   events: NodeEvents,
 ): { readonly watch: DiskWatch; readonly fail: (error: unknown) => void } {
   const fail = (error: unknown): void => {
-    const detail = `the data directory ${directory} can't be used any more: ${diskErrorText(error)}`;
-    const isTaken = codeOf(error) === 'DHT_ERR_DATA_DIR_IN_USE';
-    events.onEnd({ kind: 'failed', code: isTaken ? 'DHT_ERR_DATA_DIR_IN_USE' : 'DHT_ERR_DISK_FAILED', detail });
+    const detail = `data directory ${directory} is no longer usable: ${diskErrorText(error)}`;
+    const isInUse = codeOf(error) === 'DHT_ERR_DATA_DIR_IN_USE';
+    events.onEnd({ kind: 'failed', code: isInUse ? 'DHT_ERR_DATA_DIR_IN_USE' : 'DHT_ERR_DISK_FAILED', detail });
   };
-  const trouble = `the data directory ${directory} does not answer: look at its volume`;
+  const stallMessage = `I/O on data directory ${directory} is stalled; check its volume`;
   const watch = new DiskWatch(
     {
       disk,
@@ -74,28 +72,28 @@ function watchDisk(
       onSync: (durationMs, isOk) => {
         operations.took('fsync', durationMs, isOk);
       },
-      onSilence: (silence) => {
-        events.onHeldUp(silence === null ? null : trouble);
-        if (silence === null) {
-          log.info('the data directory answers again', { directory });
+      onSilence: (stall) => {
+        events.onHeldUp(stall === null ? null : stallMessage);
+        if (stall === null) {
+          log.info('Data directory I/O resumed', { directory });
           return;
         }
-        const endsAfterMs = tuning.diskWatch.silentMaxMs;
-        log.warn('the data directory does not answer: look at its volume', {
+        const exitAfterMs = tuning.diskWatch.silentMaxMs;
+        log.warn('Data directory I/O is stalled; check its volume', {
           directory,
-          waitsFor: silence.path,
-          endsAfterMs,
+          waitsFor: stall.path,
+          endsAfterMs: exitAfterMs,
         });
       },
     },
     tuning.diskWatch,
   );
-  const silentSeconds = meter.gauge({
+  const stalledSeconds = meter.gauge({
     name: 'dht_storage_silent_seconds',
-    help: 'How long the data volume has answered nothing while it was asked; 0 when it answers.',
+    help: 'How long pending I/O on the data volume has made no progress; 0 if it is not stalled.',
   });
   meter.onScrape(() => {
-    silentSeconds.set((watch.silence?.forMs ?? 0) / 1000);
+    stalledSeconds.set((watch.silence?.forMs ?? 0) / 1000);
   });
   return { watch, fail };
 }

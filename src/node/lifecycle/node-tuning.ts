@@ -1,6 +1,6 @@
 /**
- * Sizes and times inside a node, each with its unit and its reason. They are not settings: an operator has no better
- * knowledge of them. The simulator uses smaller sizes so that segments, pages and pools turn over in short runs.
+ * Internal sizes and timeouts, deliberately not exposed as settings. The simulator uses smaller sizes so that short
+ * runs still roll over segments, paginate and exhaust pools.
  */
 import type { BusyNamesOptions } from '../../kv/replication/busy-names.ts';
 import type { BackgroundRateOptions } from '../../common/pacing/background-rate.ts';
@@ -38,7 +38,7 @@ export interface NodeTuning extends BackgroundRateOptions {
   readonly damagedStart: DamagedStartOptions;
   readonly scrub: ScrubTuning;
   readonly corruptions: CorruptionRepairOptions;
-  /** Where bodies are cut; handed to storage, replication and repair. */
+  /** Inline and chunk sizes, shared by storage, replication and repair. */
   readonly bodies: BodyLimits;
   readonly store: StoreTuning;
   readonly peer: PeerOptions;
@@ -48,38 +48,38 @@ export interface NodeTuning extends BackgroundRateOptions {
   readonly pendingDownloads: PendingDownloadsOptions;
   readonly keyRepair: Omit<KeyRepairOptions, keyof ArcCopyOptions>;
   readonly hints: HintBookOptions & Pick<HintSenderOptions, 'lookMs'>;
-  /** Milliseconds between two ticks of the membership machine: a fraction of the ping interval. */
+  /** Tick interval of the membership state machine. Must be a fraction of the ping interval. */
   readonly tickMs: number;
   readonly membership: Omit<MembershipTimes, 'tickMs' | 'outAfterMs'>;
-  /** Entries of a catch-up page: 92 bytes each, so that a page fits a frame's head. */
+  /** Entries per catch-up page, at 92 bytes each. */
   readonly pageEntriesMax: number;
-  /** Keys of one request for records. */
+  /** Keys per `records` request. */
   readonly recordKeysMax: number;
   readonly listing: ListSourceOptions;
   /**
-   * Re-accept rounds for records that a former owner alone has, in one pass of its release. They are rare; a flood of
-   * them must not be one.
+   * Write-back rounds per cleanup pass, for records that only a previous replica holds. These are normally rare; the
+   * limit prevents a burst of consensus rounds.
    */
   readonly minorityRecordsMax: number;
   readonly antiEntropy: Pick<AntiEntropyOptions, 'intervalMs' | 'retryMs' | 'retryMaxMs'>;
   readonly erasure: Omit<TombstoneEraserOptions, 'callTimeoutMs'>;
-  /** Arcs copied side by side: more is faster and takes more from clients. */
+  /** Token ranges streamed concurrently. Higher values rebalance faster at the expense of client latency. */
   readonly arcsAtOnce: number;
-  /** Milliseconds until a copy call counts as lost. */
+  /** Timeout of one streaming request. */
   readonly copyTimeoutMs: number;
-  /** Milliseconds before failed arcs or missing confirmations are tried again. */
+  /** Delay before retrying failed token ranges or missing acknowledgments. */
   readonly repairRetryMs: number;
-  /** Milliseconds between two rounds of questions after a boot (rule R16). */
+  /** Delay between attempts to confirm the log position after a restart (R16). */
   readonly confirmRetryMs: number;
-  /** Milliseconds between two durable notes of a peer's log position (rule R16): bounds the log's growth by pings. */
+  /** Minimum interval between durable records of a peer's log position (R16). Bounds the log growth caused by pings. */
   readonly rememberIntervalMs: number;
-  /** Milliseconds until POST /v1/node/join gives up waiting. */
+  /** Timeout of POST /v1/node/join. */
   readonly joinTimeoutMs: number;
-  /** Milliseconds without a turn of this node's own timer after which it may have missed writes: three missed pings. */
+  /** A process pause longer than this (three ping intervals) means that the node may have missed writes. */
   readonly stallMs: number;
-  /** Milliseconds a stopping node waits so that its peers hear of the planned restart. */
+  /** How long a stopping node waits for its restart announcement to reach its peers. */
   readonly farewellMs: number;
-  /** Requests of peers in work per node. */
+  /** Maximum peer requests in flight on this node. */
   readonly peerRequestsMax: number;
 }
 
@@ -104,7 +104,7 @@ export const NODE_TUNING: NodeTuning = {
     recordCacheBytes: 8 * 1024 * 1024,
     bodyCacheBytes: 16 * 1024 * 1024,
     stagedBodiesMax: 100_000,
-    // Of a container with 1 GiB; main.ts knows better.
+    // Suits a 1 GiB container. Production derives the value from the settings.
     indexBytesMax: 512 * 1024 * 1024,
     upkeep: { checkpointBytes: 256 * 1024 * 1024, liveShareMin: 0.5, bytesPerSecond: 64 * 1024 * 1024 },
     space: {
@@ -138,8 +138,8 @@ export const NODE_TUNING: NodeTuning = {
     callTimeoutMs: 2_000,
     backOffMinMs: 4,
     backOffMaxMs: 500,
-    // A tenth of what succeeds. Five seconds' worth at once: a fault of one node makes operations in work begin again
-    // together.
+    // Retries may add 10% to successful operations. The burst covers five seconds, because one node failure makes all
+    // operations in flight retry at once.
     retries: { share: 0.1, perSecond: 100, burst: 500, waitMsMax: 2_000 },
     readGraceMs: 20,
     operationsMax: 4_096,
@@ -156,9 +156,9 @@ export const NODE_TUNING: NodeTuning = {
   staging: { sessionsMax: 1_024, wantedSilenceMs: 2_000 },
   downloads: { downloadsMax: 8, waitingMax: 10_000 },
   pendingDownloads: { tasksMax: 1_024, waitMs: 1_000 },
-  // The longest pause is that between two comparisons: what an attempt finds then, a comparison finds as well.
+  // The maximum backoff equals the anti-entropy interval, after which anti-entropy finds the same differences.
   keyRepair: { pendingMax: 100_000, workersMax: 8, delayMinMs: 1_000, delayMaxMs: 600_000, scanEntries: 512 },
-  // 50 MiB at most. With more keys than that, or after an hour, the comparison on return costs less than the list.
+  // At most 50 MiB. Beyond this many keys or one hour, anti-entropy is cheaper than hinted handoff.
   hints: { entriesMax: 200_000, ageMaxMs: 3_600_000, lookMs: 500 },
   tickMs: 100,
   membership: MEMBERSHIP_TIMES,
@@ -166,7 +166,7 @@ export const NODE_TUNING: NodeTuning = {
   recordKeysMax: 256,
   listing: { entriesMax: 4_096, looksMax: 8_192 },
   minorityRecordsMax: 64,
-  // At least what copies 10 GiB again in an hour; at most more than a machine moves.
+  // The minimum rate re-replicates 10 GiB per hour. The maximum is effectively unlimited.
   pacing: {
     rateMin: 3 * 2 ** 20,
     rateStart: 64 * 2 ** 20,

@@ -1,6 +1,4 @@
-/**
- * Which folder answers which message. A closed switch, so that a new kind of message can't be forgotten.
- */
+/** Routes each peer request to the component that handles it. The exhaustive switch catches unhandled message kinds. */
 import { assertNever } from '../../common/domain/assert.ts';
 import { DhtError } from '../../common/domain/error-catalogue.ts';
 import type { Epoch } from '../../common/domain/ids.ts';
@@ -32,18 +30,25 @@ export class RequestRouter implements RequestHandler {
     this.#deps = deps;
   }
 
-  // The kind of the reply follows from the kind of the request, which a switch can't tell the compiler.
+  // The request kind determines the reply kind, but the compiler cannot infer that through a switch.
   handle<K extends RequestKind>(
     from: PeerIdentity,
     request: RequestOf<K> & { readonly kind: K },
     deadlineMs: number,
     epoch: Epoch,
   ): Promise<ReplyOf<K>> {
-    return this.#answer(from, request, deadlineMs, epoch) as Promise<ReplyOf<K>>;
+    return this.#dispatchOrFault(from, request, deadlineMs, epoch) as Promise<ReplyOf<K>>;
   }
 
-  /** A store that failed ends the node; until then its callers are told so. Anything else that throws is a bug. */
-  async #answer(from: PeerIdentity, request: PeerRequest, deadlineMs: number, epoch: Epoch): Promise<PeerReply> {
+  /**
+   * Converts a DhtError, such as a storage failure, to a `fault` reply. Any other exception is a bug and propagates.
+   */
+  async #dispatchOrFault(
+    from: PeerIdentity,
+    request: PeerRequest,
+    deadlineMs: number,
+    epoch: Epoch,
+  ): Promise<PeerReply> {
     try {
       return await this.#dispatch(from, request, deadlineMs, epoch);
     } catch (error) {

@@ -1,7 +1,4 @@
-/**
- * How this node came into its ring and which layout it has now: whether all have the same one, since when, how many
- * tokens this node has in it, and how long and how many attempts it took to serve.
- */
+/** Metrics for joining the cluster (attempts and duration) and for the current layout (checksum, age and tokens). */
 import { crc32 } from 'node:zlib';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 import { writeLayout } from '../../common/encoding/layout-encoding.ts';
@@ -14,7 +11,7 @@ import type { Counter, Gauge, Histogram, Meter } from '../../common/ports/meter.
 import { memberById } from '../../cluster/ring/placement.ts';
 
 const JOIN_ATTEMPTS: readonly JoinAttempt[] = ['ok', 'no_ring', 'rejected', 'unreachable'];
-const JOIN_SECONDS = [0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 120, 300, 600];
+const JOIN_DURATION_BUCKETS = [0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 120, 300, 600];
 
 export class RingProgressMetrics {
   readonly #clock: Clock;
@@ -23,55 +20,56 @@ export class RingProgressMetrics {
   readonly #joinSeconds: Histogram;
   readonly #lastChange: Gauge;
   #hasServed = false;
-  #expected: () => number | null = () => null;
+  #getExpectedMembers: () => number | null = () => null;
 
-  /** `source`: the layout in use, and this node; null before there is one. */
+  /** @param source - Returns the current layout and this node's ID, or null if there is no layout yet. */
   constructor(meter: Meter, clock: Clock, source: () => { readonly layout: Layout; readonly self: NodeId } | null) {
     this.#clock = clock;
     this.#startedAt = clock.monotonicNow();
     this.#attempts = meter.counter({
       name: 'dht_ring_join_attempts_total',
-      help: 'Attempts to join or to found a ring, for each node that was asked.',
+      help: 'Attempts to join or bootstrap a cluster, counted once per contacted node.',
       labelNames: ['result'],
       initial: JOIN_ATTEMPTS.map((result) => ({ result })),
     });
     this.#joinSeconds = meter.histogram({
       name: 'dht_ring_join_duration_seconds',
-      help: 'Time from the start of the node until it first served.',
-      buckets: JOIN_SECONDS,
+      help: 'Time from node startup until it first became ready.',
+      buckets: JOIN_DURATION_BUCKETS,
     });
     this.#lastChange = meter.gauge({
       name: 'dht_ring_last_change_timestamp_seconds',
-      help: 'When this node last adopted a layout; its start until then.',
+      help: 'Time at which this node last adopted a layout, or its start time if it has not.',
     });
     this.#lastChange.set(clock.wallNow() / 1000);
     const expected = meter.gauge({
       name: 'dht_ring_expected_members',
-      help: 'Members that the StatefulSet wants; 0 when that is not known.',
+      help: 'Desired number of replicas of the StatefulSet; 0 if unknown.',
     });
     const checksum = meter.gauge({
       name: 'dht_ring_checksum',
-      help: 'CRC-32 of the layout in use: the same on all nodes that agree on it. 0 without one.',
+      help: 'CRC-32 of the current layout, equal on all nodes that agree on it; 0 without a layout.',
     });
-    const tokens = meter.gauge({ name: 'dht_ring_tokens', help: 'Positions of this node on the ring.' });
-    let shown: { readonly layout: Layout; readonly checksum: number } | null = null;
+    const tokens = meter.gauge({ name: 'dht_ring_tokens', help: 'Number of tokens that this node has on the ring.' });
+    let cached: { readonly layout: Layout; readonly checksum: number } | null = null;
     meter.onScrape(() => {
-      expected.set(this.#expected() ?? 0);
-      const now = source();
-      if (now === null) {
+      expected.set(this.#getExpectedMembers() ?? 0);
+      const current = source();
+      if (current === null) {
         checksum.set(0);
         tokens.set(0);
         return;
       }
-      if (shown?.layout !== now.layout) shown = { layout: now.layout, checksum: checksumOf(now.layout) };
-      checksum.set(shown.checksum);
-      tokens.set(memberById(now.layout, now.self)?.tokens.length ?? 0);
+      if (cached?.layout !== current.layout)
+        cached = { layout: current.layout, checksum: computeChecksum(current.layout) };
+      checksum.set(cached.checksum);
+      tokens.set(memberById(current.layout, current.self)?.tokens.length ?? 0);
     });
   }
 
-  /** From now on: how many members an orchestrator wants; null when it doesn't say. */
+  /** Sets the source of the orchestrator's desired member count, which returns null if unknown. */
   expect(members: () => number | null): void {
-    this.#expected = members;
+    this.#getExpectedMembers = members;
   }
 
   attempted(result: JoinAttempt): void {
@@ -82,7 +80,7 @@ export class RingProgressMetrics {
     this.#lastChange.set(this.#clock.wallNow() / 1000);
   }
 
-  /** Counts once. */
+  /** Records the join duration on the first call. Later calls have no effect. */
   serves(): void {
     if (this.#hasServed) return;
     this.#hasServed = true;
@@ -90,7 +88,7 @@ export class RingProgressMetrics {
   }
 }
 
-function checksumOf(layout: Layout): number {
+function computeChecksum(layout: Layout): number {
   const writer = new BinaryWriter();
   writeLayout(writer, layout);
   return crc32(writer.finish());

@@ -123,7 +123,7 @@ export class StatusReporter {
       self: store.nodeId,
       isUp: (nodeId) => isLive(this.liveness(nodeId)),
       nowMs: this.#node.deps.clock.wallNow(),
-      objectsIn: (arcs) => store.objectsIn(arcs),
+      objectsIn: (ranges) => store.objectsIn(ranges),
       hints: {
         count: hints.count,
         oldestAt: hints.oldestAt,

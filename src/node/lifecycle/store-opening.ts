@@ -1,7 +1,6 @@
 /**
- * Opens the node's store, or says why not. A log that can't be read back is the ring's to decide on (damaged-start.ts):
- * either the node gets a new identity and comes back empty beside its old log, or the start ends and nothing on disk
- * has changed.
+ * Opens the node's store at startup. If the log is corrupt, the state of the cluster determines what happens
+ * (damaged-start.ts): the node either restarts empty under a new identity, or fails to start with its disk unchanged.
  */
 import { ballotWallMs } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalogue.ts';
@@ -29,68 +28,66 @@ export interface StoreOpening {
   readonly options: NodeOptions;
   readonly address: NodeAddress;
   readonly directory: string;
-  /** The node's, as the store is to use it. */
+  /** The node's disk, wrapped by the disk monitor. */
   readonly disk: Disk;
   readonly meters: PeerMeters;
   readonly counters: NodeCounters;
   readonly onFailure: (error: unknown) => void;
-  /** The register is no longer whole here. */
+  /** Called when a register's stored data is corrupt. */
   readonly onCorrupt: (key: ObjectKey) => void;
-  /** What the start waits for, in words; null: it goes on. */
+  /** Called with the reason when startup is blocked, and with null when it resumes. */
   readonly onHeldUp: (detail: string | null) => void;
 }
 
-/** Throws a DhtError when the directory can't be used. */
-export async function openNodeStore(opening: StoreOpening): Promise<ObjectStore> {
+/** @throws DhtError if the data directory is unusable. */
+export async function openNodeStore(context: StoreOpening): Promise<ObjectStore> {
   const {
     deps: { clock, log, random },
     directory,
     disk,
     counters,
-  } = opening;
-  const { lockWait } = opening.options.tuning;
+  } = context;
+  const { lockWait } = context.options.tuning;
   const outcome = await openWhenFree(
     clock,
     lockWait,
-    () => open(opening),
+    () => open(context),
     () => {
-      log.warn('another process uses the data directory; waiting for it to end', {
+      log.warn('Data directory is locked by another process; waiting for it to exit', {
         directory,
         waitMs: lockWait.waitMs,
       });
     },
   ).catch((error: unknown) => {
-    throw startError(directory, error);
+    throw toStartupError(directory, error);
   });
-  if (outcome.kind !== 'damaged') return pastPromises(openedOr(outcome, directory), clock);
+  if (outcome.kind !== 'damaged') return waitForPromiseCeiling(requireOpened(outcome, directory), clock);
   counters.corruptions.add(1, { stage: 'startup' });
-  const what = `${outcome.file} at offset ${outcome.offset}: ${outcome.detail}`;
-  log.error('stored data cannot be read back; asking the other members whether the ring can do without it', {
+  const corruption = `${outcome.file} at offset ${outcome.offset}: ${outcome.detail}`;
+  log.error('Stored data is corrupt; checking whether the cluster has a quorum without this node', {
     directory,
-    detail: what,
+    detail: corruption,
   });
-  const verdict = await decide(opening, outcome);
-  if (verdict.kind === 'needed') {
+  const decision = await queryCluster(context, outcome);
+  if (decision.kind === 'needed') {
     throw new DhtError(
       'DHT_ERR_DATA_DAMAGED',
-      `${what}. Nothing was changed, for the ring may need what is left of it: ${verdict.detail}. Start the ` +
-        'other members, then this one again',
+      `${corruption}. The data directory was left unchanged because the cluster may still need it: ` +
+        `${decision.detail}. Start the other members, then restart this node`,
     );
   }
-  log.error(
-    'the ring has everything this node was told to keep: it comes back as a new member, and its old log stays ' +
-      'beside the new one',
-    { directory },
-  );
-  await renewIdentity({ disk, random: random.fork('renewal') }, directory, verdict.rejoin);
-  return openedOr(await open(opening), directory);
+  log.error('Other replicas hold all acknowledged data; rejoining as a new member and keeping the old log', {
+    directory,
+  });
+  await renewIdentity({ disk, random: random.fork('renewal') }, directory, decision.rejoin);
+  return requireOpened(await open(context), directory);
 }
 
 /**
- * A node that ended without notice may have promised a moment ahead of its clock (R1). It waits for that moment, so
- * that nobody has to write with ballots of the future; not for longer, should the clock have been set back.
+ * After a crash, the promise ceiling may be slightly ahead of the clock (R1). Waits until the clock passes it, so that
+ * proposers need not use ballots with future timestamps. The wait is capped in case the clock was set back.
  */
-async function pastPromises(store: ObjectStore, clock: Clock): Promise<ObjectStore> {
+async function waitForPromiseCeiling(store: ObjectStore, clock: Clock): Promise<ObjectStore> {
   const aheadMs = Math.min(ballotWallMs(store.promiseFloor) + 1 - clock.wallNow(), CEILING_LEAD_MS);
   if (aheadMs > 0)
     await new Promise<void>((resolve) => {
@@ -119,7 +116,7 @@ function open({
       onDamage: (detail, key) => {
         if (key !== null) onCorrupt(key);
         counters.corruptions.add(1, { stage: 'read' });
-        log.error('stored data cannot be read back', { directory, detail });
+        log.error('Stored data is corrupt', { directory, detail });
       },
     },
     {
@@ -135,14 +132,14 @@ function open({
   );
 }
 
-/** What keeps a store from opening, in words that name the directory. */
-function startError(directory: string, error: unknown): unknown {
+/** Wraps a filesystem error in a DhtError that names the directory. */
+function toStartupError(directory: string, error: unknown): unknown {
   if (error instanceof DhtError || codeOf(error) === undefined) return error;
   const code = isFull(error) ? 'DHT_ERR_DISK_FULL' : 'DHT_ERR_DISK_FAILED';
-  return new DhtError(code, `the data directory ${directory} can't be used: ${diskErrorText(error)}`, { cause: error });
+  return new DhtError(code, `data directory ${directory} is not usable: ${diskErrorText(error)}`, { cause: error });
 }
 
-function openedOr(outcome: OpenOutcome, directory: string): ObjectStore {
+function requireOpened(outcome: OpenOutcome, directory: string): ObjectStore {
   switch (outcome.kind) {
     case 'opened':
       return outcome.store;
@@ -154,20 +151,20 @@ function openedOr(outcome: OpenOutcome, directory: string): ObjectStore {
     case 'newer':
       throw new DhtError('DHT_ERR_DATA_DIR_NEWER', `${directory} has format version ${outcome.version}`);
     case 'in-use':
-      throw new DhtError('DHT_ERR_DATA_DIR_IN_USE', `${directory} is used by a running process`);
+      throw new DhtError('DHT_ERR_DATA_DIR_IN_USE', `${directory} is locked by a running process`);
     case 'damaged':
       throw new DhtError('DHT_ERR_DATA_DAMAGED', `${outcome.file} at offset ${outcome.offset}: ${outcome.detail}`);
   }
 }
 
-/** Asks under an id that no ring knows: the old one must say nothing any more. */
-async function decide(
+/** Queries the other members under a temporary node ID, because the old ID must never be used again. */
+async function queryCluster(
   { deps, options, address, meters }: StoreOpening,
-  damaged: OpenOutcome & { kind: 'damaged' },
+  corruptStore: OpenOutcome & { kind: 'damaged' },
 ): Promise<DamagedOutcome> {
   const { clock, network, random } = deps;
   const { tuning } = options;
-  if (damaged.nodeId === null) return { kind: 'needed', detail: 'not even whose directory it is can be read' };
+  if (corruptStore.nodeId === null) return { kind: 'needed', detail: 'the node identity is unreadable' };
   const name = addressText(address);
   const advertise = options.advertise ?? name;
   const identity: PeerIdentity = { nodeId: random.fork('question').hex(16) as NodeId, name, advertise, incarnation: 1 };
@@ -180,18 +177,20 @@ async function decide(
     isMember: () => false,
     onPeerSeen: () => undefined,
   };
-  const handler: RequestHandler = { handle: () => Promise.reject(new Error('a node that only asks was asked')) };
+  const handler: RequestHandler = {
+    handle: () => Promise.reject(new Error('Unexpected request to a client-only peer.')),
+  };
   const caller = new PeerClient(
     { clock, random: random.fork('question peers'), network, meters, local, handler },
     tuning.peer,
   );
-  const addresses = [...new Set([...damaged.addresses, ...options.join])].filter(
-    (known) => known !== advertise && known !== name,
+  const addresses = [...new Set([...corruptStore.addresses, ...options.join])].filter(
+    (candidate) => candidate !== advertise && candidate !== name,
   );
-  const verdict = await decideDamagedStart({ caller, clock }, tuning.damagedStart, {
-    nodeId: damaged.nodeId,
+  const decision = await decideDamagedStart({ caller, clock }, tuning.damagedStart, {
+    nodeId: corruptStore.nodeId,
     addresses,
   });
   await caller.stop();
-  return verdict;
+  return decision;
 }

@@ -1,10 +1,10 @@
-/** A member as people know it: host, port and key of the seed, read back from its name `host:port`. */
+/** Returns a member's host and port, parsed from its name, and its first token as the Chord `key`. */
 import { must } from '../../common/domain/assert.ts';
 import type { LayoutMember } from '../../common/domain/layout.ts';
 import { parseAddress } from '../../common/domain/node-address.ts';
 import type { AddressView } from './node-service.ts';
 
 export function addressView(member: LayoutMember): AddressView {
-  const { host, port } = must(parseAddress(member.name), `the address in the member name ${member.name}`);
-  return { host, port, key: must(member.tokens[0], 'token 0') };
+  const { host, port } = must(parseAddress(member.name), `address in member name ${member.name}`);
+  return { host, port, key: must(member.tokens[0], 'first token') };
 }

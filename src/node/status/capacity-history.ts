@@ -1,7 +1,8 @@
 /**
- * How full this node was: a sample every five minutes, of which fewer are kept the older they are, for a year in all.
- * They are in memory, and each hour in a small file beside the log, so a restart costs an hour at most. The file is
- * first read when somebody wants to know, or before it is written. Whatever goes wrong with it costs only the past.
+ * Disk usage history of this node. Takes a sample every five minutes, downsamples older ones, and keeps one year.
+ *
+ * Samples are held in memory and saved hourly, so a restart loses at most one hour. The file is loaded lazily, before
+ * the first query or save. I/O errors are ignored because they only lose history.
  */
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Disk } from '../../common/ports/disk.ts';
@@ -11,19 +12,22 @@ const MINUTE_MS = 60_000;
 const HOUR_MS = 60 * MINUTE_MS;
 const DAY_MS = 24 * HOUR_MS;
 
-/** Up to which age one sample of each step is kept. Each step is a multiple of the one before. */
+/** Keeps one sample per `stepMs` up to the age `ageMs`. Each step must be a multiple of the previous one. */
 const TIERS = [
   { ageMs: 3 * HOUR_MS, stepMs: 5 * MINUTE_MS },
   { ageMs: 4 * DAY_MS, stepMs: HOUR_MS },
   { ageMs: 365 * DAY_MS, stepMs: DAY_MS },
 ] as const;
-const SAMPLE_MS = TIERS[0].stepMs;
+const SAMPLE_INTERVAL_MS = TIERS[0].stepMs;
 
 const FILE_NAME = 'capacity.json';
-/** Bytes: many times what is ever written. */
-const FILE_BYTES_MAX = 256 * 1024;
+/** Far larger than any file that this class writes. */
+const MAX_FILE_BYTES = 256 * 1024;
 
-/** Oldest first in, oldest first out: of each step the first sample. What is yet to come had a wrong clock. */
+/**
+ * Keeps the first sample of each step. Input and output are sorted oldest first. Drops samples with future timestamps,
+ * which were taken with a wrong clock.
+ */
 export function thinned(samples: readonly CapacitySample[], nowMs: number): readonly CapacitySample[] {
   let last = '';
   return samples.filter(({ atMs }) => {
@@ -39,7 +43,7 @@ export function thinned(samples: readonly CapacitySample[], nowMs: number): read
 export interface CapacityHistoryDeps {
   readonly clock: Clock;
   readonly disk: Disk;
-  /** Of the node. */
+  /** The node's data directory. */
   readonly directory: string;
   readonly measure: () => Omit<CapacitySample, 'atMs'>;
 }
@@ -56,11 +60,11 @@ export class CapacityHistory {
     this.#savedAtMs = deps.clock.wallNow();
   }
 
-  /** To be called often: takes a sample when one is due. */
+  /** Takes a sample if one is due. Call frequently. */
   look(): void {
     const nowMs = Math.floor(this.#deps.clock.wallNow());
     const last = this.#samples.findLast(({ atMs }) => atMs <= nowMs)?.atMs ?? -Infinity;
-    if (Math.floor(nowMs / SAMPLE_MS) <= Math.floor(last / SAMPLE_MS)) return;
+    if (Math.floor(nowMs / SAMPLE_INTERVAL_MS) <= Math.floor(last / SAMPLE_INTERVAL_MS)) return;
     this.#samples = thinned([...this.#samples, { atMs: nowMs, ...this.#deps.measure() }], nowMs);
     if (Math.abs(nowMs - this.#savedAtMs) < HOUR_MS) return;
     this.#savedAtMs = nowMs;
@@ -70,28 +74,28 @@ export class CapacityHistory {
       .catch(() => undefined);
   }
 
-  /** Nothing is being written any more. */
+  /** Resolves when any pending save has finished. */
   close(): Promise<void> {
     return this.#saving;
   }
 
-  /** Oldest first. */
+  /** Returns the samples, oldest first. */
   async samples(): Promise<readonly CapacitySample[]> {
     await (this.#loaded ??= this.#load());
     return this.#samples;
   }
 
   async #load(): Promise<void> {
-    const earlier = await this.#read().catch(() => []);
+    const storedSamples = await this.#read().catch(() => []);
     const first = this.#samples[0]?.atMs ?? Infinity;
     const nowMs = this.#deps.clock.wallNow();
-    this.#samples = thinned([...earlier.filter(({ atMs }) => atMs < first), ...this.#samples], nowMs);
+    this.#samples = thinned([...storedSamples.filter(({ atMs }) => atMs < first), ...this.#samples], nowMs);
   }
 
   async #read(): Promise<readonly CapacitySample[]> {
     const file = await this.#deps.disk.open(`${this.#deps.directory}/${FILE_NAME}`, 'read');
     try {
-      return parseSamples((await file.read(0, FILE_BYTES_MAX)).toString('utf8'));
+      return parseSamples((await file.read(0, MAX_FILE_BYTES)).toString('utf8'));
     } finally {
       await file.close();
     }
@@ -112,12 +116,12 @@ export class CapacityHistory {
   }
 }
 
-/** Throws where the text is no list of samples. */
+/** @throws If the text is not a JSON array of samples. */
 function parseSamples(text: string): readonly CapacitySample[] {
   const isCount = (value: unknown): value is number => Number.isSafeInteger(value) && Number(value) >= 0;
   return (JSON.parse(text) as readonly unknown[]).map((row) => {
     const [atMs, usedBytes, bodyBytes] = row as readonly unknown[];
-    if (!isCount(atMs) || !isCount(usedBytes) || !isCount(bodyBytes)) throw new Error('no sample');
+    if (!isCount(atMs) || !isCount(usedBytes) || !isCount(bodyBytes)) throw new Error('Invalid capacity sample.');
     return { atMs, usedBytes, bodyBytes };
   });
 }

@@ -1,4 +1,4 @@
-/** How full the members of the ring are, and what they still copy: each tells of itself. */
+/** Collects disk usage and rebalance progress from all members. */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { CapacityReply } from '../../rpc/protocol/message.ts';
@@ -8,11 +8,11 @@ import type { CapacityHistory } from './capacity-history.ts';
 import { firstFull, usedOverTime } from './growth.ts';
 import type { CapacityView } from './node-service.ts';
 
-/** Milliseconds: people wait for it. */
-const ASK_TIMEOUT_MS = 2_000;
+/** Short, because a user is waiting for the result. */
+const CAPACITY_TIMEOUT_MS = 2_000;
 
-/** What copies to this node and away from it. */
-interface Copying {
+/** Progress of data transfers to and from this node. */
+interface TransferProgress {
   readonly catchUp: {
     readonly pace: number | null;
     progress(): { readonly arcsLeft: number; readonly bytesLeft: number } | null;
@@ -20,44 +20,44 @@ interface Copying {
   readonly release: { progress(): { readonly bytesLeft: number } | null };
 }
 
-/** What this node answers. */
+/** Builds this node's reply to a `capacity` request. */
 export async function capacityReply(
   store: ObjectStore,
-  { catchUp, release }: Copying,
+  { catchUp, release }: TransferProgress,
   history: CapacityHistory,
 ): Promise<CapacityReply> {
   const { totalBytes, freeBytes } = store.spaceView();
-  const coming = catchUp.progress();
+  const incoming = catchUp.progress();
   return {
     kind: 'capacity-reply',
     totalBytes,
     freeBytes,
     bodyBytes: store.totals().bodyBytes,
-    arcsLeft: coming?.arcsLeft ?? 0,
-    bytesLeft: (coming?.bytesLeft ?? 0) + (release.progress()?.bytesLeft ?? 0),
+    arcsLeft: incoming?.arcsLeft ?? 0,
+    bytesLeft: (incoming?.bytesLeft ?? 0) + (release.progress()?.bytesLeft ?? 0),
     copyBytesPerSecond: Math.round(catchUp.pace ?? 0),
     samples: await history.samples(),
   };
 }
 
 export function capacityView({ layout }: ClusterView, capacity: ReadonlyMap<NodeId, CapacityReply>): CapacityView {
-  const known = layout.members.flatMap(({ nodeId, name }) => {
+  const replies = layout.members.flatMap(({ nodeId, name }) => {
     const reply = capacity.get(nodeId);
     return reply === undefined ? [] : [{ name, ...reply }];
   });
   return {
-    history: usedOverTime(known),
-    firstFull: firstFull(known),
+    history: usedOverTime(replies),
+    firstFull: firstFull(replies),
     members: layout.members.map(({ nodeId, name }) => {
       const reply = capacity.get(nodeId);
       if (reply === undefined) return { name, capacity: null };
-      const { kind: _, samples: __, ...own } = reply;
-      return { name, capacity: own };
+      const { kind: _, samples: __, ...memberCapacity } = reply;
+      return { name, capacity: memberCapacity };
     }),
   };
 }
 
-/** Of those members that answer. */
+/** Queries all reachable members. Members that do not reply are omitted. */
 export async function askCapacity(
   caller: PeerCaller,
   { layout, unreachable }: ClusterView,
@@ -66,7 +66,7 @@ export async function askCapacity(
     layout.members
       .filter(({ nodeId }) => !unreachable.has(nodeId))
       .map(async (member) => {
-        const outcome = await caller.call<'capacity'>(member, { kind: 'capacity' }, ASK_TIMEOUT_MS);
+        const outcome = await caller.call<'capacity'>(member, { kind: 'capacity' }, CAPACITY_TIMEOUT_MS);
         const reply = outcome.kind === 'reply' && outcome.reply.kind === 'capacity-reply' ? outcome.reply : null;
         return [member.nodeId, reply] as const;
       }),

@@ -1,9 +1,10 @@
 /**
- * What adding or removing a node would do, before anything happens: what moves where, for about how long, and what one
- * more failure would do meanwhile; or why it is refused. The moves are those of the very function by which the ring
- * decides its next layout. Pure.
+ * Dry run of adding or removing a node. Reports which data would move, for how long, and the effect of one more
+ * failure, or why the change would be rejected. Range movements come from `nextLayout`, which also computes the real
+ * layout.
  *
- * Bytes are estimated: names are spread by their hashes, so a part of the ring has about that part of all bytes.
+ * Byte counts are estimates that assume keys are uniformly distributed over the ring.
+ * In the public field names, `arcs` counts token ranges and `refusal` is the reason for a rejection.
  */
 import { DhtError } from '../../common/domain/error-catalogue.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -17,7 +18,7 @@ import { allReplicaSets, type ReplicaSets } from '../../cluster/ring/placement.t
 import { arcShare, shares } from '../../cluster/ring/shares.ts';
 import type { ChangePreview, MemberCapacity, WantedChange } from './node-service.ts';
 
-/** Bytes a second that a node is taken to copy while nobody has measured it: a slow disk, or a shared gigabit. */
+/** Assumed streaming rate until one has been measured. Typical of a slow disk or a shared gigabit link. */
 export const COPY_BYTES_PER_SECOND = 20 * 2 ** 20;
 
 export type PlannedChange =
@@ -26,14 +27,14 @@ export type PlannedChange =
 export interface ChangeSituation {
   readonly layout: Layout;
   readonly isUp: (nodeId: NodeId) => boolean;
-  /** Of the members that answered. */
+  /** Capacity of the members that replied. */
   readonly capacity: ReadonlyMap<NodeId, MemberCapacity>;
 }
 
-/** Stands for a node that isn't there yet. */
-const NOBODY = '0'.repeat(32) as NodeId;
+/** ID of the hypothetical node to be added. */
+const PLACEHOLDER_NODE_ID = '0'.repeat(32) as NodeId;
 
-const NOTHING: Omit<ChangePreview, 'name' | 'refusal'> = {
+const EMPTY_PREVIEW: Omit<ChangePreview, 'name' | 'refusal'> = {
   arcs: 0,
   bytes: 0,
   receivers: [],
@@ -43,72 +44,78 @@ const NOTHING: Omit<ChangePreview, 'name' | 'refusal'> = {
   risks: [],
 };
 
-/** Throws a DhtError where the ring can't have such a node. */
+/** @throws DhtError if the address to add is invalid or the member to remove does not exist. */
 export function plannedChange({ kind, name }: WantedChange, { members }: Layout): PlannedChange {
   if (kind === 'add') {
     if ((parseAddress(name)?.port ?? 0) === 0)
-      throw new DhtError('DHT_ERR_REQUEST_INVALID', `"${name}" is no host:port`);
-    return { kind, joiner: { nodeId: NOBODY, name, advertise: name, zone: members[0]?.zone ?? '', weight: 1 } };
+      throw new DhtError('DHT_ERR_REQUEST_INVALID', `Invalid node address "${name}"; expected host:port.`);
+    return {
+      kind,
+      joiner: { nodeId: PLACEHOLDER_NODE_ID, name, advertise: name, zone: members[0]?.zone ?? '', weight: 1 },
+    };
   }
-  const member = members.find((one) => one.name === name);
-  if (member === undefined) throw new DhtError('DHT_ERR_REQUEST_INVALID', `the ring has no member "${name}"`);
+  const member = members.find((candidate) => candidate.name === name);
+  if (member === undefined) throw new DhtError('DHT_ERR_REQUEST_INVALID', `Unknown member "${name}".`);
   return { kind, member };
 }
 
 export function previewChange(change: PlannedChange, situation: ChangeSituation): ChangePreview {
   const { name } = change.kind === 'add' ? change.joiner : change.member;
-  const refused = (refusal: string): ChangePreview => ({ ...NOTHING, name, refusal });
-  const refusal = change.kind === 'add' ? whyNotAdd(change.joiner, situation) : whyNotRemove(change.member, situation);
-  if (refusal !== null) return refused(refusal);
-  const moving = movingLayout(change, situation);
-  if (moving === null) return refused('Too many replicas of some files are down: bring their nodes back first.');
+  const reject = (reason: string): ChangePreview => ({ ...EMPTY_PREVIEW, name, refusal: reason });
+  const rejection =
+    change.kind === 'add' ? validateAdd(change.joiner, situation) : validateRemove(change.member, situation);
+  if (rejection !== null) return reject(rejection);
+  const transitional = planTransitionalLayout(change, situation);
+  if (transitional === null)
+    return reject('Too many replicas are down for some token ranges. Restart those nodes first.');
 
   const { capacity } = situation;
-  const { arcs, receivers } = received(moving, bytesOfOneCopy(situation));
+  const { arcs, receivers } = computeReceivers(transitional, estimateLogicalBytes(situation));
   const full = receivers.flatMap(({ nodeId, name: receiver, bytes }) => {
     const volume = capacity.get(nodeId);
-    return volume !== undefined && isFullWith(volume, bytes) ? [receiver] : [];
+    return volume !== undefined && wouldBeFull(volume, bytes) ? [receiver] : [];
   });
-  if (full.length > 0) return refused(`${full.join(', ')} would be full. Enlarge the disk, or add a node first.`);
+  if (full.length > 0)
+    return reject(`${full.join(', ')} would run out of space. Expand the volume or add a node first.`);
 
-  const paces = [...capacity.values()].map((member) => member.copyBytesPerSecond).filter((pace) => pace > 0);
-  const bytesPerSecond = paces.length === 0 ? COPY_BYTES_PER_SECOND : Math.min(...paces);
+  const rates = [...capacity.values()].map((member) => member.copyBytesPerSecond).filter((rate) => rate > 0);
+  const bytesPerSecond = rates.length === 0 ? COPY_BYTES_PER_SECOND : Math.min(...rates);
   return {
     name,
     refusal: null,
     arcs,
     bytes: receivers.reduce((sum, { bytes }) => sum + bytes, 0),
     receivers: receivers.map(({ nodeId: _, ...receiver }) => receiver),
-    // Nodes copy side by side, so the one that gets most is through last.
+    // Nodes stream concurrently, so the node that receives the most data determines the duration.
     seconds: Math.max(0, ...receivers.map(({ bytes }) => bytes)) / bytesPerSecond,
-    isPaceMeasured: paces.length > 0,
+    isPaceMeasured: rates.length > 0,
     bytesPerSecond,
-    risks: risksOf(change, moving, situation),
+    risks: describeRisks(change, transitional, situation),
   };
 }
 
-function whyNotAdd({ name }: Joiner, { layout }: ChangeSituation): string | null {
-  if (layout.members.some((member) => member.name === name)) return `${name} is a member already.`;
-  if (layout.members.length >= MEMBERS_MAX) return `The ring has ${MEMBERS_MAX} members, the most that it takes.`;
-  return layout.phase === 'moving' ? 'Data is moving now. A node that joins waits until it has.' : null;
+function validateAdd({ name }: Joiner, { layout }: ChangeSituation): string | null {
+  if (layout.members.some((member) => member.name === name)) return `${name} is already a member.`;
+  if (layout.members.length >= MEMBERS_MAX) return `The cluster already has the maximum of ${MEMBERS_MAX} members.`;
+  return layout.phase === 'moving' ? 'A rebalance is in progress. A new node cannot join until it finishes.' : null;
 }
 
-function whyNotRemove(leaver: LayoutMember, { layout, isUp }: ChangeSituation): string | null {
-  const others = layout.members.filter(({ nodeId }) => nodeId !== leaver.nodeId);
-  if (layout.phase === 'moving') return 'Data is moving now: wait until it has.';
+function validateRemove(leavingMember: LayoutMember, { layout, isUp }: ChangeSituation): string | null {
+  const others = layout.members.filter(({ nodeId }) => nodeId !== leavingMember.nodeId);
+  if (layout.phase === 'moving') return 'A rebalance is in progress. Wait for it to finish.';
   if (others.length < layout.replicas)
     return (
-      `Only ${others.length} ${others.length === 1 ? 'node' : 'nodes'} would remain for ${layout.replicas} copies of ` +
-      'each file. Add a node first.'
+      `Only ${others.length} ${others.length === 1 ? 'node' : 'nodes'} would remain, but the replication factor ` +
+      `is ${layout.replicas}. Add a node first.`
     );
   const down = others.filter(({ nodeId }) => !isUp(nodeId)).map(({ name }) => name);
-  return down.length > 0 && isUp(leaver.nodeId)
-    ? `${down.join(', ')} ${down.length === 1 ? 'is' : 'are'} down: bring back or remove what is down first.`
+  return down.length > 0 && isUp(leavingMember.nodeId)
+    ? `${down.join(', ')} ${down.length === 1 ? 'is' : 'are'} down. Restart or remove the down nodes first.`
     : null;
 }
 
-/** The layout that the ring would decide if this were wanted now; null: none. */
-function movingLayout(change: PlannedChange, { layout, isUp }: ChangeSituation): Layout | null {
+/** Returns the transitional layout that the change would produce now, or null if it cannot proceed. */
+function planTransitionalLayout(change: PlannedChange, { layout, isUp }: ChangeSituation): Layout | null {
   const live = new Set(layout.members.map(({ nodeId }) => nodeId).filter(isUp));
   if (change.kind === 'add') live.add(change.joiner.nodeId);
   const situation: Situation = {
@@ -124,15 +131,15 @@ function movingLayout(change: PlannedChange, { layout, isUp }: ChangeSituation):
   return nextLayout(layout, situation, { abortAfterMs: Infinity, settleMs: 0 });
 }
 
-function bytesOfOneCopy({ layout, capacity }: ChangeSituation): number {
-  const held = shares(layout);
+function estimateLogicalBytes({ layout, capacity }: ChangeSituation): number {
+  const sharesByNode = shares(layout);
   let bytes = 0;
-  let copies = 0;
+  let replicas = 0;
   for (const [nodeId, { bodyBytes }] of capacity) {
     bytes += bodyBytes;
-    copies += held.get(nodeId)?.heldShare ?? 0;
+    replicas += sharesByNode.get(nodeId)?.heldShare ?? 0;
   }
-  return copies === 0 ? 0 : bytes / copies;
+  return replicas === 0 ? 0 : bytes / replicas;
 }
 
 interface Receiver {
@@ -142,64 +149,76 @@ interface Receiver {
   bytes: number;
 }
 
-/** How many arcs get another node, and what each of these nodes gets. */
-function received(moving: Layout, bytesInAll: number): { readonly arcs: number; readonly receivers: Receiver[] } {
+/** Counts the token ranges that gain a replica, and the ranges and bytes that each node receives. */
+function computeReceivers(
+  transitional: Layout,
+  logicalBytes: number,
+): { readonly arcs: number; readonly receivers: Receiver[] } {
   const receivers = new Map<NodeId, Receiver>();
-  let arcs = 0;
-  for (const sets of allReplicaSets(moving)) {
-    const gaining = sets.new.filter((nodeId) => !sets.old.includes(nodeId));
-    if (gaining.length > 0) arcs += 1;
-    for (const nodeId of gaining) {
-      const name = moving.members.find((member) => member.nodeId === nodeId)?.name ?? nodeId;
+  let rangeCount = 0;
+  for (const sets of allReplicaSets(transitional)) {
+    const newReplicas = sets.new.filter((nodeId) => !sets.old.includes(nodeId));
+    if (newReplicas.length > 0) rangeCount += 1;
+    for (const nodeId of newReplicas) {
+      const name = transitional.members.find((member) => member.nodeId === nodeId)?.name ?? nodeId;
       const receiver = receivers.get(nodeId) ?? { nodeId, name, arcs: 0, bytes: 0 };
       receiver.arcs += 1;
-      receiver.bytes += arcShare(sets, moving.keyBits) * bytesInAll;
+      receiver.bytes += arcShare(sets, transitional.keyBits) * logicalBytes;
       receivers.set(nodeId, receiver);
     }
   }
-  return { arcs, receivers: [...receivers.values()] };
+  return { arcs: rangeCount, receivers: [...receivers.values()] };
 }
 
-/** Whether the volume would take no more files of clients. */
-function isFullWith({ totalBytes, freeBytes }: MemberCapacity, bytes: number): boolean {
+/** Whether the volume would reject client writes after receiving `bytes` more. */
+function wouldBeFull({ totalBytes, freeBytes }: MemberCapacity, bytes: number): boolean {
   return (
     totalBytes > 0 && isAtLeast(spaceLevel('bytes', { total: totalBytes, free: freeBytes - bytes }, 'ample'), 'full')
   );
 }
 
-function risksOf(change: PlannedChange, moving: Layout, { layout, isUp }: ChangeSituation): readonly string[] {
-  const sets = allReplicaSets(moving);
-  const copies = Math.min(...sets.map(({ old }) => old.filter(isUp).length));
+function describeRisks(
+  change: PlannedChange,
+  transitional: Layout,
+  { layout, isUp }: ChangeSituation,
+): readonly string[] {
+  const sets = allReplicaSets(transitional);
+  const replicas = Math.min(...sets.map(({ old }) => old.filter(isUp).length));
   const risks = [
-    `Until it is done each file keeps ${copies === 1 ? 'one copy' : `${copies} copies`}` +
-      (copies < Math.min(layout.replicas, layout.members.length) ? ' at least, fewer than it should have.' : '.'),
+    `During the rebalance, each object has at least ${replicas} ${replicas === 1 ? 'replica' : 'replicas'}` +
+      (replicas < Math.min(layout.replicas, layout.members.length) ? ', below the replication factor.' : '.'),
   ];
-  const up = (nodeId: NodeId): boolean => isUp(nodeId) || (change.kind === 'add' && nodeId === change.joiner.nodeId);
-  const worst = mostLost(sets, up);
+  const isUpDuringChange = (nodeId: NodeId): boolean =>
+    isUp(nodeId) || (change.kind === 'add' && nodeId === change.joiner.nodeId);
+  const worst = countWorstCaseUnavailable(sets, isUpDuringChange);
   risks.push(
     worst === 0
-      ? 'If one more node fails meanwhile, all files stay within reach.'
-      : `If one more node fails meanwhile, up to ${Math.ceil((worst / sets.length) * 100)} % of the files are out of ` +
-          'reach until it is back.',
+      ? 'If one more node fails during the rebalance, all data remains available.'
+      : `If one more node fails during the rebalance, up to ${Math.ceil((worst / sets.length) * 100)}% of the ` +
+          'data is unavailable until it returns.',
   );
-  const after = layout.members.length + (change.kind === 'add' ? 1 : -1);
-  if (after < layout.replicas) risks.push(`Afterwards ${after} nodes hold ${after} copies, not ${layout.replicas}.`);
-  else if (after === layout.replicas)
-    risks.push(`Afterwards ${after} nodes hold ${after} copies: when one fails, no other can take over its copies.`);
+  const nodeCount = layout.members.length + (change.kind === 'add' ? 1 : -1);
+  if (nodeCount < layout.replicas)
+    risks.push(`Afterward, ${nodeCount} nodes hold ${nodeCount} replicas, below the replication factor.`);
+  else if (nodeCount === layout.replicas)
+    risks.push(
+      `Afterward, ${nodeCount} nodes hold ${nodeCount} replicas. ` +
+        'If one fails, there is no spare node to re-replicate to.',
+    );
   return risks;
 }
 
-/** Of the arcs, how many are out of reach at most once one more node has failed. */
-function mostLost(sets: readonly ReplicaSets[], isUp: (nodeId: NodeId) => boolean): number {
-  const lostWith = new Map<NodeId, number>();
-  let lost = 0;
-  for (const arc of sets) {
-    const live = arc.all.filter(isUp);
-    if (!hasLiveMajorities(arc, new Set(live))) lost++;
+/** Returns the worst-case number of token ranges without a quorum after one more node fails. */
+function countWorstCaseUnavailable(sets: readonly ReplicaSets[], isUp: (nodeId: NodeId) => boolean): number {
+  const unavailableByFailedNode = new Map<NodeId, number>();
+  let unavailableCount = 0;
+  for (const range of sets) {
+    const live = range.all.filter(isUp);
+    if (!hasLiveMajorities(range, new Set(live))) unavailableCount++;
     else
-      for (const failed of live)
-        if (!hasLiveMajorities(arc, new Set(live.filter((nodeId) => nodeId !== failed))))
-          lostWith.set(failed, (lostWith.get(failed) ?? 0) + 1);
+      for (const failedNode of live)
+        if (!hasLiveMajorities(range, new Set(live.filter((nodeId) => nodeId !== failedNode))))
+          unavailableByFailedNode.set(failedNode, (unavailableByFailedNode.get(failedNode) ?? 0) + 1);
   }
-  return lost + Math.max(0, ...lostWith.values());
+  return unavailableCount + Math.max(0, ...unavailableByFailedNode.values());
 }

@@ -1,31 +1,31 @@
 /**
- * The last events of the ring, and who wants to hear of further ones. Ids are the process's boot and a count, so a
- * listener that comes back tells where it was, and after a restart of the node gets all there is.
+ * Bounded buffer of recent cluster events, with subscriptions. An event ID combines the process incarnation with a
+ * sequence number. A client can therefore resume from its last ID, and receives all buffered events after a node
+ * restart.
  *
- * Bound: EVENTS_MAX events; listeners are bounded by who adds them. A listener is called in the step that adds the
- * event and must not throw.
+ * Listeners are called synchronously and must not throw. The caller must limit their number.
  */
 import type { RingEvent, RingEventSource } from './node-service.ts';
 import type { RingChange } from './ring-events.ts';
 
-/** Events of some hours, and of a storm its end. */
-const EVENTS_MAX = 256;
+/** Typically several hours of events. */
+const MAX_EVENTS = 256;
 
 export class EventLog implements RingEventSource {
-  readonly #boot: number;
+  readonly #incarnation: number;
   readonly #events: RingEvent[] = [];
   readonly #listeners = new Set<(event: RingEvent) => void>();
   #count = 0;
 
-  constructor(boot: number) {
-    this.#boot = boot;
+  constructor(incarnation: number) {
+    this.#incarnation = incarnation;
   }
 
   add(change: RingChange, atMs: number): void {
     this.#count += 1;
-    const event: RingEvent = { id: `${this.#boot}-${this.#count}`, at: new Date(atMs).toISOString(), ...change };
+    const event: RingEvent = { id: `${this.#incarnation}-${this.#count}`, at: new Date(atMs).toISOString(), ...change };
     this.#events.push(event);
-    if (this.#events.length > EVENTS_MAX) this.#events.shift();
+    if (this.#events.length > MAX_EVENTS) this.#events.shift();
     for (const listener of [...this.#listeners]) listener(event);
   }
 

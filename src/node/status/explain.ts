@@ -1,7 +1,4 @@
-/**
- * Explain: where a name belongs, why, and what each replica really holds (read back from its disk). The answer to
- * "where is my file and is it safe", for people.
- */
+/** Reports which nodes replicate an object, why they were chosen, and what each of them has on disk. */
 import type { NodeId } from '../../common/domain/ids.ts';
 import { ballotText } from '../../common/domain/ballot.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
@@ -16,7 +13,7 @@ export interface ExplainDeps {
   readonly caller: PeerCaller;
   readonly view: ClusterView;
   readonly liveness: (nodeId: NodeId) => Liveness;
-  /** Hashes of the name: in full as hex, and as a position of the layout's ring. */
+  /** SHA-256 of the object key in hex. `position` is the corresponding ring position. */
   readonly hash: string;
   readonly position: Position;
 }
@@ -28,7 +25,7 @@ export interface ExplainOptions {
 export async function explain(deps: ExplainDeps, options: ExplainOptions, name: string): Promise<ExplainView> {
   const { view, caller, position } = deps;
   const sets = replicaSets(view.layout, position);
-  const nameOf = (nodeId: NodeId | null): string | null =>
+  const findMemberName = (nodeId: NodeId | null): string | null =>
     nodeId === null ? null : (memberById(view.layout, nodeId)?.name ?? nodeId);
   const preferenceList = await Promise.all(
     sets.all.map(async (nodeId) => {
@@ -42,9 +39,9 @@ export async function explain(deps: ExplainDeps, options: ExplainOptions, name: 
       return {
         node: member?.name ?? nodeId,
         nodeId,
-        reason: reasonOf(sets, nodeId, deps.liveness(nodeId)),
+        reason: explainPlacement(sets, nodeId, deps.liveness(nodeId)),
         liveness: deps.liveness(nodeId),
-        holds: reply === null ? null : heldBy(reply),
+        holds: reply === null ? null : toReplicaState(reply),
       };
     }),
   );
@@ -54,14 +51,14 @@ export async function explain(deps: ExplainDeps, options: ExplainOptions, name: 
     key: position,
     arc: { from: sets.from, to: sets.end },
     epoch: view.layout.epoch,
-    owner: nameOf(ownerOf(view, position)),
+    owner: findMemberName(ownerOf(view, position)),
     preferenceList,
-    nextOwner: nameOf(nextOwner(view, position)),
+    nextOwner: findMemberName(nextOwner(view, position)),
     repairsPending: repairsPending(preferenceList),
   };
 }
 
-function heldBy(reply: InspectReply): NonNullable<ExplainView['preferenceList'][number]['holds']> {
+function toReplicaState(reply: InspectReply): NonNullable<ExplainView['preferenceList'][number]['holds']> {
   const record = reply.accepted?.record ?? null;
   return {
     version: record === null ? null : ballotText(record.version),
@@ -72,7 +69,7 @@ function heldBy(reply: InspectReply): NonNullable<ExplainView['preferenceList'][
   };
 }
 
-/** Replicas that answered with something else than the highest version among the answers. */
+/** Counts the responding replicas whose version differs from the most common one. */
 function repairsPending(list: ExplainView['preferenceList']): number {
   const versions = list
     .map((replica) => replica.holds)
@@ -83,16 +80,18 @@ function repairsPending(list: ExplainView['preferenceList']): number {
   return versions.length - Math.max(0, ...counts.values());
 }
 
-function reasonOf(sets: ReplicaSets, nodeId: NodeId, liveness: Liveness): string {
+function explainPlacement(sets: ReplicaSets, nodeId: NodeId, liveness: Liveness): string {
   const rank = sets.old.indexOf(nodeId);
-  const place =
+  const placement =
     rank === 0
       ? 'owner: first node clockwise from the key'
       : rank > 0
-        ? `copy ${rank + 1}: next distinct node clockwise`
-        : 'gains the arc when the move ends';
-  const leaves =
-    sets.isMoving && rank >= 0 && !sets.new.includes(nodeId) ? '; gives the arc up when the move ends' : '';
-  const down = liveness === 'alive' ? '' : `; ${liveness}, skipped for ownership until it returns`;
-  return `${place}${leaves}${down}`;
+        ? `replica ${rank + 1}: next distinct node clockwise`
+        : 'gains the token range when the rebalance finishes';
+  const movementNote =
+    sets.isMoving && rank >= 0 && !sets.new.includes(nodeId)
+      ? '; loses the token range when the rebalance finishes'
+      : '';
+  const livenessNote = liveness === 'alive' ? '' : `; ${liveness}, skipped for ownership until it returns`;
+  return `${placement}${movementNote}${livenessNote}`;
 }

@@ -1,7 +1,4 @@
-/**
- * What people have to know of members in trouble: who is down since when, when it will be taken out or why not, whether
- * a node may be removed now, and what came of recoveries. Sentences, made of the layout and of what this node sees.
- */
+/** User-facing status messages about down members, node removal and recoveries. */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { railInWords, type DownMember, type OutVerdict } from '../../cluster/layout/automatic-out.ts';
@@ -11,25 +8,23 @@ import { allReplicaSets } from '../../cluster/ring/placement.ts';
 
 export type DownMembers = ReadonlyMap<NodeId, DownMember & { readonly verdict: OutVerdict }>;
 
-/** One sentence about a member that is down. */
+/** Describes how long a member has been down and whether it will be removed automatically. */
 export function downInWords({ downForMs, verdict }: DownMember & { readonly verdict: OutVerdict }): string {
-  return `down for ${durationText(downForMs)}; ${fateInWords(verdict)}`;
+  return `down for ${formatDuration(downForMs)}; ${describeAutomaticRemoval(verdict)}`;
 }
 
-function fateInWords(verdict: OutVerdict): string {
+function describeAutomaticRemoval(verdict: OutVerdict): string {
   switch (verdict.kind) {
     case 'due':
-      return 'is being taken out of the ring now';
+      return 'is being removed from the cluster';
     case 'waits':
-      return `will be taken out in ${durationText(verdict.leftMs)} if it does not return`;
+      return `will be removed in ${formatDuration(verdict.leftMs)} unless it returns`;
     case 'kept':
-      return `stays a member: ${railInWords(verdict.reason)}`;
+      return `will not be removed: ${railInWords(verdict.reason)}`;
   }
 }
 
-/**
- * Whether the data stays available, and complete once it has moved, when this node is stopped for good now; and how.
- */
+/** Reports whether this node can be removed permanently without loss of data or availability, with an explanation. */
 export function removalInWords(
   layout: Layout,
   self: NodeId,
@@ -37,33 +32,33 @@ export function removalInWords(
   underReplicatedObjects: number,
 ): { readonly isRemovable: boolean; readonly removal: string } {
   const others = layout.members.filter((member) => member.nodeId !== self && member.state === 'member');
-  const refused = (why: string): { isRemovable: boolean; removal: string } => ({
+  const reject = (reason: string): { isRemovable: boolean; removal: string } => ({
     isRemovable: false,
-    removal: `No: ${why}.`,
+    removal: `No: ${reason}.`,
   });
   if (!layout.members.some((member) => member.nodeId === self))
-    return { isRemovable: true, removal: 'Yes: this node is no member.' };
-  if (others.length === 0) return refused('this is the last member, and holds the only copies');
-  if (layout.phase === 'moving') return refused('data is moving; wait until it has');
-  if (underReplicatedObjects > 0)
-    return refused(`${underReplicatedObjects} objects lack a copy elsewhere, as far as is known here`);
-  const isUpWithout = (nodeId: NodeId): boolean => nodeId !== self && isUp(nodeId);
+    return { isRemovable: true, removal: 'Yes: this node is not a member.' };
+  if (others.length === 0) return reject('this is the last member and holds the only replica of all data');
+  if (layout.phase === 'moving') return reject('a rebalance is in progress');
+  if (underReplicatedObjects > 0) return reject(`${underReplicatedObjects} objects are under-replicated`);
+  const isOtherNodeUp = (nodeId: NodeId): boolean => nodeId !== self && isUp(nodeId);
   const down = others.filter((member) => !isUp(member.nodeId)).map((member) => member.name);
-  const isHolding =
-    allReplicaSets(layout).every((sets) => isMajority(sets.old, isUpWithout)) && isMajority(layout.voters, isUpWithout);
+  const keepsQuorum =
+    allReplicaSets(layout).every((sets) => isMajority(sets.old, isOtherNodeUp)) &&
+    isMajority(layout.voters, isOtherNodeUp);
   if (down.length > 0)
-    return refused(
+    return reject(
       `${down.join(', ')} ${down.length === 1 ? 'is' : 'are'} not ` +
-        `up${isHolding ? '' : ', and arcs would lose their majority'}`,
+        `up${keepsQuorum ? '' : ', and some token ranges would lose their quorum'}`,
     );
-  const fewer =
+  const replicaWarning =
     others.length < layout.replicas
-      ? ` ${others.length === 1 ? 'One copy' : `${others.length} copies`} of everything will be left.`
+      ? ` Each object will then have only ${others.length === 1 ? 'one replica' : `${others.length} replicas`}.`
       : '';
-  const stopped = isHolding ? '' : ' Do not just stop it: its arcs would lose their majority.';
+  const stopWarning = keepsQuorum ? '' : ' Do not simply stop the node: its token ranges would lose their quorum.';
   return {
     isRemovable: true,
-    removal: `Yes, by leaving (dht leave): it hands its copies over first.${fewer}${stopped}`,
+    removal: `Yes, with "dht leave", which hands off its data first.${replicaWarning}${stopWarning}`,
   };
 }
 
@@ -72,21 +67,21 @@ export function recoveryWarnings(layout: Layout, fork: Fork | null): string[] {
   const last = layout.recoveries.at(-1);
   if (last !== undefined) {
     warnings.push(
-      `This ring was recovered with possible loss of data at ${new Date(last.atMs).toISOString()} by ${last.by}, ` +
-        `which gave up ${last.lost.join(', ')} (layout ${last.fromEpoch} to ${last.epoch}).`,
+      `This cluster was recovered with possible data loss at ${new Date(last.atMs).toISOString()} by ` +
+        `${last.by}, which removed ${last.lost.join(', ')} (epoch ${last.fromEpoch} to ${last.epoch}).`,
     );
   }
   if (fork !== null) {
     warnings.push(
-      `Two rings: ${fork.members.join(', ')} ${fork.members.length === 1 ? 'is' : 'are'} in another ring (layout ` +
-        `${fork.epoch}) that was recovered from the same members. Both took writes and never merge by themselves: ` +
-        'see docs/operations/recovery.md.',
+      `Split brain: ${fork.members.join(', ')} ${fork.members.length === 1 ? 'is' : 'are'} in another cluster ` +
+        `(epoch ${fork.epoch}) that was recovered from the same members. Both accepted writes and will not merge ` +
+        'automatically. See docs/operations/recovery.md.',
     );
   }
   return warnings;
 }
 
-function durationText(ms: number): string {
+function formatDuration(ms: number): string {
   const seconds = Math.ceil(ms / 1000);
   if (seconds < 120) return `${seconds} s`;
   return seconds < 7200 ? `${Math.round(seconds / 60)} min` : `${Math.round(seconds / 3600)} h`;

@@ -1,7 +1,7 @@
 /**
- * What the edges (gateway, metrics, command line) see of a node: object operations, the node's own state, the ring as
- * seen from here, and the two commands that change membership. Shapes are those of the HTTP interface, so an edge
- * only translates; all are plain values.
+ * The interface that a node exposes to the gateway, metrics and CLI: object operations, status views and membership
+ * commands. The views are serialized as the JSON API responses, so their field names are public. In these names, `arc`
+ * means token range and `move` means rebalance.
  */
 import type { ErrorCode } from '../../common/domain/error-catalogue.ts';
 import type { SpaceLevel } from '../../common/domain/space-level.ts';
@@ -13,29 +13,29 @@ export interface AddressView {
   readonly key: number;
 }
 
-/** starting: not in a ring or not confirmed yet. serving: ready. leaving: handing over. left: done. stopped. */
+/** `starting` means that the node has no cluster yet, or that its log position has not been confirmed (R16). */
 export type NodeState = 'starting' | 'joining' | 'serving' | 'leaving' | 'left' | 'damaged' | 'stopped';
 
-/** The volume that this node's files are on. */
+/** Status of this node's data volume. */
 export interface StorageView {
   readonly totalBytes: number;
-  /** Usable by this process; the ballast is not among it. */
+  /** Space available to this process, excluding the ballast. */
   readonly freeBytes: number;
-  /** One for each file and directory. 0: there is no limit, or none is known. */
+  /** 0 if unlimited or unknown. */
   readonly totalInodes: number;
   readonly freeInodes: number;
-  /** Set aside so that deletes can be logged on a full volume. */
+  /** Space reserved so that deletes can be logged on a full volume. */
   readonly ballastBytes: number;
-  /** Memory that the index of all names takes, and may take. */
+  /** Memory used by the key index, and its limit. */
   readonly indexBytes: number;
   readonly indexBytesMax: number;
   readonly level: SpaceLevel;
   readonly isReadOnly: boolean;
-  /** A sync took more than a second lately: others are read from first. */
+  /** A recent fsync took more than a second, so reads prefer other replicas. */
   readonly isSlow: boolean;
   /**
-   * Part of the present pass that is done, when the last one ended, and objects with corrupt bytes, found and not yet
-   * intact again.
+   * `progress` is the completed fraction of the current pass. `corrupt` counts the corrupt objects found, and
+   * `unhealed` those that are not repaired yet.
    */
   readonly scrub: {
     readonly progress: number;
@@ -43,7 +43,7 @@ export interface StorageView {
     readonly corrupt: number;
     readonly unhealed: number;
   };
-  /** `ok`, or what is wrong and what to do. */
+  /** `ok`, or a description of the problem and its remedy. */
   readonly detail: string;
 }
 
@@ -56,30 +56,30 @@ export interface NodeView {
   readonly N: number;
   readonly key: number;
   readonly nodeId: string;
-  /** Versions of the peer protocol that it speaks. */
+  /** Supported peer protocol versions. */
   readonly protocolMin: number;
   readonly protocolMax: number;
   readonly clusterId: string | null;
   readonly incarnation: number;
   readonly state: NodeState;
-  /** Why it is in this state, in words (for whom it waits, how far the leave is). */
+  /** Human-readable reason for the state. */
   readonly stateDetail: string;
   readonly epoch: number;
-  /** The node itself as long as it is in no ring, and when it is alone in one. */
+  /** The node itself if it has no cluster or is the only member. */
   readonly successor: AddressView;
   readonly predecessor: AddressView;
   readonly successors: readonly AddressView[];
   readonly replicationFactor: number;
   readonly storage: StorageView;
-  /** plaintext: started with --insecure-transport. */
+  /** `plaintext` if started with --insecure-transport. */
   readonly transport: 'tls-psk' | 'plaintext';
-  /** Progress of a leave or a catch-up; null when nothing moves. */
+  /** Progress of a leave or catch-up. Null if neither is running. */
   readonly progress: { readonly keysLeft: number; readonly bytesLeft: number } | null;
-  /** How long the log is and how much of it is in use, in words. */
+  /** Human-readable summary of the log size. */
   readonly log: string;
 }
 
-/** One page of names: `files` (this node is the owner) and `backUpFiles` (held as another replica). */
+/** One page of object keys. This node owns those in `files` and is another replica of those in `backUpFiles`. */
 export interface FilesPage {
   readonly files: readonly string[];
   readonly backUpFiles: readonly string[];
@@ -98,34 +98,33 @@ export interface MemberView {
   readonly weight: number;
   readonly state: 'joining' | 'member' | 'leaving' | 'lost';
   readonly liveness: Liveness;
-  /** 0 unless it counts as down. */
+  /** 0 unless the member is down. */
   readonly downForMs: number;
-  /** In words, of one that is down: for how long, and when it will be taken out or why not. */
+  /** For a down member, describes its downtime and whether it will be removed automatically. */
   readonly trouble: string | null;
-  /** What it last told of its disk. */
+  /** Last reported disk status. */
   readonly disk: 'ok' | 'nearly full' | 'slow';
   readonly isVoter: boolean;
-  /** Part of the ring this member owns as first of the preference list, and holds in all, 0 to 1. */
+  /** Fractions of the ring (0 to 1) that the member owns and that it replicates. */
   readonly ownedShare: number;
   readonly heldShare: number;
 }
 
-/** What lacks a copy, as far as this node knows. */
+/** Under-replication and pending repairs, as seen by this node. */
 export interface RepairView {
   readonly underReplicatedObjects: number;
-  /** Writes that other replicas missed and are yet to be told of. */
+  /** Missed writes queued for hinted handoff. */
   readonly hintsQueued: number;
-  /** Wall milliseconds of the oldest of them; now when there is none. */
+  /** Unix time of the oldest hint, or the current time if there is none. */
   readonly oldestHintMs: number;
-  /** Registers and bodies that wait to be copied to this node. */
+  /** Registers and bodies waiting to be replicated to this node. */
   readonly keysPending: number;
-  /** Others that this node still has to compare itself with since it was away. */
+  /** Peers with which this node must still run anti-entropy after an outage. */
   readonly comparisonsLeft: number;
-  /** Null: nothing waits. */
+  /** Null if no repair is pending. */
   readonly oldestUnrepairedSeconds: number | null;
-  /** That background copies may take at this node now: less while clients wait longer than usual. */
+  /** Current rate limit for background transfers. Lowered while client latency is elevated. */
   readonly bytesPerSecond: number;
-  /** In words. */
   readonly summary: string;
 }
 
@@ -138,7 +137,7 @@ export interface RingView {
   readonly replicationFactor: number;
   readonly members: readonly MemberView[];
   readonly voters: readonly string[];
-  /** Number of arcs by what their live replicas allow now. */
+  /** Token range counts by availability. */
   readonly arcs: {
     readonly total: number;
     readonly healthy: number;
@@ -153,12 +152,12 @@ export interface RingView {
   };
   readonly repair: RepairView;
   readonly isSafe: boolean;
-  /** In words: whether everything is safe now, and if not, what is missing. */
+  /** Human-readable health summary that explains `isSafe`. */
   readonly safety: string;
-  /** Whether this node may be removed for good now, and how, in words. */
+  /** Whether this node can be removed permanently now. `removal` explains why. */
   readonly isRemovable: boolean;
   readonly removal: string;
-  /** Recoveries by an operator, oldest first. */
+  /** Operator-initiated recoveries, oldest first. */
   readonly recoveries: readonly {
     readonly epoch: number;
     readonly fromEpoch: number;
@@ -166,13 +165,12 @@ export interface RingView {
     readonly by: string;
     readonly lost: readonly string[];
   }[];
-  /** Warnings, for instance that two members tolerate no failure. */
   readonly warnings: readonly string[];
 }
 
 export interface ExplainView {
   readonly name: string;
-  /** SHA-256 of the name, hex. */
+  /** SHA-256 of the object key, in hex. */
   readonly hash: string;
   readonly key: number;
   readonly arc: { readonly from: number; readonly to: number };
@@ -183,7 +181,7 @@ export interface ExplainView {
     readonly nodeId: string;
     readonly reason: string;
     readonly liveness: Liveness;
-    /** What it really holds; null when it didn't answer. */
+    /** What the replica has on disk. Null if it did not reply. */
     readonly holds: {
       readonly version: string | null;
       readonly kind: 'object' | 'tombstone' | 'none';
@@ -192,7 +190,7 @@ export interface ExplainView {
       readonly durable: boolean;
     } | null;
   }[];
-  /** Who becomes owner when the present owner fails. */
+  /** The node that becomes the owner if the current owner fails. */
   readonly nextOwner: string | null;
   readonly repairsPending: number;
 }
@@ -207,51 +205,51 @@ export type RecoverOutcome =
   | { readonly kind: 'recovered'; readonly epoch: number }
   | { readonly kind: 'failed'; readonly code: ErrorCode; readonly detail: string };
 
-/** Wanted of the ring: that a node of this name (`host:port`) joins, or that this member leaves. */
+/** A request to add or remove the node with this name (`host:port`). */
 export interface WantedChange {
   readonly kind: 'add' | 'remove';
   readonly name: string;
 }
 
-/** What a change would do, before it happens. */
+/** The predicted effect of a membership change. */
 export interface ChangePreview {
-  /** Of the node that comes or goes. */
+  /** The node to add or remove. */
   readonly name: string;
-  /** In words: why it isn't possible now; null: it is. */
+  /** Why the change would be rejected. Null if it is allowed. */
   readonly refusal: string | null;
-  /** Parts of the ring that get another node. */
+  /** Number of token ranges that gain a replica. */
   readonly arcs: number;
-  /** Estimated, of all copies together. */
+  /** Estimated total bytes to transfer. */
   readonly bytes: number;
   readonly receivers: readonly { readonly name: string; readonly arcs: number; readonly bytes: number }[];
   readonly seconds: number;
-  /** By which the time was reckoned: that of copies which members made, otherwise assumed. */
+  /** Streaming rate used for `seconds`. A default value unless `isPaceMeasured`. */
   readonly bytesPerSecond: number;
   readonly isPaceMeasured: boolean;
-  /** In words: what is at risk meanwhile and afterwards. */
+  /** Human-readable risks during and after the change. */
   readonly risks: readonly string[];
 }
 
-/** What a member tells of itself. */
+/** Capacity as reported by one member. */
 export interface MemberCapacity {
-  /** Of its volume. */
+  /** Size of the data volume. */
   readonly totalBytes: number;
   readonly freeBytes: number;
-  /** Of the objects that it holds. */
+  /** Total size of the stored objects. */
   readonly bodyBytes: number;
-  /** What is still to be copied to it, or to be handed over by it. */
+  /** Token ranges still to be received. `bytesLeft` covers both incoming and outgoing data. */
   readonly arcsLeft: number;
   readonly bytesLeft: number;
-  /** 0: nobody measured it. */
+  /** Measured streaming rate, or 0 if unknown. */
   readonly copyBytesPerSecond: number;
 }
 
 export interface CapacityView {
-  /** Bytes of all objects over time, copies included, oldest first; of the members that answered. */
+  /** Total object bytes over time, including replicas, oldest first. Covers only the members that replied. */
   readonly history: readonly { readonly atMs: number; readonly bodyBytes: number }[];
-  /** Which member takes no more files first, if all goes on as in the time measured; null: none, as far as is known. */
+  /** The member that will fill up first at its measured growth rate. Null if there is no forecast. */
   readonly firstFull: { readonly name: string; readonly seconds: number; readonly measuredSeconds: number } | null;
-  /** Null: no answer. */
+  /** `capacity` is null if the member did not reply. */
   readonly members: readonly { readonly name: string; readonly capacity: MemberCapacity | null }[];
 }
 
@@ -275,30 +273,29 @@ export const RING_EVENT_KINDS = [
   'repaired',
 ] as const;
 /**
- * layout: a new one is in force. moved: arcs are with their new owners. suspected, then refuted or down; returned: it
- * was down or restarting. repaired: nothing known here lacks a copy any more.
+ * `layout`: a new layout was adopted. `moved`: a rebalance finished. `suspected` is followed by `refuted` or `down`.
+ * `returned`: a down or restarting member is back. `repaired`: no known object is under-replicated.
  */
 export type RingEventKind = (typeof RING_EVENT_KINDS)[number];
 
-/** What happened to the ring, as this node saw it. */
+/** A cluster event, as observed by this node. */
 export interface RingEvent {
-  /** Opaque; later events have later ones. */
+  /** Opaque cursor for `RingEventSource.after`. */
   readonly id: string;
-  /** RFC 3339. */
+  /** RFC 3339 timestamp. */
   readonly at: string;
   readonly kind: RingEventKind;
-  /** The member's name; null: it is about none. */
+  /** Name of the affected member, if any. */
   readonly member: string | null;
   readonly epoch: number;
   readonly count: number | null;
-  /** In words. */
   readonly message: string;
 }
 
 export interface RingEventSource {
-  /** The events kept behind this one; all of them when it is null or not known any more. */
+  /** Returns the buffered events after `lastId`, or all of them if it is null or no longer buffered. */
   after(lastId: string | null): readonly RingEvent[];
-  /** Hears each further one, at once. Returns what ends that. */
+  /** Calls the listener synchronously for each new event. Returns a function that unsubscribes. */
   subscribe(listener: (event: RingEvent) => void): () => void;
 }
 
@@ -309,25 +306,27 @@ export interface NodeService {
   files(cursor: string | null, limit: number): Promise<FilesPage>;
   ring(): RingView;
   explain(name: string): Promise<ExplainView>;
-  /** Whether this node is the name's owner, as seen from here. */
+  /** Whether this node owns the object key, according to its current view. */
   owns(name: string): boolean;
-  /** Resolves once this node is a member and serving, or with the reason why not. `[]` founds a ring of one. */
+  /** Joins a cluster, or bootstraps a single-node cluster if `seeds` is empty. Resolves on success or failure. */
   join(seeds: readonly string[]): Promise<JoinOutcome>;
-  /** How full the members are, as each says itself. */
+  /** Collects the capacity of all members. */
   capacity(): Promise<CapacityView>;
   preview(change: WantedChange): Promise<ChangePreview>;
-  /** A member, this node or another, hands everything over and leaves; one that is down is left out. Not undone. */
+  /** Starts the permanent removal of a member. A live member hands off its data first. */
   remove(name: string): Promise<LeaveOutcome>;
-  /** Starts the hand-over; `view().state` tells the progress; the process ends by itself. */
+  /**
+   * Starts handing off this node's data. `view().state` reports the progress, and the process exits when it is done.
+   */
   leave(): Promise<LeaveOutcome>;
   /**
-   * A layout of the survivors alone, when the voters or an arc's majority are gone for good. Refused without the flag,
-   * with what it would cost.
+   * Forces a layout of only the surviving nodes after a quorum has been lost permanently. Without `acceptDataLoss`,
+   * fails with a description of what would be lost.
    */
   recover(acceptDataLoss: boolean): Promise<RecoverOutcome>;
-  /** ready: joined, layout known, recovered position confirmed, disk ok. */
+  /** OK once the node is a member and its log position is confirmed, including while it is leaving. */
   readiness(): HealthView;
   startup(): HealthView;
-  /** The whole ring as seen here: false while any arc has no live majority. */
+  /** OK if every token range has a quorum, as seen by this node. */
   clusterHealth(): HealthView;
 }

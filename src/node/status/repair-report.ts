@@ -1,7 +1,6 @@
 /**
- * What still lacks a copy, as far as this node knows, for people and for the gauges: objects of arcs with a replica
- * that is away, writes that others missed, registers and comparisons that wait here. A pure function; every node tells
- * its own part, so the sum over all nodes counts an object once for each replica that knows of it.
+ * Summarizes under-replication as seen by this node: objects in token ranges with a down replica, queued hints, and
+ * pending repairs. Each node reports independently, so a cluster-wide sum may count an object once per replica.
  */
 import type { Layout } from '../../common/domain/layout.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -10,13 +9,13 @@ import { arcsWhere } from '../../cluster/ring/held-arcs.ts';
 import type { RepairView } from './node-service.ts';
 
 export interface RepairReportInput {
-  /** Null: in no ring yet. */
+  /** Null if the node has no cluster yet. */
   readonly layout: Layout | null;
   readonly self: NodeId;
   readonly isUp: (nodeId: NodeId) => boolean;
   readonly nowMs: number;
-  /** Live objects held here in the arcs. */
-  readonly objectsIn: (arcs: readonly RingArc[]) => number;
+  /** Counts the live local objects in the given token ranges. */
+  readonly objectsIn: (ranges: readonly RingArc[]) => number;
   readonly hints: {
     readonly count: number;
     readonly oldestAt: number | null;
@@ -24,9 +23,9 @@ export interface RepairReportInput {
     readonly countOf: (nodeId: NodeId) => number;
   };
   readonly keys: { readonly pendingCount: number; readonly oldestMs: number | null };
-  /** Peers that this node has to be compared with after it was away. */
+  /** Peers with which this node must still run anti-entropy after an outage. */
   readonly peersLeft: number;
-  /** That background work may move now. */
+  /** Current rate limit for background transfers. */
   readonly bytesPerSecond: number;
 }
 
@@ -41,14 +40,14 @@ export function repairReport({
   peersLeft,
   bytesPerSecond,
 }: RepairReportInput): RepairView {
-  const away = layout === null ? [] : arcsWhere(layout, ({ all }) => all.includes(self) && !all.every(isUp));
-  const objectsAway = away.length === 0 ? 0 : objectsIn(away);
-  // What a node that is away missed is in `objectsAway` already.
-  const missed = hints
+  const degradedRanges = layout === null ? [] : arcsWhere(layout, ({ all }) => all.includes(self) && !all.every(isUp));
+  const degradedObjects = degradedRanges.length === 0 ? 0 : objectsIn(degradedRanges);
+  // Skip hints for down nodes, whose objects are already counted above.
+  const missedWrites = hints
     .nodes()
     .filter(isUp)
     .reduce((sum, nodeId) => sum + hints.countOf(nodeId), 0);
-  const underReplicatedObjects = objectsAway + missed + keys.pendingCount;
+  const underReplicatedObjects = degradedObjects + missedWrites + keys.pendingCount;
   const hintAgeMs = hints.oldestAt === null ? null : Math.max(0, nowMs - hints.oldestAt);
   const ages = [hintAgeMs, keys.oldestMs].filter((age) => age !== null);
   const oldestUnrepairedSeconds = ages.length === 0 ? null : Math.max(...ages) / 1000;
@@ -60,15 +59,15 @@ export function repairReport({
     comparisonsLeft: peersLeft,
     oldestUnrepairedSeconds,
     bytesPerSecond,
-    summary: inWords(underReplicatedObjects, peersLeft, oldestUnrepairedSeconds),
+    summary: formatSummary(underReplicatedObjects, peersLeft, oldestUnrepairedSeconds),
   };
 }
 
-function inWords(objects: number, peersLeft: number, oldestSeconds: number | null): string {
+function formatSummary(objects: number, peersLeft: number, oldestSeconds: number | null): string {
   const parts: string[] = [];
-  if (objects > 0) parts.push(`${objects} objects known here lack a copy`);
-  if (peersLeft > 0) parts.push(`this node was away and still compares itself with ${peersLeft} others`);
-  if (parts.length === 0) return 'Nothing known here lacks a copy.';
-  const age = oldestSeconds === null ? '' : `; the oldest has waited for ${Math.round(oldestSeconds)} s`;
-  return `Not yet fully replicated: ${parts.join(', ')}${age}.`;
+  if (objects > 0) parts.push(`${objects} objects are under-replicated`);
+  if (peersLeft > 0) parts.push(`anti-entropy with ${peersLeft} peers is pending after an outage`);
+  if (parts.length === 0) return 'No objects are under-replicated.';
+  const age = oldestSeconds === null ? '' : `; the oldest repair has been pending for ${Math.round(oldestSeconds)} s`;
+  return `Repair in progress: ${parts.join(', ')}${age}.`;
 }

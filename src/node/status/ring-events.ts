@@ -1,44 +1,36 @@
-/**
- * What happened to the ring, as this node sees it: the difference between two looks, as events that people and programs
- * can follow. Pure: whoever looks decides how often; what begins and ends between two looks was nothing.
- */
+/** Derives cluster events by comparing two snapshots. A change that reverts between snapshots produces no event. */
 import { assertNever } from '../../common/domain/assert.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { allReplicaSets } from '../../cluster/ring/placement.ts';
 import type { Liveness, RingEventKind } from './node-service.ts';
 
-/** One look. */
 export interface RingLook {
-  /** Null: in no ring. */
+  /** Null if the node has no cluster. */
   readonly layout: Layout | null;
   readonly liveness: ReadonlyMap<NodeId, Liveness>;
-  /** Objects known here to lack a copy, and comparisons that have to tell. */
+  /** Under-replicated objects plus pending anti-entropy rounds. */
   readonly unrepaired: number;
 }
 
 export const NO_LOOK: RingLook = { layout: null, liveness: new Map(), unrepaired: 0 };
 
-/** An event without its id and time. */
+/** An event without its ID and timestamp. */
 export interface RingChange {
   readonly kind: RingEventKind;
-  /** The member's name. */
+  /** Name of the affected member, if any. */
   readonly member: string | null;
   readonly epoch: number;
-  /** Of moved: arcs. Of repaired: objects and comparisons that were missing at the last look. */
+  /** For `moved`, the number of token ranges. For `repaired`, the previous snapshot's `unrepaired` count. */
   readonly count: number | null;
   readonly message: string;
 }
 
 export function ringChanges(before: RingLook, after: RingLook): readonly RingChange[] {
-  return [
-    ...layoutChanges(before.layout, after.layout),
-    ...livenessChanges(before, after),
-    ...repairChanges(before, after),
-  ];
+  return [...diffLayouts(before.layout, after.layout), ...diffLiveness(before, after), ...diffRepair(before, after)];
 }
 
-function layoutChanges(before: Layout | null, after: Layout | null): readonly RingChange[] {
+function diffLayouts(before: Layout | null, after: Layout | null): readonly RingChange[] {
   if (after === null || before === after || (before !== null && before.epoch === after.epoch)) return [];
   const { epoch } = after;
   const changes: RingChange[] = [
@@ -48,26 +40,27 @@ function layoutChanges(before: Layout | null, after: Layout | null): readonly Ri
       epoch,
       count: null,
       message:
-        `Layout ${epoch} is in force: ${after.members.length} ` +
-        `${after.members.length === 1 ? 'member' : 'members'}${after.phase === 'moving' ? ', data is moving' : ''}.`,
+        `Layout ${epoch} adopted: ${after.members.length} ` +
+        (after.members.length === 1 ? 'member' : 'members') +
+        (after.phase === 'moving' ? ', rebalance in progress.' : '.'),
     },
   ];
-  // What was there when this node first saw the ring is no event.
+  // Members of the first observed layout do not produce join events.
   if (before === null) return changes;
-  const inBefore = new Map(before.members.map((member) => [member.nodeId, member]));
-  const inAfter = new Map(after.members.map((member) => [member.nodeId, member]));
+  const membersBefore = new Map(before.members.map((member) => [member.nodeId, member]));
+  const membersAfter = new Map(after.members.map((member) => [member.nodeId, member]));
   for (const { nodeId, name, state } of after.members) {
-    const was = inBefore.get(nodeId)?.state ?? null;
-    if (was === state) continue;
-    if (state === 'member' && (was === null || was === 'joining'))
-      changes.push({ kind: 'joined', member: name, epoch, count: null, message: `${name} has joined the ring.` });
+    const previous = membersBefore.get(nodeId)?.state ?? null;
+    if (previous === state) continue;
+    if (state === 'member' && (previous === null || previous === 'joining'))
+      changes.push({ kind: 'joined', member: name, epoch, count: null, message: `${name} joined the cluster.` });
     if (state === 'joining')
       changes.push({
         kind: 'joining',
         member: name,
         epoch,
         count: null,
-        message: `${name} is joining: its data is being copied to it.`,
+        message: `${name} is joining and receiving data.`,
       });
     if (state === 'leaving')
       changes.push({
@@ -75,58 +68,58 @@ function layoutChanges(before: Layout | null, after: Layout | null): readonly Ri
         member: name,
         epoch,
         count: null,
-        message: `${name} is leaving: its data is being copied to others.`,
+        message: `${name} is leaving and handing off its data.`,
       });
   }
   for (const { nodeId, name } of before.members) {
-    if (!inAfter.has(nodeId))
-      changes.push({ kind: 'left', member: name, epoch, count: null, message: `${name} is no member any more.` });
+    if (!membersAfter.has(nodeId))
+      changes.push({ kind: 'left', member: name, epoch, count: null, message: `${name} left the cluster.` });
   }
-  const arcs =
+  const movedRanges =
     before.phase === 'moving' && after.phase === 'stable'
-      ? allReplicaSets(before).filter(({ old, new: coming }) => old.join() !== coming.join()).length
+      ? allReplicaSets(before).filter(({ old, new: next }) => old.join() !== next.join()).length
       : 0;
-  if (arcs > 0)
+  if (movedRanges > 0)
     changes.push({
       kind: 'moved',
       member: null,
       epoch,
-      count: arcs,
-      message: `${arcs} ${arcs === 1 ? 'arc has' : 'arcs have'} moved to ${arcs === 1 ? 'its' : 'their'} new owners.`,
+      count: movedRanges,
+      message: `Rebalance finished: ${movedRanges} token ${movedRanges === 1 ? 'range' : 'ranges'} moved.`,
     });
   return changes;
 }
 
-function livenessChanges(before: RingLook, after: RingLook): readonly RingChange[] {
+function diffLiveness(before: RingLook, after: RingLook): readonly RingChange[] {
   const epoch = after.layout?.epoch ?? 0;
   return (after.layout?.members ?? []).flatMap(({ nodeId, name }): readonly RingChange[] => {
-    const was = before.liveness.get(nodeId) ?? 'alive';
-    const is = after.liveness.get(nodeId) ?? 'unknown';
-    if (was === is) return [];
+    const previous = before.liveness.get(nodeId) ?? 'alive';
+    const current = after.liveness.get(nodeId) ?? 'unknown';
+    if (previous === current) return [];
     const change = (kind: RingEventKind, message: string): readonly RingChange[] => [
       { kind, member: name, epoch, count: null, message },
     ];
-    switch (is) {
+    switch (current) {
       case 'suspect':
-        return change('suspected', `${name} does not answer.`);
+        return change('suspected', `${name} is not responding.`);
       case 'down':
         return change('down', `${name} is down.`);
       case 'restarting':
-        return change('restarting', `${name} stops for a restart.`);
+        return change('restarting', `${name} is restarting.`);
       case 'alive':
-        if (was === 'unknown') return [];
-        return was === 'suspect'
-          ? change('refuted', `${name} answers again: it was not down.`)
-          : change('returned', `${name} is back.`);
+        if (previous === 'unknown') return [];
+        return previous === 'suspect'
+          ? change('refuted', `${name} is responding again.`)
+          : change('returned', `${name} is back up.`);
       case 'unknown':
         return [];
       default:
-        return assertNever(is);
+        return assertNever(current);
     }
   });
 }
 
-function repairChanges(before: RingLook, after: RingLook): readonly RingChange[] {
+function diffRepair(before: RingLook, after: RingLook): readonly RingChange[] {
   if (before.unrepaired === 0 || after.unrepaired > 0) return [];
   return [
     {
@@ -134,7 +127,7 @@ function repairChanges(before: RingLook, after: RingLook): readonly RingChange[]
       member: null,
       epoch: after.layout?.epoch ?? 0,
       count: before.unrepaired,
-      message: 'Nothing known here lacks a copy any more.',
+      message: 'Repair finished: no objects are under-replicated.',
     },
   ];
 }

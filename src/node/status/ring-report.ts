@@ -1,6 +1,6 @@
 /**
- * The ring as seen from one node, for people: members, shares, what each arc's live replicas allow, what still moves,
- * and in words whether everything is safe now. A pure function of the layout, liveness and the repair's progress.
+ * Builds the cluster status as seen by one node: members, ownership, token range availability, rebalance progress and a
+ * health summary. In the public field names, `arcs` means token ranges.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
@@ -19,7 +19,7 @@ export interface RingReportInput {
   readonly down: DownMembers;
   readonly fork: Fork | null;
   readonly overload: Overload;
-  /** What is wrong with this node's own disk; null: nothing. */
+  /** Description of a problem with the local disk, or null. */
   readonly storageTrouble: string | null;
   readonly moves: RingView['moves'];
   readonly repair: RepairView;
@@ -39,10 +39,10 @@ export function ringReport({
   moves,
   repair,
 }: RingReportInput): RingView {
-  if (layout === null) return noRing(keyBits, moves, repair);
+  if (layout === null) return buildEmptyReport(keyBits, moves, repair);
   const isUp = (nodeId: NodeId): boolean => isLive(liveness(nodeId));
-  const arcs = arcHealth(layout, isUp);
-  const { isSafe, safety } = summarizeHealth(layout, arcs, isUp, repair);
+  const ranges = countRangesByHealth(layout, isUp);
+  const { isSafe, safety } = summarizeHealth(layout, ranges, isUp, repair);
   const { isRemovable, removal } = removalInWords(layout, self, isUp, repair.underReplicatedObjects);
   return {
     clusterId: layout.clusterId,
@@ -51,9 +51,9 @@ export function ringReport({
     M: layout.keyBits,
     replicas: layout.replicas,
     replicationFactor: effectiveReplicas(layout),
-    members: memberViews({ layout, liveness, down: downMembers, overload }),
+    members: buildMemberViews({ layout, liveness, down: downMembers, overload }),
     voters: layout.members.filter((m) => layout.voters.includes(m.nodeId)).map((m) => m.name),
-    arcs,
+    arcs: ranges,
     moves,
     repair,
     isSafe,
@@ -64,7 +64,7 @@ export function ringReport({
     warnings: [
       ...warnings(layout, isUp),
       ...recoveryWarnings(layout, fork),
-      ...overloadWarnings(layout, overload),
+      ...listOverloadWarnings(layout, overload),
       ...(storageTrouble === null
         ? []
         : [`${layout.members.find(({ nodeId }) => nodeId === self)?.name ?? 'This node'}: ${storageTrouble}`]),
@@ -72,7 +72,7 @@ export function ringReport({
   };
 }
 
-function noRing(keyBits: number, moves: RingView['moves'], repair: RepairView): RingView {
+function buildEmptyReport(keyBits: number, moves: RingView['moves'], repair: RepairView): RingView {
   return {
     clusterId: null,
     epoch: 0,
@@ -86,15 +86,15 @@ function noRing(keyBits: number, moves: RingView['moves'], repair: RepairView): 
     moves,
     repair,
     isSafe: false,
-    safety: 'This node is in no ring yet.',
+    safety: 'Unavailable: this node has not joined a cluster yet.',
     isRemovable: true,
-    removal: 'Yes: this node is in no ring.',
+    removal: 'Yes: this node is not a member.',
     recoveries: [],
     warnings: [],
   };
 }
 
-function memberViews({
+function buildMemberViews({
   layout,
   liveness,
   down,
@@ -123,18 +123,21 @@ function memberViews({
   });
 }
 
-/** Whether a node in that state counts as up for placement decisions. */
+/** Whether a node with this liveness counts as up for placement decisions. */
 export function isLive(liveness: Liveness): boolean {
   return liveness === 'alive' || liveness === 'restarting';
 }
 
-/** healthy: all replicas are up. degraded: a majority of each active set is. unavailable: no majority. */
+/**
+ * A token range is healthy if all replicas are up, degraded if each replica set has a quorum, and otherwise
+ * unavailable.
+ */
 export function healthOfArc(sets: ReplicaSets, isUp: (nodeId: NodeId) => boolean): ArcHealth {
   if (sets.all.every(isUp)) return 'healthy';
   return hasMajority(sets.old, isUp) && hasMajority(sets.new, isUp) ? 'degraded' : 'unavailable';
 }
 
-function arcHealth(layout: Layout, isUp: (nodeId: NodeId) => boolean): RingView['arcs'] {
+function countRangesByHealth(layout: Layout, isUp: (nodeId: NodeId) => boolean): RingView['arcs'] {
   const count = { total: 0, healthy: 0, degraded: 0, unavailable: 0 };
   for (const sets of allReplicaSets(layout)) {
     count.total += 1;
@@ -186,38 +189,37 @@ function formatLiveReplicas(layout: Layout, isUp: (nodeId: NodeId) => boolean): 
 }
 
 function warnings(layout: Layout, isUp: (nodeId: NodeId) => boolean): string[] {
-  const found: string[] = [];
-  const copies = effectiveReplicas(layout);
-  if (copies === 1) found.push('One member holds the only copy of everything: add two nodes.');
-  if (copies === 2)
-    found.push(
-      'Two copies: a majority is both, so one failure makes keys unavailable (never wrong) until it returns. Add ' +
-        'a node.',
+  const messages: string[] = [];
+  const replicas = effectiveReplicas(layout);
+  if (replicas === 1) messages.push('All data has only one replica. Add two nodes.');
+  if (replicas === 2)
+    messages.push(
+      'With two replicas, a quorum needs both, so one node failure makes its data unavailable. Add a node.',
     );
-  if (layout.replicas % 2 === 0 && copies === layout.replicas && copies > 2)
-    found.push('An even replication factor tolerates no more failures than the odd one below it.');
+  if (layout.replicas % 2 === 0 && replicas === layout.replicas && replicas > 2)
+    messages.push('An even replication factor tolerates no more failures than the next lower odd one.');
   if (!hasMajority(layout.voters, isUp))
-    found.push(
-      'No majority of the layout voters is up: nodes can neither join nor leave until one returns. If that never ' +
-        'happens: docs/operations/recovery.md.',
+    messages.push(
+      'The layout voters have no quorum, so nodes cannot join or leave. If the down voters are permanently ' +
+        'lost, see docs/operations/recovery.md.',
     );
-  return found;
+  return messages;
 }
 
-function overloadWarnings(layout: Layout, overload: Overload): string[] {
-  const found: string[] = [];
-  const namesOf = (nodes: ReadonlySet<NodeId>): string =>
+function listOverloadWarnings(layout: Layout, overload: Overload): string[] {
+  const messages: string[] = [];
+  const formatNames = (nodes: ReadonlySet<NodeId>): string =>
     layout.members
       .filter(({ nodeId }) => nodes.has(nodeId))
       .map(({ name }) => name)
       .join(', ');
-  const full = namesOf(overload.full);
-  const slow = namesOf(overload.slow);
+  const full = formatNames(overload.full);
+  const slow = formatNames(overload.slow);
   if (full !== '')
-    found.push(
-      `Nearly full: ${full}. Clients' files are refused where too many replicas are; reads and deletes go on. ` +
-        'Enlarge the volumes or add a node.',
+    messages.push(
+      `Nearly full: ${full}. Writes are rejected if too many of their replicas are full; reads and deletes ` +
+        'still work. Expand the volumes or add a node.',
     );
-  if (slow !== '') found.push(`Slow disks: ${slow}. They are read from last; look at their volumes.`);
-  return found;
+  if (slow !== '') messages.push(`Slow disks: ${slow}. Reads prefer other replicas. Check these volumes.`);
+  return messages;
 }

@@ -1,7 +1,4 @@
-/**
- * What a person asks first, as gauges: which ring this is, whether everything is safe, whether this node may be removed
- * now, and how long a move still takes. The answers are those of GET /v1/ring; this only shows them.
- */
+/** Exports the summary fields of GET /v1/ring as gauges: identity, health, removability and rebalance progress. */
 import type { Meter } from '../../common/ports/meter.ts';
 import type { RingView } from './node-service.ts';
 
@@ -10,41 +7,41 @@ export interface RingIdentity {
   readonly ring: RingView;
 }
 
-/** `source`: null before the node is assembled. */
+/** @param source - Returns null until the node is assembled. */
 export function registerRingVerdictMetrics(meter: Meter, source: () => RingIdentity | null): void {
   const info = meter.gauge({
     name: 'dht_node_info',
-    help: 'Always 1 once the node has a ring; identifies node and ring. Absent before.',
+    help: 'Always 1. The labels identify the node and its cluster. Absent until the node has joined one.',
     labelNames: ['cluster_id', 'node_id', 'zone'],
   });
   const safe = meter.gauge({
     name: 'dht_ring_safe',
-    help: '1 when every object has all its copies, more than one, and every replica is up, as far as this node knows.',
+    help: '1 if all replicas are up and every object is fully replicated on at least two nodes, as seen by this node.',
   });
   const removable = meter.gauge({
     name: 'dht_node_safe_to_remove',
-    help: '1 when this node may be removed for good now, by leaving.',
+    help: '1 if this node can safely leave the cluster now.',
   });
-  const arcs = meter.gauge({
+  const pendingRanges = meter.gauge({
     name: 'dht_rebalance_pending_arcs',
-    help: 'Arcs of the ring that this node still has to catch up.',
+    help: 'Token ranges that this node has yet to receive.',
   });
   const bytes = meter.gauge({
     name: 'dht_rebalance_pending_bytes',
-    help: 'Bytes of bodies still to move here or from here, estimated from what has moved so far.',
+    help: 'Estimated bytes still to be transferred to or from this node.',
   });
   const seconds = meter.gauge({
     name: 'dht_rebalance_remaining_seconds',
-    help: 'Estimated time until this node has caught up; 0 when nothing is left, NaN while nobody knows.',
+    help: 'Estimated time until this node has caught up; 0 if nothing is pending, NaN if there is no estimate yet.',
   });
-  let shown: Readonly<Record<string, string>> | null = null;
+  let previousLabels: Readonly<Record<string, string>> | null = null;
   meter.onScrape(() => {
-    const now = source();
-    if (now === null) return;
-    const { nodeId, ring } = now;
+    const status = source();
+    if (status === null) return;
+    const { nodeId, ring } = status;
     safe.set(ring.isSafe ? 1 : 0);
     removable.set(ring.isRemovable ? 1 : 0);
-    arcs.set(ring.moves.arcs);
+    pendingRanges.set(ring.moves.arcs);
     bytes.set(ring.moves.bytesLeft);
     seconds.set(ring.moves.arcs === 0 ? 0 : (ring.moves.estimatedSeconds ?? Number.NaN));
     if (ring.clusterId === null) return;
@@ -53,9 +50,10 @@ export function registerRingVerdictMetrics(meter: Meter, source: () => RingIdent
       node_id: nodeId,
       zone: ring.members.find((member) => member.nodeId === nodeId)?.zone ?? '',
     };
-    // Only a node that was given a new identity changes them.
-    if (shown !== null && Object.entries(labels).some(([name, value]) => shown?.[name] !== value)) info.set(0, shown);
+    // The labels change only if the node gets a new identity.
+    if (previousLabels !== null && Object.entries(labels).some(([name, value]) => previousLabels?.[name] !== value))
+      info.set(0, previousLabels);
     info.set(1, labels);
-    shown = labels;
+    previousLabels = labels;
   });
 }

@@ -1,33 +1,29 @@
-/**
- * The node's disk, and the memory of its index, in words that a person understands: how full, what is still taken, and
- * what to do.
- */
+/** Builds the storage status of a node, with a description and remedy for each disk or index memory problem. */
 import type { SpaceLevel } from '../../common/domain/space-level.ts';
 import type { IndexMemory } from '../../storage/index/index-budget.ts';
 import { scarcityText, type SpaceView } from '../../storage/volume/space-guard.ts';
 import type { StorageView } from './node-service.ts';
 
-const STATES: Readonly<Record<SpaceLevel, string>> = {
+const LEVEL_MESSAGES: Readonly<Record<SpaceLevel, string>> = {
   ample: '',
-  low: 'The volume gets full',
+  low: 'The volume is low on space',
   full:
-    "The volume is nearly full, and clients' files are refused (507) where too many replicas are; reads and " +
-    'deletes go on',
-  'read-only': 'The volume is full, and no file is taken; reads and deletes go on',
+    'The volume is nearly full (writes fail with 507 if too many of their replicas are full; reads and deletes ' +
+    'still work)',
+  'read-only': 'The volume is full (writes are rejected; reads and deletes still work)',
 };
-const REMEDY = {
-  bytes: 'Enlarge it, add a node, or delete files.',
-  inodes: 'Delete large files, add a node, or give it a file system with more inodes.',
+const REMEDIES = {
+  bytes: 'Expand the volume, add a node, or delete objects.',
+  inodes: 'Delete large objects, add a node, or use a filesystem with more inodes.',
 } as const;
-const SLOW = 'The disk takes more than a second for a write: other nodes are read from first; look at the volume.';
-const STALLED =
-  'The volume has no room even for the log: nothing is stored, reads go on. Enlarge it or remove what else is on ' +
-  'it; this node goes on by itself.';
+const SLOW_MESSAGE = 'Disk writes are taking more than a second, so reads prefer other replicas. Check the volume.';
+const STALLED_MESSAGE =
+  'The volume is out of space even for the log. Only reads work. Expand the volume or delete unrelated files ' +
+  'from it; the node then resumes automatically.';
 
-const INDEX_FULL =
-  'The index of names has little memory left, and new names are refused (507) where too many replicas are so ' +
-  'full; reading, replacing and deleting go on. Give the node more memory (--index-memory), add a node, or ' +
-  'delete files.';
+const INDEX_FULL_MESSAGE =
+  'The key index is nearly out of memory. Writes to new keys fail with 507 if too many of their replicas are ' +
+  'affected; reads, overwrites and deletes still work. Raise --index-memory, add a node, or delete objects.';
 
 export function storageView(
   space: SpaceView,
@@ -38,18 +34,15 @@ export function storageView(
   const { totalBytes, freeBytes, totalInodes, freeInodes, level, scarce, isStalled, ballastBytes, refusal } = space;
   const problems = [
     ...(isStalled
-      ? [STALLED]
+      ? [STALLED_MESSAGE]
       : level === 'ample'
         ? []
-        : [`${STATES[level]}: ${scarcityText(space)}. ${REMEDY[scarce]}`]),
-    ...(refusal === null ? [] : [`A write found no room lately: ${refusal}.`]),
-    ...(index.isFull ? [INDEX_FULL] : []),
-    ...(isSlow ? [SLOW] : []),
+        : [`${LEVEL_MESSAGES[level]}: ${scarcityText(space)}. ${REMEDIES[scarce]}`]),
+    ...(refusal === null ? [] : [`A recent write ran out of space: ${refusal}.`]),
+    ...(index.isFull ? [INDEX_FULL_MESSAGE] : []),
+    ...(isSlow ? [SLOW_MESSAGE] : []),
     ...(scrub.unhealed > 0
-      ? [
-          `${scrub.unhealed} objects have corrupt bytes here and are repaired from other replicas: look at ` +
-            'the volume.',
-        ]
+      ? [`${scrub.unhealed} corrupt objects are being repaired from other replicas. Check the volume.`]
       : []),
   ];
   return {

@@ -1,9 +1,6 @@
 /**
- * Time at risk: seconds during which something that this node holds had fewer copies than it should, as far as it knew:
- * a member with which it shares an arc was not up, or objects were known to lack a copy.
- *
- * Cost: a pass over the nodes that share an arc with this one at each look; who they are is kept as long as the layout
- * is.
+ * Measures how long this node's data has been under-replicated: either a node that shares a token range with it was
+ * down, or some objects were awaiting repair. The set of such nodes is cached per layout.
  */
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -15,41 +12,39 @@ export interface RiskLook {
   readonly self: NodeId;
   readonly layout: Layout | null;
   readonly isUp: (nodeId: NodeId) => boolean;
-  /** Objects known to lack a copy. */
   readonly underReplicatedObjects: number;
 }
 
 export class TimeAtRisk {
   readonly #seconds: Counter;
-  #lookedAt: MonotonicMs | null = null;
-  #wasBelow = false;
-  #shared: { readonly layout: Layout; readonly with: readonly NodeId[] } | null = null;
+  #sampledAt: MonotonicMs | null = null;
+  #wasUnderReplicated = false;
+  #cache: { readonly layout: Layout; readonly peers: readonly NodeId[] } | null = null;
 
   constructor(meter: Meter) {
     this.#seconds = meter.counter({
       name: 'dht_time_below_replication_factor_seconds_total',
-      help:
-        'Seconds during which something that this node holds had fewer live copies than it should, as far as it ' +
-        'knew.',
+      help: 'Time during which data on this node had fewer live replicas than the replication factor.',
     });
   }
 
-  /** To be called regularly: the time since the last look counts as what that look saw. */
+  /** Call periodically. The time since the previous sample is attributed to the state at that sample. */
   look({ self, layout, isUp, underReplicatedObjects }: RiskLook, now: MonotonicMs): void {
-    if (this.#wasBelow && this.#lookedAt !== null) this.#seconds.add(elapsedMs(this.#lookedAt, now) / 1000);
-    this.#lookedAt = now;
-    this.#wasBelow = layout !== null && (underReplicatedObjects > 0 || !this.#sharers(layout, self).every(isUp));
+    if (this.#wasUnderReplicated && this.#sampledAt !== null) this.#seconds.add(elapsedMs(this.#sampledAt, now) / 1000);
+    this.#sampledAt = now;
+    this.#wasUnderReplicated =
+      layout !== null && (underReplicatedObjects > 0 || !this.#getReplicaPeers(layout, self).every(isUp));
   }
 
-  #sharers(layout: Layout, self: NodeId): readonly NodeId[] {
-    if (this.#shared?.layout !== layout) {
-      const sharers = new Set(
+  #getReplicaPeers(layout: Layout, self: NodeId): readonly NodeId[] {
+    if (this.#cache?.layout !== layout) {
+      const replicas = new Set(
         allReplicaSets(layout)
           .filter(({ all }) => all.includes(self))
           .flatMap(({ all }) => all),
       );
-      this.#shared = { layout, with: [...sharers].filter((nodeId) => nodeId !== self) };
+      this.#cache = { layout, peers: [...replicas].filter((nodeId) => nodeId !== self) };
     }
-    return this.#shared.with;
+    return this.#cache.peers;
   }
 }

@@ -1,9 +1,8 @@
 /**
- * A dialled connection: sends requests, many at a time, and matches the replies by number.
+ * An outbound connection. Multiplexes requests and matches replies by request ID.
  *
- *   dialling --stream--> greeting --HELLO accepted--> ready --any close--> closed
- *
- * Every call that was sent ends: by its reply, by its deadline, or with the connection.
+ * It moves from dialing through the HELLO handshake to ready, and finally to closed. Every call that was sent settles:
+ * on its reply, at its deadline, or when the connection closes.
  */
 import { DhtError } from '../../common/domain/error-catalogue.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
@@ -30,11 +29,11 @@ export interface ClientConnectionDeps {
 
 export interface ClientConnectionEvents {
   onReady(connection: ClientConnection): void;
-  /** It is no longer blocked. */
+  /** The connection is writable again. */
   onDrain(connection: ClientConnection): void;
-  /** Once; `wasReady` false: it never came to anything. */
+  /** Called once. `wasReady` is false if the handshake never completed. */
   onClosed(connection: ClientConnection, reason: CloseReason, wasReady: boolean): void;
-  /** Once, last: nothing of it is left. */
+  /** Called once, last, when the underlying stream has been released. */
   onGone(connection: ClientConnection): void;
 }
 
@@ -46,11 +45,11 @@ export class ClientConnection {
   #frames: FrameStream | null = null;
   #isClosed = false;
   #wasReady = false;
-  #greetingTimer: Timer | null = null;
+  #handshakeTimer: Timer | null = null;
   #calls = new SlotMap<PendingCall>();
   #lastUsedAt: MonotonicMs;
-  /** Since when answers are owed and no byte came; null: nothing is owed. */
-  #silentSince: MonotonicMs | null = null;
+  /** Start of the current wait for a reply. Null if no reply is outstanding. */
+  #awaitingReplySince: MonotonicMs | null = null;
 
   constructor(deps: ClientConnectionDeps, options: PeerOptions, channel: Channel, events: ClientConnectionEvents) {
     this.#deps = deps;
@@ -64,26 +63,26 @@ export class ClientConnection {
     return this.#frames !== null && this.#frames.isReady;
   }
 
-  /** Calls in flight. */
+  /** Number of calls in flight. */
   get load(): number {
     return this.#calls.size;
   }
 
-  /** The stream has taken as much as it wants; `onDrain` follows. */
+  /** Whether the stream is applying backpressure. `onDrain` fires when it stops. */
   get isBlocked(): boolean {
     return this.#frames?.isBlocked === true;
   }
 
-  /** More calls would rather go elsewhere. */
+  /** Whether new calls should prefer another connection. */
   get isBusy(): boolean {
     return this.isBlocked || this.#calls.size >= this.#options.spreadCallsMin;
   }
 
-  /** Starts dialling; called once. */
+  /** Starts connecting. Call once. */
   dial(address: NodeAddress): void {
     const { network, clock } = this.#deps;
     const { dialTimeoutMs } = this.#options;
-    this.#greetingTimer = clock.after(dialTimeoutMs, () => {
+    this.#handshakeTimer = clock.after(dialTimeoutMs, () => {
       if (this.#frames !== null) this.#deps.meters.handshakeFailures.add('timeout', 1);
       this.close({ kind: 'timeout', code: null, detail: `no HELLO within ${dialTimeoutMs} ms` });
     });
@@ -103,22 +102,22 @@ export class ClientConnection {
         const { local, meters } = this.#deps;
         this.#frames = new FrameStream(
           { stream, local, clock, meters },
-          { side: 'dialled', channel: this.channel },
+          { side: 'outbound', channel: this.channel },
           {
             onReady: () => {
-              this.#greetingTimer?.cancel();
+              this.#handshakeTimer?.cancel();
               this.#wasReady = true;
               this.#lastUsedAt = clock.monotonicNow();
               this.#events.onReady(this);
             },
             onFrame: (frame) => {
-              this.#take(frame);
+              this.#handleFrame(frame);
             },
             onDrain: () => {
               this.#events.onDrain(this);
             },
             onClosed: (reason) => {
-              this.#closed(reason);
+              this.#handleClose(reason);
             },
             onGone: () => {
               this.#events.onGone(this);
@@ -129,16 +128,16 @@ export class ClientConnection {
       },
       (error: unknown) => {
         const detail = error instanceof Error ? error.message : String(error);
-        const isSecretWrong = error instanceof DhtError && error.code === 'DHT_ERR_PEER_UNAUTHENTICATED';
-        if (isSecretWrong) this.#deps.meters.handshakeFailures.add('auth', 1);
-        this.#deps.meters.connectionFailures.add(dialFailure(error, isSecretWrong), 1);
-        this.#closed({ kind: 'network', code: isSecretWrong ? 'DHT_ERR_PEER_UNAUTHENTICATED' : null, detail });
+        const isAuthFailure = error instanceof DhtError && error.code === 'DHT_ERR_PEER_UNAUTHENTICATED';
+        if (isAuthFailure) this.#deps.meters.handshakeFailures.add('auth', 1);
+        this.#deps.meters.connectionFailures.add(classifyDialError(error, isAuthFailure), 1);
+        this.#handleClose({ kind: 'network', code: isAuthFailure ? 'DHT_ERR_PEER_UNAUTHENTICATED' : null, detail });
         this.#events.onGone(this);
       },
     );
   }
 
-  /** Sends the call or settles it; only while ready. */
+  /** Sends the call, or settles it with a failure if it cannot be sent. */
   send(call: PendingCall): void {
     const frames = this.#frames;
     const { clock, deadlines } = this.#deps;
@@ -147,11 +146,14 @@ export class ClientConnection {
       return;
     }
     if (call.nodeId !== null && frames.peer !== null && call.nodeId !== frames.peer.nodeId) {
-      deadlines.settle(call, { kind: 'wrong-node', detail: `${frames.peer.advertise} is ${frames.peer.nodeId}` });
+      deadlines.settle(call, {
+        kind: 'wrong-node',
+        detail: `the node at ${frames.peer.advertise} has ID ${frames.peer.nodeId}`,
+      });
       return;
     }
     if (frames.queuedBytes > this.#options.queuedBytesMax) {
-      deadlines.fail(call, 'too many bytes wait to be sent');
+      deadlines.fail(call, 'the send queue is full');
       return;
     }
     const id = this.#calls.add(call);
@@ -162,15 +164,15 @@ export class ClientConnection {
       return;
     }
     this.#lastUsedAt = clock.monotonicNow();
-    this.#silentSince ??= this.#lastUsedAt;
+    this.#awaitingReplySince ??= this.#lastUsedAt;
     call.state = 'sent';
     call.release = (isExpired) => {
       this.#calls.delete(id);
-      if (isExpired) this.#closeIfSilent();
+      if (isExpired) this.#closeIfUnresponsive();
     };
   }
 
-  /** Closes when it is idle or stalled. To be called regularly. */
+  /** Closes the connection if it is idle or stalled. Call periodically. */
   sweep(now: MonotonicMs): void {
     const frames = this.#frames;
     if (frames === null || !frames.isReady) return;
@@ -178,33 +180,37 @@ export class ClientConnection {
       this.close({ kind: 'ended', code: null, detail: 'idle' });
     } else if (frames.isStalled(now, this.#options.stallMs)) {
       this.#deps.meters.connectionFailures.add('stalled', 1);
-      this.close({ kind: 'timeout', code: null, detail: 'the peer takes no bytes' });
+      this.close({ kind: 'timeout', code: null, detail: 'the peer stopped reading' });
     }
   }
 
   close(reason: CloseReason): void {
     if (this.#frames !== null) this.#frames.close(reason);
-    else this.#closed(reason);
+    else this.#handleClose(reason);
   }
 
-  #closeIfSilent(): void {
+  #closeIfUnresponsive(): void {
     const { clock, meters } = this.#deps;
-    if (this.#silentSince === null || elapsedMs(this.#silentSince, clock.monotonicNow()) < this.#options.silenceMs)
+    if (
+      this.#awaitingReplySince === null ||
+      elapsedMs(this.#awaitingReplySince, clock.monotonicNow()) < this.#options.silenceMs
+    )
       return;
     meters.connectionFailures.add('timeout', 1);
-    this.close({ kind: 'timeout', code: null, detail: 'the peer is silent' });
+    this.close({ kind: 'timeout', code: null, detail: 'the peer is not responding' });
   }
 
-  #take(frame: Frame): void {
+  #handleFrame(frame: Frame): void {
     const { clock, deadlines, meters } = this.#deps;
     const call = this.#calls.get(frame.reqId);
     if (call === undefined) {
-      if (frame.reqId > this.#calls.last) this.#breach(`a reply to request ${frame.reqId}, which was never sent`);
+      if (frame.reqId > this.#calls.last)
+        this.#closeWithProtocolError(`received a reply to unknown request ${frame.reqId}`);
       else meters.drops.add('late_reply', 1);
       return;
     }
     this.#calls.delete(frame.reqId);
-    this.#silentSince = this.#calls.size === 0 ? null : clock.monotonicNow();
+    this.#awaitingReplySince = this.#calls.size === 0 ? null : clock.monotonicNow();
     const outcome = decodeMessage(frame);
     if (outcome.kind === 'malformed') {
       meters.drops.add('malformed', 1);
@@ -213,27 +219,27 @@ export class ClientConnection {
       const from = this.#frames?.peer?.nodeId;
       if (from !== undefined) deadlines.settle(call, { kind: 'reply', from, reply: outcome.message });
     } else {
-      deadlines.fail(call, `${outcome.message.kind} is no reply to ${call.request.kind}`);
-      this.#breach(`${outcome.message.kind} came as the reply to ${call.request.kind}`);
+      deadlines.fail(call, `invalid reply ${outcome.message.kind} to request ${call.request.kind}`);
+      this.#closeWithProtocolError(`invalid reply ${outcome.message.kind} to request ${call.request.kind}`);
     }
   }
 
-  #breach(detail: string): void {
+  #closeWithProtocolError(detail: string): void {
     this.close({ kind: 'protocol', code: 'DHT_ERR_PEER_PROTOCOL', detail });
   }
 
-  #closed(reason: CloseReason): void {
+  #handleClose(reason: CloseReason): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
-    this.#greetingTimer?.cancel();
-    if (this.#frames !== null) this.#count(reason);
+    this.#handshakeTimer?.cancel();
+    if (this.#frames !== null) this.#recordFailure(reason);
     const calls = this.#calls.values();
     this.#calls = new SlotMap();
     this.#events.onClosed(this, reason, this.#wasReady);
     for (const call of calls) this.#deps.deadlines.fail(call, reason.detail);
   }
 
-  #count(reason: CloseReason): void {
+  #recordFailure(reason: CloseReason): void {
     const { meters } = this.#deps;
     if (reason.kind === 'network') meters.connectionFailures.add('reset', 1);
     if (reason.kind === 'protocol') meters.connectionFailures.add('protocol', 1);
@@ -241,8 +247,8 @@ export class ClientConnection {
   }
 }
 
-function dialFailure(error: unknown, isSecretWrong: boolean): ConnectionFailure {
-  if (isSecretWrong) return 'tls';
+function classifyDialError(error: unknown, isAuthFailure: boolean): ConnectionFailure {
+  if (isAuthFailure) return 'tls';
   switch (error instanceof Error && 'code' in error ? error.code : '') {
     case 'ENOTFOUND':
     case 'EAI_AGAIN':

@@ -1,6 +1,6 @@
 /**
- * The connections of one purpose to one address, and the calls that wait for them in the order in which they came. A
- * pool of one connection keeps the order of its calls, which is what the messages of a large body need.
+ * The connections of one channel to one address, with a FIFO queue of waiting calls. A single-connection pool preserves
+ * call order, which the chunks of a large body rely on.
  */
 import { crc32 } from 'node:zlib';
 import { channelOf, laneOf, type Channel, type PeerRequest } from '../protocol/message.ts';
@@ -17,7 +17,7 @@ export interface ConnectionPool {
 
 export type PoolsByChannel = Readonly<Record<Channel, readonly [ConnectionPool, ...ConnectionPool[]]>>;
 
-/** Control has one connection, data one pool of several, bodies several pools of one. */
+/** Creates one control connection, one multi-connection data pool, and several single-connection body pools. */
 export function connectionPools({ dataConnectionsMax, bodyConnectionsMax }: PeerOptions): PoolsByChannel {
   const pool = (channel: Channel, connectionsMax: number): ConnectionPool => ({
     channel,
@@ -32,24 +32,29 @@ export function connectionPools({ dataConnectionsMax, bodyConnectionsMax }: Peer
   };
 }
 
-/** Where the request goes: fixed by its lane, else where the fewest calls are, rather where a connection is open. */
+/**
+ * Selects the pool for a request by hashing its lane. Without a lane, selects the least loaded pool, preferring one
+ * with an open connection.
+ */
 export function poolFor(request: PeerRequest, pools: PoolsByChannel, mayDial: boolean): ConnectionPool {
   const candidates = pools[channelOf(request.kind)];
   if (candidates.length === 1) return candidates[0];
   const lane = laneOf(request);
-  const fixed = lane === null ? undefined : candidates[crc32(lane) % candidates.length];
-  if (fixed !== undefined) return fixed;
+  const lanePool = lane === null ? undefined : candidates[crc32(lane) % candidates.length];
+  if (lanePool !== undefined) return lanePool;
   let best: ConnectionPool | null = null;
   for (const pool of candidates) {
     const isOpen = pool.connections.size > 0;
     if (!isOpen && !mayDial) continue;
-    const lead = best === null ? 1 : callsOf(best) - callsOf(pool);
-    if (lead > 0 || (lead === 0 && isOpen && best?.connections.size === 0)) best = pool;
+    const loadDifference = best === null ? 1 : countCalls(best) - countCalls(pool);
+    if (loadDifference > 0 || (loadDifference === 0 && isOpen && best?.connections.size === 0)) best = pool;
   }
   return best ?? candidates[0];
 }
 
-/** The ready connection with the fewest calls in flight, rather one that isn't busy; null: none is ready. */
+/**
+ * Returns the ready connection with the fewest calls in flight, preferring one that is not busy. Null if none is ready.
+ */
 export function leastLoaded(pool: ConnectionPool): ClientConnection | null {
   let best: ClientConnection | null = null;
   for (const connection of pool.connections) {
@@ -60,7 +65,7 @@ export function leastLoaded(pool: ConnectionPool): ClientConnection | null {
   return best;
 }
 
-function callsOf(pool: ConnectionPool): number {
+function countCalls(pool: ConnectionPool): number {
   let calls = pool.waiting.size;
   for (const { load } of pool.connections) calls += load;
   return calls;

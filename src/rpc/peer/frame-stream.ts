@@ -1,15 +1,15 @@
 /**
- * A byte stream as a stream of frames between two nodes that know each other: HELLO both ways, then messages. Both the
- * dialler's and the listener's connection are made of it.
+ * Framing and the HELLO handshake on top of a byte stream, for both inbound and outbound connections.
  *
- *   dialled:  greeting --their HELLO--> ready        accepted: greeting --their HELLO, own HELLO sent--> ready
- *   any:      --bad bytes, refusal, end, error, close()--> closed --the stream is gone--> gone
+ * The stream is `handshaking` until the peer's HELLO is accepted, then `ready`. A protocol error, a rejection, end of
+ * stream or `close()` makes it `closed`. It is `released` once the underlying byte stream has closed.
  *
- * A node that got its cluster says HELLO again before its next frame; the receiver judges again, so a connection made
- * while a node was empty doesn't outlive the discovery that the two belong to different rings.
+ * A node that joins a cluster sends HELLO again before its next frame, and the receiver validates it again. A
+ * connection opened by an empty node is therefore closed if the two nodes end up in different clusters.
  *
- * Invariants: no frame is handed on before HELLO was accepted (I23); after `closed` nothing is handed on. Whatever
- * comes in, the worst that happens is that this connection closes.
+ * Invariants: no frame is delivered before HELLO is accepted (I23) or after the stream is closed. Malformed input can
+ * at worst close this connection.
+ *
  * Source: protocol#hello.
  */
 import type { ErrorCode } from '../../common/domain/error-catalogue.ts';
@@ -37,15 +37,15 @@ import type { PeerMeters } from './peer-meters.ts';
 import { STALL_BYTES_MIN } from './peer-options.ts';
 
 export type CloseKind =
-  /** The other side or the network ended it. */
+  /** Closed by the peer or by a network error. */
   | 'network'
-  /** One of the two refused the other's HELLO. */
-  | 'refused'
-  /** The other side broke the protocol. */
+  /** One side rejected the other's HELLO. */
+  | 'rejected'
+  /** The peer violated the protocol. */
   | 'protocol'
-  /** HELLO didn't come, or nothing moved for too long. */
+  /** The handshake timed out or the connection stalled. */
   | 'timeout'
-  /** This node has no more use for it. */
+  /** Closed locally because it is no longer needed. */
   | 'ended';
 
 export interface CloseReason {
@@ -57,11 +57,11 @@ export interface CloseReason {
 export interface FrameStreamEvents {
   onReady(): void;
   onFrame(frame: Frame): void;
-  /** The write side has room again. */
+  /** The stream is writable again. */
   onDrain(): void;
-  /** Once. Nothing is handed on afterwards. */
+  /** Called once. No frames are delivered afterward. */
   onClosed(reason: CloseReason): void;
-  /** Once, after onClosed: the stream has released everything. */
+  /** Called once, after `onClosed`, when the underlying stream has been released. */
   onGone(): void;
 }
 
@@ -73,8 +73,8 @@ export interface FrameStreamDeps {
 }
 
 export interface FrameStreamOptions {
-  readonly side: 'dialled' | 'accepted';
-  /** What a dialled stream is for; an accepted one takes the dialler's word. */
+  readonly side: 'outbound' | 'inbound';
+  /** Channel of an outbound stream. An inbound stream uses the channel in the peer's HELLO. */
   readonly channel: Channel;
 }
 
@@ -86,32 +86,32 @@ export class FrameStream {
   readonly #options: FrameStreamOptions;
   readonly #events: FrameStreamEvents;
   readonly #decoder = new FrameDecoder(FRAME_LIMITS);
-  #state: 'greeting' | 'ready' | 'closed' | 'gone' = 'greeting';
+  #state: 'handshaking' | 'ready' | 'closed' | 'released' = 'handshaking';
   #peerHello: Hello | null = null;
-  /** Agreed on; 0 before HELLO. */
+  /** Negotiated protocol version; 0 before the handshake. */
   #version = 0;
   #seenEpoch: Epoch = -1;
-  /** The cluster that this side said it belongs to; undefined before it said anything. */
-  #saidCluster: ClusterId | null | undefined = undefined;
-  #isHeld = false;
+  /** Cluster ID in the last HELLO sent; undefined before the first one. */
+  #announcedClusterId: ClusterId | null | undefined = undefined;
+  #isPaused = false;
   #isBlocked = false;
   #lastReceivedAt: MonotonicMs;
   #writtenBytes = 0;
-  /** Since when, and from how many bytes taken by the stream, progress is measured. */
-  #progress: { readonly at: MonotonicMs; readonly takenBytes: number };
+  /** Baseline for stall detection: the time and the flushed byte count at the last progress. */
+  #progress: { readonly at: MonotonicMs; readonly flushedBytes: number };
 
   constructor(deps: FrameStreamDeps, options: FrameStreamOptions, events: FrameStreamEvents) {
     this.#deps = deps;
     this.#options = options;
     this.#events = events;
     this.#lastReceivedAt = deps.clock.monotonicNow();
-    this.#progress = { at: this.#lastReceivedAt, takenBytes: 0 };
+    this.#progress = { at: this.#lastReceivedAt, flushedBytes: 0 };
   }
 
-  /** Begins; called once, synchronously after the stream was handed over. */
+  /** Starts reading. Call once, in the same tick in which the byte stream was received. */
   start(): void {
     const { stream, meters } = this.#deps;
-    const direction = this.#options.side === 'dialled' ? 'out' : 'in';
+    const direction = this.#options.side === 'outbound' ? 'out' : 'in';
     meters.opened(direction);
     stream.start({
       onBytes: (bytes) => {
@@ -123,40 +123,40 @@ export class FrameStream {
       },
       onClose: (error) => {
         meters.closed(direction);
-        this.#closed({
+        this.#handleClose({
           kind: 'network',
           code: null,
           detail: error === null ? 'the connection was closed' : error.message,
         });
-        this.#state = 'gone';
+        this.#state = 'released';
         this.#events.onGone();
       },
     });
-    if (this.#options.side === 'dialled') this.#sayHello();
+    if (this.#options.side === 'outbound') this.#sendHello();
   }
 
   get isReady(): boolean {
     return this.#state === 'ready';
   }
 
-  /** Who is at the other end; null before HELLO. */
+  /** The peer's identity; null before the handshake. */
   get peer(): PeerIdentity | null {
     return this.#peerHello?.identity ?? null;
   }
 
-  /** The cluster that the other end belongs to, as it last said. */
+  /** The cluster ID in the peer's latest HELLO. */
   get peerCluster(): ClusterId | null {
     return this.#peerHello?.clusterId ?? null;
   }
 
-  /** What the dialler uses the stream for. */
+  /** The channel chosen by the side that opened the connection. */
   get channel(): Channel {
-    return this.#options.side === 'dialled'
+    return this.#options.side === 'outbound'
       ? this.#options.channel
       : (this.#peerHello?.channel ?? this.#options.channel);
   }
 
-  /** Whether this kind of message is part of the version that the two agreed on. */
+  /** Whether the negotiated protocol version includes this message kind. */
   speaks(kind: PeerMessage['kind']): boolean {
     return sinceVersion(kind) <= this.#version;
   }
@@ -173,52 +173,52 @@ export class FrameStream {
     return this.#lastReceivedAt;
   }
 
-  /** Sends one message. Not sent: no byte of it left. */
+  /** Sends one message. `not-sent` guarantees that no byte of it was written. */
   send(message: PeerMessage, reqId: number, deadlineMs: number): SendOutcome {
     if (this.#state !== 'ready') return { kind: 'not-sent', detail: 'the connection is not open' };
     if (!this.speaks(message.kind))
       return {
         kind: 'not-sent',
-        detail: `${message.kind} isn't part of version ${this.#version}, which this peer speaks`,
+        detail: `${message.kind} is not supported by negotiated protocol version ${this.#version}`,
       };
     const { local, meters } = this.#deps;
     const envelope: Envelope = { reqId, epoch: local.epoch(), deadlineMs };
     const outcome = encodeMessage(message, envelope);
     if (outcome.kind === 'too-large') return { kind: 'not-sent', detail: outcome.detail };
-    if (local.clusterId() !== this.#saidCluster) this.#sayHello();
+    if (local.clusterId() !== this.#announcedClusterId) this.#sendHello();
     meters.frames.add('out', 1);
     meters.gossip.passed('out', message.kind, outcome.bytes);
     this.#write(outcome.chunks, outcome.bytes);
     return SENT;
   }
 
-  /** Stops handing on frames and reading, until `release`. */
+  /** Pauses reading and frame delivery until `resume`. */
   hold(): void {
-    if (this.#isHeld) return;
-    this.#isHeld = true;
+    if (this.#isPaused) return;
+    this.#isPaused = true;
     this.#deps.stream.pause();
   }
 
   release(): void {
-    if (!this.#isHeld) return;
-    this.#isHeld = false;
+    if (!this.#isPaused) return;
+    this.#isPaused = false;
     this.#deps.stream.resume();
-    this.#pump();
+    this.#processFrames();
   }
 
-  /** Closes at once; what is queued is lost. */
+  /** Closes immediately, discarding queued writes. */
   close(reason: CloseReason): void {
-    if (this.#state === 'gone') return;
-    this.#closed(reason);
+    if (this.#state === 'released') return;
+    this.#handleClose(reason);
     this.#deps.stream.destroy();
   }
 
-  /** Whether bytes are queued and fewer than STALL_BYTES_MIN of them moved for `stallMs`. To be asked regularly. */
+  /** Whether queued data has advanced by less than `MIN_PROGRESS_BYTES` within `stallMs`. Call periodically. */
   isStalled(now: MonotonicMs, stallMs: number): boolean {
     const queuedBytes = this.queuedBytes;
-    const takenBytes = this.#writtenBytes - queuedBytes;
-    if (queuedBytes === 0 || takenBytes - this.#progress.takenBytes >= STALL_BYTES_MIN) {
-      this.#progress = { at: now, takenBytes };
+    const flushedBytes = this.#writtenBytes - queuedBytes;
+    if (queuedBytes === 0 || flushedBytes - this.#progress.flushedBytes >= STALL_BYTES_MIN) {
+      this.#progress = { at: now, flushedBytes };
       return false;
     }
     return elapsedMs(this.#progress.at, now) >= stallMs;
@@ -230,24 +230,24 @@ export class FrameStream {
     if (!this.#deps.stream.write(chunks)) this.#isBlocked = true;
   }
 
-  #sayHello(): void {
+  #sendHello(): void {
     const hello = helloOf(this.#deps.local, this.channel);
-    this.#saidCluster = hello.clusterId;
+    this.#announcedClusterId = hello.clusterId;
     const bytes = encodeHello(hello);
     this.#write([bytes], bytes.length);
   }
 
   #receive(bytes: Buffer): void {
-    if (this.#state === 'closed' || this.#state === 'gone') return;
+    if (this.#state === 'closed' || this.#state === 'released') return;
     this.#lastReceivedAt = this.#deps.clock.monotonicNow();
     this.#deps.meters.bytes.add('in', bytes.length);
     this.#decoder.push(bytes);
-    this.#pump();
+    this.#processFrames();
     this.#decoder.giveBack();
   }
 
-  #pump(): void {
-    while (!this.#isHeld && (this.#state === 'greeting' || this.#state === 'ready')) {
+  #processFrames(): void {
+    while (!this.#isPaused && (this.#state === 'handshaking' || this.#state === 'ready')) {
       const result = this.#decoder.next();
       switch (result.kind) {
         case 'need-more':
@@ -257,14 +257,14 @@ export class FrameStream {
           return;
         case 'frame':
           this.#deps.meters.frames.add('in', 1);
-          this.#take(result);
+          this.#handleFrame(result);
       }
     }
   }
 
-  #take(frame: Frame): void {
+  #handleFrame(frame: Frame): void {
     if (this.#peerHello === null || frame.type === HELLO_TYPE || frame.type === REFUSAL_TYPE) {
-      this.#takeHello(frame);
+      this.#handleHelloFrame(frame);
       return;
     }
     if (frame.epoch !== this.#seenEpoch) {
@@ -277,58 +277,58 @@ export class FrameStream {
     this.#events.onFrame(frame);
   }
 
-  #takeHello(frame: Frame): void {
+  #handleHelloFrame(frame: Frame): void {
     const outcome = decodeHello(frame);
     switch (outcome.kind) {
       case 'malformed':
         this.close({ kind: 'protocol', code: 'DHT_ERR_PEER_PROTOCOL', detail: outcome.detail });
         return;
-      case 'refusal':
-        this.#deps.meters.refused(outcome.refusal.code);
-        this.close({ kind: 'refused', ...outcome.refusal });
+      case 'rejection':
+        this.#deps.meters.refused(outcome.rejection.code);
+        this.close({ kind: 'rejected', ...outcome.rejection });
         return;
       case 'hello':
-        this.#judge(outcome.hello);
+        this.#validateHello(outcome.hello);
     }
   }
 
-  #judge(theirs: Hello): void {
+  #validateHello(remote: Hello): void {
     const { local } = this.#deps;
-    const known = this.#peerHello;
-    if (known !== null && known.identity.nodeId !== theirs.identity.nodeId) {
+    const previous = this.#peerHello;
+    if (previous !== null && previous.identity.nodeId !== remote.identity.nodeId) {
       this.close({
         kind: 'protocol',
         code: 'DHT_ERR_PEER_PROTOCOL',
-        detail: `${known.identity.nodeId} calls itself ${theirs.identity.nodeId} now`,
+        detail: `the peer changed its node ID from ${previous.identity.nodeId} to ${remote.identity.nodeId}`,
       });
       return;
     }
-    const verdict = judgeHello(helloOf(local, this.channel), theirs);
-    if (verdict.kind === 'refused') {
-      this.#refuse(verdict.refusal);
+    const result = judgeHello(helloOf(local, this.channel), remote);
+    if (result.kind === 'rejected') {
+      this.#reject(result.rejection);
       return;
     }
-    this.#peerHello = theirs;
-    this.#version = verdict.version;
-    this.#seenEpoch = theirs.epoch;
-    local.onPeerSeen(theirs.identity, theirs.epoch, theirs.position);
-    if (known !== null) return;
-    if (this.#options.side === 'accepted') this.#sayHello();
+    this.#peerHello = remote;
+    this.#version = result.version;
+    this.#seenEpoch = remote.epoch;
+    local.onPeerSeen(remote.identity, remote.epoch, remote.position);
+    if (previous !== null) return;
+    if (this.#options.side === 'inbound') this.#sendHello();
     this.#state = 'ready';
     this.#events.onReady();
   }
 
-  /** Tells the other side why, then ends in order. */
-  #refuse(refusal: Refusal): void {
-    this.#deps.meters.refused(refusal.code);
-    const bytes = encodeRefusal(refusal);
+  /** Sends the reason for the rejection, then closes gracefully. */
+  #reject(rejection: Refusal): void {
+    this.#deps.meters.refused(rejection.code);
+    const bytes = encodeRefusal(rejection);
     this.#write([bytes], bytes.length);
-    this.#closed({ kind: 'refused', ...refusal });
+    this.#handleClose({ kind: 'rejected', ...rejection });
     this.#deps.stream.end();
   }
 
-  #closed(reason: CloseReason): void {
-    if (this.#state === 'closed' || this.#state === 'gone') return;
+  #handleClose(reason: CloseReason): void {
+    if (this.#state === 'closed' || this.#state === 'released') return;
     this.#state = 'closed';
     this.#events.onClosed(reason);
   }

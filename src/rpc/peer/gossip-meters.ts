@@ -1,8 +1,4 @@
-/**
- * Membership traffic for Prometheus: messages of the ring family, which are pings with what they gossip, joins and
- * layouts, by kind, and their bytes. What this node says to itself doesn't count, nor does HELLO. A dozen a second at
- * rest.
- */
+/** Metrics for membership traffic (pings, gossip, joins and layouts). Excludes HELLO and calls to the local node. */
 import type { Counter, Labels, Meter } from '../../common/ports/meter.ts';
 import { RING_KINDS, type MessageKind } from '../protocol/message.ts';
 
@@ -12,7 +8,7 @@ type Direction = (typeof DIRECTIONS)[number];
 export class GossipMeters {
   readonly #messages: Counter;
   readonly #bytes: Counter;
-  /** Also tells which kinds count. */
+  /** Only the message kinds in these maps are counted. */
   readonly #labels: Readonly<Record<Direction, ReadonlyMap<MessageKind, Labels>>>;
 
   constructor(meter: Meter) {
@@ -33,7 +29,7 @@ export class GossipMeters {
     });
   }
 
-  /** A message came or went; others than those of the ring family don't count. */
+  /** Records a sent or received message. Ignores messages that are not membership traffic. */
   passed(direction: Direction, kind: MessageKind, bytes: number): void {
     const labels = this.#labels[direction].get(kind);
     if (labels === undefined) return;

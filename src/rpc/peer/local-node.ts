@@ -1,4 +1,4 @@
-/** What the connections of a node say of it, asked anew each time, and what they tell it about its peers. */
+/** The local node as seen by the connection layer. The methods are called on every use, so their values may change. */
 import type { ClusterId, Epoch, NodeId } from '../../common/domain/ids.ts';
 import type { VersionSpan } from '../../common/domain/protocol-versions.ts';
 import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
@@ -6,20 +6,20 @@ import type { Hello } from '../protocol/hello.ts';
 import type { BootPosition, Channel } from '../protocol/message.ts';
 
 export interface LocalNode {
-  /** Of the peer protocol. */
+  /** Supported peer protocol versions. */
   readonly versions: VersionSpan;
   identity(): PeerIdentity;
-  /** Null: an empty node. When it changes, each connection says so before its next frame. */
+  /** Null for an empty node. After a change, each connection sends a new HELLO before its next frame. */
   clusterId(): ClusterId | null;
-  /** The boot and its fsynced log position (rule R16). */
+  /** The current incarnation and its fsynced log position (R16). */
   position(): BootPosition;
-  /** The node's own persisted epoch. */
+  /** The epoch of the node's latest durable layout. */
   epoch(): Epoch;
-  /** Whether the ring's layout names that node. */
+  /** Whether the node is in the current layout. */
   isMember(nodeId: NodeId): boolean;
   /**
-   * What a peer said of itself: at each HELLO, and when the epoch in its frames changes. `boot` is from its HELLO.
-   * Also called for peers whose HELLO names another node than the caller of a call expected.
+   * Called on each accepted HELLO and whenever the epoch in a peer's frames changes. `boot` comes from the HELLO. Also
+   * called if the peer is not the node that the caller expected at that address.
    */
   onPeerSeen(peer: PeerIdentity, epoch: Epoch, boot: BootPosition): void;
 }

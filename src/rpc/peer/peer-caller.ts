@@ -1,6 +1,6 @@
 /**
- * What the upper ranks see of the network: one call, one reply, or one reason why there is none. A node calls itself
- * through the same interface (handled without bytes), so no caller has a special case for its own replica.
+ * The RPC interface used by higher layers. A call yields either one reply or one failure. Calls to the local node use
+ * the same interface without serialization, so callers need no special case for the local replica.
  */
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import type { PeerIdentity, PeerTarget } from '../../common/domain/peer-identity.ts';
@@ -9,18 +9,18 @@ import type { ReplyOf, RequestKind, RequestOf } from '../protocol/message.ts';
 export type { PeerIdentity, PeerTarget };
 
 export type CallFailure =
-  /** The request never left this node: certainly not applied there. */
+  /** The request never left this node, so it was not applied. */
   | { readonly kind: 'not-sent'; readonly detail: string }
-  /** It may have been received and applied; no answer came in time or the connection broke. */
+  /** The call timed out or the connection broke after sending. The request may have been applied. */
   | { readonly kind: 'no-answer'; readonly detail: string }
-  /** Someone else lives at that address now: another nodeId or another cluster. Not applied. */
+  /** The address now belongs to a different node ID or cluster. The request was not applied. */
   | { readonly kind: 'wrong-node'; readonly detail: string };
 
 export type CallOutcome<K extends RequestKind> =
   { readonly kind: 'reply'; readonly from: NodeId; readonly reply: ReplyOf<K> } | CallFailure;
 
 export interface PeerCaller {
-  /** Never rejects. `timeoutMs` bounds dialling, sending and waiting together and travels as the remaining deadline. */
+  /** Never rejects. `timeoutMs` covers dialing, sending and waiting; the remaining time is sent with the request. */
   call<K extends RequestKind>(
     target: PeerTarget,
     request: RequestOf<K> & { readonly kind: K },
@@ -28,10 +28,11 @@ export interface PeerCaller {
   ): Promise<CallOutcome<K>>;
 }
 
-/** The receiving side: the node's message router. Never rejects; a bug in a handler ends the process by assertion. */
+/** Handles incoming requests. Must not reject: an exception is a bug and terminates the process. */
 export interface RequestHandler {
   /**
-   * `epoch`: of the sender's layout when it sent this. `deadlineMs`: what is left of the time that the caller waits.
+   * @param deadlineMs - Time remaining until the caller times out.
+   * @param epoch - The sender's layout epoch when it sent the request.
    */
   handle<K extends RequestKind>(
     from: PeerIdentity,

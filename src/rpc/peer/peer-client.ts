@@ -1,9 +1,9 @@
 /**
- * Calls to other nodes, and to this one: the sending half of the peer protocol. One pool of connections for each
- * address (remote-peer.ts), one timer for all deadlines (pending-call.ts), one sweep for idle and stalled connections.
+ * The client side of the peer protocol. Keeps connection pools per address (remote-peer.ts), one timer for all call
+ * deadlines (pending-call.ts), and a periodic sweep for idle and stalled connections.
  *
- * A call to the node itself goes to its own handler without bytes, but keeps the same promises: it starts later, never
- * within the caller's step, and ends by its deadline.
+ * Calls to the local node bypass serialization but keep the same semantics: they start asynchronously and respect their
+ * deadline.
  */
 import type { Timer } from '../../common/ports/clock.ts';
 import type { ReplyOf, RequestKind, RequestOf } from '../protocol/message.ts';
@@ -15,7 +15,7 @@ import { RemotePeer, type RemotePeerDeps } from './remote-peer.ts';
 
 export interface PeerClientDeps extends Omit<RemotePeerDeps, 'deadlines'> {
   readonly local: LocalNode;
-  /** Takes the calls to this node itself. */
+  /** Handles calls to the local node. */
   readonly handler: RequestHandler;
 }
 
@@ -45,11 +45,11 @@ export class PeerClient implements PeerCaller {
       const call = this.#deadlines.open(request, target.nodeId, timeoutMs, resolve);
       this.#start(call, target);
     });
-    // isReplyTo has held the reply's kind against the request's.
+    // The connection has already checked the reply kind with `isReplyTo`.
     return outcome as Promise<CallOutcome<K>>;
   }
 
-  /** Ends all calls and connections; resolves when every stream is gone. */
+  /** Fails all pending calls and closes all connections. Resolves when every stream has been released. */
   stop(): Promise<void> {
     if (this.#stopping === null) {
       this.#stopping = Promise.withResolvers<void>();
@@ -62,33 +62,36 @@ export class PeerClient implements PeerCaller {
   }
 
   #start(call: PendingCall, target: PeerTarget): void {
-    const own = this.#deps.local.identity();
-    if (target.nodeId === own.nodeId || (target.nodeId === null && target.advertise === own.advertise)) {
+    const self = this.#deps.local.identity();
+    if (target.nodeId === self.nodeId || (target.nodeId === null && target.advertise === self.advertise)) {
       void this.#callSelf(call);
-    } else if (target.advertise === own.advertise) {
-      this.#deadlines.settle(call, { kind: 'wrong-node', detail: `${own.advertise} is ${own.nodeId}, this node` });
+    } else if (target.advertise === self.advertise) {
+      this.#deadlines.settle(call, {
+        kind: 'wrong-node',
+        detail: `${self.advertise} is the address of this node (${self.nodeId})`,
+      });
     } else {
-      this.#peerAt(target.advertise).submit(call);
+      this.#getOrCreatePeer(target.advertise).submit(call);
     }
   }
 
   async #callSelf(call: PendingCall): Promise<void> {
-    const own = this.#deps.local.identity();
+    const self = this.#deps.local.identity();
     await Promise.resolve();
     if (call.state === 'settled') return;
     call.state = 'sent';
     const reply: ReplyOf<RequestKind> = await this.#handler.handle<RequestKind>(
-      own,
+      self,
       call.request,
       this.#deadlines.remainingMs(call),
       this.#deps.local.epoch(),
     );
-    this.#deadlines.settle(call, { kind: 'reply', from: own.nodeId, reply });
+    this.#deadlines.settle(call, { kind: 'reply', from: self.nodeId, reply });
   }
 
-  #peerAt(advertise: string): RemotePeer {
-    const known = this.#peers.get(advertise);
-    if (known !== undefined) return known;
+  #getOrCreatePeer(advertise: string): RemotePeer {
+    const existing = this.#peers.get(advertise);
+    if (existing !== undefined) return existing;
     const peer = new RemotePeer(this.#deps, this.#options, advertise, () => {
       this.#resolveIfEmpty();
     });

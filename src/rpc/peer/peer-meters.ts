@@ -1,4 +1,4 @@
-/** Numbers about peers for Prometheus. */
+/** Metrics for peer connections and requests. */
 import { GossipMeters } from './gossip-meters.ts';
 import type { CallOutcome } from './peer-caller.ts';
 import type { ErrorCode } from '../../common/domain/error-catalogue.ts';
@@ -30,7 +30,7 @@ type Drop = (typeof DROPS)[number];
 const DURATION_BUCKETS_SECONDS = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30];
 
 /** A counter with one label. */
-class Tally<K extends string> {
+class LabeledCounter<K extends string> {
   readonly #labels: ReadonlyMap<K, Labels>;
   readonly #counter: Counter;
 
@@ -45,11 +45,11 @@ class Tally<K extends string> {
 }
 
 export class PeerMeters {
-  readonly bytes: Tally<Direction>;
-  readonly frames: Tally<Direction>;
-  readonly handshakeFailures: Tally<HandshakeFailure>;
-  readonly connectionFailures: Tally<ConnectionFailure>;
-  readonly drops: Tally<Drop>;
+  readonly bytes: LabeledCounter<Direction>;
+  readonly frames: LabeledCounter<Direction>;
+  readonly handshakeFailures: LabeledCounter<HandshakeFailure>;
+  readonly connectionFailures: LabeledCounter<ConnectionFailure>;
+  readonly drops: LabeledCounter<Drop>;
   readonly gossip: GossipMeters;
   readonly #requests: Counter;
   readonly #durations: Histogram;
@@ -57,24 +57,42 @@ export class PeerMeters {
   callsInFlight = 0;
 
   constructor(meter: Meter) {
-    this.bytes = new Tally(meter, 'dht_peer_bytes_total', 'Bytes over the peer protocol.', 'direction', DIRECTIONS);
-    this.frames = new Tally(meter, 'dht_peer_frames_total', 'Frames over the peer protocol.', 'direction', DIRECTIONS);
-    this.handshakeFailures = new Tally(
+    this.bytes = new LabeledCounter(
+      meter,
+      'dht_peer_bytes_total',
+      'Bytes sent and received over peer connections.',
+      'direction',
+      DIRECTIONS,
+    );
+    this.frames = new LabeledCounter(
+      meter,
+      'dht_peer_frames_total',
+      'Frames sent and received over peer connections.',
+      'direction',
+      DIRECTIONS,
+    );
+    this.handshakeFailures = new LabeledCounter(
       meter,
       'dht_peer_handshake_failures_total',
-      'Peers turned away during the handshake.',
+      'Failed peer handshakes.',
       'reason',
       HANDSHAKE_FAILURES,
     );
-    this.connectionFailures = new Tally(
+    this.connectionFailures = new LabeledCounter(
       meter,
       'dht_peer_connection_failures_total',
-      'Peer connections that could not be opened or broke.',
+      'Peer connections that failed to open or broke.',
       'reason',
       CONNECTION_FAILURES,
     );
     this.gossip = new GossipMeters(meter);
-    this.drops = new Tally(meter, 'dht_peer_dropped_frames_total', 'Frames that were not acted on.', 'reason', DROPS);
+    this.drops = new LabeledCounter(
+      meter,
+      'dht_peer_dropped_frames_total',
+      'Received frames that were dropped without processing.',
+      'reason',
+      DROPS,
+    );
     this.#requests = meter.counter({
       name: 'dht_peer_requests_total',
       help: 'Requests sent to peers.',
@@ -94,7 +112,7 @@ export class PeerMeters {
       labelNames: ['direction'],
       initial: DIRECTIONS.map((direction) => ({ direction })),
     });
-    const inFlight = meter.gauge({ name: 'dht_peer_inflight_requests', help: 'Peer requests awaiting an answer.' });
+    const inFlight = meter.gauge({ name: 'dht_peer_inflight_requests', help: 'Peer requests awaiting a reply.' });
     meter.onScrape(() => {
       for (const direction of DIRECTIONS) connections.set(this.#open[direction], { direction });
       inFlight.set(this.callsInFlight);
@@ -110,11 +128,11 @@ export class PeerMeters {
   }
 
   callEnded(kind: RequestKind, outcome: CallOutcome<RequestKind>, durationMs: number): void {
-    this.#requests.add(1, { op: kind, result: resultOf(outcome) });
+    this.#requests.add(1, { op: kind, result: toResultLabel(outcome) });
     this.#durations.observe(durationMs / 1000, { op: kind });
   }
 
-  /** A HELLO was refused, by either side. */
+  /** Records a HELLO rejected by either side. */
   refused(code: ErrorCode): void {
     this.handshakeFailures.add(
       code === 'DHT_ERR_CLUSTER_FOREIGN' ? 'cluster_id' : code === 'DHT_ERR_PEER_VERSION' ? 'version' : 'protocol',
@@ -123,7 +141,7 @@ export class PeerMeters {
   }
 }
 
-function resultOf(outcome: CallOutcome<RequestKind>): Result {
+function toResultLabel(outcome: CallOutcome<RequestKind>): Result {
   switch (outcome.kind) {
     case 'reply':
       return outcome.reply.kind === 'fault' ? 'error' : 'ok';

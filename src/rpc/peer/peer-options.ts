@@ -1,60 +1,48 @@
-/** What can be set about talking to peers. All limits are per process unless said otherwise. */
+/** Timeouts and limits for peer connections. */
 export interface PeerOptions {
-  /**
-   * Milliseconds for TCP, TLS and HELLO together. Higher: slow links get through; lower: dead addresses are given up
-   * sooner.
-   */
+  /** Timeout for the TCP, TLS and HELLO handshakes together. */
   readonly dialTimeoutMs: number;
-  /**
-   * Milliseconds until the next attempt after a failed one; doubles up to the maximum, and calls meanwhile fail at
-   * once.
-   */
+  /** Initial backoff after a failed dial. It doubles up to the maximum, and calls fail immediately during backoff. */
   readonly dialBackoffMinMs: number;
-  /** Bounds how long a peer that came back stays unreachable: keep it below a second. */
+  /** Bounds how long a restarted peer stays unreachable. Keep it below one second. */
   readonly dialBackoffMaxMs: number;
-  /** Data connections to one peer at most (protocol#connections). */
+  /** Maximum data connections per peer (protocol#connections). */
   readonly dataConnectionsMax: number;
   /**
-   * Body connections to one peer at most. All messages of one body take the same; higher: fewer bodies wait for each
-   * other's bytes.
+   * Maximum body connections per peer. All chunks of one body use the same connection, so a higher value reduces
+   * head-of-line blocking between bodies.
    */
   readonly bodyConnectionsMax: number;
   /**
-   * Calls in flight on every open data connection from which another one is dialled. Lower: large bodies share less;
-   * higher: better batching.
+   * Another data connection is opened once every open one has this many calls in flight. Higher values improve
+   * batching; lower values reduce head-of-line blocking.
    */
   readonly spreadCallsMin: number;
-  /** Calls in flight on one connection, or waiting for the first one of a channel; above, calls fail as not sent. */
+  /** Maximum calls in flight on one connection, or queued in one pool. Further calls fail as `not-sent`. */
   readonly callsPerConnectionMax: number;
   /**
-   * Bytes queued on one data or control connection above which calls fail as not sent, and a server stops reading
-   * requests.
+   * Send queue limit of a data or control connection. Above it, calls fail as `not-sent` and a server stops reading.
    */
   readonly queuedBytesMax: number;
-  /** Milliseconds without a byte from a peer that owes answers, after which a timed-out call breaks the connection. */
+  /** If a call times out and the peer has sent no reply for this long, the connection is closed. */
   readonly silenceMs: number;
-  /** Milliseconds in which a connection with queued bytes has to move STALL_BYTES_MIN of them. */
+  /** A connection with queued data must flush `MIN_PROGRESS_BYTES` within this time. */
   readonly stallMs: number;
-  /**
-   * Milliseconds after which the dialler closes an unused connection. The listener waits LISTENER_IDLE_FACTOR times
-   * longer.
-   */
+  /** Idle timeout of outbound connections. Inbound connections use `LISTENER_IDLE_FACTOR` times this value. */
   readonly idleMs: number;
-  /** Accepted connections at most; see peer-server.ts for which one is closed when there are more. */
+  /** Maximum inbound connections. See peer-server.ts for the eviction order. */
   readonly acceptedConnectionsMax: number;
-  /** Requests of one connection in work at a time; then reading pauses. */
+  /** Maximum requests in flight per inbound connection. Reading pauses at the limit. */
   readonly requestsInWorkMax: number;
-  /** The same of a body connection, each with up to 1 MiB in the request or in its answer: bounds their memory. */
+  /** The same limit for body connections. It is lower because each request or reply can hold 1 MiB. */
   readonly bodyRequestsInWorkMax: number;
-  /** Bytes of the requests of one connection in work; then reading pauses. */
+  /** Maximum total size of the requests in flight per inbound connection. Reading pauses at the limit. */
   readonly requestBytesInWorkMax: number;
-  /** Milliseconds between looks at all connections for idle, stalled and silent ones. */
+  /** Interval between checks for idle and stalled connections. */
   readonly sweepIntervalMs: number;
 }
 
-/** Bytes that make progress (protocol#connections). */
+/** A connection that flushes less than this within `stallMs` is stalled (protocol#connections). */
 export const STALL_BYTES_MIN = 64 * 1024;
-/**
- * The listener keeps a connection this many times longer than its dialler, so that the dialler is the one who closes.
- */
+/** Makes the server's idle timeout longer than the client's, so that the client normally closes first. */
 export const LISTENER_IDLE_FACTOR = 5;

@@ -1,7 +1,7 @@
 /**
- * The receiving half of the peer protocol: accepts streams, bounds their number, watches over them. Members of the ring
- * keep their connections whoever else connects: when there are too many, the oldest that has not said who it is makes
- * room, then the oldest of a node that is no member, and only then is the new one refused.
+ * The server side of the peer protocol. Accepts connections and limits their number without evicting cluster members.
+ * At the limit, it closes the oldest connection that has not sent HELLO, then the oldest from a non-member, and only as
+ * a last resort the new connection.
  */
 import type { ByteNetwork, ByteStream, Listener } from '../../common/ports/byte-network.ts';
 import type { Timer } from '../../common/ports/clock.ts';
@@ -18,14 +18,14 @@ export interface PeerServerDeps extends ServerConnectionDeps {
 export class PeerServer {
   readonly #deps: PeerServerDeps;
   readonly #options: PeerOptions;
-  /** Oldest first. */
+  /** Open connections, oldest first. */
   readonly #open = new Set<ServerConnection>();
-  /** With those whose stream is still closing. */
+  /** Also includes closed connections whose stream has not been released yet. */
   readonly #connections = new Set<ServerConnection>();
   #listener: Listener | null = null;
   #sweepTimer: Timer | null = null;
   #stopping: { readonly promise: Promise<void>; readonly resolve: () => void } | null = null;
-  /** Warnings in this sweep interval: the first is logged, the others are counted alone. */
+  /** Warnings in the current sweep interval. Only the first is logged. */
   #warnings = 0;
 
   constructor(deps: PeerServerDeps, options: PeerOptions) {
@@ -33,7 +33,7 @@ export class PeerServer {
     this.#options = options;
   }
 
-  /** Accepts from now on; rejects with the platform's error when the port can't be bound. Returns the port. */
+  /** Starts listening and returns the bound port. Rejects with the system error if the port cannot be bound. */
   async listen(host: string, port: number): Promise<number> {
     const listener = await this.#deps.network.listen(
       host,
@@ -47,12 +47,12 @@ export class PeerServer {
       },
     );
     this.#listener = listener;
-    if (this.#stopping === null) this.#sweepLater();
+    if (this.#stopping === null) this.#scheduleSweep();
     else await listener.close();
     return listener.port;
   }
 
-  /** Accepts no more and closes everything; resolves when every stream is gone. */
+  /** Stops listening and closes all connections. Resolves when every stream has been released. */
   async stop(): Promise<void> {
     if (this.#stopping === null) {
       this.#stopping = Promise.withResolvers<void>();
@@ -66,12 +66,12 @@ export class PeerServer {
 
   #accept(stream: ByteStream): void {
     const connection = new ServerConnection(this.#deps, this.#options, stream, {
-      onClosed: (closed, reason) => {
-        this.#open.delete(closed);
-        this.#closed(closed, reason);
+      onClosed: (closedConnection, reason) => {
+        this.#open.delete(closedConnection);
+        this.#reportClose(closedConnection, reason);
       },
-      onGone: (gone) => {
-        this.#connections.delete(gone);
+      onGone: (releasedConnection) => {
+        this.#connections.delete(releasedConnection);
         if (this.#connections.size === 0) this.#stopping?.resolve();
       },
     });
@@ -82,23 +82,23 @@ export class PeerServer {
       connection.close({ kind: 'ended', code: null, detail: 'the node is stopping' });
     } else if (this.#open.size > this.#options.acceptedConnectionsMax) {
       this.#deps.meters.connectionFailures.add('limit', 1);
-      this.#leastWanted(connection).close({ kind: 'ended', code: null, detail: 'too many connections' });
+      this.#selectForEviction(connection).close({ kind: 'ended', code: null, detail: 'too many connections' });
     }
   }
 
-  #leastWanted(newest: ServerConnection): ServerConnection {
-    let stranger: ServerConnection | null = null;
+  #selectForEviction(newest: ServerConnection): ServerConnection {
+    let nonMember: ServerConnection | null = null;
     for (const connection of this.#open) {
       if (connection === newest) continue;
       const { peer } = connection;
       if (peer === null) return connection;
-      if (stranger === null && !this.#deps.local.isMember(peer.nodeId)) stranger = connection;
+      if (nonMember === null && !this.#deps.local.isMember(peer.nodeId)) nonMember = connection;
     }
-    return stranger ?? newest;
+    return nonMember ?? newest;
   }
 
-  #closed(connection: ServerConnection, reason: CloseReason): void {
-    if (reason.kind !== 'protocol' && reason.kind !== 'refused') return;
+  #reportClose(connection: ServerConnection, reason: CloseReason): void {
+    if (reason.kind !== 'protocol' && reason.kind !== 'rejected') return;
     if (reason.kind === 'protocol') {
       const { meters } = this.#deps;
       meters.connectionFailures.add('protocol', 1);
@@ -108,15 +108,15 @@ export class PeerServer {
   }
 
   #warn(fields: LogFields): void {
-    if (this.#warnings++ === 0) this.#deps.log.warn('A peer was turned away', fields);
+    if (this.#warnings++ === 0) this.#deps.log.warn('Rejected peer connection', fields);
   }
 
-  #sweepLater(): void {
+  #scheduleSweep(): void {
     this.#sweepTimer = this.#deps.clock.after(this.#options.sweepIntervalMs, () => {
       this.#warnings = 0;
       const now = this.#deps.clock.monotonicNow();
       for (const connection of [...this.#connections]) connection.sweep(now);
-      this.#sweepLater();
+      this.#scheduleSweep();
     });
   }
 }

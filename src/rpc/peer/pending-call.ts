@@ -1,14 +1,11 @@
 /**
- * A call on its way, and the one timer that ends those whose time is up.
+ * Pending calls and the single timer that enforces their deadlines.
  *
- *   waiting --frame handed to the stream--> sent --reply--> settled
- *      \______________ deadline, failure ____/_______________^
+ * The state of a call determines what a failure means. While it is `waiting`, the request has not left this node
+ * (`not-sent`). Once it is `sent`, the outcome is unknown (`no-answer`).
  *
- * The state decides what a failure means: while `waiting` the request certainly didn't leave (not-sent); once `sent`
- * nobody knows (no-answer), whatever the stream says.
- *
- * The timer waits for the earliest deadline it was told of and is not moved when calls settle: with time-outs far above
- * the usual answer time it fires about once per time-out, not once per call.
+ * The timer is set for the earliest deadline and is not rescheduled when calls settle. Timeouts are far longer than
+ * typical latencies, so it fires about once per timeout period instead of once per call.
  */
 import { elapsedMs, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -19,15 +16,15 @@ import type { CallOutcome } from './peer-caller.ts';
 import type { PeerMeters } from './peer-meters.ts';
 
 export interface PendingCall {
-  /** Among all open calls of this node. */
+  /** Unique among this node's pending calls. */
   number: number;
   readonly request: PeerRequest;
-  /** Who has to be at the other end; null: anyone. */
+  /** The expected ID of the remote node. Null accepts any node. */
   readonly nodeId: NodeId | null;
   readonly startedAt: MonotonicMs;
   readonly deadlineAt: MonotonicMs;
   state: 'waiting' | 'sent' | 'settled';
-  /** Takes the call out of where it waits. Set by whoever holds it. */
+  /** Removes the call from the queue or connection that holds it. Set by that holder. */
   release: (isExpired: boolean) => void;
   readonly resolve: (outcome: CallOutcome<RequestKind>) => void;
 }
@@ -37,7 +34,7 @@ export interface CallDeadlinesDeps {
   readonly meters: PeerMeters;
 }
 
-const HELD_NOWHERE = (): void => {};
+const NOOP = (): void => {};
 
 export class CallDeadlines {
   readonly #deps: CallDeadlinesDeps;
@@ -63,7 +60,7 @@ export class CallDeadlines {
       startedAt,
       deadlineAt: plusMs(startedAt, timeoutMs),
       state: 'waiting',
-      release: HELD_NOWHERE,
+      release: NOOP,
       resolve,
     };
     call.number = this.#open.add(call);
@@ -72,7 +69,7 @@ export class CallDeadlines {
     return call;
   }
 
-  /** Ends the call with this outcome, once. */
+  /** Settles the call. Has no effect if it is already settled. */
   settle(call: PendingCall, outcome: CallOutcome<RequestKind>): void {
     if (call.state === 'settled') return;
     call.state = 'settled';
@@ -83,17 +80,17 @@ export class CallDeadlines {
     call.resolve(outcome);
   }
 
-  /** Ends the call without a reply: not-sent or no-answer, by its state. */
+  /** Fails the call as `not-sent` or `no-answer`, depending on its state. */
   fail(call: PendingCall, detail: string): void {
     this.settle(call, { kind: call.state === 'waiting' ? 'not-sent' : 'no-answer', detail });
   }
 
-  /** Whole milliseconds that are left, at least 1: what travels with the request. */
+  /** Returns the remaining time to send with the request, in whole milliseconds and at least 1. */
   remainingMs(call: PendingCall): number {
     return Math.max(1, Math.floor(elapsedMs(this.#deps.clock.monotonicNow(), call.deadlineAt)));
   }
 
-  /** Ends all calls. */
+  /** Fails all pending calls. */
   stop(): void {
     this.#timer?.cancel();
     for (const call of this.#open.values()) this.#expire(call, 'the node is stopping');
@@ -118,7 +115,7 @@ export class CallDeadlines {
       else if (call.deadlineAt < earliest) earliest = call.deadlineAt;
     }
     if (earliest < Infinity) this.#arm(earliest);
-    for (const call of expired) this.#expire(call, 'time is up');
+    for (const call of expired) this.#expire(call, 'timed out');
   }
 
   #expire(call: PendingCall, detail: string): void {

@@ -1,11 +1,10 @@
 /**
- * The connections to one address: one for control messages, a few for data and a few for large bodies, so that a small
- * ring message never waits behind data, nor data behind bodies. Dialled when first needed, closed when long unused.
+ * The connections to one peer address. Control, data and body traffic use separate connections to avoid head-of-line
+ * blocking. Connections are opened on demand and closed when idle.
  *
- * Calls take the least loaded data connection; when even that one is busy another is dialled beside it. Until the first
- * connection of a channel is ready its calls wait; when dialling fails they fail as not sent, and until the back-off is
- * over new ones fail at once, so that nobody waits for a dead address. The back-off is short, so that a peer that comes
- * back is found again within a second.
+ * A call uses the least loaded connection, and another is opened if that one is busy. Calls are queued until the first
+ * connection of their channel is ready. If dialing fails, they fail as `not-sent`, and new calls fail immediately
+ * during the backoff. The backoff is short, so that a restarted peer is reachable again within a second.
  */
 import { elapsedMs, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import { parseAddress, type NodeAddress } from '../../common/domain/node-address.ts';
@@ -26,8 +25,8 @@ export class RemotePeer {
   readonly #address: NodeAddress | null;
   readonly #pools: PoolsByChannel;
   readonly #allPools: readonly ConnectionPool[];
-  /** Closed connections whose stream has not gone yet. */
-  readonly #leaving = new Set<ClientConnection>();
+  /** Closed connections whose stream has not been released yet. */
+  readonly #closing = new Set<ClientConnection>();
   #failures = 0;
   #dialNotBefore: MonotonicMs | null = null;
   #lastFailure = '';
@@ -42,17 +41,17 @@ export class RemotePeer {
     this.#allPools = Object.values(this.#pools).flat();
   }
 
-  /** No connection is left, open or closing; so no call waits either. */
+  /** Whether there are no open or closing connections, and therefore no queued calls. */
   get isEmpty(): boolean {
-    return this.#leaving.size === 0 && this.#allPools.every(({ connections }) => connections.size === 0);
+    return this.#closing.size === 0 && this.#allPools.every(({ connections }) => connections.size === 0);
   }
 
-  /** Sends the call, now or when a connection is ready, or settles it. */
+  /** Sends the call, queues it until a connection is ready, or fails it. */
   submit(call: PendingCall): void {
     const pool = poolFor(call.request, this.#pools, this.#mayDial());
     const best = leastLoaded(pool);
-    // Calls wait only while nothing takes them, so none is overtaken.
-    if (best !== null && mayTake(pool, best)) {
+    // This cannot overtake queued calls, because calls are queued only while no connection can accept them.
+    if (best !== null && canAcceptCall(pool, best)) {
       this.#sendOn(best, pool, call);
       return;
     }
@@ -61,7 +60,7 @@ export class RemotePeer {
       return;
     }
     if (pool.waiting.size >= this.#options.callsPerConnectionMax) {
-      this.#deps.deadlines.fail(call, 'too many calls wait for a connection');
+      this.#deps.deadlines.fail(call, 'too many calls are waiting for a connection');
       return;
     }
     pool.waiting.add(call);
@@ -72,24 +71,24 @@ export class RemotePeer {
 
   #sendOn(connection: ClientConnection, pool: ConnectionPool, call: PendingCall): void {
     if (connection.load >= this.#options.callsPerConnectionMax) {
-      this.#deps.deadlines.fail(call, 'too many calls to this peer');
+      this.#deps.deadlines.fail(call, 'too many calls in flight to this peer');
       return;
     }
     connection.send(call);
     if (connection.isBusy) this.#dialAnother(pool);
   }
 
-  /** Sends the calls that wait, in order, as far as a connection takes them. */
+  /** Sends queued calls in order while a connection can accept them. */
   #sendWaiting(pool: ConnectionPool): void {
     for (const call of pool.waiting) {
       const best = leastLoaded(pool);
-      if (best === null || !mayTake(pool, best)) return;
+      if (best === null || !canAcceptCall(pool, best)) return;
       pool.waiting.delete(call);
       this.#sendOn(best, pool, call);
     }
   }
 
-  /** Nothing is open, nothing waits, nothing has to be remembered. */
+  /** Whether the peer has no connections and no backoff state worth keeping. */
   isForgettable(now: MonotonicMs): boolean {
     return (
       this.isEmpty &&
@@ -109,7 +108,7 @@ export class RemotePeer {
     }
   }
 
-  /** Dials one more beside those that are busy, unless one is on its way. */
+  /** Opens an additional connection, unless the pool is full or one is already being opened. */
   #dialAnother(pool: ConnectionPool): void {
     const { connections, connectionsMax } = pool;
     if (connections.size >= connectionsMax) return;
@@ -117,15 +116,15 @@ export class RemotePeer {
     this.#dial(pool);
   }
 
-  /** False while the back-off lasts. */
+  /** Returns false during backoff. */
   #mayDial(): boolean {
     return this.#dialNotBefore === null || elapsedMs(this.#deps.clock.monotonicNow(), this.#dialNotBefore) <= 0;
   }
 
-  /** False: not now (back-off) or never (no address). */
+  /** Returns false during backoff or if the address is invalid. */
   #dial(pool: ConnectionPool): boolean {
     if (this.#address === null) {
-      this.#lastFailure = 'the address is not host:port';
+      this.#lastFailure = 'invalid peer address; expected host:port';
       return false;
     }
     if (!this.#mayDial()) return false;
@@ -140,12 +139,12 @@ export class RemotePeer {
       },
       onClosed: (_closed, reason, wasReady) => {
         pool.connections.delete(connection);
-        this.#leaving.add(connection);
+        this.#closing.add(connection);
         if (!wasReady) this.#backOff(reason);
         if (pool.connections.size === 0) this.#failWaiting(pool, reason);
       },
       onGone: () => {
-        this.#leaving.delete(connection);
+        this.#closing.delete(connection);
         if (this.isEmpty) this.#onEmpty();
       },
     });
@@ -160,7 +159,7 @@ export class RemotePeer {
     const backoffMs =
       Math.min(dialBackoffMaxMs, dialBackoffMinMs * 2 ** Math.min(this.#failures++, 20)) * (0.5 + random.float() / 2);
     this.#dialNotBefore = plusMs(clock.monotonicNow(), backoffMs);
-    this.#lastFailure = textOf(reason);
+    this.#lastFailure = formatCloseReason(reason);
   }
 
   #failWaiting({ waiting }: ConnectionPool, reason: CloseReason): void {
@@ -170,16 +169,16 @@ export class RemotePeer {
     for (const call of calls) {
       if (reason.code === 'DHT_ERR_CLUSTER_FOREIGN')
         deadlines.settle(call, { kind: 'wrong-node', detail: reason.detail });
-      else deadlines.fail(call, textOf(reason));
+      else deadlines.fail(call, formatCloseReason(reason));
     }
   }
 }
 
-/** Bodies wait while the stream is full; small messages go into its queue. */
-function mayTake({ channel }: ConnectionPool, connection: ClientConnection): boolean {
+/** Body connections respect backpressure. The other channels buffer their small messages in the send queue. */
+function canAcceptCall({ channel }: ConnectionPool, connection: ClientConnection): boolean {
   return channel !== 'body' || !connection.isBlocked;
 }
 
-function textOf({ code, detail }: CloseReason): string {
+function formatCloseReason({ code, detail }: CloseReason): string {
   return code === null ? detail : `${code}: ${detail}`;
 }

@@ -1,10 +1,10 @@
 /**
- * An accepted connection: takes requests, hands them to the node, sends the replies in the order in which they are
- * done.
+ * An inbound connection. Passes requests to the handler and sends the replies in completion order.
  *
- * Work is bounded: above a number of requests or bytes in work, or while replies can't leave, nothing more is read, so
- * that the sender's window closes. Requests whose time is up are dropped before they cost anything. Every other request
- * gets exactly one reply, a `fault` at worst.
+ * Reading pauses when too many requests or bytes are in flight, or when replies cannot be flushed. This propagates
+ * backpressure to the sender through TCP. Expired requests are dropped unprocessed. Every other request gets exactly
+ * one reply, which may be a `fault`.
+ *
  * Source: protocol#overload.
  */
 import type { ErrorCode } from '../../common/domain/error-catalogue.ts';
@@ -47,8 +47,8 @@ export class ServerConnection {
   readonly #options: PeerOptions;
   readonly #frames: FrameStream;
   readonly #acceptedAt: MonotonicMs;
-  #requestsInWork = 0;
-  #bytesInWork = 0;
+  #requestsInFlight = 0;
+  #bytesInFlight = 0;
 
   constructor(deps: ServerConnectionDeps, options: PeerOptions, stream: ByteStream, events: ServerConnectionEvents) {
     this.#deps = deps;
@@ -58,14 +58,14 @@ export class ServerConnection {
     const { local, clock, meters } = deps;
     this.#frames = new FrameStream(
       { stream, local, clock, meters },
-      { side: 'accepted', channel: 'data' },
+      { side: 'inbound', channel: 'data' },
       {
         onReady: () => {},
         onFrame: (frame) => {
-          this.#take(frame);
+          this.#handleFrame(frame);
         },
         onDrain: () => {
-          this.#releaseIfRoom();
+          this.#resumeIfBelowLimits();
         },
         onClosed: (reason) => {
           events.onClosed(this, reason);
@@ -89,7 +89,7 @@ export class ServerConnection {
     this.#frames.close(reason);
   }
 
-  /** Closes what says nothing, takes nothing or ends too slowly. To be called regularly. */
+  /** Closes the connection if its handshake timed out or it is stalled or idle. Call periodically. */
   sweep(now: MonotonicMs): void {
     const { dialTimeoutMs, idleMs, stallMs } = this.#options;
     const { meters } = this.#deps;
@@ -99,32 +99,36 @@ export class ServerConnection {
       this.close({ kind: 'timeout', code: null, detail: `no HELLO within ${dialTimeoutMs} ms` });
     } else if (this.#frames.isStalled(now, stallMs)) {
       meters.connectionFailures.add('stalled', 1);
-      this.close({ kind: 'timeout', code: null, detail: 'the peer takes no bytes' });
+      this.close({ kind: 'timeout', code: null, detail: 'the peer stopped reading' });
     } else if (
-      this.#requestsInWork === 0 &&
+      this.#requestsInFlight === 0 &&
       elapsedMs(this.#frames.lastReceivedAt, now) >= idleMs * LISTENER_IDLE_FACTOR
     ) {
       this.close({ kind: 'ended', code: null, detail: 'idle' });
     }
   }
 
-  #take(frame: Frame): void {
+  #handleFrame(frame: Frame): void {
     const { meters } = this.#deps;
     const outcome = decodeMessage(frame);
     if (outcome.kind === 'malformed') {
       meters.drops.add('malformed', 1);
-      this.#reply(frame.reqId, fault('DHT_ERR_PEER_PROTOCOL', outcome.detail));
+      this.#reply(frame.reqId, buildFault('DHT_ERR_PEER_PROTOCOL', outcome.detail));
       return;
     }
     const request = outcome.message;
     if (!isRequest(request)) {
-      this.close({ kind: 'protocol', code: 'DHT_ERR_PEER_PROTOCOL', detail: `${request.kind} came as a request` });
+      this.close({
+        kind: 'protocol',
+        code: 'DHT_ERR_PEER_PROTOCOL',
+        detail: `expected a request but received ${request.kind}`,
+      });
       return;
     }
     if (!this.#frames.speaks(request.kind)) {
       this.#reply(
         frame.reqId,
-        fault('DHT_ERR_PEER_VERSION', `${request.kind} isn't part of the version that was agreed on`),
+        buildFault('DHT_ERR_PEER_VERSION', `${request.kind} is not supported by the negotiated protocol version`),
       );
       return;
     }
@@ -135,49 +139,49 @@ export class ServerConnection {
       return;
     }
     if (this.#frames.peerCluster === null && channelOf(request.kind) !== 'control') {
-      this.#reply(frame.reqId, fault('DHT_ERR_CLUSTER_FOREIGN', 'a node without a cluster has no business with data'));
+      this.#reply(frame.reqId, buildFault('DHT_ERR_CLUSTER_FOREIGN', 'data requests require cluster membership'));
       return;
     }
-    void this.#work(request, frame, remainingMs);
+    void this.#processRequest(request, frame, remainingMs);
     if (this.#isFull()) this.#frames.hold();
   }
 
-  async #work(request: PeerRequest, { reqId, epoch, head, body }: Frame, remainingMs: number): Promise<void> {
+  async #processRequest(request: PeerRequest, { reqId, epoch, head, body }: Frame, remainingMs: number): Promise<void> {
     const peer = this.#frames.peer;
     if (peer === null) return;
     const bytes = head.length + body.length;
-    this.#requestsInWork++;
-    this.#bytesInWork += bytes;
+    this.#requestsInFlight++;
+    this.#bytesInFlight += bytes;
     const reply: PeerReply = await this.#deps.handler.handle<RequestKind>(peer, request, remainingMs, epoch);
-    this.#requestsInWork--;
-    this.#bytesInWork -= bytes;
+    this.#requestsInFlight--;
+    this.#bytesInFlight -= bytes;
     if (isBodyDone(request.kind) && reply.kind !== 'fault') freeBody(body);
     this.#reply(reqId, reply);
-    this.#releaseIfRoom();
+    this.#resumeIfBelowLimits();
   }
 
   #reply(reqId: number, reply: PeerReply): void {
     if (!this.#frames.isReady) return;
     const outcome = this.#frames.send(reply, reqId, 0);
-    if (outcome.kind === 'not-sent') this.#frames.send(fault('DHT_ERR_INTERNAL', outcome.detail), reqId, 0);
+    if (outcome.kind === 'not-sent') this.#frames.send(buildFault('DHT_ERR_INTERNAL', outcome.detail), reqId, 0);
   }
 
   #isFull(): boolean {
     const { requestsInWorkMax, bodyRequestsInWorkMax, requestBytesInWorkMax, queuedBytesMax } = this.#options;
     const isBody = this.#frames.channel === 'body';
     if (
-      this.#requestsInWork >= (isBody ? bodyRequestsInWorkMax : requestsInWorkMax) ||
-      this.#bytesInWork >= requestBytesInWorkMax
+      this.#requestsInFlight >= (isBody ? bodyRequestsInWorkMax : requestsInWorkMax) ||
+      this.#bytesInFlight >= requestBytesInWorkMax
     )
       return true;
     return this.#frames.isBlocked && (isBody || this.#frames.queuedBytes > queuedBytesMax);
   }
 
-  #releaseIfRoom(): void {
+  #resumeIfBelowLimits(): void {
     if (!this.#isFull()) this.#frames.release();
   }
 }
 
-function fault(code: ErrorCode, detail: string): FaultReply {
+function buildFault(code: ErrorCode, detail: string): FaultReply {
   return { kind: 'fault', code, detail };
 }

@@ -1,4 +1,4 @@
-/** Messages of the capacity family: how full a node's volume is and was, and what it copies. For people. */
+/** Messages that report a node's disk usage and rebalance progress, for display to operators. */
 import { FRAME_HEAD_BYTES_MAX } from '../../common/domain/limits.ts';
 import { reply, request } from './message-entry.ts';
 import { NO_BODY } from './message-fields.ts';
@@ -7,32 +7,32 @@ export interface CapacityRequest {
   readonly kind: 'capacity';
 }
 
-/** How full a node was. */
+/** Disk usage at one point in time. */
 export interface CapacitySample {
   readonly atMs: number;
-  /** Bytes of its volume that were taken, by whomever. */
+  /** Used space on the volume, including files of other applications. */
   readonly usedBytes: number;
-  /** Bytes of the objects that it held. */
+  /** Total size of the stored objects. */
   readonly bodyBytes: number;
 }
 
 export interface CapacityReply {
   readonly kind: 'capacity-reply';
-  /** Of the volume. */
+  /** Size of the data volume. */
   readonly totalBytes: number;
   readonly freeBytes: number;
-  /** Of the objects held here. */
+  /** Total size of the stored objects. */
   readonly bodyBytes: number;
-  /** What is still to be copied to this node, or to be handed over by it. */
+  /** Token ranges still to be received (a public JSON field name). `bytesLeft` covers incoming and outgoing data. */
   readonly arcsLeft: number;
   readonly bytesLeft: number;
-  /** Pace of the last catch-up that was long enough to tell; 0: there was none. */
+  /** Streaming rate of the last catch-up that ran long enough to measure; 0 if there was none. */
   readonly copyBytesPerSecond: number;
   /** Oldest first. */
   readonly samples: readonly CapacitySample[];
 }
 
-/** Samples in one reply: a frame's head takes twice as many. */
+/** Maximum samples per reply. They fill less than half of a frame head. */
 export const CAPACITY_SAMPLES_MAX = 1_000;
 const SAMPLE_BYTES = 24;
 

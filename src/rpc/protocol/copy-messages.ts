@@ -1,6 +1,6 @@
 /**
- * Messages of the copy family: bodies, pages, records and confirmations (`receipts`). Lists that may be long (page
- * entries, keys, receipts) travel in the frame's body, which takes sixteen times what a head takes.
+ * Messages that transfer data between replicas: bodies, catch-up pages, records and acknowledgments (`receipts`). Long
+ * lists go in the frame body, whose limit is 16 times that of the head.
  */
 import { ERRORS, type ErrorCode } from '../../common/domain/error-catalogue.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
@@ -30,17 +30,17 @@ import type { Epoch } from '../../common/domain/ids.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
 import type { ObjectRecord } from '../../common/domain/stored-object.ts';
 
-/** One register in a catch-up page: enough to see who has the highest record. */
+/** Summary of one register, sufficient to determine which replica has the newest record. */
 export interface PageEntry {
   readonly key: ObjectKey;
   readonly promised: Ballot;
-  /** ZERO_BALLOT when nothing is accepted here. */
+  /** `ZERO_BALLOT` if no value has been accepted. */
   readonly accepted: Ballot;
-  /** Bytes of the body, 0 for tombstones. */
+  /** Body size in bytes; 0 for tombstones. */
   readonly size: number;
 }
 
-/** Bytes [offset, offset + length) of a body; length at most FRAME_BODY_BYTES_MAX. */
+/** Requests bytes [offset, offset + length) of a body. `length` must fit in one frame body. */
 export interface BodyFetchRequest {
   readonly kind: 'body-fetch';
   readonly bodyId: BodyId;
@@ -52,18 +52,18 @@ export interface BodyFetchRequest {
 export interface BodyFetchReply {
   readonly kind: 'body-fetch-reply';
   readonly isHeld: boolean;
-  /** Of the whole body. */
+  /** Size of the entire body. */
   readonly size: number;
   readonly body: Buffer | null;
 }
 
-/** Registers of (from, to] after the cursor, in key order. */
+/** Requests the registers in the token range (from, to], in key order. */
 export interface PageRequest {
   readonly kind: 'page';
   readonly epoch: Epoch;
   readonly from: Position;
   readonly to: Position;
-  /** Keys at or before it are left out; null: from the beginning of the arc. */
+  /** Exclusive start key. Null starts at the beginning of the token range. */
   readonly after: ObjectKey | null;
   readonly limit: number;
 }
@@ -73,11 +73,11 @@ export interface PageReply {
   readonly epoch: Epoch;
   readonly entries: readonly PageEntry[];
   readonly isLast: boolean;
-  /** Highest watermark of the arc's buckets. */
+  /** The highest watermark among the hash buckets of the token range. */
   readonly watermark: Ballot;
 }
 
-/** Whole registers by key, for catch-up: as many as fit one frame, in the order asked. */
+/** Requests full records by key, for catch-up. The reply contains as many as fit in one frame, in request order. */
 export interface RecordsRequest {
   readonly kind: 'records';
   readonly epoch: Epoch;
@@ -89,7 +89,9 @@ export interface TransferredRecord {
   readonly name: string;
   readonly ballot: Ballot;
   readonly record: ObjectRecord;
-  /** The inline body's place in the frame's body; length 0 for tombstones and empty or large bodies. */
+  /**
+   * Location of the inline body within the frame body. The length is 0 for tombstones and for empty or large bodies.
+   */
   readonly bodyOffset: number;
   readonly bodyLength: number;
 }
@@ -98,12 +100,14 @@ export interface RecordsReply {
   readonly kind: 'records-reply';
   readonly epoch: Epoch;
   readonly records: readonly TransferredRecord[];
-  /** Keys answered (with or without a record) from the start of the request's list. */
+  /** Number of leading request keys that this reply covers, including keys without a record. */
   readonly answered: number;
   readonly body: Buffer | null;
 }
 
-/** A former owner asks whether this replica holds at least these records with their bodies (rule R15). */
+/**
+ * Sent by a previous replica to verify that the receiver holds these records, or newer ones, with their bodies (R15).
+ */
 export interface ReceiptsRequest {
   readonly kind: 'receipts';
   readonly epoch: Epoch;
@@ -113,11 +117,14 @@ export interface ReceiptsRequest {
 export interface ReceiptsReply {
   readonly kind: 'receipts-reply';
   readonly epoch: Epoch;
-  /** One for each entry, in order. erased: no value here, and a watermark at least as high as the record's ballot. */
+  /**
+   * One state per entry, in order. `erased` means that there is no value and the watermark is at or above the record's
+   * ballot.
+   */
   readonly states: readonly ('lacking' | 'held' | 'erased')[];
 }
 
-/** What this replica really holds for a name: for `explain`. The digest is computed from the stored bytes. */
+/** Requests a replica's stored state for an object key, for `explain`. */
 export interface InspectRequest {
   readonly kind: 'inspect';
   readonly name: string;
@@ -128,12 +135,12 @@ export interface InspectReply {
   readonly epoch: Epoch;
   readonly promised: Ballot;
   readonly accepted: { readonly ballot: Ballot; readonly record: ObjectRecord } | null;
-  /** SHA-256 of the bytes on disk; null when there is no body. */
+  /** SHA-256 computed from the bytes on disk. Null if there is no body. */
   readonly sha256: string | null;
   readonly isDurable: boolean;
 }
 
-/** The request could not be served; the code is from the catalogue. */
+/** Error reply to any request. */
 export interface FaultReply {
   readonly kind: 'fault';
   readonly code: ErrorCode;
@@ -146,24 +153,24 @@ const WITH_BODY = { headBytesMax: FRAME_HEAD_BYTES_MAX, bodyBytesMax: FRAME_BODY
 const BALLOT_BYTES = 32;
 const PAGE_ENTRY_BYTES = KEY_BYTES + 2 * BALLOT_BYTES + 8;
 const RECEIPT_ENTRY_BYTES = KEY_BYTES + BALLOT_BYTES;
-/** Entries of one page, keys of one `records`, entries of one `receipts`: what the frame's body takes, rounded down. */
+/** Maximum entries per `page-reply`, `records` and `receipts` message, chosen to fit in a frame body. */
 export const PAGE_ENTRIES_MAX = 8192;
 export const RECORD_KEYS_MAX = 8192;
 export const RECEIPTS_MAX = 16_384;
 const RECEIPT_STATES: readonly ReceiptsReply['states'][number][] = ['lacking', 'held', 'erased'];
-const DETAIL_BYTES_MAX = 4096;
+const MAX_DETAIL_BYTES = 4096;
 
-/** Bytes that all records of a `records-reply` may take in its head (see transferredRecordBytes). */
+/** Maximum total size of the records in the head of a `records-reply`. */
 export const RECORDS_HEAD_BYTES_MAX = FRAME_HEAD_BYTES_MAX - 64;
 
-/** Bytes that a record takes in the head of a `records-reply`: what the sender fills a frame by. */
+/** Returns the encoded size of a record in a `records-reply`, which the sender uses to fill a frame. */
 export function transferredRecordBytes(item: TransferredRecord): number {
   const writer = new BinaryWriter(512);
-  writeTransferred(writer, item);
+  writeTransferredRecord(writer, item);
   return writer.length;
 }
 
-function listBody<T>(
+function encodeList<T>(
   items: readonly T[],
   itemBytes: number,
   writeItem: (writer: BinaryWriter, item: T) => void,
@@ -184,7 +191,7 @@ function readPageEntry(reader: BinaryReader): PageEntry {
   return { key: readKey(reader), promised: reader.ballot(), accepted: reader.ballot(), size: reader.u64() };
 }
 
-function writeTransferred(writer: BinaryWriter, item: TransferredRecord): void {
+function writeTransferredRecord(writer: BinaryWriter, item: TransferredRecord): void {
   writeKey(writer, item.key);
   writer.text(item.name);
   writeAccepted(writer, item);
@@ -192,7 +199,7 @@ function writeTransferred(writer: BinaryWriter, item: TransferredRecord): void {
   writer.u32(item.bodyLength);
 }
 
-function readTransferred(reader: BinaryReader): TransferredRecord {
+function readTransferredRecord(reader: BinaryReader): TransferredRecord {
   const key = readKey(reader);
   const name = readName(reader);
   const { ballot, record } = readAccepted(reader);
@@ -268,7 +275,7 @@ export const COPY_MESSAGES = {
       w.u64(m.epoch);
       w.bool(m.isLast);
       w.ballot(m.watermark);
-      return listBody(m.entries, PAGE_ENTRY_BYTES, writePageEntry);
+      return encodeList(m.entries, PAGE_ENTRY_BYTES, writePageEntry);
     },
     read: (r, body) => {
       const epoch = r.u64();
@@ -291,7 +298,7 @@ export const COPY_MESSAGES = {
     type: 0x54,
     write: (w, m) => {
       w.u64(m.epoch);
-      return listBody(m.keys, KEY_BYTES, writeKey);
+      return encodeList(m.keys, KEY_BYTES, writeKey);
     },
     read: (r, body) => ({
       kind: 'records',
@@ -306,17 +313,16 @@ export const COPY_MESSAGES = {
     write: (w, m) => {
       w.u64(m.epoch);
       w.u32(m.answered);
-      w.list(m.records, writeTransferred);
+      w.list(m.records, writeTransferredRecord);
       return writeBodyPresence(w, m.body);
     },
     read: (r, frameBody) => {
       const epoch = r.u64();
       const answered = r.u32();
-      const records = r.list(RECORD_KEYS_MAX, KEY_BYTES + 100, readTransferred);
+      const records = r.list(RECORD_KEYS_MAX, KEY_BYTES + 100, readTransferredRecord);
       const body = readBodyPresence(r, frameBody);
       for (const { bodyOffset, bodyLength } of records) {
-        if (bodyOffset + bodyLength > frameBody.length)
-          throw new DecodeError('a record whose body lies outside the frame');
+        if (bodyOffset + bodyLength > frameBody.length) throw new DecodeError('record body extends beyond the frame');
       }
       return { kind: 'records-reply', epoch, records, answered, body };
     },
@@ -329,7 +335,7 @@ export const COPY_MESSAGES = {
     type: 0x56,
     write: (w, m) => {
       w.u64(m.epoch);
-      return listBody(m.entries, RECEIPT_ENTRY_BYTES, (v, entry) => {
+      return encodeList(m.entries, RECEIPT_ENTRY_BYTES, (v, entry) => {
         writeKey(v, entry.key);
         v.ballot(entry.accepted);
       });
@@ -398,14 +404,14 @@ export const COPY_MESSAGES = {
     type: 0x5f,
     write: (w, m) => {
       w.text(m.code);
-      w.text(m.detail.slice(0, DETAIL_BYTES_MAX / 4));
+      w.text(m.detail.slice(0, MAX_DETAIL_BYTES / 4));
       return NO_BODY;
     },
-    read: (r) => ({ kind: 'fault', code: readErrorCode(r), detail: r.text(DETAIL_BYTES_MAX) }),
+    read: (r) => ({ kind: 'fault', code: readErrorCode(r), detail: r.text(MAX_DETAIL_BYTES) }),
   }),
 };
 
-/** A code that only a newer version knows counts as an internal error. */
+/** Reads an error code. Unknown codes from newer versions map to `DHT_ERR_INTERNAL`. */
 export function readErrorCode(reader: BinaryReader): ErrorCode {
   const code = reader.text(64);
   return Object.hasOwn(ERRORS, code) ? (code as ErrorCode) : 'DHT_ERR_INTERNAL';

@@ -1,6 +1,4 @@
-/**
- * Messages of the erasure family: tombstones by key and ballot, in the frame's body, because a page of them is long.
- */
+/** Messages for tombstone GC. The lists of tombstones can be long, so they go in the frame body. */
 import type { Ballot } from '../../common/domain/ballot.ts';
 import { FRAME_BODY_BYTES_MAX, FRAME_HEAD_BYTES_MAX } from '../../common/domain/limits.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
@@ -11,7 +9,7 @@ import { reply, request } from './message-entry.ts';
 import type { StaleEpochReply } from './register-messages.ts';
 import type { Epoch } from '../../common/domain/ids.ts';
 
-/** What this replica shows of tombstones that another one would like to erase (rule R13). */
+/** Checks whether the receiver has exactly these tombstones, before they are purged (R13). */
 export interface TombstonesRequest {
   readonly kind: 'tombstones';
   readonly epoch: Epoch;
@@ -21,11 +19,11 @@ export interface TombstonesRequest {
 export interface TombstonesReply {
   readonly kind: 'tombstones-reply';
   readonly epoch: Epoch;
-  /** One for each entry, in order: exactly this tombstone or erased already, or anything else. */
+  /** One flag per entry, in order. True if the receiver has exactly this tombstone or has already purged it. */
   readonly isEqual: readonly boolean[];
 }
 
-/** All replicas showed these tombstones equal: erase each that still is so here. */
+/** Purges tombstones that matched on all replicas. The receiver skips any that have changed since. */
 export interface EraseRequest {
   readonly kind: 'erase';
   readonly epoch: Epoch;
@@ -39,15 +37,15 @@ export interface EraseReply {
 }
 
 const ENTRY_BYTES = KEY_BYTES + 32;
-/** Entries of one message: what the frame's body takes, rounded down. */
-const ENTRIES_MAX = 16_384;
+/** Maximum entries per message, chosen to fit in a frame body. */
+const MAX_ENTRIES = 16_384;
 
 const WITH_BODY = { headBytesMax: FRAME_HEAD_BYTES_MAX, bodyBytesMax: FRAME_BODY_BYTES_MAX } as const;
 const HEAD_ONLY = { headBytesMax: FRAME_HEAD_BYTES_MAX, bodyBytesMax: 0 } as const;
 
 type Entry = TombstonesRequest['entries'][number];
 
-function entriesBody(entries: readonly Entry[]): Uint8Array {
+function encodeEntries(entries: readonly Entry[]): Uint8Array {
   const writer = new BinaryWriter(4 + entries.length * ENTRY_BYTES);
   writer.list(entries, (w, { key, ballot }) => {
     writeKey(w, key);
@@ -57,7 +55,7 @@ function entriesBody(entries: readonly Entry[]): Uint8Array {
 }
 
 function readEntries(body: Buffer): readonly Entry[] {
-  return new BinaryReader(body).list(ENTRIES_MAX, ENTRY_BYTES, (r): { key: ObjectKey; ballot: Ballot } => ({
+  return new BinaryReader(body).list(MAX_ENTRIES, ENTRY_BYTES, (r): { key: ObjectKey; ballot: Ballot } => ({
     key: readKey(r),
     ballot: r.ballot(),
   }));
@@ -72,7 +70,7 @@ export const ERASURE_MESSAGES = {
     type: 0x80,
     write: (w, m) => {
       w.u64(m.epoch);
-      return entriesBody(m.entries);
+      return encodeEntries(m.entries);
     },
     read: (r, body) => ({ kind: 'tombstones', epoch: r.u64(), entries: readEntries(body) }),
   }),
@@ -87,7 +85,7 @@ export const ERASURE_MESSAGES = {
       });
       return NO_BODY;
     },
-    read: (r) => ({ kind: 'tombstones-reply', epoch: r.u64(), isEqual: r.list(ENTRIES_MAX, 1, (v) => v.bool()) }),
+    read: (r) => ({ kind: 'tombstones-reply', epoch: r.u64(), isEqual: r.list(MAX_ENTRIES, 1, (v) => v.bool()) }),
   }),
   erase: request<EraseRequest, EraseReply | StaleEpochReply>({
     channel: 'data',
@@ -97,7 +95,7 @@ export const ERASURE_MESSAGES = {
     type: 0x82,
     write: (w, m) => {
       w.u64(m.epoch);
-      return entriesBody(m.entries);
+      return encodeEntries(m.entries);
     },
     read: (r, body) => ({ kind: 'erase', epoch: r.u64(), entries: readEntries(body) }),
   }),

@@ -1,12 +1,13 @@
 /**
- * HELLO: what both sides say first on every connection, and again when it changed (an empty node that got its cluster).
- * The dialler speaks first; the listener answers with its own HELLO, or with a refusal and closes.
+ * The HELLO handshake. The client sends HELLO first. The server replies with its own HELLO, or sends a rejection and
+ * closes the connection. A node sends HELLO again after it joins a cluster.
  *
- * Versions: each side names the span of protocol versions it speaks; the highest common one is spoken. Clusters: two
- * nodes of different clusters refuse each other, so that a DNS mistake can't merge two rings; a node without a cluster
- * may talk to anyone, which is how it finds its ring.
+ * Each side advertises a range of protocol versions, and the highest common version is used. Nodes of different
+ * clusters reject each other, so that a DNS mistake cannot merge two clusters. A node without a cluster may connect to
+ * any node, which lets it discover its cluster.
  *
- * The head of a HELLO is read by all versions: fields are only appended.
+ * Every version must be able to parse HELLO, so fields may only be appended.
+ *
  * Source: protocol#identities, protocol#hello.
  */
 import type { ErrorCode } from '../../common/domain/error-catalogue.ts';
@@ -34,25 +35,25 @@ export const REFUSAL_TYPE = 2;
 export const HELLO_LIMITS: FrameLimits = { headBytesMax: 4096, bodyBytesMax: 0 };
 
 const CHANNELS: readonly Channel[] = ['control', 'data', 'body'];
-const DETAIL_CHARS_MAX = 500;
+const MAX_DETAIL_CHARS = 500;
 const HEADER_SPACE = Buffer.alloc(FRAME_HEADER_BYTES);
 
 export interface Hello {
   readonly versionMin: number;
   readonly versionMax: number;
-  /** Bits of optional abilities; none are defined yet. */
+  /** Bit mask of optional features. None are defined yet. */
   readonly features: number;
-  /** Null: an empty node that looks for its ring. */
+  /** Null for an empty node that has not joined a cluster. */
   readonly clusterId: ClusterId | null;
   readonly identity: PeerIdentity;
-  /** The fsynced log position of this boot (rule R16). */
+  /** The current incarnation and its fsynced log position (R16). */
   readonly position: BootPosition;
   readonly epoch: Epoch;
-  /** What the dialler uses the connection for. */
+  /** The channel for which the client opened the connection. */
   readonly channel: Channel;
 }
 
-/** Why a HELLO was turned away. */
+/** The reason why a HELLO was rejected. */
 export interface Refusal {
   readonly code: ErrorCode;
   readonly detail: string;
@@ -71,40 +72,40 @@ export function encodeHello(hello: Hello): Buffer {
   writer.u64(hello.identity.incarnation);
   writeBoot(writer, hello.position);
   writeWord(writer, CHANNELS, hello.channel);
-  return sealed(writer, HELLO_TYPE, { reqId: 0, epoch: hello.epoch, deadlineMs: 0 });
+  return finishFrame(writer, HELLO_TYPE, { reqId: 0, epoch: hello.epoch, deadlineMs: 0 });
 }
 
-export function encodeRefusal(refusal: Refusal): Buffer {
+export function encodeRefusal(rejection: Refusal): Buffer {
   const writer = new BinaryWriter();
   writer.raw(HEADER_SPACE);
-  writer.text(refusal.code);
-  writer.text(refusal.detail.slice(0, DETAIL_CHARS_MAX));
-  return sealed(writer, REFUSAL_TYPE, { reqId: 0, epoch: 0, deadlineMs: 0 });
+  writer.text(rejection.code);
+  writer.text(rejection.detail.slice(0, MAX_DETAIL_CHARS));
+  return finishFrame(writer, REFUSAL_TYPE, { reqId: 0, epoch: 0, deadlineMs: 0 });
 }
 
-function sealed(writer: BinaryWriter, type: number, envelope: Envelope): Buffer {
-  const headed = writer.finish();
-  sealFrame(headed, NO_BODY, type, envelope);
-  return headed;
+function finishFrame(writer: BinaryWriter, type: number, envelope: Envelope): Buffer {
+  const frame = writer.finish();
+  sealFrame(frame, NO_BODY, type, envelope);
+  return frame;
 }
 
 export type HelloOutcome =
   | { readonly kind: 'hello'; readonly hello: Hello }
-  | { readonly kind: 'refusal'; readonly refusal: Refusal }
+  | { readonly kind: 'rejection'; readonly rejection: Refusal }
   | { readonly kind: 'malformed'; readonly detail: string };
 
-/** Reads a HELLO or a refusal; any other frame is malformed here. */
+/** Decodes a HELLO or a rejection. Any other frame type is reported as malformed. */
 export function decodeHello(frame: Frame): HelloOutcome {
   const reader = new BinaryReader(frame.head);
   try {
     if (frame.type === HELLO_TYPE) return { kind: 'hello', hello: readHello(reader, frame.epoch) };
     if (frame.type === REFUSAL_TYPE)
-      return { kind: 'refusal', refusal: { code: readErrorCode(reader), detail: reader.text() } };
+      return { kind: 'rejection', rejection: { code: readErrorCode(reader), detail: reader.text() } };
   } catch (error) {
     if (!(error instanceof DecodeError)) throw error;
-    return { kind: 'malformed', detail: `HELLO: ${error.message}` };
+    return { kind: 'malformed', detail: `malformed HELLO: ${error.message}` };
   }
-  return { kind: 'malformed', detail: `frame type ${frame.type} before HELLO` };
+  return { kind: 'malformed', detail: `received frame type ${frame.type} before HELLO` };
 }
 
 function readHello(reader: BinaryReader, epoch: Epoch): Hello {
@@ -131,22 +132,23 @@ function readHello(reader: BinaryReader, epoch: Epoch): Hello {
 }
 
 export type HelloVerdict =
-  { readonly kind: 'accepted'; readonly version: number } | { readonly kind: 'refused'; readonly refusal: Refusal };
+  { readonly kind: 'accepted'; readonly version: number } | { readonly kind: 'rejected'; readonly rejection: Refusal };
 
-/** Whether the two may talk, and in which version. The same on both sides. */
-export function judgeHello(own: Hello, theirs: Hello): HelloVerdict {
-  const version = Math.min(own.versionMax, theirs.versionMax);
-  if (version < own.versionMin || version < theirs.versionMin) {
-    const [older, newer] = version < own.versionMin ? [theirs, own] : [own, theirs];
+/** Checks that two nodes are compatible and negotiates the protocol version. Both sides reach the same result. */
+export function judgeHello(local: Hello, remote: Hello): HelloVerdict {
+  const version = Math.min(local.versionMax, remote.versionMax);
+  if (version < local.versionMin || version < remote.versionMin) {
+    const [older, newer] = version < local.versionMin ? [remote, local] : [local, remote];
     const detail =
       `${older.identity.name} supports peer protocol versions up to ${older.versionMax}, but ${newer.identity.name} ` +
       `requires at least version ${newer.versionMin}; upgrade ${older.identity.name} one minor release at a time`;
-    return { kind: 'refused', refusal: { code: 'DHT_ERR_PEER_VERSION', detail } };
+    return { kind: 'rejected', rejection: { code: 'DHT_ERR_PEER_VERSION', detail } };
   }
-  if (own.clusterId !== null && theirs.clusterId !== null && own.clusterId !== theirs.clusterId) {
+  if (local.clusterId !== null && remote.clusterId !== null && local.clusterId !== remote.clusterId) {
     const detail =
-      `${theirs.identity.name} belongs to cluster ${theirs.clusterId}, ` + `${own.identity.name} to ${own.clusterId}`;
-    return { kind: 'refused', refusal: { code: 'DHT_ERR_CLUSTER_FOREIGN', detail } };
+      `${remote.identity.name} belongs to cluster ${remote.clusterId}, but ${local.identity.name} belongs to ` +
+      `cluster ${local.clusterId}`;
+    return { kind: 'rejected', rejection: { code: 'DHT_ERR_CLUSTER_FOREIGN', detail } };
   }
   return { kind: 'accepted', version };
 }

@@ -1,4 +1,4 @@
-/** Messages of the history family: operations that a replica remembers beyond those in a name's record. */
+/** Messages that fetch the recent operations on an object key, used to deduplicate retries. */
 import { FRAME_BODY_BYTES_MAX, FRAME_HEAD_BYTES_MAX } from '../../common/domain/limits.ts';
 import { BinaryReader } from '../../common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
@@ -7,7 +7,7 @@ import { NO_BODY, readName } from './message-fields.ts';
 import { reply, request } from './message-entry.ts';
 import type { OpResult } from '../../common/domain/stored-object.ts';
 
-/** The latest operations on a name that this replica remembers, beyond those in the record (rule R9). In any epoch. */
+/** Requests the recent operations that no longer fit in the key's record (R9). Valid in any epoch. */
 export interface HistoryRequest {
   readonly kind: 'history';
   readonly name: string;
@@ -15,11 +15,11 @@ export interface HistoryRequest {
 
 export interface HistoryReply {
   readonly kind: 'history-reply';
-  /** Oldest first, without gaps; none for a name that isn't written often. */
+  /** Oldest first, without gaps. Empty for a key that is rarely written. */
   readonly ops: readonly OpResult[];
 }
 
-/** Operations of one reply: what a frame's body takes, rounded down. */
+/** Maximum operations per reply, chosen to fit in a frame body. */
 export const HISTORY_OPS_MAX = 16_384;
 
 export const HISTORY_MESSAGES = {

@@ -1,4 +1,4 @@
-/** Messages of the layout chain: layouts travel in the frame's body, the ballots that decide on them in its head. */
+/** Messages for layout consensus. Layouts go in the frame body and ballots in the head. */
 import { FRAME_BODY_BYTES_MAX, FRAME_HEAD_BYTES_MAX, MEMBERS_MAX } from '../../common/domain/limits.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { BinaryReader } from '../../common/encoding/binary-reader.ts';
@@ -20,7 +20,7 @@ export interface LayoutFetchRequest {
   readonly kind: 'layout-fetch';
 }
 
-/** Also the answer to `layout-announce`, and to any register message of another epoch. */
+/** Also the reply to `layout-announce`, and to a consensus request for a different epoch. */
 export interface LayoutReply {
   readonly kind: 'layout-reply';
   readonly layout: Layout | null;
@@ -31,7 +31,7 @@ export interface LayoutAnnounceRequest {
   readonly layout: Layout;
 }
 
-/** Phase 1 of instance layout.epoch + 1; carries layout e, which the voter adopts first (L1). */
+/** Paxos phase 1 for epoch `layout.epoch + 1`. The voter first adopts the enclosed layout (L1). */
 export interface LayoutPrepareRequest {
   readonly kind: 'layout-prepare';
   readonly layout: Layout;
@@ -53,8 +53,8 @@ export interface LayoutAcceptRequest {
 }
 
 /**
- * A recovery by an operator's word (membership/recover.ts), first round: the survivors agree on one proposer, on the
- * layout to set out from and on who is lost. Who promises doesn't vote in that layout's chain for a while.
+ * Phase 1 of an operator-initiated recovery (membership/recover.ts). The survivors agree on a proposer, a base layout
+ * and the lost nodes. A node that promises temporarily stops voting on successors of that layout.
  */
 export interface RecoverPrepareRequest {
   readonly kind: 'recover-prepare';
@@ -66,13 +66,13 @@ export interface RecoverPrepareRequest {
 export interface RecoverPrepareReply {
   readonly kind: 'recover-prepare-reply';
   readonly state: 'promised' | 'refused';
-  /** A vote of the layout chain is half done here. */
+  /** Whether the receiver has voted in a layout consensus round that has not completed. */
   readonly isHalfDone: boolean;
-  /** Why it refused, in words. */
+  /** Human-readable reason for a rejection. */
   readonly detail: string;
 }
 
-/** Second round: the layout that all have promised to take. */
+/** Phase 2 of a recovery. Carries the layout that all survivors promised to adopt. */
 export interface RecoverAdoptRequest {
   readonly kind: 'recover-adopt';
   readonly layout: Layout;
@@ -96,7 +96,7 @@ const PREPARE_STATES: readonly LayoutPrepareReply['state'][] = ['promised', 'ref
 const ADOPT_STATES: readonly RecoverAdoptReply['state'][] = ['adopted', 'refused'];
 const ACCEPT_STATES: readonly LayoutAcceptReply['state'][] = ['accepted', 'refused'];
 
-const oneLayout = (body: Buffer): Layout => readLayout(new BinaryReader(body));
+const decodeLayout = (body: Buffer): Layout => readLayout(new BinaryReader(body));
 
 export const LAYOUT_MESSAGES = {
   'layout-fetch': request<LayoutFetchRequest, LayoutReply>({
@@ -123,7 +123,7 @@ export const LAYOUT_MESSAGES = {
     ...SMALL_HEAD,
     type: 0x32,
     write: (_w, m) => layoutBody(m.layout),
-    read: (_r, body) => ({ kind: 'layout-announce', layout: oneLayout(body) }),
+    read: (_r, body) => ({ kind: 'layout-announce', layout: decodeLayout(body) }),
   }),
   'layout-prepare': request<LayoutPrepareRequest, LayoutPrepareReply | LayoutReply>({
     channel: 'control',
@@ -135,7 +135,7 @@ export const LAYOUT_MESSAGES = {
       w.ballot(m.ballot);
       return layoutBody(m.layout);
     },
-    read: (r, body) => ({ kind: 'layout-prepare', layout: oneLayout(body), ballot: r.ballot() }),
+    read: (r, body) => ({ kind: 'layout-prepare', layout: decodeLayout(body), ballot: r.ballot() }),
   }),
   'layout-prepare-reply': reply<LayoutPrepareReply>({
     since: 3,
@@ -152,7 +152,7 @@ export const LAYOUT_MESSAGES = {
     read: (r, body) => {
       const state = readWord(r, PREPARE_STATES);
       const promised = r.ballot();
-      const accepted = r.bool() ? { ballot: r.ballot(), value: oneLayout(body) } : null;
+      const accepted = r.bool() ? { ballot: r.ballot(), value: decodeLayout(body) } : null;
       return { kind: 'layout-prepare-reply', state, promised, accepted };
     },
   }),
@@ -185,7 +185,7 @@ export const LAYOUT_MESSAGES = {
     },
     read: (r, body) => ({
       kind: 'recover-prepare',
-      layout: oneLayout(body),
+      layout: decodeLayout(body),
       ballot: r.ballot(),
       lost: r.list(MEMBERS_MAX, 16, readNodeId),
     }),
@@ -218,7 +218,7 @@ export const LAYOUT_MESSAGES = {
       w.ballot(m.ballot);
       return layoutBody(m.layout);
     },
-    read: (r, body) => ({ kind: 'recover-adopt', layout: oneLayout(body), ballot: r.ballot() }),
+    read: (r, body) => ({ kind: 'recover-adopt', layout: decodeLayout(body), ballot: r.ballot() }),
   }),
   'recover-adopt-reply': reply<RecoverAdoptReply>({
     since: 3,

@@ -1,6 +1,6 @@
 /**
- * Messages of the listing. Entries travel in the frame's body; whoever answers fills it by `listedEntryBytes` and says
- * with `isLast` whether more follow, because a thousand names at their longest don't fit one frame.
+ * Messages for object listing. A thousand maximum-length keys do not fit in one frame, so the replica fills the frame
+ * body using `measureListedEntry` and sets `isLast` to indicate whether more entries follow.
  */
 import { FRAME_BODY_BYTES_MAX, FRAME_HEAD_BYTES_MAX, NAME_BYTES_MAX } from '../../common/domain/limits.ts';
 import { BinaryReader } from '../../common/encoding/binary-reader.ts';
@@ -13,17 +13,17 @@ import { readRecord, writeRecord } from '../../common/encoding/record-encoding.t
 import type { Ballot } from '../../common/domain/ballot.ts';
 import type { Epoch } from '../../common/domain/ids.ts';
 
-/** Registers by name in UTF-8 byte order, of what this node holds as a replica in this epoch. */
+/** Lists the registers that the receiver replicates in this epoch, by object key in UTF-8 byte order. */
 export interface ListRequest {
   readonly kind: 'list';
   readonly epoch: Epoch;
   readonly prefix: string;
-  /** Where to begin; null: at the prefix. */
+  /** Start position. Null starts at the prefix. */
   readonly from: { readonly name: string; readonly isInclusive: boolean } | null;
   readonly limit: number;
   /**
-   * Of names that are the same up to the first delimiter behind the prefix, only `namesMax` are wanted: the listing
-   * goes on behind them all. Null: every name.
+   * Returns at most `namesMax` keys per common prefix, as defined by the delimiter, and skips the rest of that common
+   * prefix. Null returns every key.
    */
   readonly grouping: { readonly delimiter: string; readonly namesMax: number } | null;
 }
@@ -39,45 +39,45 @@ export interface ListedEntry {
 export interface ListReply {
   readonly kind: 'list-reply';
   readonly epoch: Epoch;
-  /** In the frame's body; fewer than asked for when they don't fit. */
+  /** May be fewer than `limit` if the frame body is full. */
   readonly entries: readonly ListedEntry[];
-  /** Nothing with this prefix follows here. */
+  /** Whether the replica has no further keys with this prefix. */
   readonly isLast: boolean;
 }
 
-/** The records that were accepted under these names at these ballots. */
+/** Requests the records that were accepted for these object keys at these ballots. */
 export interface DescribeRequest {
   readonly kind: 'describe';
-  /** At most DESCRIBED_NAMES_MAX. */
+  /** At most `MAX_DESCRIBE_ENTRIES`. */
   readonly entries: readonly Pick<ListedEntry, 'name' | 'accepted'>[];
 }
 
 export interface DescribeReply {
   readonly kind: 'describe-reply';
-  /** Of the first entries, as many as fit the frame; null: it is another one now, or none. */
+  /** Records for as many leading entries as fit in the frame. Null if the record was replaced or is missing. */
   readonly records: readonly (ObjectRecord | null)[];
 }
 
 const RECORD_KINDS: readonly ListedEntry['recordKind'][] = ['object', 'tombstone'];
-/** An entry without its name: length of the name, two ballots, kind, size. */
 const BALLOT_BYTES = 32;
-const ENTRY_BYTES_MIN = 2 + 2 * BALLOT_BYTES + 1 + 8;
+/** Size of an entry without its key: length prefix, two ballots, record kind and object size. */
+const MIN_ENTRY_BYTES = 2 + 2 * BALLOT_BYTES + 1 + 8;
 const COUNT_BYTES = 4;
-/** Bytes that all entries of a `list-reply` may take. */
+/** Maximum total size of the entries in a `list-reply`. */
 export const LISTED_BYTES_MAX = FRAME_BODY_BYTES_MAX - COUNT_BYTES;
-const ENTRIES_MAX = Math.floor(LISTED_BYTES_MAX / ENTRY_BYTES_MIN);
+const MAX_ENTRIES = Math.floor(LISTED_BYTES_MAX / MIN_ENTRY_BYTES);
 
-/** Names in one `describe`: at their longest they fit the frame. */
+/** Maximum entries per `describe` request, assuming maximum-length keys. */
 export const DESCRIBED_NAMES_MAX = Math.floor(LISTED_BYTES_MAX / (2 + NAME_BYTES_MAX + BALLOT_BYTES));
-/** Bytes that all records of a `describe-reply` may take. */
+/** Maximum total size of the records in a `describe-reply`. */
 export const DESCRIBED_BYTES_MAX = FRAME_BODY_BYTES_MAX - COUNT_BYTES;
 
-/** Bytes that an entry takes in a `list-reply`. */
+/** Returns the encoded size of an entry in a `list-reply`. */
 export function listedEntryBytes({ name }: Pick<ListedEntry, 'name'>): number {
-  return ENTRY_BYTES_MIN + Buffer.byteLength(name);
+  return MIN_ENTRY_BYTES + Buffer.byteLength(name);
 }
 
-/** Bytes that a record takes in a `describe-reply`. */
+/** Returns the encoded size of a record in a `describe-reply`. */
 export function describedBytes(record: ObjectRecord | null): number {
   if (record === null) return 1;
   const writer = new BinaryWriter(256);
@@ -154,7 +154,7 @@ export const LIST_MESSAGES = {
       return {
         kind: 'list-reply',
         epoch,
-        entries: new BinaryReader(body).list(ENTRIES_MAX, ENTRY_BYTES_MIN, readEntry),
+        entries: new BinaryReader(body).list(MAX_ENTRIES, MIN_ENTRY_BYTES, readEntry),
         isLast,
       };
     },

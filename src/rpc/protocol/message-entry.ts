@@ -1,42 +1,46 @@
 /**
- * One entry for each kind of message: its number and bytes on the wire, the version that brought it, and for a request
- * its connection and its replies. All lists of messages follow from the entries.
+ * The definition of a message kind: its wire type, codec and protocol version, and for requests the channel and allowed
+ * replies. All message types and lookup tables are derived from these entries.
  */
 import type { BinaryReader } from '../../common/encoding/binary-reader.ts';
 import type { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 
 /**
- * Which connection a request takes: messages of the ring never wait behind data, nor small operations behind large
- * bodies.
+ * The class of connection that carries a request. Separate connections keep membership messages from queuing behind
+ * data, and small operations from queuing behind large bodies.
  */
 export type Channel = 'control' | 'data' | 'body';
 
 export interface MessageEntry<M> {
-  /** Number on the wire, never used for another message again. */
+  /** Frame type on the wire. Never reuse a number. */
   readonly type: number;
-  /** The version of the peer protocol that brought it (domain/protocol-versions.ts). */
+  /** The lowest supported protocol version that includes this message (domain/protocol-versions.ts). */
   readonly since: number;
   readonly headBytesMax: number;
   readonly bodyBytesMax: number;
-  /** Whoever gets the body frees it: of a request after a reply that is no `fault`, of a reply once it was used. */
+  /** The receiver frees the body buffer: for a request after any reply but `fault`, and for a reply after use. */
   readonly isBodyDone?: true;
-  /** Writes the head, returns the body. */
+  /** Writes the head and returns the body. */
   readonly write: (head: BinaryWriter, message: M) => Uint8Array;
-  /** Throws DecodeError. `body` may be kept. */
+  /**
+   * Decodes the message, which may retain `body`.
+   *
+   * @throws DecodeError if the input is malformed.
+   */
   readonly read: (head: BinaryReader, body: Buffer) => M;
 }
 
 export interface RequestEntry<M, R extends { readonly kind: string }> extends MessageEntry<M> {
   readonly channel: Channel;
-  /** Every kind that may answer it, beside `fault`. */
+  /** The allowed reply kinds, in addition to `fault`. */
   readonly replies: { readonly [K in R['kind']]: true };
-  /** Messages with the same lane take the same connection, in the order of their calls. Left out: any. */
+  /** Returns an ordering key. Requests in the same lane share a connection and arrive in call order. */
   readonly lane?: (message: M) => string;
-  /** Never there: it only carries the type of the replies. */
+  /** Phantom field that carries the reply type. Never set. */
   readonly replyType?: R;
 }
 
-/** Gives the entry back; the type parameters are the message and its replies. */
+/** Identity function that binds the request type `M` and the reply type `R` to an entry. */
 export function request<M, R extends { readonly kind: string }>(entry: RequestEntry<M, R>): RequestEntry<M, R> {
   return entry;
 }

@@ -1,8 +1,8 @@
 /**
- * Fields that several messages share, as bytes; and what a codec of one message is.
+ * Encoders and decoders for fields that several messages share.
  *
- * A head is a fixed sequence of fields. A newer minor version may append fields: readers stop after the ones they know
- * and skip the rest. Anything else changes the protocol version.
+ * A message head is a fixed sequence of fields. Newer builds may append fields, which older readers ignore. Any other
+ * change requires a new protocol version.
  */
 import type { Ballot } from '../../common/domain/ballot.ts';
 import type { ClusterId, NodeId } from '../../common/domain/ids.ts';
@@ -21,7 +21,7 @@ export interface NodeRef {
   readonly advertise: string;
 }
 
-/** The highest (boot, fsynced log position) remembered of a peer (rule R16). */
+/** A node's incarnation (`boot`) and fsynced log position (R16). */
 export interface BootPosition {
   readonly boot: number;
   readonly position: number;
@@ -29,11 +29,11 @@ export interface BootPosition {
 
 export const NO_BODY: Uint8Array = new Uint8Array(0);
 
-/** Of an ObjectKey. */
+/** Encoded size of an `ObjectKey`. */
 export const KEY_BYTES = 20;
 
-/** Bytes of `host:port`: a DNS name has at most 253. */
-const ADDRESS_BYTES_MAX = 270;
+/** Limit for `host:port`. A DNS name has at most 253 bytes. */
+const MAX_ADDRESS_BYTES = 270;
 
 export interface AcceptedRecord {
   readonly ballot: Ballot;
@@ -51,7 +51,7 @@ export function readNodeRef(reader: BinaryReader): NodeRef {
 }
 
 export function readAddressText(reader: BinaryReader): string {
-  return reader.text(ADDRESS_BYTES_MAX);
+  return reader.text(MAX_ADDRESS_BYTES);
 }
 
 export function readName(reader: BinaryReader): string {
@@ -97,7 +97,7 @@ export function writePosition(writer: BinaryWriter, position: Position): void {
 
 export function readPosition(reader: BinaryReader): Position {
   const position = reader.u64();
-  if (position >= 2 ** KEY_BITS_MAX) throw new DecodeError(`position ${position}`);
+  if (position >= 2 ** KEY_BITS_MAX) throw new DecodeError(`ring position ${position} is out of range`);
   return position as Position;
 }
 
@@ -110,31 +110,31 @@ export function readAccepted(reader: BinaryReader): AcceptedRecord {
   return { ballot: reader.ballot(), record: readRecord(reader) };
 }
 
-/** Layouts as a frame's body, one after the other. */
+/** Encodes layouts consecutively as a frame body. */
 export function layoutBody(...layouts: readonly Layout[]): Uint8Array {
   const writer = new BinaryWriter(4096);
   for (const layout of layouts) writeLayout(writer, layout);
   return writer.finish();
 }
 
-/** The single layout in a body; null when the body is empty. */
+/** Decodes the layout in a frame body. Returns null if the body is empty. */
 export function readOptionalLayout(body: Buffer): Layout | null {
   return body.length === 0 ? null : readLayout(new BinaryReader(body));
 }
 
-/** One of a closed list of words, as its index. */
-export function writeWord<T extends string>(writer: BinaryWriter, words: readonly T[], word: T): void {
-  writer.u8(words.indexOf(word));
+/** Writes an enum value as its one-byte index in `values`. */
+export function writeWord<T extends string>(writer: BinaryWriter, values: readonly T[], value: T): void {
+  writer.u8(values.indexOf(value));
 }
 
-export function readWord<T extends string>(reader: BinaryReader, words: readonly T[]): T {
+export function readWord<T extends string>(reader: BinaryReader, values: readonly T[]): T {
   const index = reader.u8();
-  const word = words[index];
-  if (word === undefined) throw new DecodeError(`${index} stands for none of ${words.join(', ')}`);
-  return word;
+  const value = values[index];
+  if (value === undefined) throw new DecodeError(`invalid enum index ${index}; expected one of ${values.join(', ')}`);
+  return value;
 }
 
-/** A body that may be absent, which is not the same as empty: the head says which. */
+/** Writes a flag to the head that distinguishes an absent body from an empty one, and returns the frame body. */
 export function writeBodyPresence(writer: BinaryWriter, body: Buffer | null): Uint8Array {
   writer.bool(body !== null);
   return body ?? NO_BODY;
@@ -142,6 +142,6 @@ export function writeBodyPresence(writer: BinaryWriter, body: Buffer | null): Ui
 
 export function readBodyPresence(reader: BinaryReader, body: Buffer): Buffer | null {
   if (reader.bool()) return body;
-  if (body.length > 0) throw new DecodeError(`${body.length} bytes of a body that is said to be absent`);
+  if (body.length > 0) throw new DecodeError(`unexpected body of ${body.length} bytes`);
   return null;
 }

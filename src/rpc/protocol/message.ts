@@ -1,10 +1,8 @@
 /**
- * The closed union of peer messages: what nodes say to each other. Each request has exactly one reply, or the reply
- * `fault`. Bytes of bodies and of layouts travel as the frame's body (`body`), everything else in its head.
+ * The union of all peer messages. Each request gets exactly one reply, which may be `fault`.
  *
- * A new kind of message is an entry in one of the `*-messages.ts` and a case in
- * `lifecycle/request-router.ts`: everything
- * else follows from the entry, and the compiler asks for the case.
+ * To add a message, add an entry to one of the `*-messages.ts` files and a case to `lifecycle/request-router.ts`. The
+ * types are derived from the entry, and the compiler reports a missing case.
  */
 import { CAPACITY_MESSAGES } from './capacity-messages.ts';
 import { COPY_MESSAGES, type FaultReply } from './copy-messages.ts';
@@ -46,7 +44,7 @@ export const MESSAGES = {
 
 type Entries = typeof MESSAGES;
 type MessageByKind = { readonly [K in keyof Entries]: Entries[K] extends MessageEntry<infer M> ? M : never };
-/** Replies by request kind. */
+/** Maps each request kind to its reply types. */
 export type ReplyByRequest = {
   readonly [K in keyof Entries as Entries[K] extends { replies: unknown } ? K : never]: Entries[K] extends {
     readonly replyType?: infer R;
@@ -63,26 +61,24 @@ export type PeerRequest = RequestOf<RequestKind>;
 export type ReplyOf<K extends RequestKind> = ReplyByRequest[K] | FaultReply;
 export type PeerReply = ReplyOf<RequestKind>;
 
-/** What all requests have. */
+/** The fields common to all request entries. */
 interface AnyRequest {
   readonly channel: Channel;
   readonly replies: Readonly<Record<string, true>>;
   readonly lane?: (message: never) => string;
   readonly isBodyDone?: true;
 }
-const requestOf = (kind: RequestKind): AnyRequest => MESSAGES[kind];
+const getRequestEntry = (kind: RequestKind): AnyRequest => MESSAGES[kind];
 
 export const MESSAGE_KINDS = Object.keys(MESSAGES) as readonly MessageKind[];
 export const REQUEST_KINDS = MESSAGE_KINDS.filter((kind) => 'replies' in MESSAGES[kind]) as readonly RequestKind[];
 
-/**
- * Kinds that the control connection has for itself: membership and layouts, requests and replies.
- */
+/** The membership and layout messages, both requests and replies, which use the control connection. */
 export const RING_KINDS: readonly MessageKind[] = [
   ...new Set(
     REQUEST_KINDS.filter((kind) => channelOf(kind) === 'control').flatMap((kind) => [
       kind,
-      ...(Object.keys(requestOf(kind).replies) as MessageKind[]),
+      ...(Object.keys(getRequestEntry(kind).replies) as MessageKind[]),
     ]),
   ),
 ];
@@ -91,26 +87,26 @@ export function isRequest(message: PeerMessage): message is PeerRequest {
   return 'replies' in MESSAGES[message.kind];
 }
 
-/** Whether the message may answer a request of this kind. */
+/** Whether the message is a valid reply to a request of this kind. */
 export function isReplyTo(kind: RequestKind, message: PeerMessage): message is PeerReply {
-  return message.kind === 'fault' || Object.hasOwn(requestOf(kind).replies, message.kind);
+  return message.kind === 'fault' || Object.hasOwn(getRequestEntry(kind).replies, message.kind);
 }
 
 export function channelOf(kind: RequestKind): Channel {
-  return requestOf(kind).channel;
+  return getRequestEntry(kind).channel;
 }
 
-/** The version of the peer protocol that brought this kind of message. */
+/** Returns the lowest supported protocol version that includes this message kind. */
 export function sinceVersion(kind: MessageKind): number {
   return MESSAGES[kind].since;
 }
 
-/** Whether the body of a request is of no more use once it was answered. */
+/** Whether the request body can be freed once the request has been handled. */
 export function isBodyDone(kind: RequestKind): boolean {
-  return requestOf(kind).isBodyDone === true;
+  return getRequestEntry(kind).isBodyDone === true;
 }
 
-/** Messages with the same lane take the same connection, in the order of their calls; null: any of the channel. */
+/** Returns the request's ordering key, or null if it may use any connection of its channel. */
 export function laneOf(message: PeerRequest): string | null {
-  return requestOf(message.kind).lane?.(message as never) ?? null;
+  return getRequestEntry(message.kind).lane?.(message as never) ?? null;
 }

@@ -1,6 +1,6 @@
 /**
- * Messages of the register family: PREPARE, ACCEPT, READ. This is the hot path of every put and get: plain sequences of
- * fields, no intermediate objects, the inline body as a view of what was received.
+ * Register messages: PREPARE, ACCEPT and READ. These are on the hot path of every put and get, so the codecs avoid
+ * intermediate objects and do not copy the inline body.
  */
 import type { BodyId } from '../../common/domain/ids.ts';
 import {
@@ -37,7 +37,7 @@ import type { Layout } from '../../common/domain/layout.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { ObjectRecord } from '../../common/domain/stored-object.ts';
 
-/** What a proposer stages together with PREPARE when the body is inline. */
+/** Identifies an inline body that is staged together with PREPARE. */
 export interface StagedBody {
   readonly bodyId: BodyId;
   readonly sha256: string;
@@ -48,7 +48,7 @@ export interface PrepareRequest {
   readonly epoch: Epoch;
   readonly name: string;
   readonly ballot: Ballot;
-  /** Null: nothing staged (delete, re-accept round). Otherwise `body` holds its bytes. */
+  /** Describes `body`. Null if there is nothing to stage, as in a delete or write-back. */
   readonly staged: StagedBody | null;
   readonly body: Buffer | null;
 }
@@ -60,7 +60,7 @@ export interface PrepareReply {
   readonly promised: Ballot;
   readonly accepted: { readonly ballot: Ballot; readonly record: ObjectRecord } | null;
   readonly watermark: Ballot;
-  /** The staged body of the request is durable here. */
+  /** Whether the request's staged body is durable on the replica. */
   readonly isStaged: boolean;
 }
 
@@ -70,7 +70,7 @@ export interface AcceptRequest {
   readonly name: string;
   readonly ballot: Ballot;
   readonly record: ObjectRecord;
-  /** Nodes that held the record's body when the proposer last heard (rule R6). */
+  /** Nodes last known to hold the record's body (R6). */
   readonly holders: readonly NodeId[];
 }
 
@@ -78,8 +78,8 @@ export interface AcceptReply {
   readonly kind: 'accept-reply';
   readonly epoch: Epoch;
   /**
-   * body-missing: no holder gave the body; nothing was accepted. body-pulling: a large body is on its way here, nothing
-   * was accepted yet, ask again; `pulledBytes` tells the progress.
+   * `body-missing`: not accepted, because no holder supplied the body. `body-pulling`: not accepted yet, because a
+   * large body is still downloading. The proposer should retry; `pulledBytes` reports the progress.
    */
   readonly state: 'accepted' | 'refused' | 'body-missing' | 'body-pulling';
   readonly pulledBytes: number;
@@ -90,7 +90,7 @@ export interface ReadRequest {
   readonly kind: 'read';
   readonly epoch: Epoch;
   readonly name: string;
-  /** Send an inline body along as `body`. */
+  /** Whether the reply should include an inline body. */
   readonly wantBody: boolean;
 }
 
@@ -103,7 +103,7 @@ export interface ReadReply {
   readonly body: Buffer | null;
 }
 
-/** Which ballots the receiver accepted for these keys: all that most reads need of all replicas but one. */
+/** Requests the accepted ballots for a batch of keys. Most reads need the full record from only one replica. */
 export interface BallotsRequest {
   readonly kind: 'ballots';
   readonly epoch: Epoch;
@@ -113,18 +113,22 @@ export interface BallotsRequest {
 export interface BallotsReply {
   readonly kind: 'ballots-reply';
   readonly epoch: Epoch;
-  /** In the order of the keys. The zero ballot: nothing was accepted. Null: only READ can tell, by waiting. */
+  /**
+   * In key order. The zero ballot means that nothing was accepted. Null means that the caller must fall back to READ.
+   */
   readonly accepted: readonly (Ballot | null)[];
 }
 
-/** Any register or copy message whose epoch isn't the receiver's own (rule R3). `layout`: ours, when ours is newer. */
+/**
+ * Reply to a register or transfer request from a different epoch (R3). Includes the replica's layout if it is newer.
+ */
 export interface StaleEpochReply {
   readonly kind: 'stale-epoch';
   readonly epoch: Epoch;
   readonly layout: Layout | null;
 }
 
-/** Keys of one question for ballots: the answer fits a frame's head. */
+/** Maximum keys per `ballots` request, chosen so that the reply fits in a frame head. */
 export const BALLOT_KEYS_MAX = 1024;
 const writeOptionalBallot = (writer: BinaryWriter, ballot: Ballot | null): void => writer.optional(ballot, writeBallot);
 const writeBallot = (writer: BinaryWriter, ballot: Ballot): void => writer.ballot(ballot);
@@ -166,7 +170,7 @@ export const REGISTER_MESSAGES = {
           staged: { bodyId: r.hex(16) as BodyId, sha256: r.hex(32) },
           body,
         };
-      if (body.length > 0) throw new DecodeError('a body that nothing stages');
+      if (body.length > 0) throw new DecodeError('PREPARE has a body but no staging information');
       return { kind: 'prepare', epoch, name, ballot, staged: null, body: null };
     },
   }),

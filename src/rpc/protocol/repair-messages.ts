@@ -1,4 +1,4 @@
-/** Messages of the repair family: digests that two replicas compare, and hints of missed writes. */
+/** Messages for anti-entropy (digest comparison) and hinted handoff. */
 import { FRAME_BODY_BYTES_MAX, FRAME_HEAD_BYTES_MAX } from '../../common/domain/limits.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import { BinaryReader } from '../../common/encoding/binary-reader.ts';
@@ -19,52 +19,50 @@ import type { Ballot } from '../../common/domain/ballot.ts';
 import type { Epoch } from '../../common/domain/ids.ts';
 
 /**
- * Digests of what the answering node has accepted where it and the asking node both are replicas (rule R12). Which arcs
- * these are follows from the layout of the epoch.
+ * Requests the digests of the accepted records in the token ranges that both nodes replicate (R12). The layout of
+ * `epoch` determines these ranges.
  */
 export interface DigestsRequest {
   readonly kind: 'digests';
   readonly epoch: Epoch;
-  /** XOR of the asking node's own, 8 bytes as hex: when it is the same over there, no digests are sent. */
+  /** XOR of the sender's digests, as 8 bytes of hex. If the receiver's root matches, it returns no digests. */
   readonly root: string;
-  /** Null: of all pages. Otherwise of the buckets of these pages. */
+  /** The hash tree pages whose bucket digests are requested. Null requests one digest per page. */
   readonly pages: readonly number[] | null;
 }
 
 export interface DigestsReply {
   readonly kind: 'digests-reply';
   readonly epoch: Epoch;
-  /** Both nodes hold the same. */
+  /** Whether the roots match. */
   readonly isEqual: boolean;
-  /** 256 digests of 8 bytes, or so many for each page asked for, in that order; null when equal. */
+  /** 256 digests of 8 bytes, or 256 per requested page in request order. Null if the roots match. */
   readonly body: Buffer | null;
 }
 
 /**
- * A hint: the receiver seems to lack these writes. Keys only; what they hold is copied, by the rules of repair, and a
- * hint that is wrong or forged costs a question.
+ * Hints about writes that the receiver may have missed. Only keys and ballots are sent. The receiver fetches the values
+ * through normal repair, so a wrong hint costs only one extra request.
  */
 export interface MissedRequest {
   readonly kind: 'missed';
-  /** write: it did not answer when they were accepted. read: a reader saw that it lags behind. */
+  /** `write`: the receiver did not acknowledge the write. `read`: a read found the receiver to be stale. */
   readonly cause: 'write' | 'read';
   readonly entries: readonly { readonly key: ObjectKey; readonly accepted: Ballot }[];
 }
 
 export interface MissedReply {
   readonly kind: 'missed-reply';
-  /** Entries that it remembers now, from the start of the list; the others may be sent again. */
+  /** Number of leading entries that were queued for repair. The sender may resend the rest. */
   readonly taken: number;
 }
 
 const BALLOT_BYTES = 32;
 const ROOT_BYTES = 8;
 const PAGE_COUNT = 256;
-/** Pages of one request: their buckets' digests have to fit the reply. */
+/** Maximum pages per request, chosen so that their bucket digests fit in the reply. */
 export const DIGEST_PAGES_MAX = Math.min(PAGE_COUNT, FRAME_BODY_BYTES_MAX / (256 * 8));
-/**
- * Entries of one hint: 52 KiB, a small part of what a frame takes, so that a busy receiver may refuse a few at a time.
- */
+/** Maximum hints per message (52 KiB). Kept small so that a busy receiver rejects only a few at a time. */
 export const MISSED_MAX = 1024;
 const CAUSES: readonly MissedRequest['cause'][] = ['write', 'read'];
 

@@ -1,4 +1,4 @@
-/** Messages of the ring family: pings, gossip, joining and leaving. Small frames of the control connection. */
+/** Membership messages: pings, gossip, joins and leaves. They use the control connection. */
 import { FRAME_HEAD_BYTES_MAX, MEMBERS_MAX } from '../../common/domain/limits.ts';
 import { SPACE_LEVELS } from '../../common/domain/space-level.ts';
 import { DecodeError, type BinaryReader } from '../../common/encoding/binary-reader.ts';
@@ -28,7 +28,8 @@ import type { Position } from '../../common/domain/ring-position.ts';
 import type { SpaceLevel } from '../../common/domain/space-level.ts';
 
 /**
- * What gossip says of a node. The higher incarnation wins; at the same one: left > down > suspect > restarting > alive.
+ * A node's gossiped state. The higher incarnation wins. At equal incarnations, the precedence is left > down > suspect
+ * > restarting > alive.
  */
 export type GossipState = 'alive' | 'restarting' | 'suspect' | 'down' | 'left';
 
@@ -38,34 +39,34 @@ export interface GossipEntry {
   readonly advertise: string;
   readonly incarnation: number;
   readonly state: GossipState;
-  /** Who reports suspect or down (two reporters make a node down where the ring has them). */
+  /** The nodes that reported it as suspect or down. Marking a node down takes two, if the cluster is large enough. */
   readonly accusers: readonly NodeId[];
   /**
-   * How long the teller has known it down at this incarnation, in milliseconds; 0 in other states. A duration, for
-   * clocks differ.
+   * How long the sender has considered the node down at this incarnation; 0 in other states. Sent as a duration because
+   * clocks differ between nodes.
    */
   readonly downForMs: number;
 }
 
 export interface NodeHealth {
-  /** 0 healthy, 1 to 8: how much this node distrusts itself (Lifeguard's local health). */
+  /** Lifeguard's local health score, from 0 (healthy) to 8. */
   readonly awareness: number;
   /**
-   * How much longer its clients wait than usual: 0 as usual, SLOWDOWN_UNIT twice as long. Older nodes tell the delay of
-   * their event loop in milliseconds, and as much of it is as bad.
+   * Client latency relative to the baseline: 0 is normal and `SLOWDOWN_UNIT` is double. Older builds send their
+   * event-loop delay in milliseconds, which has a comparable scale.
    */
   readonly slowdown: number;
-  /** Parts of the disk in use, 0 to 1. */
+  /** Used fraction of the disk, from 0 to 1. */
   readonly diskUsed: number;
-  /** What it still takes. */
+  /** Determines which writes the node still accepts. */
   readonly space: SpaceLevel;
-  /** Its disk answers so slowly that others should be asked first. */
+  /** Whether reads should prefer other replicas because this node's disk is slow. */
   readonly isDiskSlow: boolean;
 }
 
 export const SLOWDOWN_UNIT = 25;
 
-/** What a node says of its disk. */
+/** The disk-related subset of `NodeHealth`. */
 export type DiskHealth = Pick<NodeHealth, 'diskUsed' | 'space' | 'isDiskSlow'>;
 
 export interface PingRequest {
@@ -81,13 +82,13 @@ export interface PingReply {
   readonly from: NodeRef;
   readonly boot: BootPosition;
   readonly health: NodeHealth;
-  /** As derived by the receiver: the seed's "ask the successor for its predecessor". Null: it has no layout. */
+  /** The responder's predecessor, as in Chord's stabilization. Null if it has no layout. */
   readonly predecessor: NodeRef | null;
   readonly successors: readonly NodeRef[];
   readonly gossip: readonly GossipEntry[];
 }
 
-/** Ask a third node to ping the target (SWIM's ping-req). */
+/** Indirect probe: the receiver pings the target on behalf of the sender (SWIM's ping-req). */
 export interface ProbeRequest {
   readonly kind: 'probe';
   readonly target: NodeRef;
@@ -98,7 +99,7 @@ export interface ProbeReply {
   readonly isAnswered: boolean;
 }
 
-/** "Who are you?": asked of every seed name by a node without a layout, and of the first initial name. */
+/** Discovery request that a node without a layout sends to every seed and to the bootstrap node. */
 export interface WhoAreYouRequest {
   readonly kind: 'who-are-you';
   readonly from: NodeRef;
@@ -108,11 +109,11 @@ export interface WhoAreYouReply {
   readonly kind: 'who-are-you-reply';
   readonly from: NodeRef;
   readonly state: 'empty' | 'member';
-  /** Null while empty. */
+  /** Null for an empty node. */
   readonly clusterId: ClusterId | null;
-  /** The nodeId this empty node durably promised to follow. */
+  /** The bootstrap node that this empty node has durably promised to follow. */
   readonly promisedFounder: NodeId | null;
-  /** What the founder writes into the founding layout for this node; M has to be the same on all initial nodes. */
+  /** This node's settings for the initial layout. `keyBits` (M) must match on all initial nodes. */
   readonly zone: string;
   readonly weight: number;
   readonly keyBits: number;
@@ -135,13 +136,13 @@ export interface JoinRequest {
   readonly node: NodeRef;
   readonly zone: string;
   readonly weight: number;
-  /** M of the joiner: has to be the ring's. */
+  /** The joining node's M, which must match the cluster's. */
   readonly keyBits: number;
 }
 
 export interface JoinReply {
   readonly kind: 'join-reply';
-  /** accepted: remembered and on its way. refused: see detail. */
+  /** `accepted` means that the join is queued. For a rejection, `detail` gives the reason. */
   readonly state: 'accepted' | 'member' | 'refused';
   readonly detail: string;
 }
@@ -156,7 +157,7 @@ export interface LeaveReply {
   readonly state: 'accepted' | 'gone' | 'refused';
 }
 
-/** The leaver's farewell to its predecessor: a hint that shortens convergence, never truth. */
+/** Sent by a leaving node to its predecessor. Only a hint that speeds up convergence; the layout is authoritative. */
 export interface NotifyRequest {
   readonly kind: 'notify';
   readonly leaver: NodeRef;
@@ -167,7 +168,7 @@ export interface NotifyReply {
   readonly kind: 'notify-reply';
 }
 
-/** The sender has caught up all its moved arcs of this epoch whose `end` is listed (L5). */
+/** Reports that the sender has caught up on the token ranges with these end tokens in this epoch (L5). */
 export interface CaughtRequest {
   readonly kind: 'caught';
   readonly nodeId: NodeId;
@@ -179,7 +180,7 @@ export interface CaughtReply {
   readonly kind: 'caught-reply';
 }
 
-/** Rule R16: is my recovered log position at least what you remember of me? */
+/** Checks that the sender's recovered log position is not behind the one that the receiver recorded for it (R16). */
 export interface PositionCheckRequest {
   readonly kind: 'position-check';
   readonly nodeId: NodeId;
@@ -193,11 +194,11 @@ export interface PositionCheckReply {
 }
 
 const HEAD_ONLY = { headBytesMax: FRAME_HEAD_BYTES_MAX, bodyBytesMax: 0 } as const;
-const DETAIL_BYTES_MAX = 4096;
-const ARC_ENDS_MAX = FRAME_HEAD_BYTES_MAX / 8;
+const MAX_DETAIL_BYTES = 4096;
+const MAX_RANGE_ENDS = FRAME_HEAD_BYTES_MAX / 8;
 
 const GOSSIP_STATES: readonly GossipState[] = ['alive', 'restarting', 'suspect', 'down', 'left'];
-const RING_STATES: readonly WhoAreYouReply['state'][] = ['empty', 'member'];
+const DISCOVERY_STATES: readonly WhoAreYouReply['state'][] = ['empty', 'member'];
 const JOIN_STATES: readonly JoinReply['state'][] = ['accepted', 'member', 'refused'];
 const LEAVE_STATES: readonly LeaveReply['state'][] = ['accepted', 'gone', 'refused'];
 
@@ -236,13 +237,13 @@ function readHealth(reader: BinaryReader): NodeHealth {
   const awareness = reader.u8();
   const slowdown = reader.f64();
   const diskUsed = reader.f64();
-  if (awareness > 8 || !(slowdown >= 0) || !(diskUsed >= 0)) throw new DecodeError('health out of range');
+  if (awareness > 8 || !(slowdown >= 0) || !(diskUsed >= 0)) throw new DecodeError('health value out of range');
   return { awareness, slowdown, diskUsed, space: readWord(reader, SPACE_LEVELS), isDiskSlow: reader.bool() };
 }
 
 function readWeight(reader: BinaryReader): number {
   const weight = reader.f64();
-  if (!(weight > 0 && weight < Infinity)) throw new DecodeError(`weight ${weight}`);
+  if (!(weight > 0 && weight < Infinity)) throw new DecodeError(`invalid weight ${weight}`);
   return weight;
 }
 
@@ -331,7 +332,7 @@ export const RING_MESSAGES = {
     type: 0x15,
     write: (w, m) => {
       writeNodeRef(w, m.from);
-      writeWord(w, RING_STATES, m.state);
+      writeWord(w, DISCOVERY_STATES, m.state);
       w.optional(m.clusterId, writeClusterId);
       w.optional(m.promisedFounder, writeNodeId);
       w.text(m.zone);
@@ -342,7 +343,7 @@ export const RING_MESSAGES = {
     read: (r) => ({
       kind: 'who-are-you-reply',
       from: readNodeRef(r),
-      state: readWord(r, RING_STATES),
+      state: readWord(r, DISCOVERY_STATES),
       clusterId: r.optional(readClusterId),
       promisedFounder: r.optional(readNodeId),
       zone: readAddressText(r),
@@ -402,7 +403,7 @@ export const RING_MESSAGES = {
       w.text(m.detail);
       return NO_BODY;
     },
-    read: (r) => ({ kind: 'join-reply', state: readWord(r, JOIN_STATES), detail: r.text(DETAIL_BYTES_MAX) }),
+    read: (r) => ({ kind: 'join-reply', state: readWord(r, JOIN_STATES), detail: r.text(MAX_DETAIL_BYTES) }),
   }),
   leave: request<LeaveRequest, LeaveReply>({
     channel: 'control',
@@ -462,7 +463,7 @@ export const RING_MESSAGES = {
       kind: 'caught',
       nodeId: readNodeId(r),
       epoch: r.u64(),
-      arcEnds: r.list(ARC_ENDS_MAX, 8, readPosition),
+      arcEnds: r.list(MAX_RANGE_ENDS, 8, readPosition),
     }),
   }),
   'caught-reply': reply<CaughtReply>({

@@ -1,15 +1,12 @@
-/**
- * Codecs of large bodies on their way to a replica. The bytes travel as the frame's body, as they are: encoding adds a
- * head and copies nothing, decoding hands out what the frame decoder allocated.
- */
+/** Messages that upload a large body to a replica's staging file. The codecs do not copy the body chunks. */
 import type { BodyId } from '../../common/domain/ids.ts';
 import { FRAME_BODY_BYTES_MAX, FRAME_HEAD_BYTES_MAX } from '../../common/domain/limits.ts';
 import { NO_BODY, readName, readWord, writeWord } from './message-fields.ts';
 import { reply, request } from './message-entry.ts';
 
 /**
- * Bytes of a large body for its staging file, in order; the first has offset 0 or where an earlier attempt ended. All
- * messages of one body take the same connection, so they arrive in order.
+ * One chunk of a large body. An upload starts at offset 0 or resumes where an earlier attempt ended. All messages of
+ * one body share a connection, so they arrive in order.
  */
 export interface StageRequest {
   readonly kind: 'stage';
@@ -21,13 +18,13 @@ export interface StageRequest {
 
 export interface StageReply {
   readonly kind: 'stage-reply';
-  /** out-of-order: `length` tells where to go on. refused: give this replica up. */
+  /** On `out-of-order`, resume from `length`. On `refused`, abort the upload to this replica. */
   readonly state: 'ok' | 'out-of-order' | 'refused' | 'full';
-  /** Bytes in the staging file. */
+  /** Current size of the staging file. */
   readonly length: number;
 }
 
-/** The end of a large body: length and digest of the whole. `held`: durable here. */
+/** Completes an upload with the total size and digest. The reply `held` means that the body is durable. */
 export interface StageEndRequest {
   readonly kind: 'stage-end';
   readonly name: string;
@@ -41,7 +38,7 @@ export interface StageEndReply {
   readonly state: 'held' | 'mismatch' | 'refused';
 }
 
-/** The client went away, or the digest didn't match: the staging file is dropped. */
+/** Discards the staging file after a client disconnect or a digest mismatch. */
 export interface StageAbortRequest {
   readonly kind: 'stage-abort';
   readonly name: string;

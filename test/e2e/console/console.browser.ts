@@ -318,12 +318,12 @@ withBrowser('the console', () => {
     await page.getByRole('heading', { name: 'Everything is safe' }).waitFor();
     const names = fixture.ring.nodes.map(({ name }) => name);
     await page.getByRole('button', { name: `Remove ${names[1]}` }).click();
-    await page.getByText('Only 2 nodes would remain for 3 copies of each file.').waitFor();
+    await page.getByText('Only 2 nodes would remain, but the replication factor is 3.').waitFor();
     expect(await page.getByRole('button', { name: 'Remove this node' }).count()).toBe(0);
     await page.keyboard.press('Escape');
 
     await page.getByRole('button', { name: 'Add a node' }).click();
-    await page.getByText('Until it is done each file keeps 3 copies.').waitFor();
+    await page.getByText('During the rebalance, each object has at least 3 replicas.').waitFor();
     expect(await barriers(page)).toEqual([]);
     const command = await page.getByRole('textbox', { name: 'Start it with' }).inputValue();
     await page.keyboard.press('Escape');
@@ -340,9 +340,9 @@ withBrowser('the console', () => {
       await page.getByRole('heading', { name: 'Everything is safe' }).waitFor();
       const [name = ''] = /localhost:\d+/.exec((await fourth.locator('xpath=ancestor::tr').textContent()) ?? '') ?? [];
       await page.getByRole('button', { name: `Remove ${name}` }).click();
-      await page.getByText('when one fails, no other can take over its copies').waitFor();
+      await page.getByText('If one fails, there is no spare node to re-replicate to').waitFor();
       await page.getByRole('button', { name: 'Remove this node' }).click();
-      await page.getByText(`${name} is leaving: its data is being copied to others.`).waitFor();
+      await page.getByText(`${name} is leaving and handing off its data.`).waitFor();
       await page.getByRole('heading', { name: '3 members' }).waitFor();
       expect(await ended).toBe(0);
     } finally {

@@ -49,7 +49,7 @@ describe('a ring whose indexes have little memory left', () => {
         code: 'DHT_ERR_INDEX_FULL',
         detail: expect.stringContaining('--index-memory'),
       });
-      expect(scenario.program(c).service.view().storage.detail).toContain('New names are refused'.toLowerCase());
+      expect(scenario.program(c).service.view().storage.detail).toContain('Writes to new keys fail with 507');
       expect(await scenario.put(b, longName(0), 'replaced')).toBe('stored');
       expect(await scenario.get(c, longName(0))).toBe('replaced');
       for (let n = 1; n < 15; n++) expect(await scenario.remove(a, longName(n))).toBe('deleted');

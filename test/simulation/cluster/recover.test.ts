@@ -41,7 +41,7 @@ describe('a ring whose majority is gone for good', () => {
       const [a, b] = [must(left, 'a node'), must(lost, 'a node')];
       for (const name of FILES) await scenario.put(a, name, `body of ${name}`);
       expect(scenario.program(a).service.ring().warnings.join()).toContain(
-        'one failure makes keys unavailable (never wrong) until it returns',
+        'one node failure makes its data unavailable',
       );
       b.lose();
       await scenario.sleep(CERTAIN_MS);
@@ -51,7 +51,7 @@ describe('a ring whose majority is gone for good', () => {
       expect(await recover(scenario, a)).toMatchObject({ kind: 'recovered' });
       await scenario.rest();
       const ring = scenario.program(a).service.ring();
-      expect(ring.warnings.join()).toContain('recovered with possible loss of data');
+      expect(ring.warnings.join()).toContain('recovered with possible data loss');
       expect(ring.recoveries).toMatchObject([{ by: 'node:1', lost: ['node:2'] }]);
       for (const name of FILES) expect(await scenario.get(a, name)).toBe(`body of ${name}`);
       const c = scenario.add('node:3', ['node:1'], 1);

@@ -81,7 +81,9 @@ describe('a replica that missed single writes', () => {
       await scenario.sleep(3_000);
       const during = scenario.program(a).service.ring();
       expect(during).toMatchObject({ isSafe: false, repair: { underReplicatedObjects: 20, hintsQueued: 1 } });
-      expect(during.repair.summary).toMatch(/20 objects known here lack a copy; the oldest has waited for \d+ s/);
+      expect(during.repair.summary).toMatch(
+        /20 objects are under-replicated; the oldest repair has been pending for \d+ s/,
+      );
       c.start();
       await scenario.rest();
       await scenario.until(

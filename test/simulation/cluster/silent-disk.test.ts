@@ -105,11 +105,11 @@ test('a start ends with the directory that does not answer, at whichever operati
   for (; hangsAt < 200; hangsAt++) {
     const { error, tookMs, heldUp, log } = await startAgain(hangsAt);
     if (error === null) break;
-    expect(error).toMatch(/^DhtError: the data directory \/data\/localhost_7400 can't be used any more: the disk has/);
+    expect(error).toMatch(/^DhtError: data directory \/data\/localhost_7400 is no longer usable: the disk has/);
     expect(tookMs).toBeLessThan(70_000);
     if (tookMs > 30_000) {
-      expect(heldUp.at(-1)).toBe('the data directory /data/localhost_7400 does not answer: look at its volume');
-      expect(log).toContain('warn: the data directory does not answer: look at its volume');
+      expect(heldUp.at(-1)).toBe('I/O on data directory /data/localhost_7400 is stalled; check its volume');
+      expect(log).toContain('warn: Data directory I/O is stalled; check its volume');
     }
   }
   expect(hangsAt).toBeGreaterThan(15);

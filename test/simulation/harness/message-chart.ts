@@ -114,7 +114,7 @@ function frameText(bytes: Buffer): string | null {
   if (frame.kind !== 'frame') return 'bytes that are no frame';
   if (frame.type === HELLO_TYPE || frame.type === REFUSAL_TYPE) {
     const hello = decodeHello(frame);
-    return hello.kind === 'refusal' ? `refusal: ${hello.refusal.detail}` : null;
+    return hello.kind === 'rejection' ? `refusal: ${hello.rejection.detail}` : null;
   }
   const decoded = decodeMessage(frame);
   if (decoded.kind === 'malformed') return `malformed: ${decoded.detail}`;

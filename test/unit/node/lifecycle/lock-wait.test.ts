@@ -5,8 +5,8 @@ import { testClock, testRandom } from '../../storage/test-disk.ts';
 
 const OPTIONS = { waitMs: 1_000, retryMs: 250 };
 
-/** A directory that another process of the same machine holds. */
-async function heldDirectory() {
+/** Locks a directory as another process would, then starts opening it. */
+async function setUpLockedDirectory() {
   const clock = testClock();
   const latency = { minMs: 0, maxMs: 0 };
   const disk = new SimDisk(
@@ -21,15 +21,15 @@ async function heldDirectory() {
       () => ({ kind: 'opened' }),
       () => ({ kind: 'in-use' }),
     );
-  const pass = async (ms: number): Promise<void> => {
-    for (let past = 0; past < ms; past += OPTIONS.retryMs) {
+  const advance = async (ms: number): Promise<void> => {
+    for (let elapsedMs = 0; elapsedMs < ms; elapsedMs += OPTIONS.retryMs) {
       clock.advance(OPTIONS.retryMs);
       for (let i = 0; i < 100; i++) await Promise.resolve();
     }
   };
   return {
     lock,
-    pass,
+    advance,
     waits,
     opening: openWhenFree(clock, OPTIONS, open, () => {
       waits.push('waits');
@@ -37,19 +37,19 @@ async function heldDirectory() {
   };
 }
 
-describe('a directory in use', () => {
-  test('is opened when the other process lets go of it', async () => {
-    const { lock, pass, waits, opening } = await heldDirectory();
-    await pass(500);
+describe('a locked data directory', () => {
+  test('opens once the other process releases the lock', async () => {
+    const { lock, advance, waits, opening } = await setUpLockedDirectory();
+    await advance(500);
     await lock.release();
-    await pass(500);
+    await advance(500);
     expect(await opening).toMatchObject({ kind: 'opened' });
     expect(waits).toEqual(['waits']);
   });
 
-  test('is given up when the other process keeps it', async () => {
-    const { pass, opening } = await heldDirectory();
-    await pass(1_500);
+  test('times out if the other process keeps the lock', async () => {
+    const { advance, opening } = await setUpLockedDirectory();
+    await advance(1_500);
     expect(await opening).toEqual({ kind: 'in-use' });
   });
 });

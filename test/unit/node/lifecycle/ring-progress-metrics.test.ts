@@ -14,10 +14,10 @@ const MEMBERS = ['a:1', 'b:1'].map((name, i) => ({
   state: 'member' as const,
 }));
 
-async function inSimulation(
-  play: (made: {
+async function runInSimulation(
+  run: (context: {
     readonly metrics: RingProgressMetrics;
-    readonly shown: () => Promise<Readonly<Record<string, string>>>;
+    readonly scrape: () => Promise<Readonly<Record<string, string>>>;
     readonly sleep: (ms: number) => Promise<void>;
   }) => Promise<void>,
   hasLayout = true,
@@ -27,20 +27,20 @@ async function inSimulation(
   const metrics = new RingProgressMetrics(meter, sim.clock, () =>
     hasLayout ? { layout: layoutOf(MEMBERS), self: nodeIdOf('a:1') } : null,
   );
-  const shown = async (): Promise<Readonly<Record<string, string>>> =>
+  const scrape = async (): Promise<Readonly<Record<string, string>>> =>
     Object.fromEntries(
       [...(await meter.text()).matchAll(/^dht_ring_(\S+) (\S+)$/gm)].map(([, name, value]) => [
         name ?? '',
         value ?? '',
       ]),
     );
-  const { violations } = await sim.run(() => play({ metrics, shown, sleep: (ms) => sim.clock.sleep(ms) }));
+  const { violations } = await sim.run(() => run({ metrics, scrape, sleep: (ms) => sim.clock.sleep(ms) }));
   expect(violations).toEqual([]);
 }
 
-test('without a layout there is no checksum, and every attempt to join is at 0', () =>
-  inSimulation(async ({ shown }) => {
-    expect(await shown()).toMatchObject({
+test('reports zero for the checksum and join attempts before there is a layout', () =>
+  runInSimulation(async ({ scrape }) => {
+    expect(await scrape()).toMatchObject({
       checksum: '0',
       tokens: '0',
       expected_members: '0',
@@ -51,24 +51,24 @@ test('without a layout there is no checksum, and every attempt to join is at 0',
     });
   }, false));
 
-test('the members that are wanted are shown while somebody tells', () =>
-  inSimulation(async ({ metrics, shown }) => {
-    let wanted: number | null = 3;
-    metrics.expect(() => wanted);
-    expect((await shown())['expected_members']).toBe('3');
-    wanted = null;
-    expect((await shown())['expected_members']).toBe('0');
+test('reports the desired member count, or 0 if it is unknown', () =>
+  runInSimulation(async ({ metrics, scrape }) => {
+    let desiredCount: number | null = 3;
+    metrics.expect(() => desiredCount);
+    expect((await scrape())['expected_members']).toBe('3');
+    desiredCount = null;
+    expect((await scrape())['expected_members']).toBe('0');
   }));
 
-test('the time until it serves counts once, the last change follows the layouts', () =>
-  inSimulation(async ({ metrics, shown, sleep }) => {
-    const started = Number((await shown())['last_change_timestamp_seconds']);
+test('records the join duration once and the time of the last layout change', () =>
+  runInSimulation(async ({ metrics, scrape, sleep }) => {
+    const started = Number((await scrape())['last_change_timestamp_seconds']);
     await sleep(2_000);
     metrics.layoutChanged();
     metrics.serves();
     await sleep(3_000);
     metrics.serves();
-    const after = await shown();
+    const after = await scrape();
     expect(Number(after['last_change_timestamp_seconds']) - started).toBeCloseTo(2);
     expect([after['join_duration_seconds_count'], Number(after['join_duration_seconds_sum'])]).toEqual(['1', 2]);
     expect(after['tokens']).toBe('2');

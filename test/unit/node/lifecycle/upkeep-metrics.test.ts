@@ -14,8 +14,8 @@ const report: UpkeepReport = {
   removedSegments: 7,
 };
 
-describe('what is shown of the log', () => {
-  test('counters grow by what was done since the scrape before, gauges show what is', () => {
+describe('log maintenance metrics', () => {
+  test('counters add the delta since the previous scrape and gauges report current values', () => {
     const values = new Map<string, number>();
     let scrape = (): void => undefined;
     const meter: Meter = {
@@ -35,13 +35,13 @@ describe('what is shown of the log', () => {
         scrape = refresh;
       },
     };
-    let present: UpkeepReport | null = null;
-    registerUpkeepMetrics(meter, () => present);
+    let current: UpkeepReport | null = null;
+    registerUpkeepMetrics(meter, () => current);
     scrape();
     expect(values.size).toBe(0);
-    present = report;
+    current = report;
     scrape();
-    present = { ...report, checkpoints: 4, removedSegments: 9 };
+    current = { ...report, checkpoints: 4, removedSegments: 9 };
     scrape();
     expect(Object.fromEntries(values)).toEqual({
       dht_storage_log_live_bytes: 210e6,
@@ -55,10 +55,10 @@ describe('what is shown of the log', () => {
     });
   });
 
-  test('a person reads how long the log is, how much of it is in use, and what a start repeats', () => {
-    expect(upkeepText(312e6, report)).toBe('log 312 MB, 210 MB of it in use; a start repeats 1.3 MB');
+  test('the summary shows the log size, live bytes and bytes to replay', () => {
+    expect(upkeepText(312e6, report)).toBe('log 312 MB, 210 MB live; 1.3 MB to replay on restart');
     expect(upkeepText(1e5, { ...report, checkpoints: 0, checkpointBytes: 0 })).toBe(
-      'log 0.1 MB, no checkpoint yet; a start repeats 1.3 MB',
+      'log 0.1 MB, no checkpoint yet; 1.3 MB to replay on restart',
     );
   });
 });

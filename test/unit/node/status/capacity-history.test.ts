@@ -1,4 +1,3 @@
-/** What a node remembers of how full it was. */
 import { beforeEach, describe, expect, test } from '@jest/globals';
 import type { WallMs } from '../../../../src/common/domain/instant.ts';
 import type { Disk } from '../../../../src/common/ports/disk.ts';
@@ -9,21 +8,21 @@ import { testSimDisk } from '../../storage/test-disk.ts';
 const MINUTE_MS = 60_000;
 const HOUR_MS = 60 * MINUTE_MS;
 const DAY_MS = 24 * HOUR_MS;
-const BEGIN_MS = 20_000 * DAY_MS;
+const START_MS = 20_000 * DAY_MS;
 
 class WallClock extends ManualClock {
-  wallMs = BEGIN_MS;
+  wallMs = START_MS;
 
   override wallNow(): WallMs {
     return this.wallMs as WallMs;
   }
 }
 
-test('fewer samples are kept the older they are, and none for ever', () => {
+test('downsamples older samples and drops those older than a year', () => {
   let samples: readonly { atMs: number; usedBytes: number; bodyBytes: number }[] = [];
-  const end = BEGIN_MS + 400 * DAY_MS;
-  // A sample of each hour but for the last day, which has all.
-  for (let atMs = BEGIN_MS; atMs <= end; atMs += atMs < end - DAY_MS ? HOUR_MS : 5 * MINUTE_MS)
+  const end = START_MS + 400 * DAY_MS;
+  // Sample hourly to keep the test fast, and at full resolution on the last day.
+  for (let atMs = START_MS; atMs <= end; atMs += atMs < end - DAY_MS ? HOUR_MS : 5 * MINUTE_MS)
     samples = thinned([...samples, { atMs, usedBytes: 0, bodyBytes: 0 }], atMs);
   const agesMs = samples.map(({ atMs }) => end - atMs);
   const countBelow = (ageMs: number): number => agesMs.filter((age) => age < ageMs).length;
@@ -32,14 +31,14 @@ test('fewer samples are kept the older they are, and none for ever', () => {
   expect(Math.max(...agesMs) / DAY_MS).toBeCloseTo(365, -1);
 });
 
-describe('the history of a node', () => {
+describe('CapacityHistory', () => {
   let clock: WallClock;
   let disk: Disk;
   let usedBytes = 0;
 
-  const started = (): CapacityHistory =>
+  const createHistory = (): CapacityHistory =>
     new CapacityHistory({ clock, disk, directory: '/data', measure: () => ({ usedBytes: ++usedBytes, bodyBytes: 7 }) });
-  /** Looks once a minute. */
+  /** Advances the clock and polls the history once per minute. */
   const run = async (history: CapacityHistory, durationMs: number): Promise<void> => {
     for (const end = clock.wallMs + durationMs; clock.wallMs < end; clock.wallMs += MINUTE_MS) history.look();
     await history.close();
@@ -51,41 +50,41 @@ describe('the history of a node', () => {
     await disk.makeDirectory('/data');
   });
 
-  test('has a sample at once, and one every five minutes', async () => {
-    const history = started();
+  test('samples immediately and then every five minutes', async () => {
+    const history = createHistory();
     await run(history, 21 * MINUTE_MS);
-    expect((await history.samples()).map(({ atMs }) => (atMs - BEGIN_MS) / MINUTE_MS)).toEqual([0, 5, 10, 15, 20]);
+    expect((await history.samples()).map(({ atMs }) => (atMs - START_MS) / MINUTE_MS)).toEqual([0, 5, 10, 15, 20]);
   });
 
-  test('goes on after a clock that was ahead has been set right', async () => {
+  test('resumes sampling after the clock is set back', async () => {
     clock.wallMs += 100 * DAY_MS;
-    await run(started(), 2 * HOUR_MS);
-    clock.wallMs = BEGIN_MS;
-    const history = started();
+    await run(createHistory(), 2 * HOUR_MS);
+    clock.wallMs = START_MS;
+    const history = createHistory();
     await history.samples();
     await run(history, 11 * MINUTE_MS);
-    expect((await history.samples()).map(({ atMs }) => (atMs - BEGIN_MS) / MINUTE_MS)).toEqual([0, 5, 10]);
+    expect((await history.samples()).map(({ atMs }) => (atMs - START_MS) / MINUTE_MS)).toEqual([0, 5, 10]);
   });
 
-  test('outlives a restart but for the last hour, and costs nothing before the first hour', async () => {
-    const first = started();
+  test('saves hourly, so a restart loses at most one hour', async () => {
+    const first = createHistory();
     await run(first, 59 * MINUTE_MS);
     expect(await disk.list('/data')).toEqual([]);
     await run(first, 2 * MINUTE_MS);
     expect(await disk.list('/data')).toEqual(['capacity.json']);
     await run(first, 29 * MINUTE_MS);
-    const second = started();
+    const second = createHistory();
     await run(second, MINUTE_MS);
     const samples = await second.samples();
-    expect(samples[0]).toEqual({ atMs: BEGIN_MS, usedBytes: expect.any(Number), bodyBytes: 7 });
-    expect((samples.at(-1)?.atMs ?? 0) - BEGIN_MS).toBe(90 * MINUTE_MS);
+    expect(samples[0]).toEqual({ atMs: START_MS, usedBytes: expect.any(Number), bodyBytes: 7 });
+    expect((samples.at(-1)?.atMs ?? 0) - START_MS).toBe(90 * MINUTE_MS);
     expect(samples).toHaveLength(14);
   });
 
-  test.each(['no list', '[[1, 2]]', '{}'])('begins anew when its file is %j', async (text) => {
+  test.each(['no list', '[[1, 2]]', '{}'])('starts empty if the file contains %j', async (text) => {
     const file = await disk.open('/data/capacity.json', 'create');
     await file.write(0, [Buffer.from(text)]);
-    const history = started();
+    const history = createHistory();
     await run(history, MINUTE_MS);
     expect(await history.samples()).toHaveLength(1);
   });

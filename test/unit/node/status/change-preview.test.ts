@@ -1,4 +1,4 @@
-/** What operators are told before a node comes or goes. */
+/** Tests the dry run of adding or removing a node. */
 import { describe, expect, test } from '@jest/globals';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
@@ -9,10 +9,10 @@ import type { ChangePreview, MemberCapacity } from '../../../../src/node/status/
 import { joinerOf, nodeIdOf, randomIdOf } from '../../cluster/ring/ring-fixture.ts';
 
 const GIB = 2 ** 30;
-/** Of all files, once. */
-const STORED = 100 * GIB;
+/** Total object size, excluding replicas. */
+const LOGICAL_BYTES = 100 * GIB;
 
-function ringOf(memberCount: number): Layout {
+function buildLayout(memberCount: number): Layout {
   return foundingLayout({
     clusterId: nodeIdOf('cluster') as unknown as Layout['clusterId'],
     keyBits: 32,
@@ -23,19 +23,19 @@ function ringOf(memberCount: number): Layout {
   });
 }
 
-interface Situation {
+interface ClusterState {
   readonly down?: readonly string[];
   readonly volume?: Partial<MemberCapacity>;
 }
 
-/** Each member holds what its share of the ring says. */
+/** Previews a change, with each member's data proportional to its share of the ring. */
 function preview(
   layout: Layout,
   kind: 'add' | 'remove',
   name: string,
-  { down = [], volume = {} }: Situation = {},
+  { down = [], volume = {} }: ClusterState = {},
 ): ChangePreview {
-  const isUp = (nodeId: NodeId): boolean => !down.map((one) => randomIdOf(one)).includes(nodeId);
+  const isUp = (nodeId: NodeId): boolean => !down.map((downName) => randomIdOf(downName)).includes(nodeId);
   const capacity = new Map(
     [...shares(layout)]
       .filter(([nodeId]) => isUp(nodeId))
@@ -44,7 +44,7 @@ function preview(
         {
           totalBytes: 1000 * GIB,
           freeBytes: 900 * GIB,
-          bodyBytes: heldShare * STORED,
+          bodyBytes: heldShare * LOGICAL_BYTES,
           arcsLeft: 0,
           bytesLeft: 0,
           copyBytesPerSecond: 0,
@@ -56,84 +56,91 @@ function preview(
 }
 
 describe('adding a node', () => {
-  test('gives it its share of all copies, and nothing to others', () => {
-    const { refusal, receivers, bytes, seconds, isPaceMeasured, risks } = preview(ringOf(5), 'add', 'new:1');
+  test('streams data only to the new node, in proportion to its share', () => {
+    const { refusal, receivers, bytes, seconds, isPaceMeasured, risks } = preview(buildLayout(5), 'add', 'new:1');
     expect(refusal).toBeNull();
     expect(receivers).toMatchObject([{ name: 'new:1' }]);
-    // Three copies on six nodes.
-    expect(bytes / (STORED / 2)).toBeGreaterThan(0.85);
-    expect(bytes / (STORED / 2)).toBeLessThan(1.15);
+    // Three replicas on six nodes: each node holds half of the data.
+    expect(bytes / (LOGICAL_BYTES / 2)).toBeGreaterThan(0.85);
+    expect(bytes / (LOGICAL_BYTES / 2)).toBeLessThan(1.15);
     expect(seconds).toBeCloseTo(bytes / COPY_BYTES_PER_SECOND);
     expect(isPaceMeasured).toBe(false);
     expect(risks).toEqual([
-      'Until it is done each file keeps 3 copies.',
-      'If one more node fails meanwhile, all files stay within reach.',
+      'During the rebalance, each object has at least 3 replicas.',
+      'If one more node fails during the rebalance, all data remains available.',
     ]);
   });
 
-  test('goes by the pace that a member has measured', () => {
+  test('uses the measured streaming rate', () => {
     const volume = { copyBytesPerSecond: GIB };
-    const { bytes, seconds, isPaceMeasured } = preview(ringOf(5), 'add', 'new:1', { volume });
+    const { bytes, seconds, isPaceMeasured } = preview(buildLayout(5), 'add', 'new:1', { volume });
     expect([isPaceMeasured, seconds]).toEqual([true, bytes / GIB]);
   });
 
-  test('says that files may be out of reach when a second node fails', () => {
-    const { risks } = preview(ringOf(3), 'add', 'new:1', { down: ['n0:1'] });
-    expect(risks[0]).toBe('Until it is done each file keeps 2 copies at least, fewer than it should have.');
-    expect(risks[1]).toMatch(/^If one more node fails meanwhile, up to \d+ % of the files are out of reach/);
+  test('warns that a second failure would make data unavailable', () => {
+    const { risks } = preview(buildLayout(3), 'add', 'new:1', { down: ['n0:1'] });
+    expect(risks[0]).toBe('During the rebalance, each object has at least 2 replicas, below the replication factor.');
+    expect(risks[1]).toMatch(/^If one more node fails during the rebalance, up to \d+% of the data is unavailable/);
   });
 
-  test('is refused under the name of a member, and while data moves', () => {
-    const layout = ringOf(4);
-    expect(preview(layout, 'add', 'n1:1').refusal).toBe('n1:1 is a member already.');
-    expect(preview({ ...layout, phase: 'moving' }, 'add', 'new:1').refusal).toContain('Data is moving');
-    expect(() => plannedChange({ kind: 'add', name: 'nowhere' }, layout)).toThrow('no host:port');
+  test('is rejected for an existing member, during a rebalance, and for an invalid address', () => {
+    const layout = buildLayout(4);
+    expect(preview(layout, 'add', 'n1:1').refusal).toBe('n1:1 is already a member.');
+    expect(preview({ ...layout, phase: 'moving' }, 'add', 'new:1').refusal).toContain('A rebalance is in progress');
+    expect(() => plannedChange({ kind: 'add', name: 'nowhere' }, layout)).toThrow('expected host:port');
   });
 });
 
 describe('removing a node', () => {
-  test('moves what it holds to the others', () => {
-    const layout = ringOf(5);
-    const held = shares(layout).get(randomIdOf('n1:1'))?.heldShare ?? 0;
+  test('streams its data to the remaining nodes', () => {
+    const layout = buildLayout(5);
+    const heldShare = shares(layout).get(randomIdOf('n1:1'))?.heldShare ?? 0;
     const { refusal, bytes, receivers, arcs } = preview(layout, 'remove', 'n1:1');
     expect(refusal).toBeNull();
-    expect(bytes).toBeCloseTo(held * STORED, -3);
+    expect(bytes).toBeCloseTo(heldShare * LOGICAL_BYTES, -3);
     expect(receivers.map(({ name }) => name).sort()).toEqual(['n0:1', 'n2:1', 'n3:1', 'n4:1']);
     expect(arcs).toBeGreaterThan(0);
   });
 
-  test('of four says that the next failure can not be made good', () => {
-    const { risks } = preview(ringOf(4), 'remove', 'n1:1');
-    expect(risks.at(-1)).toBe('Afterwards 3 nodes hold 3 copies: when one fails, no other can take over its copies.');
+  test('warns when no spare node would remain', () => {
+    const { risks } = preview(buildLayout(4), 'remove', 'n1:1');
+    expect(risks.at(-1)).toBe(
+      'Afterward, 3 nodes hold 3 replicas. If one fails, there is no spare node to re-replicate to.',
+    );
   });
 
-  test('that is down says how many copies there are without it', () => {
-    const { refusal, risks } = preview(ringOf(5), 'remove', 'n1:1', { down: ['n1:1'] });
+  test('reports the reduced replica count if the node is down', () => {
+    const { refusal, risks } = preview(buildLayout(5), 'remove', 'n1:1', { down: ['n1:1'] });
     expect([refusal, risks[0]]).toEqual([
       null,
-      'Until it is done each file keeps 2 copies at least, fewer than it should have.',
+      'During the rebalance, each object has at least 2 replicas, below the replication factor.',
     ]);
   });
 
-  test.each<[string, number, Situation, string]>([
-    ['leaves too few for all copies', 3, {}, 'Only 2 nodes would remain for 3 copies of each file. Add a node first.'],
-    ['fills the others', 4, { volume: { freeBytes: 100 * GIB } }, 'would be full'],
-    ['meets another that is down', 5, { down: ['n2:1'] }, 'n2:1 is down: bring back or remove what is down first.'],
-    ['meets a majority that is down', 4, { down: ['n1:1', 'n2:1', 'n3:1'] }, 'Too many replicas'],
-  ])('is refused where it %s', (_title, memberCount, situation, refusal) => {
-    const found = preview(ringOf(memberCount), 'remove', 'n1:1', situation);
-    expect(found.refusal).toContain(refusal);
-    expect(found.receivers).toEqual([]);
+  test.each<[string, number, ClusterState, string]>([
+    [
+      'too few nodes would remain',
+      3,
+      {},
+      'Only 2 nodes would remain, but the replication factor is 3. Add a node first.',
+    ],
+    ['the other nodes would fill up', 4, { volume: { freeBytes: 100 * GIB } }, 'would run out of space'],
+    ['another node is down', 5, { down: ['n2:1'] }, 'n2:1 is down. Restart or remove the down nodes first.'],
+    ['a majority is down', 4, { down: ['n1:1', 'n2:1', 'n3:1'] }, 'Too many replicas'],
+  ])('is rejected if %s', (_title, memberCount, state, reason) => {
+    const result = preview(buildLayout(memberCount), 'remove', 'n1:1', state);
+    expect(result.refusal).toContain(reason);
+    expect(result.receivers).toEqual([]);
   });
 
-  test('needs a member', () => {
-    expect(() => plannedChange({ kind: 'remove', name: 'n9:1' }, ringOf(4))).toThrow('no member "n9:1"');
+  test('is rejected for an unknown member', () => {
+    expect(() => plannedChange({ kind: 'remove', name: 'n9:1' }, buildLayout(4))).toThrow('Unknown member "n9:1"');
   });
 });
 
-test('a large ring is judged before its node seems to be dead', () => {
-  const layout = ringOf(200);
-  const begun = performance.now();
+test('previews a 200-node cluster without blocking long enough to trigger failure detection', () => {
+  const layout = buildLayout(200);
+  const startedAt = performance.now();
   expect(preview(layout, 'remove', 'n7:1').refusal).toBeNull();
-  expect(performance.now() - begun).toBeLessThan(1500);
+  expect(performance.now() - startedAt).toBeLessThan(1500);
 });

@@ -1,21 +1,21 @@
-/** How the ring fills, of what its members remember. */
+/** Tests the cluster usage history and the disk-full forecast. */
 import { describe, expect, test } from '@jest/globals';
 import { firstFull, usedOverTime } from '../../../../src/node/status/growth.ts';
 
 const HOUR_MS = 3600_000;
 const GIB = 2 ** 30;
 
-/** Samples of bytes, an hour between each two. */
+/** Builds one sample per hour from the given byte counts. */
 const hourly = (bytes: readonly number[], offsetMs = 0): { atMs: number; usedBytes: number; bodyBytes: number }[] =>
   bytes.map((count, i) => ({ atMs: i * HOUR_MS + offsetMs, usedBytes: count, bodyBytes: count }));
 
-describe('the bytes of all objects', () => {
-  test('are those of all members, though their clocks differ', () => {
+describe('usage history', () => {
+  test('sums all members despite clock skew', () => {
     const members = [{ samples: hourly([1, 2, 3]) }, { samples: hourly([10, 20, 30], 900) }];
     expect(usedOverTime(members).map(({ bodyBytes }) => bodyBytes)).toEqual([11, 22, 33]);
   });
 
-  test('count a member from its first sample on, and one without samples for a while as it was', () => {
+  test('counts a member from its first sample and carries its last value across gaps', () => {
     const members = [
       { samples: hourly([1, 1, 1, 1]) },
       { samples: hourly([0, 10, 0, 30]).filter((_, i) => i % 2 === 1) },
@@ -25,7 +25,7 @@ describe('the bytes of all objects', () => {
   });
 });
 
-describe('the member that is full first', () => {
+describe('disk-full forecast', () => {
   const member = (name: string, samples: ReturnType<typeof hourly>): Parameters<typeof firstFull>[0][number] => ({
     name,
     totalBytes: 100 * GIB,
@@ -33,17 +33,17 @@ describe('the member that is full first', () => {
     samples,
   });
 
-  test('is the one that grows fastest, until clients are refused', () => {
-    const found = firstFull([
+  test('selects the fastest-growing member and the time until it rejects writes', () => {
+    const forecast = firstFull([
       member('slow:1', hourly([0, 1 * GIB, 2 * GIB])),
       member('fast:1', hourly([0, 2 * GIB, 4 * GIB])),
       member('shrinking:1', hourly([9, 5, 1])),
     ]);
-    // 8 % stay free.
-    expect(found).toEqual({ name: 'fast:1', seconds: 21 * 3600, measuredSeconds: 2 * 3600 });
+    // Writes are rejected at 8% free space.
+    expect(forecast).toEqual({ name: 'fast:1', seconds: 21 * 3600, measuredSeconds: 2 * 3600 });
   });
 
-  test('is none while nothing grows, or too little is known', () => {
+  test('is null without growth or with too little history', () => {
     expect(firstFull([member('a:1', hourly([5, 5])), member('b:1', hourly([5])), member('c:1', [])])).toBeNull();
   });
 });

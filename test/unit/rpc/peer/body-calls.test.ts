@@ -1,4 +1,4 @@
-/** Large bodies on connections of their own: order, back-pressure, and no harm to small calls. */
+/** Tests body connections: ordering, backpressure and isolation from small calls. */
 import { describe, expect, test } from '@jest/globals';
 import { ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
 import { chunksInUse, freeBody } from '../../../../src/common/domain/body-memory.ts';
@@ -21,8 +21,8 @@ const stage = (body: number, offset: number, bytes = 64): StageRequest => ({
   offset,
   body: Buffer.alloc(bytes, offset),
 });
-const taken = (length: number): PeerReply => ({ kind: 'stage-reply', state: 'ok', length });
-const fetchOf = (offset: number, length: number) =>
+const stageReply = (length: number): PeerReply => ({ kind: 'stage-reply', state: 'ok', length });
+const fetchRequest = (offset: number, length: number) =>
   ({ kind: 'body-fetch', bodyId: bodyId(1), name: 'x', offset, length }) as const;
 const READ = { kind: 'read', epoch: 1, name: 'x', wantBody: false } as const;
 const readReply: PeerReply = {
@@ -34,17 +34,17 @@ const readReply: PeerReply = {
   body: null,
 };
 
-describe('a large body', () => {
-  test('arrives in order and unchanged, whatever the sizes, beside many others', async () => {
+describe('large body transfer', () => {
+  test('delivers chunks of any size intact and in order across concurrent uploads', async () => {
     await inWorld(1, { splitProbability: 0.4, lossProbability: 0.1 }, async ({ node }) => {
       const [a, b] = [await node(A, '1'), await node(B.advertise, '2')];
-      const arrived = new Map<BodyId, number[]>();
+      const offsetsByBody = new Map<BodyId, number[]>();
       b.answer = (_from, request) => {
         if (request.kind === 'stage-end') return Promise.resolve({ kind: 'stage-end-reply', state: 'held' });
         if (request.kind !== 'stage') throw new Error(request.kind);
         expect(request.body.every((byte) => byte === request.offset % 256)).toBe(true);
-        arrived.set(request.bodyId, [...(arrived.get(request.bodyId) ?? []), request.offset]);
-        return Promise.resolve(taken(request.body.length));
+        offsetsByBody.set(request.bodyId, [...(offsetsByBody.get(request.bodyId) ?? []), request.offset]);
+        return Promise.resolve(stageReply(request.body.length));
       };
       const sizes = [1, 5000, CHUNK, FRAME_BODY_BYTES_MAX, 0, 70_000];
       const calls: Promise<CallOutcome<'stage' | 'stage-end'>>[] = [];
@@ -60,16 +60,16 @@ describe('a large body', () => {
           ),
         );
       for (const outcome of await Promise.all(calls)) expect(outcome).toMatchObject({ kind: 'reply' });
-      expect([...arrived.values()]).toEqual(Array.from({ length: 12 }, () => sizes.map((_, offset) => offset)));
+      expect([...offsetsByBody.values()]).toEqual(Array.from({ length: 12 }, () => sizes.map((_, offset) => offset)));
       await a.stop();
       await b.stop();
     });
   });
 
-  test('keeps to one connection, and many share four', async () => {
+  test('uses one connection per body and at most four in total', async () => {
     await inWorld(2, {}, async ({ node, network, sleep }) => {
       const [a, b] = [await node(A, '1'), await node(B.advertise, '2')];
-      b.answer = () => Promise.resolve(taken(1));
+      b.answer = () => Promise.resolve(stageReply(1));
       for (let offset = 0; offset < 40; offset++) void a.client.call(B, stage(1, offset, CHUNK), 60_000);
       await sleep(5000);
       expect(network.connectionCount(A)).toBe(1);
@@ -80,14 +80,14 @@ describe('a large body', () => {
     });
   });
 
-  test('that was fetched lies in memory that is used again', async () => {
+  test('receives fetched chunks in pooled buffers', async () => {
     const before = chunksInUse();
     await inWorld(6, {}, async ({ node }) => {
       const [a, b] = [await node(A, '1'), await node(B.advertise, '2')];
       b.answer = () =>
         Promise.resolve({ kind: 'body-fetch-reply', isHeld: true, size: 40 * CHUNK, body: Buffer.alloc(CHUNK, 7) });
       for (let i = 0; i < 40; i++) {
-        const outcome = await a.client.call(B, fetchOf(i * CHUNK, CHUNK), 60_000);
+        const outcome = await a.client.call(B, fetchRequest(i * CHUNK, CHUNK), 60_000);
         const body = outcome.kind === 'reply' && 'body' in outcome.reply ? outcome.reply.body : null;
         expect([body?.length, body?.at(-1), chunksInUse()]).toEqual([CHUNK, 7, before + 1]);
         if (body !== null) freeBody(body);
@@ -98,22 +98,22 @@ describe('a large body', () => {
     expect(chunksInUse()).toBe(before);
   });
 
-  test('waits while the other side takes no bytes: little is queued, nothing fails, small calls go by', async () => {
+  test('applies backpressure without failing calls or blocking other channels', async () => {
     await inWorld(3, {}, async ({ node, sleep }) => {
       const [a, b] = [await node(A, '1'), await node(B.advertise, '2', { bodyRequestsInWorkMax: 4 })];
-      let isOpen = false;
-      let inWork = 0;
-      let inWorkMax = 0;
+      let isUnblocked = false;
+      let inFlight = 0;
+      let maxInFlight = 0;
       b.answer = async (_from, request) => {
         if (request.kind !== 'stage')
           return request.kind === 'read' ? readReply : { kind: 'layout-reply', layout: null };
-        inWorkMax = Math.max(inWorkMax, ++inWork);
-        while (!isOpen) await sleep(10);
-        inWork--;
-        return taken(request.body.length);
+        maxInFlight = Math.max(maxInFlight, ++inFlight);
+        while (!isUnblocked) await sleep(10);
+        inFlight--;
+        return stageReply(request.body.length);
       };
       const settled: CallOutcome<'stage'>[] = [];
-      // Far more than a connection may queue for small messages.
+      // Far more than the send queue limit of the other channels.
       const calls = Array.from({ length: 64 }, (_, offset) =>
         a.client.call(B, stage(1, offset, CHUNK), 60_000).then((outcome) => {
           settled.push(outcome);
@@ -121,40 +121,40 @@ describe('a large body', () => {
       );
       await sleep(1000);
       expect(settled).toEqual([]);
-      expect(inWorkMax).toBe(4);
+      expect(maxInFlight).toBe(4);
       expect(a.meter.value('dht_peer_bytes_total', { direction: 'out' })).toBeLessThan(8 * CHUNK);
       expect(await a.client.call(B, READ, 20)).toMatchObject({ kind: 'reply' });
       expect(await a.client.call(B, { kind: 'layout-fetch' }, 20)).toMatchObject({ kind: 'reply' });
-      isOpen = true;
+      isUnblocked = true;
       await Promise.all(calls);
       expect(settled.every(({ kind }) => kind === 'reply')).toBe(true);
-      expect(inWorkMax).toBe(4);
+      expect(maxInFlight).toBe(4);
       await a.stop();
       await b.stop();
     });
   });
 
-  test('whose time runs out while it waits to be sent was not sent, and costs no bytes later', async () => {
+  test('never sends a chunk that times out in the queue', async () => {
     await inWorld(4, {}, async ({ node, sleep }) => {
       const [a, b] = [await node(A, '1'), await node(B.advertise, '2', { bodyRequestsInWorkMax: 1 })];
-      const begun: number[] = [];
+      const started: number[] = [];
       b.answer = async (_from, request) => {
-        if (request.kind === 'stage') begun.push(request.offset);
+        if (request.kind === 'stage') started.push(request.offset);
         await sleep(1000);
-        return taken(1);
+        return stageReply(1);
       };
       const before = [0, 1, 2].map((offset) => a.client.call(B, stage(1, offset, FRAME_BODY_BYTES_MAX), 10_000));
-      const hurried = a.client.call(B, stage(1, 3, FRAME_BODY_BYTES_MAX), 300);
+      const shortDeadlineCall = a.client.call(B, stage(1, 3, FRAME_BODY_BYTES_MAX), 300);
       const last = a.client.call(B, stage(1, 4), 10_000);
-      expect(await hurried).toMatchObject({ kind: 'not-sent' });
+      expect(await shortDeadlineCall).toMatchObject({ kind: 'not-sent' });
       for (const call of [...before, last]) expect(await call).toMatchObject({ kind: 'reply' });
-      expect(begun).toEqual([0, 1, 2, 4]);
+      expect(started).toEqual([0, 1, 2, 4]);
       await a.stop();
       await b.stop();
     });
   });
 
-  test('loses what was on its way when the connection breaks, and goes on with a new one', async () => {
+  test('fails pending chunks when the connection breaks, then reconnects', async () => {
     await inWorld(5, {}, async ({ node, network, sim, sleep }) => {
       const a = await node(A, '1');
       const b = await node(B.advertise, '2', { bodyRequestsInWorkMax: 1 });
@@ -165,18 +165,18 @@ describe('a large body', () => {
       const crashedAtMs = sim.clock.nowMs();
       const kinds = (await Promise.all(calls)).map(({ kind }) => kind);
       expect(sim.clock.nowMs() - crashedAtMs).toBeLessThan(100);
-      const sent = kinds.indexOf('not-sent');
-      expect(sent).toBeGreaterThan(0);
-      expect(kinds).toEqual(kinds.map((_, i) => (i < sent ? 'no-answer' : 'not-sent')));
+      const sentCount = kinds.indexOf('not-sent');
+      expect(sentCount).toBeGreaterThan(0);
+      expect(kinds).toEqual(kinds.map((_, i) => (i < sentCount ? 'no-answer' : 'not-sent')));
       const restarted = await node(B.advertise, '2');
-      restarted.answer = () => Promise.resolve(taken(7));
+      restarted.answer = () => Promise.resolve(stageReply(7));
       expect(await a.client.call(B, stage(1, 0), 1000)).toMatchObject({ kind: 'reply', reply: { length: 7 } });
       await a.stop();
       await restarted.stop();
     });
   });
 
-  test('is not taken from a node without a cluster', async () => {
+  test('is rejected from a node without a cluster', async () => {
     await inWorld(6, {}, async ({ node }) => {
       const [a, b] = [await node(A, '1'), await node(B.advertise, '2')];
       a.self.clusterId = null;
@@ -191,25 +191,25 @@ describe('a large body', () => {
   });
 });
 
-describe('a reader of a body', () => {
-  test('gets a megabyte at a time over the least busy connections, and the server keeps little for it', async () => {
+describe('body fetch', () => {
+  test('spreads 1 MiB requests over the least loaded connections, with bounded server concurrency', async () => {
     await inWorld(7, {}, async ({ node, network, sleep }) => {
       const [a, b] = [await node(A, '1'), await node(B.advertise, '2', { bodyRequestsInWorkMax: 4 })];
-      let inWork = 0;
-      let inWorkMax = 0;
+      let inFlight = 0;
+      let maxInFlight = 0;
       b.answer = async (_from, request) => {
         if (request.kind !== 'body-fetch') throw new Error(request.kind);
-        inWorkMax = Math.max(inWorkMax, ++inWork);
+        maxInFlight = Math.max(maxInFlight, ++inFlight);
         await sleep(1);
-        inWork--;
+        inFlight--;
         return { kind: 'body-fetch-reply', isHeld: true, size: 1, body: Buffer.alloc(request.length, request.offset) };
       };
-      expect(await a.client.call(B, fetchOf(0, FRAME_BODY_BYTES_MAX), 1000)).toMatchObject({ kind: 'reply' });
-      expect(await a.client.call(B, fetchOf(1, FRAME_BODY_BYTES_MAX), 1000)).toMatchObject({ kind: 'reply' });
-      // One at a time: no need for a second connection.
+      expect(await a.client.call(B, fetchRequest(0, FRAME_BODY_BYTES_MAX), 1000)).toMatchObject({ kind: 'reply' });
+      expect(await a.client.call(B, fetchRequest(1, FRAME_BODY_BYTES_MAX), 1000)).toMatchObject({ kind: 'reply' });
+      // Sequential requests need only one connection.
       expect(network.connectionCount(A)).toBe(1);
       const outcomes = await Promise.all(
-        Array.from({ length: 48 }, (_, offset) => a.client.call(B, fetchOf(offset, FRAME_BODY_BYTES_MAX), 60_000)),
+        Array.from({ length: 48 }, (_, offset) => a.client.call(B, fetchRequest(offset, FRAME_BODY_BYTES_MAX), 60_000)),
       );
       outcomes.forEach((outcome, offset) => {
         if (outcome.kind !== 'reply' || outcome.reply.kind !== 'body-fetch-reply')
@@ -217,36 +217,33 @@ describe('a reader of a body', () => {
         expect(outcome.reply.body?.equals(Buffer.alloc(FRAME_BODY_BYTES_MAX, offset))).toBe(true);
       });
       expect(network.connectionCount(A)).toBe(4);
-      expect(inWorkMax).toBeLessThanOrEqual(4 * 4);
+      expect(maxInFlight).toBeLessThanOrEqual(4 * 4);
       await a.stop();
       await b.stop();
     });
   });
 
-  test.each([0, 1, 2, 3, 4, 5])(
-    'takes the connection that is open and idle, whichever body %i opened',
-    async (body) => {
-      await inWorld(10, {}, async ({ node, network }) => {
-        const [a, b] = [await node(A, '1'), await node(B.advertise, '2')];
-        b.answer = (_from, request) =>
-          Promise.resolve(
-            request.kind === 'stage' ? taken(1) : { kind: 'body-fetch-reply', isHeld: false, size: 0, body: null },
-          );
-        await a.client.call(B, stage(body, 0), 1000);
-        expect(await a.client.call(B, fetchOf(0, 1), 1000)).toMatchObject({ kind: 'reply' });
-        expect(network.connectionCount(A)).toBe(1);
-        await a.stop();
-        await b.stop();
-      });
-    },
-  );
+  test.each([0, 1, 2, 3, 4, 5])('reuses the idle connection opened for body %i', async (body) => {
+    await inWorld(10, {}, async ({ node, network }) => {
+      const [a, b] = [await node(A, '1'), await node(B.advertise, '2')];
+      b.answer = (_from, request) =>
+        Promise.resolve(
+          request.kind === 'stage' ? stageReply(1) : { kind: 'body-fetch-reply', isHeld: false, size: 0, body: null },
+        );
+      await a.client.call(B, stage(body, 0), 1000);
+      expect(await a.client.call(B, fetchRequest(0, 1), 1000)).toMatchObject({ kind: 'reply' });
+      expect(network.connectionCount(A)).toBe(1);
+      await a.stop();
+      await b.stop();
+    });
+  });
 
-  test('that takes no bytes is not read for', async () => {
+  test('stops processing requests while the client is not reading', async () => {
     await inWorld(9, {}, async ({ node, network, sleep }) => {
       const b = await node(B.advertise, '2');
-      let begun = 0;
+      let started = 0;
       b.answer = () => {
-        begun++;
+        started++;
         return Promise.resolve({
           kind: 'body-fetch-reply',
           isHeld: true,
@@ -260,21 +257,25 @@ describe('a reader of a body', () => {
       await sleep(100);
       stream.pause();
       for (let i = 1; i <= 50; i++) {
-        const ask = encodeMessage(fetchOf(i, FRAME_BODY_BYTES_MAX), { reqId: i, epoch: 1, deadlineMs: 60_000 });
-        if (ask.kind === 'encoded') stream.write(ask.chunks);
+        const request = encodeMessage(fetchRequest(i, FRAME_BODY_BYTES_MAX), {
+          reqId: i,
+          epoch: 1,
+          deadlineMs: 60_000,
+        });
+        if (request.kind === 'encoded') stream.write(request.chunks);
       }
       await sleep(5000);
-      // As many as are worked on at a time, and those whose answers fill the window.
-      expect(begun).toBeLessThan(12);
+      // Bounded by the concurrency limit plus the replies that fit in the TCP window.
+      expect(started).toBeLessThan(12);
       stream.resume();
       await sleep(5000);
-      expect(begun).toBe(50);
+      expect(started).toBe(50);
       stream.destroy();
       await b.stop();
     });
   });
 
-  test('uses an open connection while others may not be dialled yet', async () => {
+  test('uses an open connection during dial backoff', async () => {
     await inWorld(8, {}, async ({ node, sleep }) => {
       const a = await node(A, '1');
       const b = await node(B.advertise, '2', { acceptedConnectionsMax: 1 });
@@ -282,12 +283,12 @@ describe('a reader of a body', () => {
         await sleep(300);
         return { kind: 'body-fetch-reply', isHeld: false, size: 0, body: null };
       };
-      expect(await a.client.call(B, fetchOf(0, 1), 1000)).toMatchObject({ kind: 'reply' });
-      const first = a.client.call(B, fetchOf(1, 1), 1000);
-      // Takes a new connection, which is refused.
-      expect(await a.client.call(B, fetchOf(2, 1), 1000)).toMatchObject({ kind: 'not-sent' });
-      // Now the back-off lasts: the open one it is.
-      expect(await a.client.call(B, fetchOf(3, 1), 1000)).toMatchObject({ kind: 'reply' });
+      expect(await a.client.call(B, fetchRequest(0, 1), 1000)).toMatchObject({ kind: 'reply' });
+      const first = a.client.call(B, fetchRequest(1, 1), 1000);
+      // This call opens a second connection, which the server rejects.
+      expect(await a.client.call(B, fetchRequest(2, 1), 1000)).toMatchObject({ kind: 'not-sent' });
+      // During the backoff, the call uses the open connection.
+      expect(await a.client.call(B, fetchRequest(3, 1), 1000)).toMatchObject({ kind: 'reply' });
       expect(await first).toMatchObject({ kind: 'reply' });
       await a.stop();
       await b.stop();

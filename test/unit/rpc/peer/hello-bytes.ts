@@ -1,4 +1,4 @@
-/** The HELLO of some node, as bytes. */
+/** Encodes a valid HELLO from a fake peer that supports only the oldest protocol version. */
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import { encodeHello } from '../../../../src/rpc/protocol/hello.ts';
 import type { Channel } from '../../../../src/rpc/protocol/message.ts';

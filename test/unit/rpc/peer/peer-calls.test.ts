@@ -14,8 +14,8 @@ import { CLUSTER, inWorld, type PeerNode } from './sim-world.ts';
 const A = 'a:1';
 const B = 'b:1';
 const C = 'c:1';
-const ASK: FindSuccessorRequest = { kind: 'find-successor', position: 5 as Position, hops: 3 };
-const at = (advertise: string, idDigit: string | null = null): PeerTarget => ({
+const FIND_SUCCESSOR: FindSuccessorRequest = { kind: 'find-successor', position: 5 as Position, hops: 3 };
+const target = (advertise: string, idDigit: string | null = null): PeerTarget => ({
   advertise,
   nodeId: idDigit === null ? null : (idDigit.repeat(32) as NodeId),
 });
@@ -28,7 +28,7 @@ const readReply = (body: Buffer | null): PeerReply => ({
   watermark: ZERO_BALLOT,
   body,
 });
-const never = (): Promise<PeerReply> => new Promise(() => {});
+const neverReply = (): Promise<PeerReply> => new Promise(() => {});
 
 function prepare(bytes: number): PrepareRequest {
   return {
@@ -41,10 +41,10 @@ function prepare(bytes: number): PrepareRequest {
   };
 }
 
-describe("between a node of the build before and one of today's", () => {
+describe('mixed protocol versions', () => {
   const NEWER_REQUEST = { kind: 'capacity' } as const;
 
-  test("what the older doesn't know is not sent, either way, and everything else is", async () => {
+  test('sends only messages that the negotiated version supports, in both directions', async () => {
     await inWorld(31, {}, async ({ node }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       a.self.versions = { min: 3, max: 3 };
@@ -52,18 +52,18 @@ describe("between a node of the build before and one of today's", () => {
         [a, B],
         [b, A],
       ] as const) {
-        expect(await from.client.call(at(to), NEWER_REQUEST, 1000)).toMatchObject({
+        expect(await from.client.call(target(to), NEWER_REQUEST, 1000)).toMatchObject({
           kind: 'not-sent',
           detail: expect.stringContaining('version 3'),
         });
-        expect(await from.client.call(at(to), ASK, 1000)).toMatchObject({ kind: 'reply' });
+        expect(await from.client.call(target(to), FIND_SUCCESSOR, 1000)).toMatchObject({ kind: 'reply' });
       }
       await a.stop();
       await b.stop();
     });
   });
 
-  test('what comes all the same is refused as a request, and the connection lives on', async () => {
+  test('replies to an unsupported request with a fault and keeps the connection open', async () => {
     await inWorld(32, {}, async ({ node, network, sleep }) => {
       const b = await node(B, '2');
       const stream = await network.endpoint('old:1').dial({ host: 'b', port: 1 }, 1000);
@@ -84,7 +84,7 @@ describe("between a node of the build before and one of today's", () => {
         },
       });
       stream.write([helloBytes()]);
-      for (const [i, request] of ([NEWER_REQUEST, ASK] as const).entries()) {
+      for (const [i, request] of ([NEWER_REQUEST, FIND_SUCCESSOR] as const).entries()) {
         const encoded = encodeMessage(request, { reqId: i + 1, epoch: 1, deadlineMs: 1000 });
         if (encoded.kind === 'encoded') stream.write(encoded.chunks);
       }
@@ -97,11 +97,11 @@ describe("between a node of the build before and one of today's", () => {
   });
 });
 
-describe('a call', () => {
-  test('comes back with the reply and its sender', async () => {
+describe('a successful call', () => {
+  test('returns the reply and the responder ID', async () => {
     await inWorld(1, {}, async ({ node }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
-      const outcome = await a.client.call(at(B, '2'), ASK, 1000);
+      const outcome = await a.client.call(target(B, '2'), FIND_SUCCESSOR, 1000);
       expect(outcome).toMatchObject({
         kind: 'reply',
         from: b.self.identity.nodeId,
@@ -112,19 +112,19 @@ describe('a call', () => {
     });
   });
 
-  test('brings bodies both ways unchanged', async () => {
+  test('transfers bodies intact in both directions', async () => {
     await inWorld(2, { splitProbability: 0.5 }, async ({ node }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
-      let left: Buffer | null = null;
+      let storedBody: Buffer | null = null;
       b.answer = (_from, request) => {
-        if (request.kind === 'prepare') left = request.body;
+        if (request.kind === 'prepare') storedBody = request.body;
         return Promise.resolve(
-          request.kind === 'prepare' ? { kind: 'stale-epoch', epoch: 2, layout: null } : readReply(left),
+          request.kind === 'prepare' ? { kind: 'stale-epoch', epoch: 2, layout: null } : readReply(storedBody),
         );
       };
       for (const bytes of [0, 1, 4096, 128 * 1024]) {
-        expect((await a.client.call(at(B), prepare(bytes), 1000)).kind).toBe('reply');
-        expect(await a.client.call(at(B), READ, 1000)).toMatchObject({
+        expect((await a.client.call(target(B), prepare(bytes), 1000)).kind).toBe('reply');
+        expect(await a.client.call(target(B), READ, 1000)).toMatchObject({
           kind: 'reply',
           reply: { body: Buffer.alloc(bytes, 3) },
         });
@@ -134,7 +134,7 @@ describe('a call', () => {
     });
   });
 
-  test('shares one connection per channel with many others, whatever the order of the replies', async () => {
+  test('shares one connection per channel and matches out-of-order replies', async () => {
     await inWorld(3, { splitProbability: 0.2 }, async ({ node, network, sim }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       b.answer = async (_from, request) => {
@@ -144,23 +144,23 @@ describe('a call', () => {
           : { kind: 'layout-reply', layout: null };
       };
       const outcomes = await Promise.all(
-        Array.from({ length: 60 }, (_, epoch) => a.client.call(at(B), { ...READ, epoch }, 1000)),
+        Array.from({ length: 60 }, (_, epoch) => a.client.call(target(B), { ...READ, epoch }, 1000)),
       );
       outcomes.forEach((outcome, epoch) => expect(outcome).toMatchObject({ kind: 'reply', reply: { epoch } }));
       expect(network.connectionCount(A)).toBe(1);
-      await a.client.call(at(B), { kind: 'layout-fetch' }, 1000);
+      await a.client.call(target(B), { kind: 'layout-fetch' }, 1000);
       expect(network.connectionCount(A)).toBe(2);
       await a.stop();
       await b.stop();
     });
   });
 
-  test('spreads over more data connections when many are in flight, up to the limit', async () => {
+  test('opens more data connections under load, up to the limit', async () => {
     await inWorld(4, {}, async ({ node, network, sleep }) => {
       const [a, b] = [await node(A, '1', { spreadCallsMin: 4, dataConnectionsMax: 3 }), await node(B, '2')];
-      b.answer = never;
+      b.answer = neverReply;
       for (let i = 0; i < 40; i++) {
-        void a.client.call(at(B), READ, 60_000);
+        void a.client.call(target(B), READ, 60_000);
         await sleep(5);
       }
       expect(network.connectionCount(A)).toBe(3);
@@ -169,28 +169,28 @@ describe('a call', () => {
     });
   });
 
-  test('to the node itself needs no bytes, starts later and keeps its deadline', async () => {
+  test('to the local node bypasses the network, starts asynchronously and respects its deadline', async () => {
     await inWorld(5, {}, async ({ node, network }) => {
       const a = await node(A, '1');
       let started = false;
-      const answer = a.answer;
+      const defaultHandler = a.answer;
       a.answer = (...request) => {
         started = true;
-        return answer(...request);
+        return defaultHandler(...request);
       };
-      const call = a.client.call(at(A, '1'), ASK, 1000);
+      const call = a.client.call(target(A, '1'), FIND_SUCCESSOR, 1000);
       expect(started).toBe(false);
       expect(await call).toMatchObject({ kind: 'reply', reply: { hops: 4 } });
-      expect(await a.client.call(at(A), ASK, 1000)).toMatchObject({ kind: 'reply' });
-      expect(await a.client.call(at(A, '9'), ASK, 1000)).toMatchObject({ kind: 'wrong-node' });
-      a.answer = never;
-      expect(await a.client.call(at(A), ASK, 100)).toMatchObject({ kind: 'no-answer' });
+      expect(await a.client.call(target(A), FIND_SUCCESSOR, 1000)).toMatchObject({ kind: 'reply' });
+      expect(await a.client.call(target(A, '9'), FIND_SUCCESSOR, 1000)).toMatchObject({ kind: 'wrong-node' });
+      a.answer = neverReply;
+      expect(await a.client.call(target(A), FIND_SUCCESSOR, 100)).toMatchObject({ kind: 'no-answer' });
       expect(network.connectionCount(A)).toBe(0);
       await a.stop();
     });
   });
 
-  test('tells the other node how much time is left', async () => {
+  test('propagates the remaining deadline', async () => {
     await inWorld(6, { latencyMinMs: 50, latencyMaxMs: 50 }, async ({ node }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       const deadlines: number[] = [];
@@ -198,8 +198,8 @@ describe('a call', () => {
         deadlines.push(deadlineMs);
         return Promise.resolve({ kind: 'layout-reply', layout: null });
       };
-      await a.client.call(at(B), { kind: 'layout-fetch' }, 1000);
-      // Two round trips of dialling and HELLO went by before the request left.
+      await a.client.call(target(B), { kind: 'layout-fetch' }, 1000);
+      // Dialing and HELLO took two round trips before the request was sent.
       expect(deadlines).toEqual([800]);
       await a.stop();
       await b.stop();
@@ -207,46 +207,49 @@ describe('a call', () => {
   });
 });
 
-describe('a call that gets no reply', () => {
-  test('was not sent when nobody listens, and fails at once while the back-off lasts', async () => {
+describe('a failed call', () => {
+  test('is not-sent if the connection is refused, and fails immediately during backoff', async () => {
     await inWorld(7, {}, async ({ node, sim }) => {
       const a = await node(A, '1');
-      expect(await a.client.call(at(B), ASK, 1000)).toMatchObject({ kind: 'not-sent' });
+      expect(await a.client.call(target(B), FIND_SUCCESSOR, 1000)).toMatchObject({ kind: 'not-sent' });
       const before = sim.clock.nowMs();
-      expect(await a.client.call(at(B), ASK, 1000)).toMatchObject({ kind: 'not-sent' });
+      expect(await a.client.call(target(B), FIND_SUCCESSOR, 1000)).toMatchObject({ kind: 'not-sent' });
       expect(sim.clock.nowMs()).toBe(before);
       expect(a.meter.value('dht_peer_connection_failures_total', { reason: 'refused' })).toBe(1);
       await a.stop();
     });
   });
 
-  test('was not sent when the address is none', async () => {
+  test('is not-sent if the address is invalid', async () => {
     await inWorld(8, {}, async ({ node }) => {
       const a = await node(A, '1');
-      expect(await a.client.call(at('nonsense'), ASK, 1000)).toMatchObject({ kind: 'not-sent' });
+      expect(await a.client.call(target('nonsense'), FIND_SUCCESSOR, 1000)).toMatchObject({ kind: 'not-sent' });
       await a.stop();
     });
   });
 
-  test('was not sent when time runs out before there is a connection', async () => {
+  test('is not-sent if it times out before connecting', async () => {
     await inWorld(9, {}, async ({ node, network, sim }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       network.cut(A, B);
       const before = sim.clock.nowMs();
-      expect(await a.client.call(at(B), ASK, 500)).toMatchObject({ kind: 'not-sent' });
+      expect(await a.client.call(target(B), FIND_SUCCESSOR, 500)).toMatchObject({ kind: 'not-sent' });
       expect(sim.clock.nowMs() - before).toBe(500);
       await a.stop();
       await b.stop();
     });
   });
 
-  test('has no answer when time runs out after it was sent', async () => {
+  test('is no-answer if it times out after being sent', async () => {
     await inWorld(10, {}, async ({ node, sim }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
-      b.answer = never;
-      await a.client.call(at(B), { kind: 'layout-fetch' }, 10);
+      b.answer = neverReply;
+      await a.client.call(target(B), { kind: 'layout-fetch' }, 10);
       const before = sim.clock.nowMs();
-      const [slow, quick] = [a.client.call(at(B), ASK, 400), a.client.call(at(B), ASK, 300)];
+      const [slow, quick] = [
+        a.client.call(target(B), FIND_SUCCESSOR, 400),
+        a.client.call(target(B), FIND_SUCCESSOR, 300),
+      ];
       expect(await quick).toMatchObject({ kind: 'no-answer' });
       expect(sim.clock.nowMs() - before).toBe(300);
       expect(await slow).toMatchObject({ kind: 'no-answer' });
@@ -256,11 +259,11 @@ describe('a call that gets no reply', () => {
     });
   });
 
-  test('has no answer when the connection breaks after it was sent', async () => {
+  test('is no-answer if the connection breaks after it was sent', async () => {
     await inWorld(11, {}, async ({ node, network, sleep }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
-      b.answer = never;
-      const call = a.client.call(at(B), ASK, 60_000);
+      b.answer = neverReply;
+      const call = a.client.call(target(B), FIND_SUCCESSOR, 60_000);
       await sleep(100);
       network.crash(B);
       expect(await call).toMatchObject({ kind: 'no-answer' });
@@ -268,7 +271,7 @@ describe('a call that gets no reply', () => {
     });
   });
 
-  test('never calls a request that arrived not sent', async () => {
+  test('is never not-sent if the request was delivered', async () => {
     const counts = { reply: 0, 'no-answer': 0, 'not-sent': 0, 'wrong-node': 0 };
     for (let seed = 100; seed < 140; seed++) {
       await inWorld(
@@ -285,7 +288,11 @@ describe('a call that gets no reply', () => {
           const outcomes: CallOutcome<'body-fetch'>[] = [];
           for (let offset = 0; offset < 60; offset++) {
             void a.client
-              .call(at(B), { kind: 'body-fetch', bodyId: '1'.repeat(32) as BodyId, name: 'x', offset, length: 1 }, 300)
+              .call(
+                target(B),
+                { kind: 'body-fetch', bodyId: '1'.repeat(32) as BodyId, name: 'x', offset, length: 1 },
+                300,
+              )
               .then((outcome) => {
                 outcomes[offset] = outcome;
               });
@@ -309,54 +316,54 @@ describe('a call that gets no reply', () => {
 });
 
 describe('a peer', () => {
-  test('that restarts is reached again within a second', async () => {
+  test('is reachable within a second of restarting', async () => {
     await inWorld(12, {}, async ({ node, network, sleep, sim }) => {
       const a = await node(A, '1');
       await node(B, '2');
-      expect((await a.client.call(at(B), ASK, 500)).kind).toBe('reply');
+      expect((await a.client.call(target(B), FIND_SUCCESSOR, 500)).kind).toBe('reply');
       network.crash(B);
       for (let i = 0; i < 20; i++) {
         await sleep(500);
-        expect((await a.client.call(at(B), ASK, 500)).kind).not.toBe('reply');
+        expect((await a.client.call(target(B), FIND_SUCCESSOR, 500)).kind).not.toBe('reply');
       }
       await node(B, '2');
-      const since = sim.clock.nowMs();
-      while ((await a.client.call(at(B), ASK, 500)).kind !== 'reply') await sleep(50);
-      expect(sim.clock.nowMs() - since).toBeLessThan(1000);
+      const startedAt = sim.clock.nowMs();
+      while ((await a.client.call(target(B), FIND_SUCCESSOR, 500)).kind !== 'reply') await sleep(50);
+      expect(sim.clock.nowMs() - startedAt).toBeLessThan(1000);
       await a.stop();
     });
   });
 
-  test('behind a cut that heals is reached again soon after', async () => {
+  test('is reachable soon after a partition heals', async () => {
     await inWorld(13, {}, async ({ node, network, sleep, sim }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
-      await a.client.call(at(B), ASK, 500);
+      await a.client.call(target(B), FIND_SUCCESSOR, 500);
       network.cut(B, A);
       for (let i = 0; i < 16; i++) {
-        void a.client.call(at(B), ASK, 500).then((outcome) => {
+        void a.client.call(target(B), FIND_SUCCESSOR, 500).then((outcome) => {
           expect(outcome.kind).not.toBe('reply');
         });
         await sleep(500);
       }
       await sleep(500);
       network.healAll();
-      const since = sim.clock.nowMs();
-      while ((await a.client.call(at(B), ASK, 500)).kind !== 'reply') await sleep(50);
-      expect(sim.clock.nowMs() - since).toBeLessThan(1500);
+      const startedAt = sim.clock.nowMs();
+      while ((await a.client.call(target(B), FIND_SUCCESSOR, 500)).kind !== 'reply') await sleep(50);
+      expect(sim.clock.nowMs() - startedAt).toBeLessThan(1500);
       await a.stop();
       await b.stop();
     });
   });
 
-  test('of another nodeId at the address gets nothing, but is told of', async () => {
+  test('with an unexpected node ID receives no request but is reported to onPeerSeen', async () => {
     await inWorld(14, {}, async ({ node }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       let calls = 0;
       b.answer = () => {
         calls++;
-        return never();
+        return neverReply();
       };
-      expect(await a.client.call(at(B, '3'), ASK, 500)).toMatchObject({ kind: 'wrong-node' });
+      expect(await a.client.call(target(B, '3'), FIND_SUCCESSOR, 500)).toMatchObject({ kind: 'wrong-node' });
       expect(calls).toBe(0);
       expect(a.seen).toMatchObject([
         { peer: { nodeId: '2'.repeat(32), advertise: B }, epoch: 1, boot: { boot: 1, position: 100 } },
@@ -366,11 +373,11 @@ describe('a peer', () => {
     });
   });
 
-  test('of another cluster is refused, counted and logged', async () => {
+  test('from another cluster is rejected, counted and logged', async () => {
     await inWorld(15, {}, async ({ node }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       b.self.clusterId = 'd'.repeat(32) as ClusterId;
-      expect(await a.client.call(at(B), ASK, 500)).toMatchObject({
+      expect(await a.client.call(target(B), FIND_SUCCESSOR, 500)).toMatchObject({
         kind: 'wrong-node',
         detail: expect.stringContaining('cluster'),
       });
@@ -382,43 +389,43 @@ describe('a peer', () => {
     });
   });
 
-  test('without a cluster may ask who is there, but not for data', async () => {
+  test('without a cluster may send control requests but not data requests', async () => {
     await inWorld(16, {}, async ({ node }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       a.self.clusterId = null;
-      expect(await a.client.call(at(B), ASK, 500)).toMatchObject({ kind: 'reply' });
-      expect(await a.client.call(at(B), READ, 500)).toMatchObject({
+      expect(await a.client.call(target(B), FIND_SUCCESSOR, 500)).toMatchObject({ kind: 'reply' });
+      expect(await a.client.call(target(B), READ, 500)).toMatchObject({
         kind: 'reply',
         reply: { kind: 'fault', code: 'DHT_ERR_CLUSTER_FOREIGN' },
       });
       a.self.clusterId = CLUSTER;
       b.answer = () => Promise.resolve(readReply(null));
-      expect(await a.client.call(at(B), READ, 500)).toMatchObject({ kind: 'reply', reply: { kind: 'read-reply' } });
+      expect(await a.client.call(target(B), READ, 500)).toMatchObject({ kind: 'reply', reply: { kind: 'read-reply' } });
       await a.stop();
       await b.stop();
     });
   });
 
-  test('that turns out to be of another cluster loses the connection it made while empty', async () => {
+  test('is disconnected when it joins a different cluster', async () => {
     await inWorld(17, {}, async ({ node }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       a.self.clusterId = null;
-      expect((await a.client.call(at(B), ASK, 500)).kind).toBe('reply');
+      expect((await a.client.call(target(B), FIND_SUCCESSOR, 500)).kind).toBe('reply');
       a.self.clusterId = 'd'.repeat(32) as ClusterId;
-      expect((await a.client.call(at(B), ASK, 500)).kind).toBe('no-answer');
-      expect(await a.client.call(at(B), ASK, 500)).toMatchObject({ kind: 'wrong-node' });
+      expect((await a.client.call(target(B), FIND_SUCCESSOR, 500)).kind).toBe('no-answer');
+      expect(await a.client.call(target(B), FIND_SUCCESSOR, 500)).toMatchObject({ kind: 'wrong-node' });
       await a.stop();
       await b.stop();
     });
   });
 
-  test('shows its epoch in every frame', async () => {
+  test('reports its epoch in every frame', async () => {
     await inWorld(18, {}, async ({ node }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
-      await a.client.call(at(B), ASK, 500);
+      await a.client.call(target(B), FIND_SUCCESSOR, 500);
       b.self.epoch = 7;
-      await a.client.call(at(B), ASK, 500);
-      await a.client.call(at(B), ASK, 500);
+      await a.client.call(target(B), FIND_SUCCESSOR, 500);
+      await a.client.call(target(B), FIND_SUCCESSOR, 500);
       expect(a.seen.map(({ epoch }) => epoch)).toEqual([1, 7]);
       await a.stop();
       await b.stop();
@@ -427,48 +434,48 @@ describe('a peer', () => {
 });
 
 describe('a server', () => {
-  test('works on so many requests of a connection at a time and leaves none behind', async () => {
+  test('limits concurrent requests per connection and eventually serves all of them', async () => {
     await inWorld(19, {}, async ({ node, sim }) => {
       const [a, b] = [await node(A, '1', { dataConnectionsMax: 1 }), await node(B, '2', { requestsInWorkMax: 8 })];
-      let inWork = 0;
-      let inWorkMax = 0;
+      let inFlight = 0;
+      let maxInFlight = 0;
       b.answer = async () => {
-        inWorkMax = Math.max(inWorkMax, ++inWork);
+        maxInFlight = Math.max(maxInFlight, ++inFlight);
         await sim.clock.sleep(1);
-        inWork--;
+        inFlight--;
         return readReply(null);
       };
-      const outcomes = await Promise.all(Array.from({ length: 200 }, () => a.client.call(at(B), READ, 10_000)));
+      const outcomes = await Promise.all(Array.from({ length: 200 }, () => a.client.call(target(B), READ, 10_000)));
       expect(outcomes.every((outcome) => outcome.kind === 'reply')).toBe(true);
-      expect(inWorkMax).toBe(8);
+      expect(maxInFlight).toBe(8);
       await a.stop();
       await b.stop();
     });
   });
 
-  test('drops requests whose time was up before their turn came', async () => {
+  test('drops requests that expire while queued', async () => {
     await inWorld(20, {}, async ({ node, sim }) => {
       const [a, b] = [await node(A, '1', { dataConnectionsMax: 1 }), await node(B, '2', { requestsInWorkMax: 1 })];
-      let begun = 0;
+      let startedCount = 0;
       b.answer = async () => {
-        begun++;
+        startedCount++;
         await sim.clock.sleep(80);
         return readReply(null);
       };
-      await Promise.all(Array.from({ length: 20 }, () => a.client.call(at(B), READ, 200)));
+      await Promise.all(Array.from({ length: 20 }, () => a.client.call(target(B), READ, 200)));
       await sim.clock.sleep(1000);
-      expect(begun).toBeLessThan(5);
-      expect(b.meter.value('dht_peer_dropped_frames_total', { reason: 'expired' })).toBe(20 - begun);
+      expect(startedCount).toBeLessThan(5);
+      expect(b.meter.value('dht_peer_dropped_frames_total', { reason: 'expired' })).toBe(20 - startedCount);
       await a.stop();
       await b.stop();
     });
   });
 
-  test('answers a reply that fits no frame with a fault', async () => {
+  test('replaces an oversized reply with a fault', async () => {
     await inWorld(21, {}, async ({ node }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       b.answer = () => Promise.resolve(readReply(Buffer.alloc(200_000)));
-      expect(await a.client.call(at(B), READ, 500)).toMatchObject({
+      expect(await a.client.call(target(B), READ, 500)).toMatchObject({
         kind: 'reply',
         reply: { kind: 'fault', code: 'DHT_ERR_INTERNAL' },
       });
@@ -477,12 +484,12 @@ describe('a server', () => {
     });
   });
 
-  test('closes the connection to a peer that takes no bytes, and keeps little for it meanwhile', async () => {
+  test('bounds buffering for a peer that stops reading, then disconnects it', async () => {
     await inWorld(22, {}, async ({ node, network, sim }) => {
       const b = await node(B, '2', { queuedBytesMax: 1024 * 1024, requestsInWorkMax: 8 });
-      let begun = 0;
+      let startedCount = 0;
       b.answer = () => {
-        begun++;
+        startedCount++;
         return Promise.resolve(readReply(Buffer.alloc(128 * 1024)));
       };
       const stream = await network.endpoint('evil:1').dial({ host: 'b', port: 1 }, 1000);
@@ -502,7 +509,7 @@ describe('a server', () => {
         if (read.kind === 'encoded') stream.write(read.chunks);
       }
       await sim.clock.sleep(5000);
-      expect(begun).toBeLessThan(30);
+      expect(startedCount).toBeLessThan(30);
       expect(isClosed).toBe(false);
       await sim.clock.sleep(7000);
       expect(isClosed).toBe(true);
@@ -520,7 +527,7 @@ describe('a server', () => {
       }
       await sleep(10);
       expect(network.connectionCount(B)).toBe(3);
-      // And those that say nothing are closed too.
+      // Connections that never send HELLO time out.
       await sleep(5000);
       expect(network.connectionCount(B)).toBe(0);
       expect(b.meter.value('dht_peer_handshake_failures_total', { reason: 'timeout' })).toBe(3);
@@ -529,48 +536,51 @@ describe('a server', () => {
   });
 });
 
-describe('a node with as many connections as it may have', () => {
-  const silence = { onBytes: () => {}, onDrain: () => {}, onClose: () => {} };
+describe('a server at its connection limit', () => {
+  const noopListeners = { onBytes: () => {}, onDrain: () => {}, onClose: () => {} };
 
-  test('takes a member in the place of one that says nothing, and keeps members', async () => {
+  test('evicts connections without a handshake to admit members', async () => {
     await inWorld(25, {}, async ({ node, network, sleep }) => {
       const [a, c] = [await node(A, '1'), await node(C, '3')];
       const b = await node(B, '2', { acceptedConnectionsMax: 3 });
-      expect((await a.client.call(at(B), ASK, 500)).kind).toBe('reply');
+      expect((await a.client.call(target(B), FIND_SUCCESSOR, 500)).kind).toBe('reply');
       for (let i = 0; i < 100; i++)
-        (await network.endpoint('evil:1').dial({ host: 'b', port: 1 }, 1000)).start(silence);
-      expect((await c.client.call(at(B), ASK, 500)).kind).toBe('reply');
+        (await network.endpoint('evil:1').dial({ host: 'b', port: 1 }, 1000)).start(noopListeners);
+      expect((await c.client.call(target(B), FIND_SUCCESSOR, 500)).kind).toBe('reply');
       await sleep(10);
       expect(network.connectionCount(B)).toBe(3);
-      expect((await a.client.call(at(B), ASK, 500)).kind).toBe('reply');
+      expect((await a.client.call(target(B), FIND_SUCCESSOR, 500)).kind).toBe('reply');
       expect(a.meter.value('dht_peer_connection_failures_total', { reason: 'reset' })).toBe(0);
       await Promise.all([a.stop(), b.stop(), c.stop()]);
     });
   });
 
-  test('takes a newcomer in the place of a node that is no member', async () => {
+  test('evicts a non-member, but not a member, to admit a new connection', async () => {
     await inWorld(26, {}, async ({ node }) => {
       const [a, c] = [await node(A, '1'), await node(C, '3')];
       const b = await node(B, '2', { acceptedConnectionsMax: 1 });
       b.self.isMember = false;
-      expect((await a.client.call(at(B), ASK, 500)).kind).toBe('reply');
-      expect((await c.client.call(at(B), ASK, 500)).kind).toBe('reply');
+      expect((await a.client.call(target(B), FIND_SUCCESSOR, 500)).kind).toBe('reply');
+      expect((await c.client.call(target(B), FIND_SUCCESSOR, 500)).kind).toBe('reply');
       b.self.isMember = true;
-      expect((await a.client.call(at(B), ASK, 500)).kind).toBe('not-sent');
+      expect((await a.client.call(target(B), FIND_SUCCESSOR, 500)).kind).toBe('not-sent');
       await Promise.all([a.stop(), b.stop(), c.stop()]);
     });
   });
 });
 
-describe('bytes that are no frames', () => {
-  async function afterBytes(bytes: (node: PeerNode) => readonly Buffer[], check: (b: PeerNode) => void): Promise<void> {
+describe('invalid input', () => {
+  async function expectDisconnect(
+    bytes: (node: PeerNode) => readonly Buffer[],
+    check: (b: PeerNode) => void,
+  ): Promise<void> {
     await inWorld(24, {}, async ({ node, network, sleep }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       let calls = 0;
-      const answer = b.answer;
+      const defaultHandler = b.answer;
       b.answer = (...request) => {
         calls++;
-        return answer(...request);
+        return defaultHandler(...request);
       };
       const stream = await network.endpoint('evil:1').dial({ host: 'b', port: 1 }, 1000);
       let isClosed = false;
@@ -586,15 +596,15 @@ describe('bytes that are no frames', () => {
       expect(isClosed).toBe(true);
       expect(calls).toBe(0);
       check(b);
-      // Others are served as before.
-      expect((await a.client.call(at(B), ASK, 500)).kind).toBe('reply');
+      // Other connections are unaffected.
+      expect((await a.client.call(target(B), FIND_SUCCESSOR, 500)).kind).toBe('reply');
       await a.stop();
       await b.stop();
     });
   }
 
-  test('close the connection, without harm to others', async () => {
-    await afterBytes(
+  test('closes the connection on non-protocol bytes', async () => {
+    await expectDisconnect(
       () => [Buffer.from('GET / HTTP/1.1\r\nhost: b\r\n\r\n'.repeat(10))],
       (b) => {
         expect(b.meter.value('dht_peer_handshake_failures_total', { reason: 'protocol' })).toBe(1);
@@ -603,40 +613,40 @@ describe('bytes that are no frames', () => {
     );
   });
 
-  test('as well as a request before HELLO', async () => {
-    const read = encodeMessage(ASK, { reqId: 1, epoch: 1, deadlineMs: 1000 });
-    await afterBytes(
+  test('closes the connection on a request before HELLO', async () => {
+    const read = encodeMessage(FIND_SUCCESSOR, { reqId: 1, epoch: 1, deadlineMs: 1000 });
+    await expectDisconnect(
       () => (read.kind === 'encoded' ? read.chunks.map((chunk) => Buffer.from(chunk)) : []),
       () => {},
     );
   });
 
-  test('as well as a frame that is longer than its type allows', async () => {
-    const long = Buffer.alloc(40);
-    helloBytes().copy(long, 0, 0, 40);
-    long.writeUInt32BE(1 << 30, 32);
-    await afterBytes(
-      () => [long],
+  test('closes the connection on an oversized frame', async () => {
+    const oversizedFrame = Buffer.alloc(40);
+    helloBytes().copy(oversizedFrame, 0, 0, 40);
+    oversizedFrame.writeUInt32BE(1 << 30, 32);
+    await expectDisconnect(
+      () => [oversizedFrame],
       () => {},
     );
   });
 
-  test('as well as a reply that nobody asked for', async () => {
+  test('closes the connection on an unsolicited reply', async () => {
     const reply = encodeMessage({ kind: 'notify-reply' }, { reqId: 1, epoch: 1, deadlineMs: 0 });
-    await afterBytes(
+    await expectDisconnect(
       () => [helloBytes(), ...(reply.kind === 'encoded' ? reply.chunks.map((chunk) => Buffer.from(chunk)) : [])],
       () => {},
     );
   });
 });
 
-test('the same seed gives the same run', async () => {
+test('runs are deterministic for a given seed', async () => {
   const run = (seed: number): Promise<string> =>
     inWorld(seed, { resetProbability: 0.02, splitProbability: 0.3, lossProbability: 0.1 }, async ({ node, sleep }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       for (let i = 0; i < 50; i++) {
-        void a.client.call(at(B), ASK, 200);
-        void b.client.call(at(A), READ, 200);
+        void a.client.call(target(B), FIND_SUCCESSOR, 200);
+        void b.client.call(target(A), READ, 200);
         await sleep(7);
       }
       await a.stop();

@@ -1,6 +1,4 @@
-/**
- * A small simulated world for tests of peers: an event queue, a network, and nodes that speak the real protocol on it.
- */
+/** Test harness that runs real peer clients and servers on a simulated clock and network. */
 import { PROTOCOL_VERSIONS, type VersionSpan } from '../../../../src/common/domain/protocol-versions.ts';
 import type { ClusterId, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { PeerIdentity } from '../../../../src/common/domain/peer-identity.ts';
@@ -49,7 +47,7 @@ export interface PeerNode {
     readonly epoch: number;
     readonly boot: { readonly boot: number; readonly position: number };
   }[];
-  /** What the node says of itself; may be changed at any time. */
+  /** The state that the node presents to its peers. Tests may change it at any time. */
   readonly self: {
     identity: PeerIdentity;
     clusterId: ClusterId | null;
@@ -65,14 +63,14 @@ export interface World {
   readonly sim: Simulation;
   readonly network: SimNetwork;
   sleep(ms: number): Promise<void>;
-  /** A node that listens at its name. */
+  /** Starts a node that listens on `name` (`host:port`). */
   node(name: string, idDigit: string, options?: Partial<PeerOptions>): Promise<PeerNode>;
 }
 
 export async function inWorld(
   seed: number,
   faults: Partial<NetworkFaults>,
-  main: (world: World) => Promise<void>,
+  main: (simulation: World) => Promise<void>,
 ): Promise<string> {
   const sim = new Simulation({ seed, durationMsMax: 3_600_000, eventsMax: 2_000_000, linesMax: 100 });
   const network = new SimNetwork(

@@ -1,4 +1,4 @@
-/** Arbitrary values of every kind of peer message, for tests of the codec. */
+/** fast-check arbitraries for every peer message kind. */
 import { fc } from '../../../support/property-testing.ts';
 import { SPACE_LEVELS } from '../../../../src/common/domain/space-level.ts';
 import type { Ballot } from '../../../../src/common/domain/ballot.ts';
@@ -125,7 +125,7 @@ const layout: fc.Arbitrary<Layout> = fc.uniqueArray(nodeId, { minLength: 1, maxL
 
 const records: fc.Arbitrary<PeerMessage> = fc
   .tuple(epoch, count, list(fc.tuple(key, name, ballot, record, body)))
-  .map(([e, answered, items]) => {
+  .map(([e, coveredCount, items]) => {
     let bodyOffset = 0;
     const transferred = items.map(([k, n, b, r, bytes]): TransferredRecord => {
       const item = { key: k, name: n, ballot: b, record: r, bodyOffset, bodyLength: bytes.length };
@@ -136,7 +136,7 @@ const records: fc.Arbitrary<PeerMessage> = fc
       kind: 'records-reply',
       epoch: e,
       records: transferred,
-      answered,
+      answered: coveredCount,
       body: Buffer.concat(items.map(([, , , , bytes]) => bytes)),
     };
   });

@@ -20,7 +20,7 @@ import { anyEnvelope, anyMessage, messageByKind } from './arbitrary-messages.ts'
 
 const ENVELOPE = { reqId: 7, epoch: 3, deadlineMs: 250 };
 
-function bytesOf(message: PeerMessage, envelope = ENVELOPE): Buffer {
+function encode(message: PeerMessage, envelope = ENVELOPE): Buffer {
   const outcome = encodeMessage(message, envelope);
   if (outcome.kind !== 'encoded') throw new Error(outcome.detail);
   const bytes = Buffer.concat(outcome.chunks);
@@ -28,7 +28,7 @@ function bytesOf(message: PeerMessage, envelope = ENVELOPE): Buffer {
   return bytes;
 }
 
-function frameOf(bytes: Buffer): Frame {
+function parseFrame(bytes: Buffer): Frame {
   const decoder = new FrameDecoder(FRAME_LIMITS);
   decoder.push(Buffer.from(bytes));
   const frame = decoder.next();
@@ -36,11 +36,11 @@ function frameOf(bytes: Buffer): Frame {
   return frame;
 }
 
-describe('the codec', () => {
-  test.each(Object.entries(messageByKind))('gives back every %s as it was, with its envelope', (_kind, arbitrary) => {
+describe('message codec', () => {
+  test.each(Object.entries(messageByKind))('round-trips %s with its envelope', (_kind, arbitrary) => {
     fc.assert(
       fc.property(arbitrary, anyEnvelope, (message, envelope) => {
-        const frame = frameOf(bytesOf(message, envelope));
+        const frame = parseFrame(encode(message, envelope));
         expect({ reqId: frame.reqId, epoch: frame.epoch, deadlineMs: frame.deadlineMs }).toEqual(envelope);
         expect(decodeMessage(frame)).toEqual({ kind: 'message', message });
       }),
@@ -48,33 +48,33 @@ describe('the codec', () => {
     );
   });
 
-  test('has one type number for each kind', () => {
+  test('assigns a unique frame type to each kind', () => {
     const types = Object.values(messageByKind).map(
-      (arbitrary) => frameOf(bytesOf(fc.sample(arbitrary, { numRuns: 1, seed: 1 })[0]!)).type,
+      (arbitrary) => parseFrame(encode(fc.sample(arbitrary, { numRuns: 1, seed: 1 })[0]!)).type,
     );
     expect(new Set(types).size).toBe(types.length);
   });
 
-  test('skips fields that a newer version appended to a head', () => {
+  test('ignores head fields appended by a newer version', () => {
     fc.assert(
       fc.property(anyMessage, fc.uint8Array({ minLength: 1, maxLength: 20 }), (message, extra) => {
-        const { head, body, type } = frameOf(bytesOf(message));
+        const { head, body, type } = parseFrame(encode(message));
         const longer = Buffer.concat([Buffer.alloc(FRAME_HEADER_BYTES), head, extra]);
         sealFrame(longer, body, type, ENVELOPE);
-        expect(decodeMessage(frameOf(Buffer.concat([longer, body])))).toEqual({ kind: 'message', message });
+        expect(decodeMessage(parseFrame(Buffer.concat([longer, body])))).toEqual({ kind: 'message', message });
       }),
       { numRuns: 200 },
     );
   });
 
-  test('calls a head that lacks its last byte malformed', () => {
-    const { head, body, type } = frameOf(bytesOf({ kind: 'read', epoch: 1, name: 'a', wantBody: true }));
+  test('reports a truncated head as malformed', () => {
+    const { head, body, type } = parseFrame(encode({ kind: 'read', epoch: 1, name: 'a', wantBody: true }));
     expect(decodeMessage({ kind: 'frame', ...ENVELOPE, type, head: head.subarray(0, -1), body })).toMatchObject({
       kind: 'malformed',
     });
   });
 
-  test('never throws, whatever the head and the body', () => {
+  test('never throws on random input', () => {
     const types = FRAME_LIMITS.flatMap((limits, type) => (limits === undefined ? [] : [type]));
     fc.assert(
       fc.property(
@@ -96,12 +96,12 @@ describe('the codec', () => {
     );
   });
 
-  test('never throws on a message with one changed byte', () => {
+  test('never throws on a message with one corrupt byte', () => {
     fc.assert(
-      fc.property(anyMessage, fc.nat(), fc.nat({ max: 255 }), (message, at, value) => {
-        const { head, body, type } = frameOf(bytesOf(message));
+      fc.property(anyMessage, fc.nat(), fc.nat({ max: 255 }), (message, offset, value) => {
+        const { head, body, type } = parseFrame(encode(message));
         const changed = Buffer.concat([head, body]);
-        if (changed.length > 0) changed[at % changed.length] = value;
+        if (changed.length > 0) changed[offset % changed.length] = value;
         const outcome = decodeMessage({
           kind: 'frame',
           ...ENVELOPE,
@@ -115,19 +115,19 @@ describe('the codec', () => {
     );
   });
 
-  test('keeps an empty body apart from an absent one', () => {
+  test('distinguishes an empty body from an absent one', () => {
     const staged = { bodyId: '1'.repeat(32) as BodyId, sha256: '2'.repeat(64) };
     const empty = decodeMessage(
-      frameOf(bytesOf({ kind: 'prepare', epoch: 1, name: 'a', ballot: ZERO_BALLOT, staged, body: Buffer.alloc(0) })),
+      parseFrame(encode({ kind: 'prepare', epoch: 1, name: 'a', ballot: ZERO_BALLOT, staged, body: Buffer.alloc(0) })),
     );
     expect(empty).toMatchObject({ message: { staged, body: Buffer.alloc(0) } });
     const absent = decodeMessage(
-      frameOf(bytesOf({ kind: 'prepare', epoch: 1, name: 'a', ballot: ZERO_BALLOT, staged: null, body: null })),
+      parseFrame(encode({ kind: 'prepare', epoch: 1, name: 'a', ballot: ZERO_BALLOT, staged: null, body: null })),
     );
     expect(absent).toMatchObject({ message: { staged: null, body: null } });
   });
 
-  test('does not send what does not fit a frame', () => {
+  test('rejects a message that exceeds the frame limit', () => {
     const body = Buffer.alloc(INLINE_BODY_BYTES_MAX + 1);
     const staged = { bodyId: '1'.repeat(32) as BodyId, sha256: '2'.repeat(64) };
     expect(
@@ -141,7 +141,7 @@ describe('the codec', () => {
     ).toBe('encoded');
   });
 
-  test('sends a body of a whole frame as it is, without a copy', () => {
+  test('encodes a maximum-size body without copying it', () => {
     const body = Buffer.alloc(FRAME_BODY_BYTES_MAX, 9);
     const outcome = encodeMessage(
       { kind: 'stage', name: 'a', bodyId: '1'.repeat(32) as BodyId, offset: 0, body },
@@ -164,7 +164,7 @@ describe('the codec', () => {
   });
 
   test.each([1, 7, NAME_BYTES_MAX])(
-    'fits a listing whose names have %i bytes when its entries fit by their size, and no more',
+    'computes exactly how many listing entries with %i-byte keys fit in a frame',
     (nameBytes) => {
       const entry: ListedEntry = {
         name: 'n'.repeat(nameBytes),
@@ -175,12 +175,12 @@ describe('the codec', () => {
       };
       const entries = new Array<ListedEntry>(Math.floor(LISTED_BYTES_MAX / listedEntryBytes(entry))).fill(entry);
       const message: PeerMessage = { kind: 'list-reply', epoch: 1, entries, isLast: false };
-      expect(decodeMessage(frameOf(bytesOf(message)))).toEqual({ kind: 'message', message });
+      expect(decodeMessage(parseFrame(encode(message)))).toEqual({ kind: 'message', message });
       expect(encodeMessage({ ...message, entries: [...entries, entry] }, ENVELOPE).kind).toBe('too-large');
     },
   );
 
-  test('tells how far a body is only while it is being downloaded, so that other answers stay as they were', () => {
+  test('encodes pulledBytes only in the body-pulling state', () => {
     const reply = (state: 'accepted' | 'body-pulling'): PeerMessage => ({
       kind: 'accept-reply',
       epoch: 1,
@@ -188,20 +188,20 @@ describe('the codec', () => {
       pulledBytes: 77,
       promised: ZERO_BALLOT,
     });
-    expect(decodeMessage(frameOf(bytesOf(reply('body-pulling'))))).toMatchObject({ message: { pulledBytes: 77 } });
-    expect(decodeMessage(frameOf(bytesOf(reply('accepted'))))).toMatchObject({ message: { pulledBytes: 0 } });
-    expect(bytesOf(reply('body-pulling')).length - bytesOf(reply('accepted')).length).toBe(8);
+    expect(decodeMessage(parseFrame(encode(reply('body-pulling'))))).toMatchObject({ message: { pulledBytes: 77 } });
+    expect(decodeMessage(parseFrame(encode(reply('accepted'))))).toMatchObject({ message: { pulledBytes: 0 } });
+    expect(encode(reply('body-pulling')).length - encode(reply('accepted')).length).toBe(8);
   });
 
-  test('takes an error code that only a newer version knows for an internal error', () => {
-    const fault = { kind: 'fault', code: 'DHT_ERR_OF_TOMORROW', detail: 'd' } as unknown as PeerMessage;
-    expect(decodeMessage(frameOf(bytesOf(fault)))).toEqual({
+  test('maps an unknown error code to DHT_ERR_INTERNAL', () => {
+    const fault = { kind: 'fault', code: 'DHT_ERR_FROM_NEWER_VERSION', detail: 'd' } as unknown as PeerMessage;
+    expect(decodeMessage(parseFrame(encode(fault)))).toEqual({
       kind: 'message',
       message: { kind: 'fault', code: 'DHT_ERR_INTERNAL', detail: 'd' },
     });
   });
 
-  test('knows requests from replies, and which reply belongs to which request', () => {
+  test('distinguishes requests from replies and matches replies to requests', () => {
     fc.assert(
       fc.property(anyMessage, (message) => {
         expect(isRequest(message)).toBe((REQUEST_KINDS as readonly string[]).includes(message.kind));
@@ -210,7 +210,7 @@ describe('the codec', () => {
     );
   });
 
-  test('belongs to a version that this build speaks: a newer one would never be sent', () => {
+  test('assigns every message kind to a supported protocol version', () => {
     const { min, max } = PROTOCOL_VERSIONS;
     for (const kind of MESSAGE_KINDS) {
       expect([kind, sinceVersion(kind) >= min && sinceVersion(kind) <= max]).toEqual([kind, true]);

@@ -10,7 +10,7 @@ import { anyHello } from './arbitrary-messages.ts';
 const CLUSTER_A = 'a'.repeat(32) as ClusterId;
 const CLUSTER_B = 'b'.repeat(32) as ClusterId;
 
-function frameOf(bytes: Buffer): Frame {
+function parseFrame(bytes: Buffer): Frame {
   const decoder = new FrameDecoder(FRAME_LIMITS);
   decoder.push(bytes);
   const frame = decoder.next();
@@ -31,17 +31,17 @@ const hello = (change: Partial<Hello>): Hello => ({
 });
 
 describe('HELLO', () => {
-  test('comes back as it was', () => {
+  test('round-trips', () => {
     fc.assert(
-      fc.property(anyHello, (own) => {
-        expect(decodeHello(frameOf(encodeHello(own)))).toEqual({ kind: 'hello', hello: own });
+      fc.property(anyHello, (local) => {
+        expect(decodeHello(parseFrame(encodeHello(local)))).toEqual({ kind: 'hello', hello: local });
       }),
     );
   });
 
-  test('a refusal comes back with its code', () => {
-    const refusal = { code: 'DHT_ERR_CLUSTER_FOREIGN', detail: 'x' } as const;
-    expect(decodeHello(frameOf(encodeRefusal(refusal)))).toEqual({ kind: 'refusal', refusal });
+  test('round-trips a rejection with its error code', () => {
+    const rejection = { code: 'DHT_ERR_CLUSTER_FOREIGN', detail: 'x' } as const;
+    expect(decodeHello(parseFrame(encodeRefusal(rejection)))).toEqual({ kind: 'rejection', rejection });
   });
 
   test.each([
@@ -49,9 +49,9 @@ describe('HELLO', () => {
     ['an empty node and a member', null, CLUSTER_A, 'accepted'],
     ['a member and an empty node', CLUSTER_A, null, 'accepted'],
     ['two empty nodes', null, null, 'accepted'],
-    ['two clusters', CLUSTER_A, CLUSTER_B, 'refused'],
-  ])('of %s is %s, %s: %s', (_what, own, theirs, verdict) => {
-    expect(judgeHello(hello({ clusterId: own }), hello({ clusterId: theirs })).kind).toBe(verdict);
+    ['different clusters', CLUSTER_A, CLUSTER_B, 'rejected'],
+  ])('checks cluster IDs for %s', (_title, local, remote, result) => {
+    expect(judgeHello(hello({ clusterId: local }), hello({ clusterId: remote })).kind).toBe(result);
   });
 
   test.each([
@@ -60,13 +60,14 @@ describe('HELLO', () => {
     [2, 5, 1, 3, 3],
     [1, 1, 2, 3, null],
     [2, 3, 1, 1, null],
-  ])('of versions %i to %i and %i to %i agrees on %p', (ownMin, ownMax, theirMin, theirMax, version) => {
-    const verdict = judgeHello(
-      hello({ versionMin: ownMin, versionMax: ownMax }),
-      hello({ versionMin: theirMin, versionMax: theirMax }),
+  ])('negotiates versions %i-%i and %i-%i to %p', (localMin, localMax, remoteMin, remoteMax, version) => {
+    const result = judgeHello(
+      hello({ versionMin: localMin, versionMax: localMax }),
+      hello({ versionMin: remoteMin, versionMax: remoteMax }),
     );
-    if (version === null) expect(verdict).toMatchObject({ kind: 'refused', refusal: { code: 'DHT_ERR_PEER_VERSION' } });
-    else expect(verdict).toEqual({ kind: 'accepted', version });
+    if (version === null)
+      expect(result).toMatchObject({ kind: 'rejected', rejection: { code: 'DHT_ERR_PEER_VERSION' } });
+    else expect(result).toEqual({ kind: 'accepted', version });
   });
 
   test('rejects a release 0.1 peer and names the node to upgrade, on both sides', () => {
@@ -75,7 +76,7 @@ describe('HELLO', () => {
     const detail =
       'old:1 supports peer protocol versions up to 2, but a:1 requires at least version 3; ' +
       'upgrade old:1 one minor release at a time';
-    const expected = { kind: 'refused', refusal: { code: 'DHT_ERR_PEER_VERSION', detail } };
+    const expected = { kind: 'rejected', rejection: { code: 'DHT_ERR_PEER_VERSION', detail } };
     expect(judgeHello(current, outdated)).toEqual(expected);
     expect(judgeHello(outdated, current)).toEqual(expected);
   });

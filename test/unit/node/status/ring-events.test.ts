@@ -1,4 +1,4 @@
-/** What happened between two looks at the ring, and how it is kept and told. */
+/** Tests the derivation, buffering and delivery of cluster events. */
 import { describe, expect, test } from '@jest/globals';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { EventLog } from '../../../../src/node/status/event-log.ts';
@@ -7,15 +7,15 @@ import { NO_LOOK, ringChanges } from '../../../../src/node/status/ring-events.ts
 import { Scenario } from '../../../support/scenario.ts';
 
 const NAMES = ['a:1', 'b:1', 'c:1'];
-const change = (message: string) => ({ kind: 'down', member: 'a:1', epoch: 1, count: null, message }) as const;
+const buildChange = (message: string) => ({ kind: 'down', member: 'a:1', epoch: 1, count: null, message }) as const;
 
-/** Kinds and members in a run in which d joins, b is killed and comes back. */
-async function eventsOfRun(): Promise<readonly RingEvent[]> {
+/** Returns the events of a run in which d joins, and b is killed and restarted. */
+async function collectEvents(): Promise<readonly RingEvent[]> {
   const scenario = new Scenario(ALL_RULES);
   let events: readonly RingEvent[] = [];
   const violations = await scenario.run(async () => {
     const [a, b] = await scenario.found(NAMES);
-    if (a === undefined || b === undefined) throw new Error('no nodes');
+    if (a === undefined || b === undefined) throw new Error('Expected at least two nodes.');
     scenario.add('d:1', NAMES, 3);
     await scenario.rest();
     await scenario.put(a, 'x', 'one');
@@ -31,32 +31,32 @@ async function eventsOfRun(): Promise<readonly RingEvent[]> {
   return events;
 }
 
-describe('the events of a ring', () => {
-  test('tell joins, failures, returns and repairs in order, the same in every run', async () => {
-    const events = await eventsOfRun();
-    const told = events
+describe('cluster events', () => {
+  test('report joins, failures, restarts and repairs in a deterministic order', async () => {
+    const events = await collectEvents();
+    const summaries = events
       .filter(({ kind }) => kind !== 'layout')
       .map(({ kind, member }) => `${kind}${member === null ? '' : ` ${member}`}`);
-    expect(told.slice(0, 3)).toEqual(['joining d:1', 'joined d:1', 'moved']);
-    const rest = told.slice(3);
-    const ofB = rest.filter((one) => one.endsWith('b:1'));
-    expect(ofB).toEqual(['suspected b:1', 'down b:1', 'returned b:1']);
+    expect(summaries.slice(0, 3)).toEqual(['joining d:1', 'joined d:1', 'moved']);
+    const rest = summaries.slice(3);
+    const nodeBEvents = rest.filter((summary) => summary.endsWith('b:1'));
+    expect(nodeBEvents).toEqual(['suspected b:1', 'down b:1', 'returned b:1']);
     expect(rest.at(-1)).toBe('repaired');
     expect(new Set(events.map(({ id }) => id)).size).toBe(events.length);
-    expect(await eventsOfRun()).toEqual(events);
+    expect(await collectEvents()).toEqual(events);
   });
 
-  test('are none while nothing changes, and none for what was there before', () => {
+  test('are not emitted without a change or for a partial repair', () => {
     expect(ringChanges(NO_LOOK, NO_LOOK)).toEqual([]);
     expect(ringChanges({ ...NO_LOOK, unrepaired: 3 }, { ...NO_LOOK, unrepaired: 1 })).toEqual([]);
     expect(ringChanges({ ...NO_LOOK, unrepaired: 3 }, NO_LOOK)).toMatchObject([{ kind: 'repaired', count: 3 }]);
   });
 });
 
-describe('the log of events', () => {
-  test('gives what came behind an id, and everything kept when the id is not known', () => {
+describe('EventLog', () => {
+  test('returns the events after an ID, or all events for an unknown ID', () => {
     const log = new EventLog(7);
-    for (const message of ['one', 'two', 'three']) log.add(change(message), 0);
+    for (const message of ['one', 'two', 'three']) log.add(buildChange(message), 0);
     const [first] = log.after(null);
     expect(first).toMatchObject({ id: '7-1', at: '1970-01-01T00:00:00.000Z', message: 'one' });
     expect(log.after('7-2').map(({ message }) => message)).toEqual(['three']);
@@ -64,22 +64,22 @@ describe('the log of events', () => {
     expect(log.after('6-2')).toHaveLength(3);
   });
 
-  test('keeps the last 256', () => {
+  test('keeps the last 256 events', () => {
     const log = new EventLog(1);
-    for (let i = 0; i < 300; i++) log.add(change(String(i)), 0);
+    for (let i = 0; i < 300; i++) log.add(buildChange(String(i)), 0);
     expect(log.after(null)).toHaveLength(256);
     expect(log.after(null)[0]?.message).toBe('44');
     expect(log.after('1-299').map(({ message }) => message)).toEqual(['299']);
   });
 
-  test('tells listeners of each further event until they end it', () => {
+  test('notifies listeners of new events until they unsubscribe', () => {
     const log = new EventLog(1);
-    const heard: string[] = [];
-    log.add(change('before'), 0);
-    const end = log.subscribe(({ message }) => heard.push(message));
-    log.add(change('now'), 0);
-    end();
-    log.add(change('after'), 0);
-    expect(heard).toEqual(['now']);
+    const received: string[] = [];
+    log.add(buildChange('before'), 0);
+    const unsubscribe = log.subscribe(({ message }) => received.push(message));
+    log.add(buildChange('now'), 0);
+    unsubscribe();
+    log.add(buildChange('after'), 0);
+    expect(received).toEqual(['now']);
   });
 });
