@@ -10,7 +10,6 @@ import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import os from 'node:os';
 import path from 'node:path';
 import type { ExplainView, NodeView, RingView } from '../../../src/node/status/node-service.ts';
-import { PeerLinks } from '../histories/peer-links.ts';
 import { MockApi } from '../../support/mock-kubernetes-api.ts';
 import { freePorts, RealRing, until, type RealNode } from '../../support/real-ring.ts';
 import { ringLack, untilWhole } from '../../support/ring-lack.ts';
@@ -29,6 +28,7 @@ import type { Control } from './local-node.ts';
 import { LocalService } from './local-service.ts';
 import { LocalStatefulSet, type Pod } from './local-stateful-set.ts';
 import { damageFiles, fillVolume, freeVolume, mountVolume, unmountVolume, whyNoVolumes } from './local-volumes.ts';
+import { PeerLinks } from './peer-links.ts';
 
 export interface LocalRingOptions {
   readonly replicas: number;
@@ -68,6 +68,9 @@ class LocalNode implements ChaosNode {
   }
   get isReady(): boolean {
     return this.#pod.isReady && !this.#pod.isEnding;
+  }
+  get isRunning(): boolean {
+    return this.#pod.node.isRunning;
   }
   get name(): string {
     return this.#pod.node.name;
@@ -151,12 +154,8 @@ export class LocalRing implements ChaosRing {
       ...(process.platform === 'linux' ? [] : [['links', 'who dials is known on Linux only'] as const]),
     ]);
     this.capabilities = new Set(all.filter((capability) => !this.#why.has(capability)));
-    this.#links = new PeerLinks(
-      (index) => {
-        const node = this.#ring.nodes[index];
-        return node?.isRunning === true ? (node.process?.pid ?? null) : null;
-      },
-      (address) => (address.startsWith(SOURCE_PREFIX) ? Number(address.slice(SOURCE_PREFIX.length)) - 1 : null),
+    this.#links = new PeerLinks((address) =>
+      address.startsWith(SOURCE_PREFIX) ? Number(address.slice(SOURCE_PREFIX.length)) - 1 : null,
     );
     this.#set = new LocalStatefulSet({
       isOrdered: options.isOrdered ?? false,
@@ -256,6 +255,18 @@ export class LocalRing implements ChaosRing {
   link(from: readonly number[], to: readonly number[], fault: LinkFault): Promise<void> {
     for (const a of from) for (const b of to) if (a !== b) this.#links.set(a, b, fault);
     return Promise.resolve();
+  }
+
+  healLinks(): void {
+    this.#links.openAll();
+  }
+
+  /** Decommissions a node and waits for it to exit. The StatefulSet then restarts it, and it rejoins. */
+  async leave(ordinal: number, timeoutMs: number): Promise<void> {
+    const pod = this.#set.pod(ordinal);
+    pod.isLeaving = true;
+    await pod.node.admin('/v1/node/leave', { method: 'POST' });
+    await until(() => Promise.resolve(!pod.isLeaving), timeoutMs, `${pod.node.name} has left`);
   }
 
   swapAddresses(a: number, b: number): Promise<void> {

@@ -24,6 +24,8 @@ export interface Pod {
   isEnding: boolean;
   /** Killed on purpose: any end is as wanted. */
   isKilled: boolean;
+  /** A leave was requested, so the next exit with code 0 is expected. */
+  isLeaving: boolean;
   /** Not started before this moment. */
   startAt: number;
   starts: number;
@@ -134,6 +136,7 @@ export class LocalStatefulSet {
         isReady: false,
         isEnding: false,
         isKilled: false,
+        isLeaving: false,
         startAt: 0,
         starts: 0,
       });
@@ -161,6 +164,10 @@ export class LocalStatefulSet {
       if (node.process !== child) return;
       pod.isReady = false;
       pod.startAt = Math.max(pod.startAt, performance.now() + RESTART_MS);
+      if (pod.isLeaving && code === 0) {
+        pod.isLeaving = false;
+        return;
+      }
       if (pod.isKilled || (pod.isEnding && code === 0) || (code !== null && this.mayExitWith.includes(code))) return;
       this.unexpectedEnds.push(
         `${node.name} ended with ${code === null ? 'a signal' : `code ${code}`}, see ${node.logFile}`,

@@ -41,6 +41,12 @@ export interface OracleOptions {
   readonly areSpeedsChecked?: boolean;
   /** Before every key: a ring that outlives the run must not have had any of them. */
   readonly keyPrefix?: string;
+  /** Defaults to a file in `directory` named after the scenario and seed. */
+  readonly historyFile?: string;
+  /** Run the clients at full rate. By default they are throttled so that they do not disturb the probe. */
+  readonly isUnthrottled?: boolean;
+  /** How long a client waits on an idle connection. Defaults to 12 seconds. */
+  readonly idleTimeoutMs?: number;
 }
 
 export interface TimelineEntry {
@@ -59,6 +65,8 @@ export interface Verdict {
   readonly timeline: readonly TimelineEntry[];
   readonly summary: readonly string[];
   readonly historyFile: string;
+  /** Recorded client operations, excluding the final audit. */
+  readonly operationCount: number;
 }
 
 const PROGRESS_MS = 10_000;
@@ -75,7 +83,7 @@ const OPEN_FILES_SLACK = 64;
 
 export async function runScenario(ring: ChaosRing, scenario: Scenario, options: OracleOptions): Promise<Verdict> {
   await mkdir(options.directory, { recursive: true });
-  const historyFile = path.join(options.directory, `${scenario.name}-${options.seed}.jsonl`);
+  const historyFile = options.historyFile ?? path.join(options.directory, `${scenario.name}-${options.seed}.jsonl`);
   const random = new SimRandom(`chaos ${scenario.name} ${options.seed}`);
   const target = await prepareTarget(scenario.api ?? options.api ?? 's3', ring.serviceUrl, options.token);
   const history = new HistoryRecorder(historyFile, options.seed, target.api);
@@ -105,7 +113,7 @@ export async function runScenario(ring: ChaosRing, scenario: Scenario, options: 
     answered: (what, key) => {
       answered.answered(what, key);
     },
-    silenceMs: SILENCE_MS,
+    silenceMs: options.idleTimeoutMs ?? SILENCE_MS,
   };
   const stage = stageOf(
     ring,
@@ -125,6 +133,7 @@ export async function runScenario(ring: ChaosRing, scenario: Scenario, options: 
   const monitor = new RingMonitor(ring);
   const filesBefore = await ring.openFiles();
   let isOver = false;
+  let operationCount: number;
   const progress = setInterval(() => {
     const { ok, fail: refused, unknown } = answered.counts;
     options.print(
@@ -139,8 +148,8 @@ export async function runScenario(ring: ChaosRing, scenario: Scenario, options: 
       random,
       keys,
       () => isOver,
-      THINK_MS_MAX,
-      SET_PAUSE_MS,
+      options.isUnthrottled === true ? undefined : THINK_MS_MAX,
+      options.isUnthrottled === true ? undefined : SET_PAUSE_MS,
       options.keyPrefix,
     ).then(() => null, textOf);
     await answered.waitForSuccesses(options.clients * WARM_UP_OPERATIONS_PER_CLIENT);
@@ -156,8 +165,9 @@ export async function runScenario(ring: ChaosRing, scenario: Scenario, options: 
     await ring.heal();
     tell('action', 'every fault is over');
     const { ok, fail: refused, unknown } = answered.counts;
+    operationCount = ok + refused + unknown;
     summary.push(
-      `${ok + refused + unknown} recorded operations: ${ok} answered, ${refused} refused, ${unknown} unknown; ` +
+      `${operationCount} recorded operations: ${ok} answered, ${refused} refused, ${unknown} unknown; ` +
         `longest time without an answer for a key ${(answered.longestMs / 1000).toFixed(1)} s`,
       `API ${target.api}, ${describeOperations(history.lines)}`,
     );
@@ -207,6 +217,7 @@ export async function runScenario(ring: ChaosRing, scenario: Scenario, options: 
     timeline,
     summary,
     historyFile,
+    operationCount,
   };
 }
 

@@ -24,7 +24,7 @@ describe('the assignment with real processes, M = 16, one token a node', () => {
         await story.steps[index]?.run();
       } catch (error) {
         failed = title;
-        throw new Error(`${String(error)}\n${ring.logs()}`, { cause: error });
+        throw new Error(`${String(error)}\n${ring.tailLogs()}`, { cause: error });
       }
     },
     STEP_MS_MAX,
@@ -34,12 +34,12 @@ describe('the assignment with real processes, M = 16, one token a node', () => {
     'the command line gets a stored file, and ends with code 4 for an absent one',
     async () => {
       if (failed !== null) throw new Error(`not tried, because this failed: ${failed}`);
-      const stored = ring.temporaryFile('stored');
-      const { exitCode, output } = await ring.commandGet(story.files[0] ?? '', stored);
+      const stored = ring.resolveTempPath('stored');
+      const { exitCode, output } = await ring.runGetCommand(story.files[0] ?? '', stored);
       expect({ exitCode, output }).toMatchObject({ exitCode: 0 });
       expect(readFileSync(stored, 'utf8')).toContain(`the content of ${story.files[0]}`);
-      const absent = ring.temporaryFile('absent');
-      expect((await ring.commandGet('never-stored.txt', absent)).exitCode).toBe(4);
+      const absent = ring.resolveTempPath('absent');
+      expect((await ring.runGetCommand('never-stored.txt', absent)).exitCode).toBe(4);
       expect(existsSync(absent)).toBe(false);
     },
     STEP_MS_MAX,

@@ -9,7 +9,7 @@ import path from 'node:path';
 import { Readable } from 'node:stream';
 
 /** Bodies above it are streamed to files of their own. */
-export const INLINE_BYTES_MAX = 131_072;
+const INLINE_BYTES_MAX = 131_072;
 const LARGE_BYTES_MAX = 100 * 2 ** 20;
 const LARGE_FILES_MAX = 400;
 const FILES_SEEN_MAX = 50_000;

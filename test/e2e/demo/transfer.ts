@@ -1,6 +1,7 @@
 /** Puts and gets of any size over HTTP, nothing of them held in memory. A broken connection rejects. */
 import { createHash } from 'node:crypto';
-import { Agent, request, type IncomingMessage, type OutgoingHttpHeaders } from 'node:http';
+import { Agent, request, type IncomingMessage } from 'node:http';
+import { text } from 'node:stream/consumers';
 import { pipeline } from 'node:stream/promises';
 import type { Source } from './sources.ts';
 
@@ -20,16 +21,11 @@ export interface Received {
 }
 
 /** `isLengthKnown`: announced by Content-Length, otherwise chunked. */
-export async function putSource(
-  url: string,
-  source: Source,
-  headers: OutgoingHttpHeaders,
-  isLengthKnown: boolean,
-): Promise<Answer> {
+export async function putSource(url: string, source: Source, isLengthKnown: boolean): Promise<Answer> {
   const call = request(url, {
     method: 'PUT',
     agent,
-    headers: isLengthKnown ? { ...headers, 'content-length': source.size } : headers,
+    headers: isLengthKnown ? { 'content-length': source.size } : {},
   });
   call.setTimeout(IDLE_MS, () => {
     call.destroy(new Error('no progress'));
@@ -64,10 +60,4 @@ export async function getDigest(url: string): Promise<Received> {
     bytes += (piece as Buffer).length;
   }
   return { status: response.statusCode ?? 0, bytes, sha256: digest.digest('hex') };
-}
-
-async function text(response: IncomingMessage): Promise<string> {
-  const pieces: Buffer[] = [];
-  for await (const piece of response) pieces.push(piece as Buffer);
-  return Buffer.concat(pieces).toString('utf8');
 }

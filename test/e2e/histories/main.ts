@@ -1,29 +1,26 @@
-/**
- * Histories of real processes: a five-node ring on loopback, each connection between nodes through a proxy, clients
- * that record what they see, and a nemesis that kills, stops, cuts, wipes, joins and leaves.
- *
- *   npm run histories -- [--api s3] [--seconds 60] [--seed 1] [--nodes 5] [--clients 8] [--file history.jsonl]
- *
- * Exit code 1 when anything isn't as promised. The faults and the clients' choices follow from the seed, their timing
- * doesn't: what a run found is in its file, which `npm run histories:check` reads again.
- */
+/** Entry point of `npm run histories`. See docs/internals/history-checking.md. */
+import { readFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { endWithUsage, toolArguments } from '../../support/tool-arguments.ts';
+import { checkHistory } from './history-check.ts';
+import { parseHistory, type HistoryLine } from './history-file.ts';
 import { runHistory } from './history-run.ts';
 import { APIS } from './target.ts';
 
 const USAGE = `Usage: npm run histories -- [OPTION...]
 
-Runs a ring of real processes under faults and checks what its clients saw. Exit code 1: anything isn't as promised.
+Records client operations against a local cluster under faults and checks the history for linearizability.
+Exits with 1 on a violation, and with 2 on invalid arguments or an unreadable history.
 
-  --api s3          s3: signed requests to a versioned bucket; v1: the native API
-  --seconds 60      how long
-  --seed 1          what faults and choices follow from
-  --nodes 5         nodes of the ring
-  --clients 8       clients
-  --file FILE       for the history, which npm run histories:check reads again
-  --entry-point SCRIPT   another program for the nodes`;
+  --api s3               s3 (signed requests to a versioned bucket) or v1 (the native API)
+  --seconds 60           duration of fault injection
+  --seed 1               seed for faults and operations
+  --nodes 5              initial cluster size
+  --clients 8            concurrent clients
+  --file FILE            where to write the history
+  --entry-point SCRIPT   alternative entry point for the nodes
+  --check FILE           check an existing history instead of recording one`;
 
 const { values } = toolArguments(USAGE, {
   options: {
@@ -34,26 +31,48 @@ const { values } = toolArguments(USAGE, {
     clients: { type: 'string', default: '8' },
     file: { type: 'string' },
     'entry-point': { type: 'string' },
+    check: { type: 'string' },
   },
 });
-const file = values.file ?? path.join(os.tmpdir(), `dht-history-${values.seed}.jsonl`);
-const { wrong, summary } = await runHistory({
-  api: APIS.find((api) => api === values.api) ?? endWithUsage(USAGE, '--api must be s3 or v1'),
-  seed: Number(values.seed),
-  seconds: Number(values.seconds),
-  nodes: Number(values.nodes),
-  clients: Number(values.clients),
-  file,
-  entryPoint: values['entry-point'] === undefined ? null : path.resolve(values['entry-point']),
-  isKeptWhenWrong: true,
-  print: (line) => {
-    console.log(line);
-  },
-});
-for (const line of summary) console.log(line);
-for (const text of wrong) console.error(`WRONG: ${text}`);
-console.log(`the history is in ${file}`);
+
+function checkFile(file: string): readonly string[] {
+  let lines: HistoryLine[];
+  try {
+    lines = parseHistory(readFileSync(file, 'utf8'));
+  } catch (error) {
+    console.error(`${file}: ${error instanceof Error ? error.message : String(error)}`);
+    process.exit(2);
+  }
+  const { keys, operations, wrong } = checkHistory(lines);
+  console.log(`Checked ${operations} operations on ${keys} keys.`);
+  return wrong;
+}
+
+async function recordAndCheck(): Promise<readonly string[]> {
+  const entryPoint = values['entry-point'];
+  const nodes = Number(values.nodes);
+  if (!(nodes >= 3)) endWithUsage(USAGE, '--nodes must be at least 3');
+  const { wrong, summary, historyFile } = await runHistory({
+    api: APIS.find((api) => api === values.api) ?? endWithUsage(USAGE, '--api must be s3 or v1'),
+    seed: Number(values.seed),
+    seconds: Number(values.seconds),
+    nodes,
+    clients: Number(values.clients),
+    file: values.file ?? path.join(os.tmpdir(), `dht-history-${values.seed}.jsonl`),
+    environment: entryPoint === undefined ? {} : { CHAOS_ENTRY_POINT: path.resolve(entryPoint) },
+    keepsDataOnFailure: true,
+    print: (line) => {
+      console.log(line);
+    },
+  });
+  for (const line of summary) console.log(line);
+  console.log(`History: ${historyFile}`);
+  return wrong;
+}
+
+const violations = values.check === undefined ? await recordAndCheck() : checkFile(values.check);
+for (const violation of violations) console.error(`VIOLATION: ${violation}`);
 console.log(
-  wrong.length === 0 ? 'Linearizable, nothing lost, nothing back from the dead.' : `${wrong.length} violations`,
+  violations.length === 0 ? 'Linearizable; no lost writes or resurrected deletes.' : `${violations.length} violations`,
 );
-process.exit(wrong.length === 0 ? 0 : 1);
+process.exit(violations.length === 0 ? 0 : 1);

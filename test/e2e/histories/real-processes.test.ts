@@ -16,11 +16,10 @@ beforeEach(() => {
 });
 
 afterEach(() => {
-  delete process.env['HISTORIES_BUG'];
   rmSync(directory, { recursive: true });
 });
 
-async function run(seconds: number, entryPoint: string | null, isKeptWhenWrong: boolean): Promise<HistoryRunResult> {
+async function run(seconds: number, injectedBug: string): Promise<HistoryRunResult> {
   return await runHistory({
     api: 's3',
     seed: 5,
@@ -28,8 +27,8 @@ async function run(seconds: number, entryPoint: string | null, isKeptWhenWrong: 
     nodes: 5,
     clients: 6,
     file: path.join(directory, 'history.jsonl'),
-    entryPoint,
-    isKeptWhenWrong,
+    environment: { HISTORIES_BUG: injectedBug },
+    keepsDataOnFailure: injectedBug === '',
     print: (line) => printed.push(line),
   }).catch((error: unknown) => {
     throw new Error(`${String(error)}\n${printed.join('\n')}`);
@@ -40,10 +39,10 @@ test(
   'the histories of a ring of real processes under kills, stops, cut wires, wiped disks, joins and leaves are ' +
     'linearizable, and nothing is lost',
   async () => {
-    const { wrong, operations, faults } = await run(20, null, true);
+    const { wrong, operationCount, faultCount } = await run(20, '');
     if (wrong.length > 0) throw new Error(`${wrong.join('\n')}\n${printed.join('\n')}`);
-    expect(operations).toBeGreaterThan(100);
-    expect([...faults.values()].reduce((sum, count) => sum + count, 0)).toBeGreaterThan(4);
+    expect(operationCount).toBeGreaterThan(100);
+    expect(faultCount).toBeGreaterThan(4);
   },
   TEST_MS_MAX,
 );
@@ -51,8 +50,7 @@ test(
 test(
   'a run notices nodes that lose acknowledged deletes',
   async () => {
-    process.env['HISTORIES_BUG'] = 'lostDeletes';
-    const { wrong } = await run(8, path.join(import.meta.dirname, 'planted-bug-node.ts'), false);
+    const { wrong } = await run(8, 'lostDeletes');
     expect(wrong.filter((text) => /is not linearizable|includes deleted version/.test(text))).not.toEqual([]);
   },
   TEST_MS_MAX,

@@ -22,7 +22,7 @@ async function open(): Promise<{ links: PeerLinks; dial: () => Socket; served: S
   });
   server.listen(0, '127.0.0.1');
   await once(server, 'listening');
-  const links = new PeerLinks((node) => (node === FROM ? process.pid : null));
+  const links = new PeerLinks(() => FROM);
   await links.listen(FROM, 1, 0);
   const port = await links.listen(TO, (server.address() as AddressInfo).port, 0);
   const dial = (): Socket => {
@@ -50,7 +50,6 @@ test('a link carries bytes both ways and knows who dialed', async () => {
   socket.write('hello');
   expect(await answerOf(socket)).toBe('hello');
   expect(links.connections).toBe(1);
-  if (process.platform === 'linux') expect(links.unidentified).toBe(0);
   socket.end('bye');
   expect(await answerOf(socket)).toBe('bye');
   await once(socket, 'end');
@@ -62,9 +61,7 @@ const closeOf = (socket: Socket): Promise<void> =>
     socket.once('close', () => resolve());
   });
 
-const onLinux = process.platform === 'linux' ? test : test.skip;
-
-onLinux.each([
+test.each([
   ['towards', FROM, TO],
   ['from', TO, FROM],
 ])(
@@ -97,7 +94,7 @@ onLinux.each([
   },
 );
 
-onLinux('a link that is reset ends its connections and takes no new ones', async () => {
+test('a link that is reset ends its connections and takes no new ones', async () => {
   const { links, dial } = await open();
   const socket = dial();
   socket.write('1');

@@ -6,13 +6,8 @@
  * Held bytes aren't lost but late, as TCP has it: who sends them sees a socket that takes no more, and after the hold
  * all arrives in order, also the end of a connection. Throwing bytes away in the middle of a stream is nothing that a
  * network can do to TCP.
- *
- * Who dials is found out from the system (Linux: the socket's inode among the open files of the node's process),
- * because between nodes there is TLS; elsewhere the dialer is unknown, and its connections follow the state of "any"
- * node.
  */
 import { once } from 'node:events';
-import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { connect, createServer, type Server, type Socket } from 'node:net';
 
 export type LinkState =
@@ -42,19 +37,11 @@ export class PeerLinks {
   readonly #servers: Server[] = [];
   /** By node: the port that its proxy leads to. */
   readonly #targets: number[] = [];
-  readonly #pidOf: (node: number) => number | null;
   readonly #dialerAt: (address: string) => number | null;
-  /** Connections whose dialer wasn't found. */
-  unidentified = 0;
   connections = 0;
 
-  /**
-   * `pidOf`: of the process of a node that runs; asked for all nodes that listen. `dialerAt`: who dials from this
-   * address, where nodes have addresses of their own: to look a socket up takes half a second when the machine has ten
-   * thousand.
-   */
-  constructor(pidOf: (node: number) => number | null, dialerAt: (address: string) => number | null = () => null) {
-    this.#pidOf = pidOf;
+  /** @param dialerAt - Maps a source address to its node, or to null if unknown. */
+  constructor(dialerAt: (address: string) => number | null) {
     this.#dialerAt = dialerAt;
   }
 
@@ -103,10 +90,8 @@ export class PeerLinks {
   }
 
   #accept(dialer: Socket, to: number): void {
-    const from =
-      this.#dialerAt(dialer.remoteAddress ?? '') ?? this.#dialerOf(dialer.remotePort ?? 0, dialer.localPort ?? 0);
+    const from = this.#dialerAt(dialer.remoteAddress ?? '') ?? UNKNOWN;
     this.connections += 1;
-    if (from === UNKNOWN) this.unidentified += 1;
     if (this.#state(from, to).kind === 'reset' || this.#state(to, from).kind === 'reset') {
       dialer.resetAndDestroy();
       return;
@@ -150,17 +135,6 @@ export class PeerLinks {
       if (state.kind === 'slow') return !sink.destroyed;
     }
   }
-
-  #dialerOf(localPort: number, remotePort: number): number {
-    const inode = inodeOf(localPort, remotePort);
-    if (inode === null) return UNKNOWN;
-    const link = `socket:[${inode}]`;
-    for (const node of this.#servers.keys()) {
-      const pid = this.#pidOf(node);
-      if (pid !== null && openFiles(pid).includes(link)) return node;
-    }
-    return UNKNOWN;
-  }
 }
 
 function cut({ dialer, target }: Wire): void {
@@ -171,40 +145,6 @@ function cut({ dialer, target }: Wire): void {
 function portOf(server: Server): number {
   const address = server.address();
   return address !== null && typeof address === 'object' ? address.port : 0;
-}
-
-/** The inode of the socket with these ports. */
-function inodeOf(localPort: number, remotePort: number): string | null {
-  const hex = (port: number): string => `:${port.toString(16).toUpperCase().padStart(4, '0')}`;
-  for (const table of ['/proc/net/tcp', '/proc/net/tcp6']) {
-    let text: string;
-    try {
-      text = readFileSync(table, 'latin1');
-    } catch {
-      continue;
-    }
-    for (const line of text.split('\n')) {
-      const cells = line.trim().split(/\s+/);
-      if (cells[1]?.endsWith(hex(localPort)) === true && cells[2]?.endsWith(hex(remotePort)) === true)
-        return cells[9] ?? null;
-    }
-  }
-  return null;
-}
-
-function openFiles(pid: number): string[] {
-  try {
-    const directory = `/proc/${pid}/fd`;
-    return readdirSync(directory).map((fd) => {
-      try {
-        return readlinkSync(`${directory}/${fd}`);
-      } catch {
-        return '';
-      }
-    });
-  } catch {
-    return [];
-  }
 }
 
 const pause = (ms: number): Promise<void> =>
