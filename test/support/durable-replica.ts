@@ -8,7 +8,7 @@ import { streamsOf, type ReplicaRing, type RingNode } from './replica-ring.ts';
 
 const SYNC_MS = 5;
 
-/** A replica of the ring on a log that outlives it, for records without bodies. */
+/** A replica whose log survives restarts. Supports only records without bodies. */
 export class DurableReplica {
   readonly #ring: ReplicaRing;
   readonly #node: RingNode;
@@ -27,13 +27,13 @@ export class DurableReplica {
     this.#start();
   }
 
-  /** What isn't synced is lost. No sync may be under way. */
+  /** Crashes and restarts the replica, losing unsynced records. No sync may be in flight. */
   restart(): void {
     this.#log.crash(() => 0);
     this.#start();
   }
 
-  /** As any other write does by the way: promises of now need no sync afterwards. */
+  /** Performs an unrelated write. Its sync raises the promise ceiling, so that subsequent promises need no sync. */
   async write(): Promise<void> {
     await this.#ring.clock.until(this.store.saveCaught(this.#node.views.view.layout.epoch, new Set()));
   }
@@ -50,7 +50,7 @@ export class DurableReplica {
       {
         ...this.#node,
         store: this.store,
-        caller: { call: () => Promise.resolve({ kind: 'not-sent', detail: 'nobody is asked' }) },
+        caller: { call: () => Promise.resolve({ kind: 'not-sent', detail: 'no network' }) },
         rules: this.#rules,
         operations: new StoreOperations(SIM_METER, clock),
         onLacking: () => undefined,

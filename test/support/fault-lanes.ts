@@ -1,94 +1,98 @@
 /**
- * Lanes of faults side by side: each lets a fault begin, stand for a while and end, then rests. Kinds, victims and
- * times follow from the seed; how far the ring is by then doesn't, so a seed gives the same plan and not the same run.
+ * Base class of a nemesis. Runs concurrent lanes, each of which repeatedly injects a fault and then waits. The seed
+ * determines the kinds, targets and durations of the faults, but not the cluster's timing.
  *
- * What may only happen to a whole ring without any other fault (the loss of a disk, because that is the promise: any
- * one may be lost at any time, the next one once the copies are complete) asks for calm first: no lane begins a fault
- * meanwhile.
+ * The loss of a disk is tolerated only while all data is fully replicated, so such faults first suspend the other
+ * lanes.
  */
 import { between, type SimRandom } from '../simulation/harness/sim-random.ts';
 
-const LOOK_MS = 50;
+const POLL_INTERVAL_MS = 50;
 
 export type Fault = (random: SimRandom) => Promise<void>;
 
 export abstract class FaultLanes {
   readonly counts = new Map<string, number>();
   readonly #random: SimRandom;
-  readonly #note: (what: string) => void;
-  #isOver = false;
-  #isCalm = false;
-  #active = 0;
+  readonly #note: (event: string) => void;
+  #isStopped = false;
+  #isSuspended = false;
+  #activeFaults = 0;
 
-  constructor(random: SimRandom, note: (what: string) => void) {
+  constructor(random: SimRandom, note: (event: string) => void) {
     this.#random = random;
     this.#note = note;
   }
 
-  /** Runs until `end` is called; then every fault is ended. */
+  /** Runs until `end` is called, then clears all faults. */
   abstract run(): Promise<void>;
 
   end(): void {
-    this.#isOver = true;
+    this.#isStopped = true;
   }
 
-  /** `endsByItself`: calm waits for the end of the lane's faults. The lane that asks for calm is none of these. */
-  protected async lane(name: string, restMsMax: number, fault: Fault, endsByItself: boolean): Promise<void> {
+  /**
+   * Runs one lane.
+   *
+   * @param isAwaited - Whether `runWhenHealthy` waits for this lane's active fault. Must be false for the lane that
+   *   calls it.
+   */
+  protected async lane(name: string, maxIntervalMs: number, fault: Fault, isAwaited: boolean): Promise<void> {
     const random = this.#random.fork(name);
     for (;;) {
-      await this.pause(between(random, restMsMax / 5, restMsMax));
-      while (this.#isCalm && !this.#isOver) await this.pause(LOOK_MS);
-      if (this.#isOver) return;
-      if (endsByItself) this.#active += 1;
+      await this.pause(between(random, maxIntervalMs / 5, maxIntervalMs));
+      while (this.#isSuspended && !this.#isStopped) await this.pause(POLL_INTERVAL_MS);
+      if (this.#isStopped) return;
+      if (isAwaited) this.#activeFaults += 1;
       try {
         await fault(random);
       } finally {
-        if (endsByItself) this.#active -= 1;
+        if (isAwaited) this.#activeFaults -= 1;
       }
     }
   }
 
   /**
-   * Holds the other lanes, and acts once no fault is active and nothing lacks a copy; unless that takes too long
-   * (`otherwise` says what doesn't happen), or the end comes.
+   * Suspends the other lanes and runs `action` once no fault is active and the cluster is healthy. Logs `skipMessage`
+   * instead if the cluster does not recover in time.
    */
   protected async whenWhole(
-    otherwise: string,
-    untilWhole: () => Promise<unknown>,
-    act: () => Promise<void>,
+    skipMessage: string,
+    waitUntilHealthy: () => Promise<unknown>,
+    action: () => Promise<void>,
   ): Promise<void> {
-    this.#isCalm = true;
+    this.#isSuspended = true;
     try {
-      while (this.#active > 0 && !this.#isOver) await this.pause(LOOK_MS);
-      if (this.#isOver) return;
-      const isIntact = await untilWhole().then(
+      while (this.#activeFaults > 0 && !this.#isStopped) await this.pause(POLL_INTERVAL_MS);
+      if (this.#isStopped) return;
+      const isHealthy = await waitUntilHealthy().then(
         () => true,
         (error: Error) => {
-          this.note(`${otherwise}: ${error.message}`);
+          this.note(`${skipMessage}: ${error.message}`);
           return false;
         },
       );
-      if (isIntact && !this.#isOver) await act();
+      if (isHealthy && !this.#isStopped) await action();
     } finally {
-      this.#isCalm = false;
+      this.#isSuspended = false;
     }
   }
 
-  protected count(kind: string, what: string): void {
+  protected count(kind: string, event: string): void {
     this.counts.set(kind, (this.counts.get(kind) ?? 0) + 1);
-    this.note(`${kind} ${what}`);
+    this.note(`${kind} ${event}`);
   }
 
-  protected note(what: string): void {
-    this.#note(what);
+  protected note(event: string): void {
+    this.#note(event);
   }
 
-  /** Shorter when the end is near. */
+  /** Returns early once `end` is called. */
   protected async pause(ms: number): Promise<void> {
-    const endAt = performance.now() + ms;
-    while (performance.now() < endAt && !this.#isOver)
+    const deadline = performance.now() + ms;
+    while (performance.now() < deadline && !this.#isStopped)
       await new Promise((resolve) => {
-        setTimeout(resolve, Math.min(LOOK_MS, ms));
+        setTimeout(resolve, Math.min(POLL_INTERVAL_MS, ms));
       });
   }
 }

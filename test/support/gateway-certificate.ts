@@ -1,6 +1,4 @@
-/**
- * A certificate for localhost and 127.0.0.1 that signs itself, made for these tests alone; it ends in a hundred years.
- */
+/** A self-signed test certificate for localhost and 127.0.0.1, valid until 2126. */
 export const CERTIFICATE = `-----BEGIN CERTIFICATE-----
 MIIBmjCCAUGgAwIBAgIUHBucQkAxYkkZqeR3eCCtEvx63YIwCgYIKoZIzj0EAwIw
 FDESMBAGA1UEAwwJbG9jYWxob3N0MCAXDTI2MTEyMjE5MzUzOFoYDzIxMjYxMDI5
@@ -21,7 +19,7 @@ MIGHAgEAMBMGByqGSM49AgEGCCqGSM49AwEHBG0wawIBAQQgjbXIuXmj5GCp7xRC
 -----END PRIVATE KEY-----
 `;
 
-/** Belongs to no certificate. */
+/** A private key that matches no certificate. */
 export const OTHER_KEY = `-----BEGIN PRIVATE KEY-----
 MIGHAgEAMBMGByqGSM49AgEGCCqGSM49AwEHBG0wawIBAQQgSePZL1qsEUMHKyUR
 r3ic8Gx1D3Pl7SvKvgNyy1BENMqhRANCAAS3LFkdr/DCn7ZE4BRQ2wtnj8MthcCU
@@ -29,7 +27,7 @@ VNHkPg5VALKvg2HwKh9XwjvcNsoGBBOFZjQ6quS6oiwON6ROjeFR3HKY
 -----END PRIVATE KEY-----
 `;
 
-/** The one after it, with a key of its own: for renewals. */
+/** A replacement certificate with its own key, for renewal tests. */
 export const RENEWED_CERTIFICATE = `-----BEGIN CERTIFICATE-----
 MIIBmjCCAUGgAwIBAgIUP6H9MPTqA4usYhgD+LsxNkfF2wQwCgYIKoZIzj0EAwIw
 FDESMBAGA1UEAwwJbG9jYWxob3N0MCAXDTI2MTEyMzA2MDk1NFoYDzIxMjYxMDMw
@@ -50,7 +48,7 @@ ccTgKvqYqhGLh3eyVuTRpVlZOvSzyGzbCJAapOjXqH7V+G8xBeZd7Opc
 -----END PRIVATE KEY-----
 `;
 
-/** For files.example and *.pods.example, with the first key. */
+/** For files.example and *.pods.example. Uses CERTIFICATE_KEY. */
 export const NAMED_CERTIFICATE = `-----BEGIN CERTIFICATE-----
 MIIBsDCCAVegAwIBAgIUHdY0XwKCXgjd+rHF7tC4nmnWZSAwCgYIKoZIzj0EAwIw
 GDEWMBQGA1UEAwwNZmlsZXMuZXhhbXBsZTAgFw0yNjEyMTgxODM4MDZaGA8yMTI2

@@ -1,4 +1,4 @@
-/** Requests to URLs of either kind, so that a client needn't know whether the gateway has a certificate. */
+/** Starts a request with node:http or node:https, depending on the URL scheme. */
 import * as http from 'node:http';
 import * as https from 'node:https';
 

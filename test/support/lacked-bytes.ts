@@ -1,4 +1,4 @@
-/** What a change of the ring has to move at least: the bytes that the replica sets after it lacked before it. */
+/** Computes the minimum number of bytes that a membership change must stream to new replicas. */
 import type { NodeId } from '../../src/common/domain/ids.ts';
 import type { Position } from '../../src/common/domain/ring-position.ts';
 import type { RingView } from '../../src/node/status/node-service.ts';
@@ -11,7 +11,7 @@ export interface Sized {
   readonly size: number;
 }
 
-/** Those that hold the name once the ring is at rest in this layout. */
+/** Returns the object's replica set after all pending range movements have finished. */
 export function replicasOf(ring: RingView, name: string): NodeId[] {
   const tokens = tokenRing(
     ring.members
@@ -24,16 +24,15 @@ export function replicasOf(ring: RingView, name: string): NodeId[] {
 export function lackedBytes(before: RingView, after: RingView, objects: readonly Sized[]): number {
   let bytes = 0;
   for (const { name, size } of objects) {
-    const had = new Set(replicasOf(before, name));
-    bytes += size * replicasOf(after, name).filter((id) => !had.has(id)).length;
+    const previousReplicas = new Set(replicasOf(before, name));
+    bytes += size * replicasOf(after, name).filter((id) => !previousReplicas.has(id)).length;
   }
   return bytes;
 }
 
 /**
- * The most that a change may have to move when the layouts on the way weren't all seen: a move takes two epochs, so
- * more of them between the two views mean more than one move, of members that went or came in an order that only the
- * ring knows.
+ * Returns the worst-case minimum when intermediate layouts were not observed. A range movement takes two epochs, so a
+ * larger gap means several movements in an unknown order.
  */
 export function lackedBytesAtMost(before: RingView, after: RingView, objects: readonly Sized[]): number {
   const idsBefore = new Set(before.members.map(({ nodeId }) => nodeId));
@@ -48,10 +47,10 @@ export function lackedBytesAtMost(before: RingView, after: RingView, objects: re
       const members = idsBefore.has(member.nodeId)
         ? before.members.filter(({ nodeId }) => nodeId !== member.nodeId)
         : [...before.members, member];
-      const between = { ...before, members };
+      const intermediate = { ...before, members };
       return (
-        lackedBytes(before, between, objects) +
-        lackedBytesAtMost({ ...between, epoch: before.epoch + 2 }, after, objects)
+        lackedBytes(before, intermediate, objects) +
+        lackedBytesAtMost({ ...intermediate, epoch: before.epoch + 2 }, after, objects)
       );
     }),
   );

@@ -12,12 +12,12 @@ import { ALL_RULES } from '../../src/common/domain/rules.ts';
 import { objectKey } from '../../src/common/domain/hasher.ts';
 import { layoutOf, ReplicaRing, type RingNode } from './replica-ring.ts';
 
-/** Small enough that a test can look at every chunk. */
+/** Limits small enough for a test to inspect every chunk. */
 export const SMALL: BodyLimits = { ...BODY_LIMITS, inlineBytesMax: 16, chunkBytes: 32, lagBytesMax: 256 };
 
 export const KEY = objectKey('n', 48);
 
-/** Nodes a to d; a, b and c are the replicas. */
+/** Creates nodes a to d, of which a, b and c are the replicas. */
 export const largeRing = (): ReplicaRing =>
   new ReplicaRing(4, (ids) => layoutOf(1, ids, ids.slice(0, 3)), ALL_RULES, SMALL);
 
@@ -25,32 +25,32 @@ export function bytesOf(length: number, salt = 1): Buffer {
   return Buffer.from(Array.from({ length }, (_, i) => (i * 7 + salt * 13 + (i >> 5)) & 255));
 }
 
-/** Gives the bytes in pieces; counts what was taken. */
+/** A body source that yields fixed-size chunks and counts the bytes consumed. */
 export class TestSource implements BodySource {
   takenBytes = 0;
   readonly #bytes: Buffer;
-  readonly #pieceBytes: number;
-  /** Rejects once this many bytes were taken. */
+  readonly #chunkBytes: number;
+  /** Rejects once this many bytes have been consumed. */
   breaksAt = Infinity;
 
-  constructor(bytes: Buffer, pieceBytes: number) {
+  constructor(bytes: Buffer, chunkBytes: number) {
     this.#bytes = bytes;
-    this.#pieceBytes = pieceBytes;
+    this.#chunkBytes = chunkBytes;
   }
 
   next(): Promise<Buffer | null> {
     if (this.takenBytes >= this.breaksAt) return Promise.reject(new Error('gone'));
-    const piece = this.#bytes.subarray(this.takenBytes, this.takenBytes + this.#pieceBytes);
-    this.takenBytes += piece.length;
-    return Promise.resolve(piece.length === 0 ? null : piece);
+    const chunk = this.#bytes.subarray(this.takenBytes, this.takenBytes + this.#chunkBytes);
+    this.takenBytes += chunk.length;
+    return Promise.resolve(chunk.length === 0 ? null : chunk);
   }
 }
 
-/** Begins; the test moves the clock. */
+/** Starts a streamed PUT. The caller must advance the clock. */
 export function startPut(
   node: RingNode,
   source: BodySource,
-  more: Partial<PutStreamRequest> = {},
+  overrides: Partial<PutStreamRequest> = {},
 ): Promise<PutOutcome> {
   return node.coordinator.putStream({
     name: 'n',
@@ -61,7 +61,7 @@ export function startPut(
     meta: [],
     condition: { kind: 'none' },
     opId: null,
-    ...more,
+    ...overrides,
   });
 }
 
@@ -69,9 +69,9 @@ export function putBytes(
   ring: ReplicaRing,
   node: RingNode,
   bytes: Buffer,
-  more: Partial<PutStreamRequest> = {},
+  overrides: Partial<PutStreamRequest> = {},
 ): Promise<PutOutcome> {
-  return ring.clock.until(startPut(node, new TestSource(bytes, 20), more));
+  return ring.clock.until(startPut(node, new TestSource(bytes, 20), overrides));
 }
 
 export async function found(ring: ReplicaRing, node: RingNode): Promise<Extract<GetOutcome, { kind: 'found' }>> {
@@ -83,27 +83,27 @@ export async function found(ring: ReplicaRing, node: RingNode): Promise<Extract<
 }
 
 export async function readAll(ring: ReplicaRing, reader: BodyReader): Promise<Buffer> {
-  const pieces: Buffer[] = [];
+  const chunks: Buffer[] = [];
   for (;;) {
-    const piece = await ring.clock.until(reader.next());
-    if (piece === null) return Buffer.concat(pieces);
-    pieces.push(piece);
+    const chunk = await ring.clock.until(reader.next());
+    if (chunk === null) return Buffer.concat(chunks);
+    chunks.push(chunk);
   }
 }
 
-/** Moves time until the condition holds, at most `stepsMax` timers far. */
-export async function until(ring: ReplicaRing, isSo: () => boolean, stepsMax = 1000): Promise<void> {
-  for (let i = 0; i < stepsMax; i++) {
+/** Fires timers until the condition holds. Throws after `maxSteps` timers. */
+export async function until(ring: ReplicaRing, condition: () => boolean, maxSteps = 1000): Promise<void> {
+  for (let i = 0; i < maxSteps; i++) {
     await new Promise((resolve) => {
       setImmediate(resolve);
     });
-    if (isSo()) return;
+    if (condition()) return;
     ring.clock.step();
   }
-  throw new Error('it never came true');
+  throw new Error('The condition was never met.');
 }
 
-/** The id of the body that the node's accepted record names. */
+/** Returns the body ID in the node's accepted record. */
 export function bodyIdAt(node: RingNode): BodyId {
   const id = node.store.head(KEY)?.bodyId;
   if (id === undefined || id === null) throw new Error('no body');

@@ -24,25 +24,25 @@ import type { NamedEntry } from '../../src/storage/register-store.ts';
 import { live } from './register-replica.ts';
 import { FakeViews, ManualClock, OPTIONS } from './replica-ring.ts';
 
-/** What a linearizable read finds: an object of this version. */
+/** Builds the result of a linearizable read that finds this version. */
 export const found = (version: Ballot): GetOutcome => ({
   kind: 'found',
   record: live(version) as LiveRecord,
   body: null,
   open: () => {
-    throw new Error('nobody reads it');
+    throw new Error('Unexpected body read.');
   },
   isStalePossible: false,
 });
 
-/** The names of one node, in a sorted array: the contract of scanNames in its plainest form. */
+/** A reference implementation of `scanNames` on a sorted array. */
 export class NameTable {
   readonly #rows: { readonly bytes: Buffer; readonly entry: NamedEntry }[] = [];
 
   set(entry: NamedEntry): void {
     const bytes = Buffer.from(entry.name);
-    const at = this.#indexOf(bytes);
-    this.#rows.splice(at, this.#rows[at]?.entry.name === entry.name ? 1 : 0, { bytes, entry });
+    const index = this.#indexOf(bytes);
+    this.#rows.splice(index, this.#rows[index]?.entry.name === entry.name ? 1 : 0, { bytes, entry });
   }
 
   scanNames(
@@ -50,17 +50,17 @@ export class NameTable {
     from: { readonly name: string; readonly isInclusive: boolean } | null,
     limit: number,
   ): { readonly entries: readonly NamedEntry[]; readonly isLast: boolean } {
-    let at = this.#indexOf(Buffer.from(from?.name ?? prefix));
-    if (from?.isInclusive === false && this.#rows[at]?.entry.name === from.name) at += 1;
+    let index = this.#indexOf(Buffer.from(from?.name ?? prefix));
+    if (from?.isInclusive === false && this.#rows[index]?.entry.name === from.name) index += 1;
     const entries: NamedEntry[] = [];
-    for (; this.#rows[at]?.entry.name.startsWith(prefix) === true; at++) {
+    for (; this.#rows[index]?.entry.name.startsWith(prefix) === true; index++) {
       if (entries.length === limit) return { entries, isLast: false };
-      entries.push((this.#rows[at] as { readonly entry: NamedEntry }).entry);
+      entries.push((this.#rows[index] as { readonly entry: NamedEntry }).entry);
     }
     return { entries, isLast: true };
   }
 
-  /** Of the first row that isn't before the name. */
+  /** Returns the index of the first row at or after `name`. */
   #indexOf(name: Buffer): number {
     let low = 0;
     let high = this.#rows.length;
@@ -77,7 +77,7 @@ export class NameTable {
   }
 }
 
-/** No test here asks for records. */
+/** These tests never load records. */
 const noRecords = { head: () => null, load: () => Promise.resolve(null) };
 
 export interface ListingNode {
@@ -87,19 +87,19 @@ export interface ListingNode {
   readonly source: ListSource;
 }
 
-/** Called before each `list` message; may change the world, and say what becomes of the message. */
+/** Called before each `list` message. May mutate state, and may drop, stall or reply to the message. */
 export type ListInterference = (to: NodeId, request: ListMessage) => 'lose' | 'hang' | PeerReply | undefined;
 
-/** Real sources and list runs of several nodes over a network of function calls. */
+/** Runs the real listing code on several nodes, connected by direct function calls. */
 export class ListingRing {
   readonly clock = new ManualClock();
   readonly nodes: readonly ListingNode[];
   readonly listCalls: ListMessage[] = [];
   readonly #keyBits: number;
   interfere: ListInterference = () => undefined;
-  /** Names that were read, in order. */
+  /** The keys that were read, in order. */
   readonly reads: string[] = [];
-  /** What a read of a name finds; by default that it is absent. */
+  /** Stubs the read of a key. Defaults to absent. */
   found: (name: string) => GetOutcome = () => ({ kind: 'absent' });
 
   constructor(layout: Layout, options: ListSourceOptions) {
@@ -113,7 +113,7 @@ export class ListingRing {
         views,
         source: new ListSource(
           {
-            store: { ...noRecords, scanNames: (...asked) => names.scanNames(...asked), flushed: () => names.flushed() },
+            store: { ...noRecords, scanNames: (...args) => names.scanNames(...args), flushed: () => names.flushed() },
             views,
             operations: new StoreOperations(SIM_METER, new ManualClock()),
           },
@@ -129,24 +129,24 @@ export class ListingRing {
     return node;
   }
 
-  /** Writes a register as one node has it. */
+  /** Sets a register on one node only. */
   write(id: NodeId, name: string, accepted: Ballot, kind: 'object' | 'tombstone', size = 0): void {
     this.node(id).names.set({ name, key: objectKey(name, this.#keyBits), accepted, version: accepted, kind, size });
   }
 
-  list(at: ListingNode, request: Partial<ListRequest>): Promise<ListOutcome> {
+  list(index: ListingNode, request: Partial<ListRequest>): Promise<ListOutcome> {
     const { clock } = this;
     const context: OperationContext = {
-      caller: this.#caller(),
-      views: at.views,
+      caller: this.#createCaller(),
+      views: index.views,
       clock,
-      random: new SimRandom(at.id),
+      random: new SimRandom(index.id),
       rules: ALL_RULES,
       onRetry: () => undefined,
       onWrite: () => undefined,
       retries: new RetryBudget(this.clock.monotonicNow(), OPTIONS.retries),
       ballots: new HybridClock(),
-      accepted: new AcceptedBallots(clock, this.#caller(), OPTIONS.callTimeoutMs),
+      accepted: new AcceptedBallots(clock, this.#createCaller(), OPTIONS.callTimeoutMs),
       timers: new OperationTimers(clock),
       large: { pauses: new Pauses(clock), readAheadBudget: new AheadBudget(0) },
       options: OPTIONS,
@@ -168,18 +168,18 @@ export class ListingRing {
     return Promise.resolve(this.found(name));
   }
 
-  #caller(): PeerCaller {
+  #createCaller(): PeerCaller {
     const call = async (
       target: { readonly nodeId: NodeId | null },
       request: { readonly kind: RequestKind },
       timeoutMs: number,
     ): Promise<CallOutcome<RequestKind>> => {
       const to = this.nodes.find((node) => node.id === target.nodeId);
-      if (to === undefined) return { kind: 'not-sent', detail: 'nobody there' };
-      const fate = request.kind === 'list' ? this.interfere(to.id, request as ListMessage) : undefined;
+      if (to === undefined) return { kind: 'not-sent', detail: 'unknown node' };
+      const fault = request.kind === 'list' ? this.interfere(to.id, request as ListMessage) : undefined;
       if (request.kind === 'list') this.listCalls.push(request as ListMessage);
-      if (fate === 'lose') return { kind: 'not-sent', detail: 'cut' };
-      if (fate === 'hang')
+      if (fault === 'lose') return { kind: 'not-sent', detail: 'cut' };
+      if (fault === 'hang')
         return await new Promise((resolve) => {
           this.clock.after(timeoutMs, () => {
             resolve({ kind: 'no-answer', detail: 'timeout' });
@@ -188,14 +188,14 @@ export class ListingRing {
       return {
         kind: 'reply',
         from: to.id,
-        reply: typeof fate === 'object' ? fate : await answer(to, request as never),
+        reply: typeof fault === 'object' ? fault : await dispatch(to, request as never),
       };
     };
     return { call: call as PeerCaller['call'] };
   }
 }
 
-async function answer(
+async function dispatch(
   node: ListingNode,
   request: ListMessage | { readonly kind: 'layout-announce'; readonly layout: Layout },
 ): Promise<PeerReply> {

@@ -1,6 +1,6 @@
 /**
- * An object service in memory, as the coordinator behaves when every replica answers: conditions, versions, tombstones
- * and listings are right, and nothing ever fails unless a test says so.
+ * An in-memory `ObjectService` that behaves like a coordinator with all replicas available, including conditions,
+ * versions, tombstones and listings. Failures occur only when a test injects them.
  */
 import { createHash } from 'node:crypto';
 import { ballotText, ballotWallMs, ZERO_BALLOT } from '../../src/common/domain/ballot.ts';
@@ -27,24 +27,24 @@ import type { LiveRecord, ObjectRecord, RecordBody } from '../../src/common/doma
 import { buildRecord, fingerprintOf, isConditionMet } from '../../src/kv/register/proposal.ts';
 
 const NODE = 'ab'.repeat(16) as NodeId;
-const BEGIN_MS = 1_700_000_000_000;
+const START_MS = 1_700_000_000_000;
 
-interface Stored {
+interface StoredRegister {
   readonly record: ObjectRecord;
   readonly body: Buffer;
 }
 
 export class MemoryObjects implements ObjectService {
-  /** By name; those of deleted objects too. */
-  readonly registers = new Map<string, Stored>();
-  /** Milliseconds since 1970: the clock of versions. */
-  nowMs = BEGIN_MS;
-  /** Called before each operation; what it returns or throws becomes the outcome of a write. */
+  /** By key, including tombstones. */
+  readonly registers = new Map<string, StoredRegister>();
+  /** Unix time in milliseconds, used for versions. */
+  nowMs = START_MS;
+  /** Awaited before each operation. If it rejects, so does the operation. */
   before: (operation: string, name: string) => Promise<void> = () => Promise.resolve();
-  #hlc = BEGIN_MS * 1024;
+  #hlc = START_MS * 1024;
   #bodies = 0;
 
-  /** Names of live objects, in order. */
+  /** Returns the sorted keys of the live objects. */
   names(): readonly string[] {
     return [...this.registers]
       .filter(([, { record }]) => record.kind === 'object')
@@ -69,18 +69,18 @@ export class MemoryObjects implements ObjectService {
   }
 
   async putStream(request: PutStreamRequest): Promise<PutOutcome> {
-    const pieces: Buffer[] = [];
+    const chunks: Buffer[] = [];
     try {
-      for (let piece = await request.source.next(); piece !== null; piece = await request.source.next())
-        pieces.push(Buffer.from(piece));
+      for (let chunk = await request.source.next(); chunk !== null; chunk = await request.source.next())
+        chunks.push(Buffer.from(chunk));
     } catch {
-      return { kind: 'not-applied', code: 'DHT_ERR_REQUEST_INVALID', detail: 'the sender of the body broke off' };
+      return { kind: 'not-applied', code: 'DHT_ERR_REQUEST_INVALID', detail: 'The upload was aborted.' };
     }
-    const body = Buffer.concat(pieces);
+    const body = Buffer.concat(chunks);
     if (request.expectedSize !== null && request.expectedSize !== body.length)
-      return { kind: 'not-applied', code: 'DHT_ERR_REQUEST_INVALID', detail: 'another length' };
-    const refusal = request.verify(() => createHash('sha256').update(body).digest('hex'));
-    if (refusal !== null) return { kind: 'not-applied', ...refusal };
+      return { kind: 'not-applied', code: 'DHT_ERR_REQUEST_INVALID', detail: 'The body length does not match.' };
+    const rejection = request.verify(() => createHash('sha256').update(body).digest('hex'));
+    if (rejection !== null) return { kind: 'not-applied', ...rejection };
     return await this.put({ ...request, meta: [...request.meta, ...(request.metaOfBody?.() ?? [])], body });
   }
 
@@ -96,7 +96,7 @@ export class MemoryObjects implements ObjectService {
     await this.before('delete', request.name);
     const current = this.registers.get(request.name)?.record ?? null;
     if (!isConditionMet(request.condition, current))
-      return { kind: 'precondition-failed', current: versionOf(current) };
+      return { kind: 'precondition-failed', current: getVersion(current) };
     if (current?.kind !== 'object') return { kind: 'deleted', wasPresent: false };
     if (request.onReplace?.(current) === false) return { kind: 'precondition-failed', current: current.version };
     const intent = { kind: 'delete', opId: '' as OpId, condition: request.condition } as const;
@@ -107,14 +107,14 @@ export class MemoryObjects implements ObjectService {
 
   async get({ name, wantBody }: GetRequest): Promise<GetOutcome> {
     await this.before('get', name);
-    const found = this.registers.get(name);
-    if (found?.record.kind !== 'object') return { kind: 'absent' };
-    const { record, body } = found;
+    const register = this.registers.get(name);
+    if (register?.record.kind !== 'object') return { kind: 'absent' };
+    const { record, body } = register;
     return {
       kind: 'found',
       record,
       body: wantBody && record.body.where === 'inline' ? body : null,
-      open: (range) => readerOf(body, range),
+      open: (range) => createReader(body, range),
       isStalePossible: false,
     };
   }
@@ -123,9 +123,9 @@ export class MemoryObjects implements ObjectService {
     await this.before('list', request.prefix);
     const { prefix, delimiter, limit, cursor, records = 'none' } = request;
     const point = cursor === null ? null : parseCursor(cursor);
-    if (cursor !== null && point === null) throw new Error('no cursor of this service');
+    if (cursor !== null && point === null) throw new Error('Invalid cursor.');
     const from = point === null ? (request.from ?? null) : behind(point);
-    const isWanted = (name: string): boolean => {
+    const isInRange = (name: string): boolean => {
       if (!name.startsWith(prefix) || (point !== null && from === null)) return false;
       const order = from === null ? 1 : compareNames(name, from.name);
       return order > 0 || (order === 0 && from?.isInclusive === true);
@@ -133,9 +133,9 @@ export class MemoryObjects implements ObjectService {
     const objects = [];
     const commonPrefixes: string[] = [];
     let last: ListPoint = { kind: 'name', text: '' };
-    for (const name of this.names().filter(isWanted)) {
-      const at = delimiter === null ? -1 : name.indexOf(delimiter, prefix.length);
-      const group = at < 0 || delimiter === null ? null : name.slice(0, at + delimiter.length);
+    for (const name of this.names().filter(isInRange)) {
+      const position = delimiter === null ? -1 : name.indexOf(delimiter, prefix.length);
+      const group = position < 0 || delimiter === null ? null : name.slice(0, position + delimiter.length);
       if (group !== null && group === commonPrefixes.at(-1)) continue;
       if (objects.length + commonPrefixes.length === limit)
         return { kind: 'page', objects, commonPrefixes, cursor: cursorText(last) };
@@ -162,20 +162,28 @@ export class MemoryObjects implements ObjectService {
     const write = { kind: 'put', condition, body, contentType, meta } as const;
     const id =
       request.opId === null ? null : withFingerprint(request.opId, request.fingerprint ?? fingerprintOf(write));
-    const done = id === null ? undefined : current?.ops.find(({ opId }) => operationOf(opId) === operationOf(id));
-    if (done !== undefined && done.opId !== id)
-      return { kind: 'not-applied', code: 'DHT_ERR_KEY_REUSED', detail: 'another write had the same key' };
-    if (done !== undefined)
-      return { kind: 'stored', isCreated: done.kind === 'created', receipt: receiptOf(name, body, done.version) };
-    if (!isConditionMet(condition, current)) return { kind: 'precondition-failed', current: versionOf(current) };
+    const previousOp = id === null ? undefined : current?.ops.find(({ opId }) => operationOf(opId) === operationOf(id));
+    if (previousOp !== undefined && previousOp.opId !== id)
+      return {
+        kind: 'not-applied',
+        code: 'DHT_ERR_KEY_REUSED',
+        detail: 'The idempotency key was used for a different write.',
+      };
+    if (previousOp !== undefined)
+      return {
+        kind: 'stored',
+        isCreated: previousOp.kind === 'created',
+        receipt: buildReceipt(name, body, previousOp.version),
+      };
+    if (!isConditionMet(condition, current)) return { kind: 'precondition-failed', current: getVersion(current) };
     if (onReplace?.(current?.kind === 'object' ? current : null) === false)
-      return { kind: 'precondition-failed', current: versionOf(current) };
+      return { kind: 'precondition-failed', current: getVersion(current) };
     const record = buildRecord({ ...write, opId: id ?? ('' as OpId) }, current, this.#nextBallot(), ZERO_BALLOT);
     this.registers.set(name, { record, body: bytes });
     return {
       kind: 'stored',
       isCreated: current?.kind !== 'object',
-      receipt: receiptOf(name, body, record.version),
+      receipt: buildReceipt(name, body, record.version),
     };
   }
 
@@ -185,11 +193,11 @@ export class MemoryObjects implements ObjectService {
   }
 }
 
-function versionOf(record: ObjectRecord | null): LiveRecord['version'] | null {
+function getVersion(record: ObjectRecord | null): LiveRecord['version'] | null {
   return record?.kind === 'object' ? record.version : null;
 }
 
-function receiptOf(name: string, { size, sha256 }: RecordBody, ballot: LiveRecord['version']) {
+function buildReceipt(name: string, { size, sha256 }: RecordBody, ballot: LiveRecord['version']) {
   const version = ballotText(ballot);
   return {
     name,
@@ -205,13 +213,13 @@ function receiptOf(name: string, { size, sha256 }: RecordBody, ballot: LiveRecor
   };
 }
 
-function readerOf(body: Buffer, { offset, length }: ByteRange): BodyReader {
-  let at = offset;
+function createReader(body: Buffer, { offset, length }: ByteRange): BodyReader {
+  let position = offset;
   return {
     next: () => {
-      const piece = body.subarray(at, Math.min(at + CHUNK_BYTES, offset + length));
-      at += piece.length;
-      return Promise.resolve(piece.length === 0 ? null : piece);
+      const chunk = body.subarray(position, Math.min(position + CHUNK_BYTES, offset + length));
+      position += chunk.length;
+      return Promise.resolve(chunk.length === 0 ? null : chunk);
     },
     cancel: () => undefined,
   };

@@ -1,4 +1,4 @@
-/** The product's S3 over registers in memory, whose clock stands still: for steps in an order made by hand. */
+/** Builds the production object layer on in-memory registers, for tests that control the order of operations. */
 import { decide, type Permit } from '../../src/model/access/decision.ts';
 import { owner } from '../../src/model/access/principal.ts';
 import type { Rules } from '../../src/common/domain/rules.ts';
@@ -11,7 +11,12 @@ import { SimLog } from '../simulation/harness/sim-log.ts';
 import { SimRandom } from '../simulation/harness/sim-random.ts';
 import type { MemoryObjects } from './memory-objects.ts';
 
-/** One node's store. `clock`: shared with other nodes, which then may have older settings for a while. */
+/**
+ * Creates one node's object store.
+ *
+ * @param clock - A clock shared with other nodes, whose cached bucket settings may then be stale. Without it, the node
+ *   is alone and its clock never advances.
+ */
 export function memoryStore(registers: MemoryObjects, rules: Rules, name = 'node', clock?: Clock): ObjectStore {
   return new ObjectStore(
     {
@@ -28,10 +33,10 @@ export function memoryStore(registers: MemoryObjects, rules: Rules, name = 'node
   );
 }
 
-/** That of an owner of everything. */
+/** Returns an authorization for a principal with full access. */
 export function ownersPermit(bucket: string, key: string): Permit {
-  const request = { principal: owner('somebody'), action: 's3:PutObject', bucket, key, settings: null } as const;
+  const request = { principal: owner('test-owner'), action: 's3:PutObject', bucket, key, settings: null } as const;
   const decision = decide({ ...request, valuesOf: () => [] });
-  if (decision.kind !== 'granted') throw new Error('an owner may do everything');
+  if (decision.kind !== 'granted') throw new Error('Expected the owner to be authorized.');
   return decision.permit;
 }

@@ -1,4 +1,4 @@
-/** Three simulated nodes that found a ring together, and what each of them counts. */
+/** A simulated three-node cluster that records the metrics of each node. */
 import { expect } from '@jest/globals';
 import { must } from '../../src/common/domain/assert.ts';
 import { ALL_RULES } from '../../src/common/domain/rules.ts';
@@ -29,10 +29,10 @@ export class MeteredRing {
     return this.scenario.program(node).service.view().nodeId;
   }
 
-  async run(play: (nodes: readonly [SimNode, SimNode, SimNode]) => Promise<void>): Promise<void> {
+  async run(body: (nodes: readonly [SimNode, SimNode, SimNode]) => Promise<void>): Promise<void> {
     const violations = await this.scenario.run(async () => {
       const [a, b, c] = await this.scenario.found(METERED_NAMES);
-      await play([must(a, 'a'), must(b, 'b'), must(c, 'c')]);
+      await body([must(a, 'a'), must(b, 'b'), must(c, 'c')]);
     });
     expect(violations).toEqual([]);
   }

@@ -1,4 +1,4 @@
-/** A Kubernetes API over plain HTTP that knows one StatefulSet and one Secret, and can be silent or refuse. */
+/** A mock Kubernetes API over plain HTTP, with one StatefulSet, one Secret and injectable failures. */
 import { createServer, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
 
@@ -11,11 +11,11 @@ export class MockApi {
   readonly #server: Server;
   statefulSet: object | null = { metadata: { name: 'dht', uid: 'u1' }, spec: { replicas: 3 } };
   secret: StoredSecret = { metadata: { name: 'dht-cluster', resourceVersion: '1' } };
-  /** Volume claims in the namespace. Null: listing them is forbidden. */
+  /** Volume claims in the namespace. If null, listing them is forbidden. */
   claims: readonly object[] | null = [];
-  /** Answers with this status; 'silent': not at all. */
+  /** The status to return for every request, or 'silent' to never respond. */
   fault: number | 'silent' | null = null;
-  /** Runs before the next update of the Secret is looked at. */
+  /** Runs once, just before the next update of the Secret is validated. */
   beforeUpdate: (() => void) | null = null;
   readonly requests: string[] = [];
 
@@ -26,7 +26,7 @@ export class MockApi {
       req.on('data', (chunk: Buffer) => chunks.push(chunk));
       req.on('end', () => {
         if (this.fault === 'silent') return;
-        const [status, body] = this.#answer(req.method ?? '', req.url ?? '', Buffer.concat(chunks).toString());
+        const [status, body] = this.#respond(req.method ?? '', req.url ?? '', Buffer.concat(chunks).toString());
         res.writeHead(status, { 'content-type': 'application/json' });
         res.end(JSON.stringify(body));
       });
@@ -62,7 +62,7 @@ export class MockApi {
     };
   }
 
-  #answer(method: string, url: string, text: string): [number, object] {
+  #respond(method: string, url: string, text: string): [number, object] {
     if (typeof this.fault === 'number') return [this.fault, { kind: 'Status', code: this.fault }];
     if (url === '/apis/apps/v1/namespaces/store/statefulsets/dht' && method === 'GET') {
       return this.statefulSet === null ? [404, { kind: 'Status', code: 404 }] : [200, this.statefulSet];

@@ -1,4 +1,4 @@
-/** Odd HTTP requests, drawn from a seed: mostly valid ones with strange parts, so that they get far into the node. */
+/** Seeded generator of fuzzed HTTP requests. Most are nearly valid, so that they get past the parser. */
 import { createHash } from 'node:crypto';
 import { INLINE_BODY_BYTES_MAX, NAME_BYTES_MAX } from '../../src/common/domain/limits.ts';
 import { chance, pick, type SimRandom } from '../simulation/harness/sim-random.ts';
@@ -6,7 +6,7 @@ import { chance, pick, type SimRandom } from '../simulation/harness/sim-random.t
 export type Port = 'gateway' | 'admin';
 
 const NAMES = ['a', 'b', 'large', 'dir/a'];
-const ODD_NAMES = [
+const UNUSUAL_NAMES = [
   '',
   '/',
   '//',
@@ -83,7 +83,7 @@ const PARAMETERS = [
   'prefix[]',
   '',
 ];
-/** Beside those of single objects. Left out: /v1/node/leave, which would end the node. */
+/** Paths other than those of single objects. Excludes /v1/node/leave, which would stop the node. */
 export const PATHS: Readonly<Record<Port, readonly string[]>> = {
   gateway: [
     '/v1/objects',
@@ -132,8 +132,8 @@ const METHODS: Readonly<Record<Port, readonly string[]>> = {
   gateway: ['GET', 'GET', 'GET', 'HEAD', 'PUT', 'PUT', 'PUT', 'DELETE', 'POST'],
   admin: ['GET', 'GET', 'GET', 'HEAD', 'POST', 'POST'],
 };
-const ODD_METHODS = ['OPTIONS', 'TRACE', 'CONNECT', 'PATCH', 'PROPFIND', 'QUERY', 'PRI', 'get', 'NONE', 'G\0T', ''];
-const ODD_VERSIONS = ['HTTP/1.0', 'HTTP/1.0', 'HTTP/1.0', 'HTTP/2.0', 'HTTP/0.9', 'http/1.1', 'ICE/1.0', ''];
+const UNUSUAL_METHODS = ['OPTIONS', 'TRACE', 'CONNECT', 'PATCH', 'PROPFIND', 'QUERY', 'PRI', 'get', 'NONE', 'G\0T', ''];
+const UNUSUAL_VERSIONS = ['HTTP/1.0', 'HTTP/1.0', 'HTTP/1.0', 'HTTP/2.0', 'HTTP/0.9', 'http/1.1', 'ICE/1.0', ''];
 const TAGS = [
   '*',
   '"a"',
@@ -241,7 +241,7 @@ const FORM_PARTS = [
   'Nonsense\r\n\r\nx',
   '',
 ];
-const JSONS = [
+const JSON_BODIES = [
   '{}',
   '{"seeds":["127.0.0.1"]}',
   '{"seeds":[]}',
@@ -256,11 +256,11 @@ const JSONS = [
   '['.repeat(60_000),
 ];
 
-/** One request, and perhaps not to its end. */
+/** Generates one request, possibly truncated. */
 export function oddRequest(random: SimRandom, port: Port): Buffer {
-  const method = pick(random, chance(random, 0.05) ? ODD_METHODS : METHODS[port]);
+  const method = pick(random, chance(random, 0.05) ? UNUSUAL_METHODS : METHODS[port]);
   const headers: string[] = chance(random, 0.98) ? ['Host: x'] : [];
-  for (let more = chance(random, 0.5) ? 0 : 1 + random.below(3); more > 0; more--) {
+  for (let remaining = chance(random, 0.5) ? 0 : 1 + random.below(3); remaining > 0; remaining--) {
     const name = pick(random, Object.keys(HEADERS));
     headers.push(`${name}: ${pick(random, HEADERS[name] ?? [])}`);
   }
@@ -271,21 +271,21 @@ export function oddRequest(random: SimRandom, port: Port): Buffer {
   const body = !hasBody
     ? ''
     : isForm
-      ? form(random)
+      ? drawForm(random)
       : port === 'admin'
-        ? pick(random, JSONS)
+        ? pick(random, JSON_BODIES)
         : pick(random, ['', 'x', 'hello', 'hello', 'y'.repeat(5000), 'z'.repeat(INLINE_BODY_BYTES_MAX + 1)]);
   if (hasBody && chance(random, 0.1))
     headers.push(`Content-MD5: ${createHash('md5').update(body, 'latin1').digest('base64')}`);
-  const framed = !hasBody ? '' : framing(random, body, headers);
+  const framed = !hasBody ? '' : frameBody(random, body, headers);
   if (method === 'GET' && chance(random, 0.2)) headers.push(`Range: ${pick(random, HEADERS['Range'] ?? [])}`);
   const target = chance(random, 0.03)
     ? pick(random, ['*', 'x:80', 'http://x/v1/objects/a', 'http://', 'a', '', '/', '?', '/v1/objects#a', '/\0'])
-    : `${pathOf(random, port, isForm)}${query(random)}`;
+    : `${drawPath(random, port, isForm)}${drawQuery(random)}`;
   const lineEnd = chance(random, 0.01) ? '\n' : '\r\n';
   return Buffer.from(
     [
-      `${method} ${target} ${chance(random, 0.03) ? pick(random, ODD_VERSIONS) : 'HTTP/1.1'}`,
+      `${method} ${target} ${chance(random, 0.03) ? pick(random, UNUSUAL_VERSIONS) : 'HTTP/1.1'}`,
       ...headers,
       '',
       framed,
@@ -294,13 +294,13 @@ export function oddRequest(random: SimRandom, port: Port): Buffer {
   );
 }
 
-function pathOf(random: SimRandom, port: Port, isForm: boolean): string {
+function drawPath(random: SimRandom, port: Port, isForm: boolean): string {
   return port === 'admin' || chance(random, isForm ? 0.9 : 0.1)
     ? pick(random, PATHS[port])
-    : `/v1/objects/${pick(random, chance(random, 0.2) ? ODD_NAMES : NAMES)}`;
+    : `/v1/objects/${pick(random, chance(random, 0.2) ? UNUSUAL_NAMES : NAMES)}`;
 }
 
-function query(random: SimRandom): string {
+function drawQuery(random: SimRandom): string {
   const parts = Array.from(
     { length: chance(random, 0.8) ? 0 : 1 + random.below(3) },
     () => `${pick(random, PARAMETERS)}${pick(random, ['=', '=', '=', '', '=='])}${pick(random, VALUES)}`,
@@ -308,13 +308,13 @@ function query(random: SimRandom): string {
   return parts.length === 0 ? '' : `?${parts.join('&')}`;
 }
 
-function form(random: SimRandom): string {
+function drawForm(random: SimRandom): string {
   const parts = Array.from({ length: random.below(4) }, () => `--b\r\n${pick(random, FORM_PARTS)}\r\n`);
   return `${parts.join('')}${chance(random, 0.9) ? '--b--\r\n' : ''}`;
 }
 
-/** The body as it goes over the wire; adds the header that says so. */
-function framing(random: SimRandom, body: string, headers: string[]): string {
+/** Encodes the body for the wire and appends the matching framing header to `headers`. */
+function frameBody(random: SimRandom, body: string, headers: string[]): string {
   const kind = random.below(40);
   if (kind >= 12) {
     headers.push(
@@ -324,20 +324,20 @@ function framing(random: SimRandom, body: string, headers: string[]): string {
     return body;
   }
   headers.push('Transfer-Encoding: chunked');
-  const pieces: string[] = [];
-  for (let at = 0; at < body.length;) {
-    const piece = body.slice(at, at + 1 + random.below(kind === 0 ? 20_000 : body.length));
-    pieces.push(`${piece.length.toString(16)}${chance(random, 0.1) ? ';a="b"' : ''}\r\n${piece}\r\n`);
-    at += piece.length;
+  const chunks: string[] = [];
+  for (let offset = 0; offset < body.length;) {
+    const chunk = body.slice(offset, offset + 1 + random.below(kind === 0 ? 20_000 : body.length));
+    chunks.push(`${chunk.length.toString(16)}${chance(random, 0.1) ? ';a="b"' : ''}\r\n${chunk}\r\n`);
+    offset += chunk.length;
   }
   if (kind === 1)
-    pieces.splice(
-      random.below(pieces.length + 1),
+    chunks.splice(
+      random.below(chunks.length + 1),
       0,
       pick(random, ['x\r\n', '-1\r\n', 'ffffffffffffffffff\r\n', '5\r\nab\r\n', '\r\n', '0x1\r\na\r\n']),
     );
   const end = chance(random, 0.9)
     ? '0\r\n\r\n'
     : pick(random, ['0\r\nIf-Match: *\r\n\r\n', '0\r\nbad trailer\r\n\r\n', '000\r\n\r\n', '']);
-  return `${pieces.join('')}${end}`;
+  return `${chunks.join('')}${end}`;
 }

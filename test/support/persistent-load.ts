@@ -1,20 +1,20 @@
 /**
- * A client that never stops while the cluster is shaken: it puts and gets small objects through the gateway Service,
- * tries each operation again for a while as a real client does, and remembers what was acknowledged.
+ * Background load for fault tests. Writes and reads small objects through the gateway Service, retries like a real
+ * client, and tracks the acknowledged writes.
  */
 import { createHash, randomBytes } from 'node:crypto';
 import { Agent, request } from 'node:http';
 
-/** Milliseconds that an operation is tried again before it counts as failed. */
+/** How long an operation is retried before it counts as failed. */
 export const RETRY_MS = 10_000;
-const TRY_TIMEOUT_MS = 5_000;
+const ATTEMPT_TIMEOUT_MS = 5_000;
 
 export interface LoadReport {
   readonly operations: number;
   readonly retries: number;
-  /** Operations that weren't answered within RETRY_MS, or answered wrongly. */
+  /** Operations that timed out after RETRY_MS or returned a wrong result. */
   readonly failures: readonly string[];
-  /** Longest time that one operation took, ms. */
+  /** The maximum operation latency, including retries. */
   readonly longestMs: number;
 }
 
@@ -25,19 +25,19 @@ export interface Answer {
 
 let token: string | null = null;
 
-/** Every request from now on shows this token; a ring that needs none doesn't look at it. */
-export function showToken(shown: string): void {
-  token = shown;
+/** Sets the bearer token for all later requests. It is ignored if authentication is disabled. */
+export function showToken(value: string): void {
+  token = value;
 }
 
 export const digestOf = (bytes: Buffer): string => createHash('sha256').update(bytes).digest('hex');
 
-/** One request over a connection of its own: a client that is sent away comes back through the Service. */
+/** Sends one request on a new connection, so that the Service balances every attempt. */
 export function http(
   method: string,
   url: string,
   body: Buffer | null = null,
-  timeoutMs = TRY_TIMEOUT_MS,
+  timeoutMs = ATTEMPT_TIMEOUT_MS,
 ): Promise<Answer> {
   return new Promise((resolve, reject) => {
     const headers = {
@@ -45,16 +45,16 @@ export function http(
       ...(body !== null && { 'content-length': body.length }),
     };
     const call = request(url, { method, agent: new Agent({ keepAlive: false }), headers }, (response) => {
-      const pieces: Buffer[] = [];
-      response.on('data', (piece: Buffer) => pieces.push(piece));
+      const chunks: Buffer[] = [];
+      response.on('data', (chunk: Buffer) => chunks.push(chunk));
       response.on('error', reject);
       response.on('end', () => {
         clearTimeout(timer);
-        resolve({ status: response.statusCode ?? 0, body: Buffer.concat(pieces) });
+        resolve({ status: response.statusCode ?? 0, body: Buffer.concat(chunks) });
       });
     });
-    // Not the request's own time-out, which begins only once it is connected: a pod that is gone never refuses.
-    const timer = setTimeout(() => call.destroy(new Error('no answer')), timeoutMs);
+    // The request's own timeout starts only after connecting, and a connection attempt to a deleted pod hangs.
+    const timer = setTimeout(() => call.destroy(new Error('timeout')), timeoutMs);
     call.on('error', (error) => {
       clearTimeout(timer);
       reject(error);
@@ -63,7 +63,7 @@ export function http(
   });
 }
 
-/** Tries until the answer is no 5xx. */
+/** Retries connection errors and 5xx responses for up to `retryMs`. */
 export async function persist(
   method: string,
   url: string,
@@ -71,15 +71,14 @@ export async function persist(
   retryMs = RETRY_MS,
   onRetry: () => void = () => {},
 ): Promise<Answer> {
-  const begin = performance.now();
+  const startedAt = performance.now();
   for (;;) {
-    const answer = await http(method, url, body).catch((error: unknown) => String(error));
-    if (typeof answer !== 'string' && answer.status < 500) return answer;
-    if (performance.now() - begin > retryMs)
-      throw new Error(
-        `${method} ${url}: ${typeof answer === 'string' ? answer : `${answer.status} ${answer.body.toString()}`} ` +
-          `for ${retryMs} ms`,
-      );
+    const response = await http(method, url, body).catch((error: unknown) => String(error));
+    if (typeof response !== 'string' && response.status < 500) return response;
+    if (performance.now() - startedAt > retryMs) {
+      const failure = typeof response === 'string' ? response : `${response.status} ${response.body.toString()}`;
+      throw new Error(`${method} ${url}: ${failure} for ${retryMs} ms`);
+    }
     onRetry();
     await new Promise((resolve) => {
       setTimeout(resolve, 100);
@@ -89,23 +88,23 @@ export async function persist(
 
 export class Load {
   readonly #url: string;
-  /** Digest of what was acknowledged last, by name. */
+  /** Digest of the last acknowledged write, by key. */
   readonly acknowledged = new Map<string, string>();
   #isRunning = true;
-  readonly #lanes: readonly Promise<void>[];
+  readonly #workers: readonly Promise<void>[];
   #operations = 0;
   #retries = 0;
   #longestMs = 0;
   readonly #failures: string[] = [];
 
-  constructor(url: string, prefix: string, lanes = 3) {
+  constructor(url: string, prefix: string, concurrency = 3) {
     this.#url = url;
-    this.#lanes = Array.from({ length: lanes }, (_, lane) => this.#run(`${prefix}/${lane}`));
+    this.#workers = Array.from({ length: concurrency }, (_, worker) => this.#run(`${prefix}/${worker}`));
   }
 
   async stop(): Promise<LoadReport> {
     this.#isRunning = false;
-    await Promise.all(this.#lanes);
+    await Promise.all(this.#workers);
     return {
       operations: this.#operations,
       retries: this.#retries,
@@ -118,19 +117,19 @@ export class Load {
     for (let i = 0; this.#isRunning; i++) {
       const name = `${prefix}/${i % 50}`;
       const body = randomBytes(1000 + (i % 3000));
-      await this.#timed(async () => {
+      await this.#measure(async () => {
         const put = await persist('PUT', `${this.#url}/v1/objects/${name}`, body, RETRY_MS, () => {
           this.#retries += 1;
         });
         if (put.status > 201) throw new Error(`PUT ${name}: ${put.status} ${put.body.toString()}`);
         this.acknowledged.set(name, digestOf(body));
       });
-      await this.#timed(async () => {
-        const got = await persist('GET', `${this.#url}/v1/objects/${name}`, null, RETRY_MS, () => {
+      await this.#measure(async () => {
+        const get = await persist('GET', `${this.#url}/v1/objects/${name}`, null, RETRY_MS, () => {
           this.#retries += 1;
         });
-        if (got.status !== 200 || digestOf(got.body) !== this.acknowledged.get(name))
-          throw new Error(`GET ${name}: ${got.status}, not what was put last`);
+        if (get.status !== 200 || digestOf(get.body) !== this.acknowledged.get(name))
+          throw new Error(`GET ${name}: status ${get.status}, content differs from the last PUT`);
       });
       await new Promise((resolve) => {
         setTimeout(resolve, 20);
@@ -138,12 +137,12 @@ export class Load {
     }
   }
 
-  async #timed(operation: () => Promise<void>): Promise<void> {
-    const begin = performance.now();
+  async #measure(operation: () => Promise<void>): Promise<void> {
+    const startedAt = performance.now();
     this.#operations += 1;
     await operation().catch((error: unknown) => {
       this.#failures.push(error instanceof Error ? error.message : String(error));
     });
-    this.#longestMs = Math.max(this.#longestMs, performance.now() - begin);
+    this.#longestMs = Math.max(this.#longestMs, performance.now() - startedAt);
   }
 }

@@ -1,20 +1,20 @@
-/** Resident memory of a process, as the kernel of Linux counts it; 0 where there is no /proc. */
+/** Returns the resident set size of a process, or 0 if there is no /proc. */
 import { readFile, writeFile } from 'node:fs/promises';
 
 export function residentMiB(pid: number): Promise<number> {
-  return statusMiB(pid, /VmRSS:\s+(\d+)/);
+  return readStatusMiB(pid, /VmRSS:\s+(\d+)/);
 }
 
-/** The most it ever was, since the start or the last reset. */
+/** Returns the peak resident set size since the process started or the peak was reset. */
 export function peakResidentMiB(pid: number): Promise<number> {
-  return statusMiB(pid, /VmHWM:\s+(\d+)/);
+  return readStatusMiB(pid, /VmHWM:\s+(\d+)/);
 }
 
 export async function resetPeakResident(pid: number): Promise<void> {
   await writeFile(`/proc/${pid}/clear_refs`, '5').catch(() => undefined);
 }
 
-async function statusMiB(pid: number, line: RegExp): Promise<number> {
+async function readStatusMiB(pid: number, pattern: RegExp): Promise<number> {
   const status = await readFile(`/proc/${pid}/status`, 'utf8').catch(() => '');
-  return Number(line.exec(status)?.[1] ?? 0) / 1024;
+  return Number(pattern.exec(status)?.[1] ?? 0) / 1024;
 }

@@ -1,12 +1,12 @@
-/** Seconds of processor time that a process took since its start, on Linux; 0 where there is no /proc. */
+/** Reads the CPU time of a process from /proc. Reports 0 on other platforms. */
 import { readFile } from 'node:fs/promises';
 
-/** What Linux counts in, on every platform that Node runs on. */
+/** USER_HZ, which is 100 on every Linux architecture that Node supports. */
 const TICKS_PER_SECOND = 100;
 
 export async function processorSeconds(pid: number): Promise<number> {
   const stat = await readFile(`/proc/${pid}/stat`, 'utf8').catch(() => '');
-  // The second field is the program's name in brackets, which may hold anything.
+  // The second field is the command name in parentheses, which may contain spaces.
   const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
   return (Number(fields[11] ?? 0) + Number(fields[12] ?? 0)) / TICKS_PER_SECOND;
 }

@@ -1,4 +1,4 @@
-/** The program as processes of their own, in a directory that goes away with the test. */
+/** Spawns `dht` processes in a temporary directory. The processes and the directory are removed after each test. */
 import { spawn, type ChildProcessWithoutNullStreams } from 'node:child_process';
 import * as fs from 'node:fs';
 import * as os from 'node:os';
@@ -8,17 +8,17 @@ import { afterEach, beforeEach } from '@jest/globals';
 export const MAIN = path.resolve(import.meta.dirname, '../../src/app/main.ts');
 const DEADLINE_MS = 50_000;
 
-/** Where the programs of this test run. */
+/** The working directory of the current test. */
 export let directory: string;
-const started: Program[] = [];
+const programs: Program[] = [];
 
 beforeEach(() => {
   directory = fs.realpathSync(fs.mkdtempSync(path.join(os.tmpdir(), 'dht-')));
 });
 
 afterEach(async () => {
-  for (const program of started) if (!program.hasExited) program.process.kill('SIGKILL');
-  await Promise.all(started.splice(0).map((program) => program.exit));
+  for (const program of programs) if (!program.hasExited) program.process.kill('SIGKILL');
+  await Promise.all(programs.splice(0).map((program) => program.exit));
   fs.rmSync(directory, { recursive: true, force: true });
 });
 
@@ -31,14 +31,14 @@ export class Program {
   readonly exit: Promise<number | string>;
   hasExited = false;
 
-  /** `filesMax`: how many files it may have open; null: as many as this process. */
-  constructor(args: readonly string[], environment: Record<string, string> = {}, filesMax: number | null = null) {
+  /** @param maxOpenFiles - The file descriptor limit, or null to inherit it. */
+  constructor(args: readonly string[], environment: Record<string, string> = {}, maxOpenFiles: number | null = null) {
     const inherited = Object.fromEntries(
       Object.entries(process.env).filter(([name]) => !name.startsWith('DHT_') && name !== 'NODE_OPTIONS'),
     );
     const command = [process.execPath, '--disable-warning=ExperimentalWarning', MAIN, ...args];
     const limited =
-      filesMax === null ? command : ['/bin/sh', '-c', `ulimit -n ${filesMax}; exec "$@"`, 'sh', ...command];
+      maxOpenFiles === null ? command : ['/bin/sh', '-c', `ulimit -n ${maxOpenFiles}; exec "$@"`, 'sh', ...command];
     this.process = spawn(limited[0] as string, limited.slice(1), {
       cwd: directory,
       env: { ...inherited, ...environment },
@@ -51,10 +51,10 @@ export class Program {
         resolve(code ?? signal ?? '');
       });
     });
-    started.push(this);
+    programs.push(this);
   }
 
-  /** Waits for a log line of a node. */
+  /** Waits for a JSON log line with this message and returns its fields. */
   async logged(message: string): Promise<Record<string, unknown>> {
     const find = (): string | undefined =>
       this.errors.split('\n').find((line) => line.includes(`"message":"${message}"`) && line.endsWith('}'));
@@ -67,9 +67,9 @@ export class Program {
 }
 
 export async function until(condition: () => boolean | Promise<boolean>, explanation: () => string): Promise<void> {
-  const end = performance.now() + DEADLINE_MS;
+  const deadline = performance.now() + DEADLINE_MS;
   while (!(await condition())) {
-    if (performance.now() > end) throw new Error(`waited ${DEADLINE_MS} ms: ${explanation()}`);
+    if (performance.now() > deadline) throw new Error(`Timed out after ${DEADLINE_MS} ms: ${explanation()}`);
     await new Promise((resolve) => setTimeout(resolve, 20));
   }
 }

@@ -1,11 +1,10 @@
 /**
- * fast-check with a fixed seed, so that the same commit always gives the same result. `PROPERTY_SEED=random npm run
- * jest -- test/unit/property` tries values that nobody tried before; a failure prints its seed, and
- * `PROPERTY_SEED=THAT_NUMBER` plays it again.
+ * fast-check with a fixed seed, so that results are reproducible. Set `PROPERTY_SEED=random` to explore new values. A
+ * failure prints its seed; set `PROPERTY_SEED` to that number to replay it.
  */
 import fc from 'fast-check';
 
-const wanted = process.env['PROPERTY_SEED'] ?? '1';
-if (wanted !== 'random') fc.configureGlobal({ seed: Number(wanted) });
+const seed = process.env['PROPERTY_SEED'] ?? '1';
+if (seed !== 'random') fc.configureGlobal({ seed: Number(seed) });
 
 export { fc };

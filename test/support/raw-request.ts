@@ -1,4 +1,4 @@
-/** Sends HTTP requests byte for byte, including those that node:http and the AWS SDK would normalize or refuse. */
+/** Sends HTTP requests byte for byte, including those that node:http and the AWS SDK would normalize or reject. */
 import { connect } from 'node:net';
 
 export interface RawRequest {
@@ -26,16 +26,18 @@ export interface RawResponse {
 export function encodeRequest({ method, target, headers, body = '', chunkBytes }: RawRequest): Buffer {
   const data = Buffer.from(body).toString('latin1');
   const framing = chunkBytes === undefined ? `content-length:${data.length}` : 'transfer-encoding:chunked';
-  const lines = Object.entries(headers).flatMap(([name, values]) => [values].flat().map((one) => `${name}:${one}`));
+  const lines = Object.entries(headers).flatMap(([name, values]) => [values].flat().map((value) => `${name}:${value}`));
   const head = [`${method} ${target} HTTP/1.1`, ...lines, framing, 'connection:close', '', ''].join('\r\n');
   return Buffer.from(head + (chunkBytes === undefined ? data : `${encodeChunks(data, chunkBytes)}\r\n`), 'latin1');
 }
 
-/** Returns `data` in the framing of HTTP chunks and unsigned aws-chunked, up to where the trailers go. */
+/**
+ * Encodes `data` with HTTP chunked framing, which unsigned aws-chunked shares. Omits the trailers and the final CRLF.
+ */
 export function encodeChunks(data: string, chunkBytes: number): string {
   const chunks: string[] = [];
-  for (let at = 0; at < data.length; at += chunkBytes) {
-    const chunk = data.slice(at, at + chunkBytes);
+  for (let offset = 0; offset < data.length; offset += chunkBytes) {
+    const chunk = data.slice(offset, offset + chunkBytes);
     chunks.push(`${chunk.length.toString(16)}\r\n${chunk}\r\n`);
   }
   return `${chunks.join('')}0\r\n`;

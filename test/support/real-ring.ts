@@ -1,7 +1,6 @@
 /**
- * A ring of real processes on loopback, for demos and tests: each node is `dht node` with a directory and ports of its
- * own, speaking TLS with a secret made for this ring. Ports are free ones, asked of the system first, because a node's
- * port is part of its name.
+ * Launches a cluster of real `dht node` processes on loopback, with TLS between the nodes. Ports are allocated up
+ * front, because the peer port is part of a node's name.
  */
 import { spawn, type ChildProcess } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
@@ -14,19 +13,19 @@ import path from 'node:path';
 import type { FilesPage, NodeView, RingView, ExplainView } from '../../src/node/status/node-service.ts';
 
 const ROOT = path.resolve(import.meta.dirname, '../..');
-const PORT_MIN = 10_240;
-const PORT_MAX = 32_000;
+const MIN_PORT = 10_240;
+const MAX_PORT = 32_000;
 
 export interface RealRingOptions {
-  /** More flags for each node, for instance ['--key-bits', '16']. */
+  /** Additional flags for every node, such as ['--key-bits', '16']. */
   readonly flags?: readonly string[];
   /** Plain TCP between the nodes instead of TLS. */
   readonly isInsecure?: boolean;
-  /** False: no secret is handed to the nodes; they get it elsewhere. */
+  /** If false, the nodes get no --cluster-secret-file flag. */
   readonly hasSecretFile?: boolean;
-  /** The built program, as users run it, instead of the sources: those take more memory and start slowly. */
+  /** Run the compiled build instead of the TypeScript sources, which start slower and use more memory. */
   readonly isBuilt?: boolean;
-  /** Where data and logs go; a fresh temporary directory by default, removed at the end. */
+  /** Directory for data and logs. Defaults to a temporary one that `stop` removes. */
   readonly directory?: string;
 }
 
@@ -37,12 +36,12 @@ export class RealNode {
   readonly adminPort: number;
   readonly logFile: string;
   readonly host: string;
-  /** What its gateway speaks. */
+  /** The gateway's URL scheme. */
   scheme: 'http' | 'https' = 'http';
-  /** What requests to the admin port show, once there are keys. */
+  /** The Authorization header for admin requests, if authentication is enabled. */
   authorization: string | null = null;
   process: ChildProcess | null = null;
-  /** Resolves with the exit code (null: killed by a signal) of the last start. */
+  /** Resolves to the exit code of the latest process, or null if a signal killed it. */
   exited: Promise<number | null> = Promise.resolve(null);
 
   constructor(index: number, ports: readonly [number, number, number], logFile: string, host: string) {
@@ -103,7 +102,7 @@ export class RealNode {
     return `${this.url}/v1/objects/${name.split('/').map(encodeURIComponent).join('/')}`;
   }
 
-  /** The value of a metric: the sum over its label sets that contain these labels; 0 when it isn't there. */
+  /** Sums the series of a metric whose labels contain `labels`. Returns 0 if there are none. */
   async metric(name: string, labels = ''): Promise<number> {
     const response = await fetch(`${this.adminUrl}/metrics`, { signal: AbortSignal.timeout(10_000) });
     let sum = 0;
@@ -143,7 +142,7 @@ export class RealRing {
     return new RealRing(directory, options);
   }
 
-  /** A node that isn't started yet. `host`: half of its name; all listen on loopback. */
+  /** Allocates a node without starting it. `host` affects only its name; all nodes listen on loopback. */
   async add(host = 'localhost'): Promise<RealNode> {
     const ports = await freePorts(3);
     const index = this.nodes.length;
@@ -158,8 +157,10 @@ export class RealRing {
   }
 
   /**
-   * Starts the node's process (again); `flags` come after the ring's own. Doesn't wait for it to be ready.
-   * `entryPoint`: another script than the program's.
+   * Starts or restarts a node without waiting for readiness.
+   *
+   * @param flags - Appended to the cluster-wide flags.
+   * @param entryPoint - An alternative main script.
    */
   start(
     node: RealNode,
@@ -171,7 +172,7 @@ export class RealRing {
     const child = spawn(
       process.execPath,
       [
-        // As bin/dht.js does.
+        // The same V8 flags as bin/dht.js.
         '--external-memory-accounted-in-global-limit',
         '--heap-growing-percent=40',
         '--max-semi-space-size=8',
@@ -212,12 +213,11 @@ export class RealRing {
     });
   }
 
-  /** Where the node's files are. */
   directoryOf(node: RealNode): string {
     return path.join(this.directory, 'data', `${node.host}_${node.port}`);
   }
 
-  /** Adds, starts and waits until it is ready. Without seeds it founds the ring. */
+  /** Adds and starts a node and waits until it is ready. Without seeds, it bootstraps a new cluster. */
   async startNew(seeds: readonly RealNode[], flags: readonly string[] = []): Promise<RealNode> {
     const node = await this.add();
     this.start(node, [...seeds.flatMap((seed) => ['--join', seed.name]), ...flags]);
@@ -225,14 +225,14 @@ export class RealRing {
     return node;
   }
 
-  /** A new ring of so many nodes, at rest. */
+  /** Bootstraps a cluster of `count` nodes and waits until it is stable. */
   async startStable(count: number): Promise<void> {
-    const founder = await this.startNew([]);
-    for (let i = 1; i < count; i++) await this.startNew([founder]);
+    const seed = await this.startNew([]);
+    for (let i = 1; i < count; i++) await this.startNew([seed]);
     await this.untilStable();
   }
 
-  /** Until every node sees all of them as members, and nothing moves. */
+  /** Waits until every node reports full membership and a stable layout. */
   async untilStable(): Promise<void> {
     await until(
       async () =>
@@ -244,36 +244,45 @@ export class RealRing {
     );
   }
 
-  async untilReady(node: RealNode, deadlineMs = 60_000): Promise<void> {
+  async untilReady(node: RealNode, timeoutMs = 60_000): Promise<void> {
     await until(
       async () => {
-        if (!node.isRunning) throw new Error(`node ${node.name} ended, see ${node.logFile}`);
+        if (!node.isRunning) throw new Error(`Node ${node.name} exited; see ${node.logFile}`);
         return (await fetch(`${node.adminUrl}/readyz`).catch(() => null))?.ok === true;
       },
-      deadlineMs,
+      timeoutMs,
       `node ${node.name} is ready`,
     );
   }
 
-  /** Ends all processes and removes a temporary directory. */
+  /** Stops all processes and removes the directory if it is temporary. */
   async stop(): Promise<void> {
     for (const node of this.nodes) if (node.isRunning) node.kill('SIGTERM');
-    const all = Promise.all(this.nodes.map((node) => node.exited));
+    const exits = Promise.all(this.nodes.map((node) => node.exited));
     const timer = setTimeout(() => {
       for (const node of this.nodes) if (node.isRunning) node.kill('SIGKILL');
     }, 10_000);
-    await all;
+    await exits;
     clearTimeout(timer);
     if (this.#isTemporary) await rm(this.directory, { recursive: true, force: true });
   }
 }
 
-/** Polls until the condition holds; throws with `what` when it doesn't in time. */
-export async function until(condition: () => Promise<boolean>, deadlineMs: number, what: string): Promise<number> {
-  const begin = performance.now();
+/**
+ * Polls until the condition holds and returns the elapsed milliseconds.
+ *
+ * @throws After `timeoutMs`.
+ */
+export async function until(
+  condition: () => Promise<boolean>,
+  timeoutMs: number,
+  description: string,
+): Promise<number> {
+  const startedAt = performance.now();
   for (;;) {
-    if (await condition()) return performance.now() - begin;
-    if (performance.now() - begin > deadlineMs) throw new Error(`not within ${deadlineMs} ms: ${what}`);
+    if (await condition()) return performance.now() - startedAt;
+    if (performance.now() - startedAt > timeoutMs)
+      throw new Error(`Timed out after ${timeoutMs} ms waiting until ${description}`);
     await new Promise((resolve) => {
       setTimeout(resolve, 20);
     });
@@ -281,21 +290,20 @@ export async function until(condition: () => Promise<boolean>, deadlineMs: numbe
 }
 
 /**
- * Ports that are free, and that nobody else who asks here gets while this process lives: rings side by side, and a node
- * that is down for a while, keep theirs. What keeps a port is a UDP socket of the same number, in which no node has an
- * interest and which ends with the process. Below the range from which systems take the ports of outgoing connections,
- * or one of those would sit on the port of a node that is down.
+ * Reserves free TCP ports for the lifetime of this process, so that concurrent test runs cannot take the port of a
+ * stopped node. The reservation is a UDP socket on the same port number. The range lies below the ephemeral ports, so
+ * that outgoing connections cannot take one either.
  */
 export async function freePorts(count: number): Promise<number[]> {
   const ports: number[] = [];
   while (ports.length < count) {
-    const port = PORT_MIN + Math.floor(Math.random() * (PORT_MAX - PORT_MIN));
-    if ((await isKept(port)) && (await isFree(port))) ports.push(port);
+    const port = MIN_PORT + Math.floor(Math.random() * (MAX_PORT - MIN_PORT));
+    if ((await tryReserve(port)) && (await isFree(port))) ports.push(port);
   }
   return ports;
 }
 
-function isKept(port: number): Promise<boolean> {
+function tryReserve(port: number): Promise<boolean> {
   const socket = createSocket('udp4').unref();
   return new Promise((resolve) => {
     socket.once('error', () => {

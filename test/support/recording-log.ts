@@ -1,4 +1,4 @@
-/** A log that remembers its lines, for tests. */
+/** A `Log` that records its entries for assertions. */
 import type { Log, LogFields } from '../../src/common/ports/log.ts';
 
 export class RecordingLog implements Log {

@@ -1,4 +1,4 @@
-/** A meter that remembers, for tests. */
+/** A `Meter` that records values for assertions. */
 import type { Labels, Meter, MetricOptions } from '../../src/common/ports/meter.ts';
 
 export class RecordingMeter implements Meter {
@@ -12,10 +12,10 @@ export class RecordingMeter implements Meter {
   });
   gauge = (options: MetricOptions) => ({
     set: (value: number, labels: Labels = {}) => {
-      this.#values.set(key(options.name, labels), value);
+      this.#values.set(toSeriesKey(options.name, labels), value);
     },
     remove: (labels: Labels) => {
-      this.#values.delete(key(options.name, labels));
+      this.#values.delete(toSeriesKey(options.name, labels));
     },
   });
   histogram = (options: MetricOptions) => ({
@@ -27,19 +27,19 @@ export class RecordingMeter implements Meter {
     this.#refreshes.push(refresh);
   };
 
-  /** The value now, as a scrape would see it; for histograms the number of observations. */
+  /** Returns the value that a scrape would report. For a histogram, returns the observation count. */
   value(name: string, labels: Labels = {}): number {
     for (const refresh of this.#refreshes) refresh();
-    return this.#values.get(key(name, labels)) ?? 0;
+    return this.#values.get(toSeriesKey(name, labels)) ?? 0;
   }
 
   #add(name: string, labels: Labels, amount: number): void {
-    const at = key(name, labels);
-    this.#values.set(at, (this.#values.get(at) ?? 0) + amount);
+    const seriesKey = toSeriesKey(name, labels);
+    this.#values.set(seriesKey, (this.#values.get(seriesKey) ?? 0) + amount);
   }
 }
 
-function key(name: string, labels: Labels): string {
+function toSeriesKey(name: string, labels: Labels): string {
   return `${name} ${Object.entries(labels)
     .sort(([a], [b]) => (a < b ? -1 : 1))
     .map(([k, v]) => `${k}=${v}`)

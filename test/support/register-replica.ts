@@ -34,7 +34,7 @@ export const live = (version: Ballot, ops: readonly OpId[] = []): ObjectRecord =
   createdMs: 0,
 });
 
-/** One replica of one key that obeys register/acceptor.ts and holds every body. */
+/** A single-key replica that applies the real acceptor rules and is assumed to store every body. */
 export class RegisterReplica {
   promised = ZERO_BALLOT;
   accepted: AcceptedValue | null = null;

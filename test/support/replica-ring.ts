@@ -20,10 +20,10 @@ import { Pauses } from '../../src/common/pacing/pauses.ts';
 import { SIM_METER } from '../simulation/harness/sim-meter.ts';
 import { StoreOperations } from '../../src/storage/store-operations.ts';
 import { SimRandom } from '../simulation/harness/sim-random.ts';
-import { MemoryRegisterStore } from './memory-register-store.ts';
+import { FaultyStore } from './faulty-store.ts';
 import { nodeId } from './register-replica.ts';
 
-/** Time that a test moves by hand. */
+/** A clock that advances only when the test steps it. */
 export class ManualClock implements Clock {
   nowMs = 0;
   #timers: { readonly at: number; readonly fn: () => void }[] = [];
@@ -50,16 +50,16 @@ export class ManualClock implements Clock {
     return this.#timers.length;
   }
 
-  /** Jumps to the next timer and runs it. */
+  /** Advances to the next timer and fires it. */
   step(): void {
     const next = this.#timers.toSorted((a, b) => a.at - b.at)[0];
-    if (next === undefined) throw new Error('nothing left to wait for');
+    if (next === undefined) throw new Error('No timer is pending.');
     this.#timers = this.#timers.filter((other) => other !== next);
     this.nowMs = Math.max(this.nowMs, next.at);
     next.fn();
   }
 
-  /** The value of the promise, moving time as far as it takes. */
+  /** Fires timers until the promise settles, and returns its value. */
   async until<T>(promise: Promise<T>): Promise<T> {
     let isDone = false;
     const watched = promise.finally(() => {
@@ -74,14 +74,14 @@ export class ManualClock implements Clock {
   }
 }
 
-/** Lets all microtasks run out. */
+/** Waits until the microtask queue is empty. */
 export function drained(): Promise<void> {
   return new Promise((resolve) => {
     setImmediate(resolve);
   });
 }
 
-/** One arc, the whole ring: `old` and `next` are its replica sets. */
+/** Builds a layout with a single token range whose replica set moves from `old` to `next`. */
 export function layoutOf(
   epoch: number,
   members: readonly NodeId[],
@@ -133,7 +133,7 @@ export class FakeViews implements ViewSource {
   }
 }
 
-/** What happens to a call before it arrives; undefined: nothing special. */
+/** Injects a fault into a peer call or stubs its reply. Returning undefined delivers the call normally. */
 export type Interference = (
   from: NodeId,
   to: NodeId,
@@ -167,23 +167,23 @@ export function streamsOf({ chunkBytes, progressMs }: BodyLimits): CoordinatorOp
 
 export interface RingNode {
   readonly id: NodeId;
-  readonly store: MemoryRegisterStore;
+  readonly store: FaultyStore;
   readonly views: FakeViews;
   readonly replica: Replica;
   readonly staging: UploadSessions;
   readonly downloads: BodyDownloads;
   readonly pauses: Pauses;
-  /** Names left to the repair queue. */
+  /** Keys that were queued for repair. */
   readonly lacking: string[];
   readonly coordinator: Coordinator;
 }
 
-/** Real replicas and coordinators of nodes a, b, c, ... over a network of function calls. */
+/** Real replicas and coordinators on nodes a, b, c and so on, connected by direct function calls. */
 export class ReplicaRing {
   readonly clock = new ManualClock();
   readonly nodes: readonly RingNode[];
   readonly calls: { readonly from: NodeId; readonly to: NodeId; readonly request: PeerRequest }[] = [];
-  /** What coordinators told repair. */
+  /** Missed writes that coordinators reported for repair. */
   readonly missed: {
     readonly seenBy: NodeId;
     readonly missedBy: NodeId;
@@ -192,13 +192,13 @@ export class ReplicaRing {
     readonly cause: string;
   }[] = [];
   interfere: Interference = () => undefined;
-  /** Turns of the microtask queue by which replies are late that an interference makes so. */
+  /** The delay of a 'late' reply, in microtask ticks. */
   turnsLate = 0;
-  /** Operations of which a round began again. */
+  /** Operations that retried a round. */
   readonly retried: string[] = [];
-  /** How clients' writes ended, in order. */
+  /** The outcomes of client writes, in order. */
   readonly writes: string[] = [];
-  /** By all downloads of large bodies. */
+  /** Total over all large-body downloads. */
   downloadedBytes = 0;
 
   constructor(
@@ -209,9 +209,9 @@ export class ReplicaRing {
   ) {
     const ids = Array.from({ length: nodeCount }, (_, i) => nodeId('abcdef'.charAt(i)));
     this.nodes = ids.map((id) => {
-      const store = new MemoryRegisterStore();
+      const store = new FaultyStore(id, this.clock);
       const views = new FakeViews(id, layout(ids));
-      const caller = this.#caller(id);
+      const caller = this.#createCaller(id);
       const pauses = new Pauses(this.clock);
       const lacking: string[] = [];
       const streams = streamsOf(bodies);
@@ -292,31 +292,31 @@ export class ReplicaRing {
     return node;
   }
 
-  /** Kinds of the requests sent since, in order of sending. */
+  /** Counts the requests of one kind sent so far. */
   sent(kind: RequestKind): number {
     return this.calls.filter((call) => call.request.kind === kind).length;
   }
 
-  #caller(from: NodeId): PeerCaller {
+  #createCaller(from: NodeId): PeerCaller {
     const call = async <K extends RequestKind>(
       target: PeerTarget,
       request: RequestOf<K> & { readonly kind: K },
       timeoutMs: number,
     ): Promise<CallOutcome<K>> => {
       const to = this.nodes.find((node) => node.id === target.nodeId);
-      if (to === undefined) return { kind: 'not-sent', detail: 'nobody there' };
+      if (to === undefined) return { kind: 'not-sent', detail: 'unknown node' };
       this.calls.push({ from, to: to.id, request });
-      const fate = this.interfere(from, to.id, request);
-      if (fate === 'lose-request') return { kind: 'not-sent', detail: 'cut' };
-      if (fate === 'hang')
+      const fault = this.interfere(from, to.id, request);
+      if (fault === 'lose-request') return { kind: 'not-sent', detail: 'cut' };
+      if (fault === 'hang')
         return new Promise((resolve) => {
           this.clock.after(timeoutMs, () => {
             resolve({ kind: 'no-answer', detail: 'timeout' });
           });
         });
-      const reply = typeof fate === 'object' ? fate : await dispatch(to, request);
-      if (fate === 'late') for (let turn = 0; turn < this.turnsLate; turn++) await Promise.resolve();
-      if (fate === 'lose-reply') return { kind: 'no-answer', detail: 'cut' };
+      const reply = typeof fault === 'object' ? fault : await dispatch(to, request);
+      if (fault === 'late') for (let tick = 0; tick < this.turnsLate; tick++) await Promise.resolve();
+      if (fault === 'lose-reply') return { kind: 'no-answer', detail: 'cut' };
       return { kind: 'reply', from: to.id, reply: reply as ReplyOf<K> };
     };
     return { call };

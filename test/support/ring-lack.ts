@@ -1,6 +1,6 @@
 /**
- * Whether a ring is whole, as each of its nodes says it: one ring, one epoch at rest, every copy in its place, all
- * serving.
+ * Health checks for real clusters. A cluster is healthy if all nodes are serving, agree on the cluster ID and a stable
+ * epoch, and report full replication.
  */
 import type { NodeView, RingView } from '../../src/node/status/node-service.ts';
 import { until } from './real-ring.ts';
@@ -11,20 +11,21 @@ export interface AskedNode {
   view(): Promise<NodeView>;
 }
 
-/**
- * What these nodes say is missing until a ring of so many members is whole, or why one didn't answer; null: nothing.
- */
+/** Returns why a cluster of `memberCount` nodes is not healthy, or null if it is. */
 export async function ringLack(nodes: readonly AskedNode[], memberCount: number): Promise<string | null> {
   try {
     const rings = await Promise.all(nodes.map((node) => node.ring()));
     for (const [i, ring] of rings.entries()) {
       const name = nodes[i]?.name ?? '';
       if (ring.phase !== 'stable' || ring.members.length !== memberCount)
-        return `${name} sees ${ring.members.length} members, ${ring.phase}`;
+        return `${name} reports ${ring.members.length} members in phase ${ring.phase}`;
       if (!ring.isSafe || ring.moves.arcs > 0 || ring.epoch !== rings[0]?.epoch)
-        return `${name} is in epoch ${ring.epoch} and says: ${ring.safety}`;
+        return `${name} is in epoch ${ring.epoch} and reports: ${ring.safety}`;
       if (ring.clusterId !== rings[0].clusterId)
-        return `${name} is in ring ${String(ring.clusterId)}, ${nodes[0]?.name ?? ''} in ${String(rings[0].clusterId)}`;
+        return (
+          `${name} is in cluster ${String(ring.clusterId)}, but ${nodes[0]?.name ?? ''} is in ` +
+          `${String(rings[0].clusterId)}`
+        );
     }
     const busy = (await Promise.all(nodes.map((node) => node.view()))).find(
       ({ state, progress }) => state !== 'serving' || progress !== null,
@@ -35,10 +36,18 @@ export async function ringLack(nodes: readonly AskedNode[], memberCount: number)
   }
 }
 
-/** Waits until nothing lacks; gives the milliseconds that took, or throws with what lacked last. */
-export async function untilWhole(lack: () => Promise<string | null>, deadlineMs: number): Promise<number> {
-  let last: string | null = null;
-  return await until(async () => (last = await lack()) === null, deadlineMs, 'the ring is whole').catch(() => {
-    throw new Error(`the ring is not whole after ${deadlineMs} ms: ${String(last)}`);
+/**
+ * Polls until `findProblem` returns null and returns the elapsed milliseconds.
+ *
+ * @throws The last problem, on timeout.
+ */
+export async function untilWhole(findProblem: () => Promise<string | null>, timeoutMs: number): Promise<number> {
+  let lastProblem: string | null = null;
+  return await until(
+    async () => (lastProblem = await findProblem()) === null,
+    timeoutMs,
+    'the cluster is healthy',
+  ).catch(() => {
+    throw new Error(`The cluster is not healthy after ${timeoutMs} ms: ${String(lastProblem)}`);
   });
 }

@@ -1,4 +1,6 @@
-/** The gateway's port on a real socket, before registers in memory: S3 and /v1 with users and keys, without a ring. */
+/**
+ * The real gateway on a real socket, backed by in-memory registers: S3 and /v1 with users and keys, without a cluster.
+ */
 import { request, type IncomingHttpHeaders } from 'node:http';
 import { S3Client, type S3ClientConfig } from '@aws-sdk/client-s3';
 import type { Grant } from '../../src/model/access/principal.ts';
@@ -27,7 +29,7 @@ export const ROOT_KEY: Credential = { id: 'root-key', secret: 'secret-of-the-roo
 const hostBucket = bucketOfHost('s3.test');
 
 export interface Asking extends Omit<RequestInit, 'headers'> {
-  /** ID:SECRET; left out: nothing is shown. */
+  /** ID:SECRET, sent as a bearer token. Omit it for an anonymous request. */
   readonly key?: string;
   readonly headers?: Readonly<Record<string, string>>;
 }
@@ -48,7 +50,7 @@ export interface S3Response {
   readonly code: string | null;
 }
 
-/** Of an express router. */
+/** An entry in the stack of an express router. */
 interface Layer {
   readonly route?: { readonly path: string; readonly methods: Readonly<Record<string, boolean>> };
 }
@@ -56,7 +58,7 @@ interface Layer {
 export class S3Gateway {
   readonly registers: MemoryObjects;
   readonly identities: Identities;
-  /** Those that express serves: "GET /path". */
+  /** The express routes, such as "GET /path". */
   readonly routes: readonly string[];
   readonly #server: HttpServer;
   readonly store: ObjectStore;
@@ -126,7 +128,7 @@ export class S3Gateway {
     return new S3Gateway({ registers, identities, routes, server, store });
   }
 
-  /** As clients name it when they sign. */
+  /** The Host header that clients sign. */
   get host(): string {
     return `127.0.0.1:${this.#server.port}`;
   }
@@ -183,8 +185,8 @@ export class S3Gateway {
   }
 
   ask(method: string, target: string, { key, headers = {}, ...init }: Asking = {}): Promise<Response> {
-    const shown = key === undefined ? {} : { authorization: `Bearer ${key}` };
+    const authHeaders = key === undefined ? {} : { authorization: `Bearer ${key}` };
     const url = `http://127.0.0.1:${this.#server.port}${target}`;
-    return fetch(url, { ...init, method, headers: { ...shown, ...headers } });
+    return fetch(url, { ...init, method, headers: { ...authHeaders, ...headers } });
   }
 }

@@ -1,6 +1,6 @@
 /**
- * A directed scenario on whole nodes: a ring in the simulator with a network whose times are known to the millisecond,
- * so that a test can cut a link between a message and its answer. What clients do is kept as a history.
+ * Scripted scenarios on complete simulated nodes. Network and disk latencies are fixed, so that a test can partition a
+ * link between a request and its reply. Client operations are recorded and checked for linearizability.
  */
 import { PROTOCOL_VERSIONS } from '../../src/common/domain/protocol-versions.ts';
 import { hash } from 'node:crypto';
@@ -25,19 +25,19 @@ import type { NodeProgram, SimNode } from '../simulation/harness/sim-node.ts';
 import { Simulation } from '../simulation/harness/simulation.ts';
 
 export const KEY_BITS = 48;
-/** Milliseconds from one node to another, always. */
+/** One-way network latency. */
 export const TRANSIT_MS = 5;
-/** Milliseconds of a sync, always. */
+/** Latency of an fsync. */
 export const SYNC_MS = 1;
-const WAIT_MS_MAX = 60_000;
+const WAIT_TIMEOUT_MS = 60_000;
 
 export class Scenario {
   readonly sim: Simulation;
   readonly network: SimNetwork;
   readonly cluster: SimCluster;
-  /** By name, what processes of nodes of an older build speak at most. */
+  /** The maximum peer protocol version by node name, to emulate older releases. */
   readonly protocolMax = new Map<string, number>();
-  /** What a process of the node with this name counts with, each time one starts. */
+  /** Supplies the meter each time a node starts. */
   meterOf: (name: string) => Meter = () => SIM_METER;
   readonly #history = new History();
   #operations = 0;
@@ -70,24 +70,24 @@ export class Scenario {
       {
         sim: this.sim,
         network: this.network,
-        startProgram: (adapters, place) =>
-          startProgram({ ...adapters, meter: this.meterOf(`${place.host}:${place.port}`) }, place),
+        startProgram: (adapters, address) =>
+          startProgram({ ...adapters, meter: this.meterOf(`${address.host}:${address.port}`) }, address),
       },
       { disk: { capacityBytes: 2 ** 30, syncLatency: sync, otherLatency: { minMs: 0, maxMs: 0 } } },
     );
   }
 
-  /** Runs the scenario; gives what was violated, in words. */
-  async run(play: () => Promise<void>): Promise<readonly string[]> {
+  /** Runs the scenario and returns the violations. */
+  async run(script: () => Promise<void>): Promise<readonly string[]> {
     const { violations } = await this.sim.run(async () => {
-      await play();
+      await script();
       const verdict = checkLinearizability(this.#history.entries(), OBJECT_MODEL, 100_000);
       if (verdict.kind !== 'linearizable') this.sim.fail(`"${verdict.key}" is not linearizable (${verdict.kind})`);
     });
     return violations;
   }
 
-  /** Nodes that found a ring together, at rest. */
+  /** Bootstraps a cluster and waits until it is quiescent. */
   async found(names: readonly string[]): Promise<readonly SimNode[]> {
     const nodes = names.map((name) => this.add(name, names, names.length));
     await this.rest();
@@ -102,20 +102,21 @@ export class Scenario {
   async rest(): Promise<void> {
     await this.until(
       () => this.cluster.isQuiet(),
-      () => `the ring comes to rest: ${this.cluster.unrest() ?? ''}`,
+      () => `the cluster is quiescent: ${this.cluster.unrest() ?? ''}`,
     );
   }
 
-  /** Waits in virtual time, looking twice a millisecond. */
-  async until(condition: () => boolean, what: () => string): Promise<void> {
-    if (!(await this.sim.waitUntil(condition, WAIT_MS_MAX, 0.5))) throw new Error(`waited in vain until ${what()}`);
+  /** Polls the condition every half millisecond of virtual time. */
+  async until(condition: () => boolean, describe: () => string): Promise<void> {
+    if (!(await this.sim.waitUntil(condition, WAIT_TIMEOUT_MS, 0.5)))
+      throw new Error(`Timed out waiting until ${describe()}`);
   }
 
   sleep(delayMs: number): Promise<void> {
     return this.sim.clock.sleep(delayMs);
   }
 
-  /** Nothing passes between the two, either way. */
+  /** Partitions two nodes from each other in both directions. */
   separate(a: SimNode, b: SimNode): void {
     this.network.partition([a.name], [b.name]);
   }
@@ -129,7 +130,7 @@ export class Scenario {
     return must(node.program(), `the process of ${node.name}`);
   }
 
-  /** Names of the nodes that hold the name's copies in the layout of this node, best first. */
+  /** Returns the names of the object's replicas in preference order, according to this node's layout. */
   replicasOf(name: string, node: SimNode): readonly string[] {
     const layout = must(this.program(node).layout(), 'a layout');
     const { new: replicas } = replicaSets(layout, hasher(name, layout.keyBits));
@@ -142,10 +143,10 @@ export class Scenario {
     );
   }
 
-  /** Begins a put and returns its end. */
+  /** Runs a put and resolves to its outcome kind. */
   put(through: SimNode, name: string, body: string, condition: WriteCondition = { kind: 'none' }): Promise<string> {
     const opId = hash('sha256', `operation ${this.#operations++}`).slice(0, 32) as OpId;
-    const number = this.#history.invoke(through.name, name, {
+    const operationIndex = this.#history.invoke(through.name, name, {
       kind: 'put',
       tag: operationOf(opId),
       condition: { kind: 'none' },
@@ -159,44 +160,52 @@ export class Scenario {
       condition,
       opId,
     });
-    return outcome.then((end) => {
-      this.sim.note('client', `put ${name} "${body}" through ${through.name}: ${end.kind}`);
-      if (end.kind === 'stored') this.#history.returned(number, { kind: 'stored', isCreated: end.isCreated });
-      if (end.kind === 'not-applied') this.#history.drop(number);
-      return end.kind;
+    return outcome.then((result) => {
+      this.sim.note('client', `put ${name} "${body}" through ${through.name}: ${result.kind}`);
+      if (result.kind === 'stored')
+        this.#history.returned(operationIndex, { kind: 'stored', isCreated: result.isCreated });
+      if (result.kind === 'not-applied') this.#history.drop(operationIndex);
+      return result.kind;
     });
   }
 
-  /** Begins a delete and returns its end. */
+  /** Runs a delete and resolves to its outcome kind. */
   remove(through: SimNode, name: string): Promise<string> {
     const opId = hash('sha256', `operation ${this.#operations++}`).slice(0, 32) as OpId;
-    const number = this.#history.invoke(through.name, name, { kind: 'delete', condition: { kind: 'none' } });
+    const operationIndex = this.#history.invoke(through.name, name, { kind: 'delete', condition: { kind: 'none' } });
     return this.program(through)
       .service.objects.delete({ name, condition: { kind: 'none' }, opId })
-      .then((end) => {
-        this.sim.note('client', `delete ${name} through ${through.name}: ${end.kind}`);
-        if (end.kind === 'deleted') this.#history.returned(number, { kind: 'deleted', wasPresent: end.wasPresent });
-        if (end.kind === 'not-applied') this.#history.drop(number);
-        return end.kind;
+      .then((result) => {
+        this.sim.note('client', `delete ${name} through ${through.name}: ${result.kind}`);
+        if (result.kind === 'deleted')
+          this.#history.returned(operationIndex, { kind: 'deleted', wasPresent: result.wasPresent });
+        if (result.kind === 'not-applied') this.#history.drop(operationIndex);
+        return result.kind;
       });
   }
 
-  /** The body as text; null: absent. Throws when nothing can be read. */
+  /** Returns the body as text, or null if the object is absent. Throws if it is unavailable. */
   async get(through: SimNode, name: string): Promise<string | null> {
-    const number = this.#history.invoke(through.name, name, { kind: 'get' });
-    const end = await this.program(through).service.objects.get({ name, consistency: 'linearizable', wantBody: true });
+    const operationIndex = this.#history.invoke(through.name, name, { kind: 'get' });
+    const result = await this.program(through).service.objects.get({
+      name,
+      consistency: 'linearizable',
+      wantBody: true,
+    });
     this.sim.note(
       'client',
-      `get ${name} through ${through.name}: ${end.kind === 'found' ? String(end.body) : end.kind}`,
+      `get ${name} through ${through.name}: ${result.kind === 'found' ? String(result.body) : result.kind}`,
     );
-    if (end.kind === 'unavailable') throw new Error(`"${name}" can't be read through ${through.name}: ${end.detail}`);
-    const tag = end.kind === 'found' ? tagOf(end.record) : null;
-    this.#history.returned(number, { kind: 'value', tag });
-    return end.kind === 'found' ? String(end.body) : null;
+    if (result.kind === 'unavailable')
+      throw new Error(`Cannot read "${name}" through ${through.name}: ${result.detail}`);
+    const tag = result.kind === 'found' ? tagOf(result.record) : null;
+    this.#history.returned(operationIndex, { kind: 'value', tag });
+    return result.kind === 'found' ? String(result.body) : null;
   }
 
-  /** Reports records whose bodies aren't beside them. */
+  /** Fails the scenario if the node has a record without its body. */
   async checkBodies(node: SimNode): Promise<void> {
-    for (const wrong of await checkBodies(node.name, this.program(node).store, () => false)) this.sim.fail(wrong);
+    for (const violation of await checkBodies(node.name, this.program(node).store, () => false))
+      this.sim.fail(violation);
   }
 }

@@ -1,7 +1,7 @@
 import type { Rules } from '../../src/common/domain/rules.ts';
 import type { SeedReport } from '../simulation/harness/memory/register-run.ts';
 
-/** First seed from 1 to `seedsMax` whose run goes wrong under these rules; null: none did. */
+/** Returns the report of the first seed from 1 to `seedsMax` that produces a violation, or null if none does. */
 export async function firstViolation(
   run: (seed: number, rules: Rules) => Promise<SeedReport>,
   rules: Rules,

@@ -1,4 +1,4 @@
-/** Signs requests as clients of S3 do (version 4), with the parts that a bare HTTP client needs. */
+/** A minimal Signature Version 4 signer, independent of the server's implementation. */
 import { createHmac, hash } from 'node:crypto';
 
 export interface SigningKey {
@@ -8,13 +8,17 @@ export interface SigningKey {
 
 const REGION = 'us-east-1';
 
-/** The query of a link that is good for a minute; `headers`: such as clients put into it. */
+/**
+ * Returns the query string of a presigned URL that is valid for one minute.
+ *
+ * @param headers - Headers to hoist into the query, as SDKs do.
+ */
 export function signedQuery(
   { id, secret }: SigningKey,
   { method, host, path }: { readonly method: string; readonly host: string; readonly path: string },
   headers: Readonly<Record<string, string>> = {},
 ): string {
-  const { timestamp, scope, key } = scopeOf(secret);
+  const { timestamp, scope, key } = deriveSigningKey(secret);
   const parameters = {
     'X-Amz-Algorithm': 'AWS4-HMAC-SHA256',
     'X-Amz-Credential': `${id}/${scope}`,
@@ -28,10 +32,10 @@ export function signedQuery(
     .toSorted()
     .join('&');
   const canonical = [method, path, query, `host:${host}\n`, 'host', 'UNSIGNED-PAYLOAD'].join('\n');
-  return `${query}&X-Amz-Signature=${signatureOf(canonical, timestamp, scope, key)}`;
+  return `${query}&X-Amz-Signature=${computeSignature(canonical, timestamp, scope, key)}`;
 }
 
-/** Headers with which the request is signed. `query`: as it is signed, in order; left out: there is none. */
+/** Returns the headers of a signed request. `query` must be in canonical form and defaults to empty. */
 export function signedHeaders(
   { id, secret }: SigningKey,
   request: {
@@ -44,7 +48,7 @@ export function signedHeaders(
     readonly headers?: Readonly<Record<string, string>>;
   },
 ): Readonly<Record<string, string>> {
-  const { timestamp, scope, key } = scopeOf(secret);
+  const { timestamp, scope, key } = deriveSigningKey(secret);
   const headers = {
     host: request.host,
     'x-amz-content-sha256': hash('sha256', request.body ?? '', 'hex'),
@@ -56,20 +60,24 @@ export function signedHeaders(
   const lines = sorted.map(([name, value]) => `${name}:${value.replace(/ +/g, ' ')}\n`);
   const { method, path, query = '' } = request;
   const canonical = [method, path, query, lines.join(''), names, headers['x-amz-content-sha256']].join('\n');
-  const signature = signatureOf(canonical, timestamp, scope, key);
+  const signature = computeSignature(canonical, timestamp, scope, key);
   return {
     ...headers,
     authorization: `AWS4-HMAC-SHA256 Credential=${id}/${scope},SignedHeaders=${names},Signature=${signature}`,
   };
 }
 
-function scopeOf(secret: string): { readonly timestamp: string; readonly scope: string; readonly key: Buffer } {
+function deriveSigningKey(secret: string): {
+  readonly timestamp: string;
+  readonly scope: string;
+  readonly key: Buffer;
+} {
   const timestamp = new Date().toISOString().replace(/[-:]|\.\d{3}/g, '');
   const scope = `${timestamp.slice(0, 8)}/${REGION}/s3/aws4_request`;
   return { timestamp, scope, key: scope.split('/').reduce(hmac, Buffer.from(`AWS4${secret}`)) };
 }
 
-function signatureOf(canonical: string, timestamp: string, scope: string, key: Buffer): string {
+function computeSignature(canonical: string, timestamp: string, scope: string, key: Buffer): string {
   const text = ['AWS4-HMAC-SHA256', timestamp, scope, hash('sha256', canonical, 'hex')].join('\n');
   return hmac(key, text).toString('hex');
 }

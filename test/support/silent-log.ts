@@ -1,4 +1,4 @@
-/** A log that nobody reads. */
+/** A `Log` that discards everything. */
 import type { Log } from '../../src/common/ports/log.ts';
 
 export const silentLog: Log = {

@@ -73,7 +73,7 @@ export class StoreFixture {
     await this.run(this.peer.buckets.create(BUCKET, { owner: 'bob', ...settings }, false));
   }
 
-  /** Returns a permit of `node` that is tied to the current bucket. */
+  /** Returns an authorization on `node` that is bound to the current bucket. */
   async authorize(key = 'a'): Promise<Permit> {
     const request = { principal: owner('anna'), action: 's3:PutObject', valuesOf: () => [] } as const;
     return must(await this.node.gatekeeper.permit(request, await this.node.buckets.get(BUCKET), key), 'permit');
@@ -105,10 +105,10 @@ export class StoreFixture {
 
   /** Returns the body, or null if there is no such object. Rejects if a part is missing. */
   async read(versionId: string | null = null, key = 'a'): Promise<string | null> {
-    const want = { consistency: 'linearizable', wantBody: true } as const;
-    const found = await this.peer.objects.get(ownersPermit(BUCKET, key), want, versionId);
-    if (found.kind === 'unavailable') throw new Error(found.detail);
-    return found.kind === 'absent' ? null : String(await collect(found.open({ offset: 0, length: found.size })));
+    const readOptions = { consistency: 'linearizable', wantBody: true } as const;
+    const outcome = await this.peer.objects.get(ownersPermit(BUCKET, key), readOptions, versionId);
+    if (outcome.kind === 'unavailable') throw new Error(outcome.detail);
+    return outcome.kind === 'absent' ? null : String(await collect(outcome.open({ offset: 0, length: outcome.size })));
   }
 
   /** Returns the body of each version, or "marker", by key and newest first. */

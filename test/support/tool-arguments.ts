@@ -1,4 +1,4 @@
-/** The arguments of a tool for builders. `--help` prints its usage and ends with 0, a wrong argument with 2. */
+/** Parses the arguments of a developer tool. Exits with 0 after `--help`, and with 2 on an invalid argument. */
 import { parseArgs, type ParseArgsConfig } from 'node:util';
 
 export function toolArguments<T extends ParseArgsConfig>(usage: string, config: T): ReturnType<typeof parseArgs<T>> {
@@ -15,11 +15,11 @@ export function toolArguments<T extends ParseArgsConfig>(usage: string, config: 
   }
   const values: Readonly<Record<string, unknown>> = parsed.values;
   for (const [name, option] of Object.entries(config.options ?? {})) {
-    // An option with a number for a default takes nothing else.
+    // An option with a numeric default accepts only numbers.
     const isNumber = typeof option.default === 'string' && /^\d+$/.test(option.default);
     const value = values[name];
     if (isNumber && !(typeof value === 'string' && value !== '' && Number(value) >= 0))
-      return endWithUsage(usage, `--${name} is "${String(value)}": it takes a number`);
+      return endWithUsage(usage, `--${name} must be a number, got "${String(value)}"`);
   }
   return parsed;
 }

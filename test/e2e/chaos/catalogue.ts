@@ -1,4 +1,4 @@
-/** Every scenario there is, in the order of their numbers. */
+/** All fixed scenarios, ordered by number. */
 import type { Scenario } from './scenario.ts';
 import { FAILURES, KILL_FIGURES } from './scenarios-failures.ts';
 import { FAULTS } from './scenarios-faults.ts';
@@ -15,10 +15,14 @@ export const SCENARIOS: readonly Scenario[] = [
   API_AWAY,
 ].sort((a, b) => a.number - b.number);
 
-/** All that the driver on loopback plays. `minutes`: how long it goes on by chance. */
+/**
+ * Lists the scenarios of the local driver.
+ *
+ * @param minutes - The duration of `random`.
+ */
 export const playedLocally = (minutes: number): readonly Scenario[] => [...SCENARIOS, randomScenario(minutes)];
 
-/** By name or number. */
+/** Finds a scenario by name or number. */
 export function scenarioOf(text: string, minutes: number): Scenario | null {
   return playedLocally(minutes).find(({ name, number }) => name === text || String(number) === text) ?? null;
 }

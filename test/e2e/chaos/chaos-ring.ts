@@ -1,23 +1,22 @@
 /**
- * What a scenario may do to a ring, whoever runs it: processes on loopback (local-ring.ts) or pods of a cluster. Nodes
- * are named by their ordinals, as pods of a StatefulSet are.
+ * The interface between scenarios and a cluster driver, either local processes (local-ring.ts) or Kubernetes pods
+ * (cluster-ring.ts). Nodes are identified by their StatefulSet ordinals.
  *
- * Every action ends by itself, within the time that its driver allows; what a driver can't do is missing among its
- * capabilities, and a scenario that needs it fails with that reason. An action without a capability of its own is
- * one that every driver has.
+ * Every action has a driver-specific timeout. A scenario that needs a capability the driver lacks fails with the
+ * reason. All drivers support the actions that have no corresponding capability.
  */
 import type { NodeView, RingView } from '../../../src/node/status/node-service.ts';
 import type { AuditedNode } from '../histories/audit.ts';
 
 export type Capability =
-  /** A killed node stays away for a time that the scenario chooses. */
+  /** Keeps a killed node down for a given time. */
   | 'kill-for'
   /** SIGSTOP and SIGCONT. */
   | 'pause'
-  /** Each direction of each link by itself. */
+  /** Faults on individual links, per direction. */
   | 'links'
   | 'swap-addresses'
-  /** Another ring's node answers at a node's address. */
+  /** Puts a node of another cluster at a node's address. */
   | 'foreign-node'
   | 'full-disk'
   | 'damage'
@@ -25,11 +24,11 @@ export type Capability =
   | 'clock'
   | 'slow'
   | 'evict'
-  /** Starts a whole new installation, as often as wanted. */
+  /** Bootstraps additional clusters. */
   | 'fresh-ring'
-  /** Another release of the program on a node. */
+  /** Runs a node with an older peer protocol version. */
   | 'versions'
-  /** The gateways have certificates, in files. */
+  /** Gateways serve TLS from certificate files. */
   | 'certificate'
   | 'secret';
 
@@ -39,15 +38,15 @@ export type LinkFault =
   { readonly kind: 'held' } | { readonly kind: 'reset' } | { readonly kind: 'slow'; readonly delayMs: number };
 
 /**
- * bodies: one bit of the copies of large bodies. missing-body: their files are gone. log-tail: the last bytes of the
- * log are gone. log: one bit in its middle.
+ * The kind of on-disk corruption: `bodies` flips a bit in each body file, `missing-body` deletes the body files,
+ * `log-tail` truncates the log, and `log` flips a bit in the middle of the log.
  */
 export type Damage = 'bodies' | 'missing-body' | 'log-tail' | 'log';
 
-/** half: the certificate is new and its key is not. */
+/** In step `half`, the certificate has been replaced but the private key has not. */
 export type CertificateStep = 'half' | 'renewed';
 
-/** The first one is used, the second accepted too. */
+/** The first secret is used for new connections; the second is also accepted. */
 export type SecretStep = 'old-and-new' | 'new-and-old' | 'new';
 
 export interface ChaosNode extends AuditedNode {
@@ -55,72 +54,75 @@ export interface ChaosNode extends AuditedNode {
   readonly isReady: boolean;
   view(): Promise<NodeView>;
   ring(): Promise<RingView>;
-  /** The sum over the label sets that contain all of `labels`; null: no answer. */
+  /** Sums the series whose labels contain `labels`. Returns null if the node does not respond. */
   metric(name: string, labels?: string): Promise<number | null>;
 }
 
 export interface ChaosRing {
   readonly capabilities: ReadonlySet<Capability>;
-  /** Why a capability is missing here, for those who wonder. */
+  /** Explains why a capability is unavailable. */
   whyNot(capability: Capability): string;
-  /** Wanted nodes. */
+  /** The desired node count. */
   readonly replicas: number;
-  /** By ordinal, those that don't answer too. */
+  /** Indexed by ordinal. Includes unresponsive nodes. */
   readonly nodes: readonly ChaosNode[];
-  /** Where a client finds any node that is ready. */
+  /** Load-balances over the ready nodes. */
   readonly serviceUrl: string;
 
-  /** SIGKILL, all at once; they come back by themselves, not before `downMs`. */
+  /** Sends SIGKILL to all the nodes at once. They restart automatically after at least `downMs`. */
   kill(ordinals: readonly number[], downMs?: number): Promise<void>;
-  /** As an operator deletes a pod: SIGTERM, the grace, and a new one. Resolves when the old process has ended. */
+  /** Restarts a node gracefully, like a pod deletion. Resolves when the old process has exited. */
   restart(ordinal: number): Promise<void>;
-  /** One after the other, each ready before the next. */
+  /** Restarts the nodes one at a time, waiting for each to become ready. */
   rollingRestart(): Promise<void>;
-  /** Whether the budget for disruptions allowed it; if so, as `restart`. */
+  /** Restarts a node if the disruption budget allows it. Returns whether it did. */
   evict(ordinal: number): Promise<boolean>;
-  /** Resolves at once. */
+  /** Sets the desired node count without waiting. */
   scale(replicas: number): Promise<void>;
-  /** Kills the nodes and takes their volumes away; they come back on new ones, not before `downMs`. */
+  /** Kills the nodes and wipes their volumes. They restart after at least `downMs`. */
   loseVolumes(ordinals: readonly number[], downMs?: number): Promise<void>;
   pause(ordinal: number): Promise<void>;
   resume(ordinal: number): Promise<void>;
-  /** What the first send to the second. */
+  /** Applies a fault to the traffic from `from` to `to`. */
   link(from: readonly number[], to: readonly number[], fault: LinkFault): Promise<void>;
   swapAddresses(a: number, b: number): Promise<void>;
-  /** Kills the node and puts a node of another ring at its address. */
+  /** Kills the node and starts a node of another cluster at its address. */
   impersonate(ordinal: number): Promise<void>;
   fillDisk(ordinal: number): Promise<void>;
   freeDisk(ordinal: number): Promise<void>;
-  /** Kills the node, damages its files, and lets it come back; the number of damaged places. */
-  damage(ordinal: number, what: Damage): Promise<number>;
+  /** Kills the node and corrupts its files before it restarts. Returns the number of files affected. */
+  damage(ordinal: number, kind: Damage): Promise<number>;
   apiFault(fault: ApiFault): Promise<void>;
-  /** The wall clock of a node is off by so much from now on. */
+  /** Sets the offset of a node's wall clock. */
   shiftClock(ordinal: number, byMs: number): Promise<void>;
-  /** The node's own loop is busy this share of the time (0: not). */
+  /** Blocks the node's event loop for the given fraction of the time. */
   slow(ordinal: number, busyShare: number): Promise<void>;
-  /** From its next start on the node speaks the peer protocol up to this version, as its release does. */
+  /** Caps the node's peer protocol version from its next start, to emulate an older release. */
   chooseVersion(ordinal: number, protocolMax: number): Promise<void>;
   replaceCertificate(ordinal: number, step: CertificateStep): Promise<void>;
-  /** What nodes read as the cluster secret at their next start. */
+  /** Changes the cluster secret that nodes read at their next start. */
   rotateSecret(step: SecretStep): Promise<void>;
   /**
-   * A whole new installation founds its ring, with nodes started at times and links opened late as `random` says; the
-   * ids of the rings seen.
+   * Bootstraps a separate cluster with random start and connection delays. Returns the cluster IDs that its nodes
+   * report.
    */
   foundAnew(random: () => number): Promise<ReadonlySet<string>>;
 
-  /** Ends every fault: links open, stopped processes go on, addresses, clocks and API as they were. */
+  /** Clears all injected faults. */
   heal(): Promise<void>;
-  /** What is missing until all wanted nodes serve in one epoch and all copies are where they belong; null: nothing. */
+  /**
+   * Returns why the cluster is not healthy, or null if all desired nodes serve in one epoch and all data is fully
+   * replicated.
+   */
   lack(): Promise<string | null>;
   untilWhole(deadlineMs: number): Promise<number>;
   untilReady(ordinals: readonly number[], deadlineMs: number): Promise<number>;
-  /** Processes that ended as nothing in the scenario made them. */
+  /** Process exits that the scenario did not cause. */
   readonly unexpectedEnds: readonly string[];
-  /** Lines of the nodes' logs that a program without bugs never writes. */
+  /** Returns log lines that indicate a bug, such as unhandled rejections. */
   neverLogged(): Promise<readonly string[]>;
-  /** Open files of each node's process, by an id of the process; empty where that isn't known. */
+  /** Returns the open file count per process, or an empty map if unavailable. */
   openFiles(): Promise<ReadonlyMap<string, number>>;
-  /** `isKept`: data and logs stay; says where. */
-  stop(isKept: boolean): Promise<string>;
+  /** Stops the cluster and returns the location of its data and logs, which are deleted unless `keepData` is set. */
+  stop(keepData: boolean): Promise<string>;
 }

@@ -48,7 +48,7 @@ process.kill(pid, 'SIGKILL');
 /** Resolves as soon as the kill has been sent. Rejects if the pod has no running container or the hook fails. */
 export async function killPod(client: KubeClient, name: string): Promise<Kill> {
   const pod = await client.core.readNamespacedPod({ namespace: client.namespace, name });
-  const status = containerOf(pod);
+  const status = findContainer(pod);
   const containerId = status?.containerID;
   if (containerId === undefined || status?.state?.running === undefined) throw new Error(`${name} is not running`);
   const hook = process.env['DHT_TEST_CONTAINER_KILL'] ?? '';
@@ -89,7 +89,7 @@ async function confirmDeath(client: KubeClient, pod: V1Pod, containerId: string,
       });
       const current = items.find(({ metadata }) => metadata?.uid === uid);
       if (current === undefined) return true;
-      const { state, lastState } = containerOf(current) ?? {};
+      const { state, lastState } = findContainer(current) ?? {};
       exitCode = [state?.terminated, lastState?.terminated].find((end) => end?.containerID === containerId)?.exitCode;
       return exitCode !== undefined;
     },
@@ -100,6 +100,6 @@ async function confirmDeath(client: KubeClient, pod: V1Pod, containerId: string,
     throw new Error(`${name} exited with code ${exitCode}, so it did not receive SIGKILL`);
 }
 
-function containerOf(pod: V1Pod): V1ContainerStatus | undefined {
+function findContainer(pod: V1Pod): V1ContainerStatus | undefined {
   return pod.status?.containerStatuses?.find(({ name }) => name === CONTAINER);
 }

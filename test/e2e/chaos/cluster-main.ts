@@ -17,10 +17,10 @@ import { runScenario, type Verdict } from './oracle.ts';
 import { PodWatch } from './pod-watch.ts';
 import { conclude, report, type ScenarioResult } from './report.ts';
 
-/** A leaver that was killed is reaped within the patience of a scenario. */
-const SETS: readonly string[] = ['membership.reapAfterSeconds=60'];
-/** For a ring of small objects, with a leaver that was killed: it is reaped, and then its copies are made again. */
-const WHOLE_MS_MAX = 420_000;
+/** Short enough that a node killed while leaving is removed before the scenario times out. */
+const HELM_VALUES: readonly string[] = ['membership.reapAfterSeconds=60'];
+/** Allows for removing a node that was killed while leaving, and for re-replicating its data. */
+const HEALTHY_TIMEOUT_MS = 420_000;
 
 const USAGE = `Usage: npm run chaos:cluster -- --scenario NAME [OPTION...]
        npm run chaos:cluster -- --random [--minutes 10] [OPTION...]
@@ -32,7 +32,7 @@ deleted if they pass. Exits with a nonzero code if a check fails or a requested 
   --scenario NAME   may be repeated
   --release NAME --namespace NAME   use an existing release, and keep it
   --api s3          s3: signed requests to a versioned bucket; v1: the native API
-  --seed 1          of the random choices
+  --seed 1          seed for the random choices
   --clients 8       number of recorded clients
   --kills 10        number of kills in kill-pod
   --k6              also generate and verify load with k6
@@ -67,26 +67,26 @@ for (const name of ['minutes', 'clients', 'kills'] as const)
   if (!(Number(values[name]) > 0)) endWithUsage(USAGE, `--${name} must be a positive number`);
 const api = APIS.find((name) => name === values.api) ?? endWithUsage(USAGE, '--api must be s3 or v1');
 const minutes = Number(values.minutes);
-const known = playedOnCluster(minutes, Number(values.kills));
+const available = playedOnCluster(minutes, Number(values.kills));
 if (values.list) {
-  for (const { number, name, about, commands } of known)
+  for (const { number, name, about, commands } of available)
     console.log(
       `${String(number).padStart(2)}  ${name.padEnd(16)} ` +
         `${about}${commands.length > 0 ? ` (needs ${commands.join(', ')})` : ''}`,
     );
   process.exit(0);
 }
-const isOwn = values.release === undefined;
-const reason = isOwn ? whyNot() : null;
+const ownsRelease = values.release === undefined;
+const reason = ownsRelease ? whyNot() : null;
 if (reason !== null) fail(reason);
-const chosen = [...(values.scenario ?? []), ...(values.random ? ['random'] : [])].map(
-  (name) => known.find((scenario) => scenario.name === name) ?? fail(`there is no scenario ${name}; --list names them`),
+const selected = [...(values.scenario ?? []), ...(values.random ? ['random'] : [])].map(
+  (name) => available.find((scenario) => scenario.name === name) ?? fail(`Unknown scenario "${name}"; see --list.`),
 );
-if (chosen.length === 0) fail('say --scenario NAME or --random');
-for (const scenario of chosen)
+if (selected.length === 0) fail('Specify --scenario NAME or --random.');
+for (const scenario of selected)
   if (missing(scenario).length > 0)
     fail(`${scenario.name} cannot run: set ${missing(scenario).join(' and ')} (see test/e2e/chaos/README.md)`);
-if (!isOwn && values.namespace === undefined) fail('--release needs --namespace');
+if (!ownsRelease && values.namespace === undefined) fail('--release needs --namespace');
 const k6 = values.k6 ? findK6(process.env) : null;
 if (k6?.kind === 'missing') fail(k6.why);
 const k6Program = k6?.program ?? null;
@@ -105,26 +105,26 @@ const startedAt = new Date().toISOString();
 const results: ScenarioResult[] = [];
 console.log(`${driver}; seed ${seed}; histories and logs in ${directory}`);
 
-if (isOwn) await client.create();
-const replicas = isOwn ? (chosen[0]?.replicas ?? 3) : (await client.pods(release)).length;
+if (ownsRelease) await client.create();
+const replicas = ownsRelease ? (selected[0]?.replicas ?? 3) : (await client.pods(release)).length;
 if (replicas === 0) fail(`Release ${release} has no pods in namespace ${client.namespace}`);
-const ring = new ClusterRing(client, release, replicas, SETS, values['port-forward']);
-if (isOwn) await ring.install();
+const ring = new ClusterRing(client, release, replicas, HELM_VALUES, values['port-forward']);
+if (ownsRelease) await ring.install();
 else await ring.watch();
 // Tunnels through the API server add latency and failures of their own.
-const areSpeedsChecked = !values.busy && !ring.usesPortForward;
+const enforcesTiming = !values.busy && !ring.usesPortForward;
 const route = ring.usesPortForward ? 'pods reached by port forwarding' : 'pods reached directly';
-console.log(`${route}; timing limits are ${areSpeedsChecked ? '' : 'not '}enforced`);
+console.log(`${route}; timing limits are ${enforcesTiming ? '' : 'not '}enforced`);
 const token = process.env['TOKEN'] ?? (await client.namedToken(release));
 if (token !== '') showToken(token);
 if ((await http('GET', `${ring.serviceUrl}/v1/objects?limit=1`)).status === 401)
   fail('The release requires authentication: set TOKEN to NAME:TOKEN');
-for (const scenario of chosen) {
+for (const scenario of selected) {
   console.log(`\n${scenario.number} ${scenario.name}, seed ${seed}: ${scenario.about}`);
-  const verdict = await play(scenario);
+  const verdict = await runOnCluster(scenario);
   results.push({ kind: 'ran', verdict, keptAt: directory });
   for (const line of verdict.summary) console.log(`  ${line}`);
-  console.log(verdict.wrong.length === 0 ? '  as promised' : `  ${verdict.wrong.length} wrong`);
+  console.log(verdict.wrong.length === 0 ? '  passed' : `  ${verdict.wrong.length} violations`);
 }
 const file = path.join(directory, 'report.md');
 await writeFile(
@@ -139,17 +139,17 @@ await writeFile(
   ),
 );
 const { text, exitCode } = conclude(results);
-console.log(`\nthe report is ${file}`);
-const isKept = !isOwn || exitCode !== 0;
-const place = await ring.stop(isKept);
-if (isKept) console.log(`${place} is left as it is`);
+console.log(`\nReport: ${file}`);
+const keepData = !ownsRelease || exitCode !== 0;
+const location = await ring.stop(keepData);
+if (keepData) console.log(`Kept ${location}`);
 console.log(text);
 process.exit(exitCode);
 
-/** The scenario under the oracle, with k6 beside it if wanted. */
-async function play(scenario: ClusterScenario): Promise<Verdict> {
-  if (isOwn && ring.replicas !== scenario.replicas) await ring.scale(scenario.replicas);
-  await ring.untilWhole(WHOLE_MS_MAX);
+/** Runs a scenario under the oracle, with concurrent k6 load if requested. */
+async function runOnCluster(scenario: ClusterScenario): Promise<Verdict> {
+  if (ownsRelease && ring.replicas !== scenario.replicas) await ring.scale(scenario.replicas);
+  await ring.untilWhole(HEALTHY_TIMEOUT_MS);
   const url = (): string => ring.serviceUrl;
   const k6Directory = path.join(directory, `k6-${scenario.name}`);
   const k6Load =
@@ -164,11 +164,11 @@ async function play(scenario: ClusterScenario): Promise<Verdict> {
     {
       api,
       ...(token !== '' && { token }),
-      areSpeedsChecked,
+      areSpeedsChecked: enforcesTiming,
       seed,
       clients: Number(values.clients),
       directory,
-      wholeMsMax: WHOLE_MS_MAX,
+      wholeMsMax: HEALTHY_TIMEOUT_MS,
       keyPrefix: `chaos/${scenario.name}-${Date.now().toString(36)}/`,
       print: (line) => {
         console.log(line);
@@ -176,22 +176,22 @@ async function play(scenario: ClusterScenario): Promise<Verdict> {
     },
   );
   await watch.end();
-  const load = (await k6Load?.check()) ?? { wrong: [], summary: [] };
-  for (const line of load.wrong) console.error(`WRONG: ${line}`);
-  const ends = [...watch.ends].map(([code, count]) => `${code}: ${count}`).join(', ');
+  const load = (await k6Load?.check()) ?? { violations: [], summary: [] };
+  for (const line of load.violations) console.error(`VIOLATION: ${line}`);
+  const exits = [...watch.ends].map(([code, count]) => `${code}: ${count}`).join(', ');
   return {
     ...verdict,
-    wrong: [...verdict.wrong, ...load.wrong],
+    wrong: [...verdict.wrong, ...load.violations],
     summary: [
       ...verdict.summary,
       ...[...ring.killMethods].map((method) => `kill method: ${KILL_METHOD_TEXT[method]}`),
-      `containers that ended, by exit code: ${ends === '' ? 'none' : ends}`,
+      `container exits by code: ${exits === '' ? 'none' : exits}`,
       ...load.summary,
     ],
   };
 }
 
-function fail(why: string): never {
-  console.error(why);
+function fail(message: string): never {
+  console.error(message);
   process.exit(2);
 }

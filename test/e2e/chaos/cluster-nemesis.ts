@@ -1,6 +1,6 @@
 /**
- * Random chaos on a real cluster: lanes of faults for pods, network and members. A volume is lost only in calm;
- * everything else may meet everything else.
+ * Overlapping pod, network and membership faults on a Kubernetes cluster. Volume loss and scale-in happen only while
+ * the cluster is healthy.
  */
 import { between, chance, pick, shuffled, type SimRandom } from '../../simulation/harness/sim-random.ts';
 import { isCommandSet } from '../../deploy/kube/kube-client.ts';
@@ -12,7 +12,7 @@ export interface ClusterNemesisOptions {
   readonly replicasMax: number;
 }
 
-/** What it does to a release. */
+/** The operations that the nemesis performs on a release. */
 export type ShakenRelease = Pick<
   ClusterRing,
   | 'replicas'
@@ -35,14 +35,14 @@ export type ShakenRelease = Pick<
   | 'untilWhole'
 >;
 
-/** Milliseconds a ring may take to be whole before a volume is lost; then none is. */
-const WHOLE_MS_MAX = 120_000;
+/** Volume loss and scale-in are skipped if the cluster is not healthy within this time. */
+const HEALTHY_TIMEOUT_MS = 120_000;
 
 export class ClusterNemesis extends FaultLanes {
   readonly #ring: ShakenRelease;
   readonly #options: ClusterNemesisOptions;
 
-  constructor(ring: ShakenRelease, random: SimRandom, options: ClusterNemesisOptions, note: (what: string) => void) {
+  constructor(ring: ShakenRelease, random: SimRandom, options: ClusterNemesisOptions, note: (event: string) => void) {
     super(random, note);
     this.#ring = ring;
     this.#options = options;
@@ -53,19 +53,19 @@ export class ClusterNemesis extends FaultLanes {
       this.lane(
         'pods',
         40_000,
-        this.#refusable('pods', (random) => this.#podFault(random)),
+        this.#logErrors('pods', (random) => this.#injectPodFault(random)),
         true,
       ),
       this.lane(
         'network',
         60_000,
-        this.#refusable('network', (random) => this.#networkFault(random)),
+        this.#logErrors('network', (random) => this.#injectNetworkFault(random)),
         true,
       ),
       this.lane(
         'members',
         60_000,
-        this.#refusable('members', (random) => this.#memberFault(random)),
+        this.#logErrors('members', (random) => this.#injectMembershipFault(random)),
         false,
       ),
     ]);
@@ -74,24 +74,24 @@ export class ClusterNemesis extends FaultLanes {
   }
 
   /**
-   * The cluster may refuse: a pod isn't there, an upgrade takes too long. The ring has to live with what was done by
-   * then.
+   * Logs a failed injection, such as a missing pod or an upgrade timeout, and continues. The cluster must tolerate the
+   * partially applied fault.
    */
-  #refusable(name: string, fault: Fault): Fault {
+  #logErrors(name: string, fault: Fault): Fault {
     return (random) =>
       fault(random).catch((error: unknown) => {
         this.note(`${name}: ${error instanceof Error ? error.message.slice(-300) : String(error)}`);
       });
   }
 
-  async #podFault(random: SimRandom): Promise<void> {
+  async #injectPodFault(random: SimRandom): Promise<void> {
     const draw = random.float();
     const kinds = ['delete with grace 0', 'delete with grace 0', 'delete', 'evict', 'SIGKILL', 'SIGKILL'];
     const kind = pick(random, kinds);
-    // One alone gets SIGKILL: Kubernetes waits longer before each restart of a container, and all would be away for
-    // minutes.
+    // SIGKILL only one pod at a time. With the kubelet's restart backoff, killing all of them would cause minutes of
+    // downtime.
     const count = kind === 'SIGKILL' || draw < 0.8 ? 1 : draw < 0.94 ? 2 : this.#ring.pods.length;
-    // Pods that are leaving may be victims too.
+    // Includes pods that are leaving.
     const victims = shuffled(
       random,
       this.#ring.pods.map((_, i) => i),
@@ -109,7 +109,7 @@ export class ClusterNemesis extends FaultLanes {
             break;
           case 'evict':
             if (!(await this.#ring.evict(ordinal)))
-              this.note(`${this.#ring.podName(ordinal)} is not evicted: the budget refuses`);
+              this.note(`eviction of ${this.#ring.podName(ordinal)} rejected by the disruption budget`);
             break;
           default:
             await this.#ring.killContainer(ordinal);
@@ -118,42 +118,45 @@ export class ClusterNemesis extends FaultLanes {
     );
   }
 
-  async #networkFault(random: SimRandom): Promise<void> {
+  async #injectNetworkFault(random: SimRandom): Promise<void> {
     const ordinals = shuffled(random, [...this.#ring.ordinals]);
     const [victim, other] = ordinals;
     if (victim === undefined || other === undefined) return;
     const draw = random.float();
-    const standsMs = between(random, 2_000, 40_000);
+    const durationMs = between(random, 2_000, 40_000);
     if (draw < 0.15 && isCommandSet('DHT_TEST_NODE_CUT')) {
-      this.count('node cut off', `${await this.#ring.cutNodeOf(victim)} with ${this.#ring.podName(victim)}`);
-      await this.pause(standsMs);
+      this.count('node disconnected', `${await this.#ring.cutNodeOf(victim)} with ${this.#ring.podName(victim)}`);
+      await this.pause(durationMs);
       await this.#ring.healNodes();
-      this.note('node connected again');
+      this.note('node reconnected');
       return;
     }
     if (draw < 0.25 && isCommandSet('DHT_TEST_NODE_KILL')) {
       this.count('node powered off', `${await this.#ring.killNodeOf(victim)} with ${this.#ring.podName(victim)}`);
-      await this.pause(standsMs);
+      await this.pause(durationMs);
       await this.#ring.healNodes();
       this.note('node powered on');
       return;
     }
-    const cut = chance(random, 0.2) ? [victim, other] : [victim];
-    this.count('partition', `of ${cut.map((ordinal) => this.#ring.podName(ordinal)).join(' and ')} by NetworkPolicy`);
-    for (const ordinal of cut) await this.#ring.partition(ordinal);
-    await this.pause(standsMs);
+    const isolated = chance(random, 0.2) ? [victim, other] : [victim];
+    this.count(
+      'partition',
+      `of ${isolated.map((ordinal) => this.#ring.podName(ordinal)).join(' and ')} by NetworkPolicy`,
+    );
+    for (const ordinal of isolated) await this.#ring.partition(ordinal);
+    await this.pause(durationMs);
     await this.#ring.healPartitions();
-    this.note('network policies are gone');
+    this.note('network policies removed');
   }
 
-  async #memberFault(random: SimRandom): Promise<void> {
+  async #injectMembershipFault(random: SimRandom): Promise<void> {
     const { replicas } = this.#ring;
     const { replicasMin, replicasMax } = this.#options;
     const draw = random.float();
     if (draw < 0.25) await this.#loseVolume(random);
     else if (draw < 0.75) {
-      // One leaver at a time, of a ring that was whole: two killed on their way out take the majority of their arcs
-      // along.
+      // Remove one node at a time, and only from a healthy cluster. If two nodes were killed while leaving, the token
+      // ranges they share would lose quorum.
       const sizes = Array.from({ length: replicasMax - replicasMin + 1 }, (_, i) => replicasMin + i).filter(
         (size) => size > replicas || size === replicas - 1,
       );
@@ -163,7 +166,8 @@ export class ClusterNemesis extends FaultLanes {
         this.count('scale', `from ${replicas} to ${size}`);
         await this.#ring.scale(size);
       };
-      if (size < replicas) await this.whenWhole('nobody leaves', () => this.#ring.untilWhole(WHOLE_MS_MAX), scale);
+      if (size < replicas)
+        await this.whenWhole('scale-in skipped', () => this.#ring.untilWhole(HEALTHY_TIMEOUT_MS), scale);
       else await scale();
     } else if (draw < 0.9) {
       this.count('rolling restart', '');
@@ -185,8 +189,8 @@ export class ClusterNemesis extends FaultLanes {
 
   async #loseVolume(random: SimRandom): Promise<void> {
     await this.whenWhole(
-      'no volume is lost',
-      () => this.#ring.untilWhole(WHOLE_MS_MAX),
+      'volume loss skipped',
+      () => this.#ring.untilWhole(HEALTHY_TIMEOUT_MS),
       async () => {
         const victim = pick(random, [...this.#ring.ordinals]);
         this.count('lost volume', `of ${this.#ring.podName(victim)}`);

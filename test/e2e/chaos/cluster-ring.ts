@@ -4,6 +4,7 @@
  *
  * Pods are polled several times a second, because a replaced pod has a new address.
  */
+import { setTimeout as sleep } from 'node:timers/promises';
 import { NetworkingV1Api } from '@kubernetes/client-node';
 import type { ExplainView, NodeView, RingView } from '../../../src/node/status/node-service.ts';
 import { CHART } from '../../deploy/chart/chart-files.ts';
@@ -32,9 +33,9 @@ const GATEWAY_PORT = 8080;
 const ADMIN_PORT = 9464;
 const PEER_PORT = 7400;
 const ROUTABLE_TIMEOUT_MS = 8_000;
-const ENDED_MS_MAX = 120_000;
-/** Nobody listens there: a pod without an address is one that can't be reached. */
-const NOWHERE = 'http://127.0.0.1:1';
+const TERMINATION_TIMEOUT_MS = 120_000;
+/** A closed port, used for pods that have no IP address. */
+const UNREACHABLE_URL = 'http://127.0.0.1:1';
 
 export const CLUSTER_CAPABILITIES: ReadonlySet<Capability> = new Set(['evict']);
 
@@ -85,7 +86,7 @@ export class ClusterRing implements ChaosRing {
   readonly capabilities = CLUSTER_CAPABILITIES;
   /** The methods used so far, for the report. */
   readonly killMethods = new Set<KillMethod>();
-  readonly #sets: readonly string[];
+  readonly #helmValues: readonly string[];
   readonly #networking: NetworkingV1Api;
   #replicas: number;
   #pods: readonly PodState[] = [];
@@ -96,12 +97,11 @@ export class ClusterRing implements ChaosRing {
   readonly #forwarded = new Map<string, PodUrls>();
   #watch: PodWatch | null = null;
   /**
-   * Processes that were ended, by pod: until another one runs, the pod counts as not ready whatever Kubernetes still
-   * says.
+   * Killed processes, by pod name. The pod counts as not ready until a new process runs, even if its status is stale.
    */
-  readonly #ended = new Map<string, { readonly uid: string; readonly restarts: number }>();
-  readonly #cutNodes = new Set<string>();
-  readonly #deadNodes = new Set<string>();
+  readonly #killed = new Map<string, { readonly uid: string; readonly restarts: number }>();
+  readonly #disconnectedNodes = new Set<string>();
+  readonly #poweredOffNodes = new Set<string>();
   readonly #policies = new Set<string>();
 
   /** @param forcePortForward - Connect through the API server even if pod addresses are routable. */
@@ -109,19 +109,19 @@ export class ClusterRing implements ChaosRing {
     client: KubeClient,
     release: string,
     replicas: number,
-    sets: readonly string[],
+    helmValues: readonly string[],
     forcePortForward = false,
   ) {
     this.#usesPortForward = forcePortForward;
     this.client = client;
     this.release = release;
     this.#replicas = replicas;
-    this.#sets = sets;
+    this.#helmValues = helmValues;
     this.#networking = client.config.makeApiClient(NetworkingV1Api);
   }
 
   whyNot(): string {
-    return 'a cluster can not do that to a pod';
+    return 'not supported on Kubernetes';
   }
 
   get replicas(): number {
@@ -136,12 +136,15 @@ export class ClusterRing implements ChaosRing {
     return this.#usesPortForward;
   }
 
-  /** As last seen; those that are ending too. */
+  /** The result of the last poll, including terminating pods. */
   get pods(): readonly PodState[] {
     return this.#pods;
   }
 
-  /** Wanted pods, those that don't exist too, and pods that are leaving; never none, because clients go on asking. */
+  /**
+   * All desired pods, even if missing, plus those that are leaving. Never empty, so that clients always have an
+   * endpoint.
+   */
   get nodes(): readonly PodNode[] {
     const count = Math.max(
       1,
@@ -150,16 +153,16 @@ export class ClusterRing implements ChaosRing {
     );
     return Array.from({ length: count }, (_, ordinal) => {
       const pod = this.#pods.find(({ name }) => name === this.podName(ordinal)) ?? null;
-      const ended = this.#ended.get(this.podName(ordinal));
-      const isSame = pod !== null && ended !== undefined && pod.uid === ended.uid && pod.restarts === ended.restarts;
+      const killed = this.#killed.get(this.podName(ordinal));
+      const isSame = pod !== null && killed !== undefined && pod.uid === killed.uid && pod.restarts === killed.restarts;
       const state = pod !== null && isSame ? { ...pod, isReady: false } : pod;
-      return new PodNode(ordinal, this.podName(ordinal), state, this.#urlsOf(pod));
+      return new PodNode(ordinal, this.podName(ordinal), state, this.#getUrls(pod));
     });
   }
 
   pod(ordinal: number): PodState {
     const pod = this.#pods.find(({ name }) => name === this.podName(ordinal));
-    if (pod === undefined) throw new Error(`there is no pod ${this.podName(ordinal)}`);
+    if (pod === undefined) throw new Error(`Pod ${this.podName(ordinal)} does not exist`);
     return pod;
   }
 
@@ -167,13 +170,13 @@ export class ClusterRing implements ChaosRing {
     return `${fullname(this.release)}-${ordinal}`;
   }
 
-  /** Wanted pods by ordinal. */
+  /** Ordinals of the desired pods. */
   get ordinals(): readonly number[] {
     return Array.from({ length: this.#replicas }, (_, i) => i);
   }
 
   async install(): Promise<void> {
-    await install(this.client, this.release, `replicaCount=${this.#replicas}`, ...this.#sets);
+    await install(this.client, this.release, `replicaCount=${this.#replicas}`, ...this.#helmValues);
     await this.watch();
   }
 
@@ -189,12 +192,12 @@ export class ClusterRing implements ChaosRing {
     void (async () => {
       while (this.#isWatching) {
         this.#pods = await this.#listPods().catch(() => this.#pods);
-        await pause(REFRESH_MS);
+        await sleep(REFRESH_MS);
       }
     })();
   }
 
-  /** Whose logs and ends are told from now on. */
+  /** Sets the source of unexpected exits and fatal log lines. */
   follow(watch: PodWatch): void {
     this.#watch = watch;
   }
@@ -211,15 +214,15 @@ export class ClusterRing implements ChaosRing {
     const files = new Map<string, number>();
     for (const pod of this.#pods) {
       const { name, uid, restarts, isReady } = pod;
-      const count = isReady ? await metric(this.#urlsOf(pod).admin, 'process_open_fds') : null;
+      const count = isReady ? await metric(this.#getUrls(pod).admin, 'process_open_fds') : null;
       if (count !== null) files.set(`${name} (${uid.slice(0, 8)}, start ${restarts + 1})`, count);
     }
     return files;
   }
 
-  async stop(isKept: boolean): Promise<string> {
+  async stop(keepData: boolean): Promise<string> {
     this.#isWatching = false;
-    if (!isKept) await this.client.remove();
+    if (!keepData) await this.client.remove();
     return `namespace ${this.client.namespace}`;
   }
 
@@ -232,8 +235,8 @@ export class ClusterRing implements ChaosRing {
     await this.deletePod(ordinal);
     await until(
       () => Promise.resolve(!this.#pods.some((pod) => pod.uid === uid)),
-      ENDED_MS_MAX,
-      `${this.podName(ordinal)} has ended`,
+      TERMINATION_TIMEOUT_MS,
+      `${this.podName(ordinal)} has terminated`,
     );
   }
 
@@ -241,10 +244,13 @@ export class ClusterRing implements ChaosRing {
     await Promise.all(ordinals.map((ordinal) => this.loseVolume(ordinal)));
   }
 
-  /** grace 0: SIGTERM and SIGKILL shortly after, and the next pod may start before that. */
+  /**
+   * With a grace period of 0, SIGKILL closely follows SIGTERM and the replacement pod may start before the old process
+   * exits.
+   */
   async deletePod(ordinal: number, gracePeriodSeconds?: number): Promise<void> {
-    this.#noteEnd(ordinal);
-    await this.#ignoringAbsent(
+    this.#markKilled(ordinal);
+    await this.#ignoreNotFound(
       gracePeriodSeconds === undefined
         ? this.client.core.deleteNamespacedPod({ namespace: this.client.namespace, name: this.podName(ordinal) })
         : this.client.deletePod(this.podName(ordinal), gracePeriodSeconds),
@@ -260,12 +266,12 @@ export class ClusterRing implements ChaosRing {
   async sendKill(ordinal: number): Promise<Kill> {
     const { name, uid, restarts } = this.pod(ordinal);
     const kill = await killPod(this.client, name);
-    this.#ended.set(name, { uid, restarts });
+    this.#killed.set(name, { uid, restarts });
     this.killMethods.add(kill.method);
     return kill;
   }
 
-  /** Whether the disruption budget allowed it; doesn't wait for the end. */
+  /** Returns whether the disruption budget allowed the eviction. Does not wait for termination. */
   async evict(ordinal: number): Promise<boolean> {
     const name = this.podName(ordinal);
     const { namespace } = this.client;
@@ -276,7 +282,7 @@ export class ClusterRing implements ChaosRing {
         (error: unknown) => (error as { code?: number }).code ?? 0,
       );
     if (status !== 201 && status !== 429 && status !== 404) throw new Error(`eviction of ${name}: ${status}`);
-    if (status === 201) this.#noteEnd(ordinal);
+    if (status === 201) this.#markKilled(ordinal);
     return status === 201;
   }
 
@@ -285,10 +291,10 @@ export class ClusterRing implements ChaosRing {
     this.#replicas = replicas;
   }
 
-  /** The claim first, which stays until nothing uses it: the new pod gets a new volume. */
+  /** Deletes the claim before the pod, so that the replacement pod gets a new volume. */
   async loseVolume(ordinal: number): Promise<void> {
     const { uid } = this.pod(ordinal);
-    await this.#ignoringAbsent(
+    await this.#ignoreNotFound(
       this.client.core.deleteNamespacedPersistentVolumeClaim({
         namespace: this.client.namespace,
         name: `data-${this.podName(ordinal)}`,
@@ -303,25 +309,25 @@ export class ClusterRing implements ChaosRing {
     );
   }
 
-  /** As `kubectl rollout restart` does it. */
+  /** Equivalent to `kubectl rollout restart`. */
   async rollingRestart(): Promise<void> {
     const set = { namespace: this.client.namespace, name: fullname(this.release) };
-    const present = await this.client.apps.readNamespacedStatefulSet(set);
-    const { template } = present.spec ?? {};
+    const statefulSet = await this.client.apps.readNamespacedStatefulSet(set);
+    const { template } = statefulSet.spec ?? {};
     if (template?.metadata === undefined) throw new Error('the StatefulSet has no template');
     template.metadata.annotations = {
       ...template.metadata.annotations,
       'kubectl.kubernetes.io/restartedAt': new Date().toISOString(),
     };
-    await this.client.apps.replaceNamespacedStatefulSet({ ...set, body: present });
-    await this.#untilRolledOut();
+    await this.client.apps.replaceNamespacedStatefulSet({ ...set, body: statefulSet });
+    await this.#waitForRollout();
   }
 
   /**
-   * A Helm upgrade that changes the pods' configuration. Helm itself doesn't wait: it gives up at the first pod that is
-   * killed meanwhile.
+   * Runs a Helm upgrade that changes the pod configuration. Avoids `--wait`, which fails if a pod is killed during the
+   * rollout.
    */
-  async upgrade(...sets: readonly string[]): Promise<void> {
+  async upgrade(...helmValues: readonly string[]): Promise<void> {
     await helm(
       'upgrade',
       this.release,
@@ -329,20 +335,17 @@ export class ClusterRing implements ChaosRing {
       '--namespace',
       this.client.namespace,
       ...imageSets(),
-      ...[`replicaCount=${this.#replicas}`, ...this.#sets, ...sets].flatMap((set) => ['--set', set]),
+      ...[`replicaCount=${this.#replicas}`, ...this.#helmValues, ...helmValues].flatMap((set) => ['--set', set]),
     );
-    await this.#untilRolledOut();
+    await this.#waitForRollout();
   }
 
   async uninstall(): Promise<void> {
     await uninstall(this.client, this.release);
-    await until(async () => (await this.client.pods(this.release)).length === 0, 180_000, 'no pod is left');
+    await until(async () => (await this.client.pods(this.release)).length === 0, 180_000, 'all pods have terminated');
   }
 
-  /**
-   * A NetworkPolicy that lets nobody but clients of the gateway and the admin port reach this pod, and it none of the
-   * others.
-   */
+  /** Isolates a pod from its peers with a NetworkPolicy. Its gateway and admin ports stay reachable. */
   async partition(ordinal: number): Promise<void> {
     const name = `chaos-${this.podName(ordinal)}`;
     await this.#networking.createNamespacedNetworkPolicy({
@@ -362,46 +365,46 @@ export class ClusterRing implements ChaosRing {
 
   async healPartitions(): Promise<void> {
     for (const name of this.#policies)
-      await this.#ignoringAbsent(
+      await this.#ignoreNotFound(
         this.#networking.deleteNamespacedNetworkPolicy({ namespace: this.client.namespace, name }),
       );
     this.#policies.clear();
   }
 
-  /** Cuts the network of the node on which the pod runs. */
+  /** Disconnects the Kubernetes node that runs the pod. */
   async cutNodeOf(ordinal: number): Promise<string> {
     const { node } = this.pod(ordinal);
-    this.#cutNodes.add(node);
-    await this.#byEnvironment('DHT_TEST_NODE_CUT', nodeArgument(node));
+    this.#disconnectedNodes.add(node);
+    await this.#runHook('DHT_TEST_NODE_CUT', nodeArgument(node));
     return node;
   }
 
-  /** Powers off the node on which the pod runs. */
+  /** Powers off the Kubernetes node that runs the pod. */
   async killNodeOf(ordinal: number): Promise<string> {
     const { node } = this.pod(ordinal);
-    this.#deadNodes.add(node);
-    await this.#byEnvironment('DHT_TEST_NODE_KILL', nodeArgument(node));
+    this.#poweredOffNodes.add(node);
+    await this.#runHook('DHT_TEST_NODE_KILL', nodeArgument(node));
     return node;
   }
 
   async healNodes(): Promise<void> {
-    for (const node of this.#cutNodes) await this.#byEnvironment('DHT_TEST_NODE_HEAL', nodeArgument(node));
-    this.#cutNodes.clear();
-    for (const node of this.#deadNodes) await this.#byEnvironment('DHT_TEST_NODE_START', nodeArgument(node));
-    this.#deadNodes.clear();
+    for (const node of this.#disconnectedNodes) await this.#runHook('DHT_TEST_NODE_HEAL', nodeArgument(node));
+    this.#disconnectedNodes.clear();
+    for (const node of this.#poweredOffNodes) await this.#runHook('DHT_TEST_NODE_START', nodeArgument(node));
+    this.#poweredOffNodes.clear();
   }
 
   /**
-   * As `kubectl drain` does it: nothing new comes to the node, and its pods are evicted, again while the budget
-   * refuses.
+   * Like `kubectl drain`: cordons the pod's Kubernetes node and evicts its pods, retrying while the disruption budget
+   * rejects the eviction.
    */
   async drainNodeOf(ordinal: number): Promise<string> {
     const { node } = this.pod(ordinal);
     await this.#cordon(node, true);
     try {
       for (const pod of this.#pods.filter((other) => other.node === node)) {
-        const own = Number(pod.name.slice(pod.name.lastIndexOf('-') + 1));
-        await until(() => this.evict(own), 120_000, `${pod.name} is evicted`);
+        const podOrdinal = Number(pod.name.slice(pod.name.lastIndexOf('-') + 1));
+        await until(() => this.evict(podOrdinal), 120_000, `${pod.name} is evicted`);
       }
     } finally {
       await this.#cordon(node, false);
@@ -409,7 +412,6 @@ export class ClusterRing implements ChaosRing {
     return node;
   }
 
-  /** Ends every fault. */
   async heal(): Promise<void> {
     await this.healPartitions();
     await this.healNodes();
@@ -427,60 +429,59 @@ export class ClusterRing implements ChaosRing {
   }
 
   pause(): Promise<void> {
-    return this.#impossible();
+    return this.#rejectUnsupported();
   }
   resume(): Promise<void> {
-    return this.#impossible();
+    return this.#rejectUnsupported();
   }
   link(): Promise<void> {
-    return this.#impossible();
+    return this.#rejectUnsupported();
   }
   swapAddresses(): Promise<void> {
-    return this.#impossible();
+    return this.#rejectUnsupported();
   }
   impersonate(): Promise<void> {
-    return this.#impossible();
+    return this.#rejectUnsupported();
   }
   fillDisk(): Promise<void> {
-    return this.#impossible();
+    return this.#rejectUnsupported();
   }
   freeDisk(): Promise<void> {
-    return this.#impossible();
+    return this.#rejectUnsupported();
   }
   damage(): Promise<number> {
-    return this.#impossible();
+    return this.#rejectUnsupported();
   }
   apiFault(): Promise<void> {
-    return this.#impossible();
+    return this.#rejectUnsupported();
   }
   shiftClock(): Promise<void> {
-    return this.#impossible();
+    return this.#rejectUnsupported();
   }
   slow(): Promise<void> {
-    return this.#impossible();
+    return this.#rejectUnsupported();
   }
   chooseVersion(): Promise<void> {
-    return this.#impossible();
+    return this.#rejectUnsupported();
   }
   replaceCertificate(): Promise<void> {
-    return this.#impossible();
+    return this.#rejectUnsupported();
   }
   rotateSecret(): Promise<void> {
-    return this.#impossible();
+    return this.#rejectUnsupported();
   }
   foundAnew(): Promise<ReadonlySet<string>> {
-    return this.#impossible();
+    return this.#rejectUnsupported();
   }
 
-  /** What is missing until all wanted pods serve and all copies are where they belong; null: nothing. */
   async lack(): Promise<string | null> {
     try {
       const pods = await this.#listPods();
-      if (pods.length !== this.#replicas) return `${pods.length} pods, ${this.#replicas} are wanted`;
+      if (pods.length !== this.#replicas) return `${pods.length} pods, expected ${this.#replicas}`;
       const unready = pods.filter(({ isReady, isEnding }) => !isReady || isEnding);
       if (unready.length > 0)
         return `${unready.map(({ name, isEnding }) => `${name} is ${isEnding ? 'ending' : 'not ready'}`).join(', ')}`;
-      const nodes = pods.map((pod, i) => new PodNode(i, pod.name, pod, this.#urlsOf(pod)));
+      const nodes = pods.map((pod, i) => new PodNode(i, pod.name, pod, this.#getUrls(pod)));
       return await ringLack(nodes, this.#replicas);
     } catch (error) {
       return error instanceof Error ? error.message : String(error);
@@ -516,28 +517,28 @@ export class ClusterRing implements ChaosRing {
 
   /** Emulates the Service: each connection goes to the next ready pod. */
   #forwardService(): Promise<string> {
-    let turn = 0;
+    let nextIndex = 0;
     return forwardPort(this.client.config, this.client.namespace, GATEWAY_PORT, () => {
       const ready = this.#pods.filter(({ isReady, isEnding }) => isReady && !isEnding);
-      return ready[turn++ % ready.length]?.name ?? null;
+      return ready[nextIndex++ % ready.length]?.name ?? null;
     });
   }
 
-  #urlsOf(pod: PodState | null): PodUrls {
-    if (pod === null || pod.ip === '') return { gateway: NOWHERE, admin: NOWHERE };
+  #getUrls(pod: PodState | null): PodUrls {
+    if (pod === null || pod.ip === '') return { gateway: UNREACHABLE_URL, admin: UNREACHABLE_URL };
     return this.#forwarded.get(pod.name) ?? { gateway: `http://${pod.ip}:${GATEWAY_PORT}`, admin: adminUrl(pod.ip) };
   }
 
-  #impossible(): Promise<never> {
+  #rejectUnsupported(): Promise<never> {
     return Promise.reject(new Error(this.whyNot()));
   }
 
-  #noteEnd(ordinal: number): void {
+  #markKilled(ordinal: number): void {
     const pod = this.#pods.find(({ name }) => name === this.podName(ordinal));
-    if (pod !== undefined) this.#ended.set(pod.name, { uid: pod.uid, restarts: pod.restarts });
+    if (pod !== undefined) this.#killed.set(pod.name, { uid: pod.uid, restarts: pod.restarts });
   }
 
-  async #untilRolledOut(): Promise<void> {
+  async #waitForRollout(): Promise<void> {
     const set = { namespace: this.client.namespace, name: fullname(this.release) };
     await until(
       async () => {
@@ -558,20 +559,15 @@ export class ClusterRing implements ChaosRing {
     await this.client.core.replaceNode({ name, body: { ...node, spec: { ...node.spec, unschedulable } } });
   }
 
-  async #byEnvironment(variable: string, ...args: readonly string[]): Promise<void> {
+  async #runHook(variable: string, ...args: readonly string[]): Promise<void> {
     const program = process.env[variable] ?? '';
     if (program === '') throw new Error(`${variable} is not set`);
     await command(program, args);
   }
 
-  async #ignoringAbsent(call: Promise<unknown>): Promise<void> {
+  async #ignoreNotFound(call: Promise<unknown>): Promise<void> {
     await call.catch((error: unknown) => {
       if ((error as { code?: number }).code !== 404) throw error;
     });
   }
 }
-
-const pause = (ms: number): Promise<void> =>
-  new Promise((resolve) => {
-    setTimeout(resolve, ms);
-  });

@@ -1,7 +1,6 @@
 /**
- * Scenarios that only a cluster can play: what needs Kubernetes' own hands, or commands of the environment. Each begins
- * with a whole ring; corruptions and the oracle come after it. Those of the catalogue that need nothing else, and have
- * no form of their own here, run on a cluster as they are.
+ * Scenarios that need Kubernetes or the DHT_TEST_NODE_* hooks. Each starts on a healthy cluster. Local scenarios that
+ * have no variant here and need no local-only capability also run on Kubernetes unchanged.
  */
 import { isCommandSet, until } from '../../deploy/kube/kube-client.ts';
 import { SCENARIOS } from './catalogue.ts';
@@ -17,22 +16,22 @@ export interface ClusterScenario {
   readonly name: string;
   readonly about: string;
   readonly replicas: number;
-  /** Commands of the environment that it can't do without. */
+  /** The DHT_TEST_* hook variables that must be set. */
   readonly commands: readonly string[];
   readonly steps: (ring: ClusterRing, stage: Stage) => Promise<void>;
 }
 
 const KILLS = 10;
-const WHOLE_MS_MAX = 420_000;
-const DETECTION_MS_MAX = 3_000;
-/** Until a pod ends that was scaled away: drain delay, hand-over, confirmations. */
-const END_MS_MAX = 420_000;
-const REPLICAS_MIN = 3;
-const REPLICAS_MAX = 5;
-/** Longer than it takes to reap a leaver that was killed. */
-const ALONE_MS_MAX = 180_000;
+const HEALTHY_TIMEOUT_MS = 420_000;
+const MAX_DETECTION_MS = 3_000;
+/** Covers the drain delay, streaming and acknowledgments of a pod that is scaled in. */
+const SCALE_IN_TIMEOUT_MS = 420_000;
+const MIN_REPLICAS = 3;
+const MAX_REPLICAS = 5;
+/** Longer than the automatic removal of a node that was killed while leaving. */
+const SELF_RECOVERY_TIMEOUT_MS = 180_000;
 
-function killPods(count: number): ClusterScenario {
+function createKillScenario(count: number): ClusterScenario {
   return {
     number: 1,
     name: 'kill-pod',
@@ -44,19 +43,19 @@ function killPods(count: number): ClusterScenario {
       for (let i = 0; i < count; i++) {
         const ordinal = i % ring.replicas;
         stage.note(`kill ${ring.podName(ordinal)}`);
-        const figures = await killOne(ring, stage.target, ordinal, stage.areSpeedsChecked);
-        kills.push(figures);
-        const { method, detection, backMs, wholeMs, availability } = figures;
+        const stats = await killOne(ring, stage.target, ordinal, stage.areSpeedsChecked);
+        kills.push(stats);
+        const { method, detection, backMs, wholeMs, availability } = stats;
         stage.note(
-          `death confirmed after ${KILL_METHOD_TEXT[method]}; suspect after ${secondsOf(detection.suspectMs)}, ` +
-            `down after ${secondsOf(detection.downMs)}, ready after ${(backMs / 1000).toFixed(1)} s, fully ` +
+          `death confirmed after ${KILL_METHOD_TEXT[method]}; suspect after ${formatSeconds(detection.suspectMs)}, ` +
+            `down after ${formatSeconds(detection.downMs)}, ready after ${(backMs / 1000).toFixed(1)} s, fully ` +
             `replicated ${(wholeMs / 1000).toFixed(1)} s later; ${availabilityText(availability)}`,
         );
         const { failed, requests, longestGapMs } = availability;
-        checkPromised(`kill ${i + 1}`, failed / requests, longestGapMs, PROMISED, stage);
-        // A deleted pod lives on for its grace period.
+        checkAvailability(`kill ${i + 1}`, failed / requests, longestGapMs, PROMISED, stage);
+        // A deleted pod keeps running during its grace period.
         for (const ms of method === 'delete' ? [] : detection.suspectMs)
-          if (ms > DETECTION_MS_MAX) stage.late(`kill ${i + 1}: suspect only after ${ms.toFixed(0)} ms`);
+          if (ms > MAX_DETECTION_MS) stage.late(`kill ${i + 1}: suspect only after ${ms.toFixed(0)} ms`);
       }
       for (const line of killFiguresText(kills)) stage.say(line);
     },
@@ -64,11 +63,11 @@ function killPods(count: number): ClusterScenario {
 }
 
 export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
-  killPods(KILLS),
+  createKillScenario(KILLS),
   {
     number: 2,
     name: 'delete-pod',
-    about: 'a pod deleted with grace 0, one with the default, one evicted',
+    about: 'deletes one pod with grace period 0 and one with the default, and evicts the third',
     replicas: 3,
     commands: [],
     steps: async (ring, stage) => {
@@ -81,12 +80,12 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
           ] as const) {
             stage.note(`delete ${ring.podName(ordinal)}${grace === 0 ? ' with grace 0' : ''}`);
             await ring.deletePod(ordinal, grace);
-            await ring.untilReady([ordinal], WHOLE_MS_MAX);
-            await ring.untilWhole(WHOLE_MS_MAX);
+            await ring.untilReady([ordinal], HEALTHY_TIMEOUT_MS);
+            await ring.untilWhole(HEALTHY_TIMEOUT_MS);
           }
           stage.note(`evict ${ring.podName(2)}`);
-          if (!(await ring.evict(2))) stage.fail('the eviction was refused');
-          await ring.untilReady([2], WHOLE_MS_MAX);
+          if (!(await ring.evict(2))) stage.fail('the eviction was rejected');
+          await ring.untilReady([2], HEALTHY_TIMEOUT_MS);
         },
         PROMISED,
       );
@@ -118,11 +117,11 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
     steps: async (ring, stage) => {
       for (const replicas of [5, 3]) {
         await stage.observe(
-          `to ${replicas}`,
+          `scaling to ${replicas}`,
           async () => {
             stage.note(`scale to ${replicas}`);
             await ring.scale(replicas);
-            await ring.untilWhole(END_MS_MAX);
+            await ring.untilWhole(SCALE_IN_TIMEOUT_MS);
           },
           PROMISED,
         );
@@ -132,36 +131,40 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
   {
     number: 8,
     name: 'kill-leaver',
-    about: 'one of four is deleted with grace 0 while it leaves',
+    about: 'deletes one pod of four with grace period 0 while it is leaving',
     replicas: 4,
     commands: [],
     steps: async (ring, stage) => {
-      stage.note('scale to three and delete the leaver with grace 0');
+      stage.note('scale to three and delete the leaving pod with grace period 0');
       await ring.scale(3);
       await stage.pause(2_000);
       await ring.deletePod(3, 0);
-      stage.say(`whole after ${((await ring.untilWhole(WHOLE_MS_MAX)) / 1000).toFixed(1)} s`);
+      stage.say(`healthy after ${((await ring.untilWhole(HEALTHY_TIMEOUT_MS)) / 1000).toFixed(1)} s`);
     },
   },
   {
     number: 9,
     name: 'sleep-pods',
-    about: 'zero pods, and three again',
+    about: 'scales to zero and back to three',
     replicas: 3,
     commands: [],
     steps: async (ring, stage) => {
       stage.note('scale to zero');
       await ring.scale(0);
-      await until(async () => (await ring.client.pods(ring.release)).length === 0, END_MS_MAX, 'no pod is left');
+      await until(
+        async () => (await ring.client.pods(ring.release)).length === 0,
+        SCALE_IN_TIMEOUT_MS,
+        'all pods have terminated',
+      );
       stage.note('scale to three');
       await ring.scale(3);
-      await ring.untilWhole(WHOLE_MS_MAX);
+      await ring.untilWhole(HEALTHY_TIMEOUT_MS);
     },
   },
   {
     number: 11,
     name: 'change-of-mind',
-    about: 'five to three, and to five again while two leave',
+    about: 'scales from five to three, then back to five while two pods are leaving',
     replicas: 5,
     commands: [],
     steps: async (ring, stage) => {
@@ -170,13 +173,13 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
       await stage.pause(12_000);
       stage.note('scale to five');
       await ring.scale(5);
-      await ring.untilWhole(WHOLE_MS_MAX);
+      await ring.untilWhole(HEALTHY_TIMEOUT_MS);
     },
   },
   {
     number: 14,
     name: 'lose-claim',
-    about: 'the first pod and its claim are deleted while the others run',
+    about: 'deletes the first pod and its PersistentVolumeClaim',
     replicas: 3,
     commands: [],
     steps: async (ring, stage) => {
@@ -185,7 +188,7 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
         async () => {
           stage.note(`claim and pod of ${ring.podName(0)} deleted`);
           await ring.loseVolume(0);
-          await ring.untilWhole(WHOLE_MS_MAX);
+          await ring.untilWhole(HEALTHY_TIMEOUT_MS);
         },
         PROMISED,
       );
@@ -194,49 +197,51 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
   {
     number: 18,
     name: 'network-policy',
-    about: 'NetworkPolicies cut one pod off, then each from each',
+    about: 'isolates one pod, then all pods, with NetworkPolicies',
     replicas: 3,
     commands: [],
     steps: async (ring, stage) => {
-      for (const cut of [[2], [0, 1, 2]]) {
-        stage.note(`cut off: ${cut.map((ordinal) => ring.podName(ordinal)).join(', ')}`);
-        for (const ordinal of cut) await ring.partition(ordinal);
+      for (const isolated of [[2], [0, 1, 2]]) {
+        stage.note(`isolate ${isolated.map((ordinal) => ring.podName(ordinal)).join(', ')}`);
+        for (const ordinal of isolated) await ring.partition(ordinal);
         await stage.pause(20_000);
         await ring.healPartitions();
-        stage.say(`whole ${((await ring.untilWhole(WHOLE_MS_MAX)) / 1000).toFixed(1)} s after the policies are gone`);
+        stage.say(
+          `healthy ${((await ring.untilWhole(HEALTHY_TIMEOUT_MS)) / 1000).toFixed(1)} s after removing the policies`,
+        );
       }
     },
   },
   {
     number: 18,
     name: 'cut-node',
-    about: 'the network of a node is cut, and connected again',
+    about: 'disconnects and reconnects a Kubernetes node',
     replicas: 3,
     commands: ['DHT_TEST_NODE_CUT', 'DHT_TEST_NODE_HEAL'],
     steps: async (ring, stage) => {
-      stage.note(`${await ring.cutNodeOf(1)} is cut off`);
+      stage.note(`${await ring.cutNodeOf(1)} is disconnected`);
       await stage.pause(30_000);
       await ring.healNodes();
-      stage.say(`whole ${((await ring.untilWhole(WHOLE_MS_MAX)) / 1000).toFixed(1)} s after it is connected again`);
+      stage.say(`healthy ${((await ring.untilWhole(HEALTHY_TIMEOUT_MS)) / 1000).toFixed(1)} s after reconnecting`);
     },
   },
   {
     number: 19,
     name: 'kill-machine',
-    about: 'a node of the cluster is powered off, and on again',
+    about: 'powers a Kubernetes node off and on',
     replicas: 3,
     commands: ['DHT_TEST_NODE_KILL', 'DHT_TEST_NODE_START'],
     steps: async (ring, stage) => {
       stage.note(`${await ring.killNodeOf(1)} is powered off`);
       await stage.pause(30_000);
       await ring.healNodes();
-      stage.say(`whole ${((await ring.untilWhole(WHOLE_MS_MAX)) / 1000).toFixed(1)} s after it is powered on`);
+      stage.say(`healthy ${((await ring.untilWhole(HEALTHY_TIMEOUT_MS)) / 1000).toFixed(1)} s after power-on`);
     },
   },
   {
     number: 26,
     name: 'drain',
-    about: 'cordon and drain of a node by evictions',
+    about: 'cordons and drains a Kubernetes node',
     replicas: 3,
     commands: [],
     steps: async (ring, stage) => {
@@ -244,7 +249,7 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
         'drain',
         async () => {
           stage.note(`${await ring.drainNodeOf(0)} is drained`);
-          await ring.untilWhole(WHOLE_MS_MAX);
+          await ring.untilWhole(HEALTHY_TIMEOUT_MS);
         },
         PROMISED,
       );
@@ -253,7 +258,7 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
   {
     number: 27,
     name: 'upgrade',
-    about: 'a Helm upgrade that changes the configuration, then uninstall and install on the old volumes',
+    about: 'changes the configuration with a Helm upgrade, then reinstalls on the existing volumes',
     replicas: 3,
     commands: [],
     steps: async (ring, stage) => {
@@ -269,15 +274,15 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
       await ring.uninstall();
       stage.note('helm install');
       await ring.install();
-      await ring.untilWhole(WHOLE_MS_MAX);
+      await ring.untilWhole(HEALTHY_TIMEOUT_MS);
     },
   },
 ];
 
-/** What the catalogue has under numbers that nothing here has, if a cluster can do it. */
-const AS_ON_LOOPBACK: readonly ClusterScenario[] = SCENARIOS.filter(
+/** Local scenarios that have no Kubernetes variant and can run unchanged. */
+const SHARED_SCENARIOS: readonly ClusterScenario[] = SCENARIOS.filter(
   ({ number, needs }) =>
-    !CLUSTER_SCENARIOS.some((own) => own.number === number) &&
+    !CLUSTER_SCENARIOS.some((specific) => specific.number === number) &&
     needs.every((capability) => CLUSTER_CAPABILITIES.has(capability)),
 ).map((scenario) => ({ ...scenario, commands: [] }));
 
@@ -288,24 +293,27 @@ const AS_ON_LOOPBACK: readonly ClusterScenario[] = SCENARIOS.filter(
  * @param kills - The number of kills in `kill-pod`.
  */
 export function playedOnCluster(minutes: number, kills = KILLS): readonly ClusterScenario[] {
-  const own = CLUSTER_SCENARIOS.map((scenario) => (scenario.name === 'kill-pod' ? killPods(kills) : scenario));
-  return [watching(minutes), ...own, ...AS_ON_LOOPBACK, randomChaos(minutes)].sort((a, b) => a.number - b.number);
+  const specific = CLUSTER_SCENARIOS.map((scenario) =>
+    scenario.name === 'kill-pod' ? createKillScenario(kills) : scenario,
+  );
+  return [createWatchScenario(minutes), ...specific, ...SHARED_SCENARIOS, createRandomScenario(minutes)].sort(
+    (a, b) => a.number - b.number,
+  );
 }
 
-/** Nothing, for some minutes: what others do to the ring is under the oracle. */
-function watching(minutes: number): ClusterScenario {
+/** Injects no faults, so that the oracle can check externally injected ones. */
+function createWatchScenario(minutes: number): ClusterScenario {
   return {
     number: 0,
     name: 'watch',
-    about: `nothing for ${minutes} minutes, while others shake the ring`,
+    about: `checks the cluster for ${minutes} minutes while faults are injected externally`,
     replicas: 3,
     commands: [],
     steps: (_ring, stage) => stage.pause(minutes * 60_000),
   };
 }
 
-/** Random choice of all of it, for some minutes. */
-function randomChaos(minutes: number): ClusterScenario {
+function createRandomScenario(minutes: number): ClusterScenario {
   return {
     number: 30,
     name: 'random',
@@ -316,46 +324,45 @@ function randomChaos(minutes: number): ClusterScenario {
       const nemesis = new ClusterNemesis(
         ring,
         stage.random,
-        { replicasMin: REPLICAS_MIN, replicasMax: REPLICAS_MAX },
-        (what) => {
-          stage.note(what);
+        { replicasMin: MIN_REPLICAS, replicasMax: MAX_REPLICAS },
+        (label) => {
+          stage.note(label);
         },
       );
       const run = nemesis.run();
       await Promise.race([stage.pause(minutes * 60_000), run]);
       nemesis.end();
       await run;
-      // Two leavers that were killed before they could hand over are wanted back: without them some arcs have no
-      // majority.
-      const isIntact = await ring.untilWhole(ALONE_MS_MAX).then(
+      // If two nodes were killed before they finished leaving, some token ranges have no quorum until they return.
+      const isHealthy = await ring.untilWhole(SELF_RECOVERY_TIMEOUT_MS).then(
         () => true,
         () => false,
       );
-      if (!isIntact) {
-        stage.note(`scale to ${REPLICAS_MAX}: killed leavers have to return`);
-        await ring.scale(REPLICAS_MAX);
+      if (!isHealthy) {
+        stage.note(`scale to ${MAX_REPLICAS} to restore the nodes that were killed while leaving`);
+        await ring.scale(MAX_REPLICAS);
       }
       stage.say(`faults: ${[...nemesis.counts].map(([kind, count]) => `${kind} ${count}`).join(', ')}`);
     },
   };
 }
 
-/** Commands that a scenario needs and that aren't set. */
+/** Returns the required hook variables that are not set. */
 export const missing = ({ commands }: ClusterScenario): readonly string[] =>
   commands.filter((name) => !isCommandSet(name));
 
-function checkPromised(
-  what: string,
+function checkAvailability(
+  label: string,
   failedShare: number,
   gapMs: number,
   { failedShareMax, gapMsMax }: AvailabilityLimits,
   stage: Stage,
 ): void {
   if (failedShareMax !== null && failedShare > failedShareMax)
-    stage.late(`${what}: ${(100 * failedShare).toFixed(2)} % of requests not answered`);
-  if (gapMsMax !== null && gapMs > gapMsMax) stage.late(`${what}: no answer for ${gapMs.toFixed(0)} ms`);
+    stage.late(`${label}: ${(100 * failedShare).toFixed(2)} % of requests failed`);
+  if (gapMsMax !== null && gapMs > gapMsMax) stage.late(`${label}: unavailable for ${gapMs.toFixed(0)} ms`);
 }
 
-/** A process that is back sooner than anyone suspects it was never missed. */
-const secondsOf = (times: readonly number[]): string =>
-  times.length === 0 ? 'no time' : `${times.map((ms) => (ms / 1000).toFixed(2)).join(' and ')} s`;
+/** The list is empty if the process restarted before any peer suspected it. */
+const formatSeconds = (times: readonly number[]): string =>
+  times.length === 0 ? '(not observed)' : `${times.map((ms) => (ms / 1000).toFixed(2)).join(' and ')} s`;

@@ -1,8 +1,8 @@
-/** How soon the other nodes know: when each of them first counts a member as suspect, and as down. */
+/** Measures failure detection: the time until each peer marks a member as suspect, and then as down. */
 import type { ChaosRing } from './chaos-ring.ts';
 import { quantile } from './probe.ts';
 
-const LOOK_MS = 40;
+const POLL_INTERVAL_MS = 40;
 
 export interface Detection {
   readonly suspectMs: readonly number[];
@@ -10,7 +10,7 @@ export interface Detection {
 }
 
 export interface DetectionWatch {
-  /** The moment from which time counts. */
+  /** Starts the timer. */
   begin(): void;
   end(): Promise<Detection>;
 }
@@ -19,47 +19,47 @@ export function detectionOf(ring: ChaosRing, victim: number, deadlineMs: number)
   const suspectMs: number[] = [];
   const downMs: number[] = [];
   const name = ring.nodes[victim]?.name ?? '';
-  let isOver = false;
-  let looks: readonly Promise<void>[] = [];
+  let isStopped = false;
+  let pollers: readonly Promise<void>[] = [];
   return {
     begin: () => {
-      const beganAt = performance.now();
-      looks = ring.nodes
+      const startedAt = performance.now();
+      pollers = ring.nodes
         .filter(({ ordinal }) => ordinal !== victim)
         .map(async (node) => {
           let isSuspected = false;
-          while (!isOver && performance.now() - beganAt < deadlineMs) {
+          while (!isStopped && performance.now() - startedAt < deadlineMs) {
             const view = await node.ring().catch(() => null);
             const liveness = view?.members.find((member) => member.name === name)?.liveness;
             if (!isSuspected && (liveness === 'suspect' || liveness === 'down')) {
               isSuspected = true;
-              suspectMs.push(performance.now() - beganAt);
+              suspectMs.push(performance.now() - startedAt);
             }
             if (liveness === 'down') {
-              downMs.push(performance.now() - beganAt);
+              downMs.push(performance.now() - startedAt);
               return;
             }
             await new Promise((resolve) => {
-              setTimeout(resolve, LOOK_MS);
+              setTimeout(resolve, POLL_INTERVAL_MS);
             });
           }
         });
     },
     end: async () => {
-      isOver = true;
-      await Promise.all(looks);
+      isStopped = true;
+      await Promise.all(pollers);
       return { suspectMs, downMs };
     },
   };
 }
 
 export function detectionText({ suspectMs, downMs }: Detection): string {
-  const seconds = (values: readonly number[]): string => {
+  const formatTimes = (values: readonly number[]): string => {
     const sorted = [...values].sort((a, b) => a - b);
     return sorted.length === 0
       ? 'never'
       : `after ${(quantile(sorted, 0.5) / 1000).toFixed(2)} s (median), ` +
           `${(quantile(sorted, 0.99) / 1000).toFixed(2)} s (p99) of ${sorted.length}`;
   };
-  return `counted as suspect ${seconds(suspectMs)}; as down ${seconds(downMs)}`;
+  return `marked suspect ${formatTimes(suspectMs)}; marked down ${formatTimes(downMs)}`;
 }

@@ -45,7 +45,7 @@ export class K6Load {
       ACKED_LOG: '1',
       K6_WEB_DASHBOARD: 'true',
       K6_WEB_DASHBOARD_PORT: '-1',
-      K6_WEB_DASHBOARD_EXPORT: this.#file('during-chaos.html'),
+      K6_WEB_DASHBOARD_EXPORT: this.#resolvePath('during-chaos.html'),
     });
   }
 
@@ -58,7 +58,7 @@ export class K6Load {
     const hasExited = (): boolean => (k6.#load.child.exitCode ?? k6.#load.child.signalCode) !== null;
     const isPrepared = async (): Promise<boolean> => (await k6.#readConsole()).includes(PREPARED_LINE);
     await until(async () => hasExited() || (await isPrepared()), SETUP_TIMEOUT_MS, 'k6 has finished its setup');
-    if (hasExited()) throw new Error(`k6 exited during setup; see ${k6.#file('during-chaos.log')}`);
+    if (hasExited()) throw new Error(`k6 exited during setup; see ${k6.#resolvePath('during-chaos.log')}`);
     return k6;
   }
 
@@ -72,21 +72,25 @@ export class K6Load {
   }
 
   /** Call after `stop`, once the cluster has recovered. Re-reads the acknowledged writes and returns all failures. */
-  async check(): Promise<{ readonly wrong: readonly string[]; readonly summary: readonly string[] }> {
+  async check(): Promise<{ readonly violations: readonly string[]; readonly summary: readonly string[] }> {
     const load = await this.#readReport('during-chaos');
     const verified = load === null ? null : await this.#verify();
     if (load === null || verified === null)
-      return { wrong: [`k6 wrote no report; see the logs in ${this.#options.directory}`], summary: [] };
+      return { violations: [`k6 wrote no report; see the logs in ${this.#options.directory}`], summary: [] };
 
     const value = (name: string, field = 'count'): number => load.metrics[name]?.[field] ?? 0;
     const correctness = Object.keys(CORRECTNESS);
-    const wrong = [...load.limits.filter(({ what }) => correctness.some((n) => what.startsWith(n))), ...verified.limits]
-      .filter(({ isKept }) => !isKept)
+    const violations = [
+      ...load.limits.filter(({ what }) => correctness.some((n) => what.startsWith(n))),
+      ...verified.limits,
+    ]
+      .filter(({ isKept: keepData }) => !keepData)
       .map(({ what }) => `k6: threshold failed: ${what}`);
-    if (!this.#ranToEnd) wrong.push('k6 exited before the scenario ended');
-    if (value('acked_puts') === 0 || value('checks', 'passes') === 0) wrong.push('k6 made no verified reads or writes');
+    if (!this.#ranToEnd) violations.push('k6 exited before the scenario ended');
+    if (value('acked_puts') === 0 || value('checks', 'passes') === 0)
+      violations.push('k6 made no verified reads or writes');
     return {
-      wrong,
+      violations,
       summary: [
         `k6: ${value('http_reqs')} requests, ${value('acked_puts')} acknowledged writes ` +
           `(${value('multipart_uploads')} multipart), ${value('version_reads')} reads by version ID, ` +
@@ -100,7 +104,7 @@ export class K6Load {
   async #verify(): Promise<Report | null> {
     const writes = new AcknowledgedWrites();
     for (const line of await this.#readConsole()) writes.read(line);
-    const keysFile = this.#file('acknowledged.json');
+    const keysFile = this.#resolvePath('acknowledged.json');
     await writeFile(keysFile, JSON.stringify(writes.all()));
     await this.#spawn('verify', { KEYS_FILE: keysFile }).exited;
     return await this.#readReport('verify');
@@ -112,7 +116,13 @@ export class K6Load {
   ): { readonly child: ChildProcess; readonly exited: Promise<unknown> } {
     const { program, url, api, token } = this.#options;
     const script = path.join(ROOT, `loadtest/scenarios/${scenario}.ts`);
-    const logging = ['--quiet', '--log-format', 'raw', '--console-output', this.#file(`${scenario}-console.log`)];
+    const logging = [
+      '--quiet',
+      '--log-format',
+      'raw',
+      '--console-output',
+      this.#resolvePath(`${scenario}-console.log`),
+    ];
     const child = spawn(program, ['run', '--no-usage-report', ...logging, script], {
       stdio: ['ignore', 'pipe', 'pipe'],
       env: {
@@ -123,26 +133,26 @@ export class K6Load {
         TOKEN: token,
         PROFILE: 'smoke',
         SEED: this.#seed,
-        SUMMARY_FILE: this.#file(`${scenario}.json`),
+        SUMMARY_FILE: this.#resolvePath(`${scenario}.json`),
       },
     });
     process.once('exit', () => child.kill('SIGKILL'));
-    const log = createWriteStream(this.#file(`${scenario}.log`));
+    const log = createWriteStream(this.#resolvePath(`${scenario}.log`));
     for (const stream of [child.stdout, child.stderr]) stream.pipe(log, { end: false });
     return { child, exited: once(child, 'close').finally(() => log.end()) };
   }
 
   async #readConsole(): Promise<readonly string[]> {
-    return (await readFile(this.#file('during-chaos-console.log'), 'utf8')).split('\n');
+    return (await readFile(this.#resolvePath('during-chaos-console.log'), 'utf8')).split('\n');
   }
 
   #readReport(scenario: string): Promise<Report | null> {
-    return readFile(this.#file(`${scenario}.json`), 'utf8')
+    return readFile(this.#resolvePath(`${scenario}.json`), 'utf8')
       .then((text) => JSON.parse(text) as Report)
       .catch(() => null);
   }
 
-  #file(name: string): string {
+  #resolvePath(name: string): string {
     return path.resolve(this.#options.directory, name);
   }
 }

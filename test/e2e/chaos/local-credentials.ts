@@ -1,6 +1,6 @@
 /**
- * What the pods of an installation on loopback have mounted: the cluster secret, which the first of them put into the
- * Secret of the API, and each gateway's certificate; and how an operator replaces them.
+ * Emulates the credentials mounted into local pods, and their rotation: the cluster secret, which the first node writes
+ * to the Kubernetes Secret, and the gateway certificates.
  */
 import { randomBytes } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
@@ -21,10 +21,10 @@ export class LocalCredentials {
   readonly #directory: string;
   readonly #api: MockApi;
   readonly hasCertificate: boolean;
-  /** The old secret and the new one. */
+  /** The old and new secrets during a rotation. */
   #rotation: readonly [string, string] | null = null;
 
-  /** This process trusts the certificates, if there are any. */
+  /** With `hasCertificate`, adds the test certificates to this process's trusted CAs. */
   constructor(directory: string, api: MockApi, hasCertificate: boolean) {
     this.#directory = directory;
     this.#api = api;
@@ -36,20 +36,23 @@ export class LocalCredentials {
     return this.hasCertificate ? 'https' : 'http';
   }
 
-  /** Empty before the first node has made one. */
+  /** Empty until the first node has generated it. */
   get secret(): string {
     return Buffer.from(this.#api.secret.data?.['secret'] ?? '', 'base64').toString();
   }
 
-  /** Before the node's first start. */
+  /** Call before the node's first start. */
   async prepare(node: RealNode): Promise<void> {
     node.scheme = this.scheme;
     if (!this.hasCertificate) return;
-    await writeFile(this.#certificateOf(node.index), CERTIFICATE);
-    await writeFile(this.#keyOf(node.index), CERTIFICATE_KEY);
+    await writeFile(this.#getCertificatePath(node.index), CERTIFICATE);
+    await writeFile(this.#getKeyPath(node.index), CERTIFICATE_KEY);
   }
 
-  /** The flags of a start. The kubelet mounts what the Secret has, so that a restart needs no API. */
+  /**
+   * Writes the Secret to a file, as the kubelet does, so that a restart does not need the API. Returns the node's
+   * flags.
+   */
   mount(node: RealNode): readonly string[] {
     const mounted = path.join(this.#directory, 'mounted-secret');
     if (this.secret !== '') writeFileSync(mounted, this.secret);
@@ -57,15 +60,15 @@ export class LocalCredentials {
       '--cluster-secret-file',
       mounted,
       ...(this.hasCertificate
-        ? ['--tls-cert-file', this.#certificateOf(node.index), '--tls-key-file', this.#keyOf(node.index)]
+        ? ['--tls-cert-file', this.#getCertificatePath(node.index), '--tls-key-file', this.#getKeyPath(node.index)]
         : []),
     ];
   }
 
   async replaceCertificate(ordinal: number, step: CertificateStep): Promise<void> {
     await (step === 'half'
-      ? writeFile(this.#certificateOf(ordinal), RENEWED_CERTIFICATE)
-      : writeFile(this.#keyOf(ordinal), RENEWED_CERTIFICATE_KEY));
+      ? writeFile(this.#getCertificatePath(ordinal), RENEWED_CERTIFICATE)
+      : writeFile(this.#getKeyPath(ordinal), RENEWED_CERTIFICATE_KEY));
   }
 
   rotateSecret(step: SecretStep): void {
@@ -75,11 +78,11 @@ export class LocalCredentials {
     if (step === 'new') this.#rotation = null;
   }
 
-  #certificateOf(ordinal: number): string {
+  #getCertificatePath(ordinal: number): string {
     return path.join(this.#directory, `gateway-${ordinal}.crt`);
   }
 
-  #keyOf(ordinal: number): string {
+  #getKeyPath(ordinal: number): string {
     return path.join(this.#directory, `gateway-${ordinal}.key`);
   }
 }

@@ -1,9 +1,9 @@
 /**
- * The program as a pod of the simulated installation: the Kubernetes API is where CHAOS_API says, and a control file
- * tells by how much its wall clock is off and how busy its loop is. It ends with the process that started it.
- * HISTORIES_BUG plants a bug, as in the histories.
+ * Entry point of a local chaos node. Patches the process before loading the server, so that production code needs no
+ * test settings.
  *
- * It exists for tests: all of it happens in memory before the program is loaded, and there is no setting for it.
+ * CHAOS_API is the URL of the mock Kubernetes API. CHAOS_CONTROL names a file with the clock offset and the event-loop
+ * load. CHAOS_SOURCE is the source address for peer connections. HISTORIES_BUG injects a bug.
  */
 import { readFileSync } from 'node:fs';
 import { Socket, type TcpSocketConnectOpts } from 'node:net';
@@ -11,11 +11,11 @@ import { KubeConfig } from '@kubernetes/client-node';
 
 export interface Control {
   readonly clockShiftMs: number;
-  /** Part of the time in which nothing else gets its turn. */
+  /** Fraction of the time for which the event loop is blocked. */
   readonly busyShare: number;
 }
 
-const LOOK_MS = 100;
+const POLL_INTERVAL_MS = 100;
 const {
   CHAOS_API: api = '',
   CHAOS_CONTROL: controlFile = '',
@@ -39,24 +39,24 @@ if (source !== '') {
 }
 
 let control: Control = { clockShiftMs: 0, busyShare: 0 };
-const look = (): void => {
+const reloadControl = (): void => {
   try {
     control = JSON.parse(readFileSync(controlFile, 'utf8')) as Control;
   } catch {
-    // There is none, or it is being written: as it was.
+    // The file is missing or partially written. Keep the previous values.
   }
 };
-look();
-const driver = process.ppid;
+reloadControl();
+const driverPid = process.ppid;
 const wallNow = Date.now;
 Date.now = () => wallNow() + control.clockShiftMs;
 setInterval(() => {
-  // Nobody would ever end it.
-  if (process.ppid !== driver) process.kill(process.pid, 'SIGKILL');
-  look();
-  const endAt = performance.now() + control.busyShare * LOOK_MS;
-  while (performance.now() < endAt);
-}, LOOK_MS).unref();
+  // Exit if the driver died, to avoid leaving an orphan process.
+  if (process.ppid !== driverPid) process.kill(process.pid, 'SIGKILL');
+  reloadControl();
+  const deadline = performance.now() + control.busyShare * POLL_INTERVAL_MS;
+  while (performance.now() < deadline);
+}, POLL_INTERVAL_MS).unref();
 
 await import(
   entryPoint !== '' ? entryPoint : bug === '' ? '../../../src/app/main.ts' : '../histories/planted-bug-node.ts'

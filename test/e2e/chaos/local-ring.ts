@@ -1,14 +1,15 @@
 /**
- * The ring of a whole installation on loopback: processes as pods of a simulated StatefulSet, a mock of the Kubernetes
- * API that they ask, a Service, and a proxy before each ring port, so that every link can be cut and every address can
- * lead elsewhere.
+ * The local chaos driver. Runs real processes as pods of a simulated StatefulSet, with a mock Kubernetes API, a
+ * Service, and a proxy in front of each peer port for injecting network faults.
  *
- * The address of a pod is that of its proxy, as names are on Kubernetes: it stays while what is behind it changes.
+ * Each pod advertises its proxy's address. Like a Kubernetes DNS name, that address is stable and can be pointed at
+ * another process.
  */
 import { readdirSync } from 'node:fs';
 import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import os from 'node:os';
 import path from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { ExplainView, NodeView, RingView } from '../../../src/node/status/node-service.ts';
 import { MockApi } from '../../support/mock-kubernetes-api.ts';
 import { freePorts, RealRing, until, type RealNode } from '../../support/real-ring.ts';
@@ -34,27 +35,27 @@ export interface LocalRingOptions {
   readonly replicas: number;
   readonly isOrdered?: boolean;
   readonly hasOwnVolumes?: boolean;
-  /** The gateways speak HTTPS; this process trusts their certificates. */
+  /** Serve HTTPS, with certificates that this process trusts. */
   readonly hasCertificate?: boolean;
   readonly environment?: Readonly<Record<string, string>>;
   readonly mayExitWith?: readonly number[];
-  /** Milliseconds until each pod may start for the first time; 0 without it. */
+  /** Delay before each pod's first start. Defaults to 0. */
   readonly startDelayMs?: (ordinal: number) => number;
 }
 
-const FOUNDERS_MAX = 3;
+const BOOTSTRAP_NODE_COUNT = 3;
 const GRACE_MS = 60_000;
-const READY_MS_MAX = 120_000;
-/** Of a node on a busy machine; one that stands still keeps the monitor from the others for so long. */
-const ADMIN_MS_MAX = 15_000;
+const READY_TIMEOUT_MS = 120_000;
+/** Generous, for a loaded machine. A stalled node blocks the monitor for this long. */
+const ADMIN_TIMEOUT_MS = 15_000;
 const ENTRY_POINT = path.join(import.meta.dirname, 'local-node.ts');
-const NEVER_LOGGED = /unhandled|uncaughtException|assertion|met an error of its own/i;
+const FATAL_LOG_PATTERN = /unhandled|uncaughtException|assertion|internal error/i;
 /**
- * Each node dials from an address of its own, which is how its links are known. Linux has all of 127.0.0.0/8 on
- * loopback.
+ * Each node connects from its own source address, which identifies it to the proxies. Linux routes all of 127.0.0.0/8
+ * to loopback.
  */
 const SOURCE_PREFIX = '127.0.77.';
-const CALM: Control = { clockShiftMs: 0, busyShare: 0 };
+const NO_FAULTS: Control = { clockShiftMs: 0, busyShare: 0 };
 
 class LocalNode implements ChaosNode {
   readonly #pod: Pod;
@@ -105,29 +106,29 @@ class LocalNode implements ChaosNode {
 
   async #read<T>(route: string): Promise<T> {
     if (!this.#pod.node.isRunning) throw new Error(`${this.name} is not running`);
-    return await this.#pod.node.admin<T>(route, { signal: AbortSignal.timeout(ADMIN_MS_MAX) });
+    return await this.#pod.node.admin<T>(route, { signal: AbortSignal.timeout(ADMIN_TIMEOUT_MS) });
   }
 }
 
 export class LocalRing implements ChaosRing {
   readonly capabilities: ReadonlySet<Capability>;
-  readonly #why: ReadonlyMap<Capability, string>;
+  readonly #unsupportedReasons: ReadonlyMap<Capability, string>;
   readonly #ring: RealRing;
   readonly #api: MockApi;
   readonly #links: PeerLinks;
-  readonly #set: LocalStatefulSet;
+  readonly #statefulSet: LocalStatefulSet;
   readonly #credentials: LocalCredentials;
   readonly #proxyPorts: number[] = [];
   readonly #options: LocalRingOptions;
   #service: LocalService | null = null;
   readonly #paused = new Set<Pod>();
-  readonly #full = new Set<string>();
-  readonly #mounted: string[] = [];
-  #foreign: RealRing | null = null;
-  /** By ordinal; without one its own. */
+  readonly #fullVolumes = new Set<string>();
+  readonly #mountedVolumes: string[] = [];
+  #foreignCluster: RealRing | null = null;
+  /** Protocol version overrides, by ordinal. */
   readonly #protocolMax = new Map<number, number>();
 
-  private constructor(ring: RealRing, api: MockApi, options: LocalRingOptions, noVolumes: string | null) {
+  private constructor(ring: RealRing, api: MockApi, options: LocalRingOptions, volumeProblem: string | null) {
     this.#ring = ring;
     this.#api = api;
     this.#options = options;
@@ -149,15 +150,15 @@ export class LocalRing implements ChaosRing {
       'secret',
       ...(this.#credentials.hasCertificate ? ['certificate' as const] : []),
     ];
-    this.#why = new Map<Capability, string>([
-      ...(noVolumes === null ? [] : [['full-disk', noVolumes] as const]),
-      ...(process.platform === 'linux' ? [] : [['links', 'who dials is known on Linux only'] as const]),
+    this.#unsupportedReasons = new Map<Capability, string>([
+      ...(volumeProblem === null ? [] : [['full-disk', volumeProblem] as const]),
+      ...(process.platform === 'linux' ? [] : [['links', 'per-node source addresses require Linux'] as const]),
     ]);
-    this.capabilities = new Set(all.filter((capability) => !this.#why.has(capability)));
+    this.capabilities = new Set(all.filter((capability) => !this.#unsupportedReasons.has(capability)));
     this.#links = new PeerLinks((address) =>
       address.startsWith(SOURCE_PREFIX) ? Number(address.slice(SOURCE_PREFIX.length)) - 1 : null,
     );
-    this.#set = new LocalStatefulSet({
+    this.#statefulSet = new LocalStatefulSet({
       isOrdered: options.isOrdered ?? false,
       graceMs: GRACE_MS,
       add: (ordinal) => this.#add(ordinal),
@@ -165,10 +166,10 @@ export class LocalRing implements ChaosRing {
         this.#start(node);
       },
     });
-    this.#set.mayExitWith = options.mayExitWith ?? [];
+    this.#statefulSet.mayExitWith = options.mayExitWith ?? [];
   }
 
-  /** Resolves at once; untilWhole tells when the ring is founded. */
+  /** Returns without waiting for the cluster to bootstrap. */
   static async create(options: LocalRingOptions): Promise<LocalRing> {
     const ring = await RealRing.create({
       directory: await mkdtemp(path.join(os.tmpdir(), 'dht-chaos-ring-')),
@@ -176,10 +177,13 @@ export class LocalRing implements ChaosRing {
     });
     await mkdir(path.join(ring.directory, 'data'), { recursive: true });
     const local = new LocalRing(ring, await MockApi.start(), options, await whyNoVolumes());
-    // The list of seeds names the first ones before any of them runs.
-    for (let ordinal = 0; ordinal < FOUNDERS_MAX; ordinal++) await local.#prepare();
+    // The seed list needs the addresses of the initial nodes before any of them starts.
+    for (let ordinal = 0; ordinal < BOOTSTRAP_NODE_COUNT; ordinal++) await local.#prepare();
     local.#service = await LocalService.start(
-      () => local.nodes.filter(({ isReady }) => isReady).map(({ ordinal }) => local.#set.pod(ordinal).node.httpPort),
+      () =>
+        local.nodes
+          .filter(({ isReady }) => isReady)
+          .map(({ ordinal }) => local.#statefulSet.pod(ordinal).node.httpPort),
       local.#credentials.scheme,
     );
     await local.scale(options.replicas);
@@ -187,15 +191,15 @@ export class LocalRing implements ChaosRing {
   }
 
   whyNot(capability: Capability): string {
-    return this.#why.get(capability) ?? 'this driver does not do it';
+    return this.#unsupportedReasons.get(capability) ?? 'not supported by the local driver';
   }
 
   get replicas(): number {
-    return this.#set.replicas;
+    return this.#statefulSet.replicas;
   }
 
   get nodes(): readonly LocalNode[] {
-    return this.#set.pods.slice(0, this.#set.replicas).map((pod) => new LocalNode(pod));
+    return this.#statefulSet.pods.slice(0, this.#statefulSet.replicas).map((pod) => new LocalNode(pod));
   }
 
   get serviceUrl(): string {
@@ -203,50 +207,54 @@ export class LocalRing implements ChaosRing {
   }
 
   get unexpectedEnds(): readonly string[] {
-    return this.#set.unexpectedEnds;
+    return this.#statefulSet.unexpectedEnds;
   }
 
   async kill(ordinals: readonly number[], downMs = 0): Promise<void> {
-    await this.#set.kill(ordinals, downMs);
+    await this.#statefulSet.kill(ordinals, downMs);
   }
 
   async restart(ordinal: number): Promise<void> {
-    await this.#set.terminate(this.#set.pod(ordinal));
+    await this.#statefulSet.terminate(this.#statefulSet.pod(ordinal));
   }
 
   async rollingRestart(): Promise<void> {
-    await this.#set.rollingRestart(READY_MS_MAX);
+    await this.#statefulSet.rollingRestart(READY_TIMEOUT_MS);
   }
 
   async evict(ordinal: number): Promise<boolean> {
-    // A budget of one, as the chart's: all the others have to be ready.
-    if (this.#set.pods.slice(0, this.replicas).some((pod) => pod.ordinal !== ordinal && (!pod.isReady || pod.isEnding)))
+    // As in the chart, the disruption budget is one, so all other pods must be ready.
+    if (
+      this.#statefulSet.pods
+        .slice(0, this.replicas)
+        .some((pod) => pod.ordinal !== ordinal && (!pod.isReady || pod.isEnding))
+    )
       return false;
-    void this.#set.terminate(this.#set.pod(ordinal));
+    void this.#statefulSet.terminate(this.#statefulSet.pod(ordinal));
     return await Promise.resolve(true);
   }
 
   scale(replicas: number): Promise<void> {
     this.#api.statefulSet = { metadata: { name: 'dht', uid: 'u1' }, spec: { replicas } };
-    this.#set.scale(replicas);
+    this.#statefulSet.scale(replicas);
     return Promise.resolve();
   }
 
   async loseVolumes(ordinals: readonly number[], downMs = 0): Promise<void> {
-    await this.#set.kill(ordinals, Math.max(downMs, 1_000));
+    await this.#statefulSet.kill(ordinals, Math.max(downMs, 1_000));
     for (const ordinal of ordinals)
-      await rm(this.#ring.directoryOf(this.#set.pod(ordinal).node), { recursive: true, force: true });
+      await rm(this.#ring.directoryOf(this.#statefulSet.pod(ordinal).node), { recursive: true, force: true });
   }
 
   pause(ordinal: number): Promise<void> {
-    const pod = this.#set.pod(ordinal);
+    const pod = this.#statefulSet.pod(ordinal);
     pod.node.kill('SIGSTOP');
     this.#paused.add(pod);
     return Promise.resolve();
   }
 
   resume(ordinal: number): Promise<void> {
-    const pod = this.#set.pod(ordinal);
+    const pod = this.#statefulSet.pod(ordinal);
     pod.node.kill('SIGCONT');
     this.#paused.delete(pod);
     return Promise.resolve();
@@ -263,41 +271,41 @@ export class LocalRing implements ChaosRing {
 
   /** Decommissions a node and waits for it to exit. The StatefulSet then restarts it, and it rejoins. */
   async leave(ordinal: number, timeoutMs: number): Promise<void> {
-    const pod = this.#set.pod(ordinal);
+    const pod = this.#statefulSet.pod(ordinal);
     pod.isLeaving = true;
     await pod.node.admin('/v1/node/leave', { method: 'POST' });
     await until(() => Promise.resolve(!pod.isLeaving), timeoutMs, `${pod.node.name} has left`);
   }
 
   swapAddresses(a: number, b: number): Promise<void> {
-    this.#links.retarget(a, this.#set.pod(b).node.port);
-    this.#links.retarget(b, this.#set.pod(a).node.port);
+    this.#links.retarget(a, this.#statefulSet.pod(b).node.port);
+    this.#links.retarget(b, this.#statefulSet.pod(a).node.port);
     return Promise.resolve();
   }
 
   async impersonate(ordinal: number): Promise<void> {
-    await this.#set.kill([ordinal], READY_MS_MAX);
-    this.#foreign = await RealRing.create({ directory: path.join(this.#ring.directory, 'foreign') });
-    await writeFile(path.join(this.#foreign.directory, 'cluster-secret'), this.#credentials.secret);
-    const node = await this.#foreign.startNew([]);
+    await this.#statefulSet.kill([ordinal], READY_TIMEOUT_MS);
+    this.#foreignCluster = await RealRing.create({ directory: path.join(this.#ring.directory, 'foreign') });
+    await writeFile(path.join(this.#foreignCluster.directory, 'cluster-secret'), this.#credentials.secret);
+    const node = await this.#foreignCluster.startNew([]);
     this.#links.retarget(ordinal, node.port);
   }
 
   async fillDisk(ordinal: number): Promise<void> {
-    const directory = this.#ring.directoryOf(this.#set.pod(ordinal).node);
-    this.#full.add(directory);
+    const directory = this.#ring.directoryOf(this.#statefulSet.pod(ordinal).node);
+    this.#fullVolumes.add(directory);
     await fillVolume(directory);
   }
 
   async freeDisk(ordinal: number): Promise<void> {
-    const directory = this.#ring.directoryOf(this.#set.pod(ordinal).node);
-    this.#full.delete(directory);
+    const directory = this.#ring.directoryOf(this.#statefulSet.pod(ordinal).node);
+    this.#fullVolumes.delete(directory);
     await freeVolume(directory);
   }
 
-  async damage(ordinal: number, what: Damage): Promise<number> {
-    await this.#set.kill([ordinal], 2_000);
-    return await damageFiles(this.#ring.directoryOf(this.#set.pod(ordinal).node), what);
+  async damage(ordinal: number, kind: Damage): Promise<number> {
+    await this.#statefulSet.kill([ordinal], 2_000);
+    return await damageFiles(this.#ring.directoryOf(this.#statefulSet.pod(ordinal).node), kind);
   }
 
   apiFault(fault: ApiFault): Promise<void> {
@@ -306,11 +314,11 @@ export class LocalRing implements ChaosRing {
   }
 
   async shiftClock(ordinal: number, byMs: number): Promise<void> {
-    await this.#control(ordinal, { ...CALM, clockShiftMs: byMs });
+    await this.#writeControl(ordinal, { ...NO_FAULTS, clockShiftMs: byMs });
   }
 
   async slow(ordinal: number, busyShare: number): Promise<void> {
-    await this.#control(ordinal, { ...CALM, busyShare });
+    await this.#writeControl(ordinal, { ...NO_FAULTS, busyShare });
   }
 
   chooseVersion(ordinal: number, protocolMax: number): Promise<void> {
@@ -328,29 +336,29 @@ export class LocalRing implements ChaosRing {
   }
 
   async foundAnew(random: () => number): Promise<ReadonlySet<string>> {
-    const lateMs = Array.from({ length: FOUNDERS_MAX }, () => random() * 3_000);
+    const startDelaysMs = Array.from({ length: BOOTSTRAP_NODE_COUNT }, () => random() * 3_000);
     const ring = await LocalRing.create({
       ...this.#options,
-      replicas: FOUNDERS_MAX,
+      replicas: BOOTSTRAP_NODE_COUNT,
       hasOwnVolumes: false,
-      startDelayMs: (ordinal) => lateMs[ordinal] ?? 0,
+      startDelayMs: (ordinal) => startDelaysMs[ordinal] ?? 0,
     });
     const ids = new Set<string>();
-    let isKept = true;
+    let keepData = true;
     try {
-      // A name that isn't known yet, or is known not to be: its dials end at once.
-      const opens = [0, 1, 2].map(async (ordinal) => {
+      // Reset connections to emulate DNS names that do not resolve yet.
+      const linkOpenings = [0, 1, 2].map(async (ordinal) => {
         for (const other of [0, 1, 2]) if (other !== ordinal) ring.#links.set(other, ordinal, { kind: 'reset' });
-        await pause(random() * 3_000);
+        await sleep(random() * 3_000);
         for (const other of [0, 1, 2]) if (other !== ordinal) ring.#links.set(other, ordinal, { kind: 'open' });
       });
-      await ring.untilReady([0, 1, 2], READY_MS_MAX);
-      await Promise.all(opens);
-      await ring.untilWhole(READY_MS_MAX);
+      await ring.untilReady([0, 1, 2], READY_TIMEOUT_MS);
+      await Promise.all(linkOpenings);
+      await ring.untilWhole(READY_TIMEOUT_MS);
       for (const node of ring.nodes) ids.add((await node.view()).clusterId ?? 'none');
-      isKept = ids.size !== 1;
+      keepData = ids.size !== 1;
     } finally {
-      await ring.stop(isKept);
+      await ring.stop(keepData);
     }
     return ids;
   }
@@ -358,28 +366,28 @@ export class LocalRing implements ChaosRing {
   async heal(): Promise<void> {
     this.#links.openAll();
     for (const pod of [...this.#paused]) await this.resume(pod.ordinal);
-    for (const directory of [...this.#full]) await freeVolume(directory);
-    this.#full.clear();
-    for (const { ordinal, node } of this.#set.pods) {
+    for (const directory of [...this.#fullVolumes]) await freeVolume(directory);
+    this.#fullVolumes.clear();
+    for (const { ordinal, node } of this.#statefulSet.pods) {
       this.#links.retarget(ordinal, node.port);
-      await this.#control(ordinal, CALM);
+      await this.#writeControl(ordinal, NO_FAULTS);
     }
-    await this.#foreign?.stop();
-    this.#foreign = null;
+    await this.#foreignCluster?.stop();
+    this.#foreignCluster = null;
     this.#protocolMax.clear();
-    for (const pod of this.#set.pods) pod.startAt = Math.min(pod.startAt, performance.now() + 100);
+    for (const pod of this.#statefulSet.pods) pod.startAt = Math.min(pod.startAt, performance.now() + 100);
     this.#api.fault = null;
   }
 
   async lack(): Promise<string | null> {
     const { nodes, replicas } = this;
-    const pods = this.#set.pods.slice(0, replicas);
-    const late = this.#set.pods.find((pod) => pod.ordinal >= replicas && pod.node.isRunning);
-    if (late !== undefined) return `${late.node.name} is still there`;
+    const pods = this.#statefulSet.pods.slice(0, replicas);
+    const surplusPod = this.#statefulSet.pods.find((pod) => pod.ordinal >= replicas && pod.node.isRunning);
+    if (surplusPod !== undefined) return `${surplusPod.node.name} is still running`;
     const unready = pods.filter(({ isReady, isEnding }) => !isReady || isEnding);
     if (unready.length > 0 || pods.length < replicas)
       return `${unready.map(({ node }) => node.name).join(', ') || 'a new pod'} is not ready`;
-    if (!this.#links.isIntact) return 'links are cut';
+    if (!this.#links.isIntact) return 'a network fault is active';
     return ringLack(nodes, replicas);
   }
 
@@ -396,47 +404,47 @@ export class LocalRing implements ChaosRing {
   }
 
   async neverLogged(): Promise<readonly string[]> {
-    const found = await Promise.all(
+    const matches = await Promise.all(
       this.#ring.nodes.map(async ({ name, logFile }) => {
         const text = await readFile(logFile, 'utf8').catch(() => '');
         return text
           .split('\n')
-          .filter((line) => NEVER_LOGGED.test(line))
+          .filter((line) => FATAL_LOG_PATTERN.test(line))
           .slice(0, 3)
           .map((line) => `${name} logged: ${line.slice(0, 400)}`);
       }),
     );
-    return found.flat();
+    return matches.flat();
   }
 
   openFiles(): Promise<ReadonlyMap<string, number>> {
     const counts = new Map<string, number>();
-    for (const { node } of this.#set.pods) {
+    for (const { node } of this.#statefulSet.pods) {
       const pid = node.isRunning ? node.process?.pid : undefined;
       if (pid === undefined) continue;
       try {
         counts.set(`${node.name}, process ${pid}`, readdirSync(`/proc/${pid}/fd`).length);
       } catch {
-        // It has just ended, or this is no Linux.
+        // The process has just exited, or there is no /proc.
       }
     }
     return Promise.resolve(counts);
   }
 
-  async stop(isKept: boolean): Promise<string> {
+  async stop(keepData: boolean): Promise<string> {
     await this.heal();
-    await this.#set.stop();
-    for (const pod of this.#set.pods) pod.isKilled = true;
+    await this.#statefulSet.stop();
+    for (const pod of this.#statefulSet.pods) pod.isKilled = true;
     await this.#ring.stop();
     await this.#service?.stop();
     await this.#links.close();
     await this.#api.stop();
-    for (const directory of this.#mounted) await unmountVolume(directory);
-    if (!isKept) await rm(this.#ring.directory, { recursive: true });
+    for (const directory of this.#mountedVolumes) await unmountVolume(directory);
+    if (!keepData) await rm(this.#ring.directory, { recursive: true });
     return this.#ring.directory;
   }
 
-  /** A node and its address, before anything runs there. */
+  /** Allocates a node and its proxy without starting it. */
   async #prepare(): Promise<RealNode> {
     const node = await this.#ring.add(`dht-${this.#ring.nodes.length}`);
     await this.#credentials.prepare(node);
@@ -445,26 +453,26 @@ export class LocalRing implements ChaosRing {
     if (this.#options.hasOwnVolumes === true) {
       const directory = this.#ring.directoryOf(node);
       await mountVolume(directory);
-      this.#mounted.push(directory);
+      this.#mountedVolumes.push(directory);
     }
     return node;
   }
 
   async #add(ordinal: number): Promise<RealNode> {
     const delayMs = this.#options.startDelayMs?.(ordinal) ?? 0;
-    if (delayMs > 0) void this.#delay(ordinal, delayMs);
+    if (delayMs > 0) void this.#delayStart(ordinal, delayMs);
     return this.#ring.nodes[ordinal] ?? (await this.#prepare());
   }
 
-  async #delay(ordinal: number, delayMs: number): Promise<void> {
+  async #delayStart(ordinal: number, delayMs: number): Promise<void> {
     await Promise.resolve();
-    const pod = this.#set.pods[ordinal];
+    const pod = this.#statefulSet.pods[ordinal];
     if (pod !== undefined) pod.startAt = performance.now() + delayMs;
   }
 
   #start(node: RealNode): void {
     const protocolMax = this.#protocolMax.get(node.index);
-    const seeds = this.#proxyPorts.slice(0, FOUNDERS_MAX).flatMap((port) => ['--join', `127.0.0.1:${port}`]);
+    const seeds = this.#proxyPorts.slice(0, BOOTSTRAP_NODE_COUNT).flatMap((port) => ['--join', `127.0.0.1:${port}`]);
     this.#ring.start(
       node,
       [
@@ -476,7 +484,7 @@ export class LocalRing implements ChaosRing {
         '127.0.0.1',
         ...seeds,
         '--bootstrap-expect',
-        String(FOUNDERS_MAX),
+        String(BOOTSTRAP_NODE_COUNT),
         ...this.#credentials.mount(node),
         '--kubernetes-namespace',
         'store',
@@ -497,21 +505,16 @@ export class LocalRing implements ChaosRing {
         ...this.#options.environment,
         CHAOS_API: this.#api.url,
         ...(process.platform === 'linux' && { CHAOS_SOURCE: `${SOURCE_PREFIX}${node.index + 1}` }),
-        CHAOS_CONTROL: this.#controlFile(node.index),
+        CHAOS_CONTROL: this.#getControlPath(node.index),
       },
     );
   }
 
-  #controlFile(ordinal: number): string {
+  #getControlPath(ordinal: number): string {
     return path.join(this.#ring.directory, `control-${ordinal}.json`);
   }
 
-  async #control(ordinal: number, control: Control): Promise<void> {
-    await writeFile(this.#controlFile(ordinal), JSON.stringify(control));
+  async #writeControl(ordinal: number, control: Control): Promise<void> {
+    await writeFile(this.#getControlPath(ordinal), JSON.stringify(control));
   }
 }
-
-const pause = (ms: number): Promise<void> =>
-  new Promise((resolve) => {
-    setTimeout(resolve, ms);
-  });

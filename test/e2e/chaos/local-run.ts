@@ -1,10 +1,10 @@
-/** One scenario on a ring of its own on loopback: founds it, runs it under the oracle, takes it away. */
+/** Bootstraps a local cluster, runs one scenario under the oracle, and tears the cluster down. */
 import { LocalRing } from './local-ring.ts';
 import { runScenario, textOf, type OracleOptions } from './oracle.ts';
 import type { ScenarioResult } from './report.ts';
 import type { Scenario } from './scenario.ts';
 
-const FOUND_MS_MAX = 300_000;
+const BOOTSTRAP_TIMEOUT_MS = 300_000;
 
 export async function runLocally(
   scenario: Scenario,
@@ -24,11 +24,11 @@ export async function runLocally(
       await ring.stop(false);
       return { kind: 'skipped', scenario: scenario.name, why: ring.whyNot(missing) };
     }
-    await ring.untilWhole(FOUND_MS_MAX);
+    await ring.untilWhole(BOOTSTRAP_TIMEOUT_MS);
     const verdict = await runScenario(ring, scenario, options);
-    const isKept = verdict.wrong.length > 0;
-    const keptAt = await ring.stop(isKept);
-    return { kind: 'ran', verdict, keptAt: isKept ? keptAt : null };
+    const keepData = verdict.wrong.length > 0;
+    const keptAt = await ring.stop(keepData);
+    return { kind: 'ran', verdict, keptAt: keepData ? keptAt : null };
   } catch (error) {
     throw new Error(`${scenario.name}: ${textOf(error)}; data and logs are in ${await ring.stop(true)}`, {
       cause: error,

@@ -1,5 +1,5 @@
 /**
- * A Service on loopback: each connection goes to one of the nodes that are ready, in turn; without any it is refused.
+ * Emulates a Kubernetes Service: a round-robin TCP proxy to the ready nodes. Resets the connection if none is ready.
  */
 import { once } from 'node:events';
 import { connect, createServer, type AddressInfo, type Server, type Socket } from 'node:net';
@@ -8,13 +8,13 @@ export class LocalService {
   readonly #server: Server;
   readonly #sockets = new Set<Socket>();
   readonly #scheme: string;
-  #turn = 0;
+  #nextIndex = 0;
 
   private constructor(ports: () => readonly number[], scheme: string) {
     this.#scheme = scheme;
     this.#server = createServer({ allowHalfOpen: true, noDelay: true }, (client) => {
       const ready = ports();
-      const port = ready[this.#turn++ % Math.max(1, ready.length)];
+      const port = ready[this.#nextIndex++ % Math.max(1, ready.length)];
       if (port === undefined) {
         client.resetAndDestroy();
         return;
@@ -37,7 +37,10 @@ export class LocalService {
     });
   }
 
-  /** `ports`: of the gateways that are ready now. `scheme`: what they speak; bytes go through as they are. */
+  /**
+   * @param ports - Returns the gateway ports of the ready nodes.
+   * @param scheme - Used only in `url`; the proxy does not terminate TLS.
+   */
   static async start(ports: () => readonly number[], scheme: 'http' | 'https'): Promise<LocalService> {
     const service = new LocalService(ports, scheme);
     service.#server.listen(0, '127.0.0.1');

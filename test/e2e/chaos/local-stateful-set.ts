@@ -1,9 +1,8 @@
 /**
- * What a StatefulSet and its kubelets do, on processes: as many pods as are wanted, by ordinal; each with a volume (a
- * directory) and a name that outlive it; a container that ended starts again; one too many gets SIGTERM, its grace, and
- * SIGKILL; a pod is in the Service while its readiness probe says so and it isn't ending.
+ * Emulates a StatefulSet and its kubelets with local processes. Each pod has a stable name and data directory, is
+ * restarted when it exits, and is polled for readiness. Surplus pods get SIGTERM, then SIGKILL after the grace period.
  *
- *   Parallel: all start and end at once.   OrderedReady: the next one starts when all before it are ready.
+ * `isOrdered` selects the OrderedReady pod management policy instead of Parallel.
  */
 import type { RealNode } from '../../support/real-ring.ts';
 import { until } from '../../support/real-ring.ts';
@@ -12,7 +11,7 @@ export interface StatefulSetOptions {
   readonly isOrdered: boolean;
   /** Milliseconds from SIGTERM to SIGKILL. */
   readonly graceMs: number;
-  /** The node of an ordinal that never was before. */
+  /** Allocates the node for a new ordinal. */
   readonly add: (ordinal: number) => Promise<RealNode>;
   readonly start: (node: RealNode) => void;
 }
@@ -22,11 +21,11 @@ export interface Pod {
   readonly node: RealNode;
   isReady: boolean;
   isEnding: boolean;
-  /** Killed on purpose: any end is as wanted. */
+  /** Killed deliberately, so any exit is expected. */
   isKilled: boolean;
   /** A leave was requested, so the next exit with code 0 is expected. */
   isLeaving: boolean;
-  /** Not started before this moment. */
+  /** Earliest time of the next start, on the `performance.now()` clock. */
   startAt: number;
   starts: number;
 }
@@ -34,7 +33,7 @@ export interface Pod {
 const TICK_MS = 50;
 const PROBE_MS = 200;
 const PROBE_TIMEOUT_MS = 1_000;
-/** A kubelet sees the end of a container and starts it again: at once the first time. */
+/** Restart delay. Unlike the kubelet's, it does not back off. */
 const RESTART_MS = 300;
 
 export class LocalStatefulSet {
@@ -48,7 +47,7 @@ export class LocalStatefulSet {
 
   constructor(options: StatefulSetOptions) {
     this.#options = options;
-    this.#loops = [this.#every(TICK_MS, () => this.#reconcile()), this.#every(PROBE_MS, () => this.#probe())];
+    this.#loops = [this.#repeat(TICK_MS, () => this.#reconcile()), this.#repeat(PROBE_MS, () => this.#probe())];
   }
 
   get replicas(): number {
@@ -61,7 +60,7 @@ export class LocalStatefulSet {
 
   pod(ordinal: number): Pod {
     const pod = this.pods[ordinal];
-    if (pod === undefined) throw new Error(`there is no pod ${ordinal}`);
+    if (pod === undefined) throw new Error(`Pod ${ordinal} does not exist`);
     return pod;
   }
 
@@ -76,13 +75,13 @@ export class LocalStatefulSet {
     for (const pod of pods) pod.isReady = false;
   }
 
-  /** SIGTERM, the grace, SIGKILL; resolves with the exit code. */
+  /** Sends SIGTERM, then SIGKILL after the grace period. Returns the exit code. */
   async terminate(pod: Pod): Promise<number | null> {
     pod.isEnding = true;
     pod.node.kill('SIGTERM');
     const timer = setTimeout(() => {
       this.unexpectedEnds.push(
-        `${pod.node.name} was still at it ${this.#options.graceMs} ms after SIGTERM, see ${pod.node.logFile}`,
+        `${pod.node.name} was still running ${this.#options.graceMs} ms after SIGTERM; see ${pod.node.logFile}`,
       );
       pod.isKilled = true;
       pod.node.kill('SIGKILL');
@@ -94,31 +93,31 @@ export class LocalStatefulSet {
     return code;
   }
 
-  async rollingRestart(readyMsMax: number): Promise<void> {
+  async rollingRestart(readyTimeoutMs: number): Promise<void> {
     for (let ordinal = this.#replicas - 1; ordinal >= 0; ordinal--) {
       const pod = this.pod(ordinal);
       await until(
         () => Promise.resolve(this.pods.slice(0, this.#replicas).every(({ isReady }) => isReady)),
-        readyMsMax,
-        'every pod is ready before the next restarts',
+        readyTimeoutMs,
+        'all pods are ready before the next restart',
       );
       const { starts } = pod;
       await this.terminate(pod);
       await until(
         () => Promise.resolve(pod.isReady && pod.starts > starts),
-        readyMsMax,
+        readyTimeoutMs,
         `${pod.node.name} is ready again`,
       );
     }
   }
 
-  /** Ends the loops, and nothing else. */
+  /** Stops reconciling and probing. Leaves the processes running. */
   async stop(): Promise<void> {
     this.#isRunning = false;
     await Promise.all(this.#loops);
   }
 
-  async #every(ms: number, step: () => Promise<void>): Promise<void> {
+  async #repeat(ms: number, step: () => Promise<void>): Promise<void> {
     while (this.#isRunning) {
       await step();
       await new Promise((resolve) => {
@@ -170,7 +169,7 @@ export class LocalStatefulSet {
       }
       if (pod.isKilled || (pod.isEnding && code === 0) || (code !== null && this.mayExitWith.includes(code))) return;
       this.unexpectedEnds.push(
-        `${node.name} ended with ${code === null ? 'a signal' : `code ${code}`}, see ${node.logFile}`,
+        `${node.name} exited with ${code === null ? 'a signal' : `code ${code}`}; see ${node.logFile}`,
       );
     });
   }
@@ -180,7 +179,7 @@ export class LocalStatefulSet {
       this.pods.map(async (pod) => {
         if (!pod.node.isRunning) return;
         const { starts } = pod;
-        const answer = await fetch(`${pod.node.adminUrl}/readyz`, {
+        const isProbeOk = await fetch(`${pod.node.adminUrl}/readyz`, {
           signal: AbortSignal.timeout(PROBE_TIMEOUT_MS),
         }).then(
           async (response) => {
@@ -189,7 +188,7 @@ export class LocalStatefulSet {
           },
           () => false,
         );
-        pod.isReady = answer && pod.node.isRunning && pod.starts === starts;
+        pod.isReady = isProbeOk && pod.node.isRunning && pod.starts === starts;
       }),
     );
   }

@@ -1,6 +1,5 @@
 /**
- * The volumes of pods on loopback: directories, or small file systems of their own (root and a loop device) that can be
- * filled; and what may corruption on them.
+ * Disk faults for local pods: file corruption, and small loop-mounted file systems that can be filled (requires root).
  */
 import { execFile } from 'node:child_process';
 import { mkdir, readdir, rm, stat, truncate, unlink, open } from 'node:fs/promises';
@@ -10,14 +9,16 @@ import type { Damage } from './chaos-ring.ts';
 
 const run = promisify(execFile);
 
-/** Large enough for what a node keeps free, and never written in full: the filler is a promise of the file system. */
+/**
+ * Larger than a node's reserved space. The image is sparse and is filled with fallocate, so it uses little real disk.
+ */
 const VOLUME_BYTES = 2 * 2 ** 30;
-/** Part of the free space that is filled; less than three hundredths free is read-only. */
-const FILLED_PART = 0.99;
-/** Bytes that the last writes of a log surely are longer than. */
+/** Fraction of the free space to fill. A node becomes read-only below 3% free. */
+const FILL_FRACTION = 0.99;
+/** Bytes to truncate from the log. Small enough to tear only the last write. */
 const TAIL_BYTES = 64;
 
-/** Makes a file system of its own the node's directory. */
+/** Mounts a new ext4 file system at `directory`. */
 export async function mountVolume(directory: string): Promise<void> {
   await mkdir(directory, { recursive: true });
   await run('truncate', ['-s', String(VOLUME_BYTES), `${directory}.img`]);
@@ -29,19 +30,19 @@ export async function unmountVolume(directory: string): Promise<void> {
   await run('umount', [directory]);
 }
 
-/** Why volumes can't be mounted here; null: they can. */
+/** Returns why volumes cannot be mounted on this machine, or null if they can. */
 export async function whyNoVolumes(): Promise<string | null> {
-  if (process.getuid?.() !== 0) return 'only root mounts a small volume';
+  if (process.getuid?.() !== 0) return 'mounting a volume requires root';
   return await run('sh', ['-c', 'command -v mkfs.ext4 mount truncate fallocate && test -e /dev/loop-control']).then(
     () => null,
-    () => 'there is no mkfs.ext4 or no loop device',
+    () => 'mkfs.ext4 or a loop device is missing',
   );
 }
 
 export async function fillVolume(directory: string): Promise<void> {
   const { stdout } = await run('df', ['--output=avail', '-B1', directory]);
-  // Some of what is free goes to the file system's own tables.
-  const bytes = Math.floor(Number(stdout.split('\n')[1]) * FILLED_PART);
+  // Leave some space for file system metadata.
+  const bytes = Math.floor(Number(stdout.split('\n')[1]) * FILL_FRACTION);
   await run('fallocate', ['-l', String(bytes), path.join(directory, 'filler')]);
 }
 
@@ -49,51 +50,51 @@ export async function freeVolume(directory: string): Promise<void> {
   await rm(path.join(directory, 'filler'), { force: true });
 }
 
-/** Damages the files of a node that isn't running; the number of damaged places. */
-export async function damageFiles(directory: string, what: Damage): Promise<number> {
-  switch (what) {
+/** Corrupts the files of a stopped node. Returns the number of files affected. */
+export async function damageFiles(directory: string, kind: Damage): Promise<number> {
+  switch (kind) {
     case 'bodies': {
-      const files = await filesIn(path.join(directory, 'bodies'));
+      const files = await listFiles(path.join(directory, 'bodies'));
       for (const file of files) await flipBit(file, Math.floor((await stat(file)).size / 2));
       return files.length;
     }
     case 'missing-body': {
-      const files = await filesIn(path.join(directory, 'bodies'));
+      const files = await listFiles(path.join(directory, 'bodies'));
       for (const file of files) await unlink(file);
       return files.length;
     }
     case 'log-tail': {
-      const segment = await newestSegment(directory);
-      const end = await usedBytes(segment);
+      const segment = await findNewestSegment(directory);
+      const end = await measureUsedBytes(segment);
       await truncate(segment, Math.max(0, end - TAIL_BYTES));
       return 1;
     }
     case 'log': {
-      const segment = await newestSegment(directory);
-      await flipBit(segment, Math.floor((await usedBytes(segment)) / 2));
+      const segment = await findNewestSegment(directory);
+      await flipBit(segment, Math.floor((await measureUsedBytes(segment)) / 2));
       return 1;
     }
   }
 }
 
-async function filesIn(directory: string): Promise<string[]> {
+async function listFiles(directory: string): Promise<string[]> {
   const entries = await readdir(directory, { recursive: true, withFileTypes: true }).catch(() => []);
   return entries.filter((entry) => entry.isFile()).map((entry) => path.join(entry.parentPath, entry.name));
 }
 
-async function newestSegment(directory: string): Promise<string> {
+async function findNewestSegment(directory: string): Promise<string> {
   const logs = (await readdir(directory)).filter((name) => name === 'log' || name.startsWith('log-'));
-  const segments = (await Promise.all(logs.map((name) => filesIn(path.join(directory, name)))))
+  const segments = (await Promise.all(logs.map((name) => listFiles(path.join(directory, name)))))
     .flat()
     .filter((file) => /\d/.test(path.basename(file)) && !file.includes('checkpoint'))
     .sort();
   const newest = segments.at(-1);
-  if (newest === undefined) throw new Error(`there is no log in ${directory}`);
+  if (newest === undefined) throw new Error(`No log segment in ${directory}`);
   return newest;
 }
 
-/** A segment may be longer than what was written to it. */
-async function usedBytes(file: string): Promise<number> {
+/** Returns the length of a segment without its preallocated zeros. */
+async function measureUsedBytes(file: string): Promise<number> {
   const handle = await open(file, 'r');
   try {
     const { size } = await handle.stat();
@@ -107,13 +108,13 @@ async function usedBytes(file: string): Promise<number> {
   }
 }
 
-async function flipBit(file: string, at: number): Promise<void> {
+async function flipBit(file: string, offset: number): Promise<void> {
   const handle = await open(file, 'r+');
   try {
     const byte = Buffer.alloc(1);
-    await handle.read(byte, 0, 1, at);
+    await handle.read(byte, 0, 1, offset);
     byte[0] = (byte[0] ?? 0) ^ 4;
-    await handle.write(byte, 0, 1, at);
+    await handle.write(byte, 0, 1, offset);
   } finally {
     await handle.close();
   }

@@ -1,7 +1,4 @@
-/**
- * The real gateway on in-memory registers, behind the interfaces of a ring, with one planted fault that the oracle must
- * detect. Without a fault the oracle must report nothing.
- */
+/** A fake cluster for testing the oracle: the real gateway on in-memory registers, with at most one injected bug. */
 import { VERSION_PREFIX } from '../../../src/model/documents/reserved-names.ts';
 import type { ExplainView, NodeView, RingView } from '../../../src/node/status/node-service.ts';
 import { ROOT_KEY, S3Gateway } from '../../support/s3-gateway.ts';
@@ -13,80 +10,80 @@ export const LIES = [
   'stale-read',
   'resurrected-delete',
   'corrupt-byte',
-  'two-rings',
+  'split-brain',
   'missing-replica',
   'unavailable',
   'crashed-node',
   'unhandled-rejection',
-  'hoarded-files',
+  'leaked-files',
 ] as const;
 export type Lie = (typeof LIES)[number];
 
 const NODES = 3;
-/** One in so many calls of its kind is a lie. */
-const EVERY = 3;
-const HOARDED = 1_000;
+/** The bug triggers on every nth eligible call. */
+const BUG_PERIOD = 3;
+const LEAKED_FILE_COUNT = 1_000;
 
 export class LyingRing implements ChaosRing {
   readonly capabilities = new Set<never>();
   readonly replicas = NODES;
   readonly unexpectedEnds: readonly string[];
   readonly nodes: readonly ChaosNode[];
-  readonly #lie: Lie | null;
+  readonly #bug: Lie | null;
   /** For OracleOptions. */
   readonly token = `${ROOT_KEY.id}:${ROOT_KEY.secret}`;
   readonly #gateway: S3Gateway;
   #calls = 0;
   #openFiles = 10;
 
-  private constructor(lie: Lie | null, gateway: S3Gateway) {
+  private constructor(bug: Lie | null, gateway: S3Gateway) {
     this.#gateway = gateway;
-    this.#lie = lie;
-    this.unexpectedEnds = lie === 'crashed-node' ? ['node 1 ended with code 70'] : [];
-    this.#plantFault();
-    this.nodes = Array.from({ length: NODES }, (_, ordinal) => this.#node(ordinal));
+    this.#bug = bug;
+    this.unexpectedEnds = bug === 'crashed-node' ? ['node 1 exited with code 70'] : [];
+    this.#injectBug();
+    this.nodes = Array.from({ length: NODES }, (_, ordinal) => this.#createNode(ordinal));
   }
 
-  static async start(lie: Lie | null): Promise<LyingRing> {
-    return new LyingRing(lie, await S3Gateway.start());
+  static async start(bug: Lie | null): Promise<LyingRing> {
+    return new LyingRing(bug, await S3Gateway.start());
   }
 
   get serviceUrl(): string {
     return `http://${this.#gateway.host}`;
   }
 
-  whyNot = (): string => 'it only answers';
-  kill = absent;
-  restart = absent;
-  rollingRestart = absent;
-  evict = absent;
-  scale = absent;
-  loseVolumes = absent;
-  pause = absent;
-  resume = absent;
-  link = absent;
-  swapAddresses = absent;
-  impersonate = absent;
-  fillDisk = absent;
-  freeDisk = absent;
-  damage = absent;
-  apiFault = absent;
-  shiftClock = absent;
-  slow = absent;
-  chooseVersion = absent;
-  replaceCertificate = absent;
-  rotateSecret = absent;
-  foundAnew = absent;
+  whyNot = (): string => 'not supported by the fake cluster';
+  kill = rejectUnsupported;
+  restart = rejectUnsupported;
+  rollingRestart = rejectUnsupported;
+  evict = rejectUnsupported;
+  scale = rejectUnsupported;
+  loseVolumes = rejectUnsupported;
+  pause = rejectUnsupported;
+  resume = rejectUnsupported;
+  link = rejectUnsupported;
+  swapAddresses = rejectUnsupported;
+  impersonate = rejectUnsupported;
+  fillDisk = rejectUnsupported;
+  freeDisk = rejectUnsupported;
+  damage = rejectUnsupported;
+  apiFault = rejectUnsupported;
+  shiftClock = rejectUnsupported;
+  slow = rejectUnsupported;
+  chooseVersion = rejectUnsupported;
+  replaceCertificate = rejectUnsupported;
+  rotateSecret = rejectUnsupported;
+  foundAnew = rejectUnsupported;
   heal = (): Promise<void> => Promise.resolve();
   lack = (): Promise<string | null> => Promise.resolve(null);
   untilWhole = (): Promise<number> => Promise.resolve(0);
   untilReady = (): Promise<number> => Promise.resolve(0);
   neverLogged = (): Promise<readonly string[]> =>
-    Promise.resolve(this.#lie === 'unhandled-rejection' ? ['node 0 logged: unhandledRejection'] : []);
+    Promise.resolve(this.#bug === 'unhandled-rejection' ? ['node 0 logged: unhandledRejection'] : []);
 
   openFiles(): Promise<ReadonlyMap<string, number>> {
     const count = this.#openFiles;
-    if (this.#lie === 'hoarded-files') this.#openFiles += HOARDED;
+    if (this.#bug === 'leaked-files') this.#openFiles += LEAKED_FILE_COUNT;
     return Promise.resolve(new Map([['node 0', count]]));
   }
 
@@ -95,7 +92,7 @@ export class LyingRing implements ChaosRing {
     return '';
   }
 
-  #node(ordinal: number): ChaosNode {
+  #createNode(ordinal: number): ChaosNode {
     const ring: LyingRing = this;
     return {
       ordinal,
@@ -107,7 +104,7 @@ export class LyingRing implements ChaosRing {
       objectUrl: (key) => `${ring.serviceUrl}/v1/objects/${key}`,
       metric: () => Promise.resolve(0),
       view: () =>
-        Promise.resolve({ clusterId: ring.#lie === 'two-rings' && ordinal === 2 ? 'second' : 'first' } as NodeView),
+        Promise.resolve({ clusterId: ring.#bug === 'split-brain' && ordinal === 2 ? 'second' : 'first' } as NodeView),
       ring: () => Promise.resolve({ members: [] as RingView['members'] } as RingView),
       explain: (key) => Promise.resolve(ring.#explain(key)),
     };
@@ -117,7 +114,7 @@ export class LyingRing implements ChaosRing {
     const record = this.#gateway.registers.registers.get(key)?.record;
     const body = record?.kind === 'object' ? record.body : null;
     const preferenceList = Array.from({ length: NODES }, (_, ordinal) => {
-      const isMissing = body === null || (this.#lie === 'missing-replica' && ordinal === 2);
+      const isMissing = body === null || (this.#bug === 'missing-replica' && ordinal === 2);
       return {
         node: `node ${ordinal}`,
         nodeId: '',
@@ -147,11 +144,11 @@ export class LyingRing implements ChaosRing {
     };
   }
 
-  #lies(lie: Lie): boolean {
-    return this.#lie === lie && ++this.#calls % EVERY === 0;
+  #shouldTrigger(bug: Lie): boolean {
+    return this.#bug === bug && ++this.#calls % BUG_PERIOD === 0;
   }
 
-  #plantFault(): void {
+  #injectBug(): void {
     const service = this.#gateway.registers;
     const stored = service.registers;
     const [put, get, remove] = [service.put.bind(service), service.get.bind(service), service.delete.bind(service)];
@@ -162,41 +159,41 @@ export class LyingRing implements ChaosRing {
       if (old === undefined) stored.delete(name);
       else stored.set(name, old);
     };
-    const remember = (name: string): void => {
+    const savePrevious = (name: string): void => {
       const current = stored.get(name);
       if (current !== undefined) previous.set(name, current);
     };
     service.put = async (request) => {
       const { name } = request;
-      remember(name);
+      savePrevious(name);
       const outcome = await put(request);
       if (outcome.kind !== 'stored') return outcome;
-      if (isWorkloadKey(name) && this.#lies('lost-write')) undo(name);
-      if (name.startsWith(VERSION_PREFIX) && this.#lies('lost-noncurrent-version')) undo(name);
+      if (isWorkloadKey(name) && this.#shouldTrigger('lost-write')) undo(name);
+      if (name.startsWith(VERSION_PREFIX) && this.#shouldTrigger('lost-noncurrent-version')) undo(name);
       return outcome;
     };
     service.delete = async (request) => {
       const { name } = request;
-      remember(name);
+      savePrevious(name);
       const outcome = await remove(request);
-      if (this.#lie === 'resurrected-delete' && (isWorkloadKey(name) || name.startsWith(VERSION_PREFIX))) undo(name);
+      if (this.#bug === 'resurrected-delete' && (isWorkloadKey(name) || name.startsWith(VERSION_PREFIX))) undo(name);
       return outcome;
     };
     service.get = async (request) => {
       const { name } = request;
-      if (name.includes('probe/') && stored.has(name) && this.#lies('unavailable'))
-        return { kind: 'unavailable', code: 'DHT_ERR_NO_QUORUM', detail: 'planted' };
+      if (name.includes('probe/') && stored.has(name) && this.#shouldTrigger('unavailable'))
+        return { kind: 'unavailable', code: 'DHT_ERR_NO_QUORUM', detail: 'injected' };
       const outcome = await get(request);
       if (outcome.kind !== 'found' || outcome.body === null || !isWorkloadKey(name)) return outcome;
       const old = previous.get(name);
-      if (old?.record.kind === 'object' && this.#lies('stale-read'))
+      if (old?.record.kind === 'object' && this.#shouldTrigger('stale-read'))
         return { ...outcome, record: old.record, body: old.body };
-      if (!this.#lies('corrupt-byte')) return outcome;
+      if (!this.#shouldTrigger('corrupt-byte')) return outcome;
       return { ...outcome, body: Buffer.from(outcome.body.map((byte, i) => (i === 0 ? byte ^ 1 : byte))) };
     };
   }
 }
 
-function absent(): Promise<never> {
-  return Promise.reject(new Error('nothing can be done to this ring'));
+function rejectUnsupported(): Promise<never> {
+  return Promise.reject(new Error('The fake cluster does not support fault injection.'));
 }

@@ -1,13 +1,4 @@
-/**
- * Chaos on a whole installation on loopback, under the oracle.
- *
- *   npm run chaos -- --scenario kill-pod [--scenario 4 ...] [--seed 1] [--clients 4] [--times 1] [--directory DIR]
- *   npm run chaos -- --all | --short | --list
- *   npm run chaos -- --scenario random --minutes 10 --seed 7
- *
- * --busy: the machine does much else, so that what is late is told and not wrong. Exit code 1 when anything isn't as
- * promised: then the data and logs of the nodes stay, and the report says where.
- */
+/** Entry point of `npm run chaos`, which runs scenarios on local clusters. See README.md. */
 import { mkdir, mkdtemp, writeFile } from 'node:fs/promises';
 import os from 'node:os';
 import path from 'node:path';
@@ -19,8 +10,8 @@ import { runLocally } from './local-run.ts';
 import { conclude, report, type ScenarioResult } from './report.ts';
 import type { Scenario } from './scenario.ts';
 
-const WHOLE_MS_MAX = 180_000;
-const BUSY_WHOLE_MS_MAX = 600_000;
+const HEALTHY_TIMEOUT_MS = 180_000;
+const BUSY_HEALTHY_TIMEOUT_MS = 600_000;
 
 const USAGE = `Usage: npm run chaos -- --scenario NAME [OPTION...]
        npm run chaos -- --all | --short | --list
@@ -28,16 +19,16 @@ const USAGE = `Usage: npm run chaos -- --scenario NAME [OPTION...]
 Injects faults into a cluster on this machine and checks every request and replica. Exit code 1: a check failed, or a
 requested scenario could not run.
 
-  --scenario NAME   or its number; repeat it for several
-  --all, --short    all scenarios, or twelve of them
-  --list            names them
+  --scenario NAME   scenario name or number; may be repeated
+  --all, --short    all scenarios, or the short set that CI runs
+  --list            list the scenarios
   --api s3          s3: signed requests to a versioned bucket; v1: the native API
-  --seed 1          what chance follows from
-  --clients 4       clients that put load on the ring
-  --times 1         rounds, each with the next seed
-  --minutes 10      for the scenario "random"
-  --directory DIR   for data, logs and the report
-  --busy            the machine does much else: what is late is told and not wrong`;
+  --seed 1          seed for the random choices
+  --clients 4       number of recorded clients
+  --times 1         number of rounds, with consecutive seeds
+  --minutes 10      duration of the "random" scenario
+  --directory DIR   output directory for histories and the report
+  --busy            report timing and availability limits without enforcing them`;
 
 const { values } = toolArguments(USAGE, {
   options: {
@@ -62,23 +53,23 @@ if (values.list) {
   console.log('* in the short set\n\nOn a cluster only, with npm run chaos:cluster:');
   for (const { number, name, about } of CLUSTER_SCENARIOS)
     if (scenarioOf(name, minutes) === null) console.log(`${String(number).padStart(2)}  ${name.padEnd(20)}   ${about}`);
-  console.log('\n23, a kill at each operation of the disk, is simulated: test/integration/crash');
+  console.log('\nScenario 23, a crash at every disk operation, is simulated in test/integration/crash.');
   process.exit(0);
 }
-const chosen: Scenario[] = values.all
+const selected: Scenario[] = values.all
   ? [...SCENARIOS]
   : values.short
     ? SCENARIOS.filter(({ isShort }) => isShort)
     : (values.scenario ?? []).map((text) => {
         const scenario = scenarioOf(text, minutes);
         if (scenario === null) {
-          console.error(`there is no scenario ${text}; --list names them`);
+          console.error(`Unknown scenario "${text}"; see --list.`);
           process.exit(2);
         }
         return scenario;
       });
-if (chosen.length === 0) {
-  console.error('say --scenario NAME, --short or --all; --list names them');
+if (selected.length === 0) {
+  console.error('Specify --scenario NAME, --short or --all; see --list.');
   process.exit(2);
 }
 
@@ -88,7 +79,7 @@ const startedAt = new Date().toISOString();
 const results: ScenarioResult[] = [];
 for (let round = 0; round < Number(values.times); round++) {
   const seed = Number(values.seed) + round;
-  for (const scenario of chosen) {
+  for (const scenario of selected) {
     console.log(`\n${scenario.number} ${scenario.name}, seed ${seed}: ${scenario.about}`);
     const result = await runLocally(scenario, {
       api,
@@ -98,7 +89,7 @@ for (let round = 0; round < Number(values.times); round++) {
       print: (line) => {
         console.log(line);
       },
-      wholeMsMax: values.busy ? BUSY_WHOLE_MS_MAX : WHOLE_MS_MAX,
+      wholeMsMax: values.busy ? BUSY_HEALTHY_TIMEOUT_MS : HEALTHY_TIMEOUT_MS,
       areSpeedsChecked: !values.busy,
     });
     results.push(result);
@@ -107,8 +98,8 @@ for (let round = 0; round < Number(values.times); round++) {
       for (const line of result.verdict.summary) console.log(`  ${line}`);
       console.log(
         result.verdict.wrong.length === 0
-          ? '  as promised'
-          : `  ${result.verdict.wrong.length} wrong; data and logs are in ${result.keptAt ?? ''}`,
+          ? '  passed'
+          : `  ${result.verdict.wrong.length} violations; data and logs are in ${result.keptAt ?? ''}`,
       );
     }
   }
@@ -125,7 +116,7 @@ await writeFile(
     results,
   ),
 );
-console.log(`\nthe report is ${file}`);
+console.log(`\nReport: ${file}`);
 const { text, exitCode } = conclude(results);
 console.log(text);
 process.exit(exitCode);

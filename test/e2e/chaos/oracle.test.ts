@@ -8,17 +8,17 @@ import { runScenario, type Verdict } from './oracle.ts';
 import { report } from './report.ts';
 import { PROMISED, type Scenario } from './scenario.ts';
 
-const QUIET: Scenario = {
+const NO_FAULTS: Scenario = {
   number: 0,
   name: 'quiet',
-  about: 'nothing happens',
+  about: 'no faults',
   replicas: 3,
   needs: [],
   steps: async (_ring, stage) => {
     await stage.observe('nothing', () => stage.pause(100), PROMISED);
   },
 };
-const TEST_MS_MAX = 60_000;
+const TEST_TIMEOUT_MS = 60_000;
 
 let directory = '';
 beforeEach(() => {
@@ -28,10 +28,10 @@ afterEach(() => {
   rmSync(directory, { recursive: true });
 });
 
-async function judge(api: Api, lie: Lie | null): Promise<Verdict> {
-  const ring = await LyingRing.start(lie);
+async function runOracle(api: Api, bug: Lie | null): Promise<Verdict> {
+  const ring = await LyingRing.start(bug);
   try {
-    return await runScenario(ring, QUIET, {
+    return await runScenario(ring, NO_FAULTS, {
       api,
       token: ring.token,
       seed: 3,
@@ -47,17 +47,17 @@ async function judge(api: Api, lie: Lie | null): Promise<Verdict> {
 }
 
 test.each(APIS)(
-  'a correct ring passes over %s, and the report lists the actions',
+  'a correct cluster passes over %s, and the report lists the actions',
   async (api) => {
-    const verdict = await judge(api, null);
+    const verdict = await runOracle(api, null);
     expect(verdict.wrong).toEqual([]);
     const text = report({ startedAt: 'now', command: 'chaos', driver: 'memory' }, [
       { kind: 'ran', verdict, keptAt: null },
     ]);
     expect(text).toContain('| quiet | 3 |');
-    expect(text).toContain('every fault is over');
+    expect(text).toContain('all faults cleared');
   },
-  TEST_MS_MAX,
+  TEST_TIMEOUT_MS,
 );
 
 test.each<[Api, Lie, RegExp]>([
@@ -65,22 +65,22 @@ test.each<[Api, Lie, RegExp]>([
   ['s3', 'lost-noncurrent-version', /listing omits version/],
   ['s3', 'stale-read', /is not linearizable/],
   ['s3', 'resurrected-delete', /listing includes deleted version/],
-  ['s3', 'corrupt-byte', /that nobody wrote/],
-  ['s3', 'two-rings', /two rings/],
-  ['s3', 'missing-replica', /lack a copy on a replica/],
-  ['s3', 'unavailable', /requests not answered/],
-  ['s3', 'crashed-node', /ended with code 70/],
+  ['s3', 'corrupt-byte', /was never written/],
+  ['s3', 'split-brain', /split brain/],
+  ['s3', 'missing-replica', /are under-replicated/],
+  ['s3', 'unavailable', /requests failed, more than/],
+  ['s3', 'crashed-node', /exited with code 70/],
   ['s3', 'unhandled-rejection', /unhandledRejection/],
-  ['s3', 'hoarded-files', /open files/],
+  ['s3', 'leaked-files', /open files/],
   ['v1', 'lost-write', /is not linearizable|does not list/],
   ['v1', 'stale-read', /is not linearizable/],
-  ['v1', 'resurrected-delete', /is not linearizable|is read at rest/],
-  ['v1', 'corrupt-byte', /that nobody wrote/],
+  ['v1', 'resurrected-delete', /is not linearizable|in the final audit/],
+  ['v1', 'corrupt-byte', /was never written/],
 ])(
-  'over %s the oracle reports the planted bug %s',
-  async (api, lie, what) => {
-    const { wrong } = await judge(api, lie);
-    expect(wrong.join('\n')).toMatch(what);
+  'over %s the oracle detects the injected bug %s',
+  async (api, bug, pattern) => {
+    const { wrong } = await runOracle(api, bug);
+    expect(wrong.join('\n')).toMatch(pattern);
   },
-  TEST_MS_MAX,
+  TEST_TIMEOUT_MS,
 );

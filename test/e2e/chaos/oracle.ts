@@ -1,23 +1,20 @@
 /**
- * One scenario under the oracle. Clients whose history is recorded put, overwrite, delete and read while it plays; then
- * every fault is ended, the ring has to be whole in time, every key is read through every node, every replica of every
- * key is asked what it holds, and the history is checked. A call without an answer may or may not have happened: it is
- * never counted as lost.
+ * Runs a scenario under a recorded workload and checks the outcome. After the scenario, it clears all faults, waits for
+ * the cluster to become healthy, reads every key through every node, inspects every replica, and checks the history for
+ * linearizability. A request without a response may or may not have been applied, so it never counts as a lost write.
  *
- * Criteria of every run: (1) linearizable, no acknowledged write lost, none corrupt, none back from the dead; (2) one
- * ring at all times, one epoch soon after the last fault; (3) no object below its copies a minute after that; (4)
- * processes end only as they were made to, log nothing that only a bug writes, and don't hoard files; (5) the client
- * without patience is answered as the scenario says.
+ * README.md lists the pass criteria.
  */
 import { mkdir } from 'node:fs/promises';
 import path from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { SimRandom } from '../../simulation/harness/sim-random.ts';
 import { auditListings, auditReads, auditReplicas } from '../histories/audit.ts';
 import { checkHistory } from '../histories/history-check.ts';
 import { describeOperations, HistoryRecorder } from '../histories/history-file.ts';
 import type { ClientDeps } from '../histories/register-client.ts';
 import { prepareTarget, type Api, type Target } from '../histories/target.ts';
-import { Availability as AnsweredKeys, workload } from '../histories/workload.ts';
+import { Availability as OutcomeStats, workload } from '../histories/workload.ts';
 import type { ChaosRing } from './chaos-ring.ts';
 import { Probe, type Availability } from './probe.ts';
 import { RingMonitor } from './ring-monitor.ts';
@@ -26,20 +23,20 @@ import { LOOSE, type AvailabilityLimits, type Scenario, type Stage } from './sce
 export interface OracleOptions {
   /** The API of the recorded clients and of the probe. Defaults to s3; a scenario's own `api` takes precedence. */
   readonly api?: Api;
-  /** NAME:TOKEN or KEY:SECRET, if the ring has authentication enabled. */
+  /** NAME:TOKEN or KEY:SECRET, if authentication is enabled. */
   readonly token?: string;
   readonly seed: number;
   readonly clients: number;
-  /** Where the history goes. */
+  /** Output directory for the history. */
   readonly directory: string;
   readonly print: (line: string) => void;
-  /** Milliseconds until the ring has to be whole after the last fault. */
+  /** Time allowed for the cluster to become healthy after the last fault. */
   readonly wholeMsMax: number;
-  /** Milliseconds until every replica has to hold what is chosen; a minute without it. */
+  /** Time allowed for every replica to store the committed value. Defaults to one minute. */
   readonly auditMsMax?: number;
-  /** False: what is slow or refused too often is told and not wrong, because the machine does much else. */
+  /** If false, timing and availability limits are reported but not enforced. For loaded machines. */
   readonly areSpeedsChecked?: boolean;
-  /** Before every key: a ring that outlives the run must not have had any of them. */
+  /** Prefix for all keys. Must be unused if the cluster is shared between runs. */
   readonly keyPrefix?: string;
   /** Defaults to a file in `directory` named after the scenario and seed. */
   readonly historyFile?: string;
@@ -51,7 +48,7 @@ export interface OracleOptions {
 
 export interface TimelineEntry {
   readonly seconds: number;
-  readonly kind: 'action' | 'figure' | 'wrong';
+  readonly kind: 'action' | 'measurement' | 'violation';
   readonly text: string;
 }
 
@@ -60,7 +57,7 @@ export interface Verdict {
   readonly about: string;
   readonly seed: number;
   readonly seconds: number;
-  /** Empty: all as promised. */
+  /** Empty if the run passed. */
   readonly wrong: readonly string[];
   readonly timeline: readonly TimelineEntry[];
   readonly summary: readonly string[];
@@ -71,14 +68,14 @@ export interface Verdict {
 
 const PROGRESS_MS = 10_000;
 const PROBES_PER_SECOND = 20;
-const THINK_MS_MAX = 120;
-const SET_PAUSE_MS = 400;
+const MAX_THINK_TIME_MS = 120;
+const SET_WRITE_INTERVAL_MS = 400;
 const WARM_UP_OPERATIONS_PER_CLIENT = 20;
-/** Longer than a node's own deadline for a small operation. */
-const SILENCE_MS = 12_000;
-/** Milliseconds that the client without patience asks before and after. */
-const AROUND_MS = 500;
-/** Open files that come and go: connections, segments of the log. */
+/** Longer than the server's deadline for a small operation. */
+const IDLE_TIMEOUT_MS = 12_000;
+/** How long the probe runs before and after the observed action. */
+const PROBE_MARGIN_MS = 500;
+/** Allows for normal variation in connections and log segments. */
 const OPEN_FILES_SLACK = 64;
 
 export async function runScenario(ring: ChaosRing, scenario: Scenario, options: OracleOptions): Promise<Verdict> {
@@ -87,133 +84,139 @@ export async function runScenario(ring: ChaosRing, scenario: Scenario, options: 
   const random = new SimRandom(`chaos ${scenario.name} ${options.seed}`);
   const target = await prepareTarget(scenario.api ?? options.api ?? 's3', ring.serviceUrl, options.token);
   const history = new HistoryRecorder(historyFile, options.seed, target.api);
-  const wrong: string[] = [];
+  const violations: string[] = [];
   const summary: string[] = [];
   const timeline: TimelineEntry[] = [];
-  const answered = new AnsweredKeys();
+  const outcomes = new OutcomeStats();
   const keys = new Set<string>();
-  const beganAt = performance.now();
-  const seconds = (): number => (performance.now() - beganAt) / 1000;
-  const tell = (kind: TimelineEntry['kind'], text: string): void => {
+  const startedAt = performance.now();
+  const seconds = (): number => (performance.now() - startedAt) / 1000;
+  const logEvent = (kind: TimelineEntry['kind'], text: string): void => {
     timeline.push({ seconds: seconds(), kind, text });
-    options.print(`  ${seconds().toFixed(1).padStart(6)} s  ${kind === 'wrong' ? 'WRONG: ' : ''}${text}`);
+    options.print(`  ${seconds().toFixed(1).padStart(6)} s  ${kind === 'violation' ? 'VIOLATION: ' : ''}${text}`);
   };
   const fail = (text: string): void => {
-    wrong.push(text);
-    tell('wrong', text);
+    violations.push(text);
+    logEvent('violation', text);
   };
-  let entries = ring.nodes;
-  // A ring that sleeps has no nodes; clients go on asking where they were.
-  const entriesNow = (): ChaosRing['nodes'] => (entries = ring.nodes.length > 0 ? ring.nodes : entries);
+  let endpoints = ring.nodes;
+  // After scaling to zero, clients keep using the last known endpoints.
+  const getEndpoints = (): ChaosRing['nodes'] => (endpoints = ring.nodes.length > 0 ? ring.nodes : endpoints);
   const deps: ClientDeps = {
     target,
     history,
-    entries: entriesNow,
+    entries: getEndpoints,
     corrupt: fail,
-    answered: (what, key) => {
-      answered.answered(what, key);
+    answered: (text, key) => {
+      outcomes.answered(text, key);
     },
-    silenceMs: options.idleTimeoutMs ?? SILENCE_MS,
+    silenceMs: options.idleTimeoutMs ?? IDLE_TIMEOUT_MS,
   };
-  const stage = stageOf(
+  const context = createContext(
     ring,
     target,
     random.fork('scenario'),
-    (what) => {
-      history.fault(what);
-      tell('action', what);
+    (text) => {
+      history.fault(text);
+      logEvent('action', text);
     },
-    (what) => {
-      summary.push(what);
-      tell('figure', what);
+    (text) => {
+      summary.push(text);
+      logEvent('measurement', text);
     },
     fail,
     options.areSpeedsChecked ?? true,
   );
   const monitor = new RingMonitor(ring);
   const filesBefore = await ring.openFiles();
-  let isOver = false;
+  let isStopped = false;
   let operationCount: number;
   const progress = setInterval(() => {
-    const { ok, fail: refused, unknown } = answered.counts;
+    const { ok, fail: failed, unknown } = outcomes.counts;
     options.print(
-      `  ${seconds().toFixed(1).padStart(6)} s  ${ok} answered, ${refused} refused, ${unknown} unknown; ` +
+      `  ${seconds().toFixed(1).padStart(6)} s  ${ok} ok, ${failed} failed, ${unknown} unknown; ` +
         `${ring.nodes.filter(({ isReady }) => isReady).length} of ${ring.replicas} ready`,
     );
   }, PROGRESS_MS);
   try {
-    const worked = workload(
+    const workloadDone = workload(
       options.clients,
       deps,
       random,
       keys,
-      () => isOver,
-      options.isUnthrottled === true ? undefined : THINK_MS_MAX,
-      options.isUnthrottled === true ? undefined : SET_PAUSE_MS,
+      () => isStopped,
+      options.isUnthrottled === true ? undefined : MAX_THINK_TIME_MS,
+      options.isUnthrottled === true ? undefined : SET_WRITE_INTERVAL_MS,
       options.keyPrefix,
     ).then(() => null, textOf);
-    await answered.waitForSuccesses(options.clients * WARM_UP_OPERATIONS_PER_CLIENT);
-    const acted = scenario.steps(ring, stage).then(() => null, textOf);
-    // Told at once: a long scenario plays on to its end.
-    void worked.then((error) => {
-      if (error !== null) fail(`the clients ended: ${error}`);
+    await outcomes.waitForSuccesses(options.clients * WARM_UP_OPERATIONS_PER_CLIENT);
+    const scenarioDone = scenario.steps(ring, context).then(() => null, textOf);
+    // Report a workload failure immediately, because the scenario may run much longer.
+    void workloadDone.then((error) => {
+      if (error !== null) fail(`the workload failed: ${error}`);
     });
-    const actError = await acted;
-    isOver = true;
-    await worked;
-    if (actError !== null) fail(actError);
+    const scenarioError = await scenarioDone;
+    isStopped = true;
+    await workloadDone;
+    if (scenarioError !== null) fail(scenarioError);
     await ring.heal();
-    tell('action', 'every fault is over');
-    const { ok, fail: refused, unknown } = answered.counts;
-    operationCount = ok + refused + unknown;
+    logEvent('action', 'all faults cleared');
+    const { ok, fail: failed, unknown } = outcomes.counts;
+    operationCount = ok + failed + unknown;
     summary.push(
-      `${operationCount} recorded operations: ${ok} answered, ${refused} refused, ${unknown} unknown; ` +
-        `longest time without an answer for a key ${(answered.longestMs / 1000).toFixed(1)} s`,
+      `${operationCount} recorded operations: ${ok} ok, ${failed} failed, ${unknown} unknown; longest ` +
+        `unavailability of a key ${(outcomes.longestMs / 1000).toFixed(1)} s`,
       `API ${target.api}, ${describeOperations(history.lines)}`,
     );
     try {
-      const wholeMs = await ring.untilWhole(options.wholeMsMax);
-      tell('figure', `whole ${(wholeMs / 1000).toFixed(1)} s after the last fault`);
+      const recoveryMs = await ring.untilWhole(options.wholeMsMax);
+      logEvent('measurement', `healthy ${(recoveryMs / 1000).toFixed(1)} s after the last fault`);
       const { nodes } = ring;
       await auditReads(nodes, deps, [...keys], random);
       for (const text of await auditListings(nodes, deps, options.keyPrefix)) fail(text);
-      const { lacking, lost, waitedMs } = await auditReplicas(nodes, deps, [...keys], random, options.auditMsMax);
+      const { underReplicated, lost, waitedMs } = await auditReplicas(
+        nodes,
+        deps,
+        [...keys],
+        random,
+        options.auditMsMax,
+      );
       for (const text of lost) fail(text);
-      if (lacking > 0)
+      if (underReplicated > 0)
         fail(
-          `${lacking} keys lack a copy on a replica ${(waitedMs / 1000).toFixed(0)} s after the ring was whole ` +
-            '(a majority holds them)',
+          `${underReplicated} keys are under-replicated ${(waitedMs / 1000).toFixed(0)} s after the cluster became ` +
+            'healthy (a quorum stores them)',
         );
-      tell(
-        'figure',
-        `${keys.size} keys read through each of ${nodes.length} nodes; every replica of ${keys.size - lacking} ` +
-          `holds what is chosen, ${(waitedMs / 1000).toFixed(1)} s later`,
+      logEvent(
+        'measurement',
+        `${keys.size} keys read through each of ${nodes.length} nodes; ${keys.size - underReplicated} fully ` +
+          `replicated after ${(waitedMs / 1000).toFixed(1)} s`,
       );
       await checkOpenFiles(ring, filesBefore, fail);
     } catch (error) {
-      fail(`at rest: ${textOf(error)}`);
+      fail(`final audit: ${textOf(error)}`);
     }
     const verdict = checkHistory(history.lines);
     for (const text of verdict.wrong) fail(text);
     summary.push(`${verdict.operations} operations on ${verdict.keys} keys checked for linearizability`);
   } finally {
-    isOver = true;
+    isStopped = true;
     clearInterval(progress);
     await monitor.end();
     await history.close();
   }
   for (const text of [...monitor.wrong, ...ring.unexpectedEnds, ...(await ring.neverLogged())]) fail(text);
   summary.push(
-    `seen each second: ${monitor.clusterIds.size} ring, at least ${monitor.readyMin} ready, an arc without ` +
-      `majority at ${monitor.unavailableLooks} of ${monitor.looks} looks, at most ${monitor.underReplicatedMax} ` +
-      'objects that lack a copy',
+    `monitor: ${monitor.clusterIds.size} cluster ID, at least ${monitor.readyMin} nodes ready, a token range ` +
+      `without quorum in ${monitor.unavailableLooks} of ${monitor.looks} samples, at most ` +
+      `${monitor.underReplicatedMax} under-replicated objects`,
   );
   return {
     scenario: scenario.name,
     about: scenario.about,
     seed: options.seed,
     seconds: seconds(),
-    wrong,
+    wrong: violations,
     timeline,
     summary,
     historyFile,
@@ -221,82 +224,78 @@ export async function runScenario(ring: ChaosRing, scenario: Scenario, options: 
   };
 }
 
-function stageOf(
+function createContext(
   ring: ChaosRing,
   target: Target,
   random: SimRandom,
-  note: (what: string) => void,
-  say: (what: string) => void,
-  fail: (what: string) => void,
-  areSpeedsChecked: boolean,
+  note: (text: string) => void,
+  report: (text: string) => void,
+  fail: (text: string) => void,
+  enforcesTiming: boolean,
 ): Stage {
-  const late = areSpeedsChecked
+  const reportLimitExceeded = enforcesTiming
     ? fail
-    : (what: string): void => {
-        say(`late, on a busy machine: ${what}`);
+    : (text: string): void => {
+        report(`limit exceeded (not enforced): ${text}`);
       };
   return {
     target,
     random,
     note,
-    say,
+    say: report,
     fail,
-    late,
-    areSpeedsChecked,
-    pause,
-    observe: async (what, act, limits = LOOSE) => {
+    late: reportLimitExceeded,
+    areSpeedsChecked: enforcesTiming,
+    pause: sleep,
+    observe: async (text, action, limits = LOOSE) => {
       const probe = await Probe.begin(ring.serviceUrl, target, PROBES_PER_SECOND);
-      await pause(AROUND_MS);
-      let figures: Availability;
+      await sleep(PROBE_MARGIN_MS);
+      let stats: Availability;
       try {
-        await act();
-        await pause(AROUND_MS);
+        await action();
+        await sleep(PROBE_MARGIN_MS);
       } finally {
-        figures = await probe.end();
+        stats = await probe.end();
       }
-      say(`${what}: ${availabilityText(figures)}`);
-      checkAvailability(what, figures, limits, late);
-      return figures;
+      report(`${text}: ${availabilityText(stats)}`);
+      checkAvailability(text, stats, limits, reportLimitExceeded);
+      return stats;
     },
   };
 }
 
 function checkAvailability(
-  what: string,
+  text: string,
   { failed, requests, longestGapMs }: Availability,
   { failedShareMax, gapMsMax }: AvailabilityLimits,
-  late: (what: string) => void,
+  reportLimitExceeded: (text: string) => void,
 ): void {
   if (failedShareMax !== null && failed > failedShareMax * requests)
-    late(`${what}: ${failed} of ${requests} requests not answered, more than ${100 * failedShareMax} %`);
-  if (gapMsMax !== null && longestGapMs > gapMsMax) late(`${what}: no answer for ${longestGapMs.toFixed(0)} ms`);
+    reportLimitExceeded(`${text}: ${failed} of ${requests} requests failed, more than ${100 * failedShareMax} %`);
+  if (gapMsMax !== null && longestGapMs > gapMsMax)
+    reportLimitExceeded(`${text}: unavailable for ${longestGapMs.toFixed(0)} ms`);
 }
 
-/** Of processes that lived through it all. */
+/** Detects file descriptor leaks in the processes that ran throughout the scenario. */
 async function checkOpenFiles(
   ring: ChaosRing,
   before: ReadonlyMap<string, number>,
-  fail: (what: string) => void,
+  fail: (text: string) => void,
 ): Promise<void> {
   for (const [id, count] of await ring.openFiles()) {
     const earlier = before.get(id);
     if (earlier !== undefined && count > 1.1 * earlier + OPEN_FILES_SLACK)
-      fail(`${id} has ${count} open files, it had ${earlier} before`);
+      fail(`${id} has ${count} open files, up from ${earlier}`);
   }
 }
 
-/** In words, with what was answered instead. */
 export function availabilityText({ requests, failed, longestGapMs, median, p99, reasons }: Availability): string {
   const causes = [...reasons].map(([reason, count]) => `${reason} ${count}`).join(', ');
   return (
-    `${failed} of ${requests} requests not answered (${((100 * failed) / Math.max(1, requests)).toFixed(2)} ` +
-    `%${causes === '' ? '' : `: ${causes}`}), longest gap ${(longestGapMs / 1000).toFixed(2)} s, median ` +
+    `${failed} of ${requests} requests failed (${((100 * failed) / Math.max(1, requests)).toFixed(2)} ` +
+    `%${causes === '' ? '' : `: ${causes}`}), longest outage ${(longestGapMs / 1000).toFixed(2)} s, median ` +
     `${median.toFixed(0)} ms, p99 ${p99.toFixed(0)} ms`
   );
 }
 
 export const textOf = (error: unknown): string => (error instanceof Error ? error.message : String(error));
-const pause = (ms: number): Promise<void> =>
-  new Promise((resolve) => {
-    setTimeout(resolve, ms);
-  });

@@ -5,18 +5,18 @@ import { PeerLinks } from './peer-links.ts';
 
 const FROM = 0;
 const TO = 1;
-let ended: (() => void)[] = [];
+let cleanups: (() => void)[] = [];
 
 afterEach(() => {
-  for (const end of ended) end();
-  ended = [];
+  for (const cleanup of cleanups) cleanup();
+  cleanups = [];
 });
 
-/** An echo behind a proxy, dialed by this process, which counts as node 0. */
+/** Starts an echo server behind a proxy. All connections count as coming from node 0. */
 async function open(): Promise<{ links: PeerLinks; dial: () => Socket; served: Socket[] }> {
-  const served: Socket[] = [];
+  const serverSockets: Socket[] = [];
   const server = createServer({ allowHalfOpen: true }, (socket) => {
-    served.push(socket);
+    serverSockets.push(socket);
     socket.on('error', () => undefined);
     socket.pipe(socket);
   });
@@ -28,35 +28,34 @@ async function open(): Promise<{ links: PeerLinks; dial: () => Socket; served: S
   const dial = (): Socket => {
     const socket = connect({ port, host: '127.0.0.1', allowHalfOpen: true });
     socket.on('error', () => undefined);
-    ended.push(() => socket.destroy());
+    cleanups.push(() => socket.destroy());
     return socket;
   };
-  ended.push(() => {
-    for (const socket of served) socket.destroy();
+  cleanups.push(() => {
+    for (const socket of serverSockets) socket.destroy();
     server.close();
     void links.close();
   });
-  return { links, dial, served };
+  return { links, dial, served: serverSockets };
 }
 
-async function answerOf(socket: Socket): Promise<string> {
+async function readReply(socket: Socket): Promise<string> {
   const [bytes] = (await once(socket, 'data')) as [Buffer];
   return bytes.toString();
 }
 
-test('a link carries bytes both ways and knows who dialed', async () => {
+test('a link forwards bytes in both directions', async () => {
   const { links, dial } = await open();
   const socket = dial();
   socket.write('hello');
-  expect(await answerOf(socket)).toBe('hello');
+  expect(await readReply(socket)).toBe('hello');
   expect(links.connections).toBe(1);
   socket.end('bye');
-  expect(await answerOf(socket)).toBe('bye');
+  expect(await readReply(socket)).toBe('bye');
   await once(socket, 'end');
 });
 
-/** Ended in whichever way. */
-const closeOf = (socket: Socket): Promise<void> =>
+const waitForClose = (socket: Socket): Promise<void> =>
   new Promise((resolve) => {
     socket.once('close', () => resolve());
   });
@@ -64,57 +63,54 @@ const closeOf = (socket: Socket): Promise<void> =>
 test.each([
   ['towards', FROM, TO],
   ['from', TO, FROM],
-])(
-  'a link that is held %s the server lets nothing through until it opens, and then all in order',
-  async (_, from, to) => {
-    const { links, dial } = await open();
-    const socket = dial();
-    socket.write('1');
-    expect(await answerOf(socket)).toBe('1');
-    links.set(from, to, { kind: 'held' });
-    expect(links.isIntact).toBe(false);
-    let isThrough = false;
-    const answer = answerOf(socket).then((text) => {
-      isThrough = true;
-      return text;
-    });
-    socket.write('2');
-    // The proxy has had turns enough to be wrong once it has counted three more connections.
-    for (let i = 2; i <= 4; i++) {
-      dial().write('x');
-      while (links.connections < i)
-        await new Promise((resolve) => {
-          setImmediate(resolve);
-        });
-    }
-    expect(isThrough).toBe(false);
-    links.openAll();
-    expect(await answer).toBe('2');
-    expect(links.isIntact).toBe(true);
-  },
-);
-
-test('a link that is reset ends its connections and takes no new ones', async () => {
+])('a link held %s the server buffers data and delivers it in order when reopened', async (_, from, to) => {
   const { links, dial } = await open();
   const socket = dial();
   socket.write('1');
-  expect(await answerOf(socket)).toBe('1');
-  const closed = closeOf(socket);
-  links.set(FROM, TO, { kind: 'reset' });
-  await closed;
-  await closeOf(dial());
+  expect(await readReply(socket)).toBe('1');
+  links.set(from, to, { kind: 'held' });
+  expect(links.isIntact).toBe(false);
+  let isDelivered = false;
+  const reply = readReply(socket).then((text) => {
+    isDelivered = true;
+    return text;
+  });
+  socket.write('2');
+  // After three more connections, the proxy has had enough event-loop ticks to forward the byte.
+  for (let i = 2; i <= 4; i++) {
+    dial().write('x');
+    while (links.connections < i)
+      await new Promise((resolve) => {
+        setImmediate(resolve);
+      });
+  }
+  expect(isDelivered).toBe(false);
   links.openAll();
-  const again = dial();
-  again.write('2');
-  expect(await answerOf(again)).toBe('2');
+  expect(await reply).toBe('2');
+  expect(links.isIntact).toBe(true);
 });
 
-test('a server that ends is seen by who dialed', async () => {
-  const { dial, served } = await open();
+test('a reset link closes its connections and rejects new ones', async () => {
+  const { links, dial } = await open();
   const socket = dial();
   socket.write('1');
-  await answerOf(socket);
-  const closed = closeOf(socket);
-  served[0]?.resetAndDestroy();
+  expect(await readReply(socket)).toBe('1');
+  const closed = waitForClose(socket);
+  links.set(FROM, TO, { kind: 'reset' });
+  await closed;
+  await waitForClose(dial());
+  links.openAll();
+  const newSocket = dial();
+  newSocket.write('2');
+  expect(await readReply(newSocket)).toBe('2');
+});
+
+test('a reset by the server propagates to the client', async () => {
+  const { dial, served: serverSockets } = await open();
+  const socket = dial();
+  socket.write('1');
+  await readReply(socket);
+  const closed = waitForClose(socket);
+  serverSockets[0]?.resetAndDestroy();
   await closed;
 });

@@ -1,30 +1,29 @@
 /**
- * The wires between the nodes of a real ring: a TCP proxy before each node's ring port, which the node advertises, so
- * that every connection between two nodes goes through this process and can be held, delayed or reset, each direction
- * by itself.
+ * Network fault injection between local nodes. Each node advertises a TCP proxy in front of its peer port, so every
+ * peer connection can be held, delayed or reset per direction.
  *
- * Held bytes aren't lost but late, as TCP has it: who sends them sees a socket that takes no more, and after the hold
- * all arrives in order, also the end of a connection. Throwing bytes away in the middle of a stream is nothing that a
- * network can do to TCP.
+ * Held data is delayed, never dropped, as with TCP during a partition: the sender sees backpressure, and afterwards the
+ * data and any FIN arrive in order.
  */
 import { once } from 'node:events';
 import { connect, createServer, type Server, type Socket } from 'node:net';
+import { setTimeout as sleep } from 'node:timers/promises';
 
 export type LinkState =
   | { readonly kind: 'open' }
-  /** Nothing passes in this direction, until it opens again. */
+  /** Blocks this direction until it is reopened. */
   | { readonly kind: 'held' }
-  /** Each piece waits for so many milliseconds. */
+  /** Delays each chunk. */
   | { readonly kind: 'slow'; readonly delayMs: number }
-  /** Connections between the two end at once. */
+  /** Resets all connections between the two nodes. */
   | { readonly kind: 'reset' };
 
 const OPEN: LinkState = { kind: 'open' };
-/** Stands for a dialer that isn't known. */
+/** Node index of an unidentified client. */
 const UNKNOWN = -1;
 const POLL_MS = 10;
 
-interface Wire {
+interface Connection {
   readonly from: number;
   readonly to: number;
   readonly dialer: Socket;
@@ -33,121 +32,117 @@ interface Wire {
 
 export class PeerLinks {
   readonly #states = new Map<string, LinkState>();
-  readonly #wires = new Set<Wire>();
+  readonly #activeConnections = new Set<Connection>();
   readonly #servers: Server[] = [];
-  /** By node: the port that its proxy leads to. */
+  /** The destination port of each node's proxy. */
   readonly #targets: number[] = [];
-  readonly #dialerAt: (address: string) => number | null;
+  readonly #identifyDialer: (address: string) => number | null;
   connections = 0;
 
   /** @param dialerAt - Maps a source address to its node, or to null if unknown. */
   constructor(dialerAt: (address: string) => number | null) {
-    this.#dialerAt = dialerAt;
+    this.#identifyDialer = dialerAt;
   }
 
-  /** Opens the proxy of a node; resolves with its port. `port`: 0 is any. */
-  async listen(node: number, ringPort: number, port: number): Promise<number> {
+  /** Starts a node's proxy and returns its port. Pass 0 for an ephemeral port. */
+  async listen(node: number, peerPort: number, port: number): Promise<number> {
     const server = createServer({ allowHalfOpen: true, noDelay: true }, (socket) => {
       this.#accept(socket, node);
     });
     server.listen(port, '127.0.0.1');
     await once(server, 'listening');
     this.#servers[node] = server;
-    this.#targets[node] = ringPort;
-    return portOf(server);
+    this.#targets[node] = peerPort;
+    return getPort(server);
   }
 
-  /** From now on somebody else answers at the node's address; connections to it end. */
-  retarget(node: number, ringPort: number): void {
-    this.#targets[node] = ringPort;
-    for (const wire of this.#wires) if (wire.to === node) cut(wire);
+  /** Points the node's address at another port and resets existing connections to it. */
+  retarget(node: number, peerPort: number): void {
+    this.#targets[node] = peerPort;
+    for (const connection of this.#activeConnections) if (connection.to === node) resetConnection(connection);
   }
 
-  /** The state of what `from` sends to `to`, on connections that either dialed. */
+  /** Sets the state of the traffic from `from` to `to`, whichever node opened the connection. */
   set(from: number, to: number, state: LinkState): void {
     this.#states.set(`${from}>${to}`, state);
     if (state.kind !== 'reset') return;
-    for (const wire of this.#wires)
-      if ((wire.from === from && wire.to === to) || (wire.from === to && wire.to === from)) cut(wire);
+    for (const connection of this.#activeConnections)
+      if ((connection.from === from && connection.to === to) || (connection.from === to && connection.to === from))
+        resetConnection(connection);
   }
 
   openAll(): void {
     this.#states.clear();
   }
 
-  /** Whether all is open. */
+  /** Whether no fault is active. */
   get isIntact(): boolean {
     return [...this.#states.values()].every(({ kind }) => kind === 'open');
   }
 
   async close(): Promise<void> {
-    for (const wire of this.#wires) cut(wire);
+    for (const connection of this.#activeConnections) resetConnection(connection);
     await Promise.all(this.#servers.map((server) => new Promise((resolve) => server.close(resolve))));
   }
 
-  #state(from: number, to: number): LinkState {
+  #getState(from: number, to: number): LinkState {
     return this.#states.get(`${from}>${to}`) ?? OPEN;
   }
 
   #accept(dialer: Socket, to: number): void {
-    const from = this.#dialerAt(dialer.remoteAddress ?? '') ?? UNKNOWN;
+    const from = this.#identifyDialer(dialer.remoteAddress ?? '') ?? UNKNOWN;
     this.connections += 1;
-    if (this.#state(from, to).kind === 'reset' || this.#state(to, from).kind === 'reset') {
+    if (this.#getState(from, to).kind === 'reset' || this.#getState(to, from).kind === 'reset') {
       dialer.resetAndDestroy();
       return;
     }
     const target = connect({ port: this.#targets[to] ?? 0, host: '127.0.0.1', allowHalfOpen: true, noDelay: true });
-    const wire: Wire = { from, to, dialer, target };
-    this.#wires.add(wire);
+    const connection: Connection = { from, to, dialer, target };
+    this.#activeConnections.add(connection);
     for (const socket of [dialer, target]) {
       socket.on('error', () => undefined);
       socket.once('close', () => {
-        if (dialer.destroyed && target.destroyed) this.#wires.delete(wire);
+        if (dialer.destroyed && target.destroyed) this.#activeConnections.delete(connection);
       });
     }
     void this.#pump(dialer, target, from, to);
     void this.#pump(target, dialer, to, from);
   }
 
-  /** Carries one direction, piece by piece, to its end; a broken side breaks the other as soon as the news may pass. */
+  /** Forwards one direction until EOF. An error on the source resets the sink once the link is open. */
   async #pump(source: Socket, sink: Socket, from: number, to: number): Promise<void> {
     try {
-      for await (const piece of source.iterator({ destroyOnReturn: false })) {
-        if (!(await this.#passage(sink, from, to))) throw new Error('the other side is gone');
-        if (!sink.write(piece as Buffer)) await Promise.race([once(sink, 'drain'), once(sink, 'close')]);
+      for await (const chunk of source.iterator({ destroyOnReturn: false })) {
+        if (!(await this.#waitForLink(sink, from, to))) throw new Error('The destination is closed.');
+        if (!sink.write(chunk as Buffer)) await Promise.race([once(sink, 'drain'), once(sink, 'close')]);
       }
-      await this.#passage(sink, from, to);
+      await this.#waitForLink(sink, from, to);
       sink.end();
     } catch {
       source.destroy();
-      await this.#passage(sink, from, to);
+      await this.#waitForLink(sink, from, to);
       sink.resetAndDestroy();
     }
   }
 
-  /** Waits until the link lets something through; false: there is nobody any more to take it. */
-  async #passage(sink: Socket, from: number, to: number): Promise<boolean> {
+  /** Waits until the link can deliver data. Returns false if the sink is closed or the link is reset. */
+  async #waitForLink(sink: Socket, from: number, to: number): Promise<boolean> {
     for (;;) {
-      const state = this.#state(from, to);
+      const state = this.#getState(from, to);
       if (sink.destroyed || state.kind === 'reset') return false;
       if (state.kind === 'open') return true;
-      await pause(state.kind === 'slow' ? state.delayMs : POLL_MS);
+      await sleep(state.kind === 'slow' ? state.delayMs : POLL_MS);
       if (state.kind === 'slow') return !sink.destroyed;
     }
   }
 }
 
-function cut({ dialer, target }: Wire): void {
+function resetConnection({ dialer, target }: Connection): void {
   dialer.resetAndDestroy();
   target.resetAndDestroy();
 }
 
-function portOf(server: Server): number {
+function getPort(server: Server): number {
   const address = server.address();
   return address !== null && typeof address === 'object' ? address.port : 0;
 }
-
-const pause = (ms: number): Promise<void> =>
-  new Promise((resolve) => {
-    setTimeout(resolve, ms);
-  });

@@ -1,6 +1,6 @@
 /**
- * The pods of a release while they are shaken: every log is kept, as a pod's log goes with it, and every container that
- * ended by itself is told.
+ * Watches the pods of a release during a scenario. Saves their logs, which would be deleted with the pod, and records
+ * unexpected container exits.
  */
 import { createWriteStream } from 'node:fs';
 import { mkdir } from 'node:fs/promises';
@@ -10,27 +10,27 @@ import { PassThrough, type Readable } from 'node:stream';
 import { KubeConfig, Log, type V1Pod } from '@kubernetes/client-node';
 import type { KubeClient } from '../../deploy/kube/kube-client.ts';
 
-const LOOK_MS = 1_000;
-/** Killed by a signal from outside, or ended as asked. */
+const POLL_INTERVAL_MS = 1_000;
+/** A clean exit, SIGKILL and SIGTERM. */
 const EXPECTED_CODES: readonly number[] = [0, 137, 143];
-/** What a node must never log. */
-const NEVER_LOGGED = /unhandled|uncaughtException|assertion|met an error of its own/i;
-const EARLY = 'DHT_ERR_DATA_DIR_IN_USE';
+/** Log lines that indicate a bug. */
+const FATAL_LOG_PATTERN = /unhandled|uncaughtException|assertion|internal error/i;
+const DIRECTORY_IN_USE_CODE = 'DHT_ERR_DATA_DIR_IN_USE';
 
 export class PodWatch {
-  readonly #neverLogged = new Set<string>();
-  /** Containers that ended, by exit code. */
+  readonly #fatalLogLines = new Set<string>();
+  /** Number of container exits, by exit code. */
   readonly ends = new Map<number, number>();
   readonly #client: KubeClient;
   readonly #release: string;
   readonly #directory: string;
   readonly #config = new KubeConfig();
-  readonly #unexpected: { readonly uid: string; readonly code: number; readonly text: string }[] = [];
+  readonly #unexpectedExits: { readonly uid: string; readonly code: number; readonly text: string }[] = [];
   /**
-   * Pods that met the process of the one before: it may outlive a deletion by force, and the new one gives up until the
-   * next start.
+   * Pods that found their data directory locked. After a forced deletion the old process may still be running, so the
+   * new one is expected to exit with code 1 and restart.
    */
-  readonly #early = new Set<string>();
+  readonly #lockedOutPods = new Set<string>();
   readonly #followed = new Set<string>();
   readonly #seen = new Set<string>();
   #isRunning = true;
@@ -44,18 +44,20 @@ export class PodWatch {
     this.#loop = this.#run();
   }
 
-  /** Logs go to the directory. */
+  /** @param directory - Where the logs are saved. */
   static async begin(client: KubeClient, release: string, directory: string): Promise<PodWatch> {
     await mkdir(directory, { recursive: true });
     return new PodWatch(client, release, directory);
   }
 
   get neverLogged(): readonly string[] {
-    return [...this.#neverLogged];
+    return [...this.#fatalLogLines];
   }
 
   get unexpectedEnds(): readonly string[] {
-    return this.#unexpected.filter(({ uid, code }) => code !== 1 || !this.#early.has(uid)).map(({ text }) => text);
+    return this.#unexpectedExits
+      .filter(({ uid, code }) => code !== 1 || !this.#lockedOutPods.has(uid))
+      .map(({ text }) => text);
   }
 
   async end(): Promise<void> {
@@ -65,25 +67,25 @@ export class PodWatch {
 
   async #run(): Promise<void> {
     while (this.#isRunning) {
-      await this.#look().catch(() => undefined);
+      await this.#poll().catch(() => undefined);
       await new Promise((resolve) => {
-        setTimeout(resolve, LOOK_MS);
+        setTimeout(resolve, POLL_INTERVAL_MS);
       });
     }
   }
 
-  async #look(): Promise<void> {
+  async #poll(): Promise<void> {
     const { items } = await this.#client.core.listNamespacedPod({
       namespace: this.#client.namespace,
       labelSelector: `app.kubernetes.io/instance=${this.#release},app.kubernetes.io/component=node`,
     });
     for (const pod of items) {
-      this.#noteEnd(pod);
+      this.#recordExit(pod);
       this.#follow(pod);
     }
   }
 
-  #noteEnd(pod: V1Pod): void {
+  #recordExit(pod: V1Pod): void {
     for (const { name, state, lastState, containerID } of pod.status?.containerStatuses ?? []) {
       if (name !== 'dht') continue;
       const terminated = lastState?.terminated ?? state?.terminated;
@@ -92,18 +94,20 @@ export class PodWatch {
       this.#seen.add(id);
       this.ends.set(terminated.exitCode, (this.ends.get(terminated.exitCode) ?? 0) + 1);
       if (!EXPECTED_CODES.includes(terminated.exitCode) || terminated.reason === 'OOMKilled') {
-        this.#unexpected.push({
+        this.#unexpectedExits.push({
           uid: pod.metadata?.uid ?? '',
           code: terminated.exitCode,
-          text: `${pod.metadata?.name ?? ''} ended by itself: code ${terminated.exitCode}, ${terminated.reason ?? ''}`,
+          text:
+            `${pod.metadata?.name ?? ''} exited unexpectedly: code ${terminated.exitCode}, ` +
+            `${terminated.reason ?? ''}`,
         });
       }
     }
   }
 
   /**
-   * Follows the log of each start of each container; from its beginning again when the stream breaks, as it does when a
-   * pod has logged nothing for five minutes.
+   * Streams the log of each container instance. Starts over if the stream breaks, which happens after five idle
+   * minutes.
    */
   #follow(pod: V1Pod): void {
     const { name = '', namespace = '', uid = '' } = pod.metadata ?? {};
@@ -114,24 +118,24 @@ export class PodWatch {
     this.#followed.add(id);
     const file = createWriteStream(path.join(this.#directory, `${name}-${uid.slice(0, 8)}-${status.restartCount}.log`));
     file.on('error', () => undefined);
-    const through = new PassThrough();
-    const lines = createInterface(through);
+    const logStream = new PassThrough();
+    const lines = createInterface(logStream);
     lines.on('line', (line) => {
-      if (line.includes(EARLY)) this.#early.add(uid);
-      if (NEVER_LOGGED.test(line)) this.#neverLogged.add(`${name} logged: ${line.slice(0, 300)}`);
+      if (line.includes(DIRECTORY_IN_USE_CODE)) this.#lockedOutPods.add(uid);
+      if (FATAL_LOG_PATTERN.test(line)) this.#fatalLogLines.add(`${name} logged: ${line.slice(0, 300)}`);
       file.write(`${line}\n`);
     });
     lines.on('close', () => {
       file.end();
     });
-    // The client pipes the answer and doesn't listen for its errors, which would end this process.
-    through.once('pipe', (source: Readable) => {
+    // The Kubernetes client pipes the response without an error listener, so a stream error would crash this process.
+    logStream.once('pipe', (source: Readable) => {
       source.once('error', () => {
-        through.end();
+        logStream.end();
         this.#followed.delete(id);
       });
     });
-    new Log(this.#config).log(namespace, name, 'dht', through, { follow: true }).catch(() => {
+    new Log(this.#config).log(namespace, name, 'dht', logStream, { follow: true }).catch(() => {
       this.#followed.delete(id);
     });
   }

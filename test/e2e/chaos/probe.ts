@@ -1,34 +1,31 @@
 /**
- * What a client without patience sees: requests that come at fixed times whatever became of those before (an open
- * model: one that waits for its answers hides the time in which there are none), each on a connection of its own
- * through the Service, tried once.
+ * The availability probe. Sends requests through the Service at a fixed rate, each on a new connection and without
+ * retries. The load is open-loop, because a closed loop would under-sample outages (coordinated omission).
  */
 import { signRequest, type S3Request } from '../../../src/cli/canary/s3-client.ts';
 import type { Target } from '../histories/target.ts';
 import { requestTo } from '../../support/http-or-https.ts';
 
-/** Milliseconds until a request counts as not answered. */
-const TRY_MS_MAX = 5_000;
-/** Names that are put and read. */
-const NAMES = 100;
+const REQUEST_TIMEOUT_MS = 5_000;
+const KEY_COUNT = 100;
 const BODY = Buffer.alloc(4096, 'availability');
 
 export interface Availability {
   readonly requests: number;
   readonly failed: number;
   /**
-   * Longest time between two requests that were sent one after the other and both answered, over all that failed in
-   * between, ms.
+   * The longest outage: the time between the last successful request before a run of failures and the first one after
+   * it.
    */
   readonly longestGapMs: number;
-  /** Times of answers, ms. */
+  /** Latency of successful requests, in milliseconds. */
   readonly median: number;
   readonly p99: number;
   readonly reasons: ReadonlyMap<string, number>;
 }
 
-const STORED_AT_ONCE = 8;
-const STORE_MS_MAX = 120_000;
+const PRELOAD_CONCURRENCY = 8;
+const PRELOAD_TIMEOUT_MS = 120_000;
 
 interface Sample {
   readonly sentAt: number;
@@ -40,36 +37,36 @@ export class Probe {
   readonly #url: string;
   readonly #target: Target;
   readonly #samples: Sample[] = [];
-  readonly #open = new Set<Promise<void>>();
+  readonly #inFlight = new Set<Promise<void>>();
   readonly #timer: ReturnType<typeof setInterval>;
   #sent = 0;
 
-  /** Four of five requests are gets. */
+  /** The mix is 80% GET and 20% PUT. */
   constructor(url: string, target: Target, perSecond: number) {
     this.#target = target;
     this.#url = url;
-    const beganAt = performance.now();
+    const startedAt = performance.now();
     this.#timer = setInterval(() => {
-      // As many as should have been sent by now: a late timer doesn't lower the rate.
-      while (this.#sent < ((performance.now() - beganAt) / 1000) * perSecond) {
-        const one: Promise<void> = this.#send(this.#sent++).then(() => {
-          this.#open.delete(one);
+      // Catch up after a late timer, to keep the rate constant.
+      while (this.#sent < ((performance.now() - startedAt) / 1000) * perSecond) {
+        const request: Promise<void> = this.#send(this.#sent++).then(() => {
+          this.#inFlight.delete(request);
         });
-        this.#open.add(one);
+        this.#inFlight.add(request);
       }
     }, 5);
   }
 
-  /** Every name is stored, so that a 404 is a wrong answer. */
+  /** Stores every key first, so that a 404 is a failure. */
   static async begin(url: string, target: Target, perSecond: number): Promise<Probe> {
-    const store = (i: number): Promise<string | null> => once(buildRequest('PUT', url, target, i));
+    const store = (i: number): Promise<string | null> => sendOnce(buildRequest('PUT', url, target, i));
     let next = 0;
-    const endAt = performance.now() + STORE_MS_MAX;
+    const deadline = performance.now() + PRELOAD_TIMEOUT_MS;
     await Promise.all(
-      Array.from({ length: STORED_AT_ONCE }, async () => {
-        for (let i = next++; i < NAMES; i = next++) {
+      Array.from({ length: PRELOAD_CONCURRENCY }, async () => {
+        for (let i = next++; i < KEY_COUNT; i = next++) {
           for (let failure = await store(i); failure !== null; failure = await store(i)) {
-            if (performance.now() > endAt) throw new Error(`probe/${i} can't be stored: ${failure}`);
+            if (performance.now() > deadline) throw new Error(`Cannot store probe/${i}: ${failure}`);
           }
         }
       }),
@@ -79,13 +76,15 @@ export class Probe {
 
   async end(): Promise<Availability> {
     clearInterval(this.#timer);
-    await Promise.all(this.#open);
+    await Promise.all(this.#inFlight);
     return availabilityOf(this.#samples);
   }
 
   async #send(i: number): Promise<void> {
     const sentAt = performance.now();
-    const failure = await once(buildRequest(i % 5 === 0 ? 'PUT' : 'GET', this.#url, this.#target, (i * 7) % NAMES));
+    const failure = await sendOnce(
+      buildRequest(i % 5 === 0 ? 'PUT' : 'GET', this.#url, this.#target, (i * 7) % KEY_COUNT),
+    );
     this.#samples.push({ sentAt, ms: performance.now() - sentAt, failure });
   }
 }
@@ -94,7 +93,7 @@ export function availabilityOf(samples: readonly Sample[]): Availability {
   const inOrder = [...samples].sort((a, b) => a.sentAt - b.sentAt);
   const reasons = new Map<string, number>();
   let longestGapMs = 0;
-  let lastAnswered: number | null = null;
+  let lastSuccessAt: number | null = null;
   let hasFailed = false;
   for (const { sentAt, failure } of inOrder) {
     if (failure !== null) {
@@ -102,8 +101,8 @@ export function availabilityOf(samples: readonly Sample[]): Availability {
       reasons.set(failure, (reasons.get(failure) ?? 0) + 1);
       continue;
     }
-    if (hasFailed && lastAnswered !== null) longestGapMs = Math.max(longestGapMs, sentAt - lastAnswered);
-    lastAnswered = sentAt;
+    if (hasFailed && lastSuccessAt !== null) longestGapMs = Math.max(longestGapMs, sentAt - lastSuccessAt);
+    lastSuccessAt = sentAt;
     hasFailed = false;
   }
   const times = inOrder
@@ -120,7 +119,7 @@ export function availabilityOf(samples: readonly Sample[]): Availability {
   };
 }
 
-/** Of sorted numbers; 0 when there is none. */
+/** Returns the `q` quantile of a sorted array, or 0 if it is empty. */
 export function quantile(sorted: readonly number[], q: number): number {
   return sorted[Math.min(sorted.length - 1, Math.ceil(q * sorted.length) - 1)] ?? 0;
 }
@@ -133,16 +132,16 @@ function buildRequest(method: 'GET' | 'PUT', url: string, target: Target, index:
   return signRequest(request, target.accessKey, Date.now());
 }
 
-/** Null: answered as it should be. */
-function once({ method, url, headers, body }: S3Request): Promise<string | null> {
+/** Returns the failure reason, or null on success. */
+function sendOnce({ method, url, headers, body }: S3Request): Promise<string | null> {
   return new Promise((resolve) => {
     const call = requestTo(
       url,
       { method, agent: false, headers: body === null ? headers : { ...headers, 'content-length': body.length } },
       (response) => {
         let bytes = 0;
-        response.on('data', (piece: Buffer) => {
-          bytes += piece.length;
+        response.on('data', (chunk: Buffer) => {
+          bytes += chunk.length;
         });
         response.on('error', (error) => {
           done(error.message);
@@ -160,8 +159,8 @@ function once({ method, url, headers, body }: S3Request): Promise<string | null>
       },
     );
     const timer = setTimeout(() => {
-      call.destroy(new Error('no answer'));
-    }, TRY_MS_MAX);
+      call.destroy(new Error('timeout'));
+    }, REQUEST_TIMEOUT_MS);
     const done = (failure: string | null): void => {
       clearTimeout(timer);
       resolve(failure);

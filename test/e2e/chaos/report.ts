@@ -1,4 +1,4 @@
-/** The result of runs as Markdown, for people: what was done when, what clients saw of it, and what the oracle says. */
+/** Renders scenario results as a Markdown report with a summary, the violations and a timeline. */
 import type { Verdict } from './oracle.ts';
 
 export interface ReportHead {
@@ -22,17 +22,17 @@ export function conclude(results: readonly ScenarioResult[]): { readonly text: s
     ),
   ];
   return failures.length === 0
-    ? { text: 'Nothing lost, nothing corrupt, nothing back from the dead.', exitCode: 0 }
+    ? { text: 'Passed: no lost writes, corrupt data or resurrected deletes.', exitCode: 0 }
     : { text: `FAILED: ${failures.join('; ')}`, exitCode: 1 };
 }
 
-export function report(head: ReportHead, results: readonly ScenarioResult[]): string {
+export function report(header: ReportHead, results: readonly ScenarioResult[]): string {
   const lines = [
     '# Chaos',
     '',
-    `Begun ${head.startedAt}, ${head.driver}.`,
+    `Started ${header.startedAt}, ${header.driver}.`,
     '',
-    `    ${head.command}`,
+    `    ${header.command}`,
     '',
     '| Scenario | Seed | Seconds | Result |',
     '|---|---|---|---|',
@@ -40,7 +40,7 @@ export function report(head: ReportHead, results: readonly ScenarioResult[]): st
       result.kind === 'skipped'
         ? `| ${result.scenario} | | | **did not run**: ${result.why} |`
         : `| ${result.verdict.scenario} | ${result.verdict.seed} | ${result.verdict.seconds.toFixed(0)} | ` +
-          `${result.verdict.wrong.length === 0 ? 'as promised' : `**${result.verdict.wrong.length} wrong**`} |`,
+          `${result.verdict.wrong.length === 0 ? 'passed' : `**${result.verdict.wrong.length} violations**`} |`,
     ),
     '',
   ];
@@ -50,26 +50,27 @@ export function report(head: ReportHead, results: readonly ScenarioResult[]): st
     lines.push(`## ${scenario}`, '', `${about}.`, '', ...summary.map((text) => `- ${text}`), '');
     if (wrong.length > 0)
       lines.push(
-        `**Not as promised** (seed ${seed}):`,
+        `**Violations** (seed ${seed}):`,
         '',
         ...wrong.map((text) => `- ${text.replaceAll('\n', '\n  ')}`),
         '',
       );
     lines.push(
-      '| Second | What happened |',
+      '| Second | Event |',
       '|---:|---|',
       ...timeline.map(
-        ({ seconds, kind, text }) => `| ${seconds.toFixed(1)} | ${kind === 'wrong' ? '**wrong** ' : ''}${cell(text)} |`,
+        ({ seconds, kind, text }) =>
+          `| ${seconds.toFixed(1)} | ${kind === 'violation' ? '**violation** ' : ''}${formatCell(text)} |`,
       ),
       '',
     );
     lines.push(
-      `History: \`${historyFile}\` (\`npm run histories:check\` reads it ` +
-        `again).${result.keptAt === null ? '' : ` Data and logs of the nodes: \`${result.keptAt}\`.`}`,
+      `History: \`${historyFile}\` (recheck it with \`npm run histories -- --check ` +
+        `FILE\`).${result.keptAt === null ? '' : ` Node data and logs: \`${result.keptAt}\`.`}`,
       '',
     );
   }
   return lines.join('\n');
 }
 
-const cell = (text: string): string => (text.split('\n')[0] ?? '').replaceAll('|', '\\|');
+const formatCell = (text: string): string => (text.split('\n')[0] ?? '').replaceAll('|', '\\|');

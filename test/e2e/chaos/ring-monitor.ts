@@ -1,16 +1,16 @@
 /**
- * Looks at every node of a ring each second while it is shaken: whose ring it says it is in, which arcs lack a majority
- * or a copy.
+ * Polls every node once a second during a scenario for its cluster ID, unavailable token ranges and under-replicated
+ * objects.
  */
 import type { ChaosRing } from './chaos-ring.ts';
 
-const LOOK_MS = 1_000;
+const POLL_INTERVAL_MS = 1_000;
 
 export class RingMonitor {
   readonly clusterIds = new Map<string, string>();
   looks = 0;
   underReplicatedMax = 0;
-  /** Looks at which somebody saw an arc without a majority. */
+  /** Samples in which some node reported a token range without quorum. */
   unavailableLooks = 0;
   readyMin: number;
   readonly #ring: ChaosRing;
@@ -26,7 +26,7 @@ export class RingMonitor {
   get wrong(): readonly string[] {
     return this.clusterIds.size <= 1
       ? []
-      : [`two rings: ${[...this.clusterIds].map(([id, who]) => `${id} (${who})`).join(', ')}`];
+      : [`split brain: ${[...this.clusterIds].map(([id, nodeName]) => `${id} (${nodeName})`).join(', ')}`];
   }
 
   async end(): Promise<void> {
@@ -36,15 +36,15 @@ export class RingMonitor {
 
   async #run(): Promise<void> {
     while (this.#isRunning) {
-      await this.#look();
-      for (let i = 0; i < LOOK_MS / 50 && this.#isRunning; i++)
+      await this.#sample();
+      for (let i = 0; i < POLL_INTERVAL_MS / 50 && this.#isRunning; i++)
         await new Promise((resolve) => {
           setTimeout(resolve, 50);
         });
     }
   }
 
-  async #look(): Promise<void> {
+  async #sample(): Promise<void> {
     const { nodes } = this.#ring;
     let isUnavailable = false;
     this.readyMin = Math.min(this.readyMin, nodes.filter(({ isReady }) => isReady).length);

@@ -1,6 +1,6 @@
 /**
- * The language of scenarios: what is done to a ring that is whole and under load, and what must be true beyond what the
- * oracle asks of every run. Written once, for every driver that has the capabilities.
+ * A scenario injects faults into a healthy cluster under load, and may add assertions to those of the oracle. It runs
+ * on any driver that has the required capabilities.
  */
 import type { Availability } from './probe.ts';
 import type { Api, Target } from '../histories/target.ts';
@@ -11,50 +11,47 @@ export interface Stage {
   /** The API and credentials of this run. */
   readonly target: Target;
   readonly random: SimRandom;
-  /** Whether `late` fails the run. */
+  /** Whether `limitExceeded` fails the run. */
   readonly areSpeedsChecked: boolean;
-  /** An action, for the timeline. */
-  note(what: string): void;
-  /** A figure, for the report. */
-  say(what: string): void;
-  /** Something isn't as promised. */
-  fail(what: string): void;
-  /**
-   * Something took longer, or was refused more often, than it should: wrong, unless the machine is known to be too busy
-   * for such limits.
-   */
-  late(what: string): void;
-  /** While it lasts, a client without patience asks the Service; its figures go to the report. */
-  observe(what: string, act: () => Promise<void>, limits?: AvailabilityLimits): Promise<Availability>;
+  /** Adds an action to the timeline. */
+  note(text: string): void;
+  /** Adds a measurement to the report. */
+  say(text: string): void;
+  /** Records a violation. */
+  fail(text: string): void;
+  /** Records an exceeded timing or availability limit. It is a violation only if `enforcesTiming` is set. */
+  late(text: string): void;
+  /** Runs the availability probe during `action`, reports its statistics and checks them against `limits`. */
+  observe(text: string, action: () => Promise<void>, limits?: AvailabilityLimits): Promise<Availability>;
   pause(ms: number): Promise<void>;
 }
 
-/** What a client without patience may be refused; null: as much as it is. */
+/** Limits for the availability probe. Null means unlimited. */
 export interface AvailabilityLimits {
   readonly failedShareMax: number | null;
   readonly gapMsMax: number | null;
 }
 
-/** While failures leave every quorum: what is promised, with room for a busy machine. */
+/** For faults that preserve every quorum, with a margin for a loaded machine. */
 export const LOOSE: AvailabilityLimits = { failedShareMax: 0.1, gapMsMax: 10_000 };
-/** As promised, on a machine that does nothing else. */
+/** The documented availability target, for an otherwise idle machine. */
 export const PROMISED: AvailabilityLimits = { failedShareMax: 0.01, gapMsMax: 5_000 };
 export const UNLIMITED: AvailabilityLimits = { failedShareMax: null, gapMsMax: null };
 
 export interface Scenario {
-  /** As in the README's table. */
+  /** The number in the README's table. */
   readonly number: number;
   readonly name: string;
-  /** What it shows, in one sentence. */
+  /** A one-line description. */
   readonly about: string;
   readonly replicas: number;
   readonly needs: readonly Capability[];
   /** Set if the scenario works with only one API. */
   readonly api?: Api;
-  /** Part of the short set that every push runs. */
+  /** Whether it belongs to the short set that CI runs. */
   readonly isShort?: boolean;
   /**
-   * Exit codes of nodes that it makes end by themselves: 0 of one that finishes its leave though it is wanted again.
+   * Exit codes that the scenario may cause, such as 0 for a node that completes its leave after being scaled back up.
    */
   readonly mayExitWith?: readonly number[];
   readonly steps: (ring: ChaosRing, stage: Stage) => Promise<void>;

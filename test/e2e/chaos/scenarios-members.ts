@@ -1,54 +1,54 @@
-/**
- * Scenarios 6 to 15: the number of nodes changes, the ring sleeps and wakes, volumes are lost, the API doesn't answer.
- */
+/** Scenarios 6 to 15: scaling, bootstrap, volume loss and Kubernetes API failures. */
 import type { RingView } from '../../../src/node/status/node-service.ts';
 import { until } from '../../support/real-ring.ts';
 import type { ChaosRing } from './chaos-ring.ts';
 import { LOOSE, type Scenario, type Stage } from './scenario.ts';
 
-const READY_MS_MAX = 300_000;
-const WHOLE_MS_MAX = 300_000;
-/** Load between two changes, so that there is something to move. */
-const BETWEEN_MS = 3_000;
-/** Reaping takes its delay of a minute and two reads a minute apart. */
-const REAP_MS_MAX = 300_000;
-/** Until a pod that was scaled away asks to leave: its drain delay, and the API's answer. */
-const LEAVING_MS_MAX = 60_000;
-/** Shorter than the drain delay, after which a leaver asks. */
-const UNASKED_MS = 500;
-/** Until nodes that were killed count as down. */
-const MISSED_MS = 10_000;
-const SHARE_RATIO_MAX = 1.25;
+const READY_TIMEOUT_MS = 300_000;
+const HEALTHY_TIMEOUT_MS = 300_000;
+/** Load time before a membership change, so that there is data to rebalance. */
+const LOAD_MS = 3_000;
+/** Automatic removal takes a one-minute delay plus two API reads a minute apart. */
+const REMOVAL_TIMEOUT_MS = 300_000;
+/** Time for a scaled-in pod to request its leave: the drain delay plus an API call. */
+const LEAVE_REQUEST_TIMEOUT_MS = 60_000;
+/** Shorter than the drain delay, so the node has not requested its leave yet. */
+const EARLY_KILL_MS = 500;
+/** Time for killed nodes to be marked down. */
+const DETECTION_MS = 10_000;
+const MAX_SHARE_RATIO = 1.25;
 
 export const MEMBERS: readonly Scenario[] = [
   {
     number: 6,
     name: 'scale-out',
-    about: 'three to five under load: the share of each is even, and no more moves than has to',
+    about: 'scales from three to five under load; ownership stays balanced',
     replicas: 3,
     needs: [],
     steps: async (ring, stage) => {
-      await stage.pause(BETWEEN_MS);
-      const before = await transferred(ring);
+      await stage.pause(LOAD_MS);
+      const before = await sumTransferredBytes(ring);
       await scaleTo(ring, stage, 5);
-      const moved = (await transferred(ring)) - before;
-      const view = await anyRing(ring);
+      const moved = (await sumTransferredBytes(ring)) - before;
+      const view = await fetchRingView(ring);
       const shares = view.members.map(({ heldShare }) => heldShare);
       const ratio = Math.max(...shares) / (shares.reduce((sum, share) => sum + share, 0) / shares.length);
       const stored = (
         await Promise.all(ring.nodes.map((node) => node.metric('dht_storage_objects_bytes')))
       ).reduce<number>((sum, bytes) => sum + (bytes ?? 0), 0);
       stage.say(
-        `${moved} bytes moved, ${stored} bytes are stored in all copies ` +
-          `(${(moved / Math.max(1, stored)).toFixed(2)}); largest share ${ratio.toFixed(2)} times the mean`,
+        `${moved} bytes moved of ${stored} bytes on all replicas (${(moved / Math.max(1, stored)).toFixed(2)}); ` +
+          `largest share ${ratio.toFixed(2)} times the mean`,
       );
-      if (ratio > SHARE_RATIO_MAX) stage.fail(`the largest share is ${ratio.toFixed(2)} times the mean`);
+      if (ratio > MAX_SHARE_RATIO) stage.fail(`the largest share is ${ratio.toFixed(2)} times the mean`);
     },
   },
   {
     number: 7,
     name: 'scale-in',
-    about: 'five to three at once: both leave within their grace, no arc loses its majority',
+    about:
+      'scales from five to three in one step; both nodes leave within the grace period and no token range loses ' +
+      'quorum',
     replicas: 5,
     needs: [],
     isShort: true,
@@ -60,79 +60,78 @@ export const MEMBERS: readonly Scenario[] = [
     number: 8,
     name: 'kill-leaver',
     about:
-      'one of four is killed while it leaves, and before it could say that it does: the others go on without it, ' +
-      'or reap it, and everything is whole with three',
+      'kills a scaled-in node during its leave, then before its leave; both times the cluster becomes healthy ' +
+      'with three nodes',
     replicas: 4,
     needs: ['kill-for'],
     mayExitWith: [0],
     steps: async (ring, stage) => {
-      await killLeavers(ring, stage, [3], 3, true);
-      stage.say(`without the leaver after ${((await ring.untilWhole(WHOLE_MS_MAX)) / 1000).toFixed(1)} s`);
+      await killLeavingNodes(ring, stage, [3], 3, true);
+      stage.say(`leave completed after ${((await ring.untilWhole(HEALTHY_TIMEOUT_MS)) / 1000).toFixed(1)} s`);
       stage.note('scale to 4');
       await ring.scale(4);
-      await ring.untilWhole(WHOLE_MS_MAX);
-      await killLeavers(ring, stage, [3], 3, false);
-      stage.say(`without the silent one after ${((await ring.untilWhole(REAP_MS_MAX)) / 1000).toFixed(0)} s`);
+      await ring.untilWhole(HEALTHY_TIMEOUT_MS);
+      await killLeavingNodes(ring, stage, [3], 3, false);
+      stage.say(`removed automatically after ${((await ring.untilWhole(REMOVAL_TIMEOUT_MS)) / 1000).toFixed(0)} s`);
     },
   },
   {
     number: 8,
     name: 'kill-leavers',
     about:
-      'two of five are killed before they could say that they leave: arcs that had both are without a majority, ' +
-      'and with five again nothing is lost',
+      'kills two scaled-in nodes of five before they leave; their shared token ranges lose quorum, and scaling ' +
+      'back up restores all data',
     replicas: 5,
     needs: ['kill-for'],
     mayExitWith: [0],
     steps: async (ring, stage) => {
-      await killLeavers(ring, stage, [3, 4], 3, false);
-      await stage.pause(MISSED_MS);
-      const arcs = await ring.nodes[0]?.metric('dht_ring_ranges', 'status="unavailable"');
-      stage.say(`${arcs ?? 'unknown'} arcs without a majority`);
+      await killLeavingNodes(ring, stage, [3, 4], 3, false);
+      await stage.pause(DETECTION_MS);
+      const ranges = await ring.nodes[0]?.metric('dht_ring_ranges', 'status="unavailable"');
+      stage.say(`${ranges ?? 'unknown'} token ranges without quorum`);
       stage.note('scale to 5');
       await ring.scale(5);
-      stage.say(`whole with five ${((await ring.untilWhole(WHOLE_MS_MAX)) / 1000).toFixed(1)} s later`);
+      stage.say(`healthy with five nodes after ${((await ring.untilWhole(HEALTHY_TIMEOUT_MS)) / 1000).toFixed(1)} s`);
     },
   },
   {
     number: 9,
     name: 'sleep',
-    about: 'three to zero and back: nobody leaves, everything is there',
+    about: 'scales to zero and back; no node leaves and no data is lost',
     replicas: 3,
     needs: [],
     isShort: true,
     steps: async (ring, stage) => {
-      const before = await memberIds(ring);
+      const before = await listMemberIds(ring);
       await stage.pause(1_000);
       stage.note('scale to 0');
       await ring.scale(0);
       await stage.pause(8_000);
       stage.note('scale to 3');
       await ring.scale(3);
-      const ms = await ring.untilWhole(WHOLE_MS_MAX);
-      stage.say(`whole ${(ms / 1000).toFixed(1)} s after it was woken`);
-      if (JSON.stringify(await memberIds(ring)) !== JSON.stringify(before))
-        stage.fail('the members are others than before');
+      const ms = await ring.untilWhole(HEALTHY_TIMEOUT_MS);
+      stage.say(`healthy ${(ms / 1000).toFixed(1)} s after scaling up`);
+      if (JSON.stringify(await listMemberIds(ring)) !== JSON.stringify(before)) stage.fail('the membership changed');
     },
   },
   {
     number: 10,
     name: 'leave-and-return',
     about:
-      'five to three to five on the old volumes: those who return join with what they still have as a cache, and ' +
-      'no deleted object comes back',
+      'scales from five to three and back on the old volumes; returning nodes reuse their data as a cache and ' +
+      'resurrect no deleted objects',
     replicas: 5,
     needs: [],
     steps: async (ring, stage) => {
       await scaleTo(ring, stage, 3);
-      await stage.pause(BETWEEN_MS);
+      await stage.pause(LOAD_MS);
       await scaleTo(ring, stage, 5);
     },
   },
   {
     number: 11,
     name: 'change-of-mind',
-    about: 'five to three and to five again while two leave: it ends in five',
+    about: 'scales from five to three, then back to five while two nodes are leaving',
     replicas: 5,
     needs: [],
     steps: async (ring, stage) => {
@@ -142,150 +141,149 @@ export const MEMBERS: readonly Scenario[] = [
         await stage.pause(afterMs);
         stage.note('scale to 5');
         await ring.scale(5);
-        const ms = await ring.untilWhole(WHOLE_MS_MAX);
-        stage.say(`whole with five ${(ms / 1000).toFixed(1)} s later`);
+        const ms = await ring.untilWhole(HEALTHY_TIMEOUT_MS);
+        stage.say(`healthy with five nodes after ${(ms / 1000).toFixed(1)} s`);
       }
     },
   },
   {
     number: 12,
     name: 'no-api',
-    about: 'SIGTERM while the API hangs, refuses or fails: every doubt is a restart, decided within ten seconds',
+    about: 'sends SIGTERM while the Kubernetes API hangs or fails; the node restarts instead of leaving',
     replicas: 3,
     needs: ['api-faults'],
     isShort: true,
     steps: async (ring, stage) => {
-      const before = await memberIds(ring);
+      const before = await listMemberIds(ring);
       for (const [i, fault] of (['silent', 403, 404, 500] as const).entries()) {
         const ordinal = i % 3;
         await ring.apiFault(fault);
-        stage.note(`the API answers ${String(fault)}; SIGTERM of node ${ordinal}`);
-        const beganAt = performance.now();
+        stage.note(`API fault ${String(fault)}; SIGTERM of node ${ordinal}`);
+        const startedAt = performance.now();
         await ring.restart(ordinal);
-        const ms = performance.now() - beganAt;
-        stage.say(`with an API that answers ${String(fault)} it ended after ${(ms / 1000).toFixed(1)} s`);
-        // The decision takes ten seconds at most, then requests under way get theirs.
-        if (ms > 25_000) stage.late(`SIGTERM took ${ms.toFixed(0)} ms while the API answered ${String(fault)}`);
-        // Who starts asks the API whose ring it is in: what isn't answered is no reason to stay away.
+        const ms = performance.now() - startedAt;
+        stage.say(`with API fault ${String(fault)}, the node exited after ${(ms / 1000).toFixed(1)} s`);
+        // The leave decision takes up to ten seconds, and draining in-flight requests up to another ten.
+        if (ms > 25_000) stage.late(`shutdown took ${ms.toFixed(0)} ms with API fault ${String(fault)}`);
+        // A starting node queries the API for its cluster ID, but must become ready even if that fails.
         await ring
-          .untilReady([ordinal], READY_MS_MAX)
-          .catch(() => stage.fail(`node ${ordinal} is not ready again while the API answers ${String(fault)}`));
+          .untilReady([ordinal], READY_TIMEOUT_MS)
+          .catch(() => stage.fail(`node ${ordinal} did not become ready with API fault ${String(fault)}`));
         await ring.apiFault(null);
-        await ring.untilWhole(WHOLE_MS_MAX);
+        await ring.untilWhole(HEALTHY_TIMEOUT_MS);
       }
-      if (JSON.stringify(await memberIds(ring)) !== JSON.stringify(before))
-        stage.fail('the members are others than before');
+      if (JSON.stringify(await listMemberIds(ring)) !== JSON.stringify(before)) stage.fail('the membership changed');
     },
   },
   {
     number: 13,
     name: 'cold-start',
-    about: 'a new installation, its pods and their names there at random times, five times: always one ring',
+    about: 'bootstraps five times with random pod and DNS delays; each attempt forms exactly one cluster',
     replicas: 3,
     needs: ['fresh-ring'],
     isShort: true,
     steps: async (ring, stage) => {
       for (let i = 0; i < 5; i++) {
-        stage.note(`a new installation, ${i + 1} of 5`);
+        stage.note(`bootstrap ${i + 1} of 5`);
         const ids = await ring.foundAnew(() => stage.random.float());
-        if (ids.size !== 1) stage.fail(`the new installation has ${ids.size} rings: ${[...ids].join(', ')}`);
+        if (ids.size !== 1) stage.fail(`bootstrap formed ${ids.size} clusters: ${[...ids].join(', ')}`);
       }
     },
   },
   {
     number: 14,
     name: 'lose-volume',
-    about: 'the first node loses its volume while the others run: it joins them as a new one',
+    about: "wipes the first node's volume while its peers are up; it rejoins as a new node",
     replicas: 3,
     needs: [],
     isShort: true,
     steps: async (ring, stage) => {
       const old = await ring.nodes[0]?.view();
       await stage.observe(
-        'the first volume lost',
+        'volume loss',
         async () => {
           stage.note('node 0 loses its volume');
           await ring.loseVolumes([0]);
-          await ring.untilReady([0], READY_MS_MAX);
-          const ms = await ring.untilWhole(WHOLE_MS_MAX);
-          stage.say(`everything has its copies again ${(ms / 1000).toFixed(1)} s after it is ready`);
+          await ring.untilReady([0], READY_TIMEOUT_MS);
+          const ms = await ring.untilWhole(HEALTHY_TIMEOUT_MS);
+          stage.say(`fully replicated ${(ms / 1000).toFixed(1)} s after the node was ready`);
         },
         LOOSE,
       );
       const now = await ring.nodes[0]?.view();
-      if (now?.nodeId === old?.nodeId) stage.fail('it has the id of the node whose disk is lost');
+      if (now?.nodeId === old?.nodeId) stage.fail('the wiped node kept its old ID');
     },
   },
   {
     number: 15,
     name: 'lose-volume-alone',
-    about: 'the first node loses its volume while the others are down: it waits for them and founds nothing',
+    about: "wipes the first node's volume while its peers are down; it waits instead of bootstrapping a new cluster",
     replicas: 3,
     needs: ['kill-for'],
     steps: async (ring, stage) => {
-      const awayMs = 20_000;
+      const downMs = 20_000;
       stage.note('node 0 loses its volume, 1 and 2 are killed');
-      await Promise.all([ring.kill([1, 2], awayMs), ring.loseVolumes([0])]);
-      const endAt = performance.now() + awayMs - 3_000;
-      while (performance.now() < endAt) {
+      await Promise.all([ring.kill([1, 2], downMs), ring.loseVolumes([0])]);
+      const deadline = performance.now() + downMs - 3_000;
+      while (performance.now() < deadline) {
         const view = await ring.nodes[0]?.view().catch(() => null);
         if (view?.clusterId !== null && view?.clusterId !== undefined)
-          stage.fail(`alone it is in ring ${view.clusterId}`);
-        if (ring.nodes[0]?.isReady === true) stage.fail('alone it is ready');
+          stage.fail(`the wiped node is in cluster ${view.clusterId} while its peers are down`);
+        if (ring.nodes[0]?.isReady === true) stage.fail('the wiped node is ready while its peers are down');
         await stage.pause(500);
       }
-      const ms = await ring.untilWhole(WHOLE_MS_MAX);
-      stage.say(`whole after ${(ms / 1000).toFixed(1)} s more`);
+      const ms = await ring.untilWhole(HEALTHY_TIMEOUT_MS);
+      stage.say(`healthy after another ${(ms / 1000).toFixed(1)} s`);
     },
   },
 ];
 
 async function scaleTo(ring: ChaosRing, stage: Stage, replicas: number): Promise<void> {
-  await stage.observe(`to ${replicas}`, async () => {
+  await stage.observe(`scaling to ${replicas}`, async () => {
     stage.note(`scale to ${replicas}`);
     await ring.scale(replicas);
-    const ms = await ring.untilWhole(WHOLE_MS_MAX);
-    stage.say(`whole with ${replicas} after ${(ms / 1000).toFixed(1)} s`);
+    const ms = await ring.untilWhole(HEALTHY_TIMEOUT_MS);
+    stage.say(`healthy with ${replicas} nodes after ${(ms / 1000).toFixed(1)} s`);
   });
 }
 
-/** Scales them away and kills them: once the layout has them on their way out, or before they asked for it. */
-async function killLeavers(
+/** Scales in and kills the surplus nodes, either after the layout marks them as leaving or before they request it. */
+async function killLeavingNodes(
   ring: ChaosRing,
   stage: Stage,
-  leavers: readonly number[],
+  ordinals: readonly number[],
   replicas: number,
-  haveAsked: boolean,
+  waitsForLeave: boolean,
 ): Promise<void> {
-  const names = leavers.map((ordinal) => ring.nodes[ordinal]?.name);
+  const names = ordinals.map((ordinal) => ring.nodes[ordinal]?.name);
   stage.note(`scale to ${replicas}`);
   await ring.scale(replicas);
-  let found: readonly string[] = [];
-  const look = async (): Promise<boolean> => {
-    const view = await anyRing(ring).catch(() => null);
-    found = names.map((name) =>
-      view === null ? 'member' : (view.members.find((member) => member.name === name)?.state ?? 'gone'),
+  let states: readonly string[] = [];
+  const areLeaving = async (): Promise<boolean> => {
+    const view = await fetchRingView(ring).catch(() => null);
+    states = names.map((name) =>
+      view === null ? 'member' : (view.members.find((member) => member.name === name)?.state ?? 'removed'),
     );
-    return found.every((state) => state !== 'member');
+    return states.every((state) => state !== 'member');
   };
-  if (haveAsked) await until(look, LEAVING_MS_MAX, 'the layout has the leavers on their way out');
-  else await stage.pause(UNASKED_MS);
-  await ring.kill(leavers);
-  if (!haveAsked) await look();
-  stage.note(`SIGKILL of ${leavers.join(' and ')}, which the layout has as ${found.join(' and ')}`);
+  if (waitsForLeave) await until(areLeaving, LEAVE_REQUEST_TIMEOUT_MS, 'the layout marks the nodes as leaving');
+  else await stage.pause(EARLY_KILL_MS);
+  await ring.kill(ordinals);
+  if (!waitsForLeave) await areLeaving();
+  stage.note(`SIGKILL of ${ordinals.join(' and ')} (layout state: ${states.join(' and ')})`);
 }
 
-async function anyRing(ring: ChaosRing): Promise<RingView> {
+async function fetchRingView(ring: ChaosRing): Promise<RingView> {
   const [node] = ring.nodes;
-  if (node === undefined) throw new Error('there is no node');
+  if (node === undefined) throw new Error('The cluster has no nodes.');
   return await node.ring();
 }
 
-async function memberIds(ring: ChaosRing): Promise<readonly string[]> {
-  return (await anyRing(ring)).members.map(({ nodeId }) => nodeId).sort();
+async function listMemberIds(ring: ChaosRing): Promise<readonly string[]> {
+  return (await fetchRingView(ring)).members.map(({ nodeId }) => nodeId).sort();
 }
 
-async function transferred(ring: ChaosRing): Promise<number> {
+async function sumTransferredBytes(ring: ChaosRing): Promise<number> {
   const counts = await Promise.all(
     ring.nodes.map((node) => node.metric('dht_rebalance_transferred_bytes_total', 'direction="in"')),
   );

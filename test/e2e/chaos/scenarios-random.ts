@@ -1,63 +1,63 @@
-/** Scenarios 28 and 30: the API goes away under a running ring; and everything by chance, for as long as one likes. */
+/** Scenarios 28 and 30: a Kubernetes API outage, and a random sequence of the other scenarios. */
 import { pick } from '../../simulation/harness/sim-random.ts';
 import { FAILURES } from './scenarios-failures.ts';
 import { FAULTS } from './scenarios-faults.ts';
 import { MEMBERS } from './scenarios-members.ts';
 import type { Scenario } from './scenario.ts';
 
-const WHOLE_MS_MAX = 300_000;
-const API_AWAY_MS = 15_000;
+const HEALTHY_TIMEOUT_MS = 300_000;
+const API_OUTAGE_MS = 15_000;
 
 export const API_AWAY: Scenario = {
   number: 28,
   name: 'api-away',
-  about: 'the API hangs, forgets and fails under a running ring: nobody needs it',
+  about: 'the Kubernetes API hangs or returns 410 or 500; the running cluster is unaffected',
   replicas: 3,
   needs: ['api-faults'],
   steps: async (ring, stage) => {
-    await stage.observe('without the API', async () => {
+    await stage.observe('API outage', async () => {
       for (const fault of ['silent', 410, 500] as const) {
-        stage.note(`the API answers ${String(fault)}`);
+        stage.note(`API fault ${String(fault)}`);
         await ring.apiFault(fault);
-        await stage.pause(API_AWAY_MS / 3);
+        await stage.pause(API_OUTAGE_MS / 3);
         if (fault === 'silent') await ring.kill([1]);
       }
-      await ring.untilReady([0, 1, 2], WHOLE_MS_MAX);
+      await ring.untilReady([0, 1, 2], HEALTHY_TIMEOUT_MS);
       await ring.apiFault(null);
     });
   },
 };
 
-/** Not by chance: it takes half a minute of a whole installation beside the ring, or minutes of waiting. */
-const LEFT_OUT = ['cold-start', 'kill-leaver', 'kill-leavers'];
+/** Too slow for the random sequence. */
+const EXCLUDED = ['cold-start', 'kill-leaver', 'kill-leavers'];
 
 export function randomScenario(minutes: number): Scenario {
-  const choice = [...FAILURES, ...MEMBERS, ...FAULTS, API_AWAY].filter(({ name }) => !LEFT_OUT.includes(name));
+  const candidates = [...FAILURES, ...MEMBERS, ...FAULTS, API_AWAY].filter(({ name }) => !EXCLUDED.includes(name));
   return {
     number: 30,
     name: 'random',
-    about: `scenarios by chance, one after the other, for ${minutes} minutes`,
+    about: `runs randomly chosen scenarios for ${minutes} minutes`,
     replicas: 3,
     needs: [],
     mayExitWith: [1],
     steps: async (ring, stage) => {
-      const possible = choice.filter(
+      const supported = candidates.filter(
         ({ needs }) => needs.every((capability) => ring.capabilities.has(capability)) && !needs.includes('full-disk'),
       );
-      const endAt = performance.now() + minutes * 60_000;
+      const deadline = performance.now() + minutes * 60_000;
       const counts = new Map<string, number>();
-      while (performance.now() < endAt) {
-        const scenario = pick(stage.random, possible);
+      while (performance.now() < deadline) {
+        const scenario = pick(stage.random, supported);
         counts.set(scenario.name, (counts.get(scenario.name) ?? 0) + 1);
         stage.note(`${scenario.name}:`);
         if (ring.replicas !== scenario.replicas) {
           stage.note(`scale to ${scenario.replicas}`);
           await ring.scale(scenario.replicas);
-          await ring.untilWhole(WHOLE_MS_MAX);
+          await ring.untilWhole(HEALTHY_TIMEOUT_MS);
         }
         await scenario.steps(ring, stage);
         await ring.heal();
-        await ring.untilWhole(WHOLE_MS_MAX);
+        await ring.untilWhole(HEALTHY_TIMEOUT_MS);
       }
       stage.say(`scenarios: ${[...counts].map(([name, count]) => `${name} ${count}`).join(', ')}`);
     },

@@ -1,36 +1,33 @@
-/**
- * Scenarios 25 and 29: what is replaced while the ring serves: the program, the certificate of the gateways, the secret
- * of the nodes.
- */
+/** Scenarios 25 and 29: rolling upgrades, certificate renewal and cluster secret rotation under load. */
 import { connect } from 'node:tls';
 import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';
 import type { ChaosRing } from './chaos-ring.ts';
 import { LOOSE, PROMISED, type Scenario, type Stage } from './scenario.ts';
 
-const READY_MS_MAX = 300_000;
-const WHOLE_MS_MAX = 300_000;
-const CALL_MS_MAX = 60_000;
-/** Between the two halves of a pair of files, and until a replaced pair has to be in use: three looks. */
-const HALF_MS = 6_000;
-const RENEWED_MS_MAX = 60_000;
-/** The certificate's new half first, so that for a while it doesn't fit the key. */
-const CERTIFICATES = ['half', 'renewed'] as const;
-const SECRETS = ['old-and-new', 'new-and-old', 'new'] as const;
+const READY_TIMEOUT_MS = 300_000;
+const HEALTHY_TIMEOUT_MS = 300_000;
+const REQUEST_TIMEOUT_MS = 60_000;
+/** Delay between replacing the certificate and replacing its key. */
+const CERTIFICATE_STEP_MS = 6_000;
+const RELOAD_TIMEOUT_MS = 60_000;
+/** The certificate is replaced first, so it temporarily does not match the key. */
+const CERTIFICATE_STEPS = ['half', 'renewed'] as const;
+const SECRET_STEPS = ['old-and-new', 'new-and-old', 'new'] as const;
 
 export const UPGRADES: readonly Scenario[] = [
   {
     number: 25,
     name: 'mixed-versions',
     about:
-      'a rolling upgrade that is taken back half-way and done again: nodes of two versions in one ring, and each ' +
-      'operation works through each',
+      'a rolling upgrade that is rolled back halfway and repeated; every operation works through every node of ' +
+      'the mixed cluster',
     replicas: 3,
     needs: ['versions'],
     steps: async (ring, stage) => {
       const { min: before, max: now } = PROTOCOL_VERSIONS;
-      for (const [what, steps] of [
+      for (const [phase, steps] of [
         [
-          'to the version before',
+          'downgrade',
           [
             [2, before],
             [1, before],
@@ -38,7 +35,7 @@ export const UPGRADES: readonly Scenario[] = [
           ],
         ],
         [
-          'an upgrade that is taken back',
+          'partial upgrade and rollback',
           [
             [2, now],
             [1, now],
@@ -47,7 +44,7 @@ export const UPGRADES: readonly Scenario[] = [
           ],
         ],
         [
-          'the upgrade',
+          'upgrade',
           [
             [2, now],
             [1, now],
@@ -56,49 +53,50 @@ export const UPGRADES: readonly Scenario[] = [
         ],
       ] as const) {
         await stage.observe(
-          what,
+          phase,
           async () => {
             for (const [ordinal, version] of steps) {
               stage.note(`node ${ordinal} restarts with version ${version}`);
               await ring.chooseVersion(ordinal, version);
               await ring.restart(ordinal);
-              await ring.untilReady([ordinal], READY_MS_MAX);
-              const speaks = (await ring.nodes[ordinal]?.view())?.protocolMax;
-              if (speaks !== version) stage.fail(`node ${ordinal} speaks version ${speaks ?? 'none'}, not ${version}`);
+              await ring.untilReady([ordinal], READY_TIMEOUT_MS);
+              const reportedVersion = (await ring.nodes[ordinal]?.view())?.protocolMax;
+              if (reportedVersion !== version)
+                stage.fail(`node ${ordinal} reports version ${reportedVersion ?? 'none'}, expected ${version}`);
               await checkOperations(ring, stage, `with node ${ordinal} at version ${version}`);
             }
           },
           LOOSE,
         );
       }
-      const ms = await ring.untilWhole(WHOLE_MS_MAX);
-      stage.say(`whole ${(ms / 1000).toFixed(1)} s after the last upgrade`);
+      const ms = await ring.untilWhole(HEALTHY_TIMEOUT_MS);
+      stage.say(`healthy ${(ms / 1000).toFixed(1)} s after the last upgrade`);
     },
   },
   {
     number: 29,
     name: 'renewed-certificate',
-    about: 'the gateways get another certificate, half of the pair first: no handshake fails, and no process restarts',
+    about: 'replaces the gateway certificate and then its key; no handshake fails and no process restarts',
     replicas: 3,
     needs: ['certificate'],
     steps: async (ring, stage) => {
-      const before = await certificates(ring);
+      const before = await fetchFingerprints(ring);
       await stage.observe(
-        'the certificate renewed',
+        'certificate renewal',
         async () => {
-          for (const step of CERTIFICATES) {
-            stage.note(`the files of every node: ${step}`);
+          for (const step of CERTIFICATE_STEPS) {
+            stage.note(`certificate step on all nodes: ${step}`);
             for (const { ordinal } of ring.nodes) await ring.replaceCertificate(ordinal, step);
-            await stage.pause(HALF_MS);
+            await stage.pause(CERTIFICATE_STEP_MS);
           }
-          const endAt = performance.now() + RENEWED_MS_MAX;
-          let now = await certificates(ring);
-          while (now.some((shown, i) => shown === before[i]) && performance.now() < endAt) {
+          const deadline = performance.now() + RELOAD_TIMEOUT_MS;
+          let now = await fetchFingerprints(ring);
+          while (now.some((fingerprint, i) => fingerprint === before[i]) && performance.now() < deadline) {
             await stage.pause(250);
-            now = await certificates(ring);
+            now = await fetchFingerprints(ring);
           }
-          if (now.some((shown, i) => shown === before[i]))
-            stage.fail(`${RENEWED_MS_MAX} ms after it was replaced some node shows the old certificate`);
+          if (now.some((fingerprint, i) => fingerprint === before[i]))
+            stage.fail(`a node still serves the old certificate ${RELOAD_TIMEOUT_MS} ms after the renewal`);
         },
         { ...PROMISED, failedShareMax: 0 },
       );
@@ -107,23 +105,23 @@ export const UPGRADES: readonly Scenario[] = [
   {
     number: 29,
     name: 'rotated-secret',
-    about: 'another cluster secret in three rolling restarts: old and new, new and old, new; no handshake is refused',
+    about: 'rotates the cluster secret in three rolling restarts; no handshake is rejected',
     replicas: 3,
     needs: ['secret'],
     steps: async (ring, stage) => {
-      for (const step of SECRETS) {
+      for (const step of SECRET_STEPS) {
         await stage.observe(
           `secret: ${step}`,
           async () => {
             stage.note(`the secret is ${step}`);
             await ring.rotateSecret(step);
             for (const { ordinal } of ring.nodes) {
-              await checkNoneRefused(ring, stage, step);
+              await checkNoRejectedHandshakes(ring, stage, step);
               await ring.restart(ordinal);
-              await ring.untilReady([ordinal], READY_MS_MAX);
+              await ring.untilReady([ordinal], READY_TIMEOUT_MS);
             }
-            await ring.untilWhole(WHOLE_MS_MAX);
-            await checkNoneRefused(ring, stage, step);
+            await ring.untilWhole(HEALTHY_TIMEOUT_MS);
+            await checkNoRejectedHandshakes(ring, stage, step);
           },
           LOOSE,
         );
@@ -132,8 +130,8 @@ export const UPGRADES: readonly Scenario[] = [
   },
 ];
 
-/** A put through each node, read through all, and a delete through another one. */
-async function checkOperations(ring: ChaosRing, stage: Stage, when: string): Promise<void> {
+/** Writes a key through each node, reads it through all nodes, and deletes it through another node. */
+async function checkOperations(ring: ChaosRing, stage: Stage, label: string): Promise<void> {
   const { nodes } = ring;
   const key = (i: number): string => `mixed/${i}`;
   const call = async (
@@ -147,27 +145,27 @@ async function checkOperations(ring: ChaosRing, stage: Stage, when: string): Pro
     const response = await fetch(node?.objectUrl(key(j)) ?? '', {
       method,
       body,
-      signal: AbortSignal.timeout(CALL_MS_MAX),
+      signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS),
     });
     const text = await response.text();
     if (!expected.includes(response.status))
-      stage.fail(`${when}: ${method} through ${node?.name ?? ''} is answered ${response.status} ${text.slice(0, 200)}`);
+      stage.fail(`${label}: ${method} through ${node?.name ?? ''} returned ${response.status} ${text.slice(0, 200)}`);
     return text;
   };
-  const each = nodes.map((_, i) => i);
-  for (const i of each) await call(i, i, 'PUT', [200, 201], `${when}, ${i}`);
-  for (const i of each) {
-    for (const j of each) {
+  const indexes = nodes.map((_, i) => i);
+  for (const i of indexes) await call(i, i, 'PUT', [200, 201], `${label}, ${i}`);
+  for (const i of indexes) {
+    for (const j of indexes) {
       const text = await call(i, j, 'GET', [200]);
-      if (text !== `${when}, ${j}`) stage.fail(`${when}: ${key(j)} through node ${i} is "${text.slice(0, 200)}"`);
+      if (text !== `${label}, ${j}`) stage.fail(`${label}: ${key(j)} through node ${i} is "${text.slice(0, 200)}"`);
     }
   }
-  for (const i of each) await call(i, (i + 1) % nodes.length, 'DELETE', [200, 204]);
-  for (const i of each) for (const j of each) await call(i, j, 'GET', [404]);
+  for (const i of indexes) await call(i, (i + 1) % nodes.length, 'DELETE', [200, 204]);
+  for (const i of indexes) for (const j of indexes) await call(i, j, 'GET', [404]);
 }
 
-/** What each gateway shows to a new connection, by fingerprint. */
-function certificates(ring: ChaosRing): Promise<readonly string[]> {
+/** Returns the fingerprint of the certificate that each gateway serves. */
+function fetchFingerprints(ring: ChaosRing): Promise<readonly string[]> {
   return Promise.all(
     ring.nodes.map(
       ({ url }) =>
@@ -183,9 +181,9 @@ function certificates(ring: ChaosRing): Promise<readonly string[]> {
   );
 }
 
-async function checkNoneRefused(ring: ChaosRing, stage: Stage, step: string): Promise<void> {
+async function checkNoRejectedHandshakes(ring: ChaosRing, stage: Stage, step: string): Promise<void> {
   for (const node of ring.nodes) {
-    const refused = await node.metric('dht_peer_handshake_failures_total', 'reason="auth"');
-    if (refused !== 0) stage.fail(`${step}: ${node.name} refused ${refused ?? 'unknown'} handshakes`);
+    const rejections = await node.metric('dht_peer_handshake_failures_total', 'reason="auth"');
+    if (rejections !== 0) stage.fail(`${step}: ${node.name} rejected ${rejections ?? 'unknown'} handshakes`);
   }
 }

@@ -1,35 +1,37 @@
 /**
- * The assignment's own cases, as steps that build on one another: initialisation; join of one, two and five nodes; put;
- * get of a stored and of an absent file; files move when nodes join; a leave; the failure of an owner.
+ * The acceptance cases of the Chord exercise, as sequential steps: initialization, joins, put and get, rebalancing, a
+ * leave, and the failure of an owner.
  */
 import type { ExerciseRing, ShownNode } from './exercise-ring.ts';
 import { backUpProblem, keyOf, KEY_BITS, ownerOf, ownershipProblem, pointerProblem, textOf } from './exercise-ring.ts';
 
-/** Milliseconds after which a join or a leave is seen by all, and a failure. */
+/** Time limits for all nodes to observe a membership change and a failure. */
 const CHANGE_MS = 2000;
 const FAILURE_MS = 3000;
 
 export const STEP_TITLES = [
-  'a first node is alone: its own successor and predecessor, without files',
-  'one node joins: both point at each other within 2 s',
-  'two more nodes join through different nodes: all neighbours are right within 2 s of each join',
-  'five more nodes join through different nodes: all neighbours are right within 2 s of each join',
-  'eight files put through different nodes are on exactly the owners that hasher names',
-  'every stored file is got through every node',
-  'a file that was never stored is got as nothing',
-  'three more nodes join: each file moves to its new owner and is gone from the old one',
-  'a node leaves: its files are with the right node within 2 s',
-  'an owner is killed: within 3 s every pointer is right and its files are with the right survivor',
-  'after all this every file is got through every node',
+  'a single node is its own successor and predecessor and has no files',
+  'after one node joins, both point to each other within 2 s',
+  'after each of two more joins through different seeds, all pointers are correct within 2 s',
+  'after each of five more joins through different seeds, all pointers are correct within 2 s',
+  'eight files written through different nodes are stored on the owners that hasher selects',
+  'every stored file is readable through every node',
+  'a file that was never stored is not found',
+  'after three more joins, each file has moved from its previous owner to its new owner',
+  'after a node leaves, its files have the correct owner within 2 s',
+  'after an owner is killed, all pointers and file owners are correct within 3 s',
+  'every file is still readable through every node',
 ] as const;
 
 export class ExerciseSteps {
   readonly #ring: ExerciseRing;
-  /** Eight files, among them some that move, one of the leaver and one of the victim. */
+  /**
+   * Eight files: three that change owner on a join, one on the leaving node, one on the killed node, and three others.
+   */
   readonly files: readonly string[];
-  readonly #leaver: string;
+  readonly #leavingNode: string;
   readonly #victim: string;
-  /** Names of the nodes in the ring now. */
+  /** Names of the current members. */
   #members: string[] = [];
 
   constructor(ring: ExerciseRing) {
@@ -38,17 +40,20 @@ export class ExerciseSteps {
     const after = ring.names.slice(0, 12);
     const candidates = Array.from({ length: 2000 }, (_, i) => `file-${i}.txt`);
     const moving = candidates.filter((file) => ownerOf(file, before) !== ownerOf(file, after)).slice(0, 3);
-    this.#leaver = after[4] ?? '';
-    const left = after.filter((name) => name !== this.#leaver);
-    this.#victim = left[6] ?? '';
-    const leaversFile = candidates
-      .filter((file) => !moving.includes(file) && ownerOf(file, after) === this.#leaver)
+    this.#leavingNode = after[4] ?? '';
+    const remaining = after.filter((name) => name !== this.#leavingNode);
+    this.#victim = remaining[6] ?? '';
+    const leavingNodeFiles = candidates
+      .filter((file) => !moving.includes(file) && ownerOf(file, after) === this.#leavingNode)
       .slice(0, 1);
-    const victimsFiles = candidates
-      .filter((file) => !moving.includes(file) && ownerOf(file, left) === this.#victim && !leaversFile.includes(file))
+    const victimFiles = candidates
+      .filter(
+        (file) =>
+          !moving.includes(file) && ownerOf(file, remaining) === this.#victim && !leavingNodeFiles.includes(file),
+      )
       .slice(0, 1);
-    const chosen = [...moving, ...leaversFile, ...victimsFiles];
-    this.files = [...chosen, ...candidates.filter((file) => !chosen.includes(file)).slice(0, 8 - chosen.length)];
+    const selected = [...moving, ...leavingNodeFiles, ...victimFiles];
+    this.files = [...selected, ...candidates.filter((file) => !selected.includes(file)).slice(0, 8 - selected.length)];
   }
 
   readonly steps: readonly { readonly title: string; readonly run: () => Promise<void> }[] = [
@@ -69,13 +74,13 @@ export class ExerciseSteps {
     const name = this.#ring.names[0] ?? '';
     await this.#ring.start(name, null);
     this.#members = [name];
-    await this.#ring.within(CHANGE_MS, async () => pointerProblem(await this.#showAll(), this.#members));
-    const shown = await this.#ring.show(name);
-    equal('name', textOf(shown), name);
-    equal('key', shown.key, keyOf(name));
-    equal('M and N', [shown.M, shown.N], [KEY_BITS, 2 ** KEY_BITS]);
-    equal('successors', shown.successors.map(textOf), [name]);
-    equal('files', [shown.files, shown.backUpFiles], [[], []]);
+    await this.#ring.within(CHANGE_MS, async () => pointerProblem(await this.#getStates(), this.#members));
+    const state = await this.#ring.show(name);
+    assertEqual('name', textOf(state), name);
+    assertEqual('key', state.key, keyOf(name));
+    assertEqual('M and N', [state.M, state.N], [KEY_BITS, 2 ** KEY_BITS]);
+    assertEqual('successors', state.successors.map(textOf), [name]);
+    assertEqual('files', [state.files, state.backUpFiles], [[], []]);
   }
 
   async #join(count: number): Promise<void> {
@@ -87,16 +92,16 @@ export class ExerciseSteps {
     const through = this.#members[this.#members.length >> 1] ?? this.#members[0] ?? '';
     await this.#ring.start(name, through);
     this.#members = [...this.#members, name];
-    await this.#ring.within(CHANGE_MS, async () => pointerProblem(await this.#showAll(), this.#members));
+    await this.#ring.within(CHANGE_MS, async () => pointerProblem(await this.#getStates(), this.#members));
   }
 
   async #put(): Promise<void> {
     for (const [index, file] of this.files.entries()) {
-      await this.#ring.put(this.#members[index % this.#members.length] ?? '', file, bodyOf(file));
+      await this.#ring.put(this.#members[index % this.#members.length] ?? '', file, createBody(file));
     }
     await this.#ring.within(CHANGE_MS, async () => {
-      const shown = await this.#showAll();
-      return ownershipProblem(shown, this.#members, this.files) ?? backUpProblem(shown, this.#members, this.files);
+      const state = await this.#getStates();
+      return ownershipProblem(state, this.#members, this.files) ?? backUpProblem(state, this.#members, this.files);
     });
   }
 
@@ -104,14 +109,15 @@ export class ExerciseSteps {
     for (const through of this.#members) {
       for (const file of this.files) {
         const body = await this.#ring.get(through, file);
-        if (body === null || !body.equals(bodyOf(file)))
-          throw new Error(`${through} gives ${body === null ? 'nothing' : 'other bytes'} for ${file}`);
+        if (body === null || !body.equals(createBody(file)))
+          throw new Error(`${through} returned ${body === null ? 'no object' : 'the wrong content'} for ${file}`);
       }
     }
   }
 
   async #getAbsent(): Promise<void> {
-    for (const through of this.#members) equal('absent file', await this.#ring.get(through, 'never-stored.txt'), null);
+    for (const through of this.#members)
+      assertEqual('absent file', await this.#ring.get(through, 'never-stored.txt'), null);
   }
 
   async #joinAndMove(): Promise<void> {
@@ -119,40 +125,42 @@ export class ExerciseSteps {
     for (let i = 0; i < 3; i++) await this.#joinOne();
     const moved = this.files.filter((file) => ownerOf(file, before) !== ownerOf(file, this.#members));
     if (moved.length < 3) throw new Error(`only ${moved.length} files would move`);
-    await this.#ring.within(CHANGE_MS, async () => ownershipProblem(await this.#showAll(), this.#members, this.files));
-    await this.#ring.within(10_000, async () => backUpProblem(await this.#showAll(), this.#members, this.files));
+    await this.#ring.within(CHANGE_MS, async () =>
+      ownershipProblem(await this.#getStates(), this.#members, this.files),
+    );
+    await this.#ring.within(10_000, async () => backUpProblem(await this.#getStates(), this.#members, this.files));
   }
 
   async #leave(): Promise<void> {
-    await this.#ring.leave(this.#leaver);
-    this.#members = this.#members.filter((name) => name !== this.#leaver);
-    await this.#ring.within(CHANGE_MS, () => this.#problem());
+    await this.#ring.leave(this.#leavingNode);
+    this.#members = this.#members.filter((name) => name !== this.#leavingNode);
+    await this.#ring.within(CHANGE_MS, () => this.#checkRing());
     await this.#ring.within(10_000, async () =>
-      this.#ring.hasEnded(this.#leaver) ? null : 'the leaver has not ended',
+      this.#ring.hasEnded(this.#leavingNode) ? null : 'the leaving node has not exited',
     );
   }
 
   async #kill(): Promise<void> {
     await this.#ring.kill(this.#victim);
     this.#members = this.#members.filter((name) => name !== this.#victim);
-    await this.#ring.within(FAILURE_MS, () => this.#problem());
+    await this.#ring.within(FAILURE_MS, () => this.#checkRing());
   }
 
-  async #problem(): Promise<string | null> {
-    const shown = await this.#showAll();
-    return pointerProblem(shown, this.#members) ?? ownershipProblem(shown, this.#members, this.files);
+  async #checkRing(): Promise<string | null> {
+    const state = await this.#getStates();
+    return pointerProblem(state, this.#members) ?? ownershipProblem(state, this.#members, this.files);
   }
 
-  #showAll(): Promise<ShownNode[]> {
+  #getStates(): Promise<ShownNode[]> {
     return Promise.all(this.#members.map((name) => this.#ring.show(name)));
   }
 }
 
-function bodyOf(file: string): Buffer {
+function createBody(file: string): Buffer {
   return Buffer.from(`the content of ${file}\n`.repeat(1 + (file.length % 5)));
 }
 
-function equal(what: string, actual: unknown, expected: unknown): void {
+function assertEqual(label: string, actual: unknown, expected: unknown): void {
   const [a, b] = [JSON.stringify(actual), JSON.stringify(expected)];
-  if (a !== b) throw new Error(`${what}: ${a}, expected ${b}`);
+  if (a !== b) throw new Error(`${label}: ${a}, expected ${b}`);
 }

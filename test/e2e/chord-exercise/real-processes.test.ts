@@ -3,45 +3,45 @@ import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { ProcessRing } from './process-ring.ts';
 import { ExerciseSteps, STEP_TITLES } from './exercise-steps.ts';
 
-const STEP_MS_MAX = 60_000;
+const STEP_TIMEOUT_MS = 60_000;
 
-describe('the assignment with real processes, M = 16, one token a node', () => {
+describe('Chord exercise on real processes (M = 16, one token per node)', () => {
   let ring: ProcessRing;
-  let story: ExerciseSteps;
-  let failed: string | null = null;
+  let exercise: ExerciseSteps;
+  let failedStep: string | null = null;
 
   beforeAll(async () => {
     ring = await ProcessRing.open();
-    story = new ExerciseSteps(ring);
+    exercise = new ExerciseSteps(ring);
   });
-  afterAll(() => ring.close(), STEP_MS_MAX);
+  afterAll(() => ring.close(), STEP_TIMEOUT_MS);
 
   test.each(STEP_TITLES.map((title, index) => [title, index] as const))(
     '%s',
     async (title, index) => {
-      if (failed !== null) throw new Error(`not tried, because this failed: ${failed}`);
+      if (failedStep !== null) throw new Error(`Skipped because an earlier step failed: ${failedStep}`);
       try {
-        await story.steps[index]?.run();
+        await exercise.steps[index]?.run();
       } catch (error) {
-        failed = title;
+        failedStep = title;
         throw new Error(`${String(error)}\n${ring.tailLogs()}`, { cause: error });
       }
     },
-    STEP_MS_MAX,
+    STEP_TIMEOUT_MS,
   );
 
   test(
-    'the command line gets a stored file, and ends with code 4 for an absent one',
+    'dht get downloads a stored file and exits with code 4 for a missing one',
     async () => {
-      if (failed !== null) throw new Error(`not tried, because this failed: ${failed}`);
+      if (failedStep !== null) throw new Error(`Skipped because an earlier step failed: ${failedStep}`);
       const stored = ring.resolveTempPath('stored');
-      const { exitCode, output } = await ring.runGetCommand(story.files[0] ?? '', stored);
+      const { exitCode, output } = await ring.runGetCommand(exercise.files[0] ?? '', stored);
       expect({ exitCode, output }).toMatchObject({ exitCode: 0 });
-      expect(readFileSync(stored, 'utf8')).toContain(`the content of ${story.files[0]}`);
+      expect(readFileSync(stored, 'utf8')).toContain(`the content of ${exercise.files[0]}`);
       const absent = ring.resolveTempPath('absent');
       expect((await ring.runGetCommand('never-stored.txt', absent)).exitCode).toBe(4);
       expect(existsSync(absent)).toBe(false);
     },
-    STEP_MS_MAX,
+    STEP_TIMEOUT_MS,
   );
 });

@@ -1,4 +1,4 @@
-/** The ring of the assignment's cases in the simulator, under the virtual clock. */
+/** Implements `ExerciseRing` in the simulator, on virtual time. */
 import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
@@ -40,17 +40,17 @@ export class SimulatedRing implements ExerciseRing {
       bootstrapExpect: 1,
     });
     this.#nodes.set(name, node);
-    if (!(await this.#sim.waitUntil(() => node.program() !== null, 1000, 10))) throw new Error(`${name} doesn't start`);
+    if (!(await this.#sim.waitUntil(() => node.program() !== null, 1000, 10))) throw new Error(`${name} did not start`);
   }
 
   async show(name: string): Promise<ShownNode> {
-    const { service } = this.#program(name);
+    const { service } = this.#getProgram(name);
     const { files, backUpFiles } = await service.files(null, 1000);
     return { ...service.view(), files, backUpFiles };
   }
 
   async put(through: string, file: string, body: Buffer): Promise<void> {
-    const { objects } = this.#program(through).service;
+    const { objects } = this.#getProgram(through).service;
     const outcome = await objects.put({
       name: file,
       body,
@@ -63,15 +63,15 @@ export class SimulatedRing implements ExerciseRing {
   }
 
   async get(through: string, file: string): Promise<Buffer | null> {
-    const { objects } = this.#program(through).service;
+    const { objects } = this.#getProgram(through).service;
     const outcome = await objects.get({ name: file, consistency: 'linearizable', wantBody: true });
     if (outcome.kind === 'unavailable') throw new Error(`get ${file} through ${through}: ${outcome.detail}`);
     return outcome.kind === 'found' ? outcome.body : null;
   }
 
   async leave(name: string): Promise<void> {
-    const outcome = await this.#program(name).service.leave();
-    if (outcome.kind !== 'leaving') throw new Error(`${name} can't leave: ${outcome.detail}`);
+    const outcome = await this.#getProgram(name).service.leave();
+    if (outcome.kind !== 'leaving') throw new Error(`${name} cannot leave: ${outcome.detail}`);
   }
 
   async kill(name: string): Promise<void> {
@@ -84,19 +84,19 @@ export class SimulatedRing implements ExerciseRing {
     return node !== undefined && node.isGone() && !node.isUp();
   }
 
-  async within(withinMs: number, problem: () => Promise<string | null>): Promise<void> {
+  async within(withinMs: number, findProblem: () => Promise<string | null>): Promise<void> {
     const endMs = this.#sim.clock.nowMs() + withinMs;
     for (;;) {
-      const found = await problem();
+      const found = await findProblem();
       if (found === null) return;
       if (this.#sim.clock.nowMs() > endMs) throw new Error(`${found} (after ${withinMs} ms)`);
       await this.#sim.clock.sleep(20);
     }
   }
 
-  #program(name: string): NonNullable<ReturnType<SimNode['program']>> {
+  #getProgram(name: string): NonNullable<ReturnType<SimNode['program']>> {
     const program = this.#nodes.get(name)?.program() ?? null;
-    if (program === null) throw new Error(`${name} is not up`);
+    if (program === null) throw new Error(`${name} is not running`);
     return program;
   }
 }

@@ -4,7 +4,7 @@ import { Simulation } from '../../simulation/harness/simulation.ts';
 import { SimulatedRing } from './simulated-ring.ts';
 import { ExerciseSteps } from './exercise-steps.ts';
 
-describe('the assignment in the simulator, M = 16, one token a node', () => {
+describe('Chord exercise in the simulator (M = 16, one token per node)', () => {
   const sim = new Simulation({ seed: 1, durationMsMax: 600_000, eventsMax: 10_000_000, linesMax: 10_000 });
   const { steps } = new ExerciseSteps(new SimulatedRing(sim));
   const done: string[] = [];
@@ -13,7 +13,7 @@ describe('the assignment in the simulator, M = 16, one token a node', () => {
   beforeAll(async () => {
     result = await sim.run(async () => {
       for (const { title, run } of steps) {
-        sim.note('story', title);
+        sim.note('step', title);
         await run();
         done.push(title);
       }
@@ -25,7 +25,7 @@ describe('the assignment in the simulator, M = 16, one token a node', () => {
     throw new Error(`${result?.violations.join('\n')}\n\n${result?.lines.slice(-40).join('\n')}`);
   });
 
-  test('nothing was violated on the way', () => {
+  test('no invariant is violated', () => {
     expect(result?.violations).toEqual([]);
   });
 });

@@ -1,12 +1,11 @@
-/** Puts and gets of any size over HTTP, nothing of them held in memory. A broken connection rejects. */
+/** Streaming PUT and GET requests that never buffer a body. Both reject if the connection breaks. */
 import { createHash } from 'node:crypto';
 import { Agent, request, type IncomingMessage } from 'node:http';
 import { text } from 'node:stream/consumers';
 import { pipeline } from 'node:stream/promises';
 import type { Source } from './sources.ts';
 
-/** Milliseconds without a byte after which a transfer counts as hung. */
-const IDLE_MS = 35_000;
+const IDLE_TIMEOUT_MS = 35_000;
 const agent = new Agent({ keepAlive: true, maxSockets: 256 });
 
 export interface Answer {
@@ -20,17 +19,17 @@ export interface Received {
   readonly sha256: string;
 }
 
-/** `isLengthKnown`: announced by Content-Length, otherwise chunked. */
+/** @param isLengthKnown - Send Content-Length instead of using chunked encoding. */
 export async function putSource(url: string, source: Source, isLengthKnown: boolean): Promise<Answer> {
   const call = request(url, {
     method: 'PUT',
     agent,
     headers: isLengthKnown ? { 'content-length': source.size } : {},
   });
-  call.setTimeout(IDLE_MS, () => {
-    call.destroy(new Error('no progress'));
+  call.setTimeout(IDLE_TIMEOUT_MS, () => {
+    call.destroy(new Error('idle timeout'));
   });
-  const answered = new Promise<Answer>((resolve, reject) => {
+  const pendingResponse = new Promise<Answer>((resolve, reject) => {
     call.once('error', reject);
     call.once('response', (response) => {
       text(response).then((body) => {
@@ -38,26 +37,26 @@ export async function putSource(url: string, source: Source, isLengthKnown: bool
       }, reject);
     });
   });
-  // An early answer (no quorum) ends the sending; the answer is what counts.
-  const sent = pipeline(source.open(), call);
-  sent.catch(() => undefined);
-  return await answered;
+  // An early response, such as a 503, aborts the upload. Report that response instead of the write error.
+  const upload = pipeline(source.open(), call);
+  upload.catch(() => undefined);
+  return await pendingResponse;
 }
 
 export async function getDigest(url: string): Promise<Received> {
   const response = await new Promise<IncomingMessage>((resolve, reject) => {
     const call = request(url, { agent }, resolve);
-    call.setTimeout(IDLE_MS, () => {
-      call.destroy(new Error('no progress'));
+    call.setTimeout(IDLE_TIMEOUT_MS, () => {
+      call.destroy(new Error('idle timeout'));
     });
     call.once('error', reject);
     call.end();
   });
   const digest = createHash('sha256');
   let bytes = 0;
-  for await (const piece of response) {
-    digest.update(piece as Buffer);
-    bytes += (piece as Buffer).length;
+  for await (const chunk of response) {
+    digest.update(chunk as Buffer);
+    bytes += (chunk as Buffer).length;
   }
   return { status: response.statusCode ?? 0, bytes, sha256: digest.digest('hex') };
 }

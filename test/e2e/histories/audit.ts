@@ -1,8 +1,10 @@
 /**
- * What is left once a ring of real nodes is at rest: every key is read through every node, every listing is looked at,
- * and every replica is asked what it holds. The reads go into the history, where the checker sees them.
+ * The final audit of a quiescent cluster: reads every key through every node, checks the listings, and inspects every
+ * replica. The reads are recorded in the history, so the checker verifies them too.
  */
 import { hash } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
+import pMap from 'p-map';
 import type { ExplainView } from '../../../src/node/status/node-service.ts';
 import { pick, type SimRandom } from '../../simulation/harness/sim-random.ts';
 import { writtenLengths } from './history-check.ts';
@@ -13,14 +15,14 @@ import { versionIdsIn } from './version-check.ts';
 import { VersionedClient } from './versioned-client.ts';
 import { createClient } from './workload.ts';
 
-/** A node that can be asked: a process on loopback, or a pod. */
+/** A local process or a pod. */
 export interface AuditedNode extends Entry {
   readonly explain: (key: string) => Promise<ExplainView>;
 }
 
-/** Milliseconds until a read at rest has to be answered, and until every replica has to hold what is chosen. */
-const AUDIT_MS_MAX = 60_000;
-const AUDITS_AT_ONCE = 8;
+/** Time allowed for an audit read to succeed, and for all replicas to converge. */
+const AUDIT_TIMEOUT_MS = 60_000;
+const AUDIT_CONCURRENCY = 8;
 
 /**
  * Reads every key through every node. On S3 it also lists the versions of each key and reads every version that was
@@ -33,35 +35,42 @@ export async function auditReads(
   random: SimRandom,
 ): Promise<void> {
   const { target, history } = deps;
-  const quiet = { ...deps, answered: () => undefined };
-  await each(
+  const auditDeps = { ...deps, answered: () => undefined };
+  await forEachConcurrently(
     keys.flatMap((key) => nodes.map((node) => ({ key, node }))),
     async ({ key, node }) => {
-      const reader = createClient(AUDITOR, quiet, random.fork(`${AUDITOR} ${key} ${node.name}`), new KnownVersions());
+      const reader = createClient(
+        AUDITOR,
+        auditDeps,
+        random.fork(`${AUDITOR} ${key} ${node.name}`),
+        new KnownVersions(),
+      );
       await retryRead(`"${key}" through ${node.name}`, () => reader.get(key, node));
     },
   );
   if (target.api !== 's3') return;
-  const reader = new VersionedClient(AUDITOR, quiet, target, random.fork(AUDITOR), new KnownVersions());
-  await each(keys, (key) => retryRead(`the versions of "${key}"`, () => reader.listVersions(key)));
+  const reader = new VersionedClient(AUDITOR, auditDeps, target, random.fork(AUDITOR), new KnownVersions());
+  await forEachConcurrently(keys, (key) => retryRead(`the versions of "${key}"`, () => reader.listVersions(key)));
   const versions = [...Map.groupBy(entriesOf(history.lines), ({ key }) => key)].flatMap(([key, entries]) =>
     [...new Set(entries.flatMap(versionIdsIn))].map((id) => ({ key, id })),
   );
-  await each(versions, ({ key, id }) => retryRead(`version ${id} of "${key}"`, () => reader.get(key, undefined, id)));
+  await forEachConcurrently(versions, ({ key, id }) =>
+    retryRead(`version ${id} of "${key}"`, () => reader.get(key, undefined, id)),
+  );
 }
 
-async function retryRead(what: string, read: () => Promise<boolean>): Promise<void> {
-  const deadline = performance.now() + AUDIT_MS_MAX;
+async function retryRead(description: string, read: () => Promise<boolean>): Promise<void> {
+  const deadline = performance.now() + AUDIT_TIMEOUT_MS;
   while (!(await read())) {
-    if (performance.now() > deadline) throw new Error(`Cannot read ${what}`);
-    await pause(200);
+    if (performance.now() > deadline) throw new Error(`Cannot read ${description}`);
+    await sleep(200);
   }
 }
 
 async function listKeys(node: AuditedNode, target: Target, prefix: string): Promise<ReadonlySet<string>> {
   if (target.api === 's3') {
     const result = await createS3Client(target, () => node.url).listKeys(prefix);
-    if (result.kind !== 'ok') throw new Error(`no listing through ${node.name}: ${result.reason}`);
+    if (result.kind !== 'ok') throw new Error(`Listing through ${node.name} failed: ${result.reason}`);
     return new Set(result.keys);
   }
   const names = new Set<string>();
@@ -69,7 +78,7 @@ async function listKeys(node: AuditedNode, target: Target, prefix: string): Prom
   do {
     const url = `${node.url}/v1/objects?${new URLSearchParams({ prefix, ...(cursor !== undefined && { cursor }) })}`;
     const { status, body } = await sendRequest({ method: 'GET', url, headers: target.authHeaders, body: null });
-    if (status !== 200) throw new Error(`no listing through ${node.name}: ${body.toString()}`);
+    if (status !== 200) throw new Error(`Listing through ${node.name} failed: ${body.toString()}`);
     const page = JSON.parse(body.toString()) as { objects: { name: string }[]; cursor?: string };
     for (const { name } of page.objects) names.add(name);
     cursor = page.cursor;
@@ -77,71 +86,77 @@ async function listKeys(node: AuditedNode, target: Target, prefix: string): Prom
   return names;
 }
 
-/** The listing of every node has each name of the set that was acknowledged, and none that certainly wasn't stored. */
+/** Checks that every node lists each acknowledged `set/` key, and no key whose write definitely failed. */
 export async function auditListings(
   nodes: readonly AuditedNode[],
   { target, history: { lines } }: ClientDeps,
   prefix = '',
 ): Promise<string[]> {
-  const wrong: string[] = [];
-  const set = `${prefix}set/`;
-  const writes = entriesOf(lines).filter(({ key, op }) => key.startsWith(set) && op.f === 'put');
+  const violations: string[] = [];
+  const setPrefix = `${prefix}set/`;
+  const writes = entriesOf(lines).filter(({ key, op }) => key.startsWith(setPrefix) && op.f === 'put');
   const acknowledged = writes.filter(({ result }) => result?.kind === 'stored').map(({ key }) => key);
   const possible = new Set(writes.filter(({ result }) => result?.kind !== 'precondition-failed').map(({ key }) => key));
   for (const node of nodes) {
-    const names = await listKeys(node, target, set);
+    const names = await listKeys(node, target, setPrefix);
     for (const key of acknowledged)
-      if (!names.has(key)) wrong.push(`${node.name} does not list "${key}", which was acknowledged`);
-    for (const name of names) if (!possible.has(name)) wrong.push(`${node.name} lists "${name}", which nobody stored`);
+      if (!names.has(key)) violations.push(`${node.name} does not list "${key}", which was acknowledged`);
+    for (const name of names)
+      if (!possible.has(name)) violations.push(`${node.name} lists "${name}", which was never written`);
   }
-  return wrong;
+  return violations;
 }
 
-/** What each replica has on its disk, by its own word: a majority has to hold the value read at rest, durably. */
+/**
+ * Waits for every replica to durably store the value that the audit read.
+ *
+ * @returns The number of keys still under-replicated, and a message for each key that no quorum stores.
+ */
 export async function auditReplicas(
   nodes: readonly AuditedNode[],
   deps: ClientDeps,
   keys: readonly string[],
   random: SimRandom,
-  waitMsMax = AUDIT_MS_MAX,
-): Promise<{ lacking: number; lost: string[]; waitedMs: number }> {
+  timeoutMs = AUDIT_TIMEOUT_MS,
+): Promise<{ underReplicated: number; lost: string[]; waitedMs: number }> {
   const { target, history } = deps;
-  const sizeOf = writtenLengths(history.lines);
-  const beganAt = performance.now();
+  const lengths = writtenLengths(history.lines);
+  const startedAt = performance.now();
   const lost: string[] = [];
-  let lacking: readonly string[] = keys;
+  let pendingKeys: readonly string[] = keys;
   for (;;) {
-    const isLast = performance.now() - beganAt > waitMsMax;
-    const valueAtRest = new Map(
+    const isLast = performance.now() - startedAt > timeoutMs;
+    const finalValues = new Map(
       entriesOf(history.lines).flatMap(({ client, key, op, result }) =>
         client === AUDITOR && op.f === 'get' && result?.kind === 'value' ? [[key, result.value] as const] : [],
       ),
     );
-    const still: string[] = [];
+    const stillPending: string[] = [];
     const changed: string[] = [];
-    await each(lacking, async (key) => {
-      const value = valueAtRest.get(key) ?? null;
-      const body = value === null ? null : bodyOf(value, sizeOf.get(value) ?? 0);
+    await forEachConcurrently(pendingKeys, async (key) => {
+      const value = finalValues.get(key) ?? null;
+      const body = value === null ? null : bodyOf(value, lengths.get(value) ?? 0);
       const { preferenceList } = await pick(random, nodes).explain(
         target.api === 's3' ? `${target.bucket}/${key}` : key,
       );
       const holders = findHolders(preferenceList, body, target);
       if (holders.length === preferenceList.length) return;
-      still.push(key);
+      stillPending.push(key);
       if (holders.length === 0) changed.push(key);
       if (isLast && 2 * holders.length <= preferenceList.length) {
         lost.push(
-          `"${key}" should be ${value ?? 'nothing'}, its replicas hold: ` +
+          `"${key}" should be ${value ?? 'absent'}, but its replicas store: ` +
             `${preferenceList.map(({ node, holds }) => `${node} ${JSON.stringify(holds)}`).join('; ')}`,
         );
       }
     });
-    lacking = still;
-    if (lacking.length === 0 || isLast) return { lacking: lacking.length, lost, waitedMs: performance.now() - beganAt };
-    // An S3 write takes several rounds and can apply after its client gave up and the key was audited. Audit the key
+    pendingKeys = stillPending;
+    if (pendingKeys.length === 0 || isLast)
+      return { underReplicated: pendingKeys.length, lost, waitedMs: performance.now() - startedAt };
+    // An S3 write takes several rounds and can apply after its client timed out and the key was audited. Audit the key
     // again; the history check decides whether the change was legal.
     if (target.api === 's3' && changed.length > 0) await auditReads(nodes, deps, changed, random);
-    await pause(500);
+    await sleep(500);
   }
 }
 
@@ -162,17 +177,6 @@ function findHolders(
   return groups.toSorted((a, b) => b.length - a.length)[0] ?? [];
 }
 
-/** Runs the work on each item, some side by side. */
-async function each<T>(items: readonly T[], work: (item: T) => Promise<void>): Promise<void> {
-  let next = 0;
-  await Promise.all(
-    Array.from({ length: AUDITS_AT_ONCE }, async () => {
-      for (let i = next++; i < items.length; i = next++) await work(items[i] as T);
-    }),
-  );
+async function forEachConcurrently<T>(items: readonly T[], work: (item: T) => Promise<void>): Promise<void> {
+  await pMap(items, work, { concurrency: AUDIT_CONCURRENCY });
 }
-
-const pause = (ms: number): Promise<void> =>
-  new Promise((resolve) => {
-    setTimeout(resolve, ms);
-  });

@@ -1,6 +1,6 @@
 /**
  * Checks a history key by key with the simulator's linearizability search. S3 histories use the model and the extra
- * checks in version-check.ts. /v1 histories use a register model, plus a check that needs no search: all reads at rest
+ * checks in version-check.ts. /v1 histories use a register model, plus a check that needs no search: all audit reads
  * return the same value, and no acknowledged write came strictly after the put that wrote it.
  */
 import {
@@ -20,14 +20,14 @@ import {
 } from './history-file.ts';
 import { analyzeVersions } from './version-check.ts';
 
-/** Steps of the search for one key; a key has some hundred operations, a handful of them unknown. */
-const STEPS_MAX = 2_000_000;
+/** Search budget per key. A key has a few hundred operations, a handful of them with unknown outcomes. */
+const MAX_SEARCH_STEPS = 2_000_000;
 
 const FILE_MODEL: SequentialModel<ObjectCell, HistoryOp, HistoryResult> = {
   initial: OBJECT_MODEL.initial,
   text: OBJECT_MODEL.text,
   step(state, op, result) {
-    const modelOp = modelOpOf(op);
+    const modelOp = toModelOp(op);
     if (result === null) return OBJECT_MODEL.step(state, modelOp, null);
     switch (result.kind) {
       case 'value':
@@ -44,7 +44,7 @@ const FILE_MODEL: SequentialModel<ObjectCell, HistoryOp, HistoryResult> = {
   },
 };
 
-function modelOpOf(op: HistoryOp): ModelOp {
+function toModelOp(op: HistoryOp): ModelOp {
   switch (op.f) {
     case 'get':
       return { kind: 'get' };
@@ -62,7 +62,7 @@ function modelOpOf(op: HistoryOp): ModelOp {
 export interface HistoryVerdict {
   readonly keys: number;
   readonly operations: number;
-  /** Empty: the history is as promised. Each is a text of some lines. */
+  /** One multiline message per violation. Empty if the history is valid. */
   readonly wrong: readonly string[];
 }
 
@@ -70,35 +70,40 @@ export function checkHistory(lines: readonly HistoryLine[]): HistoryVerdict {
   const entries = entriesOf(lines);
   const byKey = Map.groupBy(entries, ({ key }) => key);
   const isS3 = lines[0]?.type === 'head' && lines[0].api === 's3';
-  const wrong = [...byKey].flatMap(([key, own]) => (isS3 ? checkVersionedKey(key, own) : checkRegister(key, own)));
-  return { keys: byKey.size, operations: entries.length, wrong: [...checkLengths(lines, entries), ...wrong] };
+  const violations = [...byKey].flatMap(([key, keyEntries]) =>
+    isS3 ? checkVersionedKey(key, keyEntries) : checkRegister(key, keyEntries),
+  );
+  return { keys: byKey.size, operations: entries.length, wrong: [...checkLengths(lines, entries), ...violations] };
 }
 
 function checkRegister(key: string, entries: readonly FileEntry[]): readonly string[] {
-  return [...describeVerdict(checkLinearizability(entries, FILE_MODEL, STEPS_MAX)), ...checkEnd(key, entries)];
+  return [
+    ...describeVerdict(checkLinearizability(entries, FILE_MODEL, MAX_SEARCH_STEPS)),
+    ...checkFinalState(key, entries),
+  ];
 }
 
-function checkVersionedKey(key: string, own: readonly FileEntry[]): readonly string[] {
-  const { wrong, entries, model } = analyzeVersions(key, own);
-  return [...wrong, ...describeVerdict(checkLinearizability(entries, model, STEPS_MAX))];
+function checkVersionedKey(key: string, keyEntries: readonly FileEntry[]): readonly string[] {
+  const { wrong: violations, entries, model } = analyzeVersions(key, keyEntries);
+  return [...violations, ...describeVerdict(checkLinearizability(entries, model, MAX_SEARCH_STEPS))];
 }
 
 function describeVerdict(verdict: LinearizabilityVerdict<HistoryOp, HistoryResult>): readonly string[] {
   switch (verdict.kind) {
     case 'undecided':
-      return [`"${verdict.key}" is undecided after ${STEPS_MAX} steps: no pass`];
+      return [`"${verdict.key}" is undecided after ${MAX_SEARCH_STEPS} search steps, which counts as a failure`];
     case 'violation':
       return [
-        `"${verdict.key}" is not linearizable. The longest order found ends ` +
-          `with\n${verdict.prefix.slice(-8).map(entryText).join('\n')}\nthen none of these ` +
-          `fits:\n${verdict.stuck.map(entryText).join('\n')}`,
+        `"${verdict.key}" is not linearizable. The longest valid prefix ends ` +
+          `with\n${verdict.prefix.slice(-8).map(entryText).join('\n')}\nand none of these can ` +
+          `follow:\n${verdict.stuck.map(entryText).join('\n')}`,
       ];
     case 'linearizable':
       return [];
   }
 }
 
-/** A body is its value repeated, so a missing last part shows only in the length. */
+/** A body is its value repeated, so a missing last part is detectable only by its length. */
 function checkLengths(lines: readonly HistoryLine[], entries: readonly FileEntry[]): readonly string[] {
   const written = writtenLengths(lines);
   return entries.flatMap((entry) => {
@@ -116,15 +121,17 @@ export function writtenLengths(lines: readonly HistoryLine[]): ReadonlyMap<strin
   );
 }
 
-/** What the reads at rest say against the acknowledged writes. */
-function checkEnd(key: string, entries: readonly FileEntry[]): readonly string[] {
+/** Checks the audit reads against the last acknowledged writes. */
+function checkFinalState(key: string, entries: readonly FileEntry[]): readonly string[] {
   const reads = entries.flatMap(({ client, result }) =>
     client === AUDITOR && result?.kind === 'value' ? [result.value] : [],
   );
   if (reads.length === 0) return [];
   const seen = new Set(reads);
   if (seen.size > 1)
-    return [`"${key}" is read at rest as ${[...seen].map((value) => value ?? 'nothing').join(' and as ')}`];
+    return [
+      `"${key}" is inconsistent in the final audit: ${[...seen].map((value) => value ?? 'absent').join(' and ')}`,
+    ];
   const writes = entries.filter(({ op, result }) => op.f !== 'get' && result?.kind !== 'precondition-failed');
   const acknowledged = writes.filter(({ returnAt }) => returnAt !== null);
   const last = writes.filter(({ returnAt }) => !acknowledged.some(({ invokeAt }) => invokeAt > (returnAt ?? Infinity)));
@@ -135,5 +142,8 @@ function checkEnd(key: string, entries: readonly FileEntry[]): readonly string[]
       : last.some(({ op }) => op.f === 'put' && op.value === value);
   return isPossible
     ? []
-    : [`"${key}" is read at rest as ${value ?? 'nothing'}, but the last writes are\n${last.map(entryText).join('\n')}`];
+    : [
+        `"${key}" is ${value ?? 'absent'} in the final audit, but the last writes ` +
+          `are\n${last.map(entryText).join('\n')}`,
+      ];
 }

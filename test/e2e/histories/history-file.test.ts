@@ -14,8 +14,8 @@ import {
 } from './history-file.ts';
 import { bodyOf, valueOf } from './register-client.ts';
 
-/** A history written by hand: each step is called and answered before the next, unless it is left open. */
-class Script {
+/** Builds a sequential history by hand. */
+class HistoryBuilder {
   readonly lines: HistoryLine[] = [{ type: 'head', format: 'dht-history', version: 1, seed: 0, startedAt: '' }];
   #operations = 0;
 
@@ -55,11 +55,11 @@ class Script {
   }
 }
 
-const wrongOf = (script: Script): string => checkHistory(script.lines).wrong.join('\n');
+const findViolations = (history: HistoryBuilder): string => checkHistory(history.lines).wrong.join('\n');
 
-describe('the check of a history', () => {
-  test('takes one that is as promised', () => {
-    const script = new Script()
+describe('checkHistory', () => {
+  test('accepts a linearizable history', () => {
+    const history = new HistoryBuilder()
       .get(null)
       .put('a', true)
       .get('a')
@@ -70,43 +70,46 @@ describe('the check of a history', () => {
       .get(null)
       .failedPut('c')
       .get(null);
-    script.ok(script.call({ f: 'put', value: 'd', condition: { kind: 'tag', tag: 'b' } }), {
+    history.ok(history.call({ f: 'put', value: 'd', condition: { kind: 'tag', tag: 'b' } }), {
       kind: 'precondition-failed',
     });
-    script.ok(script.call({ f: 'delete', condition: { kind: 'present' } }), { kind: 'precondition-failed' });
-    script.get(null, AUDITOR);
-    expect(wrongOf(script)).toBe('');
+    history.ok(history.call({ f: 'delete', condition: { kind: 'present' } }), { kind: 'precondition-failed' });
+    history.get(null, AUDITOR);
+    expect(findViolations(history)).toBe('');
   });
 
   test.each([
-    ['a lost write', new Script().put('a', true).get(null)],
-    ['a stale read', new Script().put('a', true).put('b', false).get('a')],
-    ['a deleted value that comes back', new Script().put('a', true).remove().get(null).get('a')],
-    ['a value that a refused write left', new Script().put('a', true).failedPut('b').get('b')],
+    ['a lost write', new HistoryBuilder().put('a', true).get(null)],
+    ['a stale read', new HistoryBuilder().put('a', true).put('b', false).get('a')],
+    ['a resurrected value', new HistoryBuilder().put('a', true).remove().get(null).get('a')],
+    ['a value from a failed write', new HistoryBuilder().put('a', true).failedPut('b').get('b')],
     [
-      'an unknown write that happens twice',
-      new Script().put('a', true).unknownPut('b').get('b').put('c', false).get('c').get('b'),
+      'an unknown write that applies twice',
+      new HistoryBuilder().put('a', true).unknownPut('b').get('b').put('c', false).get('c').get('b'),
     ],
-    ['a value that nobody wrote', new Script().put('a', true).get('z')],
-    ['a write that says replaced where there was nothing', new Script().put('a', false)],
-    ['reads at rest that differ', new Script().put('a', true).unknownPut('b').get('a', AUDITOR).get('b', AUDITOR)],
-    ['a read at rest of what was replaced', new Script().put('a', true).put('b', false).get('a', AUDITOR)],
-  ])('finds %s', (_, script) => {
-    expect(wrongOf(script)).toMatch(/"k" is/);
+    ['a value that was never written', new HistoryBuilder().put('a', true).get('z')],
+    ['a write that reports replacing a missing object', new HistoryBuilder().put('a', false)],
+    [
+      'inconsistent audit reads',
+      new HistoryBuilder().put('a', true).unknownPut('b').get('a', AUDITOR).get('b', AUDITOR),
+    ],
+    ['an audit read of an overwritten value', new HistoryBuilder().put('a', true).put('b', false).get('a', AUDITOR)],
+  ])('detects %s', (_, history) => {
+    expect(findViolations(history)).toMatch(/"k" is/);
   });
 
-  test('finds a condition that was not obeyed', () => {
-    const script = new Script().put('a', true).put('b', false);
-    script.ok(script.call({ f: 'put', value: 'c', condition: { kind: 'tag', tag: 'a' } }), {
+  test('detects an ignored precondition', () => {
+    const history = new HistoryBuilder().put('a', true).put('b', false);
+    history.ok(history.call({ f: 'put', value: 'c', condition: { kind: 'tag', tag: 'a' } }), {
       kind: 'stored',
       isCreated: false,
     });
-    expect(wrongOf(script)).toContain('put c if tag a -> replaced');
+    expect(findViolations(history)).toContain('put c if tag a -> replaced');
   });
 });
 
-describe('the file of a history', () => {
-  test('comes back as it was written, and a tampered answer is found', async () => {
+describe('history file', () => {
+  test('round-trips, and a tampered response is detected', async () => {
     const directory = mkdtempSync(path.join(tmpdir(), 'dht-history-'));
     try {
       const file = path.join(directory, 'history.jsonl');
@@ -116,7 +119,7 @@ describe('the file of a history', () => {
       recorder.ok(put, { kind: 'stored', isCreated: true });
       recorder.fault('SIGKILL of n1');
       recorder.ok(get, { kind: 'value', value: 'a' });
-      recorder.fail(recorder.invoke('c1', 'k', { f: 'get' }), 'refused');
+      recorder.fail(recorder.invoke('c1', 'k', { f: 'get' }), 'rejected');
       await recorder.close();
       const text = readFileSync(file, 'utf8');
       expect(parseHistory(text)).toEqual(recorder.lines);
@@ -130,23 +133,23 @@ describe('the file of a history', () => {
   });
 
   test.each([
-    ['nothing', '', /first line/],
+    ['an empty file', '', /first line/],
     ['another format', '{"type":"head","format":"other","version":1}', /first line/],
     ['a later version', '{"type":"head","format":"dht-history","version":2}', /first line/],
-    ['broken JSON', '{"type":"head","format":"dht-history","version":1}\n{"type"', /line 2/],
-    ['an unknown line', '{"type":"head","format":"dht-history","version":1}\n{"type":"info"}', /line 2/],
-  ])('is refused when it is %s', (_, text, message) => {
+    ['malformed JSON', '{"type":"head","format":"dht-history","version":1}\n{"type"', /line 2/],
+    ['an unknown line type', '{"type":"head","format":"dht-history","version":1}\n{"type":"info"}', /line 2/],
+  ])('rejects %s', (_, text, message) => {
     expect(() => parseHistory(text)).toThrow(message);
   });
 
-  test('is refused when an answer has no call', () => {
-    const script = new Script().get(null);
-    expect(() => entriesOf([...script.lines, { type: 'fail', op: 0, ms: 0, why: '' }])).toThrow(/operation 0/);
+  test('rejects a response without an invocation', () => {
+    const history = new HistoryBuilder().get(null);
+    expect(() => entriesOf([...history.lines, { type: 'fail', op: 0, ms: 0, why: '' }])).toThrow(/operation 0/);
   });
 });
 
-describe('a body', () => {
-  test('tells its value, and that it is mixed or cut in the wrong place', () => {
+describe('workload body', () => {
+  test('encodes its value and detects mixed or empty content', () => {
     const body = bodyOf('c1.7', 1000);
     expect(body).toHaveLength(1000);
     expect(valueOf(body)).toBe('c1.7');

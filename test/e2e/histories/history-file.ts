@@ -1,10 +1,9 @@
 /**
- * The file of a history: what clients called and were answered, one JSON object a line, in the order in which the one
- * process that runs all clients saw it happen. The order of the lines is the real-time order that the checker respects;
- * `ms` is for people. docs/internals/history-checking.md describes the format for other checkers.
+ * The history file: one JSON line per invocation or response, in the order observed by the single process that runs all
+ * clients. The checker uses line order as real-time order; `ms` is informational. docs/internals/history-checking.md
+ * specifies the format, including the field names.
  *
- * Rejected: one line for an operation with two times. It can't be written as it happens, and a run that dies would keep
- * nothing of what was under way.
+ * Invocations and responses are separate lines, so that a crashed run still records its in-flight operations.
  */
 import { createWriteStream, type WriteStream } from 'node:fs';
 import { once } from 'node:events';
@@ -14,7 +13,7 @@ import type { Api } from './target.ts';
 
 export const HISTORY_FORMAT = 'dht-history';
 export const HISTORY_VERSION = 1;
-/** The client name of the reads at rest, which start after all other clients have stopped. */
+/** The client name of the audit reads, which start after all other clients have stopped. */
 export const AUDITOR = 'audit';
 
 export type HistoryOp =
@@ -63,9 +62,9 @@ export type HistoryLine =
       readonly bytes?: number;
     }
   | { readonly type: 'ok'; readonly op: number; readonly ms: number; readonly result: HistoryResult }
-  /** It certainly had no effect. */
+  /** The operation definitely had no effect. */
   | { readonly type: 'fail'; readonly op: number; readonly ms: number; readonly why: string }
-  /** It may have happened, or may happen later, or never. */
+  /** The operation may have been applied, may be applied later, or may never be. */
   | { readonly type: 'unknown'; readonly op: number; readonly ms: number; readonly why: string }
   | { readonly type: 'fault'; readonly ms: number; readonly what: string };
 
@@ -74,7 +73,7 @@ export type FileEntry = HistoryEntry<HistoryOp, HistoryResult>;
 export class HistoryRecorder {
   readonly #file: WriteStream;
   readonly #lines: HistoryLine[] = [];
-  readonly #beganAt = performance.now();
+  readonly #startedAt = performance.now();
   #operations = 0;
 
   constructor(path: string, seed: number, api: Api = 'v1') {
@@ -93,9 +92,9 @@ export class HistoryRecorder {
     return this.#lines;
   }
 
-  /** Milliseconds since the beginning. */
+  /** Milliseconds since the recording started. */
   now(): number {
-    return Math.round(performance.now() - this.#beganAt);
+    return Math.round(performance.now() - this.#startedAt);
   }
 
   invoke(client: string, key: string, call: HistoryOp, bytes?: number): number {
@@ -108,16 +107,16 @@ export class HistoryRecorder {
     this.#write({ type: 'ok', op, ms: this.now(), result });
   }
 
-  fail(op: number, why: string): void {
-    this.#write({ type: 'fail', op, ms: this.now(), why });
+  fail(op: number, reason: string): void {
+    this.#write({ type: 'fail', op, ms: this.now(), why: reason });
   }
 
-  unknown(op: number, why: string): void {
-    this.#write({ type: 'unknown', op, ms: this.now(), why });
+  unknown(op: number, reason: string): void {
+    this.#write({ type: 'unknown', op, ms: this.now(), why: reason });
   }
 
-  fault(what: string): void {
-    this.#write({ type: 'fault', ms: this.now(), what });
+  fault(event: string): void {
+    this.#write({ type: 'fault', ms: this.now(), what: event });
   }
 
   async close(): Promise<void> {
@@ -131,7 +130,11 @@ export class HistoryRecorder {
   }
 }
 
-/** Reads a file's text; throws with the number of the line that is none of ours. */
+/**
+ * Parses a history file.
+ *
+ * @throws If a line is malformed or the header has an unsupported format or version.
+ */
 export function parseHistory(text: string): HistoryLine[] {
   const lines: HistoryLine[] = [];
   for (const [i, line] of text.split('\n').entries()) {
@@ -144,55 +147,56 @@ export function parseHistory(text: string): HistoryLine[] {
     }
     const type: unknown = typeof value === 'object' && value !== null && 'type' in value ? value.type : undefined;
     if (typeof type !== 'string' || !['head', 'invoke', 'ok', 'fail', 'unknown', 'fault'].includes(type))
-      throw new Error(`line ${i + 1} has no type of a history`);
+      throw new Error(`line ${i + 1} has an unknown type`);
     lines.push(value as HistoryLine);
   }
   const [head] = lines;
   if (head?.type !== 'head' || head.format !== HISTORY_FORMAT || head.version !== HISTORY_VERSION)
-    throw new Error(`the first line is not that of a ${HISTORY_FORMAT} of version ${HISTORY_VERSION}`);
+    throw new Error(`the first line is not a ${HISTORY_FORMAT} version ${HISTORY_VERSION} header`);
   return lines;
 }
 
-/** Operations that may have had an effect or saw something, by their moments in the file. */
+/** Pairs invocations with responses, using line indexes as timestamps. Omits failed operations and incomplete reads. */
 export function entriesOf(lines: readonly HistoryLine[]): FileEntry[] {
-  const open = new Map<number, { entry: FileEntry; isAnswered: boolean }>();
-  for (const [moment, line] of lines.entries()) {
+  const operations = new Map<number, { entry: FileEntry; isCompleted: boolean }>();
+  for (const [index, line] of lines.entries()) {
     switch (line.type) {
       case 'head':
       case 'fault':
         break;
       case 'invoke': {
-        if (open.has(line.op)) throw new Error(`operation ${line.op} is called twice`);
+        if (operations.has(line.op)) throw new Error(`operation ${line.op} is invoked twice`);
         const entry: FileEntry = {
           client: line.client,
           key: line.key,
           op: line.call,
-          invokeAt: moment,
+          invokeAt: index,
           returnAt: null,
           result: null,
         };
-        open.set(line.op, { entry, isAnswered: false });
+        operations.set(line.op, { entry, isCompleted: false });
         break;
       }
       case 'ok':
       case 'fail':
       case 'unknown': {
-        const known = open.get(line.op);
-        if (known === undefined || known.isAnswered) throw new Error(`operation ${line.op} is answered without a call`);
-        known.isAnswered = true;
-        if (line.type === 'ok') known.entry = { ...known.entry, returnAt: moment, result: line.result };
-        // A read without an answer saw nothing.
-        else if (line.type === 'fail' || isRead(known.entry.op)) open.delete(line.op);
+        const operation = operations.get(line.op);
+        if (operation === undefined || operation.isCompleted)
+          throw new Error(`operation ${line.op} has a response without a pending invocation`);
+        operation.isCompleted = true;
+        if (line.type === 'ok') operation.entry = { ...operation.entry, returnAt: index, result: line.result };
+        // A read without a response observed nothing.
+        else if (line.type === 'fail' || isRead(operation.entry.op)) operations.delete(line.op);
         break;
       }
     }
   }
-  return [...open.values()]
-    .filter(({ entry, isAnswered }) => isAnswered || !isRead(entry.op))
+  return [...operations.values()]
+    .filter(({ entry, isCompleted }) => isCompleted || !isRead(entry.op))
     .map(({ entry }) => entry);
 }
 
-/** Summarizes how many operations of each kind got a definite response, to show what a run really covered. */
+/** Counts the completed operations of each kind, to show what a run covered. */
 export function describeOperations(lines: readonly HistoryLine[]): string {
   const completed = entriesOf(lines).filter(({ client, result }) => client !== AUDITOR && result !== null);
   const kinds = Map.groupBy(completed, ({ op }) => ('isMultipart' in op ? 'multipart' : op.f));
@@ -214,11 +218,11 @@ export function entryText({ client, op, result, invokeAt, returnAt }: FileEntry)
   const version = result !== null && 'versionId' in result ? ` (${result.versionId})` : '';
   return (
     `  line ${invokeAt + 1} to ${returnAt === null ? '?' : returnAt + 1}: ${client} ` +
-    `${op.f}${argument}${condition} -> ${result === null ? 'unknown' : resultText(result)}${version}`
+    `${op.f}${argument}${condition} -> ${result === null ? 'unknown' : formatResult(result)}${version}`
   );
 }
 
-function resultText(result: HistoryResult): string {
+function formatResult(result: HistoryResult): string {
   if (result.kind === 'value') return result.value ?? 'nothing';
   if (result.kind === 'versions') return `[${result.versions.map(({ versionId }) => versionId).join(' ')}]`;
   if (result.kind === 'stored' && result.isCreated !== undefined) return result.isCreated ? 'created' : 'replaced';

@@ -1,10 +1,8 @@
 /**
- * The program with a bug planted, to see that a run of histories notices: one rule of the protocol switched off,
- * `localReads` (reads ask this node's own disk alone) or `lostDeletes` (deletes are acknowledged and not done).
+ * Runs the server with the bug named by HISTORIES_BUG, to verify that the checks detect it: `localReads` (reads skip
+ * the quorum), `lostDeletes` (deletes are acknowledged but not applied), or the name of a rule flag to disable.
  *
- *   HISTORIES_BUG=localReads npm run histories -- --entry-point test/e2e/histories/planted-bug-node.ts
- *
- * It exists for tests: the bug is planted in memory before the program is loaded, and there is no setting for it.
+ * The bug is patched in before the server loads, so that production code needs no setting for it.
  */
 import type { GetRequest } from '../../../src/common/domain/object-operation.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
@@ -22,7 +20,7 @@ if (bug === 'localReads') {
   Object.assign(ALL_RULES, { [bug]: false });
 } else {
   throw new Error(
-    `HISTORIES_BUG is "${bug}", which is none of localReads, lostDeletes, ${Object.keys(ALL_RULES).join(', ')}`,
+    `Invalid HISTORIES_BUG "${bug}"; expected localReads, lostDeletes, ${Object.keys(ALL_RULES).join(', ')}`,
   );
 }
 await import('../../../src/app/main.ts');

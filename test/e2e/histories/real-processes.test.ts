@@ -4,15 +4,15 @@ import path from 'node:path';
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
 import { runHistory, type HistoryRunResult } from './history-run.ts';
 
-/** Founding, corruptions and the audits beside the run itself, on a busy machine. */
-const TEST_MS_MAX = 300_000;
+/** Covers bootstrap, recovery and the audit on a loaded machine. */
+const TEST_TIMEOUT_MS = 300_000;
 
 let directory = '';
-let printed: string[] = [];
+let output: string[] = [];
 
 beforeEach(() => {
   directory = mkdtempSync(path.join(tmpdir(), 'dht-histories-'));
-  printed = [];
+  output = [];
 });
 
 afterEach(() => {
@@ -29,29 +29,28 @@ async function run(seconds: number, injectedBug: string): Promise<HistoryRunResu
     file: path.join(directory, 'history.jsonl'),
     environment: { HISTORIES_BUG: injectedBug },
     keepsDataOnFailure: injectedBug === '',
-    print: (line) => printed.push(line),
+    print: (line) => output.push(line),
   }).catch((error: unknown) => {
-    throw new Error(`${String(error)}\n${printed.join('\n')}`);
+    throw new Error(`${String(error)}\n${output.join('\n')}`);
   });
 }
 
 test(
-  'the histories of a ring of real processes under kills, stops, cut wires, wiped disks, joins and leaves are ' +
-    'linearizable, and nothing is lost',
+  'histories stay linearizable under crashes, pauses, partitions, disk wipes and membership changes',
   async () => {
-    const { wrong, operationCount, faultCount } = await run(20, '');
-    if (wrong.length > 0) throw new Error(`${wrong.join('\n')}\n${printed.join('\n')}`);
+    const { wrong: violations, operationCount, faultCount } = await run(20, '');
+    if (violations.length > 0) throw new Error(`${violations.join('\n')}\n${output.join('\n')}`);
     expect(operationCount).toBeGreaterThan(100);
     expect(faultCount).toBeGreaterThan(4);
   },
-  TEST_MS_MAX,
+  TEST_TIMEOUT_MS,
 );
 
 test(
-  'a run notices nodes that lose acknowledged deletes',
+  'detects nodes that lose acknowledged deletes',
   async () => {
-    const { wrong } = await run(8, 'lostDeletes');
-    expect(wrong.filter((text) => /is not linearizable|includes deleted version/.test(text))).not.toEqual([]);
+    const { wrong: violations } = await run(8, 'lostDeletes');
+    expect(violations.filter((text) => /is not linearizable|includes deleted version/.test(text))).not.toEqual([]);
   },
-  TEST_MS_MAX,
+  TEST_TIMEOUT_MS,
 );

@@ -1,14 +1,12 @@
 /**
- * One client of the ring over /v1: one operation at a time, through a node of its choice, each recorded with what the
- * answer allows to conclude. Some writes are tried again under one Idempotency-Key after an answer that isn't final, as
- * the command line does it; they are one operation, from the first call to the last answer.
+ * A workload client for /v1. Runs one operation at a time through a random node and records its outcome. Some writes
+ * are retried with the same Idempotency-Key, as in the CLI; all attempts count as one operation.
  *
- * After a try whose outcome is unknown a later refusal proves nothing (the first try may still be on its way), so the
- * operation stays unknown; a later success is the one application (history-check.ts says until when). A connection that
- * couldn't be opened had no effect; one that broke is unknown for a write and nothing for a read.
+ * After an attempt with an unknown outcome, a later rejection proves nothing, because the first attempt may still be in
+ * flight. Only a later success resolves the operation. A failed connect has no effect; a broken connection makes a
+ * write's outcome unknown.
  *
- * A body is its value's text, repeated up to the wanted length: whoever reads it knows whose it is, and sees when two
- * are mixed.
+ * A body is its unique value repeated, so a reader can identify the write and detect mixed content.
  */
 import type { WallMs } from '../../../src/common/domain/instant.ts';
 import { operationKey } from '../../../src/common/domain/operation-key.ts';
@@ -29,7 +27,7 @@ export interface WorkloadClient {
   /** Runs one random operation on the key. */
   operate(key: string): Promise<void>;
   /** Returns whether the read succeeded. */
-  get(key: string, entry: Entry): Promise<boolean>;
+  get(key: string, endpoint: Entry): Promise<boolean>;
   /** Writes a new unique value. */
   put(key: string, condition: ModelCondition): Promise<void>;
 }
@@ -37,47 +35,45 @@ export interface WorkloadClient {
 export interface ClientDeps {
   readonly target: Target;
   readonly history: HistoryRecorder;
-  /** Nodes that a client may ask, those that are down too. */
+  /** The nodes that a client may use, including those that are down. */
   readonly entries: () => readonly Entry[];
-  /** Reports a response that is wrong by itself, such as a body that no put wrote. */
-  readonly corrupt: (what: string) => void;
-  readonly answered: (what: 'ok' | 'fail' | 'unknown', key: string) => void;
-  /**
-   * Milliseconds that a client waits for the next byte; without it longer than a node's own deadline for a small
-   * operation.
-   */
+  /** Reports a response that is invalid in any history, such as a body that no put wrote. */
+  readonly corrupt: (description: string) => void;
+  readonly answered: (outcome: 'ok' | 'fail' | 'unknown', key: string) => void;
+  /** Idle timeout. Defaults to 32 seconds. */
   readonly silenceMs?: number;
 }
 
-interface Known {
+interface ObservedObject {
   readonly etag: string;
   readonly value: string;
 }
 
-interface Answer {
+interface GatewayResponse {
   readonly status: number;
   readonly etag: string | null;
   readonly body: Buffer;
 }
 
 type Attempt =
-  { readonly kind: 'answer'; readonly answer: Answer } | { readonly kind: 'not-sent' | 'broken'; readonly why: string };
+  | { readonly kind: 'response'; readonly response: GatewayResponse }
+  | { readonly kind: 'not-sent' | 'broken'; readonly reason: string };
 
-/** Longer than a node's own deadline for a small operation. */
-const SILENCE_MS = 32_000;
-/** Milliseconds for some clients, that have less patience than the node. */
-const IMPATIENT_MS = 1_500;
-const LARGE_BYTES_MAX = 700_000;
-const INLINE_BYTES_MAX = 131_072;
+/** Longer than the server's deadline for a small operation. */
+const IDLE_TIMEOUT_MS = 32_000;
+/** Shorter than the server's deadline, to produce unknown outcomes. */
+const SHORT_TIMEOUT_MS = 1_500;
+const MAX_LARGE_BYTES = 700_000;
+const MAX_INLINE_BYTES = 131_072;
 const LARGE_SHARE = 0.06;
-const TRIES_MAX = 4;
+const MAX_ATTEMPTS = 4;
 
 export function bodyOf(value: string, bytes: number): Buffer {
   const text = `${value}\n`;
   return Buffer.alloc(Math.max(text.length, bytes), text);
 }
 
-/** The value that a body is made of; null: it is no such body. */
+/** Returns the value that a body encodes, or null if the body is corrupt. */
 export function valueOf(body: Buffer): string | null {
   const end = body.indexOf(0x0a);
   const value = end < 0 ? null : body.toString('utf8', 0, end);
@@ -87,16 +83,16 @@ export function valueOf(body: Buffer): string | null {
 /** Returns a body length in bytes: mostly tiny, sometimes around or above the inline limit. */
 export function drawBodySize(random: SimRandom): number {
   return chance(random, LARGE_SHARE)
-    ? Math.floor(between(random, INLINE_BYTES_MAX - 500, LARGE_BYTES_MAX))
+    ? Math.floor(between(random, MAX_INLINE_BYTES - 500, MAX_LARGE_BYTES))
     : random.below(300);
 }
 
-/** Returns an idle timeout. One request in ten gives up before the node does. */
-export function drawTimeoutMs(random: SimRandom, { silenceMs = SILENCE_MS }: ClientDeps): number {
-  return chance(random, 0.1) ? IMPATIENT_MS : silenceMs;
+/** Returns an idle timeout. One request in ten times out before the server does. */
+export function drawTimeoutMs(random: SimRandom, { silenceMs = IDLE_TIMEOUT_MS }: ClientDeps): number {
+  return chance(random, 0.1) ? SHORT_TIMEOUT_MS : silenceMs;
 }
 
-export function conditionHeaders(condition: ModelCondition, known: Known | undefined): Record<string, string> {
+export function conditionHeaders(condition: ModelCondition, known: ObservedObject | undefined): Record<string, string> {
   switch (condition.kind) {
     case 'none':
       return {};
@@ -109,9 +105,9 @@ export function conditionHeaders(condition: ModelCondition, known: Known | undef
   }
 }
 
-/** What any client last saw under a key: conditional writes are based on it. */
+/** The latest state of each key that any client has observed. Conditional writes are based on it. */
 export class KnownVersions {
-  readonly #known = new Map<string, Known>();
+  readonly #known = new Map<string, ObservedObject>();
   readonly #versionIds = new Map<string, Set<string>>();
 
   /** Returns the IDs that clients wrote or read, oldest first, including deleted ones. */
@@ -123,11 +119,11 @@ export class KnownVersions {
     if (versionId !== null) this.#versionIds.set(key, (this.#versionIds.get(key) ?? new Set<string>()).add(versionId));
   }
 
-  get(key: string): Known | undefined {
+  get(key: string): ObservedObject | undefined {
     return this.#known.get(key);
   }
 
-  saw(key: string, known: Known | null): void {
+  saw(key: string, known: ObservedObject | null): void {
     if (known === null) this.#known.delete(key);
     else this.#known.set(key, known);
   }
@@ -152,28 +148,28 @@ export class RegisterClient implements WorkloadClient {
   async operate(key: string): Promise<void> {
     const draw = this.#random.float();
     if (draw < 0.45) await this.get(key, pick(this.#random, this.#deps.entries()));
-    else if (draw < 0.88) await this.put(key, this.#condition(key, true));
-    else await this.remove(key, this.#condition(key, false));
+    else if (draw < 0.88) await this.put(key, this.#drawCondition(key, true));
+    else await this.remove(key, this.#drawCondition(key, false));
   }
 
-  async get(key: string, entry: Entry): Promise<boolean> {
+  async get(key: string, endpoint: Entry): Promise<boolean> {
     const { history } = this.#deps;
     const op = history.invoke(this.#name, key, { f: 'get' });
-    const attempt = await this.#send(entry, key, 'GET', {}, null);
-    if (attempt.kind === 'answer' && (attempt.answer.status === 200 || attempt.answer.status === 404)) {
-      const { status, body, etag } = attempt.answer;
+    const attempt = await this.#send(endpoint, key, 'GET', {}, null);
+    if (attempt.kind === 'response' && (attempt.response.status === 200 || attempt.response.status === 404)) {
+      const { status, body, etag } = attempt.response;
       const value = status === 404 ? null : valueOf(body);
       if (status === 200 && value === null)
         this.#deps.corrupt(
-          `${this.#name} read ${body.length} bytes under "${key}" through ${entry.name} that nobody wrote: ` +
-            `${body.toString('latin1', 0, 60)}...`,
+          `${this.#name} read content that was never written from "${key}" through ${endpoint.name} ` +
+            `(${body.length} bytes): ${body.toString('latin1', 0, 60)}...`,
         );
       history.ok(op, { kind: 'value', value, ...(value !== null && { bytes: body.length }) });
       this.#deps.answered('ok', key);
       this.#known.saw(key, value === null || etag === null ? null : { value, etag });
       return true;
     }
-    history.fail(op, reasonOf(attempt));
+    history.fail(op, describeAttempt(attempt));
     this.#deps.answered('fail', key);
     return false;
   }
@@ -182,11 +178,11 @@ export class RegisterClient implements WorkloadClient {
     const value = `${this.#name}.${this.#puts++}`;
     const body = bodyOf(value, drawBodySize(this.#random));
     const op = this.#deps.history.invoke(this.#name, key, { f: 'put', value, condition }, body.length);
-    const answer = await this.#write(op, key, 'PUT', condition, body);
-    if (answer === null) return;
-    this.#deps.history.ok(op, { kind: 'stored', isCreated: answer.status === 201 });
+    const response = await this.#write(op, key, 'PUT', condition, body);
+    if (response === null) return;
+    this.#deps.history.ok(op, { kind: 'stored', isCreated: response.status === 201 });
     this.#deps.answered('ok', key);
-    if (answer.etag !== null) this.#known.saw(key, { value, etag: answer.etag });
+    if (response.etag !== null) this.#known.saw(key, { value, etag: response.etag });
   }
 
   async remove(key: string, condition: ModelCondition): Promise<void> {
@@ -196,14 +192,16 @@ export class RegisterClient implements WorkloadClient {
     this.#deps.answered('ok', key);
   }
 
-  /** Sends a write until its outcome is known or patience ends; null: it is recorded already. */
+  /**
+   * Sends a write, possibly with retries. Returns the successful response, or null after recording any other outcome.
+   */
   async #write(
     op: number,
     key: string,
     method: 'PUT' | 'DELETE',
     condition: ModelCondition,
     body: Buffer | null,
-  ): Promise<Answer | null> {
+  ): Promise<GatewayResponse | null> {
     const { history, entries, answered } = this.#deps;
     const isRetried = chance(this.#random, 0.5);
     const headers = {
@@ -211,37 +209,37 @@ export class RegisterClient implements WorkloadClient {
       ...(isRetried && { 'idempotency-key': operationKey(Date.now() as WallMs, this.#random) }),
     };
     let isUnknown = false;
-    let why = '';
-    for (let i = 0; i < (isRetried ? TRIES_MAX : 1); i++) {
+    let reason = '';
+    for (let i = 0; i < (isRetried ? MAX_ATTEMPTS : 1); i++) {
       const attempt = await this.#send(pick(this.#random, entries()), key, method, headers, body);
-      why = reasonOf(attempt);
-      if (attempt.kind === 'answer') {
-        const { answer } = attempt;
-        if (answer.status === 200 || answer.status === 201 || answer.status === 204) return answer;
-        // Nobody knows what became of tries before this one, which changed nothing.
-        if (answer.status === 409 && fieldOf(answer, 'code') === 'DHT_ERR_EARLIER_TRY_UNKNOWN') break;
-        if (answer.status < 500 && answer.status !== 412) throw new Error(`${method} of "${key}": ${why}`);
-        if (answer.status === 412 && !isUnknown) {
+      reason = describeAttempt(attempt);
+      if (attempt.kind === 'response') {
+        const { response } = attempt;
+        if (response.status === 200 || response.status === 201 || response.status === 204) return response;
+        // This attempt had no effect, and the server cannot determine the outcome of the earlier ones.
+        if (response.status === 409 && getProblemField(response, 'code') === 'DHT_ERR_EARLIER_TRY_UNKNOWN') break;
+        if (response.status < 500 && response.status !== 412) throw new Error(`${method} of "${key}": ${reason}`);
+        if (response.status === 412 && !isUnknown) {
           history.ok(op, { kind: 'precondition-failed' });
           answered('ok', key);
           return null;
         }
-        if (answer.status === 412) break;
-        if (fieldOf(answer, 'outcome') !== 'not-applied') isUnknown = true;
+        if (response.status === 412) break;
+        if (getProblemField(response, 'outcome') !== 'not-applied') isUnknown = true;
       }
       if (attempt.kind === 'broken') isUnknown = true;
       await new Promise((resolve) => {
         setTimeout(resolve, between(this.#random, 5, 200));
       });
     }
-    if (isUnknown) history.unknown(op, why);
-    else history.fail(op, why);
+    if (isUnknown) history.unknown(op, reason);
+    else history.fail(op, reason);
     answered(isUnknown ? 'unknown' : 'fail', key);
     return null;
   }
 
-  /** Drawn so that conditions hold often enough to matter. */
-  #condition(key: string, mayBeAbsent: boolean): ModelCondition {
+  /** Picks a condition that holds often enough to exercise both outcomes. */
+  #drawCondition(key: string, mayBeAbsent: boolean): ModelCondition {
     const draw = this.#random.float();
     const known = this.#known.get(key);
     if (draw < 0.35 && known !== undefined) return { kind: 'tag', tag: known.value };
@@ -251,25 +249,30 @@ export class RegisterClient implements WorkloadClient {
   }
 
   async #send(
-    entry: Entry,
+    endpoint: Entry,
     key: string,
     method: 'GET' | 'PUT' | 'DELETE',
     headers: Readonly<Record<string, string>>,
     body: Buffer | null,
   ): Promise<Attempt> {
-    const request = { method, url: entry.objectUrl(key), headers: { ...this.#target.authHeaders, ...headers }, body };
+    const request = {
+      method,
+      url: endpoint.objectUrl(key),
+      headers: { ...this.#target.authHeaders, ...headers },
+      body,
+    };
     try {
       const response = await sendRequest(request, drawTimeoutMs(this.#random, this.#deps));
-      return { kind: 'answer', answer: { ...response, etag: response.headers.get('etag') ?? null } };
+      return { kind: 'response', response: { ...response, etag: response.headers.get('etag') ?? null } };
     } catch (error) {
       if (!(error instanceof NoAnswer)) throw error;
-      return { kind: error.mayHaveArrived ? 'broken' : 'not-sent', why: error.message };
+      return { kind: error.mayHaveArrived ? 'broken' : 'not-sent', reason: error.message };
     }
   }
 }
 
-/** What a problem says: `outcome` is what became of the write. */
-function fieldOf({ body }: Answer, name: 'code' | 'outcome'): string | null {
+/** Returns a field of a problem+json response, or null. */
+function getProblemField({ body }: GatewayResponse, name: 'code' | 'outcome'): string | null {
   try {
     const problem = JSON.parse(body.toString('utf8')) as Readonly<Record<string, unknown>> | null;
     return problem !== null && name in problem ? String(problem[name]) : null;
@@ -278,8 +281,8 @@ function fieldOf({ body }: Answer, name: 'code' | 'outcome'): string | null {
   }
 }
 
-function reasonOf(attempt: Attempt): string {
-  return attempt.kind === 'answer'
-    ? `${attempt.answer.status} ${attempt.answer.body.toString('utf8', 0, 200)}`
-    : `${attempt.kind}: ${attempt.why}`;
+function describeAttempt(attempt: Attempt): string {
+  return attempt.kind === 'response'
+    ? `${attempt.response.status} ${attempt.response.body.toString('utf8', 0, 200)}`
+    : `${attempt.kind}: ${attempt.reason}`;
 }

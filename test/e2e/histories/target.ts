@@ -1,4 +1,4 @@
-/** The API, bucket and credentials that a workload uses, and their setup on a running ring. */
+/** The API, bucket and credentials that a workload uses, and their setup on a running cluster. */
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { S3Client, type AccessKey, type S3Request } from '../../../src/cli/canary/s3-client.ts';
@@ -30,7 +30,7 @@ const SETUP_TIMEOUT_MS = 120_000;
 
 const http = new NodeHttpClient({ bytesMax: 2 ** 26, expectBytesMin: Infinity, expectTimeoutMs: 0 });
 
-/** Sends one request. Rejects with NoAnswer. */
+/** Sends one request. Rejects if no response arrives. */
 export function sendRequest(request: S3Request, idleTimeoutMs = REQUEST_TIMEOUT_MS): Promise<HttpResponse> {
   return http.send({ ...request, idleTimeoutMs });
 }
@@ -44,11 +44,10 @@ export function createS3Client(
 }
 
 /**
- * Prepares the ring at `url`. For S3 this creates a user, an access key and a versioned bucket. The key must be real:
- * with authentication disabled, the gateway accepts an unknown key without verifying the signature.
+ * Prepares the cluster at `url`. For S3 this creates a user, an access key and a versioned bucket. The key must be
+ * real: with authentication disabled, the gateway accepts an unknown key without verifying the signature.
  *
- * @param token - An admin's token or KEY:SECRET; null if authentication is disabled. With a token, an existing
- *   NAME:SECRET pair signs the requests itself.
+ * @param token - An admin token, or null if authentication is disabled. A NAME:SECRET token is used as the signing key.
  */
 export async function prepareTarget(api: Api, url: string, token: string | null = null): Promise<Target> {
   const authHeaders = token === null ? {} : { authorization: `Bearer ${token}` };
@@ -72,7 +71,7 @@ async function createKey(url: string, authHeaders: V1Target['authHeaders']): Pro
   };
   return await retry('create the access key', async () => {
     const key = { id: `${USER}-${randomBytes(8).toString('hex')}`, secret: randomBytes(24).toString('hex') };
-    // The key expires because it may be left behind on a ring that outlives the run.
+    // The key expires because it may be left behind on a long-lived cluster.
     const expires = new Date(Date.now() + 7 * 24 * 3_600_000).toISOString();
     await call('PUT', '', { mayCreateBuckets: true });
     await call('POST', '/keys', { accessKey: key.id, secretKey: key.secret, expires });
@@ -80,13 +79,13 @@ async function createKey(url: string, authHeaders: V1Target['authHeaders']): Pro
   });
 }
 
-async function retry<T>(what: string, attempt: () => Promise<T>): Promise<T> {
+async function retry<T>(action: string, attempt: () => Promise<T>): Promise<T> {
   const deadline = performance.now() + SETUP_TIMEOUT_MS;
   for (;;) {
     try {
       return await attempt();
     } catch (error) {
-      if (performance.now() > deadline) throw new Error(`Cannot ${what}: ${String(error)}`, { cause: error });
+      if (performance.now() > deadline) throw new Error(`Cannot ${action}: ${String(error)}`, { cause: error });
       await sleep(500);
     }
   }

@@ -14,17 +14,20 @@ const put = (value: string, condition: ModelCondition = NONE): Step => [
   { kind: 'stored', versionId: value.toUpperCase() },
 ];
 /** IDs of delete markers start with "M". */
-const mark = (versionId: string): Step => [
+const addDeleteMarker = (versionId: string): Step => [
   { f: 'delete', condition: NONE },
   { kind: 'deleted', versionId },
 ];
-const found = (versionId: string | null): HistoryResult => {
+const toReadResult = (versionId: string | null): HistoryResult => {
   if (versionId === null) return { kind: 'value', value: null };
   return { kind: 'value', value: versionId.startsWith('M') ? null : versionId.toLowerCase(), versionId };
 };
-const get = (versionId: string | null): Step => [{ f: 'get' }, found(versionId)];
-const getVersion = (versionId: string, result = found(versionId)): Step => [{ f: 'get-version', versionId }, result];
-const purge = (versionId: string): Step => [{ f: 'delete-version', versionId }, { kind: 'deleted' }];
+const get = (versionId: string | null): Step => [{ f: 'get' }, toReadResult(versionId)];
+const getVersion = (versionId: string, result = toReadResult(versionId)): Step => [
+  { f: 'get-version', versionId },
+  result,
+];
+const deleteVersion = (versionId: string): Step => [{ f: 'delete-version', versionId }, { kind: 'deleted' }];
 const list = (...ids: string[]): Step => [
   { f: 'list-versions' },
   {
@@ -33,7 +36,7 @@ const list = (...ids: string[]): Step => [
   },
 ];
 const unknown = ([call]: Step): Step => [call, null];
-const atRest = ([call, result]: Step): Step => [call, result, AUDITOR];
+const asAudit = ([call, result]: Step): Step => [call, result, AUDITOR];
 
 /** Runs the groups one after the other; the steps of a group overlap. */
 function check(...groups: readonly (readonly Step[])[]): string {
@@ -58,14 +61,23 @@ const checkSequence = (steps: readonly Step[]): string => check(...steps.map((st
 
 describe('the version checker accepts', () => {
   test.each<[string, Step[]]>([
-    ['promotion of the previous version', [put('a'), put('b'), purge('B'), get('A'), getVersion('B', found(null))]],
-    ['removal of a delete marker', [put('a'), mark('M'), get('M'), list('M', 'A'), purge('M'), get('A')]],
-    ['If-None-Match over a delete marker', [put('a'), mark('M'), put('b', { kind: 'absent' })]],
-    ['an unknown put that never applies', [put('a'), unknown(put('b')), get('A'), atRest(list('A'))]],
-    ['an unknown put that applies late', [unknown(put('a')), put('b'), get('B'), get('A'), atRest(list('A', 'B'))]],
-    ['an unknown delete that applies', [put('a'), unknown(mark('M')), get('M'), atRest(list('M', 'A'))]],
-    ['an unknown version delete that applies late', [put('a'), unknown(purge('A')), get('A'), get(null), list()]],
-    ['an unknown version delete that never applies', [put('a'), unknown(purge('A')), atRest(list('A'))]],
+    [
+      'promotion of the previous version',
+      [put('a'), put('b'), deleteVersion('B'), get('A'), getVersion('B', toReadResult(null))],
+    ],
+    [
+      'removal of a delete marker',
+      [put('a'), addDeleteMarker('M'), get('M'), list('M', 'A'), deleteVersion('M'), get('A')],
+    ],
+    ['If-None-Match over a delete marker', [put('a'), addDeleteMarker('M'), put('b', { kind: 'absent' })]],
+    ['an unknown put that never applies', [put('a'), unknown(put('b')), get('A'), asAudit(list('A'))]],
+    ['an unknown put that applies late', [unknown(put('a')), put('b'), get('B'), get('A'), asAudit(list('A', 'B'))]],
+    ['an unknown delete that applies', [put('a'), unknown(addDeleteMarker('M')), get('M'), asAudit(list('M', 'A'))]],
+    [
+      'an unknown version delete that applies late',
+      [put('a'), unknown(deleteVersion('A')), get('A'), get(null), list()],
+    ],
+    ['an unknown version delete that never applies', [put('a'), unknown(deleteVersion('A')), asAudit(list('A'))]],
   ])('%s', (_name, steps) => {
     expect(checkSequence(steps)).toBe('');
   });
@@ -80,36 +92,52 @@ describe('the version checker reports', () => {
   const linearizability = /is not linearizable/;
   test.each<[string, Step[], RegExp]>([
     ['a stale read', [put('a'), put('b'), get('A')], linearizability],
-    ['a lost noncurrent version', [put('a'), put('b'), getVersion('A', found(null))], linearizability],
-    ['a lost delete marker', [put('a'), mark('M'), get('A')], linearizability],
-    ['a resurrected version', [put('a'), put('b'), purge('A'), getVersion('A')], linearizability],
-    ['promotion of a deleted version', [put('a'), put('b'), purge('A'), purge('B'), get('A')], linearizability],
+    ['a lost noncurrent version', [put('a'), put('b'), getVersion('A', toReadResult(null))], linearizability],
+    ['a lost delete marker', [put('a'), addDeleteMarker('M'), get('A')], linearizability],
+    ['a resurrected version', [put('a'), put('b'), deleteVersion('A'), getVersion('A')], linearizability],
+    [
+      'promotion of a deleted version',
+      [put('a'), put('b'), deleteVersion('A'), deleteVersion('B'), get('A')],
+      linearizability,
+    ],
     ['an ignored If-Match', [put('a'), put('b'), put('c', { kind: 'tag', tag: 'a' })], linearizability],
     ['an ignored If-None-Match', [put('a'), put('b', { kind: 'absent' })], linearizability],
     ['a false 412', [[put('a', { kind: 'absent' })[0], { kind: 'precondition-failed' }]], linearizability],
-    ['a version that nobody wrote', [get('A')], linearizability],
+    ['a version that was never written', [get('A')], linearizability],
     ['an unknown put that applies and vanishes', [unknown(put('a')), get('A'), get(null)], linearizability],
-    ['an unknown delete that is undone', [put('a'), unknown(purge('A')), get(null), get('A')], linearizability],
+    ['an unknown delete that is undone', [put('a'), unknown(deleteVersion('A')), get(null), get('A')], linearizability],
     ['a changed version', [put('a'), getVersion('A', { kind: 'value', value: 'b', versionId: 'A' })], /changed/],
-    ['a truncated version', [put('a'), getVersion('A', { ...found('A'), bytes: 7 } as HistoryResult)], /7 of 100/],
+    [
+      'a truncated version',
+      [put('a'), getVersion('A', { ...toReadResult('A'), bytes: 7 } as HistoryResult)],
+      /7 of 100/,
+    ],
     ['one write stored twice', [put('a'), [{ f: 'get' }, { kind: 'value', value: 'a', versionId: 'X' }]], /twice/],
     ['a write without a version ID', [[put('a')[0], { kind: 'stored' }]], /no version ID/],
-    ['a marker that nobody created', [unknown(mark('M1')), list('M2', 'M1')], /more delete markers/],
+    [
+      'a delete marker that was never created',
+      [unknown(addDeleteMarker('M1')), list('M2', 'M1')],
+      /more delete markers/,
+    ],
     ['a listing that omits a version', [put('a'), put('b'), list('B')], /omits version A/],
-    ['a listing with a deleted version', [put('a'), purge('A'), list('A')], /includes deleted version A/],
+    ['a listing with a deleted version', [put('a'), deleteVersion('A'), list('A')], /includes deleted version A/],
     ['a listing with a duplicate', [put('a'), list('A', 'A')], /repeats/],
     ['a listing in the wrong order', [put('a'), put('b'), list('A', 'B')], /not ordered/],
-    ['a listed version that cannot be read', [list('A'), getVersion('A', found(null)), list()], /omits version A/],
+    [
+      'a listed version that cannot be read',
+      [list('A'), getVersion('A', toReadResult(null)), list()],
+      /omits version A/,
+    ],
   ])('%s', (_name, steps, message) => {
     expect(checkSequence(steps)).toMatch(message);
   });
 
-  test('a listing that contradicts the order that reads saw', () => {
+  test('a listing that contradicts the order observed by reads', () => {
     expect(check([put('a'), put('b')], [list('A', 'B')], [get('B')])).toMatch(linearizability);
   });
 
   test('a loss behind many unknown writes, without exhausting the search', () => {
-    const unknowns = Array.from({ length: 60 }, (_, i) => unknown(i % 2 === 0 ? put(`u${i}`) : mark('M')));
-    expect(checkSequence([put('a'), ...unknowns, get(null), atRest(list('A'))])).toMatch(linearizability);
+    const unknowns = Array.from({ length: 60 }, (_, i) => unknown(i % 2 === 0 ? put(`u${i}`) : addDeleteMarker('M')));
+    expect(checkSequence([put('a'), ...unknowns, get(null), asAudit(list('A'))])).toMatch(linearizability);
   });
 });

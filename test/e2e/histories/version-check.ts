@@ -29,13 +29,17 @@ export interface VersionAnalysis {
 }
 
 export function analyzeVersions(key: string, entries: readonly FileEntry[]): VersionAnalysis {
-  const wrong: string[] = [];
+  const violations: string[] = [];
   const report = (text: string, entry: FileEntry): void => {
-    wrong.push(`"${key}": ${text}\n${entryText(entry)}`);
+    violations.push(`"${key}": ${text}\n${entryText(entry)}`);
   };
   const contents = collectContents(entries, report);
   checkListings(entries, report);
-  return { wrong, entries: resolveUnknowns(entries, contents, report), model: stackModel(contents, entries) };
+  return {
+    wrong: violations,
+    entries: resolveUnknowns(entries, contents, report),
+    model: createStackModel(contents, entries),
+  };
 }
 
 type Report = (text: string, entry: FileEntry) => void;
@@ -89,11 +93,11 @@ function checkListings(entries: readonly FileEntry[], report: Report): void {
     if (listing.result?.kind !== 'versions') continue;
     const ids = versionIdsIn(listing);
     for (const [id, seenAt] of firstSeenAt) {
-      const own = deletes.get(id) ?? [];
-      const mayBeDeleted = own.some(({ invokeAt }) => invokeAt < (listing.returnAt ?? Infinity));
+      const versionDeletes = deletes.get(id) ?? [];
+      const mayBeDeleted = versionDeletes.some(({ invokeAt }) => invokeAt < (listing.returnAt ?? Infinity));
       if (seenAt < listing.invokeAt && !mayBeDeleted && !ids.includes(id))
         report(`the listing omits version ${id}`, listing);
-      if (ids.includes(id) && own.some(({ returnAt }) => (returnAt ?? Infinity) < listing.invokeAt))
+      if (ids.includes(id) && versionDeletes.some(({ returnAt }) => (returnAt ?? Infinity) < listing.invokeAt))
         report(`the listing includes deleted version ${id}`, listing);
     }
     if (new Set(ids).size < ids.length) report('the listing repeats a version', listing);
@@ -107,7 +111,7 @@ function checkListings(entries: readonly FileEntry[], report: Report): void {
 
 /**
  * Names the version that each write creates, and drops unknown operations that the final listing rules out. Clients
- * only delete versions that they have seen, so a version that was never seen, not even at rest, was never created.
+ * only delete versions that they have observed, so a version that not even the audit observed was never created.
  */
 function resolveUnknowns(
   entries: readonly FileEntry[],
@@ -135,7 +139,7 @@ function resolveUnknowns(
         : [{ ...entry, op: { ...op, creates: id ?? op.value } }];
     }
     if (op.f === 'delete') return finalListing === undefined ? [{ ...entry, op: { ...op, creates: '?' } }] : [];
-    // The earliest unknown delete of a version can stand in for all later ones.
+    // The earliest unknown delete of a version subsumes all later ones.
     if (op.f !== 'delete-version' || survivors.has(op.versionId) || pendingDeletes.has(op.versionId)) return [];
     pendingDeletes.add(op.versionId);
     return [entry];
@@ -144,8 +148,8 @@ function resolveUnknowns(
 }
 
 /**
- * Returns one unknown delete for each delete marker that no response announced. Which delete created it cannot be
- * known, so the earliest one, without its condition, stands in for all.
+ * Returns one unknown delete for each delete marker that no response reported. The delete that created it cannot be
+ * identified, so the earliest one is used, without its condition.
  */
 function attributeMarkers(
   entries: readonly FileEntry[],
@@ -156,20 +160,20 @@ function attributeMarkers(
   const announced = new Set(deletes.flatMap(versionIdsIn));
   const markers = [...contents].flatMap(([id, value]) => (value === null && !announced.has(id) ? [id] : []));
   const unknown = deletes.filter(({ result }) => result === null);
-  const witness = entries.find((entry) => versionIdsIn(entry).some((id) => id === markers[unknown.length]));
-  if (witness !== undefined) report('there are more delete markers than deletes', witness);
+  const excessEntry = entries.find((entry) => versionIdsIn(entry).some((id) => id === markers[unknown.length]));
+  if (excessEntry !== undefined) report('there are more delete markers than deletes', excessEntry);
   const [earliest] = unknown;
   if (earliest === undefined) return [];
   return markers.map((creates) => ({ ...earliest, op: { f: 'delete', condition: { kind: 'none' }, creates } }));
 }
 
-function stackModel(contents: Contents, entries: readonly FileEntry[]): VersionAnalysis['model'] {
+function createStackModel(contents: Contents, entries: readonly FileEntry[]): VersionAnalysis['model'] {
   // The linearization must agree with the order in every listing. This also prunes the search.
   const newerThan = new Map<string, Set<string>>();
   for (const entry of entries)
     for (const [i, id] of versionIdsIn(entry).entries())
       newerThan.set(id, new Set([...(newerThan.get(id) ?? []), ...versionIdsIn(entry).slice(0, i)]));
-  const valueOf = (id: string | undefined): string | null => {
+  const getValue = (id: string | undefined): string | null => {
     if (id === undefined || id === '?') return null;
     // A version that was never seen is named after its value.
     return contents.has(id) ? (contents.get(id) ?? null) : id;
@@ -192,10 +196,10 @@ function stackModel(contents: Contents, entries: readonly FileEntry[]): VersionA
           return stack;
         case 'put':
         case 'delete': {
-          const isRefused = result?.kind === 'precondition-failed';
-          if (!isMet(op.condition, valueOf(current))) return result === null || isRefused ? stack : null;
+          const isRejected = result?.kind === 'precondition-failed';
+          if (!isMet(op.condition, getValue(current))) return result === null || isRejected ? stack : null;
           const { creates = '' } = op;
-          return isRefused || stack.some((id) => newerThan.get(creates)?.has(id)) ? null : [...stack, creates];
+          return isRejected || stack.some((id) => newerThan.get(creates)?.has(id)) ? null : [...stack, creates];
         }
       }
     },

@@ -30,7 +30,7 @@ import { createS3Client, sendRequest, type S3Target } from './target.ts';
 const MULTIPART_SHARE = 0.2;
 /** Share of multipart uploads with two parts. They exceed 5 MiB, so they are kept rare. */
 const TWO_PART_SHARE = 0.04;
-const COMPLETE_ATTEMPTS_MAX = 3;
+const MAX_COMPLETE_ATTEMPTS = 3;
 
 export class VersionedClient implements WorkloadClient {
   readonly #name: string;
@@ -59,17 +59,19 @@ export class VersionedClient implements WorkloadClient {
     else await this.get(key);
   }
 
-  async get(key: string, entry?: Entry, versionId: string | null = null): Promise<boolean> {
+  async get(key: string, endpoint?: Entry, versionId: string | null = null): Promise<boolean> {
     const op = this.#deps.history.invoke(
       this.#name,
       key,
       versionId === null ? { f: 'get' } : { f: 'get-version', versionId },
     );
-    const result = await this.#client(entry).getObject(key, versionId);
+    const result = await this.#createClient(endpoint).getObject(key, versionId);
     if (result.kind !== 'ok' && result.kind !== 'absent') return this.#recordReadFailure(op, key, result);
     const value = result.kind === 'ok' ? valueOf(result.body) : null;
     if (result.kind === 'ok' && value === null)
-      this.#deps.corrupt(`${this.#name} read ${result.body.length} bytes under "${key}" that nobody wrote`);
+      this.#deps.corrupt(
+        `${this.#name} read content that was never written from "${key}" (${result.body.length} bytes)`,
+      );
     const bytes = result.kind === 'ok' ? { bytes: result.body.length } : {};
     this.#recordOk(op, key, { kind: 'value', value, ...bytes, ...versionField(result.versionId) });
     if (versionId !== null) return true;
@@ -80,7 +82,7 @@ export class VersionedClient implements WorkloadClient {
 
   async listVersions(key: string): Promise<boolean> {
     const op = this.#deps.history.invoke(this.#name, key, { f: 'list-versions' });
-    const result = await this.#client().listVersions(key);
+    const result = await this.#createClient().listVersions(key);
     if (result.kind !== 'ok') return this.#recordReadFailure(op, key, result);
     const versions = result.versions
       .filter((version) => version.key === key)
@@ -99,7 +101,7 @@ export class VersionedClient implements WorkloadClient {
     const op = this.#deps.history.invoke(this.#name, key, call, body.length);
     const result = isMultipart
       ? await this.#upload(key, body, headers)
-      : await this.#client().putObject(key, body, headers);
+      : await this.#createClient().putObject(key, body, headers);
     if (result.kind !== 'ok') return this.#recordWriteFailure(op, key, result);
     this.#recordOk(op, key, { kind: 'stored', ...versionField(result.versionId) });
     if (result.etag !== null) this.#known.saw(key, { value, etag: result.etag });
@@ -107,13 +109,13 @@ export class VersionedClient implements WorkloadClient {
   }
 
   async #upload(key: string, body: Buffer, headers: Readonly<Record<string, string>>): Promise<S3WriteResult> {
-    const client = this.#client();
+    const client = this.#createClient();
     const upload = await client.stageUpload(key, body);
     if (upload.kind !== 'ok') return upload;
     const first = await client.completeUpload(upload, headers);
     if (first.kind === 'conflict') await client.abortUpload(key, upload.uploadId);
     if (first.kind !== 'unknown') return first;
-    for (let attempt = 1; attempt < COMPLETE_ATTEMPTS_MAX; attempt++) {
+    for (let attempt = 1; attempt < MAX_COMPLETE_ATTEMPTS; attempt++) {
       await sleep(between(this.#random, 5, 200));
       const result = await client.completeUpload(upload, headers);
       if (result.kind === 'ok') return result;
@@ -123,7 +125,7 @@ export class VersionedClient implements WorkloadClient {
 
   async #delete(key: string, condition: ModelCondition): Promise<void> {
     const op = this.#deps.history.invoke(this.#name, key, { f: 'delete', condition });
-    const result = await this.#client().deleteObject(key, conditionHeaders(condition, this.#known.get(key)));
+    const result = await this.#createClient().deleteObject(key, conditionHeaders(condition, this.#known.get(key)));
     if (result.kind !== 'ok') return this.#recordWriteFailure(op, key, result);
     // A conditional delete of a key without versions succeeds and creates no delete marker.
     if (result.versionId === null && condition.kind !== 'none')
@@ -134,7 +136,7 @@ export class VersionedClient implements WorkloadClient {
 
   async #deleteVersion(key: string, versionId: string): Promise<void> {
     const op = this.#deps.history.invoke(this.#name, key, { f: 'delete-version', versionId });
-    const result = await this.#client().deleteVersion(key, versionId);
+    const result = await this.#createClient().deleteVersion(key, versionId);
     if (result.kind === 'ok') this.#recordOk(op, key, { kind: 'deleted' });
     else this.#recordWriteFailure(op, key, result);
   }
@@ -151,7 +153,8 @@ export class VersionedClient implements WorkloadClient {
 
   #recordWriteFailure(op: number, key: string, failure: Exclude<S3WriteResult, { kind: 'ok' }>): void {
     if (failure.kind === 'conflict') return this.#recordOk(op, key, { kind: 'precondition-failed' });
-    // No fault excuses a 4xx such as NoSuchBucket, InvalidAccessKeyId or InvalidPart: it denies acknowledged state.
+    // No fault justifies a 4xx such as NoSuchBucket, InvalidAccessKeyId or InvalidPart: it contradicts acknowledged
+    // state.
     if (failure.kind === 'rejected' && failure.code !== 'RequestTimeout')
       this.#deps.corrupt(`operation ${op} of ${this.#name} on "${key}" was rejected: ${failure.reason}`);
     const outcome = failure.kind === 'unknown' ? 'unknown' : 'fail';
@@ -172,11 +175,11 @@ export class VersionedClient implements WorkloadClient {
     return draw < 0.4 && isPut ? { kind: 'absent' } : { kind: 'none' };
   }
 
-  /** Without `entry`, each request goes to a random node. */
-  #client(entry?: Entry): S3Client {
+  /** Without `endpoint`, each request goes to a random node. */
+  #createClient(endpoint?: Entry): S3Client {
     return createS3Client(
       this.#target,
-      () => (entry ?? pick(this.#random, this.#deps.entries())).url,
+      () => (endpoint ?? pick(this.#random, this.#deps.entries())).url,
       (request) => sendRequest(request, drawTimeoutMs(this.#random, this.#deps)),
     );
   }

@@ -4,7 +4,17 @@ import { conclude, type ScenarioResult } from '../../e2e/chaos/report.ts';
 const ran = (...wrong: readonly string[]): ScenarioResult => ({
   kind: 'ran',
   keptAt: null,
-  verdict: { scenario: 'kill-pod', about: '', seed: 1, seconds: 1, wrong, timeline: [], summary: [], historyFile: '' },
+  verdict: {
+    scenario: 'kill-pod',
+    about: '',
+    seed: 1,
+    seconds: 1,
+    wrong,
+    timeline: [],
+    summary: [],
+    historyFile: '',
+    operationCount: 0,
+  },
 });
 
 test('a run passes when every scenario ran without a violation', () => {

@@ -7,6 +7,7 @@ import { hash } from 'node:crypto';
 import { must } from '../../../../src/common/domain/assert.ts';
 import type { Ballot } from '../../../../src/common/domain/ballot.ts';
 import type { BodyLimits } from '../../../../src/common/domain/body-limits.ts';
+import type { DhtError } from '../../../../src/common/domain/error-catalogue.ts';
 import type { BodyId, ClusterId, Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 import type { ObjectKey, Position, RingArc } from '../../../../src/common/domain/ring-position.ts';
@@ -334,7 +335,7 @@ export class MemoryStore implements RepairStore {
 
   // ----------------------------------------------------------------------------------------- a disk that is sound
 
-  noRoom(): null {
+  noRoom(_key: ObjectKey): DhtError | null {
     return null;
   }
 

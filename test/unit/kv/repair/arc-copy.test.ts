@@ -228,7 +228,7 @@ describe('with a source that may have lost promises in a crash', () => {
       simulateCrash(a);
       return Promise.resolve();
     });
-    expect(cluster.node(3).store.watermarkOfAll).toEqual(CEILING);
+    expect(cluster.node(3).store.watermark(KEY)).toEqual(CEILING);
   });
 });
 

@@ -1,0 +1,137 @@
+import { hash } from 'node:crypto';
+import { ZERO_BALLOT, type Ballot } from '../../src/common/domain/ballot.ts';
+import { BODY_LIMITS } from '../../src/common/domain/body-limits.ts';
+import { DhtError } from '../../src/common/domain/error-catalogue.ts';
+import type { BodyId, NodeId } from '../../src/common/domain/ids.ts';
+import type { ObjectKey } from '../../src/common/domain/ring-position.ts';
+import type { Clock } from '../../src/common/ports/clock.ts';
+import type { BodyCheck, BodyWriter } from '../../src/storage/register-store.ts';
+import { MemoryLog, MemoryStore } from '../simulation/harness/memory/memory-store.ts';
+
+/**
+ * The simulator's in-memory store with fault injection and resumable uploads, for unit tests. Syncs complete without
+ * advancing the clock, except between `hold()` and `sync()`.
+ */
+export class FaultyStore extends MemoryStore {
+  /** Chunks of unfinished large bodies. */
+  readonly staging = new Map<BodyId, Buffer[]>();
+  /** Rejects new large bodies. */
+  isFull = false;
+  /** Rejects new keys. */
+  isIndexFull = false;
+  /** Awaited before each append, to simulate a slow or failing disk. */
+  beforeAppend: (bodyId: BodyId) => Promise<void> = () => Promise.resolve();
+  readonly #writers = new Set<BodyId>();
+  readonly #corrupted = new Map<BodyId, Buffer | null>();
+  readonly #syncs: { held: (() => void)[] | null };
+  #promiseFloor = ZERO_BALLOT;
+
+  constructor(nodeId: NodeId, clock: Clock) {
+    const syncs: { held: (() => void)[] | null } = { held: null };
+    const syncClock: Clock = {
+      monotonicNow: () => clock.monotonicNow(),
+      wallNow: () => clock.wallNow(),
+      after: (_, completeSync) => {
+        if (syncs.held === null) completeSync();
+        else syncs.held.push(completeSync);
+        return { cancel: () => undefined };
+      },
+    };
+    super(new MemoryLog(nodeId), syncClock, { keyBits: 48, bodies: BODY_LIMITS, syncMs: () => 0 });
+    this.#syncs = syncs;
+  }
+
+  hold(): void {
+    this.#syncs.held ??= [];
+  }
+
+  sync(): void {
+    const held = this.#syncs.held ?? [];
+    this.#syncs.held = null;
+    for (const completeSync of held) completeSync();
+  }
+
+  /** Replaces the content of a body until it is written again. Null simulates a lost body. */
+  spoil(bodyId: BodyId, bytes: Buffer | null): void {
+    this.#corrupted.set(bodyId, bytes);
+  }
+
+  get writerCount(): number {
+    return this.#writers.size;
+  }
+
+  override get promiseFloor(): Ballot {
+    return this.#promiseFloor;
+  }
+
+  override set promiseFloor(floor: Ballot) {
+    this.#promiseFloor = floor;
+  }
+
+  override noRoom(key: ObjectKey): DhtError | null {
+    return this.isIndexFull && this.head(key) === null ? new DhtError('DHT_ERR_INDEX_FULL', 'Index is full.') : null;
+  }
+
+  override stage(key: ObjectKey, bodyId: BodyId, bytes: Buffer): Promise<void> {
+    this.#corrupted.delete(bodyId);
+    return super.stage(key, bodyId, bytes);
+  }
+
+  /** Without `accepted`, removes the key unconditionally. */
+  override release(entries: readonly { readonly key: ObjectKey; readonly accepted?: Ballot }[]): Promise<void> {
+    return super.release(
+      entries.map(({ key, accepted }) => ({ key, accepted: accepted ?? this.head(key)?.accepted ?? ZERO_BALLOT })),
+    );
+  }
+
+  override holdsBody(key: ObjectKey, bodyId: BodyId): boolean {
+    return this.#corrupted.get(bodyId) !== null && super.holdsBody(key, bodyId);
+  }
+
+  override async readBody(
+    key: ObjectKey,
+    bodyId: BodyId,
+    offset: number,
+    length: number,
+  ): ReturnType<MemoryStore['readBody']> {
+    const original = await super.readBody(key, bodyId, 0, Infinity);
+    const bytes = this.#corrupted.has(bodyId) ? this.#corrupted.get(bodyId) : original?.bytes;
+    return bytes ? { bytes: Buffer.from(bytes.subarray(offset, offset + length)), size: bytes.length } : null;
+  }
+
+  override openBody(key: ObjectKey, bodyId: BodyId, check: BodyCheck = 'sha256'): Promise<BodyWriter | 'busy'> {
+    if (this.isFull) return Promise.reject(new DhtError('DHT_ERR_DISK_FULL', 'Disk is full.'));
+    if (this.#writers.has(bodyId) || this.holdsBody(key, bodyId)) return Promise.resolve('busy');
+    const chunks = this.staging.get(bodyId) ?? [];
+    this.staging.set(bodyId, chunks);
+    this.#writers.add(bodyId);
+    const close = (): void => {
+      if (!this.#writers.delete(bodyId)) throw new Error('The writer is already closed.');
+    };
+    let lastAppend = Promise.resolve();
+    return Promise.resolve({
+      length: chunks.reduce((sum, chunk) => sum + chunk.length, 0),
+      append: (bytes) => {
+        lastAppend = lastAppend.then(async () => {
+          await this.beforeAppend(bodyId);
+          chunks.push(Buffer.from(bytes));
+        });
+        return lastAppend;
+      },
+      finish: async ({ size, sha256 }) => {
+        close();
+        await lastAppend;
+        this.staging.delete(bodyId);
+        const bytes = Buffer.concat(chunks);
+        if (bytes.length !== size || (check === 'sha256' && hash('sha256', bytes, 'hex') !== sha256)) return 'mismatch';
+        await this.stage(key, bodyId, bytes);
+        return 'held';
+      },
+      abort: (keep) => {
+        close();
+        if (keep === 'drop') this.staging.delete(bodyId);
+        return Promise.resolve();
+      },
+    });
+  }
+}
