@@ -39,7 +39,7 @@ export class TestSource implements BodySource {
   }
 
   next(): Promise<Buffer | null> {
-    if (this.takenBytes >= this.breaksAt) return Promise.reject(new Error('gone'));
+    if (this.takenBytes >= this.breaksAt) return Promise.reject(new Error('Client disconnected.'));
     const chunk = this.#bytes.subarray(this.takenBytes, this.takenBytes + this.#chunkBytes);
     this.takenBytes += chunk.length;
     return Promise.resolve(chunk.length === 0 ? null : chunk);

@@ -178,7 +178,7 @@ export class ListingRing {
       if (to === undefined) return { kind: 'not-sent', detail: 'unknown node' };
       const fault = request.kind === 'list' ? this.interfere(to.id, request as ListMessage) : undefined;
       if (request.kind === 'list') this.listCalls.push(request as ListMessage);
-      if (fault === 'lose') return { kind: 'not-sent', detail: 'cut' };
+      if (fault === 'lose') return { kind: 'not-sent', detail: 'disconnected' };
       if (fault === 'hang')
         return await new Promise((resolve) => {
           this.clock.after(timeoutMs, () => {

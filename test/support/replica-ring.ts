@@ -307,7 +307,7 @@ export class ReplicaRing {
       if (to === undefined) return { kind: 'not-sent', detail: 'unknown node' };
       this.calls.push({ from, to: to.id, request });
       const fault = this.interfere(from, to.id, request);
-      if (fault === 'lose-request') return { kind: 'not-sent', detail: 'cut' };
+      if (fault === 'lose-request') return { kind: 'not-sent', detail: 'disconnected' };
       if (fault === 'hang')
         return new Promise((resolve) => {
           this.clock.after(timeoutMs, () => {
@@ -316,7 +316,7 @@ export class ReplicaRing {
         });
       const reply = typeof fault === 'object' ? fault : await dispatch(to, request);
       if (fault === 'late') for (let tick = 0; tick < this.turnsLate; tick++) await Promise.resolve();
-      if (fault === 'lose-reply') return { kind: 'no-answer', detail: 'cut' };
+      if (fault === 'lose-reply') return { kind: 'no-answer', detail: 'disconnected' };
       return { kind: 'reply', from: to.id, reply: reply as ReplyOf<K> };
     };
     return { call };

@@ -160,7 +160,7 @@ async function runOnCluster(scenario: ClusterScenario): Promise<Verdict> {
   const verdict = await runScenario(
     ring,
     // Stop k6 before the oracle counts open files, or its connections would look like a leak.
-    { ...scenario, needs: [], steps: (_ring, stage) => scenario.steps(ring, stage).finally(() => k6Load?.stop()) },
+    { ...scenario, needs: [], steps: (_ring, context) => scenario.steps(ring, context).finally(() => k6Load?.stop()) },
     {
       api,
       ...(token !== '' && { token }),

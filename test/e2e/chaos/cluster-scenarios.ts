@@ -18,7 +18,7 @@ export interface ClusterScenario {
   readonly replicas: number;
   /** The DHT_TEST_* hook variables that must be set. */
   readonly commands: readonly string[];
-  readonly steps: (ring: ClusterRing, stage: Stage) => Promise<void>;
+  readonly steps: (ring: ClusterRing, context: Stage) => Promise<void>;
 }
 
 const KILLS = 10;
@@ -38,26 +38,26 @@ function createKillScenario(count: number): ClusterScenario {
     about: `kills one pod of three under load, ${count} times: detection, availability, repair`,
     replicas: 3,
     commands: [],
-    steps: async (ring, stage) => {
+    steps: async (ring, context) => {
       const kills: KillFigures[] = [];
       for (let i = 0; i < count; i++) {
         const ordinal = i % ring.replicas;
-        stage.note(`kill ${ring.podName(ordinal)}`);
-        const stats = await killOne(ring, stage.target, ordinal, stage.areSpeedsChecked);
+        context.note(`kill ${ring.podName(ordinal)}`);
+        const stats = await killOne(ring, context.target, ordinal, context.areSpeedsChecked);
         kills.push(stats);
-        const { method, detection, backMs, wholeMs, availability } = stats;
-        stage.note(
+        const { method, detection, restartMs, recoveryMs, availability } = stats;
+        context.note(
           `death confirmed after ${KILL_METHOD_TEXT[method]}; suspect after ${formatSeconds(detection.suspectMs)}, ` +
-            `down after ${formatSeconds(detection.downMs)}, ready after ${(backMs / 1000).toFixed(1)} s, fully ` +
-            `replicated ${(wholeMs / 1000).toFixed(1)} s later; ${availabilityText(availability)}`,
+            `down after ${formatSeconds(detection.downMs)}, ready after ${(restartMs / 1000).toFixed(1)} s, fully ` +
+            `replicated ${(recoveryMs / 1000).toFixed(1)} s later; ${availabilityText(availability)}`,
         );
         const { failed, requests, longestGapMs } = availability;
-        checkAvailability(`kill ${i + 1}`, failed / requests, longestGapMs, PROMISED, stage);
+        checkAvailability(`kill ${i + 1}`, failed / requests, longestGapMs, PROMISED, context);
         // A deleted pod keeps running during its grace period.
         for (const ms of method === 'delete' ? [] : detection.suspectMs)
-          if (ms > MAX_DETECTION_MS) stage.late(`kill ${i + 1}: suspect only after ${ms.toFixed(0)} ms`);
+          if (ms > MAX_DETECTION_MS) context.late(`kill ${i + 1}: suspect only after ${ms.toFixed(0)} ms`);
       }
-      for (const line of killFiguresText(kills)) stage.say(line);
+      for (const line of killFiguresText(kills)) context.say(line);
     },
   };
 }
@@ -70,21 +70,21 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
     about: 'deletes one pod with grace period 0 and one with the default, and evicts the third',
     replicas: 3,
     commands: [],
-    steps: async (ring, stage) => {
-      await stage.observe(
+    steps: async (ring, context) => {
+      await context.observe(
         'three pods deleted',
         async () => {
           for (const [ordinal, grace] of [
             [0, 0],
             [1, undefined],
           ] as const) {
-            stage.note(`delete ${ring.podName(ordinal)}${grace === 0 ? ' with grace 0' : ''}`);
+            context.note(`delete ${ring.podName(ordinal)}${grace === 0 ? ' with grace 0' : ''}`);
             await ring.deletePod(ordinal, grace);
             await ring.untilReady([ordinal], HEALTHY_TIMEOUT_MS);
             await ring.untilWhole(HEALTHY_TIMEOUT_MS);
           }
-          stage.note(`evict ${ring.podName(2)}`);
-          if (!(await ring.evict(2))) stage.fail('the eviction was rejected');
+          context.note(`evict ${ring.podName(2)}`);
+          if (!(await ring.evict(2))) context.fail('the eviction was rejected');
           await ring.untilReady([2], HEALTHY_TIMEOUT_MS);
         },
         PROMISED,
@@ -97,11 +97,11 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
     about: 'kubectl rollout restart under load',
     replicas: 3,
     commands: [],
-    steps: async (ring, stage) => {
-      await stage.observe(
+    steps: async (ring, context) => {
+      await context.observe(
         'rollout restart',
         async () => {
-          stage.note('rollout restart');
+          context.note('rollout restart');
           await ring.rollingRestart();
         },
         PROMISED,
@@ -114,12 +114,12 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
     about: 'kubectl scale from three to five and back',
     replicas: 3,
     commands: [],
-    steps: async (ring, stage) => {
+    steps: async (ring, context) => {
       for (const replicas of [5, 3]) {
-        await stage.observe(
+        await context.observe(
           `scaling to ${replicas}`,
           async () => {
-            stage.note(`scale to ${replicas}`);
+            context.note(`scale to ${replicas}`);
             await ring.scale(replicas);
             await ring.untilWhole(SCALE_IN_TIMEOUT_MS);
           },
@@ -134,12 +134,12 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
     about: 'deletes one pod of four with grace period 0 while it is leaving',
     replicas: 4,
     commands: [],
-    steps: async (ring, stage) => {
-      stage.note('scale to three and delete the leaving pod with grace period 0');
+    steps: async (ring, context) => {
+      context.note('scale to three and delete the leaving pod with grace period 0');
       await ring.scale(3);
-      await stage.pause(2_000);
+      await context.pause(2_000);
       await ring.deletePod(3, 0);
-      stage.say(`healthy after ${((await ring.untilWhole(HEALTHY_TIMEOUT_MS)) / 1000).toFixed(1)} s`);
+      context.say(`healthy after ${((await ring.untilWhole(HEALTHY_TIMEOUT_MS)) / 1000).toFixed(1)} s`);
     },
   },
   {
@@ -148,15 +148,15 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
     about: 'scales to zero and back to three',
     replicas: 3,
     commands: [],
-    steps: async (ring, stage) => {
-      stage.note('scale to zero');
+    steps: async (ring, context) => {
+      context.note('scale to zero');
       await ring.scale(0);
       await until(
         async () => (await ring.client.pods(ring.release)).length === 0,
         SCALE_IN_TIMEOUT_MS,
         'all pods have terminated',
       );
-      stage.note('scale to three');
+      context.note('scale to three');
       await ring.scale(3);
       await ring.untilWhole(HEALTHY_TIMEOUT_MS);
     },
@@ -167,11 +167,11 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
     about: 'scales from five to three, then back to five while two pods are leaving',
     replicas: 5,
     commands: [],
-    steps: async (ring, stage) => {
-      stage.note('scale to three');
+    steps: async (ring, context) => {
+      context.note('scale to three');
       await ring.scale(3);
-      await stage.pause(12_000);
-      stage.note('scale to five');
+      await context.pause(12_000);
+      context.note('scale to five');
       await ring.scale(5);
       await ring.untilWhole(HEALTHY_TIMEOUT_MS);
     },
@@ -182,11 +182,11 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
     about: 'deletes the first pod and its PersistentVolumeClaim',
     replicas: 3,
     commands: [],
-    steps: async (ring, stage) => {
-      await stage.observe(
+    steps: async (ring, context) => {
+      await context.observe(
         'claim and pod deleted',
         async () => {
-          stage.note(`claim and pod of ${ring.podName(0)} deleted`);
+          context.note(`claim and pod of ${ring.podName(0)} deleted`);
           await ring.loseVolume(0);
           await ring.untilWhole(HEALTHY_TIMEOUT_MS);
         },
@@ -200,13 +200,13 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
     about: 'isolates one pod, then all pods, with NetworkPolicies',
     replicas: 3,
     commands: [],
-    steps: async (ring, stage) => {
+    steps: async (ring, context) => {
       for (const isolated of [[2], [0, 1, 2]]) {
-        stage.note(`isolate ${isolated.map((ordinal) => ring.podName(ordinal)).join(', ')}`);
+        context.note(`isolate ${isolated.map((ordinal) => ring.podName(ordinal)).join(', ')}`);
         for (const ordinal of isolated) await ring.partition(ordinal);
-        await stage.pause(20_000);
+        await context.pause(20_000);
         await ring.healPartitions();
-        stage.say(
+        context.say(
           `healthy ${((await ring.untilWhole(HEALTHY_TIMEOUT_MS)) / 1000).toFixed(1)} s after removing the policies`,
         );
       }
@@ -218,11 +218,11 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
     about: 'disconnects and reconnects a Kubernetes node',
     replicas: 3,
     commands: ['DHT_TEST_NODE_CUT', 'DHT_TEST_NODE_HEAL'],
-    steps: async (ring, stage) => {
-      stage.note(`${await ring.cutNodeOf(1)} is disconnected`);
-      await stage.pause(30_000);
+    steps: async (ring, context) => {
+      context.note(`${await ring.cutNodeOf(1)} is disconnected`);
+      await context.pause(30_000);
       await ring.healNodes();
-      stage.say(`healthy ${((await ring.untilWhole(HEALTHY_TIMEOUT_MS)) / 1000).toFixed(1)} s after reconnecting`);
+      context.say(`healthy ${((await ring.untilWhole(HEALTHY_TIMEOUT_MS)) / 1000).toFixed(1)} s after reconnecting`);
     },
   },
   {
@@ -231,11 +231,11 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
     about: 'powers a Kubernetes node off and on',
     replicas: 3,
     commands: ['DHT_TEST_NODE_KILL', 'DHT_TEST_NODE_START'],
-    steps: async (ring, stage) => {
-      stage.note(`${await ring.killNodeOf(1)} is powered off`);
-      await stage.pause(30_000);
+    steps: async (ring, context) => {
+      context.note(`${await ring.killNodeOf(1)} is powered off`);
+      await context.pause(30_000);
       await ring.healNodes();
-      stage.say(`healthy ${((await ring.untilWhole(HEALTHY_TIMEOUT_MS)) / 1000).toFixed(1)} s after power-on`);
+      context.say(`healthy ${((await ring.untilWhole(HEALTHY_TIMEOUT_MS)) / 1000).toFixed(1)} s after power-on`);
     },
   },
   {
@@ -244,11 +244,11 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
     about: 'cordons and drains a Kubernetes node',
     replicas: 3,
     commands: [],
-    steps: async (ring, stage) => {
-      await stage.observe(
+    steps: async (ring, context) => {
+      await context.observe(
         'drain',
         async () => {
-          stage.note(`${await ring.drainNodeOf(0)} is drained`);
+          context.note(`${await ring.drainNodeOf(0)} is drained`);
           await ring.untilWhole(HEALTHY_TIMEOUT_MS);
         },
         PROMISED,
@@ -261,18 +261,18 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
     about: 'changes the configuration with a Helm upgrade, then reinstalls on the existing volumes',
     replicas: 3,
     commands: [],
-    steps: async (ring, stage) => {
-      await stage.observe(
+    steps: async (ring, context) => {
+      await context.observe(
         'helm upgrade',
         async () => {
-          stage.note('helm upgrade');
+          context.note('helm upgrade');
           await ring.upgrade('logging.level=debug');
         },
         PROMISED,
       );
-      stage.note('helm uninstall');
+      context.note('helm uninstall');
       await ring.uninstall();
-      stage.note('helm install');
+      context.note('helm install');
       await ring.install();
       await ring.untilWhole(HEALTHY_TIMEOUT_MS);
     },
@@ -309,7 +309,7 @@ function createWatchScenario(minutes: number): ClusterScenario {
     about: `checks the cluster for ${minutes} minutes while faults are injected externally`,
     replicas: 3,
     commands: [],
-    steps: (_ring, stage) => stage.pause(minutes * 60_000),
+    steps: (_ring, context) => context.pause(minutes * 60_000),
   };
 }
 
@@ -320,17 +320,17 @@ function createRandomScenario(minutes: number): ClusterScenario {
     about: `random chaos for ${minutes} minutes`,
     replicas: 3,
     commands: [],
-    steps: async (ring, stage) => {
+    steps: async (ring, context) => {
       const nemesis = new ClusterNemesis(
         ring,
-        stage.random,
+        context.random,
         { replicasMin: MIN_REPLICAS, replicasMax: MAX_REPLICAS },
         (label) => {
-          stage.note(label);
+          context.note(label);
         },
       );
       const run = nemesis.run();
-      await Promise.race([stage.pause(minutes * 60_000), run]);
+      await Promise.race([context.pause(minutes * 60_000), run]);
       nemesis.end();
       await run;
       // If two nodes were killed before they finished leaving, some token ranges have no quorum until they return.
@@ -339,10 +339,10 @@ function createRandomScenario(minutes: number): ClusterScenario {
         () => false,
       );
       if (!isHealthy) {
-        stage.note(`scale to ${MAX_REPLICAS} to restore the nodes that were killed while leaving`);
+        context.note(`scale to ${MAX_REPLICAS} to restore the nodes that were killed while leaving`);
         await ring.scale(MAX_REPLICAS);
       }
-      stage.say(`faults: ${[...nemesis.counts].map(([kind, count]) => `${kind} ${count}`).join(', ')}`);
+      context.say(`faults: ${[...nemesis.counts].map(([kind, count]) => `${kind} ${count}`).join(', ')}`);
     },
   };
 }
@@ -356,11 +356,11 @@ function checkAvailability(
   failedShare: number,
   gapMs: number,
   { failedShareMax, gapMsMax }: AvailabilityLimits,
-  stage: Stage,
+  context: Stage,
 ): void {
   if (failedShareMax !== null && failedShare > failedShareMax)
-    stage.late(`${label}: ${(100 * failedShare).toFixed(2)} % of requests failed`);
-  if (gapMsMax !== null && gapMs > gapMsMax) stage.late(`${label}: unavailable for ${gapMs.toFixed(0)} ms`);
+    context.late(`${label}: ${(100 * failedShare).toFixed(2)} % of requests failed`);
+  if (gapMsMax !== null && gapMs > gapMsMax) context.late(`${label}: unavailable for ${gapMs.toFixed(0)} ms`);
 }
 
 /** The list is empty if the process restarted before any peer suspected it. */

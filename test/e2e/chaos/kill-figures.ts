@@ -27,9 +27,9 @@ export interface KillFigures {
   readonly method: KillMethod;
   readonly detection: Detection;
   readonly availability: Availability;
-  /** `backMs` is the time from the kill to readiness, and `wholeMs` the time from readiness to full replication. */
-  readonly backMs: number;
-  readonly wholeMs: number;
+  /** `restartMs` is the time from the kill to readiness, and `recoveryMs` the time from readiness to full replication. */
+  readonly restartMs: number;
+  readonly recoveryMs: number;
   readonly underReplicatedMax: number;
 }
 
@@ -60,20 +60,20 @@ export async function killOne(
       await sleep(500);
     }
   })();
-  let recovery: Pick<KillFigures, 'method' | 'backMs' | 'wholeMs'>;
+  let recovery: Pick<KillFigures, 'method' | 'restartMs' | 'recoveryMs'>;
   let measurements: [Detection, Availability, unknown];
   try {
     await sleep(1_000);
     const kill = await ring.sendKill(ordinal);
     detection.begin();
-    const [backMs] = await Promise.all([ring.untilReady([ordinal], RESTART_TIMEOUT_MS), kill.confirm()]);
+    const [restartMs] = await Promise.all([ring.untilReady([ordinal], RESTART_TIMEOUT_MS), kill.confirm()]);
     const isRepaired = async (): Promise<boolean> => (await isFullyReplicated(ring)) && (await ring.lack()) === null;
-    const wholeMs = await until(
+    const recoveryMs = await until(
       isRepaired,
       isMeasured ? HEALTHY_TIMEOUT_MS : RESTART_TIMEOUT_MS,
       'all objects are fully replicated',
     );
-    recovery = { method: kill.method, backMs, wholeMs };
+    recovery = { method: kill.method, restartMs, recoveryMs };
     await detection.end();
     await sleep(Math.max(COOLDOWN_MS, isMeasured ? MIN_WINDOW_MS - (performance.now() - startedAt) : 0));
   } finally {
@@ -104,10 +104,10 @@ export function killFiguresText(kills: readonly KillFigures[]): readonly string[
     `${failed} of ${requests} requests failed (${((100 * failed) / requests).toFixed(2)} %; worst kill ` +
       `${worst.toFixed(2)} %); longest outage ` +
       `${formatSeconds(Math.max(0, ...kills.map(({ availability }) => availability.longestGapMs)))}`,
-    `ready after ${formatSeconds(quantile(sorted(kills.map(({ backMs }) => backMs)), 0.5))} (median), ` +
-      `${formatSeconds(Math.max(0, ...kills.map(({ backMs }) => backMs)))} (max); fully replicated ` +
-      `${formatSeconds(quantile(sorted(kills.map(({ wholeMs }) => wholeMs)), 0.5))} (median), ` +
-      `${formatSeconds(Math.max(0, ...kills.map(({ wholeMs }) => wholeMs)))} (max) later; ` +
+    `ready after ${formatSeconds(quantile(sorted(kills.map(({ restartMs }) => restartMs)), 0.5))} (median), ` +
+      `${formatSeconds(Math.max(0, ...kills.map(({ restartMs }) => restartMs)))} (max); fully replicated ` +
+      `${formatSeconds(quantile(sorted(kills.map(({ recoveryMs }) => recoveryMs)), 0.5))} (median), ` +
+      `${formatSeconds(Math.max(0, ...kills.map(({ recoveryMs }) => recoveryMs)))} (max) later; ` +
       `peak under-replicated objects ${Math.max(0, ...kills.map(({ underReplicatedMax }) => underReplicatedMax))}`,
   ];
 }

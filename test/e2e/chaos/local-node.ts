@@ -59,5 +59,5 @@ setInterval(() => {
 }, POLL_INTERVAL_MS).unref();
 
 await import(
-  entryPoint !== '' ? entryPoint : bug === '' ? '../../../src/app/main.ts' : '../histories/planted-bug-node.ts'
+  entryPoint !== '' ? entryPoint : bug === '' ? '../../../src/app/main.ts' : '../histories/injected-bug-node.ts'
 );

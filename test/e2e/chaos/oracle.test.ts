@@ -14,8 +14,8 @@ const NO_FAULTS: Scenario = {
   about: 'no faults',
   replicas: 3,
   needs: [],
-  steps: async (_ring, stage) => {
-    await stage.observe('nothing', () => stage.pause(100), PROMISED);
+  steps: async (_ring, context) => {
+    await context.observe('nothing', () => context.pause(100), PROMISED);
   },
 };
 const TEST_TIMEOUT_MS = 60_000;

@@ -20,17 +20,17 @@ export const KILL_FIGURES: Scenario = {
   about: 'kills a node ten times and measures detection, availability and time to full replication',
   replicas: 3,
   needs: [],
-  steps: async (ring, stage) => {
+  steps: async (ring, context) => {
     const suspectMs: number[] = [];
     const downMs: number[] = [];
     const recoveryMs: number[] = [];
-    await stage.observe(
+    await context.observe(
       'ten kills',
       async () => {
         for (let i = 0; i < KILLS; i++) {
           const victim = i % ring.replicas;
           const detection = detectionOf(ring, victim, HEALTHY_TIMEOUT_MS);
-          stage.note(`SIGKILL of node ${victim}`);
+          context.note(`SIGKILL of node ${victim}`);
           detection.begin();
           await ring.kill([victim], DOWN_MS);
           await ring.untilReady([victim], READY_TIMEOUT_MS);
@@ -38,13 +38,13 @@ export const KILL_FIGURES: Scenario = {
           const detectionTimes = await detection.end();
           suspectMs.push(...detectionTimes.suspectMs);
           downMs.push(...detectionTimes.downMs);
-          await stage.pause(KILL_INTERVAL_MS);
+          await context.pause(KILL_INTERVAL_MS);
         }
       },
       PROMISED,
     );
-    stage.say(detectionText({ suspectMs, downMs }));
-    stage.say(
+    context.say(detectionText({ suspectMs, downMs }));
+    context.say(
       `fully replicated ${(
         quantile(
           recoveryMs.toSorted((a, b) => a - b),
@@ -53,9 +53,9 @@ export const KILL_FIGURES: Scenario = {
       ).toFixed(1)} s (median), ` + `${(Math.max(...recoveryMs) / 1000).toFixed(1)} s (max) after a restart`,
     );
     if (Math.max(...suspectMs) > MAX_DETECTION_MS)
-      stage.late(`failure detection took ${Math.max(...suspectMs).toFixed(0)} ms`);
+      context.late(`failure detection took ${Math.max(...suspectMs).toFixed(0)} ms`);
     if (Math.max(...recoveryMs) > MAX_RECOVERY_MS)
-      stage.late(`re-replication took ${Math.max(...recoveryMs).toFixed(0)} ms`);
+      context.late(`re-replication took ${Math.max(...recoveryMs).toFixed(0)} ms`);
   },
 };
 
@@ -67,32 +67,32 @@ export const FAILURES: readonly Scenario[] = [
     replicas: 3,
     needs: [],
     isShort: true,
-    steps: async (ring, stage) => {
-      const victim = stage.random.below(3);
+    steps: async (ring, context) => {
+      const victim = context.random.below(3);
       const before = await ring.nodes[victim]?.view();
       const detection = detectionOf(ring, victim, HEALTHY_TIMEOUT_MS);
-      await stage.observe(
+      await context.observe(
         'one of three killed',
         async () => {
-          stage.note(`SIGKILL of node ${victim}`);
+          context.note(`SIGKILL of node ${victim}`);
           detection.begin();
           await ring.kill([victim], DOWN_MS);
           await ring.untilReady([victim], READY_TIMEOUT_MS);
-          stage.note(`node ${victim} is ready`);
+          context.note(`node ${victim} is ready`);
           const recoveryMs = await ring.untilWhole(HEALTHY_TIMEOUT_MS);
-          stage.say(`fully replicated ${(recoveryMs / 1000).toFixed(1)} s after the restart`);
+          context.say(`fully replicated ${(recoveryMs / 1000).toFixed(1)} s after the restart`);
         },
         LOOSE,
       );
       const detectionTimes = await detection.end();
-      stage.say(detectionText(detectionTimes));
-      if (detectionTimes.suspectMs.length === 0) stage.late('no peer detected the failure');
+      context.say(detectionText(detectionTimes));
+      if (detectionTimes.suspectMs.length === 0) context.late('no peer detected the failure');
       // The limit assumes an idle machine. Three times the limit indicates a bug on any machine.
       for (const ms of detectionTimes.suspectMs)
-        if (ms > 3 * MAX_DETECTION_MS) stage.late(`failure detection took ${ms.toFixed(0)} ms`);
+        if (ms > 3 * MAX_DETECTION_MS) context.late(`failure detection took ${ms.toFixed(0)} ms`);
       const after = await ring.nodes[victim]?.view();
       if (after?.nodeId !== before?.nodeId)
-        stage.fail(`the node ID changed from ${before?.nodeId ?? 'none'} to ${after?.nodeId ?? 'none'}`);
+        context.fail(`the node ID changed from ${before?.nodeId ?? 'none'} to ${after?.nodeId ?? 'none'}`);
     },
   },
   {
@@ -102,21 +102,21 @@ export const FAILURES: readonly Scenario[] = [
     replicas: 3,
     needs: [],
     isShort: true,
-    steps: async (ring, stage) => {
+    steps: async (ring, context) => {
       const before = await ring.nodes[0]?.ring();
       const detection = detectionOf(ring, 1, HEALTHY_TIMEOUT_MS);
-      await stage.observe('one of three restarted', async () => {
-        stage.note('SIGTERM of node 1');
+      await context.observe('one of three restarted', async () => {
+        context.note('SIGTERM of node 1');
         detection.begin();
         await ring.restart(1);
         await ring.untilReady([1], READY_TIMEOUT_MS);
-        stage.note('node 1 is ready');
+        context.note('node 1 is ready');
       });
       const detectionTimes = await detection.end();
-      stage.say(detectionText(detectionTimes));
+      context.say(detectionText(detectionTimes));
       const after = await ring.nodes[0]?.ring();
       if (after?.members.some(({ nodeId }) => before?.members.every((member) => member.nodeId !== nodeId)) !== false)
-        stage.fail('the restart changed the membership');
+        context.fail('the restart changed the membership');
     },
   },
   {
@@ -125,12 +125,12 @@ export const FAILURES: readonly Scenario[] = [
     about: 'kills two nodes of three; writes fail promptly with 503, and no data is lost',
     replicas: 3,
     needs: ['kill-for'],
-    steps: async (ring, stage) => {
-      stage.note('SIGKILL of nodes 1 and 2');
+    steps: async (ring, context) => {
+      context.note('SIGKILL of nodes 1 and 2');
       const downMs = 15_000;
       const killedAt = performance.now();
       await ring.kill([1, 2], downMs);
-      await stage.pause(5_000);
+      await context.pause(5_000);
       let longestMs = 0;
       while (performance.now() - killedAt < downMs - 2_000) {
         const startedAt = performance.now();
@@ -141,11 +141,11 @@ export const FAILURES: readonly Scenario[] = [
         });
         await response.arrayBuffer();
         longestMs = Math.max(longestMs, performance.now() - startedAt);
-        if (response.status !== 503) stage.fail(`a PUT without a quorum returned ${response.status}`);
-        await stage.pause(200);
+        if (response.status !== 503) context.fail(`a PUT without a quorum returned ${response.status}`);
+        await context.pause(200);
       }
-      stage.say(`without a quorum, a PUT fails within ${(longestMs / 1000).toFixed(1)} s`);
-      if (longestMs > 11_000) stage.late(`a PUT without a quorum took ${longestMs.toFixed(0)} ms`);
+      context.say(`without a quorum, a PUT fails within ${(longestMs / 1000).toFixed(1)} s`);
+      if (longestMs > 11_000) context.late(`a PUT without a quorum took ${longestMs.toFixed(0)} ms`);
       await ring.untilReady([0, 1, 2], READY_TIMEOUT_MS);
       await ring.untilWhole(HEALTHY_TIMEOUT_MS);
     },
@@ -157,14 +157,14 @@ export const FAILURES: readonly Scenario[] = [
     replicas: 3,
     needs: [],
     isShort: true,
-    steps: async (ring, stage) => {
-      await stage.pause(1_500);
-      stage.note('SIGKILL of all nodes');
+    steps: async (ring, context) => {
+      await context.pause(1_500);
+      context.note('SIGKILL of all nodes');
       await ring.kill([0, 1, 2]);
       const readyMs = await ring.untilReady([0, 1, 2], READY_TIMEOUT_MS);
-      stage.say(`all ready ${(readyMs / 1000).toFixed(1)} s after the kill`);
-      if (readyMs > 60_000) stage.late(`recovery took ${readyMs.toFixed(0)} ms`);
-      await stage.pause(1_500);
+      context.say(`all ready ${(readyMs / 1000).toFixed(1)} s after the kill`);
+      if (readyMs > 60_000) context.late(`recovery took ${readyMs.toFixed(0)} ms`);
+      await context.pause(1_500);
     },
   },
   {
@@ -174,17 +174,17 @@ export const FAILURES: readonly Scenario[] = [
     replicas: 3,
     needs: [],
     isShort: true,
-    steps: async (ring, stage) => {
-      await stage.observe('rolling restart', async () => {
-        stage.note('rolling restart');
+    steps: async (ring, context) => {
+      await context.observe('rolling restart', async () => {
+        context.note('rolling restart');
         let readyMin = ring.replicas;
         const timer = setInterval(() => {
           readyMin = Math.min(readyMin, ring.nodes.filter(({ isReady }) => isReady).length);
         }, 20);
         await ring.rollingRestart();
         clearInterval(timer);
-        stage.note('all nodes restarted');
-        if (readyMin < ring.replicas - 1) stage.late(`the number of ready nodes dropped to ${readyMin}`);
+        context.note('all nodes restarted');
+        if (readyMin < ring.replicas - 1) context.late(`the number of ready nodes dropped to ${readyMin}`);
       });
     },
   },

@@ -18,15 +18,15 @@ export const FAULTS: readonly Scenario[] = [
     about: 'swaps the addresses of two nodes; peers do not confuse their identities',
     replicas: 3,
     needs: ['swap-addresses'],
-    steps: async (ring, stage) => {
+    steps: async (ring, context) => {
       const before = await listNodeIds(ring);
-      stage.note('the addresses of nodes 1 and 2 are swapped');
+      context.note('the addresses of nodes 1 and 2 are swapped');
       await ring.swapAddresses(1, 2);
-      await stage.pause(8_000);
-      stage.note('addresses restored');
+      await context.pause(8_000);
+      context.note('addresses restored');
       await ring.heal();
       await ring.untilWhole(HEALTHY_TIMEOUT_MS);
-      if ((await listNodeIds(ring)) !== before) stage.fail('a node ID changed');
+      if ((await listNodeIds(ring)) !== before) context.fail('a node ID changed');
     },
   },
   {
@@ -36,30 +36,30 @@ export const FAULTS: readonly Scenario[] = [
     replicas: 3,
     needs: ['foreign-node'],
     isShort: true,
-    steps: async (ring, stage) => {
+    steps: async (ring, context) => {
       const before = await listNodeIds(ring);
       const rejectionsBefore = await countRejectedHandshakes(ring);
-      stage.note('node 2 is replaced by a node of another cluster');
+      context.note('node 2 is replaced by a node of another cluster');
       await ring.impersonate(2);
-      await stage.pause(FOREIGN_MS);
+      await context.pause(FOREIGN_MS);
       let rejections = (await countRejectedHandshakes(ring)) - rejectionsBefore;
       for (
         const deadline = performance.now() + REJECTION_TIMEOUT_MS;
         rejections <= 0 && performance.now() < deadline;
         rejections = (await countRejectedHandshakes(ring)) - rejectionsBefore
       )
-        await stage.pause(250);
-      stage.say(`${rejections} handshakes were rejected`);
-      if (rejections <= 0) stage.fail('no node counted a rejected handshake');
+        await context.pause(250);
+      context.say(`${rejections} handshakes were rejected`);
+      if (rejections <= 0) context.fail('no node counted a rejected handshake');
       for (const node of ring.nodes.slice(0, 2)) {
         const view = await node.ring();
-        if (view.members.length !== 3) stage.fail(`${node.name} sees ${view.members.length} members`);
+        if (view.members.length !== 3) context.fail(`${node.name} sees ${view.members.length} members`);
       }
-      stage.note('the foreign node is stopped');
+      context.note('the foreign node is stopped');
       await ring.heal();
       await ring.untilReady([0, 1, 2], READY_TIMEOUT_MS);
       await ring.untilWhole(HEALTHY_TIMEOUT_MS);
-      if ((await listNodeIds(ring)) !== before) stage.fail('a node ID changed');
+      if ((await listNodeIds(ring)) !== before) context.fail('a node ID changed');
     },
   },
   {
@@ -69,7 +69,7 @@ export const FAULTS: readonly Scenario[] = [
     replicas: 3,
     needs: ['links'],
     isShort: true,
-    steps: async (ring, stage) => {
+    steps: async (ring, context) => {
       const partitions: readonly (readonly [string, readonly (readonly [readonly number[], readonly number[]])[]])[] = [
         [
           'node 2 isolated',
@@ -90,9 +90,9 @@ export const FAULTS: readonly Scenario[] = [
         ['inbound traffic to node 1 blocked', [[[0, 2], [1]]]],
       ];
       for (const [kind, links] of partitions) {
-        stage.note(`partition: ${kind}`);
+        context.note(`partition: ${kind}`);
         for (const [from, to] of links) await ring.link(from, to, HELD);
-        await stage.pause(1_000);
+        await context.pause(1_000);
         const isolated = kind === 'inbound traffic to node 1 blocked' ? 1 : 2;
         const response = await fetch(ring.nodes[isolated]?.objectUrl('minority') ?? '', {
           method: 'PUT',
@@ -100,13 +100,13 @@ export const FAULTS: readonly Scenario[] = [
           signal: AbortSignal.timeout(30_000),
         });
         await response.arrayBuffer();
-        if (response.status < 500) stage.fail(`an isolated node returned ${response.status} for a PUT`);
-        await stage.pause(2_000);
+        if (response.status < 500) context.fail(`an isolated node returned ${response.status} for a PUT`);
+        await context.pause(2_000);
         await ring.heal();
-        stage.note('partition healed');
+        context.note('partition healed');
         const ms = await ring.untilWhole(HEALTHY_TIMEOUT_MS);
-        if (ms > 30_000) stage.late(`${kind}: convergence took ${ms.toFixed(0)} ms`);
-        stage.say(`${kind}: converged ${(ms / 1000).toFixed(1)} s after healing`);
+        if (ms > 30_000) context.late(`${kind}: convergence took ${ms.toFixed(0)} ms`);
+        context.say(`${kind}: converged ${(ms / 1000).toFixed(1)} s after healing`);
       }
     },
   },
@@ -118,28 +118,28 @@ export const FAULTS: readonly Scenario[] = [
       'with its ID',
     replicas: 3,
     needs: ['pause'],
-    steps: async (ring, stage) => {
+    steps: async (ring, context) => {
       const before = await listNodeIds(ring);
       for (const ms of [1_000, 60_000]) {
-        await stage.observe(
+        await context.observe(
           `a pause of ${ms / 1000} s`,
           async () => {
-            stage.note(`SIGSTOP of node 1 for ${ms / 1000} s`);
+            context.note(`SIGSTOP of node 1 for ${ms / 1000} s`);
             await ring.pause(1);
-            await stage.pause(ms);
+            await context.pause(ms);
             const liveness = (await ring.nodes[0]?.ring())?.members.find(
               ({ name }) => name === ring.nodes[1]?.name,
             )?.liveness;
-            stage.say(`after ${ms / 1000} s its liveness is ${liveness ?? 'absent'}`);
+            context.say(`after ${ms / 1000} s its liveness is ${liveness ?? 'absent'}`);
             if (ms > 30_000 && liveness !== 'down')
-              stage.late(`after ${ms} ms its liveness is ${liveness ?? 'absent'}, expected down`);
+              context.late(`after ${ms} ms its liveness is ${liveness ?? 'absent'}, expected down`);
             await ring.resume(1);
             await ring.untilWhole(HEALTHY_TIMEOUT_MS);
           },
           UNLIMITED,
         );
       }
-      if ((await listNodeIds(ring)) !== before) stage.fail('a node ID changed');
+      if ((await listNodeIds(ring)) !== before) context.fail('a node ID changed');
     },
   },
   {
@@ -148,11 +148,11 @@ export const FAULTS: readonly Scenario[] = [
     about: "blocks one node's event loop 90% of the time; no healthy node is marked down",
     replicas: 3,
     needs: ['slow'],
-    steps: async (ring, stage) => {
-      await stage.observe(
+    steps: async (ring, context) => {
+      await context.observe(
         'a slow node',
         async () => {
-          stage.note('node 2 is busy');
+          context.note('node 2 is busy');
           await ring.slow(2, 0.9);
           const deadline = performance.now() + 15_000;
           let falsePositives = 0;
@@ -161,9 +161,9 @@ export const FAULTS: readonly Scenario[] = [
             for (const view of views)
               for (const { name, liveness } of view?.members ?? [])
                 if (name !== ring.nodes[2]?.name && liveness === 'down') falsePositives += 1;
-            await stage.pause(250);
+            await context.pause(250);
           }
-          if (falsePositives > 0) stage.late(`a healthy node was marked down in ${falsePositives} samples`);
+          if (falsePositives > 0) context.late(`a healthy node was marked down in ${falsePositives} samples`);
           await ring.slow(2, 0);
           await ring.untilWhole(HEALTHY_TIMEOUT_MS);
         },
@@ -177,25 +177,25 @@ export const FAULTS: readonly Scenario[] = [
     about: "fills one node's volume; it becomes read-only, loses no data and recovers automatically",
     replicas: 3,
     needs: ['full-disk'],
-    steps: async (ring, stage) => {
-      stage.note('the volume of node 1 is full');
+    steps: async (ring, context) => {
+      context.note('the volume of node 1 is full');
       await ring.fillDisk(1);
-      await stage.pause(8_000);
+      await context.pause(8_000);
       const view = await ring.nodes[1]?.view();
-      stage.say(`space level: ${view?.storage.level ?? 'unknown'}`);
+      context.say(`space level: ${view?.storage.level ?? 'unknown'}`);
       if (view?.storage.isReadOnly !== true)
-        stage.fail(`not read-only with a full volume (space level ${view?.storage.level ?? 'unknown'})`);
+        context.fail(`not read-only with a full volume (space level ${view?.storage.level ?? 'unknown'})`);
       const response = await fetch(ring.nodes[1]?.objectUrl('full') ?? '', {
         method: 'PUT',
         body: 'x'.repeat(1000),
         signal: AbortSignal.timeout(30_000),
       });
       await response.arrayBuffer();
-      stage.say(`a PUT through the node returned ${response.status}`);
-      stage.note('space freed');
+      context.say(`a PUT through the node returned ${response.status}`);
+      context.note('space freed');
       await ring.freeDisk(1);
       const ms = await ring.untilWhole(HEALTHY_TIMEOUT_MS);
-      stage.say(`healthy ${(ms / 1000).toFixed(1)} s after freeing space`);
+      context.say(`healthy ${(ms / 1000).toFixed(1)} s after freeing space`);
     },
   },
   {
@@ -208,20 +208,20 @@ export const FAULTS: readonly Scenario[] = [
     needs: ['damage'],
     isShort: true,
     mayExitWith: [1],
-    steps: async (ring, stage) => {
+    steps: async (ring, context) => {
       for (let i = 0; i < 4; i++) await putFixture(ring, `marked/${i}`);
       for (const kind of ['bodies', 'missing-body', 'log-tail', 'log'] as const) {
         const fileCount = await ring.damage(2, kind);
-        stage.note(`node 2 is killed; corruption "${kind}" applied to ${fileCount} files`);
-        if (fileCount === 0) stage.fail(`${kind}: no files to corrupt`);
+        context.note(`node 2 is killed; corruption "${kind}" applied to ${fileCount} files`);
+        if (fileCount === 0) context.fail(`${kind}: no files to corrupt`);
         await ring.untilReady([2], READY_TIMEOUT_MS);
         const ms = await ring.untilWhole(HEALTHY_TIMEOUT_MS);
-        stage.say(`${kind}: healthy ${(ms / 1000).toFixed(1)} s after the node was ready`);
+        context.say(`${kind}: healthy ${(ms / 1000).toFixed(1)} s after the node was ready`);
         for (let i = 0; i < 4; i++) {
           for (const node of ring.nodes) {
             const { status, bytes } = await fetchWithRetry(node.objectUrl(`marked/${i}`), 'GET');
             if (status !== 200 || !bytes.equals(createFixture(`marked/${i}`)))
-              stage.fail(
+              context.fail(
                 `${kind}: wrong response for marked/${i} through ${node.name} (status ${status}, ` +
                   `${bytes.length} bytes)`,
               );
@@ -238,24 +238,24 @@ export const FAULTS: readonly Scenario[] = [
     needs: ['clock'],
     // A node whose clock is more than 15 minutes off must reject signed requests (RequestTimeTooSkewed).
     api: 'v1',
-    steps: async (ring, stage) => {
-      await stage.observe('one hour of clock skew', async () => {
-        stage.note('node 0 is an hour ahead, node 1 an hour behind');
+    steps: async (ring, context) => {
+      await context.observe('one hour of clock skew', async () => {
+        context.note('node 0 is an hour ahead, node 1 an hour behind');
         await ring.shiftClock(0, 3_600_000);
         await ring.shiftClock(1, -3_600_000);
-        await stage.pause(5_000);
-        stage.note('SIGKILL of node 0');
+        await context.pause(5_000);
+        context.note('SIGKILL of node 0');
         await ring.kill([0]);
         await ring.untilReady([0], READY_TIMEOUT_MS);
-        await stage.pause(2_000);
-        stage.note('clocks restored');
+        await context.pause(2_000);
+        context.note('clocks restored');
         await ring.shiftClock(0, 0);
         await ring.shiftClock(1, 0);
-        await stage.pause(3_000);
+        await context.pause(3_000);
       });
       for (const node of ring.nodes) {
         const down = (await node.ring()).members.filter(({ liveness }) => liveness === 'down');
-        if (down.length > 0) stage.fail(`${node.name} marks ${down.map(({ name }) => name).join(', ')} as down`);
+        if (down.length > 0) context.fail(`${node.name} marks ${down.map(({ name }) => name).join(', ')} as down`);
       }
     },
   },
@@ -265,20 +265,20 @@ export const FAULTS: readonly Scenario[] = [
     about: 'evicts each pod in turn; the disruption budget allows one eviction at a time',
     replicas: 3,
     needs: ['evict'],
-    steps: async (ring, stage) => {
-      await stage.observe('a drain', async () => {
+    steps: async (ring, context) => {
+      await context.observe('a drain', async () => {
         let rejectedEvictions = 0;
         for (const ordinal of [0, 1, 2]) {
           while (!(await ring.evict(ordinal))) {
             rejectedEvictions += 1;
-            await stage.pause(250);
+            await context.pause(250);
           }
-          stage.note(`node ${ordinal} is evicted`);
-          await stage.pause(100);
-          if (await ring.evict((ordinal + 1) % 3)) stage.fail('a second concurrent eviction was allowed');
+          context.note(`node ${ordinal} is evicted`);
+          await context.pause(100);
+          if (await ring.evict((ordinal + 1) % 3)) context.fail('a second concurrent eviction was allowed');
         }
         await ring.untilReady([0, 1, 2], READY_TIMEOUT_MS);
-        stage.say(`${rejectedEvictions} evictions were rejected and retried`);
+        context.say(`${rejectedEvictions} evictions were rejected and retried`);
       });
     },
   },

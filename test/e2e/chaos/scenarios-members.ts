@@ -25,10 +25,10 @@ export const MEMBERS: readonly Scenario[] = [
     about: 'scales from three to five under load; ownership stays balanced',
     replicas: 3,
     needs: [],
-    steps: async (ring, stage) => {
-      await stage.pause(LOAD_MS);
+    steps: async (ring, context) => {
+      await context.pause(LOAD_MS);
       const before = await sumTransferredBytes(ring);
-      await scaleTo(ring, stage, 5);
+      await scaleTo(ring, context, 5);
       const moved = (await sumTransferredBytes(ring)) - before;
       const view = await fetchRingView(ring);
       const shares = view.members.map(({ heldShare }) => heldShare);
@@ -36,11 +36,11 @@ export const MEMBERS: readonly Scenario[] = [
       const stored = (
         await Promise.all(ring.nodes.map((node) => node.metric('dht_storage_objects_bytes')))
       ).reduce<number>((sum, bytes) => sum + (bytes ?? 0), 0);
-      stage.say(
+      context.say(
         `${moved} bytes moved of ${stored} bytes on all replicas (${(moved / Math.max(1, stored)).toFixed(2)}); ` +
           `largest share ${ratio.toFixed(2)} times the mean`,
       );
-      if (ratio > MAX_SHARE_RATIO) stage.fail(`the largest share is ${ratio.toFixed(2)} times the mean`);
+      if (ratio > MAX_SHARE_RATIO) context.fail(`the largest share is ${ratio.toFixed(2)} times the mean`);
     },
   },
   {
@@ -52,8 +52,8 @@ export const MEMBERS: readonly Scenario[] = [
     replicas: 5,
     needs: [],
     isShort: true,
-    steps: async (ring, stage) => {
-      await scaleTo(ring, stage, 3);
+    steps: async (ring, context) => {
+      await scaleTo(ring, context, 3);
     },
   },
   {
@@ -65,14 +65,14 @@ export const MEMBERS: readonly Scenario[] = [
     replicas: 4,
     needs: ['kill-for'],
     mayExitWith: [0],
-    steps: async (ring, stage) => {
-      await killLeavingNodes(ring, stage, [3], 3, true);
-      stage.say(`leave completed after ${((await ring.untilWhole(HEALTHY_TIMEOUT_MS)) / 1000).toFixed(1)} s`);
-      stage.note('scale to 4');
+    steps: async (ring, context) => {
+      await killLeavingNodes(ring, context, [3], 3, true);
+      context.say(`leave completed after ${((await ring.untilWhole(HEALTHY_TIMEOUT_MS)) / 1000).toFixed(1)} s`);
+      context.note('scale to 4');
       await ring.scale(4);
       await ring.untilWhole(HEALTHY_TIMEOUT_MS);
-      await killLeavingNodes(ring, stage, [3], 3, false);
-      stage.say(`removed automatically after ${((await ring.untilWhole(REMOVAL_TIMEOUT_MS)) / 1000).toFixed(0)} s`);
+      await killLeavingNodes(ring, context, [3], 3, false);
+      context.say(`removed automatically after ${((await ring.untilWhole(REMOVAL_TIMEOUT_MS)) / 1000).toFixed(0)} s`);
     },
   },
   {
@@ -84,14 +84,14 @@ export const MEMBERS: readonly Scenario[] = [
     replicas: 5,
     needs: ['kill-for'],
     mayExitWith: [0],
-    steps: async (ring, stage) => {
-      await killLeavingNodes(ring, stage, [3, 4], 3, false);
-      await stage.pause(DETECTION_MS);
+    steps: async (ring, context) => {
+      await killLeavingNodes(ring, context, [3, 4], 3, false);
+      await context.pause(DETECTION_MS);
       const ranges = await ring.nodes[0]?.metric('dht_ring_ranges', 'status="unavailable"');
-      stage.say(`${ranges ?? 'unknown'} token ranges without quorum`);
-      stage.note('scale to 5');
+      context.say(`${ranges ?? 'unknown'} token ranges without quorum`);
+      context.note('scale to 5');
       await ring.scale(5);
-      stage.say(`healthy with five nodes after ${((await ring.untilWhole(HEALTHY_TIMEOUT_MS)) / 1000).toFixed(1)} s`);
+      context.say(`healthy with five nodes after ${((await ring.untilWhole(HEALTHY_TIMEOUT_MS)) / 1000).toFixed(1)} s`);
     },
   },
   {
@@ -101,17 +101,17 @@ export const MEMBERS: readonly Scenario[] = [
     replicas: 3,
     needs: [],
     isShort: true,
-    steps: async (ring, stage) => {
+    steps: async (ring, context) => {
       const before = await listMemberIds(ring);
-      await stage.pause(1_000);
-      stage.note('scale to 0');
+      await context.pause(1_000);
+      context.note('scale to 0');
       await ring.scale(0);
-      await stage.pause(8_000);
-      stage.note('scale to 3');
+      await context.pause(8_000);
+      context.note('scale to 3');
       await ring.scale(3);
       const ms = await ring.untilWhole(HEALTHY_TIMEOUT_MS);
-      stage.say(`healthy ${(ms / 1000).toFixed(1)} s after scaling up`);
-      if (JSON.stringify(await listMemberIds(ring)) !== JSON.stringify(before)) stage.fail('the membership changed');
+      context.say(`healthy ${(ms / 1000).toFixed(1)} s after scaling up`);
+      if (JSON.stringify(await listMemberIds(ring)) !== JSON.stringify(before)) context.fail('the membership changed');
     },
   },
   {
@@ -122,10 +122,10 @@ export const MEMBERS: readonly Scenario[] = [
       'resurrect no deleted objects',
     replicas: 5,
     needs: [],
-    steps: async (ring, stage) => {
-      await scaleTo(ring, stage, 3);
-      await stage.pause(LOAD_MS);
-      await scaleTo(ring, stage, 5);
+    steps: async (ring, context) => {
+      await scaleTo(ring, context, 3);
+      await context.pause(LOAD_MS);
+      await scaleTo(ring, context, 5);
     },
   },
   {
@@ -134,15 +134,15 @@ export const MEMBERS: readonly Scenario[] = [
     about: 'scales from five to three, then back to five while two nodes are leaving',
     replicas: 5,
     needs: [],
-    steps: async (ring, stage) => {
+    steps: async (ring, context) => {
       for (const afterMs of [300, 1_500]) {
-        stage.note('scale to 3');
+        context.note('scale to 3');
         await ring.scale(3);
-        await stage.pause(afterMs);
-        stage.note('scale to 5');
+        await context.pause(afterMs);
+        context.note('scale to 5');
         await ring.scale(5);
         const ms = await ring.untilWhole(HEALTHY_TIMEOUT_MS);
-        stage.say(`healthy with five nodes after ${(ms / 1000).toFixed(1)} s`);
+        context.say(`healthy with five nodes after ${(ms / 1000).toFixed(1)} s`);
       }
     },
   },
@@ -153,26 +153,26 @@ export const MEMBERS: readonly Scenario[] = [
     replicas: 3,
     needs: ['api-faults'],
     isShort: true,
-    steps: async (ring, stage) => {
+    steps: async (ring, context) => {
       const before = await listMemberIds(ring);
       for (const [i, fault] of (['silent', 403, 404, 500] as const).entries()) {
         const ordinal = i % 3;
         await ring.apiFault(fault);
-        stage.note(`API fault ${String(fault)}; SIGTERM of node ${ordinal}`);
+        context.note(`API fault ${String(fault)}; SIGTERM of node ${ordinal}`);
         const startedAt = performance.now();
         await ring.restart(ordinal);
         const ms = performance.now() - startedAt;
-        stage.say(`with API fault ${String(fault)}, the node exited after ${(ms / 1000).toFixed(1)} s`);
+        context.say(`with API fault ${String(fault)}, the node exited after ${(ms / 1000).toFixed(1)} s`);
         // The leave decision takes up to ten seconds, and draining in-flight requests up to another ten.
-        if (ms > 25_000) stage.late(`shutdown took ${ms.toFixed(0)} ms with API fault ${String(fault)}`);
+        if (ms > 25_000) context.late(`shutdown took ${ms.toFixed(0)} ms with API fault ${String(fault)}`);
         // A starting node queries the API for its cluster ID, but must become ready even if that fails.
         await ring
           .untilReady([ordinal], READY_TIMEOUT_MS)
-          .catch(() => stage.fail(`node ${ordinal} did not become ready with API fault ${String(fault)}`));
+          .catch(() => context.fail(`node ${ordinal} did not become ready with API fault ${String(fault)}`));
         await ring.apiFault(null);
         await ring.untilWhole(HEALTHY_TIMEOUT_MS);
       }
-      if (JSON.stringify(await listMemberIds(ring)) !== JSON.stringify(before)) stage.fail('the membership changed');
+      if (JSON.stringify(await listMemberIds(ring)) !== JSON.stringify(before)) context.fail('the membership changed');
     },
   },
   {
@@ -182,11 +182,11 @@ export const MEMBERS: readonly Scenario[] = [
     replicas: 3,
     needs: ['fresh-ring'],
     isShort: true,
-    steps: async (ring, stage) => {
+    steps: async (ring, context) => {
       for (let i = 0; i < 5; i++) {
-        stage.note(`bootstrap ${i + 1} of 5`);
-        const ids = await ring.foundAnew(() => stage.random.float());
-        if (ids.size !== 1) stage.fail(`bootstrap formed ${ids.size} clusters: ${[...ids].join(', ')}`);
+        context.note(`bootstrap ${i + 1} of 5`);
+        const ids = await ring.foundAnew(() => context.random.float());
+        if (ids.size !== 1) context.fail(`bootstrap formed ${ids.size} clusters: ${[...ids].join(', ')}`);
       }
     },
   },
@@ -197,21 +197,21 @@ export const MEMBERS: readonly Scenario[] = [
     replicas: 3,
     needs: [],
     isShort: true,
-    steps: async (ring, stage) => {
+    steps: async (ring, context) => {
       const old = await ring.nodes[0]?.view();
-      await stage.observe(
+      await context.observe(
         'volume loss',
         async () => {
-          stage.note('node 0 loses its volume');
+          context.note('node 0 loses its volume');
           await ring.loseVolumes([0]);
           await ring.untilReady([0], READY_TIMEOUT_MS);
           const ms = await ring.untilWhole(HEALTHY_TIMEOUT_MS);
-          stage.say(`fully replicated ${(ms / 1000).toFixed(1)} s after the node was ready`);
+          context.say(`fully replicated ${(ms / 1000).toFixed(1)} s after the node was ready`);
         },
         LOOSE,
       );
       const now = await ring.nodes[0]?.view();
-      if (now?.nodeId === old?.nodeId) stage.fail('the wiped node kept its old ID');
+      if (now?.nodeId === old?.nodeId) context.fail('the wiped node kept its old ID');
     },
   },
   {
@@ -220,43 +220,43 @@ export const MEMBERS: readonly Scenario[] = [
     about: "wipes the first node's volume while its peers are down; it waits instead of bootstrapping a new cluster",
     replicas: 3,
     needs: ['kill-for'],
-    steps: async (ring, stage) => {
+    steps: async (ring, context) => {
       const downMs = 20_000;
-      stage.note('node 0 loses its volume, 1 and 2 are killed');
+      context.note('node 0 loses its volume, 1 and 2 are killed');
       await Promise.all([ring.kill([1, 2], downMs), ring.loseVolumes([0])]);
       const deadline = performance.now() + downMs - 3_000;
       while (performance.now() < deadline) {
         const view = await ring.nodes[0]?.view().catch(() => null);
         if (view?.clusterId !== null && view?.clusterId !== undefined)
-          stage.fail(`the wiped node is in cluster ${view.clusterId} while its peers are down`);
-        if (ring.nodes[0]?.isReady === true) stage.fail('the wiped node is ready while its peers are down');
-        await stage.pause(500);
+          context.fail(`the wiped node is in cluster ${view.clusterId} while its peers are down`);
+        if (ring.nodes[0]?.isReady === true) context.fail('the wiped node is ready while its peers are down');
+        await context.pause(500);
       }
       const ms = await ring.untilWhole(HEALTHY_TIMEOUT_MS);
-      stage.say(`healthy after another ${(ms / 1000).toFixed(1)} s`);
+      context.say(`healthy after another ${(ms / 1000).toFixed(1)} s`);
     },
   },
 ];
 
-async function scaleTo(ring: ChaosRing, stage: Stage, replicas: number): Promise<void> {
-  await stage.observe(`scaling to ${replicas}`, async () => {
-    stage.note(`scale to ${replicas}`);
+async function scaleTo(ring: ChaosRing, context: Stage, replicas: number): Promise<void> {
+  await context.observe(`scaling to ${replicas}`, async () => {
+    context.note(`scale to ${replicas}`);
     await ring.scale(replicas);
     const ms = await ring.untilWhole(HEALTHY_TIMEOUT_MS);
-    stage.say(`healthy with ${replicas} nodes after ${(ms / 1000).toFixed(1)} s`);
+    context.say(`healthy with ${replicas} nodes after ${(ms / 1000).toFixed(1)} s`);
   });
 }
 
 /** Scales in and kills the surplus nodes, either after the layout marks them as leaving or before they request it. */
 async function killLeavingNodes(
   ring: ChaosRing,
-  stage: Stage,
+  context: Stage,
   ordinals: readonly number[],
   replicas: number,
   waitsForLeave: boolean,
 ): Promise<void> {
   const names = ordinals.map((ordinal) => ring.nodes[ordinal]?.name);
-  stage.note(`scale to ${replicas}`);
+  context.note(`scale to ${replicas}`);
   await ring.scale(replicas);
   let states: readonly string[] = [];
   const areLeaving = async (): Promise<boolean> => {
@@ -267,10 +267,10 @@ async function killLeavingNodes(
     return states.every((state) => state !== 'member');
   };
   if (waitsForLeave) await until(areLeaving, LEAVE_REQUEST_TIMEOUT_MS, 'the layout marks the nodes as leaving');
-  else await stage.pause(EARLY_KILL_MS);
+  else await context.pause(EARLY_KILL_MS);
   await ring.kill(ordinals);
   if (!waitsForLeave) await areLeaving();
-  stage.note(`SIGKILL of ${ordinals.join(' and ')} (layout state: ${states.join(' and ')})`);
+  context.note(`SIGKILL of ${ordinals.join(' and ')} (layout state: ${states.join(' and ')})`);
 }
 
 async function fetchRingView(ring: ChaosRing): Promise<RingView> {

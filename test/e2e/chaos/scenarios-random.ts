@@ -14,12 +14,12 @@ export const API_AWAY: Scenario = {
   about: 'the Kubernetes API hangs or returns 410 or 500; the running cluster is unaffected',
   replicas: 3,
   needs: ['api-faults'],
-  steps: async (ring, stage) => {
-    await stage.observe('API outage', async () => {
+  steps: async (ring, context) => {
+    await context.observe('API outage', async () => {
       for (const fault of ['silent', 410, 500] as const) {
-        stage.note(`API fault ${String(fault)}`);
+        context.note(`API fault ${String(fault)}`);
         await ring.apiFault(fault);
-        await stage.pause(API_OUTAGE_MS / 3);
+        await context.pause(API_OUTAGE_MS / 3);
         if (fault === 'silent') await ring.kill([1]);
       }
       await ring.untilReady([0, 1, 2], HEALTHY_TIMEOUT_MS);
@@ -40,26 +40,26 @@ export function randomScenario(minutes: number): Scenario {
     replicas: 3,
     needs: [],
     mayExitWith: [1],
-    steps: async (ring, stage) => {
+    steps: async (ring, context) => {
       const supported = candidates.filter(
         ({ needs }) => needs.every((capability) => ring.capabilities.has(capability)) && !needs.includes('full-disk'),
       );
       const deadline = performance.now() + minutes * 60_000;
       const counts = new Map<string, number>();
       while (performance.now() < deadline) {
-        const scenario = pick(stage.random, supported);
+        const scenario = pick(context.random, supported);
         counts.set(scenario.name, (counts.get(scenario.name) ?? 0) + 1);
-        stage.note(`${scenario.name}:`);
+        context.note(`${scenario.name}:`);
         if (ring.replicas !== scenario.replicas) {
-          stage.note(`scale to ${scenario.replicas}`);
+          context.note(`scale to ${scenario.replicas}`);
           await ring.scale(scenario.replicas);
           await ring.untilWhole(HEALTHY_TIMEOUT_MS);
         }
-        await scenario.steps(ring, stage);
+        await scenario.steps(ring, context);
         await ring.heal();
         await ring.untilWhole(HEALTHY_TIMEOUT_MS);
       }
-      stage.say(`scenarios: ${[...counts].map(([name, count]) => `${name} ${count}`).join(', ')}`);
+      context.say(`scenarios: ${[...counts].map(([name, count]) => `${name} ${count}`).join(', ')}`);
     },
   };
 }

@@ -23,7 +23,7 @@ export const UPGRADES: readonly Scenario[] = [
       'the mixed cluster',
     replicas: 3,
     needs: ['versions'],
-    steps: async (ring, stage) => {
+    steps: async (ring, context) => {
       const { min: before, max: now } = PROTOCOL_VERSIONS;
       for (const [phase, steps] of [
         [
@@ -52,25 +52,25 @@ export const UPGRADES: readonly Scenario[] = [
           ],
         ],
       ] as const) {
-        await stage.observe(
+        await context.observe(
           phase,
           async () => {
             for (const [ordinal, version] of steps) {
-              stage.note(`node ${ordinal} restarts with version ${version}`);
+              context.note(`node ${ordinal} restarts with version ${version}`);
               await ring.chooseVersion(ordinal, version);
               await ring.restart(ordinal);
               await ring.untilReady([ordinal], READY_TIMEOUT_MS);
               const reportedVersion = (await ring.nodes[ordinal]?.view())?.protocolMax;
               if (reportedVersion !== version)
-                stage.fail(`node ${ordinal} reports version ${reportedVersion ?? 'none'}, expected ${version}`);
-              await checkOperations(ring, stage, `with node ${ordinal} at version ${version}`);
+                context.fail(`node ${ordinal} reports version ${reportedVersion ?? 'none'}, expected ${version}`);
+              await checkOperations(ring, context, `with node ${ordinal} at version ${version}`);
             }
           },
           LOOSE,
         );
       }
       const ms = await ring.untilWhole(HEALTHY_TIMEOUT_MS);
-      stage.say(`healthy ${(ms / 1000).toFixed(1)} s after the last upgrade`);
+      context.say(`healthy ${(ms / 1000).toFixed(1)} s after the last upgrade`);
     },
   },
   {
@@ -79,24 +79,24 @@ export const UPGRADES: readonly Scenario[] = [
     about: 'replaces the gateway certificate and then its key; no handshake fails and no process restarts',
     replicas: 3,
     needs: ['certificate'],
-    steps: async (ring, stage) => {
+    steps: async (ring, context) => {
       const before = await fetchFingerprints(ring);
-      await stage.observe(
+      await context.observe(
         'certificate renewal',
         async () => {
           for (const step of CERTIFICATE_STEPS) {
-            stage.note(`certificate step on all nodes: ${step}`);
+            context.note(`certificate step on all nodes: ${step}`);
             for (const { ordinal } of ring.nodes) await ring.replaceCertificate(ordinal, step);
-            await stage.pause(CERTIFICATE_STEP_MS);
+            await context.pause(CERTIFICATE_STEP_MS);
           }
           const deadline = performance.now() + RELOAD_TIMEOUT_MS;
           let now = await fetchFingerprints(ring);
           while (now.some((fingerprint, i) => fingerprint === before[i]) && performance.now() < deadline) {
-            await stage.pause(250);
+            await context.pause(250);
             now = await fetchFingerprints(ring);
           }
           if (now.some((fingerprint, i) => fingerprint === before[i]))
-            stage.fail(`a node still serves the old certificate ${RELOAD_TIMEOUT_MS} ms after the renewal`);
+            context.fail(`a node still serves the old certificate ${RELOAD_TIMEOUT_MS} ms after the renewal`);
         },
         { ...PROMISED, failedShareMax: 0 },
       );
@@ -108,20 +108,20 @@ export const UPGRADES: readonly Scenario[] = [
     about: 'rotates the cluster secret in three rolling restarts; no handshake is rejected',
     replicas: 3,
     needs: ['secret'],
-    steps: async (ring, stage) => {
+    steps: async (ring, context) => {
       for (const step of SECRET_STEPS) {
-        await stage.observe(
+        await context.observe(
           `secret: ${step}`,
           async () => {
-            stage.note(`the secret is ${step}`);
+            context.note(`the secret is ${step}`);
             await ring.rotateSecret(step);
             for (const { ordinal } of ring.nodes) {
-              await checkNoRejectedHandshakes(ring, stage, step);
+              await checkNoRejectedHandshakes(ring, context, step);
               await ring.restart(ordinal);
               await ring.untilReady([ordinal], READY_TIMEOUT_MS);
             }
             await ring.untilWhole(HEALTHY_TIMEOUT_MS);
-            await checkNoRejectedHandshakes(ring, stage, step);
+            await checkNoRejectedHandshakes(ring, context, step);
           },
           LOOSE,
         );
@@ -131,7 +131,7 @@ export const UPGRADES: readonly Scenario[] = [
 ];
 
 /** Writes a key through each node, reads it through all nodes, and deletes it through another node. */
-async function checkOperations(ring: ChaosRing, stage: Stage, label: string): Promise<void> {
+async function checkOperations(ring: ChaosRing, context: Stage, label: string): Promise<void> {
   const { nodes } = ring;
   const key = (i: number): string => `mixed/${i}`;
   const call = async (
@@ -149,7 +149,7 @@ async function checkOperations(ring: ChaosRing, stage: Stage, label: string): Pr
     });
     const text = await response.text();
     if (!expected.includes(response.status))
-      stage.fail(`${label}: ${method} through ${node?.name ?? ''} returned ${response.status} ${text.slice(0, 200)}`);
+      context.fail(`${label}: ${method} through ${node?.name ?? ''} returned ${response.status} ${text.slice(0, 200)}`);
     return text;
   };
   const indexes = nodes.map((_, i) => i);
@@ -157,7 +157,7 @@ async function checkOperations(ring: ChaosRing, stage: Stage, label: string): Pr
   for (const i of indexes) {
     for (const j of indexes) {
       const text = await call(i, j, 'GET', [200]);
-      if (text !== `${label}, ${j}`) stage.fail(`${label}: ${key(j)} through node ${i} is "${text.slice(0, 200)}"`);
+      if (text !== `${label}, ${j}`) context.fail(`${label}: ${key(j)} through node ${i} is "${text.slice(0, 200)}"`);
     }
   }
   for (const i of indexes) await call(i, (i + 1) % nodes.length, 'DELETE', [200, 204]);
@@ -181,9 +181,9 @@ function fetchFingerprints(ring: ChaosRing): Promise<readonly string[]> {
   );
 }
 
-async function checkNoRejectedHandshakes(ring: ChaosRing, stage: Stage, step: string): Promise<void> {
+async function checkNoRejectedHandshakes(ring: ChaosRing, context: Stage, step: string): Promise<void> {
   for (const node of ring.nodes) {
     const rejections = await node.metric('dht_peer_handshake_failures_total', 'reason="auth"');
-    if (rejections !== 0) stage.fail(`${step}: ${node.name} rejected ${rejections ?? 'unknown'} handshakes`);
+    if (rejections !== 0) context.fail(`${step}: ${node.name} rejected ${rejections ?? 'unknown'} handshakes`);
   }
 }

@@ -38,9 +38,9 @@ export async function runHistory(options: HistoryRunOptions): Promise<HistoryRun
     about: 'overlapping process, network and membership faults',
     replicas: options.nodes,
     needs: [],
-    steps: async (_, stage) => {
-      const nemesis = new LocalNemesis(ring, stage.random, (event) => {
-        stage.note(event);
+    steps: async (_, context) => {
+      const nemesis = new LocalNemesis(ring, context.random, (event) => {
+        context.note(event);
       });
       const faults = nemesis.run();
       try {
@@ -50,7 +50,7 @@ export async function runHistory(options: HistoryRunOptions): Promise<HistoryRun
       }
       await faults;
       faultCount = [...nemesis.counts.values()].reduce((sum, count) => sum + count, 0);
-      stage.say(`faults: ${[...nemesis.counts].map(([kind, count]) => `${kind} ${count}`).join(', ') || 'none'}`);
+      context.say(`faults: ${[...nemesis.counts].map(([kind, count]) => `${kind} ${count}`).join(', ') || 'none'}`);
     },
   };
   let keepsData = options.keepsDataOnFailure;

@@ -43,16 +43,20 @@ function checkFile(file: string): readonly string[] {
     console.error(`${file}: ${error instanceof Error ? error.message : String(error)}`);
     process.exit(2);
   }
-  const { keys, operations, wrong } = checkHistory(lines);
+  const { keys, operations, wrong: violations } = checkHistory(lines);
   console.log(`Checked ${operations} operations on ${keys} keys.`);
-  return wrong;
+  return violations;
 }
 
 async function recordAndCheck(): Promise<readonly string[]> {
   const entryPoint = values['entry-point'];
   const nodes = Number(values.nodes);
   if (!(nodes >= 3)) endWithUsage(USAGE, '--nodes must be at least 3');
-  const { wrong, summary, historyFile } = await runHistory({
+  const {
+    wrong: violations,
+    summary,
+    historyFile,
+  } = await runHistory({
     api: APIS.find((api) => api === values.api) ?? endWithUsage(USAGE, '--api must be s3 or v1'),
     seed: Number(values.seed),
     seconds: Number(values.seconds),
@@ -67,7 +71,7 @@ async function recordAndCheck(): Promise<readonly string[]> {
   });
   for (const line of summary) console.log(line);
   console.log(`History: ${historyFile}`);
-  return wrong;
+  return violations;
 }
 
 const violations = values.check === undefined ? await recordAndCheck() : checkFile(values.check);

@@ -202,7 +202,7 @@ export class RegisterClient implements WorkloadClient {
     condition: ModelCondition,
     body: Buffer | null,
   ): Promise<GatewayResponse | null> {
-    const { history, entries, answered } = this.#deps;
+    const { history, entries: endpoints, answered: onOutcome } = this.#deps;
     const isRetried = chance(this.#random, 0.5);
     const headers = {
       ...conditionHeaders(condition, this.#known.get(key)),
@@ -211,7 +211,7 @@ export class RegisterClient implements WorkloadClient {
     let isUnknown = false;
     let reason = '';
     for (let i = 0; i < (isRetried ? MAX_ATTEMPTS : 1); i++) {
-      const attempt = await this.#send(pick(this.#random, entries()), key, method, headers, body);
+      const attempt = await this.#send(pick(this.#random, endpoints()), key, method, headers, body);
       reason = describeAttempt(attempt);
       if (attempt.kind === 'response') {
         const { response } = attempt;
@@ -221,7 +221,7 @@ export class RegisterClient implements WorkloadClient {
         if (response.status < 500 && response.status !== 412) throw new Error(`${method} of "${key}": ${reason}`);
         if (response.status === 412 && !isUnknown) {
           history.ok(op, { kind: 'precondition-failed' });
-          answered('ok', key);
+          onOutcome('ok', key);
           return null;
         }
         if (response.status === 412) break;
@@ -234,7 +234,7 @@ export class RegisterClient implements WorkloadClient {
     }
     if (isUnknown) history.unknown(op, reason);
     else history.fail(op, reason);
-    answered(isUnknown ? 'unknown' : 'fail', key);
+    onOutcome(isUnknown ? 'unknown' : 'fail', key);
     return null;
   }
 
