@@ -27,8 +27,9 @@ export interface KillFigures {
   readonly method: KillMethod;
   readonly detection: Detection;
   readonly availability: Availability;
-  /** `restartMs` is the time from the kill to readiness, and `recoveryMs` the time from readiness to full replication. */
+  /** From the kill to readiness. */
   readonly restartMs: number;
+  /** From readiness to full replication. */
   readonly recoveryMs: number;
   readonly underReplicatedMax: number;
 }
