@@ -1,6 +1,7 @@
 /** The console: who is there, and which view the address names. */
 import { render, type JSX } from 'preact';
 import { useEffect, useMemo, useState } from 'preact/hooks';
+import type { SessionJson as Session } from '../../src/common/domain/api-types.ts';
 import { askJson, sendJson, session, wordsOf } from './api.ts';
 import { Buckets } from './buckets.tsx';
 import { DeletedFiles } from './deleted-files.tsx';
@@ -11,18 +12,6 @@ import { Ring } from './ring.tsx';
 import { UploadTray } from './upload-tray.tsx';
 import { Uploads } from './uploads.ts';
 import { ActionForm, Field, Trouble, useAnswer } from './widgets.tsx';
-
-interface Session {
-  /** Nobody needs a key. */
-  readonly isOpen: boolean;
-  /** May add and remove nodes. */
-  readonly mayRun: boolean;
-  readonly user: {
-    readonly name: string;
-    readonly roles: readonly string[];
-    readonly mayCreateBuckets: boolean;
-  } | null;
-}
 
 function useHash(): string {
   const [hash, setHash] = useState(location.hash);

@@ -1,6 +1,12 @@
 /** Users, what they may do, and their access keys. */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
+import type {
+  GrantJson as Grant,
+  KeyJson as Key,
+  NewKeyJson as NewKey,
+  UserJson as User,
+} from '../../src/common/domain/api-types.ts';
 import { ask, askJson, sendJson } from './api.ts';
 import { countText, dateText } from './formats.ts';
 import { tell, tellFailure } from './notes.tsx';
@@ -10,31 +16,6 @@ const RIGHTS = ['list', 'read', 'write', 'delete', 'administer', 'backup'] as co
 const ROLES = { see: 'See how the ring is', run: 'Run the ring', own: 'Everything, users included' } as const;
 const USERS = '/gateway/v1/users';
 const KEYS = '/gateway/v1/keys';
-
-interface Grant {
-  readonly resource: string;
-  readonly rights: readonly string[];
-}
-
-interface User {
-  readonly name: string;
-  readonly grants: readonly Grant[];
-  readonly mayCreateBuckets: boolean;
-  readonly roles: readonly string[];
-}
-
-interface Key {
-  readonly accessKey: string;
-  readonly user: string;
-  readonly created: string;
-  readonly expires: string | null;
-  readonly lastUsed: string | null;
-}
-
-interface NewKey {
-  readonly accessKey: string;
-  readonly secretKey: string;
-}
 
 const NOBODY: User = { name: '', grants: [], mayCreateBuckets: true, roles: [] };
 

@@ -1,15 +1,10 @@
 /** How much a bucket may hold, and how much of that is used. */
 import type { JSX } from 'preact';
 import { useEffect } from 'preact/hooks';
+import type { QuotaJson as Quota } from '../../src/common/domain/api-types.ts';
 import { ask, askJson, sendJson } from './api.ts';
 import { bytesText, countText, dateText } from './formats.ts';
 import { ActionForm, Field, Trouble, textOf, useAnswer } from './widgets.tsx';
-
-interface Quota {
-  readonly bytes: number | null;
-  readonly objects: number | null;
-  readonly used: { readonly bytes: number; readonly objects: number; readonly counted: string } | null;
-}
 
 const UNITS = { MiB: 2 ** 20, GiB: 2 ** 30, TiB: 2 ** 40 } as const;
 type Unit = keyof typeof UNITS;

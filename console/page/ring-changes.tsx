@@ -1,18 +1,12 @@
 /** Nodes come and go: what that would do, said before it happens, and how far it is once it does. */
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
-import type { CapacityView, ChangePreview, MemberView, RingView } from '../../src/node/status/node-service.ts';
+import type { PreviewJson as Preview } from '../../src/common/domain/api-types.ts';
+import type { CapacityView, MemberView, RingView } from '../../src/node/status/node-service.ts';
 import { askJson, sendJson } from './api.ts';
 import { bytesText, countText, secondsText } from './formats.ts';
 import { tell } from './notes.tsx';
 import { ActionForm, CopyText, Dialog, Field, textOf, Trouble, useAnswer } from './widgets.tsx';
-
-/** With how it is done where the ring runs. */
-interface Preview extends ChangePreview {
-  /** Null: the ring does it by itself. */
-  readonly command: string | null;
-  readonly isElsewhere?: boolean;
-}
 
 /** Milliseconds between two looks at what is left to copy. */
 const LOOK_MS = 2000;

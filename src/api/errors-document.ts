@@ -1,4 +1,4 @@
-/** docs/reference/errors.md, written from the catalogue. */
+/** Generates docs/reference/errors.md from the error catalog. */
 import { ERRORS, type CatalogueEntry } from '../common/domain/error-catalogue.ts';
 
 export function errorsDocument(): string {
@@ -9,16 +9,19 @@ export function errorsDocument(): string {
   );
   return `# Errors
 
-Written from the catalogue in \`src/common/domain/error-catalogue.ts\`; a test holds this page against it.
+Generated from \`src/common/domain/error-catalogue.ts\` by \`npm run generate\`. Do not edit.
 
-Over HTTP an error is \`application/problem+json\` with \`type\`, \`title\`, \`status\`, \`code\`, \`detail\`,
-\`retryable\` and \`requestId\` (also in the header \`x-request-id\`). The problem of a write has \`outcome\` too:
-\`not-applied\` says that it certainly isn't there, \`unknown\` that it may be. A failed condition adds
-\`currentEtag\`, null when there is no object. 503 comes with \`Retry-After\`. Bytes that are no HTTP request are
-answered \`DHT_ERR_REQUEST_INVALID\` with the status 400, 408 (the head came too slowly) or 431 (the head is longer
-than 16 KiB). Codes with status 500 that speak of peers or the data directory are seen in the log, not over HTTP.
+The \`/v1\` and admin APIs return errors as \`application/problem+json\` with \`type\`, \`title\`, \`status\`,
+\`code\`, \`detail\`, \`retryable\` and \`requestId\` (also in the \`x-request-id\` header).
 
-| code | status | retry may help | meaning | what to do |
+- A failed write also has \`outcome\`: \`not-applied\` if it did not take effect, or \`unknown\` if it may have.
+- A failed precondition also has \`currentEtag\`, which is null if the object does not exist.
+- A 503 response includes \`Retry-After\`.
+- A malformed HTTP request returns \`DHT_ERR_REQUEST_INVALID\` with status 400, 408 (header timeout) or 431 (headers
+  larger than 16 KiB).
+- Codes with status 500 that concern peers or the data directory appear only in the log.
+
+| Code | Status | Retryable | Meaning | Action |
 |---|---|---|---|---|
 ${rows.join('\n')}
 `;

@@ -1,32 +1,23 @@
 /**
- * The app of the gateway port. Requests for buckets and objects are recognised by their raw target and never come to
- * express, which gives each request another prototype and so slows down all that reads it afterwards. Nothing leaves as
- * HTML: unknown routes and errors are problem details too.
+ * The request listener of the gateway port. Bucket and object requests are routed by their raw target and bypass
+ * express, which replaces the prototype of each request and thereby slows down all later property access.
  */
 import type { IncomingMessage, RequestListener } from 'node:http';
 import { addBucketRoutes } from './v1/bucket-routes.ts';
 import { Admission, type AdmissionDeps, type AdmissionOptions } from './http/admission.ts';
 import { announcesBody } from './http/body-collector.ts';
-import {
-  answerError,
-  answerProblem,
-  answerText,
-  fallThrough,
-  hasTwoHosts,
-  plainApp,
-  requireRight,
-} from './http/plain-app.ts';
+import { answerError, fallThrough, hasTwoHosts, methodNotAllowed, plainApp, requireRight } from './http/plain-app.ts';
 import { closeOnRevocation } from './http/revocation.ts';
 import { ObjectRoutes, type ObjectRoutesOptions } from './v1/objects/object-routes.ts';
-import { openApiDocument } from './openapi-document.ts';
+import { serveOpenApi } from './openapi-document.ts';
 import type { S3Service } from './s3/s3-request.ts';
 import { S3Routes } from './s3/s3-routes.ts';
 import { addUserRoutes, type UserRoutesDeps } from './v1/user-routes.ts';
 
 export interface GatewayDeps extends AdmissionDeps, UserRoutesDeps {
-  /** Null while the node is starting. */
+  /** Returns null while the node is starting. */
   readonly service: () => S3Service | null;
-  /** The bucket that is part of the host name; "" otherwise. */
+  /** Returns the bucket of a virtual-hosted-style request, or "". */
   readonly hostBucket: (req: IncomingMessage) => string;
 }
 
@@ -36,20 +27,14 @@ export function createGatewayApp(deps: GatewayDeps, options: GatewayOptions): Re
   const admission = new Admission(deps, options);
   const objects = new ObjectRoutes({ admission, store: () => deps.service()?.store ?? null }, options);
   const s3 = new S3Routes({ ...deps, admission });
-  // Serialized once, so that unread responses share one buffer. The route needs no credentials.
-  const document = Buffer.from(`${JSON.stringify(openApiDocument('gateway', options.version), null, 2)}\n`);
   const app = plainApp(deps.requestIds);
-  addUserRoutes(app, deps);
-  addBucketRoutes(app, { ...deps, store: () => deps.service()?.store ?? null });
+  addUserRoutes(app.router, deps);
+  addBucketRoutes(app.router, { ...deps, store: () => deps.service()?.store ?? null });
   app.use(requireRight('open', deps));
-  app.get('/v1/openapi.json', (_req, res) =>
-    answerText(res, 200, 'application/json', document, deps.requestIds.next()),
-  );
-  app.all('/v1/openapi.json', (req, res) =>
-    answerProblem(req, res, 'DHT_ERR_METHOD_NOT_ALLOWED', 'GET is allowed.', deps.requestIds.next(), {
-      allow: 'GET, HEAD',
-    }),
-  );
+  app
+    .route('/v1/openapi.json')
+    .get(serveOpenApi('gateway', options.version, deps.requestIds))
+    .all(methodNotAllowed('GET, HEAD', deps.requestIds));
   fallThrough(app, deps);
   const listener: RequestListener = (req, res) => {
     try {
@@ -60,6 +45,6 @@ export function createGatewayApp(deps: GatewayDeps, options: GatewayOptions): Re
       answerError(req, res, error, deps);
     }
   };
-  // As with an app of express alone, the routes can be looked at.
+  // Expose the router, as an express app does, so that tests can enumerate the routes.
   return Object.assign(listener, { router: app.router });
 }

@@ -97,7 +97,7 @@ describe('the admin port', () => {
       expect(await problemOf(await post('/v1/ring/remove', body))).toMatchObject({ code: 'DHT_ERR_REQUEST_INVALID' });
     expect(await problemOf(await post('/v1/ring/remove', { member: 'pod:7400' }))).toMatchObject({
       status: 409,
-      detail: 'Here this is done by: scale',
+      detail: 'To remove this member, run: scale',
     });
     edge.node.removeOutcome = { kind: 'failed', code: 'DHT_ERR_CONFLICT', detail: 'too few' };
     expect(await problemOf(await post('/v1/ring/remove', { member: 'a:1' }))).toMatchObject({ detail: 'too few' });

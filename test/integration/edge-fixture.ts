@@ -230,10 +230,11 @@ export class EdgeFixture {
     const { stack } = (app as unknown as { readonly router: { readonly stack: readonly Layer[] } }).router;
     this.#routes.set(
       port,
-      stack.flatMap(({ route }) => {
-        const methods = Object.keys(route?.methods ?? {});
-        return methods.length > 1 ? [route?.path ?? ''] : methods.map((method) => `${method} ${route?.path ?? ''}`);
-      }),
+      stack.flatMap(({ route }) =>
+        Object.keys(route?.methods ?? {})
+          .filter((method) => method !== '_all')
+          .map((method) => `${method} ${route?.path ?? ''}`),
+      ),
     );
     const { paths } = openApiDocument(port, '0');
     return (req, res) => {

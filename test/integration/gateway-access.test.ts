@@ -174,7 +174,7 @@ describe('a gateway with tokens', () => {
     expect(await metric('dht_gateway_requests_total{method="GET",route="/v1/objects/{name}",code="401"}')).toBe(2);
     const log = edge.logLines.join('');
     expect(log).toContain('"user":"bert"');
-    expect(log).toContain('token is not known');
+    expect(log).toContain('Invalid token');
     const metrics = await (await edge.admin('/metrics')).text();
     for (const secret of [ANNA, BERT, BERT_OLD, 'guess-']) expect(log + metrics).not.toContain(secret);
     expect(metrics).not.toMatch(/anna|bert/);

@@ -171,7 +171,7 @@ describe('a client', () => {
         'dht_gateway_aborted_transfers_total{transfer="upload"} 1',
       )
     );
-    await expect(edge.node.streams[0]?.source.next()).rejects.toThrow('broke off');
+    await expect(edge.node.streams[0]?.source.next()).rejects.toThrow('aborted');
     expect(edge.node.puts).toEqual([]);
   });
 

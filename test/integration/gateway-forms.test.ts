@@ -165,7 +165,7 @@ describe('a form', () => {
       'last',
     ]);
     expect(answer[1]).toMatchObject({ name: 'a/../b', status: 400, outcome: 'not-applied', retryable: false });
-    expect(answer[4]).toMatchObject({ name: 'good', detail: expect.stringContaining('rename') as unknown });
+    expect(answer[4]).toMatchObject({ name: 'good', detail: expect.stringContaining('Rename') as unknown });
     expect([...edge.node.stored.keys()]).toEqual(['good', 'last']);
     expect(body('good')).toBe('1');
   });
@@ -210,7 +210,7 @@ describe('a form', () => {
     expect(await response.json()).toMatchObject({
       code: 'DHT_ERR_NAME_DOT_SEGMENT',
       detail:
-        'Only 2 of 3 files were stored, as parts tells. The first that was not: A segment of the name is "." or "..".',
+        'Only 2 of 3 files were stored (see "parts"). First error: The object name contains a "." or ".." segment.',
       parts: [{ name: 'a', size: 1 }, { name: '..', outcome: 'not-applied' }, { name: 'b' }],
     });
   });
@@ -300,7 +300,7 @@ describe('what is no form, or not to its end', () => {
     expect(await problemOf(await post([END]))).toMatchObject({ status: 400 });
     expect(await problemOf(await post([part('Content-Disposition: form-data; name="a"', 'x'), END]))).toMatchObject({
       status: 400,
-      detail: 'The form has no file.',
+      detail: 'The form contains no files.',
     });
     expect(await problemOf(await post([file('x', '1'), END], { query: '?prefix=%ff' }))).toMatchObject({ status: 400 });
     expect(await problemOf(await post([file('x', '1'), END], { query: '?prefix=R&D/' }))).toMatchObject({

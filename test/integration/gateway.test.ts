@@ -345,7 +345,7 @@ describe('a condition', () => {
           ...(method === 'PUT' && { body: '2' }),
         });
         const { status, detail, currentEtag } = await problemOf(refused);
-        expect([status, currentEtag, detail]).toEqual([412, etag, expect.stringContaining('without the W/')]);
+        expect([status, currentEtag, detail]).toEqual([412, etag, expect.stringContaining('Remove the W/')]);
       }
     }
     expect((await problemOf(await put('x', '2', { 'if-match': '"other"' }))).detail).not.toContain('W/');
@@ -361,7 +361,7 @@ describe('a condition', () => {
         ...(method === 'PUT' && { body: '2' }),
       });
       const { status, detail } = await problemOf(refused);
-      expect([status, detail]).toEqual([400, expect.stringContaining('in quotes')]);
+      expect([status, detail]).toEqual([400, expect.stringContaining('quoted entity tags')]);
     }
   });
 

@@ -1,6 +1,6 @@
 import type { Clock } from '../../common/ports/clock.ts';
 
-const PAUSE_MS = 50;
+const MIN_INTERVAL_MS = 50;
 
 /**
  * Bounds the CPU time that unauthenticated clients can spend on `compute`. Runs never overlap and are at least 50 ms
@@ -9,9 +9,9 @@ const PAUSE_MS = 50;
 export function coalesce<T>(clock: Clock, compute: () => T | Promise<T>): () => Promise<T> {
   let ready: Promise<void> = Promise.resolve();
   let next: Promise<T> | null = null;
-  const pause = (): Promise<void> =>
+  const delay = (): Promise<void> =>
     new Promise((resolve) => {
-      clock.after(PAUSE_MS, resolve);
+      clock.after(MIN_INTERVAL_MS, resolve);
     });
   return () => {
     if (next !== null) return next;
@@ -19,7 +19,7 @@ export function coalesce<T>(clock: Clock, compute: () => T | Promise<T>): () => 
       next = null;
       return compute();
     });
-    ready = next.then(pause, pause);
+    ready = next.then(delay, delay);
     return next;
   };
 }

@@ -1,9 +1,9 @@
 /**
- * GET /v1/events: what happens to the ring, as server-sent events. A client that comes back with Last-Event-ID gets
- * what it missed, as far as it is kept; a comment from time to time shows both sides that the other is there.
+ * GET /v1/events streams cluster events as server-sent events. A client that reconnects with Last-Event-ID receives the
+ * retained events that it missed. Periodic comments serve as heartbeats.
  *
- * Bounds: CLIENTS_MAX streams; a client that lets BUFFER_BYTES_MAX pile up is cut, and comes back by itself.
- * Source: [HTML] "Server-sent events".
+ * A client that falls more than MAX_BUFFERED_BYTES behind is disconnected, and reconnects automatically. Source: [HTML]
+ * "Server-sent events".
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { NodeService, RingEvent } from '../../node/status/node-service.ts';
@@ -12,33 +12,26 @@ import { auditOf } from '../http/audit-log.ts';
 import { BROWSER_HEADERS } from '../http/browser-headers.ts';
 import { answerProblem } from '../http/plain-app.ts';
 
-/** Streams at a time: people and a few programs. */
-const CLIENTS_MAX = 32;
-/** Bytes that wait for one client: some hundred events. */
-const BUFFER_BYTES_MAX = 64 * 1024;
-/** Milliseconds between comments: below the 30 to 60 s after which proxies end idle connections. */
+const MAX_CLIENTS = 32;
+/** Per client. Holds a few hundred events. */
+const MAX_BUFFERED_BYTES = 64 * 1024;
+/** Below the typical proxy idle timeout of 30 to 60 s. */
 const HEARTBEAT_MS = 15_000;
-/** Milliseconds until a client that was cut comes back. */
+/** The reconnection delay sent to clients. */
 const RETRY_MS = 2_000;
 const LAST_ID = /^[0-9-]{1,40}$/;
 
 export class EventStreams {
   readonly #clock: Clock;
-  #clients = 0;
+  #clientCount = 0;
 
   constructor(clock: Clock) {
     this.#clock = clock;
   }
 
   serve(node: NodeService, req: IncomingMessage, res: ServerResponse, requestId: string): void {
-    if (this.#clients >= CLIENTS_MAX)
-      return answerProblem(
-        req,
-        res,
-        'DHT_ERR_OVERLOADED',
-        `${CLIENTS_MAX} clients follow the events already.`,
-        requestId,
-      );
+    if (this.#clientCount >= MAX_CLIENTS)
+      return answerProblem(req, res, 'DHT_ERR_OVERLOADED', `Too many event streams (limit ${MAX_CLIENTS}).`, requestId);
     auditOf(req)?.finish({ requestId, status: 200 });
     res.writeHead(200, {
       'content-type': 'text/event-stream; charset=utf-8',
@@ -51,35 +44,35 @@ export class EventStreams {
       res.end();
       return;
     }
-    this.#clients += 1;
+    this.#clientCount += 1;
     const write = (text: string): void => {
       res.write(text);
-      if (res.writableLength > BUFFER_BYTES_MAX) res.destroy();
+      if (res.writableLength > MAX_BUFFERED_BYTES) res.destroy();
     };
     write(`retry: ${RETRY_MS}\n\n`);
     const lastId = req.headers['last-event-id'];
     for (const event of node.events.after(typeof lastId === 'string' && LAST_ID.test(lastId) ? lastId : null))
-      write(eventText(event));
+      write(formatEvent(event));
     const unsubscribe = node.events.subscribe((event) => {
-      write(eventText(event));
+      write(formatEvent(event));
     });
     let timer: Timer | null = null;
-    const beat = (): void => {
-      timer = this.#clock.after(HEARTBEAT_MS, beat);
-      write(': here\n\n');
+    const sendHeartbeat = (): void => {
+      timer = this.#clock.after(HEARTBEAT_MS, sendHeartbeat);
+      write(': heartbeat\n\n');
     };
-    timer = this.#clock.after(HEARTBEAT_MS, beat);
-    // A closed page only half-closes the connection; its place is wanted now.
+    timer = this.#clock.after(HEARTBEAT_MS, sendHeartbeat);
+    // Closing a browser tab only half-closes the connection. Release the slot immediately.
     if (req.socket.readableEnded) res.destroy();
     else req.socket.once('end', () => res.destroy());
     res.on('close', () => {
       unsubscribe();
       timer?.cancel();
-      this.#clients -= 1;
+      this.#clientCount -= 1;
     });
   }
 }
 
-function eventText(event: RingEvent): string {
+function formatEvent(event: RingEvent): string {
   return `id: ${event.id}\nevent: ${event.kind}\ndata: ${JSON.stringify(event)}\n\n`;
 }

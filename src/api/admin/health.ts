@@ -1,51 +1,51 @@
-/** What the health routes answer: the same on the admin port, with a reason, and on the port for probes, without. */
+/** Health checks shared by the admin port, which includes the reason, and the probes port, which omits it. */
 import type { Clock } from '../../common/ports/clock.ts';
 import type { HealthView, NodeService } from '../../node/status/node-service.ts';
 import { coalesce } from './coalesce.ts';
 
 export interface HealthDeps {
   readonly clock: Clock;
-  /** Null while the node is starting. */
+  /** Returns null while the node is starting. */
   readonly node: () => NodeService | null;
-  /** What the process without a node waits for; null: the node is starting. */
+  /** Returns what the process is waiting for before it can create the node, or null. */
   readonly waitsFor: () => string | null;
-  /** Why the start takes so long; null: nothing is known. */
+  /** Returns why startup is delayed, or null if no cause is known. */
   readonly heldUp: () => string | null;
-  /** Why no new work should come here though the node serves; null: nothing speaks against it. */
+  /** Returns why a serving node should receive no new traffic, or null. */
   readonly drains: () => string | null;
 }
 
 export type HealthChecks = ReadonlyMap<string, () => HealthView | Promise<HealthView>>;
 
-/** By path. */
+/** Returns the health checks, keyed by path. */
 export function healthChecks({ clock, node, waitsFor, heldUp, drains }: HealthDeps): HealthChecks {
-  const because = (state: string): string => (heldUp() === null ? state : `${state}: ${heldUp() ?? ''}`);
-  const ofNode = (read: (node: NodeService) => HealthView, isOkWaiting: boolean) => (): HealthView => {
-    const present = node();
-    if (present !== null) return read(present);
-    const awaited = waitsFor();
-    return awaited === null
-      ? { isOk: false, reason: because('the node is starting') }
-      : { isOk: isOkWaiting, reason: awaited };
+  const withDelayReason = (state: string): string => (heldUp() === null ? state : `${state}: ${heldUp() ?? ''}`);
+  const createNodeCheck = (read: (node: NodeService) => HealthView, isOkWhileWaiting: boolean) => (): HealthView => {
+    const service = node();
+    if (service !== null) return read(service);
+    const waitReason = waitsFor();
+    return waitReason === null
+      ? { isOk: false, reason: withDelayReason('the node is starting') }
+      : { isOk: isOkWhileWaiting, reason: waitReason };
   };
   return new Map<string, () => HealthView | Promise<HealthView>>([
-    // Alive as long as it answers: restarting the process would cure nothing that shows here.
-    ['/livez', () => ({ isOk: true, reason: because('the process answers') })],
+    // Always passes: a restart would not fix any condition that could be detected here.
+    ['/livez', () => ({ isOk: true, reason: withDelayReason('the process is responsive') })],
     [
       '/readyz',
-      ofNode((present) => {
+      createNodeCheck((service) => {
         const reason = drains();
-        return reason === null ? present.readiness() : { isOk: false, reason };
+        return reason === null ? service.readiness() : { isOk: false, reason };
       }, false),
     ],
-    // Waiting for others is no failure to start: a restart would cure nothing.
-    ['/startupz', ofNode((present) => present.startup(), true)],
-    // This one examines every token range.
+    // Passes while waiting for other nodes, because a restart would not help.
+    ['/startupz', createNodeCheck((service) => service.startup(), true)],
+    // Coalesced because it examines every token range.
     [
       '/healthz/cluster',
       coalesce(
         clock,
-        ofNode((present) => present.clusterHealth(), false),
+        createNodeCheck((service) => service.clusterHealth(), false),
       ),
     ],
   ]);

@@ -1,10 +1,10 @@
-/** The express app of a process that is no node and only publishes numbers. */
-import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
+/** A minimal express app that serves /metrics and /livez for processes other than nodes, such as the canary. */
+import type { RequestListener } from 'node:http';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { MetricsPage } from './admin-app.ts';
 import { coalesce } from './coalesce.ts';
-import { answerJson, answerProblem, answerText, fallThrough, plainApp } from '../http/plain-app.ts';
+import { answerJson, answerText, fallThrough, methodNotAllowed, plainApp } from '../http/plain-app.ts';
 import type { RequestIds } from '../http/request-ids.ts';
 
 export function createMetricsApp(deps: {
@@ -16,21 +16,15 @@ export function createMetricsApp(deps: {
   const { metrics, requestIds } = deps;
   const render = coalesce(deps.clock, async () => Buffer.from(await metrics.text()));
   const app = plainApp(requestIds);
-  const get = (path: string, answer: (res: ServerResponse, requestId: string) => Promise<void> | void): void => {
-    app.get(path, (_req: IncomingMessage, res: ServerResponse) => answer(res, requestIds.next()));
-    app.all(path, (req: IncomingMessage, res: ServerResponse) =>
-      answerProblem(
-        req,
-        res,
-        'DHT_ERR_METHOD_NOT_ALLOWED',
-        `${String(req.method)} is not one of GET, HEAD.`,
-        requestIds.next(),
-        { allow: 'GET, HEAD' },
-      ),
-    );
-  };
-  get('/livez', (res, requestId) => answerJson(res, 200, { status: 'ok', reason: 'the process answers' }, requestId));
-  get('/metrics', async (res, requestId) => answerText(res, 200, metrics.contentType, await render(), requestId));
+  const getOnly = methodNotAllowed('GET, HEAD', requestIds);
+  app
+    .route('/livez')
+    .get((_req, res) => answerJson(res, 200, { status: 'ok', reason: 'the process is responsive' }, requestIds.next()))
+    .all(getOnly);
+  app
+    .route('/metrics')
+    .get(async (_req, res) => answerText(res, 200, metrics.contentType, await render(), requestIds.next()))
+    .all(getOnly);
   fallThrough(app, deps);
   return app;
 }

@@ -1,6 +1,6 @@
 /**
- * The app of the port for Kubernetes' probes. It says yes or no and nothing else, so anybody may ask, and each
- * connection ends with its answer, so that none is kept from the next probe.
+ * Serves Kubernetes probes. Responses reveal only pass or fail, so no authentication is needed. Each connection is
+ * closed after its response, so that idle connections cannot lock out the next probe.
  */
 import type { RequestListener, ServerResponse } from 'node:http';
 import type { HealthChecks } from './health.ts';

@@ -37,17 +37,17 @@ interface Session {
 }
 
 interface RevocationList {
-  /** Sessions that expire at or before this time are revoked. Stands in for the entries that were pruned. */
+  /** Sessions that expire at or before this time are revoked. Covers the entries that were pruned. */
   readonly revokedThroughMs: number;
   readonly sessions: readonly Session[];
 }
 
 const SESSION_SECONDS = 12 * 3600;
-const CLOCK_SKEW_MS_MAX = 15 * 60_000;
+const MAX_CLOCK_SKEW_MS = 15 * 60_000;
 /** A list outlives its sessions by this long, for nodes whose clock is behind. */
 const RETENTION_MS = 24 * 3600_000;
 const SESSION_ID_BYTES = 16;
-const REVOKED_SESSIONS_MAX = 100;
+const MAX_REVOKED_SESSIONS = 100;
 const COOKIE_VALUE = /^([\w-]{1,200})\.(\d{1,16})\.([\da-f]{32})\.([\w-]{43})$/;
 
 export class Sessions {
@@ -107,12 +107,12 @@ export class Sessions {
     const { documents, clock } = this.#deps;
     const { key, session } = verified;
     const name = REVOKED_SESSIONS_PREFIX + key.id;
-    const first: RevocationList = { revokedThroughMs: 0, sessions: [session] };
+    const initialList: RevocationList = { revokedThroughMs: 0, sessions: [session] };
     for (;;) {
       const updated = await documents.change(name, ({ value }) =>
         addRevocation(value as RevocationList, session, clock.wallNow()),
       );
-      if (updated !== null || (await documents.write(name, first, { kind: 'absent' }))) return key;
+      if (updated !== null || (await documents.write(name, initialList, { kind: 'absent' }))) return key;
     }
   }
 
@@ -133,10 +133,10 @@ export class Sessions {
   cookie(key: KnownKey | null, req: IncomingMessage): string {
     const { headers } = req;
     const value = key === null ? '' : this.#createCookieValue(key);
-    // The header needs no trust here: it can only restrict the cookie.
+    // The header may be untrusted, because it can only restrict the cookie.
     const isSecure = remoteClient(req).scheme === 'https' || headers['x-forwarded-proto'] === 'https';
     const flags = `Path=/; HttpOnly; SameSite=Strict; Max-Age=${key === null ? 0 : SESSION_SECONDS}`;
-    return `${cookieName(headers)}=${value}; ${flags}${isSecure ? '; Secure' : ''}`;
+    return `${getCookieName(headers)}=${value}; ${flags}${isSecure ? '; Secure' : ''}`;
   }
 
   #createCookieValue(key: KnownKey): string {
@@ -150,7 +150,7 @@ export class Sessions {
   }
 
   #auditInvalidCookie(req: IncomingMessage): void {
-    if (cookieValue(req.headers) !== '' && !this.#deps.isOpen()) auditOf(req)?.recordInvalidSession();
+    if (getCookieValue(req.headers) !== '' && !this.#deps.isOpen()) auditOf(req)?.recordInvalidSession();
   }
 
   /** A throttled attempt is audited as a denial. */
@@ -167,11 +167,11 @@ export class Sessions {
     req: IncomingMessage,
     findKey: SessionsDeps['key'],
   ): Promise<{ key: KnownKey; session: Session } | null> {
-    const [, keyId = '', expires = '', id = '', signature = ''] = COOKIE_VALUE.exec(cookieValue(req.headers)) ?? [];
+    const [, keyId = '', expires = '', id = '', signature = ''] = COOKIE_VALUE.exec(getCookieValue(req.headers)) ?? [];
     const session = { id, expiresMs: Number(expires) };
     const remainingMs = session.expiresMs - this.#deps.clock.wallNow();
     // The holder of a key can sign any expiry. A distant one would push `revokedThroughMs` past all new sessions.
-    if (remainingMs <= 0 || remainingMs > SESSION_SECONDS * 1000 + CLOCK_SKEW_MS_MAX) return null;
+    if (remainingMs <= 0 || remainingMs > SESSION_SECONDS * 1000 + MAX_CLOCK_SKEW_MS) return null;
     const key = await findKey(Buffer.from(keyId, 'base64url').toString());
     if (key === null) return null;
     const isValid = isSameToken(signature, sign(key, session));
@@ -185,23 +185,23 @@ function isRevoked({ revokedThroughMs, sessions }: RevocationList, session: Sess
   return session.expiresMs <= revokedThroughMs || sessions.some(({ id }) => id === session.id);
 }
 
-/** Returns null if the session is already revoked. Pruning never revives a session, whatever a node's clock says. */
+/** Returns null if the session is already revoked. Pruning never revives a session, regardless of clock skew. */
 function addRevocation(list: RevocationList, session: Session, nowMs: number): RevocationList | null {
   if (isRevoked(list, session)) return null;
   const newestFirst = [...list.sessions, session].toSorted((a, b) => b.expiresMs - a.expiresMs);
-  const sessions = newestFirst.filter(({ expiresMs }) => expiresMs > nowMs).slice(0, REVOKED_SESSIONS_MAX);
+  const sessions = newestFirst.filter(({ expiresMs }) => expiresMs > nowMs).slice(0, MAX_REVOKED_SESSIONS);
   const newestPruned = newestFirst[sessions.length];
   return { revokedThroughMs: Math.max(list.revokedThroughMs, newestPruned?.expiresMs ?? 0), sessions };
 }
 
-function cookieValue(headers: IncomingHttpHeaders): string {
-  const prefix = `${cookieName(headers)}=`;
-  const cookie = headers.cookie?.split(/; */).find((one) => one.startsWith(prefix)) ?? '';
+function getCookieValue(headers: IncomingHttpHeaders): string {
+  const prefix = `${getCookieName(headers)}=`;
+  const cookie = headers.cookie?.split(/; */).find((pair) => pair.startsWith(prefix)) ?? '';
   return cookie.slice(prefix.length);
 }
 
 /** Includes the port: browsers send cookies to all ports of a host, and another cluster may use one of them. */
-function cookieName({ host = '' }: IncomingHttpHeaders): string {
+function getCookieName({ host = '' }: IncomingHttpHeaders): string {
   const [port = ''] = /:\d+$/.exec(host) ?? [];
   return port.replace(':', 'dht-session-') || 'dht-session';
 }

@@ -1,16 +1,15 @@
 /**
- * Links that sign in whoever opens them first: for the person who has just started the ring. The token stands behind
- * the "#" of the address, which browsers send to nobody, so no log has it. Only this process knows it, by its digest.
+ * Single-use console sign-in links for the user who has just started a cluster. The token is in the URL fragment, which
+ * browsers do not send, so it appears in no log. Only its digest is stored, in the memory of this process.
  */
 import { hash } from 'node:crypto';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Random } from '../../common/ports/random.ts';
 
-/** Long enough to reach for the browser. */
-const LINK_MS = 10 * 60_000;
-/** Links that nobody has opened yet; the oldest gives way. */
-const LINKS_MAX = 10;
+const LINK_TTL_MS = 10 * 60_000;
+/** Limits unused links. The oldest is evicted first. */
+const MAX_LINKS = 10;
 const TOKEN_BYTES = 32;
 
 export interface SignInLinksDeps {
@@ -26,21 +25,21 @@ export class SignInLinks {
     this.#deps = deps;
   }
 
-  /** The path of a link that signs in with this access key, once. */
+  /** Returns the path of a new link that signs in with the given access key. */
   make(accessKey: string): string {
     const [oldest] = this.#links.keys();
-    if (oldest !== undefined && this.#links.size >= LINKS_MAX) this.#links.delete(oldest);
+    if (oldest !== undefined && this.#links.size >= MAX_LINKS) this.#links.delete(oldest);
     const token = this.#deps.random.hex(TOKEN_BYTES);
     this.#links.set(hash('sha256', token), { accessKey, madeAt: this.#deps.clock.monotonicNow() });
     return `/#/sign-in/${token}`;
   }
 
-  /** The access key, the first time and in time; null: none. */
+  /** Consumes a token. Returns its access key ID, or null if the token is unknown, used or expired. */
   take(token: string): string | null {
     const id = hash('sha256', token);
     const link = this.#links.get(id);
     this.#links.delete(id);
-    if (link === undefined || elapsedMs(link.madeAt, this.#deps.clock.monotonicNow()) > LINK_MS) return null;
+    if (link === undefined || elapsedMs(link.madeAt, this.#deps.clock.monotonicNow()) > LINK_TTL_MS) return null;
     return link.accessKey;
   }
 }

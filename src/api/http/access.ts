@@ -1,11 +1,11 @@
 /**
- * Who is asking, for every route of both ports. What they may do with buckets and objects is decided in
- * access/decision.ts; here only the rights of the admin port are.
+ * Authenticates requests on the gateway and admin ports, and checks roles for the admin and user APIs. Bucket and
+ * object authorization is in access/decision.ts.
  *
- * A request shows an access key (signed as S3 has it, or as it is), a token of the gateway's file, or the operator's
- * token, which follows from the cluster secret. A ring without any keys is open: then everybody on a page of this node
- * may do everything, and a page of another site may not (cross-site.ts), nor may it with a password that a browser adds
- * by itself. Whoever shows something that isn't valid is refused, except in an open ring: a page can make one up.
+ * A request may present an access key (as an AWS signature or in plain form), a token from the gateway tokens file, or
+ * the operator token derived from the cluster secret. A cluster without any keys has authentication disabled ("open"):
+ * all requests are allowed except cross-site ones (cross-site.ts), and invalid credentials are ignored. The cross-site
+ * check also applies to Basic credentials, which browsers attach automatically.
  */
 import type { IncomingMessage } from 'node:http';
 import {
@@ -33,65 +33,68 @@ import { expectPayload } from './signed-body.ts';
 import { maybeSigned, signatureOf, type Payload, type Signature } from './signature.ts';
 
 /**
- * see: what the admin port tells about the node, the ring and the objects. run: join, leave, recover. own: users and
- * keys. open: what tells nothing about users and objects.
+ * The role that a route requires, by its public name: "see" (viewer) for status, "run" (operator) for membership
+ * changes, and "own" (admin) for users and keys. "open" routes expose no user or object data and need no role.
  */
 export type Right = 'see' | 'run' | 'own' | 'open';
 
 export interface AccessOptions {
   readonly hosts: HostNames;
-  /** Nobody needs to show anything. */
+  /** Whether authentication is disabled. */
   readonly isOpen: () => boolean;
-  /** Finds out whether the node is open, where that isn't known yet; null: it is. Rejects with a DhtError. */
+  /**
+   * Returns null if `isOpen` is already accurate. Otherwise returns a promise that resolves once it is, or rejects with
+   * a DhtError.
+   */
   readonly learnsWhetherOpen?: () => Promise<void> | null;
-  /** Those of now; empty: there are none. */
+  /** Returns the current contents of the tokens file. */
   readonly gatewayTokens: () => readonly BearerToken[];
-  /** Derived from the cluster secret; null: there is none, or it isn't known yet. */
+  /** Returns the token derived from the cluster secret, or null if no secret is available. */
   readonly operatorToken: () => string | null;
-  /** Null: there is no such key. Rejects with a DhtError when that can't be told now. */
+  /** Resolves to null for an unknown key. Rejects with a DhtError if the lookup fails. */
   readonly key: (id: string) => Promise<KnownKey | null>;
   readonly wallNow: () => number;
-  /** The bucket that is part of the host name; "" otherwise. */
+  /** Returns the bucket of a virtual-hosted-style request, or "". */
   readonly hostBucket?: (req: IncomingMessage) => string;
-  /** Whether other machines reach the admin port; then only who has the right to run the node may, open or not. */
+  /** Whether the admin port is reachable from other machines. If so, operator routes always require credentials. */
   readonly isAdminExposed: boolean;
-  /** Limits failed sign-ins. Omitted: no limit. */
+  /** Limits failed sign-ins. If omitted, there is no limit. */
   readonly throttle?: SignInThrottle;
-  /** Null: nobody keeps one. */
+  /** Null or omitted if auditing is off. */
   readonly audit?: AuditLog | null;
-  /** The request has shown that it is this user's. */
+  /** Called when a request has been authenticated. */
   readonly onUser?: (req: IncomingMessage, user: string) => void;
 }
 
 export interface Refusal {
-  readonly kind: 'refused';
+  readonly kind: 'rejected';
   readonly code: ErrorCode & ('DHT_ERR_UNAUTHORIZED' | 'DHT_ERR_CROSS_SITE' | 'DHT_ERR_TOO_MANY_ATTEMPTS');
   readonly detail: string;
-  /** The same for a client that speaks S3. */
+  /** The equivalent error for S3 clients. */
   readonly s3: S3Error;
 }
 
 export interface Identity {
-  readonly kind: 'known';
+  readonly kind: 'accepted';
   readonly principal: Principal;
-  /** What a signature says of the body; null: there is none. */
+  /** How the signature covers the body, or null if the request is unsigned. */
   readonly payload: Payload | null;
-  /** By a link that somebody signed for others. */
+  /** Whether the request uses a presigned URL. */
   readonly isPresigned: boolean;
 }
 
-export type Decision = Refusal | { readonly kind: 'admitted'; readonly user: string | null };
+export type Decision = Refusal | { readonly kind: 'allowed'; readonly user: string | null };
 
-/** Resolves to the current user of a credential, or to nothing if it is no longer valid. */
+/** Resolves to the current user of a credential, or to null or undefined if the credential is no longer valid. */
 type LoadUser = () => Promise<User | null | undefined>;
 
 const OPERATOR = 'operator';
-const EVERYBODY = owner('anonymous');
+const OPEN_ACCESS_USER = owner('anonymous');
 
 export class Access {
   readonly #log: Log;
   readonly #options: AccessOptions;
-  readonly #vouched = new WeakMap<IncomingMessage, { readonly user: User; readonly reload: LoadUser }>();
+  readonly #preAuthenticated = new WeakMap<IncomingMessage, { readonly user: User; readonly reload: LoadUser }>();
   readonly #exposed = new WeakSet<IncomingMessage>();
 
   constructor(log: Log, options: AccessOptions) {
@@ -104,7 +107,7 @@ export class Access {
     return this.#options.audit?.begin(req);
   }
 
-  /** Nobody needs to show anything. */
+  /** Whether authentication is disabled. */
   get isOpen(): boolean {
     return this.#options.isOpen();
   }
@@ -113,99 +116,105 @@ export class Access {
     return this.#options.throttle;
   }
 
-  /** Whoever calls has made sure that the request is this user's: nothing more is asked of it. */
+  /** Marks the request as already authenticated, for example by a console session. */
   vouch(req: IncomingMessage, user: User, reload: LoadUser): void {
-    this.#vouched.set(req, { user, reload });
+    this.#preAuthenticated.set(req, { user, reload });
   }
 
-  /** The request came by another port, which other machines reach: counts like an exposed admin port. */
+  /** Marks a request forwarded from an externally reachable port. It is treated as if the admin port were exposed. */
   expose(req: IncomingMessage): void {
     this.#exposed.add(req);
   }
 
-  /** Null: there is no such key. Rejects with a DhtError when the ring can't tell. */
+  /** Resolves to null for an unknown key. Rejects with a DhtError if the lookup fails. */
   key(id: string): Promise<KnownKey | null> {
     return this.#options.key(id);
   }
 
-  /** Rejects with a DhtError when the ring can't tell. */
+  /** Authenticates the request. Rejects with a DhtError if the credentials cannot be looked up. */
   identify(req: IncomingMessage, requestId: string): Promise<Identity | Refusal> {
-    const learning = this.#options.learnsWhetherOpen?.() ?? null;
-    return learning === null ? this.#identified(req, requestId) : learning.then(() => this.#identified(req, requestId));
+    const modeResolution = this.#options.learnsWhetherOpen?.() ?? null;
+    return modeResolution === null
+      ? this.#authenticateAndAudit(req, requestId)
+      : modeResolution.then(() => this.#authenticateAndAudit(req, requestId));
   }
 
-  async #identified(req: IncomingMessage, requestId: string): Promise<Identity | Refusal> {
-    const found = await this.#identify(req).catch(refuseIfThrottled);
-    const name = found.kind === 'known' ? nameOf(found.principal) : null;
+  async #authenticateAndAudit(req: IncomingMessage, requestId: string): Promise<Identity | Refusal> {
+    const result = await this.#authenticate(req).catch(rejectIfThrottled);
+    const name = result.kind === 'accepted' ? nameOf(result.principal) : null;
     auditOf(req)?.set({ user: name });
-    if (found.kind === 'refused') {
+    if (result.kind === 'rejected') {
       auditOf(req)?.recordAuthenticationFailure();
-      this.#log.debug('A request was refused', {
+      this.#log.debug('Authentication failed', {
         requestId,
         method: req.method,
-        reason: found.detail,
+        reason: result.detail,
         remote: remoteClient(req).address,
       });
-    } else if (found.principal !== EVERYBODY && name !== null) {
+    } else if (result.principal !== OPEN_ACCESS_USER && name !== null) {
       this.#options.onUser?.(req, name);
-      this.#log.debug('A request was let in', { requestId, method: req.method, user: name });
+      this.#log.debug('Request authenticated', { requestId, method: req.method, user: name });
     }
-    return found;
+    return result;
   }
 
-  /** For the routes that have nothing to do with buckets and objects. */
-  async decide(req: IncomingMessage, right: Right, requestId: string): Promise<Decision> {
+  /** Authenticates the request and checks its role. Not for bucket or object routes. */
+  async decide(req: IncomingMessage, role: Right, requestId: string): Promise<Decision> {
     const { isOpen, isAdminExposed, hosts } = this.#options;
     // A URL presigned for the key "v1/node/leave" on a virtual host would otherwise be valid on the admin port.
-    if (right !== 'open' && maybeSigned(req) && this.#hostBucket(req) !== '')
-      return refused('DHT_ERR_UNAUTHORIZED', new S3Error('AccessDenied', 'The request is signed for a bucket.'));
-    // Health and status are told before the ring can be read.
-    const found = await (right === 'own' ? this.identify(req, requestId) : this.#identified(req, requestId));
-    const principal = found.kind === 'known' ? found.principal : ANONYMOUS;
-    if (found.kind === 'refused' && (right !== 'open' || found.code === 'DHT_ERR_CROSS_SITE')) return found;
-    const isOperatorNeeded = right === 'run' && (isAdminExposed || this.#exposed.has(req));
-    const isKnown = principal !== EVERYBODY && hasRole(principal, right === 'open' ? 'see' : right);
-    const admitted: Decision = { kind: 'admitted', user: nameOf(principal) };
-    if (isKnown || (isOpen() && !isOperatorNeeded)) return admitted;
-    if (right !== 'open') return unauthorized(principal !== ANONYMOUS && !isOpen(), isOperatorNeeded);
+    if (role !== 'open' && maybeSigned(req) && this.#getHostBucket(req) !== '')
+      return createRejection(
+        'DHT_ERR_UNAUTHORIZED',
+        new S3Error('AccessDenied', 'The request is signed for a bucket.'),
+      );
+    // Health and status must be available before the cluster is readable.
+    const result = await (role === 'own' ? this.identify(req, requestId) : this.#authenticateAndAudit(req, requestId));
+    const principal = result.kind === 'accepted' ? result.principal : ANONYMOUS;
+    if (result.kind === 'rejected' && (role !== 'open' || result.code === 'DHT_ERR_CROSS_SITE')) return result;
+    const isOperatorNeeded = role === 'run' && (isAdminExposed || this.#exposed.has(req));
+    const hasRequiredRole = principal !== OPEN_ACCESS_USER && hasRole(principal, role === 'open' ? 'see' : role);
+    const allowDecision: Decision = { kind: 'allowed', user: nameOf(principal) };
+    if (hasRequiredRole || (isOpen() && !isOperatorNeeded)) return allowDecision;
+    if (role !== 'open') return rejectUnauthorized(principal !== ANONYMOUS && !isOpen(), isOperatorNeeded);
     const detail = crossSiteReason(req, hosts);
-    return detail === null ? admitted : crossSite(detail);
+    return detail === null ? allowDecision : rejectCrossSite(detail);
   }
 
-  async #identify(req: IncomingMessage): Promise<Identity | Refusal> {
+  async #authenticate(req: IncomingMessage): Promise<Identity | Refusal> {
     // A CORS preflight request has no credentials, but repeats the query of a presigned URL.
-    if (req.method === 'OPTIONS' && (this.#hostBucket(req) !== '' || !isApiPath(requestTarget(req.url ?? '').path)))
-      return known(ANONYMOUS);
-    const vouched = this.#vouched.get(req);
-    if (vouched !== undefined) {
-      recheckUser(req, vouched.user, vouched.reload);
-      return known(vouched.user);
+    if (req.method === 'OPTIONS' && (this.#getHostBucket(req) !== '' || !isApiPath(requestTarget(req.url ?? '').path)))
+      return createIdentity(ANONYMOUS);
+    const preAuthenticated = this.#preAuthenticated.get(req);
+    if (preAuthenticated !== undefined) {
+      recheckUser(req, preAuthenticated.user, preAuthenticated.reload);
+      return createIdentity(preAuthenticated.user);
     }
-    const signature = this.#signature(req);
-    if (signature instanceof S3Error) return refused('DHT_ERR_UNAUTHORIZED', signature);
-    if (signature !== null) return await this.#signer(req, signature);
-    const shown = shownToken(req);
-    const user = shown === null ? null : await this.#authenticateToken(req, shown);
+    const signature = this.#parseSignature(req);
+    if (signature instanceof S3Error) return createRejection('DHT_ERR_UNAUTHORIZED', signature);
+    if (signature !== null) return await this.#verifySignature(req, signature);
+    const credential = shownToken(req);
+    const user = credential === null ? null : await this.#authenticateToken(req, credential);
     if (user !== null) {
-      const detail = shown?.isSentByBrowsers === true ? crossSiteReason(req, this.#options.hosts) : null;
-      return detail === null ? known(user) : crossSite(detail);
+      const detail = credential?.isSentByBrowsers === true ? crossSiteReason(req, this.#options.hosts) : null;
+      return detail === null ? createIdentity(user) : rejectCrossSite(detail);
     }
-    if (!this.#options.isOpen()) return shown === null ? known(ANONYMOUS) : unauthorized(true, false);
+    if (!this.#options.isOpen())
+      return credential === null ? createIdentity(ANONYMOUS) : rejectUnauthorized(true, false);
     const detail = crossSiteReason(req, this.#options.hosts);
-    return detail === null ? known(EVERYBODY) : crossSite(detail);
+    return detail === null ? createIdentity(OPEN_ACCESS_USER) : rejectCrossSite(detail);
   }
 
-  #hostBucket(req: IncomingMessage): string {
+  #getHostBucket(req: IncomingMessage): string {
     return this.#options.hostBucket?.(req) ?? '';
   }
 
-  #signature(req: IncomingMessage): Signature | S3Error | null {
+  #parseSignature(req: IncomingMessage): Signature | S3Error | null {
     if (!maybeSigned(req)) return null;
     const { method = '', url = '' } = req;
-    const received = joinRepeatedHeaders(req);
-    const headers = url.startsWith('/') ? received : { ...received, host: requestHost(req) };
+    const joinedHeaders = joinRepeatedHeaders(req);
+    const headers = url.startsWith('/') ? joinedHeaders : { ...joinedHeaders, host: requestHost(req) };
     try {
-      const request = { ...requestTarget(url), headers, method, hostBucket: this.#hostBucket(req) };
+      const request = { ...requestTarget(url), headers, method, hostBucket: this.#getHostBucket(req) };
       return signatureOf(request, this.#options.wallNow());
     } catch (error) {
       if (error instanceof S3Error) return error;
@@ -213,22 +222,22 @@ export class Access {
     }
   }
 
-  async #signer(req: IncomingMessage, signature: Signature): Promise<Identity | Refusal> {
+  async #verifySignature(req: IncomingMessage, signature: Signature): Promise<Identity | Refusal> {
     const { keyId, isPresigned, unchecked } = signature;
     const key = await findAndAuditKey(req, keyId, this.#options.key);
     if (key === null) {
-      // Clients of S3 always sign, with whatever key they have.
+      // S3 clients always sign, so an unknown key is accepted when authentication is disabled.
       if (!this.#options.isOpen())
-        return refused(
+        return createRejection(
           'DHT_ERR_UNAUTHORIZED',
-          new S3Error('InvalidAccessKeyId', 'The access key is not known here.', {
+          new S3Error('InvalidAccessKeyId', 'The access key ID does not exist.', {
             details: { AWSAccessKeyId: keyId },
           }),
         );
       const detail = crossSiteReason(req, this.#options.hosts);
-      if (detail !== null) return crossSite(detail);
+      if (detail !== null) return rejectCrossSite(detail);
       applySignature(req, signature, unchecked);
-      return { ...known(EVERYBODY), payload: unchecked };
+      return { ...createIdentity(OPEN_ACCESS_USER), payload: unchecked };
     }
     const payload = signature.verify(key.secret);
     await this.throttle?.check(req, {
@@ -238,7 +247,7 @@ export class Access {
       isDelegated: isPresigned,
     });
     if (payload === null)
-      return refused(
+      return createRejection(
         'DHT_ERR_UNAUTHORIZED',
         new S3Error(
           'SignatureDoesNotMatch',
@@ -248,16 +257,21 @@ export class Access {
       );
     applySignature(req, signature, payload);
     recheckKey(req, key, this.#options.key);
-    return { kind: 'known', principal: key.user, payload, isPresigned };
+    return { kind: 'accepted', principal: key.user, payload, isPresigned };
   }
 
   /** Returns the user of a bearer token or Basic password, or null if it is wrong. */
-  async #authenticateToken(req: IncomingMessage, shown: ShownToken): Promise<User | null> {
-    const { user, keyId } = await this.#findTokenUser(shown, (id) => findAndAuditKey(req, id, this.#options.key));
-    // Any Basic user name is accepted with a token of the file, so the name must not select the throttling bucket.
-    const attempt = { mechanism: 'token', keyId: shown.name === null ? keyId : '', isValid: user !== null } as const;
+  async #authenticateToken(req: IncomingMessage, credential: ShownToken): Promise<User | null> {
+    const { user, keyId } = await this.#findTokenUser(credential, (id) => findAndAuditKey(req, id, this.#options.key));
+    // A file token is accepted with any Basic user name, so the name must not select the throttling bucket.
+    const attempt = {
+      mechanism: 'token',
+      keyId: credential.name === null ? keyId : '',
+      isValid: user !== null,
+    } as const;
     if (!this.#options.isOpen()) await this.throttle?.check(req, { ...attempt, user: user?.name });
-    if (user !== null) recheckUser(req, user, async () => (await this.#findTokenUser(shown, this.#options.key)).user);
+    if (user !== null)
+      recheckUser(req, user, async () => (await this.#findTokenUser(credential, this.#options.key)).user);
     return user;
   }
 
@@ -267,17 +281,19 @@ export class Access {
     findKey: AccessOptions['key'],
   ): Promise<{ readonly user: User | null; readonly keyId: string }> {
     const { operatorToken, gatewayTokens } = this.#options;
-    const operators = operatorToken();
-    if (operators !== null && isSameToken(token, operators)) return { user: owner(OPERATOR), keyId: '' };
-    // "ID:" is required before the secret of an access key, and optional before a token of the file.
+    const expectedOperatorToken = operatorToken();
+    if (expectedOperatorToken !== null && isSameToken(token, expectedOperatorToken))
+      return { user: owner(OPERATOR), keyId: '' };
+    // The "ID:" prefix is required for a secret key and optional for a file token.
     const at = name === null ? token.indexOf(':') : -1;
     const id = name ?? token.slice(0, Math.max(at, 0));
     const secret = token.slice(at + 1);
-    const ofFile = ownerOf(secret, gatewayTokens());
-    if (ofFile !== null && (at < 0 || ofFile === id)) return { user: tokenUser(ofFile), keyId: at < 0 ? '' : id };
-    const found = id === '' ? null : await findKey(id);
-    if (found === null) return { user: null, keyId: '' };
-    return { user: isSameToken(secret, found.secret) ? found.user : null, keyId: id };
+    const fileTokenName = ownerOf(secret, gatewayTokens());
+    if (fileTokenName !== null && (at < 0 || fileTokenName === id))
+      return { user: tokenUser(fileTokenName), keyId: at < 0 ? '' : id };
+    const result = id === '' ? null : await findKey(id);
+    if (result === null) return { user: null, keyId: '' };
+    return { user: isSameToken(secret, result.secret) ? result.user : null, keyId: id };
   }
 }
 
@@ -312,32 +328,33 @@ function applySignature(req: IncomingMessage, signature: Signature, payload: Pay
   expectPayload(req, payload);
 }
 
-function refuseIfThrottled(error: unknown): Refusal {
+function rejectIfThrottled(error: unknown): Refusal {
   if (!(error instanceof DhtError) || error.code !== 'DHT_ERR_TOO_MANY_ATTEMPTS') throw error;
-  return refused(error.code, new S3Error('SlowDown', error.message));
+  return createRejection(error.code, new S3Error('SlowDown', error.message));
 }
 
-function known(principal: Principal): Identity {
-  return { kind: 'known', principal, payload: null, isPresigned: false };
+function createIdentity(principal: Principal): Identity {
+  return { kind: 'accepted', principal, payload: null, isPresigned: false };
 }
 
-function refused(code: Refusal['code'], s3: S3Error): Refusal {
-  return { kind: 'refused', code, detail: s3.message, s3 };
+function createRejection(code: Refusal['code'], s3: S3Error): Refusal {
+  return { kind: 'rejected', code, detail: s3.message, s3 };
 }
 
-function unauthorized(isShown: boolean, isForOperator: boolean): Refusal {
-  const what = isShown ? 'The token is not known here.' : 'The request has no bearer token.';
-  const detail = isForOperator
-    ? `${what} This needs the operator's, which is derived from the cluster secret, or a key of a user who may run it.`
-    : what;
-  return refused('DHT_ERR_UNAUTHORIZED', new S3Error('AccessDenied' satisfies S3Code, detail));
+function rejectUnauthorized(hasCredentials: boolean, needsOperator: boolean): Refusal {
+  const reason = hasCredentials ? 'Invalid token or insufficient permissions.' : 'Missing bearer token.';
+  const detail = needsOperator
+    ? `${reason} Use the operator token derived from the cluster secret, or the access key of a user with the "run" ` +
+      'role.'
+    : reason;
+  return createRejection('DHT_ERR_UNAUTHORIZED', new S3Error('AccessDenied' satisfies S3Code, detail));
 }
 
-function crossSite(detail: string): Refusal {
-  return refused('DHT_ERR_CROSS_SITE', new S3Error('AccessDenied', detail));
+function rejectCrossSite(detail: string): Refusal {
+  return createRejection('DHT_ERR_CROSS_SITE', new S3Error('AccessDenied', detail));
 }
 
-/** Nobody showed anything, and that isn't enough. */
+/** Returns the rejection for an anonymous request that requires credentials. */
 export function needsCredentials(): Refusal {
-  return unauthorized(false, false);
+  return rejectUnauthorized(false, false);
 }

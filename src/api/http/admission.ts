@@ -1,8 +1,8 @@
 /**
- * Lets requests for objects begin: who asks, a place among those in work, and a turn while the node has much to do.
- * Both interfaces share the places.
+ * Admission control for S3 and /v1 object requests, which share the same limits. A request is authenticated, takes a
+ * slot, and is queued if the event loop is overloaded.
  *
- * Invariant: a request over the bound is refused before its body is read.
+ * Invariant: a request over the limit is rejected before its body is read.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { INLINE_BODY_BYTES_MAX } from '../../common/domain/limits.ts';
@@ -22,11 +22,11 @@ import { ResponseMemory } from './response-memory.ts';
 import { withRechecks } from './revocation.ts';
 import { WorkTurns } from './work-turns.ts';
 
-/** Entries of all listings that are being built. Each takes about 2 KiB, and up to 25 KiB. */
-const LISTED_ENTRIES_MAX = 8000;
-/** Requests of each bulk operation that run at once. Each takes a few MiB, however small its body is. */
-const BULK_WRITES_MAX = 32;
-/** The share of each of these limits that one user can hold. Its requests can run for minutes. */
+/** Total across the listings being built. An entry typically takes 2 KiB, and at most 25 KiB. */
+const MAX_LISTED_ENTRIES = 8000;
+/** Per kind of bulk operation. Each request takes a few MiB, however small its body is. */
+const MAX_BULK_WRITES = 32;
+/** The fraction of each limit above that one user may hold, since such requests can run for minutes. */
 const CLIENT_SHARE = 3 / 4;
 
 export interface AdmissionDeps {
@@ -35,26 +35,25 @@ export interface AdmissionDeps {
   readonly meter: Meter;
   readonly requestIds: RequestIds;
   readonly access: Access;
-  /** Who counts as one client. */
+  /** Returns the client ID used for fair sharing. */
   readonly clientOf: (req: IncomingMessage) => string;
 }
 
 export interface AdmissionOptions {
   /**
-   * Requests served at a time, each with up to a few hundred KiB of a body in memory; see request-places.ts for who
-   * gets a place.
+   * Maximum concurrent requests. Each buffers up to a few hundred KiB. See request-places.ts for the allocation policy.
    */
   readonly requestsMax: number;
-  /** How many of them may send a large body, or one of unknown length. */
+  /** Maximum concurrent requests whose body is large or of unknown length. */
   readonly uploadsMax: number;
 }
 
-/** What an interface does with a request. `refuse` and `serve` end the exchange. */
+/** The API-specific handling of one request. `reject`, `serve` and `onError` must each complete the exchange. */
 export interface Admitted {
   readonly route: Route;
   /** For the audit log. Called before authentication, so that rejected requests are described too. */
   describe?(): AuditFields;
-  refuse(exchange: Exchange, refusal: Refusal | 'overload'): void;
+  refuse(exchange: Exchange, rejection: Refusal | 'overload'): void;
   serve(exchange: Exchange, identity: Identity): Promise<void>;
   failed(exchange: Exchange, error: unknown): void;
 }
@@ -64,21 +63,21 @@ export class Admission {
   readonly #exchangeDeps: ExchangeDeps;
   readonly #requests: RequestPlaces;
   readonly #uploads: RequestPlaces;
-  readonly #turns: WorkTurns;
+  readonly #limiter: WorkTurns;
 
   constructor(deps: AdmissionDeps, options: AdmissionOptions) {
     this.#deps = deps;
     const { clock, log } = deps;
     this.#requests = new RequestPlaces(clock, options.requestsMax);
     this.#uploads = new RequestPlaces(clock, options.uploadsMax);
-    this.#turns = new WorkTurns(clock);
+    this.#limiter = new WorkTurns(clock);
     const metrics = new GatewayMetrics(deps.meter, () => this.#requests.takenCount);
     const createSemaphore = (capacity: number): FairSemaphore =>
       new FairSemaphore(clock, capacity, capacity * CLIENT_SHARE);
-    const listedEntries = createSemaphore(LISTED_ENTRIES_MAX);
+    const listedEntries = createSemaphore(MAX_LISTED_ENTRIES);
     const bulkWrites = {
-      keys: createSemaphore(BULK_WRITES_MAX),
-      parts: createSemaphore(BULK_WRITES_MAX),
+      keys: createSemaphore(MAX_BULK_WRITES),
+      parts: createSemaphore(MAX_BULK_WRITES),
     };
     this.#exchangeDeps = { clock, log, metrics, responseMemory: new ResponseMemory(), listedEntries, bulkWrites };
   }
@@ -87,56 +86,56 @@ export class Admission {
     return this.#requests.takenCount;
   }
 
-  begin(req: IncomingMessage, res: ServerResponse, admitted: Admitted): void {
+  begin(req: IncomingMessage, res: ServerResponse, handler: Admitted): void {
     const requestId = this.#deps.requestIds.next();
     const audit = this.#deps.access.beginAudit(req);
-    audit?.set(admitted.describe?.() ?? {});
-    const exchange = new Exchange(this.#exchangeDeps, { req, res, requestId, route: admitted.route });
-    const handled = withRechecks(req, () => this.#admit(exchange, admitted)).catch((error: unknown) =>
-      admitted.failed(exchange, error),
+    audit?.set(handler.describe?.() ?? {});
+    const exchange = new Exchange(this.#exchangeDeps, { req, res, requestId, route: handler.route });
+    const completion = withRechecks(req, () => this.#admit(exchange, handler)).catch((error: unknown) =>
+      handler.failed(exchange, error),
     );
-    // Any response has finished the audit by then.
-    if (audit !== undefined) void handled.then(() => audit.finish(disconnected(requestId)));
+    // Has no effect if a response was sent, because that already finished the audit entry.
+    if (audit !== undefined) void completion.then(() => audit.finish(disconnected(requestId)));
   }
 
-  async #admit(exchange: Exchange, admitted: Admitted): Promise<void> {
+  async #admit(exchange: Exchange, handler: Admitted): Promise<void> {
     const { access, clientOf } = this.#deps;
     const { req, requestId } = exchange;
     const identity = await access.identify(req, requestId);
-    if (identity.kind !== 'known') {
+    if (identity.kind !== 'accepted') {
       exchange.metrics.rejected(identity.code === 'DHT_ERR_CROSS_SITE' ? 'cross_site' : 'unauthorized');
-      return admitted.refuse(exchange, identity);
+      return handler.refuse(exchange, identity);
     }
     const client = clientOf(req);
     exchange.client = client;
     const user = canonicalIdOf(identity.principal);
     exchange.queueKey = user === null ? `client ${client}` : `user ${user}`;
-    const leave = this.#enter(exchange, client);
-    if (leave === null) {
+    const release = this.#acquireSlots(exchange, client);
+    if (release === null) {
       exchange.metrics.rejected('overload');
-      return admitted.refuse(exchange, 'overload');
+      return handler.refuse(exchange, 'overload');
     }
     try {
-      const turn = this.#turns.begin(client);
-      if (turn === null || (await exchange.waitFor(turn))) await admitted.serve(exchange, identity);
+      const ready = this.#limiter.begin(client);
+      if (ready === null || (await exchange.waitFor(ready))) await handler.serve(exchange, identity);
     } finally {
       exchange.releaseHeld();
-      this.#turns.end();
-      leave();
+      this.#limiter.end();
+      release();
     }
   }
 
-  /** What gives the request's places back; null: there is none for its client. */
-  #enter(exchange: Exchange, client: string): (() => void) | null {
-    const leave = this.#requests.take(exchange, client);
-    if (leave === null || !isLargeUpload(exchange.req)) return leave;
-    const leaveUploads = this.#uploads.take(exchange, client);
-    if (leaveUploads === null) leave();
-    return leaveUploads === null
+  /** Returns a function that releases the slots, or null if none is available to the client. */
+  #acquireSlots(exchange: Exchange, client: string): (() => void) | null {
+    const release = this.#requests.take(exchange, client);
+    if (release === null || !isLargeUpload(exchange.req)) return release;
+    const releaseUpload = this.#uploads.take(exchange, client);
+    if (releaseUpload === null) release();
+    return releaseUpload === null
       ? null
       : () => {
-          leave();
-          leaveUploads();
+          release();
+          releaseUpload();
         };
   }
 }

@@ -1,4 +1,4 @@
-/** Names the operations of the /v1 API for the audit log. Works on the request line, so also before authentication. */
+/** Names /v1 operations for the audit log. Uses only the request line, so it works before authentication. */
 import { splitName } from '../../model/objects/bucket.ts';
 import { percentDecode } from '../v1/objects/object-name.ts';
 
@@ -30,7 +30,7 @@ const OPERATIONS: readonly (readonly [RegExp, string])[] = [
   [/^POST \/v1\/sign-in-link$/, 'CreateSignInLink'],
 ];
 
-/** Returns `operation` and the resources that the path names; nothing for other routes. */
+/** Returns `operation` and the resources named in the path, or no fields for an unknown route. */
 export function describeApiRequest(method: string, path: string): Fields {
   for (const [pattern, operation] of OPERATIONS) {
     const match = pattern.exec(`${method} ${path}`);
@@ -42,7 +42,7 @@ export function describeApiRequest(method: string, path: string): Fields {
   return {};
 }
 
-/** Splits a /v1 object name as S3 would. A name outside any possible bucket has only a key. */
+/** Splits a /v1 object name into bucket and key. A name without a valid bucket prefix yields only a key. */
 export function describeName(name: string): Fields {
   return splitName(name) ?? { key: name };
 }

@@ -1,8 +1,8 @@
 /**
  * The audit log: one JSON line per write and per denied request, and optionally per read.
  *
- * Authentication, authorization and handlers add what they learn to the request's `RequestAudit`. The entry is written
- * when the outcome is known, before the response is sent, and whether or not the client is still connected.
+ * Authentication, authorization and handlers add fields to the request's `RequestAudit`. The entry is written when the
+ * outcome is known, before the response is sent, and whether or not the client is still connected.
  *
  * @see docs/operations/audit-log.md
  */
@@ -21,7 +21,7 @@ export interface AuditLogDeps {
   readonly wallNow: () => WallMs;
 }
 
-/** Who did what to which resource. Null and undefined values are left out of the entry. */
+/** The principal, operation and resource of an entry. Null and undefined values are omitted. */
 export type AuditFields = {
   readonly [Name in (typeof TEXT_FIELDS)[number] | 'user']?: string | null | undefined;
 } & { readonly deleteMarker?: boolean | undefined };
@@ -32,7 +32,7 @@ export interface AuditResult {
   readonly status: number | null;
   /** An S3 or DHT_ERR_ code. */
   readonly error?: string | undefined;
-  /** Whether a failed write took effect, if the handler knows. */
+  /** Whether a failed write took effect, if known. */
   readonly outcome?: 'not-applied' | 'unknown' | undefined;
 }
 
@@ -61,10 +61,10 @@ const TEXT_FIELDS = [
 const CREATING_OPERATIONS = ['PutObject', 'PostObject', 'CopyObject', 'CompleteMultipartUpload', 'DeleteObject'];
 const READ_METHODS: readonly string[] = ['GET', 'HEAD', 'OPTIONS'];
 /** Errors with status 403 that are not authorization decisions. */
-const NOT_DENIALS: readonly string[] = ['QuotaExceeded', 'InvalidObjectState'];
+const NON_DENIAL_ERRORS: readonly string[] = ['QuotaExceeded', 'InvalidObjectState'];
 /** Longer than any valid key or object name. */
-const TEXT_LENGTH_MAX = 1100;
-const PARAMETERS_MAX = 20;
+const MAX_TEXT_LENGTH = 1100;
+const MAX_PARAMETERS = 20;
 /** Too short for a signature, which a malformed query could turn into a parameter name. */
 const PARAMETER_NAME = /^[\w-]{1,39}$/;
 /** JSON allows these unescaped, but terminals interpret them and some tools split lines at them. */
@@ -103,8 +103,8 @@ export class AuditLog {
     const time = new Date(this.#deps.wallNow()).toISOString();
     const line = JSON.stringify({ time, sequence: ++this.#sequence, ...entry }, (name, value: unknown) => {
       if (value === null && TEXT_FIELDS.some((field) => field === name)) return undefined;
-      return typeof value === 'string' && value.length > TEXT_LENGTH_MAX
-        ? `${value.slice(0, TEXT_LENGTH_MAX).toWellFormed()}…`
+      return typeof value === 'string' && value.length > MAX_TEXT_LENGTH
+        ? `${value.slice(0, MAX_TEXT_LENGTH).toWellFormed()}…`
         : value;
     });
     const escape = (character: string): string => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`;
@@ -151,7 +151,7 @@ export class RequestAudit {
     this.#isRevoked = true;
   }
 
-  /** Records an authorization decision. The entry names the first action, or the one that got the request denied. */
+  /** Records an authorization decision. The entry names the first action, or the one that caused the denial. */
   recordDecision(isAllowed: boolean, action?: Action): void {
     if (isAllowed) this.#isAuthorized = true;
     else this.#deniedAction = action;
@@ -163,7 +163,7 @@ export class RequestAudit {
     this.set(describeVersion(this.#fields, headers));
   }
 
-  /** Writes the entry for one object of a batch. `isAuthorized`: whether a permit for it was issued. */
+  /** Writes the entry for one object of a batch. `isAuthorized` is the authorization decision for that object. */
   finishItem(fields: AuditFields, isAuthorized: boolean, result: AuditResult): void {
     this.#hasItems = true;
     this.#write({ ...this.#fields, ...fields }, isAuthorized, result);
@@ -190,7 +190,7 @@ export class RequestAudit {
     if (isRead && !isDenied && (!this.#log.includesReads || isScrape)) return;
 
     const parameters = query
-      .split('&', PARAMETERS_MAX)
+      .split('&', MAX_PARAMETERS)
       .map((parameter) => parameter.split('=', 1)[0] ?? '')
       .filter((name) => PARAMETER_NAME.test(name));
     this.#log.write({
@@ -204,7 +204,7 @@ export class RequestAudit {
       ...(fields.operation === undefined && describeApiRequest(method, path)),
       ...fields,
       // An expired or malformed signature is rejected before its key is looked up.
-      accessKeyId: fields.accessKeyId ?? (isDenied && !fields.user ? claimedKeyId(this.#req) : null),
+      accessKeyId: fields.accessKeyId ?? (isDenied && !fields.user ? getClaimedKeyId(this.#req) : null),
       decision: isDenied ? 'deny' : isAuthorized || isSuccess ? 'allow' : null,
       outcome: isSuccess ? 'success' : !isRead && isAuthorized && mayHaveApplied(result) ? 'unknown' : 'error',
       error,
@@ -217,17 +217,17 @@ export class RequestAudit {
 /** Returns the version that an S3 response reports: a new one, or the existing one that the request resolved to. */
 function describeVersion({ operation, versionId }: AuditFields, headers: readonly string[]): AuditFields {
   const header = (name: string): string | undefined => headers.find((_, i) => i % 2 === 1 && headers[i - 1] === name);
-  const reported = header('x-amz-version-id');
-  if (reported === undefined) return {};
+  const reportedVersionId = header('x-amz-version-id');
+  if (reportedVersionId === undefined) return {};
   const isCreated = CREATING_OPERATIONS.includes(operation ?? '') && !(operation === 'DeleteObject' && versionId);
   return {
-    ...(isCreated ? { createdVersionId: reported } : { versionId: versionId ?? reported }),
+    ...(isCreated ? { createdVersionId: reportedVersionId } : { versionId: versionId ?? reportedVersionId }),
     ...(header('x-amz-delete-marker') === 'true' && { deleteMarker: true }),
   };
 }
 
 function isDenial({ status, error = '' }: AuditResult): boolean {
-  return status === 401 || (status === 403 && !NOT_DENIALS.includes(error));
+  return status === 401 || (status === 403 && !NON_DENIAL_ERRORS.includes(error));
 }
 
 function mayHaveApplied({ status, outcome }: AuditResult): boolean {
@@ -235,14 +235,14 @@ function mayHaveApplied({ status, outcome }: AuditResult): boolean {
 }
 
 /**
- * Returns what may be logged of an access key ID that is not known to exist. It could be a secret typed into the wrong
- * field, so it is cut unless it has the form of a generated ID or is too short to be a secret.
+ * Redacts an access key ID that is not known to exist. It could be a secret typed into the wrong field, so it is
+ * truncated unless it has the form of a generated ID or is too short to be a secret.
  */
 export function redactKeyId(id: string): string {
   return /^(?:[A-Z\d]{20}|.{0,7})$/.test(id) ? id : `${id.slice(0, 4).toWellFormed()}…`;
 }
 
-function claimedKeyId({ headers: { authorization = '' }, url = '' }: IncomingMessage): string | null {
+function getClaimedKeyId({ headers: { authorization = '' }, url = '' }: IncomingMessage): string | null {
   const text = authorization.startsWith('AWS') ? authorization : requestTarget(url).query;
   const id = SIGNATURE_KEY_ID.exec(text)?.[1];
   return id === undefined ? null : redactKeyId(id);

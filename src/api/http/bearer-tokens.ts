@@ -1,9 +1,8 @@
 /**
- * The gateway's bearer tokens. A file has one `name:token` a line; a request shows a token, or is signed with it as S3
- * has it, and the name stands for it in the log. Names are on no metric: anyone may read those.
+ * Gateway bearer tokens. The tokens file has one `name:token` per line. A request either presents a token or uses it as
+ * the secret of an AWS signature. Logs show only the name. Metrics show neither, because they are public.
  *
- * A name may have several tokens, so that a new one can be given out before the old one goes. Tokens are compared in a
- * time that tells nothing about them: all digests are looked at, each as a whole.
+ * A name may have several tokens, to allow rotation. Lookups run in constant time by comparing every digest in full.
  * Source: [RFC 6750] "Authorization Request Header Field"; [RFC 7617] "The 'Basic' Authentication Scheme".
  */
 import { createHash, timingSafeEqual } from 'node:crypto';
@@ -14,72 +13,79 @@ import { DhtError } from '../../common/domain/error-catalogue.ts';
 import { isGuessable } from '../../common/domain/guessable-secret.ts';
 import type { KnownKey } from '../../model/identity/identities.ts';
 
-/** Characters of a token at least: of random letters and digits, 16 are 95 bits. */
-const TOKEN_CHARACTERS_MIN = 16;
-const TOKEN_CHARACTERS_MAX = 512;
-/** Each request looks at all of them. */
-const TOKENS_MAX = 1000;
+/** 16 random alphanumeric characters have 95 bits of entropy. */
+const MIN_TOKEN_LENGTH = 16;
+const MAX_TOKEN_LENGTH = 512;
+/** Every lookup scans all tokens. */
+const MAX_TOKENS = 1000;
 const NAME = /^[A-Za-z0-9._-]{1,64}$/;
 const TOKEN = /^[A-Za-z0-9._~+/-]+=*$/;
 const BEARER = /^Bearer +(\S+) *$/i;
 const BASIC = /^Basic +([\w+/]+=*) *$/i;
 
-/** Whoever has the token of this name owns the service: users and keys too. Others have all buckets and objects. */
+/**
+ * The token with this name has the admin role. Other tokens can access all buckets and objects, but not users or keys.
+ */
 export const OWNER_TOKEN = 'first';
 
 export interface BearerToken {
   readonly name: string;
   /** SHA-256 of the token. */
   readonly digest: Buffer;
-  /** The token itself, which signatures need: a function, so that nothing prints it by mistake. */
+  /**
+   * Returns the plaintext token, which signature verification needs. A function, so that it is never logged by
+   * accident.
+   */
   readonly reveal: () => string;
 }
 
-/** The tokens of a file. Throws DHT_ERR_SETTING_INVALID with the number of the wrong line, never with its text. */
+/**
+ * Parses the tokens file.
+ *
+ * @throws DhtError DHT_ERR_SETTING_INVALID with the line number, but never the token.
+ */
 export function parseBearerTokens(text: string): readonly BearerToken[] {
   const tokens = new Map<string, BearerToken>();
   text.split(/\r?\n/).forEach((line, i) => {
     if (line.trim() === '') return;
-    const refuse = (detail: string): never => {
-      throw new DhtError('DHT_ERR_SETTING_INVALID', `the gateway tokens file, line ${i + 1}: ${detail}`);
+    const fail = (detail: string): never => {
+      throw new DhtError('DHT_ERR_SETTING_INVALID', `Invalid gateway tokens file, line ${i + 1}: ${detail}`);
     };
     const at = line.indexOf(':');
     const name = line.slice(0, Math.max(at, 0)).trim();
     const token = line.slice(at + 1).trim();
     if (!NAME.test(name))
-      refuse('a line is name:token, the name 1 to 64 letters, digits, dots, dashes and underscores');
-    if (token.length < TOKEN_CHARACTERS_MIN || token.length > TOKEN_CHARACTERS_MAX)
-      refuse(
-        `the token of ${name} has ${token.length} characters, allowed are ${TOKEN_CHARACTERS_MIN} to ` +
-          `${TOKEN_CHARACTERS_MAX}`,
+      fail('expected name:token, where the name is 1 to 64 letters, digits, dots, dashes or underscores');
+    if (token.length < MIN_TOKEN_LENGTH || token.length > MAX_TOKEN_LENGTH)
+      fail(
+        `the token of ${name} has ${token.length} characters, expected ${MIN_TOKEN_LENGTH} to ` + `${MAX_TOKEN_LENGTH}`,
       );
     if (!TOKEN.test(token))
-      refuse(`the token of ${name} has characters other than letters, digits and -._~+/ with = at the end`);
-    if (isGuessable(token, TOKEN_CHARACTERS_MIN * 0.75))
-      refuse(`the token of ${name} can be guessed; make one with: openssl rand -hex 32`);
-    const digest = digestOf(token);
-    if (tokens.has(digest.toString('hex'))) refuse(`the token of ${name} is there twice`);
+      fail(`the token of ${name} has characters other than letters, digits, -._~+/ and trailing =`);
+    if (isGuessable(token, MIN_TOKEN_LENGTH * 0.75))
+      fail(`the token of ${name} is too weak; generate one with: openssl rand -hex 32`);
+    const digest = hashToken(token);
+    if (tokens.has(digest.toString('hex'))) fail(`the token of ${name} is a duplicate`);
     tokens.set(digest.toString('hex'), { name, digest, reveal: () => token });
   });
-  if (tokens.size === 0)
-    throw new DhtError('DHT_ERR_SETTING_INVALID', 'the gateway tokens file has no token: nobody could use the gateway');
-  if (tokens.size > TOKENS_MAX)
+  if (tokens.size === 0) throw new DhtError('DHT_ERR_SETTING_INVALID', 'The gateway tokens file has no tokens.');
+  if (tokens.size > MAX_TOKENS)
     throw new DhtError(
       'DHT_ERR_SETTING_INVALID',
-      `the gateway tokens file has ${tokens.size} tokens, at most ${TOKENS_MAX} are allowed`,
+      `The gateway tokens file has ${tokens.size} tokens (limit ${MAX_TOKENS}).`,
     );
   return [...tokens.values()];
 }
 
 export interface ShownToken {
   readonly token: string;
-  /** What came with it as a name; null: nothing. */
+  /** The Basic user name, or null for a bearer token. */
   readonly name: string | null;
-  /** A browser that knows it adds it to each request, whichever page makes it. */
+  /** True for Basic credentials, which a browser attaches to every request regardless of the originating page. */
   readonly isSentByBrowsers: boolean;
 }
 
-/** What a request shows as a bearer token, or as the password to any name; null: neither. */
+/** Extracts a bearer token or Basic password from the Authorization header. Returns null if there is neither. */
 export function shownToken({ headers: { authorization } }: IncomingMessage): ShownToken | null {
   if (authorization === undefined) return null;
   const bearer = BEARER.exec(authorization)?.[1];
@@ -89,30 +95,31 @@ export function shownToken({ headers: { authorization } }: IncomingMessage): Sho
   return password === undefined ? null : { token: password, name, isSentByBrowsers: true };
 }
 
-/** The user whom a line of the file belongs to. */
+/** Returns the user that a token name represents. */
 export function tokenUser(name: string): User {
   if (name === OWNER_TOKEN) return owner(name);
   return { kind: 'user', name, grants: [{ resource: '', rights: RIGHTS }], mayCreateBuckets: true, roles: ['see'] };
 }
 
-/** For clients of S3 the name is the access key, and the token its secret. Null: there is no such name. */
+/** Looks up a token as an S3 access key: the name is the key ID and the token is the secret key. */
 export function tokenKey(id: string, tokens: readonly BearerToken[]): KnownKey | null {
-  const found = tokens.find(({ name }) => name === id);
-  return found === undefined ? null : { id, user: tokenUser(id), secret: found.reveal() };
+  const match = tokens.find(({ name }) => name === id);
+  return match === undefined ? null : { id, user: tokenUser(id), secret: match.reveal() };
 }
 
-/** The name that stands before the token; null when it is none of them. */
+/** Returns the name associated with a token, or null if the token is unknown. */
 export function ownerOf(token: string, tokens: readonly BearerToken[]): string | null {
-  const digest = digestOf(token);
-  let found: string | null = null;
-  for (const known of tokens) if (timingSafeEqual(known.digest, digest)) found = known.name;
-  return found;
+  const digest = hashToken(token);
+  let match: string | null = null;
+  for (const candidate of tokens) if (timingSafeEqual(candidate.digest, digest)) match = candidate.name;
+  return match;
 }
 
-export function isSameToken(one: string, other: string): boolean {
-  return timingSafeEqual(digestOf(one), digestOf(other));
+/** Compares in constant time, even if the lengths differ. */
+export function isSameToken(a: string, b: string): boolean {
+  return timingSafeEqual(hashToken(a), hashToken(b));
 }
 
-function digestOf(token: string): Buffer {
+function hashToken(token: string): Buffer {
   return createHash('sha256').update(token).digest();
 }

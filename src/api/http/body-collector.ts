@@ -1,9 +1,8 @@
 /**
- * The body of a request in memory, up to a limit: 'data' events into an array. No pipeline and no stream objects; for
- * small bodies those cost more than half of the throughput.
+ * Buffers small request bodies directly from 'data' events. A stream pipeline would more than halve their throughput.
  *
- * A body counts only when the parser saw its announced end. What is refused unread is taken off the socket for a while,
- * so that a client which sends first and listens later still gets the answer, and then cut.
+ * A body is complete only if the HTTP parser reached its declared end. The body of a rejected request is drained up to
+ * a limit, so that a client that writes before it reads still receives the response.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { ChunkQueue } from './chunk-queue.ts';
@@ -11,23 +10,23 @@ import { ChunkQueue } from './chunk-queue.ts';
 export type BodyOutcome =
   | { readonly kind: 'body'; readonly bytes: Buffer }
   | { readonly kind: 'too-large' }
-  /** The client went away or broke off: there is nobody to answer. */
-  | { readonly kind: 'broken' };
+  /** The client disconnected or aborted, so no response can be sent. */
+  | { readonly kind: 'aborted' };
 
 const EMPTY = Buffer.alloc(0);
-/** Bytes taken off the socket after a refusal before the connection is cut. */
-const DISCARD_BYTES_MAX = 4 * 1024 * 1024;
+/** The connection is closed after this many bytes of a rejected body. */
+const MAX_DISCARD_BYTES = 4 * 1024 * 1024;
 
 /**
- * Whether the client sends its body only after "100 Continue". The header may come twice or have more in it; this is
- * how Node's server reads it, which answers 417 to any other. HTTP/1.0 has no such answer.
+ * Whether the client waits for "100 Continue" before sending its body. Matches the parsing of node:http, which accepts
+ * repeated or list-valued Expect headers and ignores them in HTTP/1.0.
  */
 export function expectsContinue({ headers, httpVersion }: IncomingMessage): boolean {
   const { expect } = headers;
   return expect !== undefined && httpVersion === '1.1' && /(?:^|\W)100-continue(?:$|\W)/i.test(expect);
 }
 
-/** Sends "100 Continue" where the client waits for it. */
+/** Sends "100 Continue" if the client expects it. */
 export function askForBody(req: IncomingMessage, res: ServerResponse): void {
   if (expectsContinue(req) && !res.closed) res.writeContinue();
 }
@@ -37,16 +36,16 @@ export function announcesBody(req: IncomingMessage): boolean {
   return req.headers['transfer-encoding'] !== undefined || (length !== undefined && length !== '0');
 }
 
-/** The announced length in bytes; null when chunked or not announced. */
+/** Returns Content-Length, or null if the header is absent. */
 export function announcedLength(req: IncomingMessage): number | null {
   const text = req.headers['content-length'];
   return text === undefined ? null : Number(text);
 }
 
-/** Collects the body; asks for it first where the client waits for "100 Continue". Resolves, never rejects. */
+/** Buffers a body of up to `bytesMax` bytes, first sending "100 Continue" if needed. Never rejects. */
 export function collectBody(req: IncomingMessage, res: ServerResponse, bytesMax: number): Promise<BodyOutcome> {
   askForBody(req, res);
-  // The server makes no stream of a request without a body: it has no events.
+  // The server emits no stream events for a request without a body.
   if (!announcesBody(req)) return Promise.resolve({ kind: 'body', bytes: EMPTY });
   const hasArrived = req.complete && !req.destroyed && req.readableLength <= bytesMax;
   if (hasArrived)
@@ -60,7 +59,7 @@ export function collectBody(req: IncomingMessage, res: ServerResponse, bytesMax:
       else queue.push(chunk);
     };
     const onEnd = (): void => {
-      if (!req.complete) return settle({ kind: 'broken' });
+      if (!req.complete) return settle({ kind: 'aborted' });
       const chunks = queue.drain();
       const [first] = chunks;
       settle({
@@ -73,24 +72,24 @@ export function collectBody(req: IncomingMessage, res: ServerResponse, bytesMax:
               : Buffer.concat(chunks, byteCount),
       });
     };
-    const onBroken = (): void => settle({ kind: 'broken' });
+    const onAbort = (): void => settle({ kind: 'aborted' });
     const settle = (outcome: BodyOutcome): void => {
-      req.off('data', onData).off('end', onEnd).off('close', onBroken);
+      req.off('data', onData).off('end', onEnd).off('close', onAbort);
       resolve(outcome);
     };
-    req.on('data', onData).on('end', onEnd).on('close', onBroken).on('error', onBroken);
-    if (req.destroyed) onBroken();
+    req.on('data', onData).on('end', onEnd).on('close', onAbort).on('error', onAbort);
+    if (req.destroyed) onAbort();
   });
 }
 
-/** Takes what is left of a refused request's body off the socket, up to a bound. */
+/** Drains the rest of a rejected request's body, up to a limit. */
 export function discardBody(req: IncomingMessage): void {
   if (req.complete) return;
   let byteCount = 0;
   req.on('error', () => undefined);
   req.on('data', (chunk: Buffer) => {
     byteCount += chunk.length;
-    if (byteCount > DISCARD_BYTES_MAX) req.destroy();
+    if (byteCount > MAX_DISCARD_BYTES) req.destroy();
   });
   req.resume();
 }

@@ -1,6 +1,6 @@
 const SMALL_CHUNK_BYTES = 4096;
 /** A Buffer object costs about 200 bytes, however short it is. */
-const SMALL_CHUNKS_MAX = 64;
+const MAX_SMALL_CHUNKS = 64;
 
 /**
  * Like Buffer.concat, but the result has its own memory. A slice of Node's buffer pool keeps the whole slab (up to
@@ -36,7 +36,7 @@ export class ChunkQueue {
     this.#small.push(chunk);
     this.#smallBytes += chunk.length;
     if (this.#smallBytes >= SMALL_CHUNK_BYTES) this.flush();
-    else if (this.#small.length >= SMALL_CHUNKS_MAX) this.#small = [concatUnpooled(this.#small)];
+    else if (this.#small.length >= MAX_SMALL_CHUNKS) this.#small = [concatUnpooled(this.#small)];
   }
 
   /** Whether `shift` would return nothing. Less than 4 KiB may still be waiting for more bytes or for `flush`. */

@@ -1,22 +1,20 @@
 /**
- * Whether a request without credentials may come from a web page that has no business with this node. A browser sends
- * requests for every page that its user opens, also to this machine and its network, so who reaches a port proves
- * nothing.
+ * Protects requests without credentials against CSRF and DNS rebinding. Any page that a user opens can make the browser
+ * send requests to localhost or the local network, so network reachability proves nothing.
  *
- * The name by which the node is called has to be one of its own: a page whose name was made to point here (DNS
- * rebinding) could read every answer, and only the Host header gives it away. An IP address can't be made to point
- * elsewhere, and nobody can register a name without a dot: so Compose and local networks call their machines. And the
- * page has to be of this node: browsers say so in Origin and Sec-Fetch-Site, which no page can set. Programs send
- * neither, and what a person types comes with "none".
- * Source: [Fetch Metadata] "The Sec-Fetch-Site HTTP Request Header"; [Fetch] "Origin header".
+ * Two checks apply. First, the Host header must be one of this node's names, which defeats DNS rebinding. IP addresses
+ * and single-label names, as used by Docker Compose, are always accepted because an attacker cannot register them.
+ * Second, Origin and Sec-Fetch-Site, which scripts cannot set, must indicate the same origin. Non-browser clients send
+ * neither, and direct navigation sends "Sec-Fetch-Site: none". Source: [Fetch Metadata] "The Sec-Fetch-Site HTTP
+ * Request Header"; [Fetch] "Origin header".
  */
 import type { IncomingMessage } from 'node:http';
 
 export interface HostNames {
-  /** What the node is called by its settings. */
+  /** The host names in this node's configuration. */
   readonly own: readonly string[];
   /**
-   * More names of the node, and of sites whose pages may use it. "*.x" is any name below x, "*" any name of the node.
+   * Additional names of this node, and trusted origins. "*.x" matches any subdomain of x. "*" accepts any Host header.
    */
   readonly allowed: readonly string[];
 }
@@ -26,34 +24,30 @@ const AUTHORITY = /^(?:https?:\/\/)?(?<authority>(?<name>\[[^\]]*\]|[^:/?#]*)(?:
 const IP_ADDRESS = /^(?:\[[\da-f:.]+\]|\d+(?:\.\d+){3})$/;
 const LOCALHOST = /^(?:.+\.)?localhost$/;
 
-/** Why the request is refused; null when it may go on. */
+/** Returns why the request must be rejected, or null if it passes both checks. */
 export function crossSiteReason({ url = '', headers, socket }: IncomingMessage, hosts: HostNames): string | null {
-  // A target with a host of its own goes before the header.
-  const called = hostOf(ABSOLUTE.test(url) ? url : (headers.host ?? ''));
-  const isOwn =
-    called.name === '' ||
-    IP_ADDRESS.test(called.name) ||
-    LOCALHOST.test(called.name) ||
-    !called.name.includes('.') ||
+  // An absolute-form target takes precedence over the Host header.
+  const target = parseHost(ABSOLUTE.test(url) ? url : (headers.host ?? ''));
+  const isAllowedHost =
+    target.name === '' ||
+    IP_ADDRESS.test(target.name) ||
+    LOCALHOST.test(target.name) ||
+    !target.name.includes('.') ||
     hosts.allowed.includes('*') ||
-    isNamed(called.name, [...hosts.own, ...hosts.allowed]) ||
-    isCertified(socket, called.name);
-  if (!isOwn)
-    return (
-      `The request calls this node "${called.name}", which is none of its names: call it by its IP address, or add ` +
-      'the name to --allowed-hosts.'
-    );
+    matchesAny(target.name, [...hosts.own, ...hosts.allowed]) ||
+    matchesCertificate(socket, target.name);
+  if (!isAllowedHost)
+    return `Host "${target.name}" is not allowed. Use the node's IP address, or add the name to --allowed-hosts.`;
   const { origin, referer, 'sec-fetch-site': site } = headers;
-  // Old browsers only send Origin. A proxy may have changed the host since, so it counts only where there is nothing
-  // better.
-  const isForeign =
+  // Older browsers send only Origin. It is just a fallback, because a proxy may have rewritten the Host header.
+  const isCrossSite =
     site === undefined
-      ? origin !== undefined && hostOf(origin).authority !== called.authority
+      ? origin !== undefined && parseHost(origin).authority !== target.authority
       : site !== 'none' && site !== 'same-origin';
-  if (!isForeign || isNamed(hostOf(origin ?? referer ?? '').name, hosts.allowed)) return null;
+  if (!isCrossSite || matchesAny(parseHost(origin ?? referer ?? '').name, hosts.allowed)) return null;
   return (
-    `A web page of another site (${origin ?? referer ?? 'unknown'}) made this request: type the address to open it ` +
-    'yourself, or add the host of that site to --allowed-hosts.'
+    `Cross-site request from ${origin ?? referer ?? 'an unknown origin'} rejected. Open the URL directly, or ` +
+    'add that host to --allowed-hosts.'
   );
 }
 
@@ -62,35 +56,37 @@ interface Host {
   readonly name: string;
 }
 
-/** Nearly all requests call the node by the same name. */
-let last: { readonly text: string; readonly host: Host } | null = null;
+/** A single-entry cache, since nearly all requests have the same Host header. */
+let cachedHost: { readonly text: string; readonly host: Host } | null = null;
 
-/** Host and port, and the host alone, of a URL or a Host header. What is neither is a name that nobody has. */
-function hostOf(text: string): Host {
-  if (last?.text === text) return last.host;
+/** Parses a URL or Host header. Malformed input is returned as the name. */
+function parseHost(text: string): Host {
+  if (cachedHost?.text === text) return cachedHost.host;
   const { authority = text, name = text } = AUTHORITY.exec(text)?.groups ?? {};
-  const host = { authority: authority.toLowerCase(), name: comparable(name) };
-  last = { text, host };
+  const host = { authority: authority.toLowerCase(), name: normalizeHostName(name) };
+  cachedHost = { text, host };
   return host;
 }
 
-/** A final dot only says that a name is complete. */
-function comparable(name: string): string {
+/** Lowercases the name and removes the trailing dot of a fully qualified name. */
+function normalizeHostName(name: string): string {
   return name.toLowerCase().replace(/\.$/, '');
 }
 
-function isNamed(name: string, patterns: readonly string[]): boolean {
+function matchesAny(name: string, patterns: readonly string[]): boolean {
   return patterns
-    .map(comparable)
+    .map(normalizeHostName)
     .some((pattern) => (pattern.startsWith('*.') ? name.endsWith(pattern.slice(1)) : name === pattern));
 }
 
-/** What a TLS socket knows of the node's own certificate. */
-interface Certified {
+/** The part of TLSSocket that exposes the server certificate. */
+interface CertificateSource {
   getX509Certificate(): { checkHost(name: string): string | undefined } | undefined;
 }
 
-/** A browser goes on only under a name that the certificate has. */
-function isCertified(socket: IncomingMessage['socket'], name: string): boolean {
-  return 'getX509Certificate' in socket && (socket as Certified).getX509Certificate()?.checkHost(name) !== undefined;
+/** Names in the server certificate are trusted, because browsers verify them. */
+function matchesCertificate(socket: IncomingMessage['socket'], name: string): boolean {
+  return (
+    'getX509Certificate' in socket && (socket as CertificateSource).getX509Certificate()?.checkHost(name) !== undefined
+  );
 }

@@ -1,15 +1,12 @@
 /**
- * Entity tags. Ours are strong and name a version; a tag that isn't ours can't name a version that exists. A weak tag
- * counts only where the comparison is weak (If-None-Match). Source: [RFC 9110] "ETag", "If-Match", "If-None-Match".
+ * Entity tags. The ETags of /v1 are strong and identify a version, so a tag in any other format matches nothing. Weak
+ * tags match only in If-None-Match. Source: [RFC 9110] "ETag", "If-Match", "If-None-Match".
  */
 import { ballotText, parseBallot, type Ballot } from '../../common/domain/ballot.ts';
 
 export type EntityTags =
   | { readonly kind: 'any' }
-  /**
-   * `versions`: of the strong tags. `weakVersions`: of those with W/ before them. `hasWeak`: also of tags that aren't
-   * ours.
-   */
+  /** `versions` comes from strong tags and `weakVersions` from W/ tags. `hasWeak` also counts tags in other formats. */
   | {
       readonly kind: 'versions';
       readonly versions: readonly Ballot[];
@@ -17,25 +14,24 @@ export type EntityTags =
       readonly hasWeak: boolean;
     };
 
-/** What is wrong with an If-Match that can't be read. */
-export const IF_MATCH_INVALID = 'If-Match takes "*" or entity tags in quotes, just as the ETag header shows them.';
+export const IF_MATCH_INVALID = 'If-Match must be "*" or a list of quoted entity tags, as returned in the ETag header.';
 
 export function entityTag(version: Ballot): string {
   return `"${ballotText(version)}"`;
 }
 
-/** Why a condition on the tags failed. `ifMatch`: the header, if there was one. */
+/** Returns the error detail for a failed ETag precondition, given the request's If-Match header. */
 export function mismatchDetail(current: Ballot, ifMatch: string | undefined): string {
-  const now = `The object's ETag is ${entityTag(current)} now.`;
+  const detail = `The current ETag is ${entityTag(current)}.`;
   const tags = ifMatch === undefined ? null : parseEntityTags(ifMatch);
-  if (tags?.kind !== 'versions' || !tags.hasWeak) return now;
+  if (tags?.kind !== 'versions' || !tags.hasWeak) return detail;
   return (
-    `${now} If-Match has a weak tag, which never matches there: send the tag without the W/, which a proxy that ` +
-    'compresses may have added.'
+    `${detail} If-Match contains a weak tag, which never matches. Remove the W/ prefix, which a compressing proxy ` +
+    'may have added.'
   );
 }
 
-/** Reads `*` or a list of entity tags; null when it is neither. */
+/** Parses `*` or a list of entity tags. Returns null if the header is malformed. */
 export function parseEntityTags(header: string): EntityTags | null {
   const text = header.trim();
   if (text === '*') return { kind: 'any' };

@@ -1,6 +1,6 @@
 /**
- * One request and its answer: how answers and problems leave, and that each is counted once. Headers are written as one
- * flat list; a problem takes what is unread of the body off the socket.
+ * The state of one S3 or /v1 object request. Sends the response, and records it exactly once in the metrics and the
+ * audit log.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { assertNever } from '../../common/domain/assert.ts';
@@ -32,15 +32,12 @@ export interface ExchangeDeps {
   readonly bulkWrites: Readonly<Record<'keys' | 'parts', FairSemaphore>>;
 }
 
-/**
- * Milliseconds for which a client that has ended its side is taken to wait for the answer: far above what a write
- * takes.
- */
+/** How long a half-closed client is assumed to be waiting for its response. Far longer than a write takes. */
 const HALF_CLOSED_MS = 5_000;
 /** Even a listing of one entry may read a page to check whether a common prefix has only delete markers. */
-const LISTING_ENTRIES_MIN = 100;
+const MIN_LISTING_ENTRIES = 100;
 
-/** What a problem says beside its code and detail. */
+/** Optional problem fields and response headers. */
 export type ProblemExtras = Omit<Problem, 'code' | 'detail' | 'requestId'> & {
   readonly headers?: readonly (readonly [string, string])[];
 };
@@ -50,13 +47,13 @@ export class Exchange implements PlacedRequest {
   readonly #startedAt: MonotonicMs;
   readonly #route: Route;
   readonly #bytes = { received: 0, sent: 0 };
-  /** When it was first noticed that the client has ended its side. */
+  /** When the client's half-close was first observed. */
   #halfClosedAt: MonotonicMs | null = null;
   #reservedBytes = 0;
   #accessCheckedAt: MonotonicMs;
   #hasAccess = Promise.resolve(true);
   readonly #releases: (() => void)[] = [];
-  /** Whose share the response counts against. Set on admission. */
+  /** The client ID against which response memory is charged. Set on admission. */
   client = '';
   /** The user, or the client if it is anonymous: users behind one proxy must not share a queue. Set on admission. */
   queueKey = '';
@@ -65,11 +62,11 @@ export class Exchange implements PlacedRequest {
   readonly requestId: string;
   /** Undefined if auditing is off. */
   readonly audit: RequestAudit | undefined;
-  /** The name behind the bearer token that the request showed; null where none is asked for. */
+  /** The authenticated user name, or null for an anonymous request. */
   user: string | null = null;
-  /** What the answer tells browsers, as names and values in turn. */
+  /** Security headers for the response, as alternating names and values. */
   browserHeaders: readonly string[] = BROWSER_HEADER_LIST;
-  /** When the node began to work on it; null while it waits, and nothing is read of its body. */
+  /** When processing started. Null while the request is queued, during which its body is not read. */
   begunAt: MonotonicMs | null;
 
   constructor(
@@ -108,7 +105,7 @@ export class Exchange implements PlacedRequest {
     return this.#deps.clock.wallNow();
   }
 
-  /** The head of an answer whose body is written piece by piece. `headers`: names and values in turn. */
+  /** Writes the response headers, given as alternating names and values. */
   begin(status: number, headers: string[]): void {
     this.audit?.recordResponseHeaders(headers);
     this.audit?.finish({ requestId: this.requestId, status });
@@ -139,15 +136,15 @@ export class Exchange implements PlacedRequest {
    * revoked meanwhile.
    */
   runListing<T>(entryCount: number, list: () => Promise<T>): Promise<T> {
-    return this.#runQueued(this.#deps.listedEntries, Math.max(entryCount, LISTING_ENTRIES_MIN), list);
+    return this.#runQueued(this.#deps.listedEntries, Math.max(entryCount, MIN_LISTING_ENTRIES), list);
   }
 
   /**
-   * Runs a write whose memory grows with its number of keys or stored parts, once few enough others are in flight.
+   * Runs a write whose memory grows with its number of keys or stored parts, subject to a concurrency limit.
    *
    * @param write - Must not wait for the client.
-   * @throws DhtError DHT_ERR_OVERLOADED if the client disconnected while it waited, DHT_ERR_FORBIDDEN if its access was
-   * revoked meanwhile.
+   * @throws DhtError DHT_ERR_OVERLOADED if the client disconnected while queued, DHT_ERR_FORBIDDEN if its access was
+   *   revoked meanwhile.
    */
   runBulkWrite<T>(kind: keyof ExchangeDeps['bulkWrites'], write: () => Promise<T>): Promise<T> {
     return this.#runQueued(this.#deps.bulkWrites[kind], 1, write);
@@ -222,8 +219,8 @@ export class Exchange implements PlacedRequest {
   }
 
   /**
-   * Whether the client still waits for the answer. One that has ended its side may do so (`nc -N`), or may have closed
-   * the connection: that looks the same until something is sent. It is believed for HALF_CLOSED_MS.
+   * Whether the client is still waiting for the response. A half-closed connection (`nc -N`) is indistinguishable from
+   * a closed one until data is sent, so it counts as waiting for HALF_CLOSED_MS.
    */
   readonly isAwaited = (): boolean => {
     const { socket } = this.req;
@@ -234,21 +231,21 @@ export class Exchange implements PlacedRequest {
     return elapsedMs(this.#halfClosedAt, now) < HALF_CLOSED_MS;
   };
 
-  /** Waits until the node has time for the request; false: the client has gone meanwhile. */
-  async waitFor(turn: Promise<void>): Promise<boolean> {
+  /** Waits until the request is dequeued. Resolves to false if the client disconnected meanwhile. */
+  async waitFor(ready: Promise<void>): Promise<boolean> {
     this.begunAt = null;
-    await turn;
+    await ready;
     this.begunAt = this.#deps.clock.monotonicNow();
     return this.isAwaited();
   }
 
-  /** Bytes that the client has sent and taken on this connection. */
+  /** Returns the bytes transferred on this connection in both directions. */
   movedBytes(): number {
     const { bytesRead, bytesWritten, writableLength } = this.req.socket;
     return bytesRead + bytesWritten - writableLength;
   }
 
-  /** Whether the next step is the client's: it has to send more of its body, or to take more of the answer. */
+  /** Whether progress depends on the client sending more of the body or reading more of the response. */
   isClientAwaited(): boolean {
     const { req, res } = this;
     if (res.closed) return false;
@@ -259,25 +256,23 @@ export class Exchange implements PlacedRequest {
     );
   }
 
-  /** Ends the connection. Of a body that hasn't come to its end nothing is stored. */
+  /** Closes the connection of a slow client. An incomplete upload is not stored. */
   cut(): void {
     this.metrics.rejected('too_slow');
     this.req.socket.destroy();
   }
 
-  /** Bytes of a body were taken from the client. */
   received(byteCount: number): void {
     this.#bytes.received += byteCount;
     this.metrics.received(byteCount);
   }
 
-  /** Bytes of an object were given to the client. */
   sent(byteCount: number): void {
     this.#bytes.sent += byteCount;
     this.metrics.sent(byteCount);
   }
 
-  /** An answer that was written piece by piece is over. */
+  /** Records the metrics of a completed response. */
   ended(status: number): void {
     this.#deps.metrics.answered(
       this.#route,
@@ -290,11 +285,11 @@ export class Exchange implements PlacedRequest {
 
   problem(code: ErrorCode, detail: string, extras: ProblemExtras = {}): void {
     const { req, res, requestId } = this;
-    const { headers = [], ...members } = extras;
-    const problem = { code, detail, requestId, ...members };
+    const { headers = [], ...fields } = extras;
+    const problem = { code, detail, requestId, ...fields };
     if (code === 'DHT_ERR_NO_QUORUM' || code === 'DHT_ERR_OUTCOME_UNKNOWN')
       this.metrics.quorumFailed(this.#route, req.method ?? '');
-    this.audit?.finish({ requestId, status: ERRORS[code].status, error: code, outcome: members.outcome });
+    this.audit?.finish({ requestId, status: ERRORS[code].status, error: code, outcome: fields.outcome });
     const body = problemBody(problem);
     const isUnread = !req.complete && announcesBody(req);
     if (endsConnection(req, code)) res.setHeader('connection', 'close');
@@ -305,7 +300,7 @@ export class Exchange implements PlacedRequest {
     if (isUnread) discardBody(req);
   }
 
-  /** A problem before the operation began: certainly nothing was applied. */
+  /** Rejects the request before the operation starts. Writes report the outcome "not-applied". */
   refuse(code: ErrorCode, detail: string, headers: readonly (readonly [string, string])[] = []): void {
     const { method } = this.req;
     this.problem(code, detail, {
@@ -315,14 +310,14 @@ export class Exchange implements PlacedRequest {
   }
 
   writeFailed(failure: WriteFailure): void {
-    const { code, detail, ...members } = writeProblem(failure, this.req.headers['if-match']);
-    this.problem(code, detail, members);
+    const { code, detail, ...fields } = writeProblem(failure, this.req.headers['if-match']);
+    this.problem(code, detail, fields);
   }
 
-  /** The node threw: a bug, or it is stopping. What a write did is unknown. */
+  /** Handles an unexpected error, caused by a bug or by shutdown. Writes report the outcome "unknown". */
   failed(error: unknown): void {
     const { method } = this.req;
-    this.log.error('An object request failed', {
+    this.log.error('Object request failed', {
       requestId: this.requestId,
       method,
       error: error instanceof Error ? error.stack : String(error),
@@ -331,13 +326,13 @@ export class Exchange implements PlacedRequest {
     else
       this.problem(
         'DHT_ERR_INTERNAL',
-        'The log of the node has the details.',
+        'See the node log for details.',
         method === 'PUT' || method === 'DELETE' ? { outcome: 'unknown' } : {},
       );
   }
 }
 
-/** What a write that ended badly says. `ifMatch`: its header, if there was one. */
+/** Converts a failed write to problem fields, given the request's If-Match header. */
 export function writeProblem(
   failure: WriteFailure,
   ifMatch?: string,
@@ -345,7 +340,7 @@ export function writeProblem(
   switch (failure.kind) {
     case 'precondition-failed': {
       const { current } = failure;
-      const detail = current === null ? 'There is no such object now.' : mismatchDetail(current, ifMatch);
+      const detail = current === null ? 'The object does not exist.' : mismatchDetail(current, ifMatch);
       return {
         code: 'DHT_ERR_PRECONDITION_FAILED',
         detail,

@@ -1,16 +1,16 @@
-/** Numbers of a gateway. */
+/** Prometheus metrics for S3 and /v1 object requests. */
 import type { Counter, Gauge, Histogram, Meter } from '../../common/ports/meter.ts';
 
 /** Seconds. */
 const DURATION_BUCKETS = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30];
-/** Bytes: from 1 KiB to 16 GiB. */
+/** 1 KiB to 16 GiB. */
 const SIZE_BUCKETS = Array.from({ length: 13 }, (_, i) => 1024 * 4 ** i);
 export const OBJECT_ROUTE = '/v1/objects/{name}';
 export const COLLECTION_ROUTE = '/v1/objects';
 export const S3_OBJECT_ROUTE = '/{bucket}/{key}';
 export const S3_BUCKET_ROUTE = '/{bucket}';
 export type Route = typeof OBJECT_ROUTE | typeof COLLECTION_ROUTE | typeof S3_OBJECT_ROUTE | typeof S3_BUCKET_ROUTE;
-/** Statuses by route and method; of other methods, `other`. */
+/** The status codes whose series are initialized to zero, by route and method. Unlisted methods are labeled `other`. */
 const STATUSES: Readonly<Record<Route, Readonly<Record<string, readonly number[]>>>> = {
   [OBJECT_ROUTE]: {
     GET: [200, 206, 304, 400, 401, 403, 404, 412, 416, 500, 503],
@@ -45,10 +45,9 @@ const STATUSES: Readonly<Record<Route, Readonly<Record<string, readonly number[]
 const ROUTES = [OBJECT_ROUTE, COLLECTION_ROUTE, S3_OBJECT_ROUTE, S3_BUCKET_ROUTE] as const;
 const REJECT_REASONS = ['overload', 'too_slow', 'not_ready', 'too_large', 'unauthorized', 'cross_site'] as const;
 export type RejectReason = (typeof REJECT_REASONS)[number];
-/** What a client wanted when too few replicas answered. */
 const QUORUM_OPS = ['put', 'get', 'delete', 'list'] as const;
-const UPLOADS: readonly string[] = ['PUT', 'POST'];
-const DOWNLOAD = 'GET';
+const UPLOAD_METHODS: readonly string[] = ['PUT', 'POST'];
+const DOWNLOAD_METHOD = 'GET';
 export type Transfer = 'upload' | 'download';
 const TRANSFERS: readonly Transfer[] = ['upload', 'download'];
 
@@ -67,7 +66,7 @@ export class GatewayMetrics {
   constructor(meter: Meter, inFlight: () => number) {
     this.#requests = meter.counter({
       name: 'dht_gateway_requests_total',
-      help: 'Requests answered; route is the pattern, never the path.',
+      help: 'Completed requests. The route label is the route pattern, not the path.',
       labelNames: ['method', 'route', 'code'],
       initial: ROUTES.flatMap((route) =>
         Object.entries(STATUSES[route]).flatMap(([method, statuses]) =>
@@ -77,55 +76,53 @@ export class GatewayMetrics {
     });
     this.#durations = meter.histogram({
       name: 'dht_gateway_request_duration_seconds',
-      help: 'Time from request head to end of response.',
+      help: 'Time from receiving the request headers to the end of the response.',
       labelNames: ['method', 'route'],
       initial: ROUTES.flatMap((route) => Object.keys(STATUSES[route]).map((method) => ({ method, route }))),
       buckets: DURATION_BUCKETS,
     });
     this.#requestSizes = meter.histogram({
       name: 'dht_gateway_request_size_bytes',
-      help: 'Sizes of the bodies of uploads that succeeded: of a file (PUT) or of a whole form (POST).',
+      help: 'Body size of successful uploads: one object for PUT, the whole form for POST.',
       labelNames: ['method'],
-      initial: UPLOADS.map((method) => ({ method })),
+      initial: UPLOAD_METHODS.map((method) => ({ method })),
       buckets: SIZE_BUCKETS,
     });
     this.#responseSizes = meter.histogram({
       name: 'dht_gateway_response_size_bytes',
-      help: 'Sizes of the objects, or ranges of them, that were sent to their end.',
+      help: 'Size of completely downloaded objects or byte ranges.',
       labelNames: ['method'],
-      initial: [{ method: DOWNLOAD }],
+      initial: [{ method: DOWNLOAD_METHOD }],
       buckets: SIZE_BUCKETS,
     });
     this.#rejected = meter.counter({
       name: 'dht_gateway_rejected_requests_total',
-      help: 'Requests refused before any work, and those of slow clients that gave way to others (too_slow).',
+      help: 'Requests rejected before processing, and slow requests evicted to free a slot (too_slow).',
       labelNames: ['reason'],
       initial: REJECT_REASONS.map((reason) => ({ reason })),
     });
     this.#quorumFailures = meter.counter({
       name: 'dht_gateway_quorum_failures_total',
-      help:
-        'Requests answered 503 because too few replicas answered, or because none could tell whether a write was ' +
-        'applied.',
+      help: 'Requests that failed with 503 because no quorum was reached or the outcome of a write was unknown.',
       labelNames: ['op'],
       initial: QUORUM_OPS.map((op) => ({ op })),
     });
     this.#received = meter.counter({
       name: 'dht_gateway_received_bytes_total',
-      help: 'Bytes of bodies taken from clients.',
+      help: 'Request body bytes received from clients.',
     });
-    this.#sent = meter.counter({ name: 'dht_gateway_sent_bytes_total', help: 'Bytes of objects given to clients.' });
+    this.#sent = meter.counter({ name: 'dht_gateway_sent_bytes_total', help: 'Object bytes sent to clients.' });
     this.#aborted = meter.counter({
       name: 'dht_gateway_aborted_transfers_total',
-      help: 'Bodies that broke off: the client left, was cut, or the object could not be read on.',
+      help: 'Transfers aborted by a client disconnect, an eviction or a read error.',
       labelNames: ['transfer'],
       initial: TRANSFERS.map((transfer) => ({ transfer })),
     });
-    this.#inFlight = meter.gauge({ name: 'dht_gateway_inflight_requests', help: 'Requests being served.' });
+    this.#inFlight = meter.gauge({ name: 'dht_gateway_inflight_requests', help: 'Requests in flight.' });
     meter.onScrape(() => this.#inFlight.set(inFlight()));
   }
 
-  /** `bytes`: of the body taken from the client, and of an object sent to it. */
+  /** Records a completed request. `bytes` counts the request body and the object data sent. */
   answered(
     route: Route,
     method: string,
@@ -133,10 +130,11 @@ export class GatewayMetrics {
     elapsedMs: number,
     bytes: { readonly received: number; readonly sent: number },
   ): void {
-    const known = Object.hasOwn(STATUSES[route], method) ? method : 'other';
-    this.#requests.add(1, { method: known, route, code: String(status) });
-    this.#durations.observe(elapsedMs / 1000, { method: known, route });
-    if (status === 200 || status === 201 || status === 206 || status === 207) this.#transferred(route, known, bytes);
+    const methodLabel = Object.hasOwn(STATUSES[route], method) ? method : 'other';
+    this.#requests.add(1, { method: methodLabel, route, code: String(status) });
+    this.#durations.observe(elapsedMs / 1000, { method: methodLabel, route });
+    if (status === 200 || status === 201 || status === 206 || status === 207)
+      this.#recordTransferSize(route, methodLabel, bytes);
   }
 
   rejected(reason: RejectReason): void {
@@ -167,13 +165,13 @@ export class GatewayMetrics {
     this.#aborted.add(1, { transfer });
   }
 
-  #transferred(
+  #recordTransferSize(
     route: Route,
     method: string,
     { received, sent }: { readonly received: number; readonly sent: number },
   ): void {
-    if (UPLOADS.includes(method)) this.#requestSizes.observe(received, { method });
-    else if (method === DOWNLOAD && (route === OBJECT_ROUTE || route === S3_OBJECT_ROUTE))
+    if (UPLOAD_METHODS.includes(method)) this.#requestSizes.observe(received, { method });
+    else if (method === DOWNLOAD_METHOD && (route === OBJECT_ROUTE || route === S3_OBJECT_ROUTE))
       this.#responseSizes.observe(sent, { method });
   }
 }

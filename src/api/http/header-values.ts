@@ -20,9 +20,9 @@ export function trimHeaderValue(value: string): string {
  *
  * @throws S3Error InvalidArgument if one could not be sent as a header, since stored metadata is returned that way.
  */
-export function asHeaders(texts: readonly (readonly [name: string, value: string])[]): IncomingHttpHeaders {
+export function asHeaders(entries: readonly (readonly [name: string, value: string])[]): IncomingHttpHeaders {
   return Object.fromEntries(
-    texts.map(([name, text]) => {
+    entries.map(([name, text]) => {
       const value = Buffer.from(text).toString('latin1');
       if (!HEADER_NAME.test(name) || !HEADER_VALUE.test(value))
         throw new S3Error('InvalidArgument', 'Invalid character in a header name or value.', {

@@ -1,25 +1,24 @@
 /**
- * Dates in headers, in the three forms that a recipient has to accept: of today, of RFC 850 and of C's asctime.
- * Anything else is no date: a parser that guesses would make conditions of typing errors. Source: [RFC 9110] "Date/Time
- * Formats".
+ * HTTP dates. Parses exactly the three formats that a recipient must accept: IMF-fixdate, RFC 850 and asctime. A
+ * lenient parser would turn typos into preconditions. Source: [RFC 9110] "Date/Time Formats".
  */
 const MONTHS = 'Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec';
 const TIME = '(?<hour>\\d\\d):(?<minute>\\d\\d):(?<second>\\d\\d)';
 const MONTH = `(?<month>${MONTHS.replaceAll(' ', '|')})`;
-const FORMS = [
+const FORMATS = [
   new RegExp(`^(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun), (?<day>\\d\\d) ${MONTH} (?<year>\\d{4}) ${TIME} GMT$`),
   new RegExp(`^(?:Mon|Tues|Wednes|Thurs|Fri|Satur|Sun)day, (?<day>\\d\\d)-${MONTH}-(?<year>\\d\\d) ${TIME} GMT$`),
   new RegExp(`^(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun) ${MONTH} (?<day>[ \\d]\\d) ${TIME} (?<year>\\d{4})$`),
 ];
-/** Two digits up to this are of this century: the form is extinct, and no object is older. */
-const CENTURY_TURN = 69;
+/** Two-digit years below this are in the 2000s. */
+const TWO_DIGIT_YEAR_PIVOT = 69;
 
 const DAY_MS = 86_400_000;
 const TWO_DIGITS = Array.from({ length: 60 }, (_, number) => String(number).padStart(2, '0'));
-/** The day that was written last, up to its time: `toUTCString` takes as long as all other headers of an answer. */
+/** Caches the date part, because `toUTCString` costs as much as all other response headers combined. */
 let lastDay = { number: NaN, text: '' };
 
-/** The form of today, for milliseconds since 1970. */
+/** Formats Unix milliseconds as an IMF-fixdate. */
 export function httpDate(ms: number): string {
   const number = Math.floor(ms / DAY_MS);
   if (number !== lastDay.number)
@@ -29,13 +28,13 @@ export function httpDate(ms: number): string {
   return `${lastDay.text}${digits(3600)}:${digits(60)}:${digits(1)} GMT`;
 }
 
-/** Milliseconds since 1970; null when it is no date. */
+/** Returns Unix milliseconds, or null if the text is not an HTTP date. */
 export function parseHttpDate(text: string): number | null {
-  for (const form of FORMS) {
-    const found = form.exec(text)?.groups;
-    if (found === undefined) continue;
-    const { year = '', month = '', day = '', hour = '', minute = '', second = '' } = found;
-    const century = year.length === 4 ? 0 : Number(year) < CENTURY_TURN ? 2000 : 1900;
+  for (const format of FORMATS) {
+    const groups = format.exec(text)?.groups;
+    if (groups === undefined) continue;
+    const { year = '', month = '', day = '', hour = '', minute = '', second = '' } = groups;
+    const century = year.length === 4 ? 0 : Number(year) < TWO_DIGIT_YEAR_PIVOT ? 2000 : 1900;
     const ms = Date.UTC(
       century + Number(year),
       MONTHS.indexOf(month) / 4,

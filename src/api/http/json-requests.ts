@@ -1,50 +1,103 @@
-/** Small requests with JSON in and out, for the routes that are about settings. */
-import type { IncomingMessage, ServerResponse } from 'node:http';
-import { DhtError } from '../../common/domain/error-catalogue.ts';
+/** Validation and serialization for the JSON routes. Object data never passes through here. */
+import type { IncomingMessage } from 'node:http';
+import type { Request, Response } from 'express';
+import type { z } from 'zod';
+import { DhtError, type ErrorCode } from '../../common/domain/error-catalogue.ts';
 import { S3Error } from '../../model/objects/s3-error.ts';
 import { auditOf, disconnected } from './audit-log.ts';
+import { answerJson } from './plain-app.ts';
+import type { RequestIds } from './request-ids.ts';
+import { rawQueryValue, requestTarget } from './request-target.ts';
 import { collectSignedBody } from './signed-body.ts';
-import { answerJson, answerProblem } from './plain-app.ts';
 
-export type Body = Readonly<Record<string, unknown>>;
+export const MAX_JSON_BYTES = 64 * 1024;
 
-const JSON_BYTES_MAX = 64 * 1024;
-
-/** Answers with what `handler` makes of the body; undefined: without a body. A DhtError becomes a problem. */
-export async function serveJson(
-  req: IncomingMessage,
-  res: ServerResponse,
-  requestId: string,
-  handler: (body: Body) => Promise<unknown>,
-): Promise<void> {
-  const collected = await collectSignedBody(req, res, JSON_BYTES_MAX);
-  if (collected.kind === 'broken') return auditOf(req)?.finish(disconnected(requestId));
-  if (collected.kind === 'too-large')
-    return answerProblem(req, res, 'DHT_ERR_TOO_LARGE', `The body is longer than ${JSON_BYTES_MAX} bytes.`, requestId);
-  try {
-    const answer = await handler(parseBody(collected.bytes));
-    if (answer !== undefined) return answerJson(res, 200, answer, requestId);
-    auditOf(req)?.finish({ requestId, status: 204 });
-    res.writeHead(204, { 'x-request-id': requestId }).end();
-  } catch (error) {
-    if (error instanceof S3Error) return answerProblem(req, res, 'DHT_ERR_REQUEST_INVALID', error.message, requestId);
-    if (!(error instanceof DhtError)) throw error;
-    answerProblem(req, res, error.code, error.message, requestId);
-  }
+export interface JsonRouteOptions<T> {
+  /** Validates the request body. If omitted, the body is not read. */
+  readonly schema?: z.ZodType<T>;
+  readonly maxBytes?: number;
+  readonly tooLargeCode?: ErrorCode;
+  /** The status of a successful response with a body. */
+  readonly status?: number;
 }
 
-function parseBody(bytes: Buffer): Body {
-  if (bytes.length === 0) return {};
-  let value: unknown;
+export interface JsonRequest<T> {
+  readonly req: Request;
+  readonly res: Response;
+  readonly requestId: string;
+  /** The `:name` path parameter, or "". */
+  readonly name: string;
+  readonly body: T;
+}
+
+/**
+ * Returns a factory for middleware that validates the request body, calls a handler, and sends its result as JSON (204
+ * for undefined). Errors propagate to the error handler of the app.
+ *
+ * @param getService - Supplies the first argument of each handler. Returns null while the node is starting.
+ */
+export function jsonMiddleware<Service>(requestIds: RequestIds, getService: () => Service | null) {
+  return <T = undefined>(
+      options: JsonRouteOptions<T>,
+      handler: (service: Service, request: JsonRequest<T>) => unknown,
+    ) =>
+    async (req: Request, res: Response): Promise<void> => {
+      const { schema, maxBytes = MAX_JSON_BYTES, tooLargeCode = 'DHT_ERR_TOO_LARGE', status = 200 } = options;
+      const requestId = requestIds.next();
+      const service = requireStarted(getService());
+      let body = undefined as T;
+      if (schema !== undefined) {
+        const outcome = await collectSignedBody(req, res, maxBytes);
+        if (outcome.kind === 'aborted') return auditOf(req)?.finish(disconnected(requestId));
+        if (outcome.kind === 'too-large')
+          throw new DhtError(tooLargeCode, `Request body too large (limit ${maxBytes} bytes).`);
+        body = validate(schema, parseJsonBody(outcome.bytes));
+      }
+      try {
+        const result = await handler(service, { req, res, requestId, name: String(req.params['name'] ?? ''), body });
+        if (result !== undefined) return answerJson(res, status, result, requestId);
+      } catch (error) {
+        throw error instanceof S3Error ? invalidRequest(error.message) : error;
+      }
+      auditOf(req)?.finish({ requestId, status: 204 });
+      res.writeHead(204, { 'x-request-id': requestId }).end();
+    };
+}
+
+/** @throws DhtError DHT_ERR_NOT_READY if `service` is null. */
+export function requireStarted<Service>(service: Service | null): Service {
+  if (service === null) throw new DhtError('DHT_ERR_NOT_READY', 'The node is starting.');
+  return service;
+}
+
+/**
+ * Parses a request body. Returns undefined if it is empty.
+ *
+ * @throws DhtError DHT_ERR_REQUEST_INVALID
+ */
+export function parseJsonBody(bytes: Buffer): unknown {
   try {
-    value = JSON.parse(bytes.toString('utf8'));
+    return bytes.length === 0 ? undefined : JSON.parse(bytes.toString('utf8'));
   } catch {
-    throw invalid('The body is not JSON.');
+    throw invalidRequest('The request body is not valid JSON.');
   }
-  if (typeof value !== 'object' || value === null || Array.isArray(value)) throw invalid('The body is no JSON object.');
-  return value as Body;
 }
 
-export function invalid(detail: string): DhtError {
+/** @throws DhtError DHT_ERR_REQUEST_INVALID, describing the first violation. */
+export function validate<T>(schema: z.ZodType<T>, value: unknown): T {
+  const { success, data, error } = schema.safeParse(value);
+  if (success) return data;
+  const { path = [], message = '' } = error.issues[0] ?? {};
+  throw invalidRequest(path.length === 0 ? `${message}.` : `${path.join('.')}: ${message}.`);
+}
+
+/** Like `validate`, for query parameters. The schema receives their values still percent-encoded. */
+export function validateQuery<T>(schema: z.ZodType<T> & { readonly shape: object }, req: IncomingMessage): T {
+  const { query } = requestTarget(req.url ?? '');
+  const entries = Object.keys(schema.shape).map((name) => [name, rawQueryValue(query, name) ?? undefined]);
+  return validate(schema, Object.fromEntries(entries));
+}
+
+export function invalidRequest(detail: string): DhtError {
   return new DhtError('DHT_ERR_REQUEST_INVALID', detail);
 }

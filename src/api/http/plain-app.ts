@@ -1,4 +1,4 @@
-/** What both express apps share: nothing of express that guesses, sniffs or decorates, and JSON for every answer. */
+/** Shared setup and response helpers for the express apps. Errors are always problem details, never HTML. */
 import express from 'express';
 import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:http';
 import { DhtError, ERRORS, type ErrorCode } from '../../common/domain/error-catalogue.ts';
@@ -12,6 +12,7 @@ import type { RequestIds } from './request-ids.ts';
 
 type Middleware = (req: IncomingMessage, res: ServerResponse, next: (error?: unknown) => void) => void;
 
+/** Creates an express app with strict routing and without automatic ETags or query parsing. */
 export function plainApp(requestIds: RequestIds): express.Express {
   const app = express();
   app.disable('x-powered-by');
@@ -19,11 +20,11 @@ export function plainApp(requestIds: RequestIds): express.Express {
   app.set('query parser', false);
   app.enable('case sensitive routing');
   app.enable('strict routing');
-  app.use(refuseTwoHosts(requestIds));
+  app.use(rejectDuplicateHost(requestIds));
   return app;
 }
 
-/** Two parsers may take different ones of two Host headers. Source: [RFC 9112] "Request Target". */
+/** A proxy and this server could disagree on which Host header applies. Source: [RFC 9112] "Request Target". */
 export function hasTwoHosts({ rawHeaders }: IncomingMessage): boolean {
   let hosts = 0;
   for (let i = 0; i < rawHeaders.length; i += 2)
@@ -31,7 +32,7 @@ export function hasTwoHosts({ rawHeaders }: IncomingMessage): boolean {
   return hosts > 1;
 }
 
-function refuseTwoHosts(requestIds: RequestIds): Middleware {
+function rejectDuplicateHost(requestIds: RequestIds): Middleware {
   return (req, res, next) => {
     if (!hasTwoHosts(req)) return next();
     res.setHeader('connection', 'close');
@@ -39,17 +40,25 @@ function refuseTwoHosts(requestIds: RequestIds): Middleware {
   };
 }
 
-/** Answers what may not go on; everything behind it needs the right. */
+/** Returns middleware that responds with 405 and the given Allow header. */
+export function methodNotAllowed(allow: string, requestIds: RequestIds): Middleware {
+  return (req, res) => {
+    const detail = `Method ${String(req.method)} is not allowed. Use ${allow}.`;
+    answerProblem(req, res, 'DHT_ERR_METHOD_NOT_ALLOWED', detail, requestIds.next(), { allow });
+  };
+}
+
+/** Returns middleware that rejects callers without the given role. */
 export function requireRight(
-  right: Right,
+  role: Right,
   { access, requestIds }: { readonly access: Access; readonly requestIds: RequestIds },
 ): Middleware {
   return (req, res, next) => {
     const requestId = requestIds.next();
     const audit = access.beginAudit(req);
-    access.decide(req, right, requestId).then((decision) => {
-      audit?.recordDecision(decision.kind === 'admitted');
-      if (decision.kind === 'admitted') return next();
+    access.decide(req, role, requestId).then((decision) => {
+      audit?.recordDecision(decision.kind === 'allowed');
+      if (decision.kind === 'allowed') return next();
       answerRefusal(req, res, decision, requestId);
     }, next);
   };
@@ -69,7 +78,7 @@ export function answerRefusal(
   answerProblem(req, res, code, detail, requestId, challenge);
 }
 
-/** `headers`: more of them, or others in place of the usual ones. */
+/** Sends a complete response and finishes the audit entry. `headers` extend or override the defaults. */
 export function answerText(
   res: ServerResponse,
   status: number,
@@ -95,10 +104,7 @@ export function answerJson(res: ServerResponse, status: number, value: unknown, 
   answerText(res, status, 'application/json', `${JSON.stringify(value, null, 2)}\n`, requestId);
 }
 
-/**
- * Answers with a problem and takes an unread body off the socket. `headers`: more of them, or others in place of the
- * usual ones.
- */
+/** Sends problem details and discards any unread request body. `headers` extend or override the defaults. */
 export function answerProblem(
   req: IncomingMessage,
   res: ServerResponse,
@@ -121,24 +127,24 @@ interface ErrorDeps {
   readonly requestIds: RequestIds;
 }
 
-/** The end of an app: no route, and errors, without express's HTML pages. */
+/** Adds the final 404 and error handlers, replacing the HTML pages of express. */
 export function fallThrough(app: express.Express, deps: ErrorDeps): void {
   app.use((req: express.Request, res: express.Response) => {
     answerProblem(
       req,
       res,
       'DHT_ERR_ROUTE_NOT_FOUND',
-      `This port has no route for ${String(req.method)} of this path.`,
+      `No ${String(req.method)} route matches this path on this port.`,
       deps.requestIds.next(),
     );
   });
-  // Express knows an error handler by its four parameters.
+  // Express recognizes an error handler by its four parameters.
   app.use((error: unknown, req: express.Request, res: express.Response, _next: express.NextFunction) => {
     answerError(req, res, error, deps);
   });
 }
 
-/** Answers what was thrown before a route had the request. */
+/** Sends a thrown error as problem details. Unexpected errors are logged and reported as 500. */
 export function answerError(
   req: IncomingMessage,
   res: ServerResponse,
@@ -146,15 +152,15 @@ export function answerError(
   { log, requestIds }: ErrorDeps,
 ): void {
   const requestId = requestIds.next();
-  if (error instanceof URIError || (error instanceof Error && 'status' in error && error.status === 400))
-    return answerProblem(req, res, 'DHT_ERR_REQUEST_INVALID', 'The request target can not be decoded.', requestId);
   if (error instanceof DhtError && !res.headersSent)
     return answerProblem(req, res, error.code, error.message, requestId);
-  log.error('A request failed', {
+  if (error instanceof URIError || (error instanceof Error && 'status' in error && error.status === 400))
+    return answerProblem(req, res, 'DHT_ERR_REQUEST_INVALID', 'Invalid encoding in the request target.', requestId);
+  log.error('Request failed', {
     requestId,
     method: req.method,
     error: error instanceof Error ? error.stack : String(error),
   });
   if (res.headersSent) res.destroy();
-  else answerProblem(req, res, 'DHT_ERR_INTERNAL', 'The log of the node has the details.', requestId);
+  else answerProblem(req, res, 'DHT_ERR_INTERNAL', 'See the node log for details.', requestId);
 }

@@ -1,6 +1,6 @@
 /**
- * Errors as they leave: problem details from the one catalogue. A write's problem always says what became of the write,
- * `outcome: "not-applied"` or `"unknown"`. Source: [RFC 9457] "Problem Details for HTTP APIs".
+ * Serializes errors from the error catalog as problem details. A failed write always reports its `outcome`, either
+ * "not-applied" or "unknown". Source: [RFC 9457] "Problem Details for HTTP APIs".
  */
 import type { IncomingMessage, OutgoingHttpHeaders } from 'node:http';
 import { ERRORS, type ErrorCode } from '../../common/domain/error-catalogue.ts';
@@ -9,7 +9,7 @@ import { BROWSER_HEADERS } from './browser-headers.ts';
 
 export const PROBLEM_TYPE = 'application/problem+json';
 
-/** Seconds after which a retry makes sense: longer than a neighbour needs to be found dead, shorter than patience. */
+/** Long enough to detect a failed peer, and shorter than typical client timeouts. */
 const RETRY_AFTER_SECONDS = 1;
 
 export type WriteFate = 'not-applied' | 'unknown';
@@ -18,13 +18,13 @@ export interface Problem {
   readonly code: ErrorCode;
   readonly detail: string;
   readonly requestId: string;
-  /** For writes. */
+  /** Present for writes. */
   readonly outcome?: WriteFate;
-  /** After a failed condition: what is there now; null for nothing. */
+  /** Present after a failed precondition. Null if the object does not exist. */
   readonly currentEtag?: string | null;
-  /** After a form of which not every file was stored: a receipt or problem each. */
+  /** The result of each part of a form upload that failed. */
   readonly parts?: readonly unknown[];
-  /** Where the protocol has a more telling status than the catalogue. */
+  /** Overrides the status in the catalog if HTTP has a more specific one. */
   readonly status?: number;
 }
 
@@ -62,28 +62,28 @@ export function problemHeaders(problem: Problem, bodyBytes: number): OutgoingHtt
   return headers;
 }
 
-/** Whether the connection ends with the problem. */
+/** Whether the connection must be closed after sending the problem. */
 export function endsConnection(req: IncomingMessage, code: ErrorCode): boolean {
-  // A client that waits for "100 Continue" and gets a refusal may send its body or not: only a new connection is clear.
+  // A client rejected while waiting for "100 Continue" may or may not send its body, so the framing is ambiguous.
   if (!req.complete && announcesBody(req)) return expectsContinue(req);
   return code === 'DHT_ERR_UNAUTHORIZED';
 }
 
-interface RawAnswer {
+interface RawResponse {
   readonly status: number;
   readonly reason: string;
   readonly code: ErrorCode;
   readonly detail: string;
 }
 
-const RAW_ANSWERS: ReadonlyMap<string, RawAnswer> = new Map([
+const RAW_RESPONSES: ReadonlyMap<string, RawResponse> = new Map([
   [
     'HPE_HEADER_OVERFLOW',
     {
       status: 431,
       reason: 'Request Header Fields Too Large',
       code: 'DHT_ERR_REQUEST_INVALID',
-      detail: 'The head of the request is longer than 16 KiB or has more than 256 headers.',
+      detail: 'The request headers exceed 16 KiB or 256 fields.',
     },
   ],
   [
@@ -92,7 +92,7 @@ const RAW_ANSWERS: ReadonlyMap<string, RawAnswer> = new Map([
       status: 408,
       reason: 'Request Timeout',
       code: 'DHT_ERR_REQUEST_INVALID',
-      detail: 'The head of the request did not come in time.',
+      detail: 'Timed out waiting for the request headers.',
     },
   ],
   [
@@ -101,20 +101,18 @@ const RAW_ANSWERS: ReadonlyMap<string, RawAnswer> = new Map([
       status: 503,
       reason: 'Service Unavailable',
       code: 'DHT_ERR_OVERLOADED',
-      detail: 'Too many connections of this client are in use.',
+      detail: 'Too many connections from this client.',
     },
   ],
 ]);
 
-/**
- * The whole answer on a socket on which no response object exists: to bytes that are no HTTP request, or none was read.
- */
+/** Builds a complete HTTP response for a socket that has no ServerResponse, such as after a parse error. */
 export function rawProblem(cause: string, requestId: string): Buffer {
-  const { status, reason, code, detail } = RAW_ANSWERS.get(cause) ?? {
+  const { status, reason, code, detail } = RAW_RESPONSES.get(cause) ?? {
     status: 400,
     reason: 'Bad Request',
     code: 'DHT_ERR_REQUEST_INVALID',
-    detail: `The bytes are no valid HTTP/1.1 request (${cause}).`,
+    detail: `Malformed HTTP/1.1 request (${cause}).`,
   };
   const problem = { code, detail, requestId, status } as const;
   const body = problemBody(problem);

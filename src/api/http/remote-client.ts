@@ -7,20 +7,20 @@ import type { IncomingMessage } from 'node:http';
 import { isInRange } from '../../model/access/ip-range.ts';
 
 export interface RemoteClient {
-  /** IPv4 or IPv6, without a port. Null if the socket has closed or a proxy reported something that is no address. */
+  /** IPv4 or IPv6, without a port. Null if the socket has closed or a proxy reported an invalid address. */
   readonly address: string | null;
   readonly scheme: 'http' | 'https';
 }
 
 /** Bounds the work per request. Real proxy chains are much shorter. */
-const PROXY_HOPS_MAX = 16;
+const MAX_PROXY_HOPS = 16;
 const ADDRESS_WITH_PORT = /^(?:\[([\da-f:.]+)\](?::\d+)?|([\d.]+):\d+)$/i;
 
 const forwardedClients = new WeakMap<IncomingMessage, RemoteClient>();
 
 /** Returns the address and scheme to use for policy conditions, throttling, URLs, cookies and logs. */
 export function remoteClient(req: IncomingMessage): RemoteClient {
-  return forwardedClients.get(req) ?? directClient(req);
+  return forwardedClients.get(req) ?? getDirectClient(req);
 }
 
 /**
@@ -34,17 +34,17 @@ export function applyForwardedHeaders(req: IncomingMessage, trustedProxies: read
   if (trustedProxies.length === 0) return null;
   const isTrusted = (address: string | null): boolean =>
     address !== null && trustedProxies.some((range) => isInRange(address, range));
-  const peer = directClient(req);
+  const peer = getDirectClient(req);
   if (!isTrusted(peer.address)) return null;
 
   // Each proxy appends its own peer. Entries to the left of the first untrusted one are controlled by the client.
   let { address, scheme } = peer;
-  for (const hop of listValues(req.headers['x-forwarded-for']).slice(-PROXY_HOPS_MAX).reverse()) {
+  for (const hop of splitHeaderList(req.headers['x-forwarded-for']).slice(-MAX_PROXY_HOPS).reverse()) {
     address = parseAddress(hop);
     if (!isTrusted(address)) break;
   }
   // A proxy may append instead of replacing, so a value sent by the client must not be able to upgrade the scheme.
-  const schemes = listValues(req.headers['x-forwarded-proto']);
+  const schemes = splitHeaderList(req.headers['x-forwarded-proto']);
   if (schemes.length > 0) scheme = schemes.every((value) => value.toLowerCase() === 'https') ? 'https' : 'http';
 
   const client = { address, scheme };
@@ -52,7 +52,7 @@ export function applyForwardedHeaders(req: IncomingMessage, trustedProxies: read
   return client;
 }
 
-function directClient({ socket }: IncomingMessage): RemoteClient {
+function getDirectClient({ socket }: IncomingMessage): RemoteClient {
   const { remoteAddress } = socket;
   return {
     address: remoteAddress === undefined ? null : unmapIpv4(remoteAddress),
@@ -60,7 +60,7 @@ function directClient({ socket }: IncomingMessage): RemoteClient {
   };
 }
 
-function listValues(header: string | readonly string[] | undefined): string[] {
+function splitHeaderList(header: string | readonly string[] | undefined): string[] {
   if (header === undefined) return [];
   return String(header)
     .split(',')

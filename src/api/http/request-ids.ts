@@ -1,4 +1,4 @@
-/** Ids of requests, for answers and the log: a random start for each process and a count. */
+/** Generates request IDs from a random per-process prefix and a counter. */
 import type { Random } from '../../common/ports/random.ts';
 
 export class RequestIds {

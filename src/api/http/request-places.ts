@@ -1,101 +1,107 @@
 /**
- * Places for requests in work, shared fairly between clients. When there is none, a request whose client is slow gives
- * way, the slowest first: so clients that send or take a few bytes a second hold nobody up. Who is slow is looked up
- * only then.
+ * Slots for in-flight requests, shared fairly between clients. When none is free, the slowest request below a minimum
+ * transfer rate is evicted, which defeats Slowloris attacks. Rates are measured only when a slot is needed.
  *
- * Cost: a request takes and gives back in constant time; a look at all of them at most every MEASURE_MS.
+ * Cost: acquiring and releasing are O(1). All requests are scanned at most once per MEASUREMENT_WINDOW_MS.
  */
 import { FairShares } from '../../common/pacing/fair-shares.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import { SlotMap } from '../../common/domain/slot-map.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 
-/** Bytes a second below which a client may lose its place: no link of use is so slow. */
+/** Requests below this rate may be evicted. It is far below the speed of any usable link. */
 const SLOW_BYTES_PER_SECOND = 16 * 1024;
-/** Milliseconds over which it is measured at least. */
-const MEASURE_MS = 2_000;
+/** The minimum period over which a rate is measured. */
+const MEASUREMENT_WINDOW_MS = 2_000;
 
 export interface PlacedRequest {
-  /** When the node began to work on it; null: it hasn't yet. */
+  /** When processing started, or null while the request is queued. */
   readonly begunAt: MonotonicMs | null;
-  /** Bytes that its client has sent and taken on this connection. */
+  /** Returns the bytes transferred on the connection in both directions. */
   movedBytes(): number;
-  /** Whether the next step is the client's: it has to send more of its body, or to take more of the answer. */
+  /** Whether progress depends on the client sending more of the body or reading more of the response. */
   isClientAwaited(): boolean;
-  /** Ends its connection. */
+  /** Closes the connection. */
   cut(): void;
 }
 
-interface Taken {
-  /** Among all that are taken. */
+interface Slot {
+  /** The key in the SlotMap. */
   number: number;
   readonly request: PlacedRequest;
   readonly client: string;
-  /** How far its client was when it was last looked at. */
+  /** The request's progress at the previous scan. */
   before: { readonly at: MonotonicMs; readonly bytes: number; readonly isAwaited: boolean };
 }
 
 export class RequestPlaces {
   readonly #clock: Clock;
   readonly #shares: FairShares;
-  readonly #taken = new SlotMap<Taken>();
-  /** The slowest is the last. */
-  #slow: Taken[] = [];
-  #lookedAt: MonotonicMs | null = null;
+  readonly #slots = new SlotMap<Slot>();
+  /** Eviction candidates, slowest last. */
+  #evictionCandidates: Slot[] = [];
+  #scannedAt: MonotonicMs | null = null;
 
-  constructor(clock: Clock, placesMax: number) {
+  constructor(clock: Clock, capacity: number) {
     this.#clock = clock;
-    this.#shares = new FairShares(placesMax);
+    this.#shares = new FairShares(capacity);
   }
 
   get takenCount(): number {
-    return this.#taken.size;
+    return this.#slots.size;
   }
 
-  /** What gives the place back; null: there is none for this client. */
+  /** Returns a function that releases the slot, or null if none is available to the client. */
   take(request: PlacedRequest, client: string): (() => void) | null {
-    if (!this.#shares.hasRoomFor(client) && !this.#cutSlowest()) return null;
-    const taken: Taken = { number: 0, request, client, before: stateOf(request, this.#clock.monotonicNow()) };
-    taken.number = this.#taken.add(taken);
+    if (!this.#shares.hasRoomFor(client) && !this.#evictSlowest()) return null;
+    const slot: Slot = { number: 0, request, client, before: sampleProgress(request, this.#clock.monotonicNow()) };
+    slot.number = this.#slots.add(slot);
     this.#shares.take(client);
     return () => {
-      this.#leave(taken);
+      this.#release(slot);
     };
   }
 
-  #leave(taken: Taken): void {
-    if (this.#taken.delete(taken.number)) this.#shares.give(taken.client);
+  #release(slot: Slot): void {
+    if (this.#slots.delete(slot.number)) this.#shares.give(slot.client);
   }
 
-  #cutSlowest(): boolean {
+  #evictSlowest(): boolean {
     const now = this.#clock.monotonicNow();
-    if (this.#slow.length === 0 && (this.#lookedAt === null || elapsedMs(this.#lookedAt, now) >= MEASURE_MS))
-      this.#look(now);
-    for (let slowest = this.#slow.pop(); slowest !== undefined; slowest = this.#slow.pop()) {
-      if (this.#taken.get(slowest.number) === undefined || !slowest.request.isClientAwaited()) continue;
-      this.#leave(slowest);
+    if (
+      this.#evictionCandidates.length === 0 &&
+      (this.#scannedAt === null || elapsedMs(this.#scannedAt, now) >= MEASUREMENT_WINDOW_MS)
+    )
+      this.#scan(now);
+    for (
+      let slowest = this.#evictionCandidates.pop();
+      slowest !== undefined;
+      slowest = this.#evictionCandidates.pop()
+    ) {
+      if (this.#slots.get(slowest.number) === undefined || !slowest.request.isClientAwaited()) continue;
+      this.#release(slowest);
       slowest.request.cut();
       return true;
     }
     return false;
   }
 
-  #look(now: MonotonicMs): void {
-    this.#lookedAt = now;
-    const slow: { readonly taken: Taken; readonly rate: number }[] = [];
-    for (const taken of this.#taken.values()) {
-      const { before, request } = taken;
+  #scan(now: MonotonicMs): void {
+    this.#scannedAt = now;
+    const candidates: { readonly taken: Slot; readonly rate: number }[] = [];
+    for (const slot of this.#slots.values()) {
+      const { before, request } = slot;
       const ms = Math.min(elapsedMs(before.at, now), elapsedMs(request.begunAt ?? now, now));
-      if (ms < MEASURE_MS) continue;
-      const state = stateOf(request, now);
-      taken.before = state;
+      if (ms < MEASUREMENT_WINDOW_MS) continue;
+      const state = sampleProgress(request, now);
+      slot.before = state;
       const rate = ((state.bytes - before.bytes) * 1000) / ms;
-      if (before.isAwaited && state.isAwaited && rate < SLOW_BYTES_PER_SECOND) slow.push({ taken, rate });
+      if (before.isAwaited && state.isAwaited && rate < SLOW_BYTES_PER_SECOND) candidates.push({ taken: slot, rate });
     }
-    this.#slow = slow.sort((a, b) => b.rate - a.rate).map(({ taken }) => taken);
+    this.#evictionCandidates = candidates.sort((a, b) => b.rate - a.rate).map(({ taken: slot }) => slot);
   }
 }
 
-function stateOf(request: PlacedRequest, at: MonotonicMs): Taken['before'] {
+function sampleProgress(request: PlacedRequest, at: MonotonicMs): Slot['before'] {
   return { at, bytes: request.movedBytes(), isAwaited: request.isClientAwaited() };
 }

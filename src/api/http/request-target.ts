@@ -1,21 +1,23 @@
-/** The raw request target, cut into path and query without decoding anything. */
+/** Splits a raw request target into path and query without decoding it. */
 import type { IncomingMessage } from 'node:http';
 
 const ABSOLUTE_FORM = /^https?:\/\/([^/?#]*)/i;
-/** Characters of a strange parameter that an answer shows. */
-const SHOWN_MAX = 100;
+/** Truncates an unknown parameter name in error messages. */
+const MAX_ECHOED_LENGTH = 100;
 
 export interface RequestTarget {
   readonly path: string;
-  /** Without its "?"; empty when there is none. */
+  /** Without the leading "?". Empty if there is no query. */
   readonly query: string;
 }
 
-/** `url`: as on the request line. The absolute form, which proxies send, counts by its path. */
+/**
+ * Parses the target of a request line. An absolute-form target, as sent by proxies, is reduced to its path and query.
+ */
 export function requestTarget(url: string): RequestTarget {
-  const origin = url.startsWith('/') ? url : url.replace(ABSOLUTE_FORM, '');
-  const at = origin.indexOf('?');
-  return at < 0 ? { path: origin, query: '' } : { path: origin.slice(0, at), query: origin.slice(at + 1) };
+  const originForm = url.startsWith('/') ? url : url.replace(ABSOLUTE_FORM, '');
+  const at = originForm.indexOf('?');
+  return at < 0 ? { path: originForm, query: '' } : { path: originForm.slice(0, at), query: originForm.slice(at + 1) };
 }
 
 /** Returns the host and port of a request. An absolute-form target overrides Host ([RFC 9112] "Request Target"). */
@@ -23,24 +25,27 @@ export function requestHost({ url = '', headers }: Pick<IncomingMessage, 'url' |
   return ABSOLUTE_FORM.exec(url)?.[1] ?? headers.host ?? '';
 }
 
-/** Whether the path is part of the API below /v1; all others are buckets, none of which has so short a name. */
+/**
+ * Whether the path belongs to the /v1 API. It cannot collide with a bucket, because "v1" is too short for a bucket
+ * name.
+ */
 export function isApiPath(path: string): boolean {
   return /^\/v1(?:\/|$)/.test(path);
 }
 
 /**
- * What is wrong with a query that has a parameter which isn't one of `known`; null when it has none. It may be a typing
- * error, or the rest of a value with an "&". "_" is what libraries add to get past caches.
+ * Returns an error message if the query has an unknown parameter, or null. The usual cause is a typo or an unescaped
+ * "&". The cache-busting parameter "_" is allowed.
  */
-export function strangeParameter(query: string, known: readonly string[]): string | null {
+export function strangeParameter(query: string, validNames: readonly string[]): string | null {
   const names = query.split('&').map((part) => part.split('=', 1)[0] ?? '');
-  const strange = names.find((name) => name !== '' && name !== '_' && !known.includes(name));
-  if (strange === undefined) return null;
-  const shown = JSON.stringify(strange.slice(0, SHOWN_MAX));
-  return `There is no parameter ${shown} here, only ${known.join(', ')}. In a value "&" is written %26.`;
+  const unknownName = names.find((name) => name !== '' && name !== '_' && !validNames.includes(name));
+  if (unknownName === undefined) return null;
+  const quotedName = JSON.stringify(unknownName.slice(0, MAX_ECHOED_LENGTH));
+  return `Unknown parameter ${quotedName}. Valid parameters: ${validNames.join(', ')}. Encode "&" in a value as %26.`;
 }
 
-/** The value of a query parameter as written, with "+" as an encoded space; null when it isn't there. */
+/** Returns the percent-encoded value of a query parameter with "+" replaced by %20, or null if it is absent. */
 export function rawQueryValue(query: string, name: string): string | null {
   if (query === '') return null;
   for (const part of query.split('&')) {

@@ -1,10 +1,10 @@
-/** What a bucket's policy may ask of a request. Source: [IAM] "AWS global condition context keys". */
+/** Condition key values for bucket policy evaluation. Source: [IAM] "AWS global condition context keys". */
 import type { ConditionValues } from '../../model/access/policy.ts';
 import type { Exchange } from './exchange.ts';
 import { remoteClient } from './remote-client.ts';
 
-/** `more`: what only some requests have. */
-export function requestValues(exchange: Pick<Exchange, 'req' | 'wallNow'>, more: ConditionValues): ConditionValues {
+/** Returns a lookup for the global condition keys. Other keys are delegated to `fallback`. */
+export function requestValues(exchange: Pick<Exchange, 'req' | 'wallNow'>, fallback: ConditionValues): ConditionValues {
   const { headers } = exchange.req;
   return (key) => {
     switch (key) {
@@ -21,11 +21,12 @@ export function requestValues(exchange: Pick<Exchange, 'req' | 'wallNow'>, more:
       case 'aws:UserAgent':
         return present(headers['user-agent']);
       default:
-        return more(key);
+        return fallback(key);
     }
   };
 }
 
+/** Normalizes an optional or repeated value to a list. */
 export function present(value: string | readonly string[] | null | undefined): readonly string[] {
   return value === undefined || value === null ? [] : typeof value === 'string' ? [value] : value;
 }

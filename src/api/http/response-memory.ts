@@ -5,9 +5,11 @@
 import { DhtError } from '../../common/domain/error-catalogue.ts';
 
 /** Three quarters of this hold one inline object for each request that a client may have in flight by default. */
-const TOTAL_BYTES_MAX = 128 * 2 ** 20;
-/** As in pacing/fair-shares.ts: a client may hold this multiple of what is free, so some is left for the next one. */
-const SHARE = 3;
+const MAX_TOTAL_BYTES = 128 * 2 ** 20;
+/**
+ * As in pacing/fair-shares.ts, a client may hold this multiple of the free memory, so some always remains for others.
+ */
+const SHARE_FACTOR = 3;
 
 /** Shorter responses are not counted. The connection limit bounds their memory. */
 export const SMALL_RESPONSE_BYTES = 16 * 1024;
@@ -19,7 +21,7 @@ export class ResponseMemory {
   /** @throws DhtError DHT_ERR_OVERLOADED if the client would exceed its share. Nothing is reserved then. */
   reserve(client: string, byteCount: number): void {
     const clientBytes = (this.#bytesByClient.get(client) ?? 0) + byteCount;
-    if (clientBytes > SHARE * (TOTAL_BYTES_MAX - this.#totalBytes - byteCount))
+    if (clientBytes > SHARE_FACTOR * (MAX_TOTAL_BYTES - this.#totalBytes - byteCount))
       throw new DhtError('DHT_ERR_OVERLOADED', 'Too many large responses are in flight for this client.');
     this.#bytesByClient.set(client, clientBytes);
     this.#totalBytes += byteCount;

@@ -13,7 +13,7 @@ type Check = () => Promise<boolean>;
 
 export const RECHECK_INTERVAL_MS = 2_000;
 /** A brief outage must not abort every upload, but a client must not keep its access by overloading the lookups. */
-const FAILED_RECHECKS_MAX = 15;
+const MAX_FAILED_RECHECKS = 15;
 
 const checksByRequest = new WeakMap<IncomingMessage, Map<string, Check>>();
 
@@ -34,7 +34,7 @@ export function closeOnRevocation(
     if (res.closed || !isInFlight()) return;
     failures = results.includes(null) ? failures + 1 : 0;
     if (results.includes(false)) auditOf(req)?.recordRevocation();
-    if (results.includes(false) || failures >= FAILED_RECHECKS_MAX) req.socket.destroy();
+    if (results.includes(false) || failures >= MAX_FAILED_RECHECKS) req.socket.destroy();
     else timer = clock.after(RECHECK_INTERVAL_MS, () => void recheck());
   };
   let timer = clock.after(RECHECK_INTERVAL_MS, () => void recheck());
@@ -42,8 +42,8 @@ export function closeOnRevocation(
 }
 
 /**
- * Records the request's checks for `recheckNow` while `handle` runs. They retain bucket settings, so they must not stay
- * with an unread response.
+ * Records the request's checks for `recheckNow` while `handle` runs. The checks retain bucket settings, so they are
+ * dropped afterward instead of living as long as an unread response.
  *
  * @param handle - Must include authentication.
  */

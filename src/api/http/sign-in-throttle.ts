@@ -1,10 +1,10 @@
 /**
- * Slows down the guessing of secrets with a token bucket per client address, mechanism and access key.
+ * Slows down brute-force attacks with a token bucket per client address, mechanism and access key.
  *
- * Only failures use up tokens. Once a bucket is empty, correct attempts must wait like wrong ones, or the response
- * would still tell them apart. To limit what a guesser can do to others at its address, other keys and mechanisms have
- * their own buckets, attempts are delayed before they are rejected, and a connection that has already authenticated
- * with the key is exempt until it fails.
+ * Only failures consume tokens. Once a bucket is empty, valid attempts are throttled like invalid ones, or the response
+ * would still distinguish them. To limit the impact on other users at the attacker's address, other keys and mechanisms
+ * have their own buckets, attempts are delayed before they are rejected, and a connection that has already
+ * authenticated with the key is exempt until it fails.
  *
  * @see docs/reference/s3.md#failed-sign-ins
  */
@@ -22,13 +22,13 @@ const LIMITS = {
   // Higher, because a proxy that rewrites some requests causes mismatches even with the correct secret.
   signature: { burst: 100, intervalMs: 200, delayMsMax: 2_000 },
 } as const;
-const BUCKETS_MAX = 10_000;
+const MAX_BUCKETS = 10_000;
 
 export type Mechanism = keyof typeof LIMITS;
 
 export interface Attempt {
   readonly mechanism: Mechanism;
-  /** An existing access key ID, or "". Made-up IDs must share one bucket, or they could evict the others. */
+  /** An existing access key ID, or "". Unknown IDs must share one bucket, or they could evict the others. */
   readonly keyId: string;
   readonly isValid: boolean;
   /** The authenticated user, for buckets that several users share. */
@@ -71,7 +71,8 @@ export class SignInThrottle {
     { mechanism, keyId, isValid, user = '', isDelegated = false }: Attempt,
   ): Promise<void> {
     const bucket = `${clientAt(remoteClient(req).address ?? undefined)} ${mechanism} ${keyId}`;
-    // Otherwise a user's own password would buy one unthrottled guess at any other, per connection.
+    // Includes the user. Otherwise signing in as one user would allow an unthrottled guess at another on each
+    // connection.
     const exemption = `${bucket} ${user}`;
     if (isValid && this.#exemptions.get(req.socket) === exemption) return;
     if (!isValid) this.#exemptions.delete(req.socket);
@@ -97,7 +98,7 @@ export class SignInThrottle {
   #charge(bucket: string, fullAt: number): void {
     this.#fullAt.delete(bucket);
     this.#fullAt.set(bucket, fullAt);
-    if (this.#fullAt.size <= BUCKETS_MAX) return;
+    if (this.#fullAt.size <= MAX_BUCKETS) return;
     const [oldest = ''] = this.#fullAt.keys();
     this.#fullAt.delete(oldest);
   }

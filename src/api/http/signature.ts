@@ -66,13 +66,13 @@ const HEADER_ENCODINGS = ['latin1', 'utf8'] as const;
 const ALGORITHM = 'AWS4-HMAC-SHA256';
 const UNSIGNED = 'UNSIGNED-PAYLOAD';
 const STREAMING = /^STREAMING-(?:AWS4-HMAC-SHA256-PAYLOAD|UNSIGNED-PAYLOAD)(?:-TRAILER)?$/;
-const SKEW_MS_MAX = 15 * 60_000;
-const PRESIGNED_SECONDS_MAX = 7 * 24 * 3600;
+const MAX_SKEW_MS = 15 * 60_000;
+const MAX_PRESIGNED_SECONDS = 7 * 24 * 3600;
 const TIMESTAMP = /^(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z$/;
 const SHA256 = /^[0-9a-f]{64}$/;
 const EMPTY_SHA256 = hash('sha256', '', 'hex');
-const REGION_LENGTH_MAX = 64;
-const SIGNING_KEYS_MAX = 1024;
+const MAX_REGION_LENGTH = 64;
+const MAX_SIGNING_KEYS = 1024;
 const signingKeys = new Map<string, Buffer>();
 
 /** A cheap filter: false means that the request is certainly unsigned. */
@@ -89,7 +89,7 @@ export function maybeSigned({ headers, url = '' }: Pick<IncomingMessage, 'header
 export function signatureOf(request: SignedRequest, nowMs: number): Signature | null {
   const { authorization = '' } = request.headers;
   const parameters = parseParameters(request.query);
-  const has = (wanted: string): boolean => parameters.some(({ name }) => name === wanted);
+  const has = (parameterName: string): boolean => parameters.some(({ name }) => name === parameterName);
   const isPresignedV4 = has('X-Amz-Signature');
   const isPresignedV2 = has('AWSAccessKeyId') && has('Signature');
   if ([authorization !== '', isPresignedV4, isPresignedV2].filter(Boolean).length > 1)
@@ -147,13 +147,13 @@ function parseV4Header(
         'without duplicates, and Signature.',
     );
   const { headers } = request;
-  const timestamp = requestTimestamp(headers);
+  const timestamp = getRequestTimestamp(headers);
   const atMs = parseTimestamp(timestamp);
   if (atMs === null) throw new S3Error('AccessDenied', 'Authentication requires a valid Date or x-amz-date header.');
   checkSkew(atMs, nowMs);
   checkScopeDate(scope, timestamp);
   const hasBody = headers['transfer-encoding'] !== undefined || (headers['content-length'] ?? '0') !== '0';
-  const payloadHash = headerText(headers, 'x-amz-content-sha256') ?? (hasBody ? null : EMPTY_SHA256);
+  const payloadHash = getHeader(headers, 'x-amz-content-sha256') ?? (hasBody ? null : EMPTY_SHA256);
   if (payloadHash === null)
     throw new S3Error('InvalidRequest', 'Missing required header for this request: x-amz-content-sha256.');
   const parsed = { scope, timestamp, signedHeaders, signature, payloadHash, isPresigned: false };
@@ -171,19 +171,20 @@ function parseV4Query(request: SignedRequest, parameters: readonly Parameter[], 
   if (field('x-amz-algorithm') !== ALGORITHM) throw invalid(`X-Amz-Algorithm only supports "${ALGORITHM}".`);
   if (scope === null) throw invalid('X-Amz-Credential must be KEY/DATE/REGION/s3/aws4_request.');
   if (atMs === null) throw invalid('X-Amz-Date must be a timestamp such as 20261231T235959Z.');
-  if (!(seconds > 0 && seconds <= PRESIGNED_SECONDS_MAX))
-    throw new S3Error('AccessDenied', `X-Amz-Expires must be between 1 and ${PRESIGNED_SECONDS_MAX} seconds.`);
-  if (atMs - nowMs > SKEW_MS_MAX) throw new S3Error('AccessDenied', 'The request is not valid yet.');
+  if (!(seconds > 0 && seconds <= MAX_PRESIGNED_SECONDS))
+    throw new S3Error('AccessDenied', `X-Amz-Expires must be between 1 and ${MAX_PRESIGNED_SECONDS} seconds.`);
+  if (atMs - nowMs > MAX_SKEW_MS) throw new S3Error('AccessDenied', 'The request is not valid yet.');
   if (atMs + seconds * 1000 < nowMs) throw new S3Error('AccessDenied', 'The request has expired.');
   checkScopeDate(scope, timestamp);
   const signedHeaders = parseSignedHeaders(field('x-amz-signedheaders'));
   if (signedHeaders === null) throw invalid('X-Amz-SignedHeaders must include host and have no duplicates.');
   const { headers } = request;
-  const headerHash = headerText(headers, 'x-amz-content-sha256');
+  const headerHash = getHeader(headers, 'x-amz-content-sha256');
   // If the hash is in both places, a signed header is the stricter one, and an unsigned header must not count.
   const signedHeaderHash = signedHeaders.includes('x-amz-content-sha256') ? headerHash : null;
   const payloadHash = field('x-amz-content-sha256') || (headerHash ?? UNSIGNED);
-  if (signedHeaderHash !== null && signedHeaderHash !== payloadHash) throw conflictingValues('x-amz-content-sha256');
+  if (signedHeaderHash !== null && signedHeaderHash !== payloadHash)
+    throw conflictingValuesError('x-amz-content-sha256');
   const signature = createV4Signature(
     request,
     parameters.filter(({ name }) => name !== 'X-Amz-Signature'),
@@ -206,20 +207,20 @@ function createV4Signature(request: SignedRequest, parameters: readonly Paramete
   if (payloadHash !== UNSIGNED && !SHA256.test(payloadHash) && !STREAMING.test(payloadHash))
     throw new S3Error('InvalidArgument', `x-amz-content-sha256 must be a hex SHA-256, ${UNSIGNED} or STREAMING-...`);
   const scopeText = formatScope(scope);
-  const payloadOf = (chain: ChunkChain | null): Payload => {
+  const createPayload = (chain: ChunkChain | null): Payload => {
     if (SHA256.test(payloadHash)) return { kind: 'hashed', sha256: payloadHash };
     return STREAMING.test(payloadHash) ? { kind: 'chunked', chain } : { kind: 'unsigned' };
   };
   return {
     keyId: scope.keyId,
     isPresigned,
-    unchecked: payloadOf(null),
+    unchecked: createPayload(null),
     headers: addQueryHeaders(request.headers, queryHeaders),
     verify: (secret) => {
-      const key = signingKey(secret, scope);
+      const key = deriveSigningKey(secret, scope);
       for (const canonical of canonicalRequests(request, parameters, fields))
         if (isSame(signV4(key, canonical, timestamp, scopeText), signature))
-          return payloadOf(payloadHash.includes('HMAC') ? { key, timestamp, scope: scopeText, signature } : null);
+          return createPayload(payloadHash.includes('HMAC') ? { key, timestamp, scope: scopeText, signature } : null);
       return null;
     },
   };
@@ -235,8 +236,9 @@ function* canonicalRequests(
   { signedHeaders, payloadHash }: V4Fields,
 ): Generator<Buffer> {
   // Proxies respond to Expect themselves and remove it, but some clients sign it. It has only one defined value.
-  const valueOf = (name: string): string => headerText(headers, name) ?? (name === 'expect' ? '100-continue' : '');
-  const headerLines = signedHeaders.map((name) => `${name}:${valueOf(name)}\n`).join('');
+  const getHeaderValue = (name: string): string =>
+    getHeader(headers, name) ?? (name === 'expect' ? '100-continue' : '');
+  const headerLines = signedHeaders.map((name) => `${name}:${getHeaderValue(name)}\n`).join('');
   const tail = `${headerLines.replace(/ {2,}/g, ' ')}\n${signedHeaders.join(';')}\n${payloadHash}`;
   const tails = tail.includes('\t') ? [tail, tail.replace(/[ \t]+/g, ' ')] : [tail];
   const encodings = /[\x80-\xff]/.test(tail) ? HEADER_ENCODINGS : HEADER_ENCODINGS.slice(0, 1);
@@ -279,16 +281,16 @@ function rejectUnsignedHeaders(
   const mustBeSigned = hostBucket === '' && isApiPath(path) ? /^x-(?:amz|dht)-/ : /^x-amz-/;
   // These two are part of the string to sign in their own right.
   const isImplicit = (name: string): boolean => name === 'x-amz-content-sha256' || name === 'x-amz-date';
-  const differing = Object.keys(headers).filter(
+  const extraHeaders = Object.keys(headers).filter(
     (name) => mustBeSigned.test(name) && !isImplicit(name) && headers[name] !== queryHeaders[name],
   );
-  const unsigned = differing.filter((name) => !signedHeaders.has(name));
+  const unsigned = extraHeaders.filter((name) => !signedHeaders.has(name));
   if (unsigned.length > 0)
     throw new S3Error('AccessDenied', 'There were headers present in the request which were not signed', {
       details: { HeadersNotSigned: unsigned.join(', ') },
     });
-  const conflicting = differing.find((name) => queryHeaders[name] !== undefined);
-  if (conflicting !== undefined) throw conflictingValues(conflicting);
+  const conflictingName = extraHeaders.find((name) => queryHeaders[name] !== undefined);
+  if (conflictingName !== undefined) throw conflictingValuesError(conflictingName);
 }
 
 /** Returns null without "host", or with a duplicate, which would make the canonical request quadratic in size. */
@@ -304,7 +306,7 @@ function parseScope(credential: string): Scope | null {
   // Only the access key ID may contain "/".
   const [date = '', region = '', service, terminator] = parts.slice(-4);
   const keyId = parts.slice(0, -4).join('/');
-  const isValid = keyId !== '' && /^\d{8}$/.test(date) && region.length <= REGION_LENGTH_MAX;
+  const isValid = keyId !== '' && /^\d{8}$/.test(date) && region.length <= MAX_REGION_LENGTH;
   return isValid && service === 's3' && terminator === 'aws4_request' ? { keyId, date, region } : null;
 }
 
@@ -317,13 +319,13 @@ function checkScopeDate({ date }: Scope, timestamp: string): void {
     throw new S3Error('AuthorizationHeaderMalformed', 'The credential date does not match the request date.');
 }
 
-function signingKey(secret: string, { date, region }: Scope): Buffer {
+function deriveSigningKey(secret: string, { date, region }: Scope): Buffer {
   const name = `${date}/${region}/${secret}`;
   let key = signingKeys.get(name);
   if (key === undefined) {
     key = Buffer.from(`AWS4${secret}`);
     for (const part of [date, region, 's3', 'aws4_request']) key = createHmac('sha256', key).update(part).digest();
-    if (signingKeys.size >= SIGNING_KEYS_MAX) signingKeys.clear();
+    if (signingKeys.size >= MAX_SIGNING_KEYS) signingKeys.clear();
     signingKeys.set(name, key);
   }
   return key;
@@ -360,7 +362,7 @@ export function presignedQuery(
     'X-Amz-SignedHeaders=host',
   ].join('&');
   const canonical = Buffer.from(['GET', path, query, `host:${host}\n`, 'host', UNSIGNED].join('\n'));
-  return `${query}&X-Amz-Signature=${signV4(signingKey(secret, scope), canonical, timestamp, scopeText)}`;
+  return `${query}&X-Amz-Signature=${signV4(deriveSigningKey(secret, scope), canonical, timestamp, scopeText)}`;
 }
 
 // ---------------------------------------------------------------------------------------------------------- version 2
@@ -399,7 +401,7 @@ function parseV2Header(
   if (signature === undefined || extra !== undefined)
     throw new S3Error('InvalidArgument', 'The Authorization header must be "AWS AccessKeyId:Signature".');
   const { date = '' } = request.headers;
-  const amzDate = headerText(request.headers, 'x-amz-date');
+  const amzDate = getHeader(request.headers, 'x-amz-date');
   // Some clients write GMT as an offset.
   const effectiveDate = (amzDate ?? date).replace(/ [+-]0000$/, ' GMT');
   const atMs = parseHttpDate(effectiveDate) ?? parseTimestamp(effectiveDate);
@@ -410,9 +412,9 @@ function parseV2Header(
 }
 
 function parseV2Query(request: SignedRequest, parameters: readonly Parameter[], nowMs: number): Signature {
-  const field = (wanted: string): string => {
-    const [first, second] = parameters.filter(({ name }) => name === wanted);
-    if (second !== undefined) throw conflictingValues(wanted);
+  const field = (parameterName: string): string => {
+    const [first, second] = parameters.filter(({ name }) => name === parameterName);
+    if (second !== undefined) throw conflictingValuesError(parameterName);
     // Some clients do not escape the "+" of base64.
     return decode((first?.rawValue ?? '').replaceAll('+', '%2B'));
   };
@@ -434,13 +436,13 @@ function createV2Signature(request: SignedRequest, parameters: readonly Paramete
   const amzHeaders = Object.keys(headers)
     .filter((name) => name.startsWith('x-amz-'))
     .sort()
-    .map((name) => `${name}:${headerText(headers, name) ?? ''}\n`);
-  const standardLines = [method, headerText(headers, 'content-md5') ?? '', headers['content-type'] ?? '', fields.date];
+    .map((name) => `${name}:${getHeader(headers, name) ?? ''}\n`);
+  const standardLines = [method, getHeader(headers, 'content-md5') ?? '', headers['content-type'] ?? '', fields.date];
   const head = `${standardLines.join('\n')}\n${amzHeaders.join('')}`;
   const subresources = canonicalSubresources(parameters);
   // Some clients sign "/bucket/" but send "/bucket".
   const paths = hostBucket !== '' ? [`/${hostBucket}${path}`] : path.includes('/', 1) ? [path] : [path, `${path}/`];
-  const sha256 = headerText(headers, 'x-amz-content-sha256') ?? '';
+  const sha256 = getHeader(headers, 'x-amz-content-sha256') ?? '';
   const payload: Payload = SHA256.test(sha256) ? { kind: 'hashed', sha256 } : { kind: 'unsigned' };
   const matches = (secret: string, resource: string): boolean =>
     HEADER_ENCODINGS.some((encoding) =>
@@ -460,7 +462,7 @@ function canonicalSubresources(parameters: readonly Parameter[]): string {
     .filter(({ name }) => V2_SUBRESOURCES.has(name))
     .sort((a, b) => (a.name < b.name ? -1 : a.name > b.name ? 1 : 0));
   for (const [i, { name, value }] of subresources.entries()) {
-    if (name === subresources[i - 1]?.name && value !== subresources[i - 1]?.value) throw conflictingValues(name);
+    if (name === subresources[i - 1]?.name && value !== subresources[i - 1]?.value) throw conflictingValuesError(name);
     // Values are signed decoded, so "partNumber=1%26uploadId=x" would reuse the signature of two parameters.
     const embedded = value.split('&').slice(1);
     if (embedded.some((part) => V2_SUBRESOURCES.has(part.split('=', 1)[0] ?? '')))
@@ -497,16 +499,17 @@ export function formSignature(field: (name: string) => string | null): Pick<Sign
   const scope = parseScope(field('x-amz-credential') ?? '');
   if (scope === null || field('x-amz-algorithm') !== ALGORITHM)
     throw new S3Error('InvalidArgument', 'Invalid x-amz-credential or x-amz-algorithm.');
-  const sign = (secret: string): string => createHmac('sha256', signingKey(secret, scope)).update(policy).digest('hex');
+  const sign = (secret: string): string =>
+    createHmac('sha256', deriveSigningKey(secret, scope)).update(policy).digest('hex');
   return { keyId: scope.keyId, verify: (secret) => payloadIf(isSame(sign(secret), signature)) };
 }
 
 // ------------------------------------------------------------------------------------------------------------- shared
 
 /** Compares in constant time. */
-export function isSame(one: string, other: string): boolean {
-  const a = Buffer.from(one);
-  const b = Buffer.from(other);
+export function isSame(actual: string, expected: string): boolean {
+  const a = Buffer.from(actual);
+  const b = Buffer.from(expected);
   return a.length === b.length && timingSafeEqual(a, b);
 }
 
@@ -549,13 +552,13 @@ function selectParameters(
   for (const parameter of parameters) {
     const name = parameter.name.toLowerCase();
     if (!isSelected(name)) continue;
-    if ((selected.get(name) ?? parameter.value) !== parameter.value) throw conflictingValues(name);
+    if ((selected.get(name) ?? parameter.value) !== parameter.value) throw conflictingValuesError(name);
     selected.set(name, parameter.value);
   }
   return selected;
 }
 
-function conflictingValues(name: string): S3Error {
+function conflictingValuesError(name: string): S3Error {
   return new S3Error('InvalidArgument', 'The request has conflicting values for one parameter.', {
     details: { ArgumentName: name },
   });
@@ -568,15 +571,15 @@ function decode(text: string): string {
     .replace(/(?:%[\da-f]{2})+/gi, (escapes) => Buffer.from(escapes.replaceAll('%', ''), 'hex').toString());
 }
 
-function headerText(headers: IncomingHttpHeaders, name: string): string | null {
+function getHeader(headers: IncomingHttpHeaders, name: string): string | null {
   const value = Object.hasOwn(headers, name) ? headers[name] : undefined;
   return value === undefined ? null : Array.isArray(value) ? value.join(',') : value;
 }
 
-function requestTimestamp(headers: IncomingHttpHeaders): string {
-  const given = headerText(headers, 'x-amz-date') ?? headers.date ?? '';
-  const atMs = TIMESTAMP.test(given) ? null : parseHttpDate(given);
-  return atMs === null ? given : formatTimestamp(atMs);
+function getRequestTimestamp(headers: IncomingHttpHeaders): string {
+  const headerValue = getHeader(headers, 'x-amz-date') ?? headers.date ?? '';
+  const atMs = TIMESTAMP.test(headerValue) ? null : parseHttpDate(headerValue);
+  return atMs === null ? headerValue : formatTimestamp(atMs);
 }
 
 function formatTimestamp(ms: number): string {
@@ -592,7 +595,7 @@ function parseTimestamp(text: string): number | null {
 }
 
 function checkSkew(atMs: number, nowMs: number): void {
-  if (Math.abs(atMs - nowMs) <= SKEW_MS_MAX) return;
+  if (Math.abs(atMs - nowMs) <= MAX_SKEW_MS) return;
   throw new S3Error(
     'RequestTimeTooSkewed',
     "The difference between the request's time and the server's is too large.",

@@ -1,74 +1,74 @@
 /**
- * How many requests a node works on at a time: fewer while its event loop is late. More of them at a time would end no
- * sooner; each would hold memory for longer, until rounds with the replicas run out of time and begin again. The others
- * wait without having their bodies read, and clients take turns, so one that sends many doesn't hold up one that sends
- * few.
+ * An adaptive concurrency limit (AIMD) driven by event-loop lag. When the CPU is saturated, more concurrency adds no
+ * throughput. It only holds memory for longer, until replica RPCs time out and are retried. Excess requests are queued
+ * with their bodies unread, and dequeued round-robin across clients.
  */
 import { elapsedMs } from '../../common/domain/instant.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 
-/** Enough requests to keep the disk and the other nodes busy. */
-const LIMIT_MIN = 128;
-/** Milliseconds between two measurements of the event loop. */
-const MEASURE_MS = 50;
-/** Milliseconds by which a timer runs late when the node has too much to do. */
-const LATE_MS = 100;
-const LOWERED_TO = 0.75;
-/** Requests more after each measurement that was in time. */
-const RAISED_BY = 8;
+/** Enough to keep the disk and the other nodes busy. */
+const MIN_LIMIT = 128;
+const SAMPLE_INTERVAL_MS = 50;
+/** Lag above this indicates overload. */
+const MAX_LAG_MS = 100;
+const DECREASE_FACTOR = 0.75;
+const INCREASE_STEP = 8;
 
 export class WorkTurns {
   readonly #clock: Clock;
-  /** By client, the one whose turn is next first. */
-  readonly #waiting = new Map<string, (() => void)[]>();
+  /** Queued requests by client, in round-robin order. */
+  readonly #queues = new Map<string, (() => void)[]>();
   #limit = Infinity;
-  #working = 0;
+  #inFlight = 0;
   #isMeasuring = false;
 
   constructor(clock: Clock) {
     this.#clock = clock;
   }
 
-  /** Null: the request may begin. Otherwise it may once the promise is resolved. Each one calls `end` in the end. */
+  /**
+   * Returns null if the request may start immediately, or else a promise that resolves when it may. The caller must
+   * call `end` in both cases.
+   */
   begin(client: string): Promise<void> | null {
     if (!this.#isMeasuring) this.#measure();
-    if (this.#working < this.#limit) {
-      this.#working++;
+    if (this.#inFlight < this.#limit) {
+      this.#inFlight++;
       return null;
     }
     return new Promise((resolve) => {
-      const others = this.#waiting.get(client);
-      if (others === undefined) this.#waiting.set(client, [resolve]);
-      else others.push(resolve);
+      const queue = this.#queues.get(client);
+      if (queue === undefined) this.#queues.set(client, [resolve]);
+      else queue.push(resolve);
     });
   }
 
   end(): void {
-    this.#working--;
-    this.#letBegin();
+    this.#inFlight--;
+    this.#dispatch();
   }
 
-  #letBegin(): void {
-    for (const [client, requests] of this.#waiting) {
-      if (this.#working >= this.#limit) return;
-      this.#working++;
+  #dispatch(): void {
+    for (const [client, requests] of this.#queues) {
+      if (this.#inFlight >= this.#limit) return;
+      this.#inFlight++;
       requests.shift()?.();
-      this.#waiting.delete(client);
-      if (requests.length > 0) this.#waiting.set(client, requests);
+      this.#queues.delete(client);
+      if (requests.length > 0) this.#queues.set(client, requests);
     }
   }
 
-  /** Goes on for as long as there are requests. */
+  /** Samples the lag repeatedly for as long as requests are in flight. */
   #measure(): void {
     this.#isMeasuring = true;
-    const from = this.#clock.monotonicNow();
-    this.#clock.after(MEASURE_MS, () => {
-      const lateMs = elapsedMs(from, this.#clock.monotonicNow()) - MEASURE_MS;
-      if (lateMs > LATE_MS)
-        this.#limit = Math.max(LIMIT_MIN, Math.floor(Math.min(this.#limit, this.#working) * LOWERED_TO));
-      else this.#limit += RAISED_BY;
-      this.#letBegin();
-      if (this.#working > 0) return this.#measure();
+    const scheduledAt = this.#clock.monotonicNow();
+    this.#clock.after(SAMPLE_INTERVAL_MS, () => {
+      const lagMs = elapsedMs(scheduledAt, this.#clock.monotonicNow()) - SAMPLE_INTERVAL_MS;
+      if (lagMs > MAX_LAG_MS)
+        this.#limit = Math.max(MIN_LIMIT, Math.floor(Math.min(this.#limit, this.#inFlight) * DECREASE_FACTOR));
+      else this.#limit += INCREASE_STEP;
+      this.#dispatch();
+      if (this.#inFlight > 0) return this.#measure();
       this.#isMeasuring = false;
       this.#limit = Infinity;
     });

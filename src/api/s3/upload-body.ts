@@ -107,7 +107,7 @@ export class UploadBody implements BodySource {
   async collect(): Promise<Buffer | null> {
     const { req, exchange } = this.#request;
     const body = await collectBody(req, exchange.res, 2 * INLINE_BODY_BYTES_MAX);
-    if (body.kind === 'broken') return null;
+    if (body.kind === 'aborted') return null;
     if (body.kind === 'too-large') throw new S3Error('IncompleteBody', 'The body is longer than its declared length.');
     exchange.received(body.bytes.length);
     const chunks = this.#decoder === null ? [body.bytes] : this.#decoder.push(body.bytes);

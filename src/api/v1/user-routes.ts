@@ -1,123 +1,79 @@
-/**
- * Users and their access keys, for whoever owns the service. The secret of a key is in one answer only, the one that
- * makes it.
- */
-import type { IncomingMessage, ServerResponse } from 'node:http';
-import type { Express } from 'express';
-import { RIGHTS, type Right } from '../../model/access/actions.ts';
-import { ROLES, type Grant, type Role, type User } from '../../model/access/principal.ts';
+/** Routes for users and access keys. All require the "own" role. A secret key is returned only when it is created. */
+import type { Router } from 'express';
+import type { z } from 'zod';
+import type { KeyJson, KeyListJson, NewKeyJson, UserJson, UserListJson } from '../../common/domain/api-types.ts';
+import type { User } from '../../model/access/principal.ts';
 import type { Identities, KeyView } from '../../model/identity/identities.ts';
 import type { Access } from '../http/access.ts';
-import { auditOf, type RequestAudit } from '../http/audit-log.ts';
-import { invalid, serveJson, type Body } from '../http/json-requests.ts';
-import { answerProblem, requireRight } from '../http/plain-app.ts';
+import { auditOf } from '../http/audit-log.ts';
+import { jsonMiddleware, validate, type JsonRequest } from '../http/json-requests.ts';
+import { requireRight } from '../http/plain-app.ts';
 import type { RequestIds } from '../http/request-ids.ts';
+import { anyObject, createKeyBody, putUserBody } from '../request-schemas.ts';
 
 export interface UserRoutesDeps {
-  /** Null while the node is starting. */
+  /** Returns null while the node is starting. */
   readonly identities: () => Identities | null;
   readonly access: Access;
   readonly requestIds: RequestIds;
 }
 
-const GRANTS_MAX = 1000;
-
-/** The last part of the path, or ""; and the body of a PUT or POST. Undefined: answered without a body. */
-type Handler = (identities: Identities, name: string, body: Body, audit: RequestAudit | undefined) => Promise<unknown>;
-
-export const USERS_PATH = '/v1/users';
-export const KEYS_PATH = '/v1/keys';
-
-export function addUserRoutes(app: Express, deps: UserRoutesDeps): void {
-  const route = (method: 'get' | 'put' | 'post' | 'delete', path: string, handler: Handler): void => {
-    app[method](path, requireRight('own', deps), (req, res, next) => {
-      const { name } = req.params as { readonly name?: string };
-      serve(deps, handler, req, res, name ?? '').catch(next);
-    });
-  };
-  route('get', USERS_PATH, async (identities) => ({ users: (await identities.users()).map(userView) }));
-  route('put', `${USERS_PATH}/:name`, async (identities, name, body) => {
-    const user = parseUser(name, body);
-    await identities.saveUser(user, body['mode'] === 'create' ? 'create' : 'any');
-    return userView(user);
-  });
-  route('delete', `${USERS_PATH}/:name`, (identities, name) => identities.deleteUser(name));
-  route('get', KEYS_PATH, async (identities) => ({ keys: (await identities.keysOf(null)).map(keyView) }));
-  route('post', `${USERS_PATH}/:name/keys`, async (identities, name, body, audit) => {
-    const { accessKey, secretKey } = body;
-    if ((accessKey === undefined) !== (secretKey === undefined))
-      throw invalid('accessKey and secretKey belong together; without both, random ones are made.');
-    const credential =
-      accessKey === undefined ? null : { id: textOf(body, 'accessKey'), secret: textOf(body, 'secretKey') };
-    const { id, secret } = await identities.createKey(name, { credential, expiresMs: expiryOf(body) });
-    audit?.set({ targetAccessKeyId: id });
-    return { user: name, accessKey: id, secretKey: secret };
-  });
-  route('delete', `${KEYS_PATH}/:name`, (identities, id) => identities.deleteKey(id));
+export function addUserRoutes(router: Router, deps: UserRoutesDeps): void {
+  const adminOnly = requireRight('own', deps);
+  const json = jsonMiddleware(deps.requestIds, deps.identities);
+  const deleteUser = json({ schema: anyObject }, (identities, { name }) => identities.deleteUser(name));
+  const deleteKey = json({ schema: anyObject }, (identities, { name }) => identities.deleteKey(name));
+  router.get('/v1/users', adminOnly, json({ schema: anyObject }, listUsers));
+  router.put('/v1/users/:name', adminOnly, json({ schema: putUserBody }, putUser));
+  router.delete('/v1/users/:name', adminOnly, deleteUser);
+  router.get('/v1/keys', adminOnly, json({ schema: anyObject }, listKeys));
+  router.post('/v1/users/:name/keys', adminOnly, json({ schema: createKeyBody }, createKey));
+  router.delete('/v1/keys/:name', adminOnly, deleteKey);
 }
 
-async function serve(
-  { identities, requestIds }: UserRoutesDeps,
-  handler: Handler,
-  req: IncomingMessage,
-  res: ServerResponse,
-  name: string,
-): Promise<void> {
-  const requestId = requestIds.next();
-  const known = identities();
-  if (known === null) return answerProblem(req, res, 'DHT_ERR_NOT_READY', 'The node is starting.', requestId);
-  await serveJson(req, res, requestId, (body) => handler(known, name, body, auditOf(req)));
+/**
+ * Builds a user from a definition in the format of PUT /v1/users/NAME.
+ *
+ * @throws DhtError DHT_ERR_REQUEST_INVALID
+ */
+export function parseUser(name: string, definition: unknown): User {
+  const { grants, mayCreateBuckets, roles } = validate(putUserBody, definition);
+  return { kind: 'user', name, grants, mayCreateBuckets, roles };
 }
 
-/** DHT_ERR_REQUEST_INVALID. */
-export function parseUser(name: string, body: Body): User {
-  const { grants = [], mayCreateBuckets = false, roles = [] } = body;
-  if (typeof mayCreateBuckets !== 'boolean') throw invalid('mayCreateBuckets is true or false.');
-  if (!Array.isArray(grants) || grants.length > GRANTS_MAX) throw invalid(`grants is a list of up to ${GRANTS_MAX}.`);
-  return {
-    kind: 'user',
-    name,
-    grants: (grants as readonly unknown[]).map(parseGrant),
-    mayCreateBuckets,
-    roles: wordsOf<Role>(roles, ROLES, 'roles'),
-  };
+async function listUsers(identities: Identities): Promise<UserListJson> {
+  return { users: (await identities.users()).map(toUserJson) };
 }
 
-function parseGrant(value: unknown): Grant {
-  const { resource, rights } = ((typeof value === 'object' ? value : null) as Body) ?? {};
-  if (typeof resource !== 'string' || (resource !== '' && !resource.includes('/')))
-    throw invalid('A grant has a resource: BUCKET/, BUCKET/PREFIX, or "" for everything.');
-  const given = wordsOf<Right>(rights, RIGHTS, 'rights');
-  if (given.length === 0) throw invalid(`A grant has rights, some of ${RIGHTS.join(', ')}.`);
-  return { resource, rights: given };
+async function putUser(
+  identities: Identities,
+  { name, body: { mode, ...permissions } }: JsonRequest<z.infer<typeof putUserBody>>,
+): Promise<UserJson> {
+  const user: User = { kind: 'user', name, ...permissions };
+  await identities.saveUser(user, mode ?? 'any');
+  return toUserJson(user);
 }
 
-function wordsOf<T extends string>(value: unknown, known: readonly T[], name: string): readonly T[] {
-  const words = Array.isArray(value) ? (value as readonly unknown[]) : [];
-  const found = known.filter((word) => words.includes(word));
-  if (!Array.isArray(value) || found.length < new Set(words).size)
-    throw invalid(`${name} is a list of ${known.join(', ')}.`);
-  return found;
+async function listKeys(identities: Identities): Promise<KeyListJson> {
+  return { keys: (await identities.keysOf(null)).map(toKeyJson) };
 }
 
-function textOf(body: Body, name: string): string {
-  const value = body[name];
-  if (typeof value !== 'string') throw invalid(`${name} is no text.`);
-  return value;
+async function createKey(
+  identities: Identities,
+  { req, name, body: { accessKey, secretKey = '', expires } }: JsonRequest<z.infer<typeof createKeyBody>>,
+): Promise<NewKeyJson> {
+  const credential = accessKey === undefined ? null : { id: accessKey, secret: secretKey };
+  const { id, secret } = await identities.createKey(name, { credential, expiresMs: expires ?? null });
+  auditOf(req)?.set({ targetAccessKeyId: id });
+  return { user: name, accessKey: id, secretKey: secret };
 }
 
-function expiryOf(body: Body): number | null {
-  if (body['expires'] === undefined) return null;
-  const ms = Date.parse(textOf(body, 'expires'));
-  if (Number.isNaN(ms)) throw invalid('expires is no time such as 2027-01-31T00:00:00Z.');
-  return ms;
-}
-
-function userView({ name, grants, mayCreateBuckets, roles }: User): Omit<User, 'kind'> {
+function toUserJson({ name, grants, mayCreateBuckets, roles }: User): UserJson {
   return { name, grants, mayCreateBuckets, roles };
 }
 
-function keyView({ id, user, createdMs, expiresMs, lastUsedMs }: KeyView): Readonly<Record<string, string | null>> {
-  const time = (ms: number | null): string | null => (ms === null ? null : new Date(ms).toISOString());
-  return { accessKey: id, user, created: time(createdMs), expires: time(expiresMs), lastUsed: time(lastUsedMs) };
+function toKeyJson({ id, user, createdMs, expiresMs, lastUsedMs }: KeyView): KeyJson {
+  const format = (ms: number | null): string | null => (ms === null ? null : new Date(ms).toISOString());
+  const created = new Date(createdMs).toISOString();
+  return { accessKey: id, user, created, expires: format(expiresMs), lastUsed: format(lastUsedMs) };
 }

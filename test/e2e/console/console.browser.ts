@@ -45,7 +45,7 @@ withBrowser('the console', () => {
   test('asks for a key, says when it is wrong, and forgets it after signing out', async () => {
     const page = await fixture.open();
     await signIn(page, { id: ROOT.id, secret: 'wrong' });
-    await page.getByText('Access key or secret key is wrong.').waitFor();
+    await page.getByText('Invalid access key or secret key.').waitFor();
     await signIn(page, ROOT);
     await page.getByRole('heading', { name: 'Buckets' }).waitFor();
     await page.getByRole('button', { name: 'Sign out' }).click();
@@ -66,7 +66,7 @@ withBrowser('the console', () => {
     await first.getByRole('heading', { name: 'Buckets' }).waitFor();
     expect(first.url()).toBe(`${fixture.url}#/`);
     await open(second);
-    await second.getByText('The link was used already').waitFor();
+    await second.getByText('The sign-in link has expired').waitFor();
     await second.getByLabel('Access key').waitFor();
     await Promise.all([first, second].map((page) => page.context().close()));
   });

@@ -46,7 +46,7 @@ withBrowser('people at one browser', () => {
     await page.getByRole('link', { name: 'People' }).waitFor();
     expect(page.url()).toBe(`${fixture.url}#/`);
     await page.goto(fixture.url + link.slice(1));
-    await page.getByText('The link was used already').waitFor();
+    await page.getByText('The sign-in link has expired').waitFor();
     expect(page.url()).toBe(`${fixture.url}#/`);
   });
 });

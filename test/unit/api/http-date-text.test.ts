@@ -2,7 +2,7 @@ import { expect, test } from '@jest/globals';
 import { httpDate } from '../../../src/api/http/http-date.ts';
 import { fc } from '../../support/property-testing.ts';
 
-test('dates are written as Date writes them, also one after the other on the same day or the next', () => {
+test('formats dates like toUTCString, with and without a hit in the day cache', () => {
   fc.assert(
     fc.property(fc.integer({ min: -1000, max: 2 ** 48 }), fc.nat(86_400_000), (firstMs, laterMs) => {
       for (const ms of [firstMs, firstMs + laterMs]) expect(httpDate(ms)).toBe(new Date(ms).toUTCString());

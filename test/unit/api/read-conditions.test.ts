@@ -10,36 +10,36 @@ const versionAt = (ms: number, step = 0): Ballot => ({
   hlc: ms * HLC_STEPS_PER_MS + step,
   nodeId: '0'.repeat(32) as NodeId,
 });
-const ofSince = (date: string, version: Ballot, nowMs: number): string =>
+const checkIfModifiedSince = (date: string, version: Ballot, nowMs: number): string =>
   readVerdict({ 'if-modified-since': date }, version, nowMs).kind;
 
 describe('Last-Modified', () => {
-  test('is the time of the version, once that is over for good', () => {
+  test('is the version timestamp once no other write can share its second', () => {
     expect(lastModified(versionAt(NOW - DAY_MS), NOW)).toBe('Thu, 01 Jan 2026 12:00:00 GMT');
   });
 
   test.each([
     ['just written', 0],
-    ['written by a clock that was a day ahead', DAY_MS],
-    ['written some seconds ago', -5_000],
-  ])('of a version %s is not later than now, and never makes a version after it "not modified"', (_when, ahead) => {
-    const seen = versionAt(NOW + ahead);
-    const date = lastModified(seen, NOW);
+    ['written by a node whose clock was a day ahead', DAY_MS],
+    ['written a few seconds ago', -5_000],
+  ])('of a version %s is not in the future and never validates a later version', (_name, offsetMs) => {
+    const cachedVersion = versionAt(NOW + offsetMs);
+    const date = lastModified(cachedVersion, NOW);
     expect(Date.parse(date)).toBeLessThanOrEqual(NOW);
     for (const laterMs of [0, 2_000, DAY_MS, 2 * DAY_MS])
-      expect(ofSince(date, versionAt(NOW + ahead, 1), NOW + laterMs)).toBe('go-on');
+      expect(checkIfModifiedSince(date, versionAt(NOW + offsetMs, 1), NOW + laterMs)).toBe('proceed');
   });
 
-  test('makes a version that stays "not modified", once it is over for good', () => {
+  test('validates an unchanged version after the settling period', () => {
     const version = versionAt(NOW);
     const later = NOW + 61_000;
-    expect(ofSince(lastModified(version, later), version, later)).toBe('not-modified');
+    expect(checkIfModifiedSince(lastModified(version, later), version, later)).toBe('not-modified');
   });
 });
 
-test('a date that is still to come says nothing of a version that is, too', () => {
+test('a future date does not validate a version with a future timestamp', () => {
   const [date, version] = [new Date(NOW + DAY_MS).toUTCString(), versionAt(NOW + DAY_MS)];
-  expect(ofSince(date, version, NOW)).toBe('go-on');
+  expect(checkIfModifiedSince(date, version, NOW)).toBe('proceed');
   expect(readVerdict({ 'if-unmodified-since': date }, version, NOW).kind).toBe('failed');
-  expect(ofSince(date, versionAt(NOW - DAY_MS), NOW)).toBe('not-modified');
+  expect(checkIfModifiedSince(date, versionAt(NOW - DAY_MS), NOW)).toBe('not-modified');
 });

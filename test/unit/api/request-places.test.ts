@@ -29,98 +29,98 @@ class FakeRequest implements PlacedRequest {
   }
 }
 
-/** Lets seconds pass in which each of the requests moves as many bytes a second as it says. */
-function pass(seconds: number, rates: readonly (readonly [FakeRequest, number])[]): void {
+/** Advances the clock while each request transfers data at its given rate in bytes per second. */
+function advance(seconds: number, rates: readonly (readonly [FakeRequest, number])[]): void {
   nowMs += seconds * 1000;
   for (const [request, rate] of rates) request.bytes += seconds * rate;
 }
 
-const takeMany = (places: RequestPlaces, client: string, count: number): FakeRequest[] =>
+const acquireMany = (slots: RequestPlaces, client: string, count: number): FakeRequest[] =>
   Array.from({ length: count }, () => {
     const request = new FakeRequest();
-    expect(places.take(request, client)).not.toBeNull();
+    expect(slots.take(request, client)).not.toBeNull();
     return request;
   });
 
-describe('places for requests', () => {
-  test('are never all for one client, and come back once', () => {
-    const places = new RequestPlaces(clock, 8);
-    const leave = Array.from({ length: 6 }, () => places.take(new FakeRequest(), 'a'));
-    expect(places.take(new FakeRequest(), 'a')).toBeNull();
-    expect(places.take(new FakeRequest(), 'b')).not.toBeNull();
-    leave[0]?.();
-    leave[0]?.();
-    expect(places.takenCount).toBe(6);
-    expect(places.take(new FakeRequest(), 'a')).not.toBeNull();
-    expect(places.take(new FakeRequest(), 'a')).toBeNull();
+describe('RequestSlots', () => {
+  test('keeps slots free for other clients, and releases idempotently', () => {
+    const slots = new RequestPlaces(clock, 8);
+    const releases = Array.from({ length: 6 }, () => slots.take(new FakeRequest(), 'a'));
+    expect(slots.take(new FakeRequest(), 'a')).toBeNull();
+    expect(slots.take(new FakeRequest(), 'b')).not.toBeNull();
+    releases[0]?.();
+    releases[0]?.();
+    expect(slots.takenCount).toBe(6);
+    expect(slots.take(new FakeRequest(), 'a')).not.toBeNull();
+    expect(slots.take(new FakeRequest(), 'a')).toBeNull();
   });
 
-  test('are taken from the slowest clients first, and never from one that is fast enough', () => {
-    const places = new RequestPlaces(clock, 4);
-    const [slow, fast, slowest] = takeMany(places, 'a', 3) as [FakeRequest, FakeRequest, FakeRequest];
-    pass(3, [
+  test('evicts the slowest request first, and never one above the minimum rate', () => {
+    const slots = new RequestPlaces(clock, 4);
+    const [slow, fast, slowest] = acquireMany(slots, 'a', 3) as [FakeRequest, FakeRequest, FakeRequest];
+    advance(3, [
       [slow, 8_000],
       [fast, 100_000],
       [slowest, 1_000],
     ]);
-    expect(places.take(new FakeRequest(), 'a')).not.toBeNull();
+    expect(slots.take(new FakeRequest(), 'a')).not.toBeNull();
     expect([slow.isCut, fast.isCut, slowest.isCut]).toEqual([false, false, true]);
-    expect(places.take(new FakeRequest(), 'a')).not.toBeNull();
+    expect(slots.take(new FakeRequest(), 'a')).not.toBeNull();
     expect([slow.isCut, fast.isCut]).toEqual([true, false]);
-    expect(places.take(new FakeRequest(), 'a')).toBeNull();
-    expect(places.takenCount).toBe(3);
+    expect(slots.take(new FakeRequest(), 'a')).toBeNull();
+    expect(slots.takenCount).toBe(3);
   });
 
-  test('are not taken from a client that began fast and has become slow until that shows', () => {
-    const places = new RequestPlaces(clock, 1);
-    const [request] = takeMany(places, 'a', 1) as [FakeRequest];
-    pass(3, [[request, 1_000_000]]);
-    expect(places.take(new FakeRequest(), 'a')).toBeNull();
-    pass(3, [[request, 1_000]]);
-    expect(places.take(new FakeRequest(), 'a')).not.toBeNull();
+  test('evicts a request that slows down only after a slow measurement window', () => {
+    const slots = new RequestPlaces(clock, 1);
+    const [request] = acquireMany(slots, 'a', 1) as [FakeRequest];
+    advance(3, [[request, 1_000_000]]);
+    expect(slots.take(new FakeRequest(), 'a')).toBeNull();
+    advance(3, [[request, 1_000]]);
+    expect(slots.take(new FakeRequest(), 'a')).not.toBeNull();
     expect(request.isCut).toBe(true);
   });
 
-  test('are not taken from clients that wait for the node, or did until now', () => {
-    const places = new RequestPlaces(clock, 1);
+  test('does not evict a request that is, or recently was, waiting on the server', () => {
+    const slots = new RequestPlaces(clock, 1);
     const request = new FakeRequest(false);
-    places.take(request, 'a');
-    pass(60, []);
-    expect(places.take(new FakeRequest(), 'b')).toBeNull();
+    slots.take(request, 'a');
+    advance(60, []);
+    expect(slots.take(new FakeRequest(), 'b')).toBeNull();
     request.isAwaited = true;
-    pass(3, []);
-    expect(places.take(new FakeRequest(), 'b')).toBeNull();
-    pass(3, []);
+    advance(3, []);
+    expect(slots.take(new FakeRequest(), 'b')).toBeNull();
+    advance(3, []);
     request.isAwaited = false;
-    expect(places.take(new FakeRequest(), 'b')).toBeNull();
+    expect(slots.take(new FakeRequest(), 'b')).toBeNull();
     expect(request.isCut).toBe(false);
   });
 
-  test('are not taken from clients whose requests the node has only just begun', () => {
-    const places = new RequestPlaces(clock, 1);
-    const [request] = takeMany(places, 'a', 1) as [FakeRequest];
-    pass(60, []);
+  test('does not evict a request that is queued or has just started', () => {
+    const slots = new RequestPlaces(clock, 1);
+    const [request] = acquireMany(slots, 'a', 1) as [FakeRequest];
+    advance(60, []);
     request.begunAt = null;
-    expect(places.take(new FakeRequest(), 'b')).toBeNull();
-    pass(3, []);
+    expect(slots.take(new FakeRequest(), 'b')).toBeNull();
+    advance(3, []);
     request.begunAt = nowMs as MonotonicMs;
-    pass(1, []);
-    expect(places.take(new FakeRequest(), 'b')).toBeNull();
-    pass(2, []);
-    expect(places.take(new FakeRequest(), 'b')).not.toBeNull();
+    advance(1, []);
+    expect(slots.take(new FakeRequest(), 'b')).toBeNull();
+    advance(2, []);
+    expect(slots.take(new FakeRequest(), 'b')).not.toBeNull();
   });
 
-  test('are not looked through for each request that is refused', () => {
-    const places = new RequestPlaces(clock, 1);
-    let looks = 0;
+  test('does not rescan the slots for every rejected request', () => {
+    const slots = new RequestPlaces(clock, 1);
+    let checkCount = 0;
     const request = new FakeRequest();
     request.isClientAwaited = () => {
-      looks++;
+      checkCount++;
       return false;
     };
-    places.take(request, 'a');
+    slots.take(request, 'a');
     nowMs += 10_000;
-    for (let i = 0; i < 1000; i++) expect(places.take(new FakeRequest(), 'b')).toBeNull();
-    expect(looks).toBeLessThan(5);
+    for (let i = 0; i < 1000; i++) expect(slots.take(new FakeRequest(), 'b')).toBeNull();
+    expect(checkCount).toBeLessThan(5);
   });
 });

@@ -4,18 +4,18 @@ import { SimRandom } from '../../simulation/harness/sim-random.ts';
 import { ManualClock } from '../../support/replica-ring.ts';
 
 const MINUTE_MS = 60_000;
-const tokenOf = (path: string): string => /^\/#\/sign-in\/([0-9a-f]{64})$/.exec(path)?.[1] ?? '';
+const extractToken = (path: string): string => /^\/#\/sign-in\/([0-9a-f]{64})$/.exec(path)?.[1] ?? '';
 
-test('a link signs in once, in time, and few wait at a time', () => {
+test('sign-in links are single-use, expire after 10 minutes, and are limited to 10', () => {
   const clock = new ManualClock();
   const links = new SignInLinks({ clock, random: new SimRandom('links') });
-  const first = tokenOf(links.make('root'));
-  expect([links.take('guess'), links.take(first), links.take(first)]).toEqual([null, 'root', null]);
+  const firstToken = extractToken(links.make('root'));
+  expect([links.take('guess'), links.take(firstToken), links.take(firstToken)]).toEqual([null, 'root', null]);
 
-  const late = tokenOf(links.make('root'));
+  const expiredToken = extractToken(links.make('root'));
   clock.nowMs += 10 * MINUTE_MS + 1;
-  expect(links.take(late)).toBeNull();
+  expect(links.take(expiredToken)).toBeNull();
 
-  const many = Array.from({ length: 11 }, (_, i) => tokenOf(links.make(`${i}`)));
-  expect(many.map((token) => links.take(token))).toEqual([null, '1', '2', '3', '4', '5', '6', '7', '8', '9', '10']);
+  const tokens = Array.from({ length: 11 }, (_, i) => extractToken(links.make(`${i}`)));
+  expect(tokens.map((token) => links.take(token))).toEqual([null, '1', '2', '3', '4', '5', '6', '7', '8', '9', '10']);
 });

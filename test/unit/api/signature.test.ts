@@ -9,11 +9,15 @@ const SECRET = 'wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY';
 const EMPTY = 'e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855';
 const MINUTE_MS = 60_000;
 
-const request = (target: string, headers: IncomingHttpHeaders, more: Partial<SignedRequest> = {}): SignedRequest => {
+const request = (
+  target: string,
+  headers: IncomingHttpHeaders,
+  overrides: Partial<SignedRequest> = {},
+): SignedRequest => {
   const [path = '', query = ''] = target.split('?');
-  return { method: 'GET', path, query, headers, hostBucket: '', ...more };
+  return { method: 'GET', path, query, headers, hostBucket: '', ...overrides };
 };
-const codeOf = (signed: SignedRequest, nowMs: number): string => {
+const verifyRequest = (signed: SignedRequest, nowMs: number): string => {
   try {
     return signatureOf(signed, nowMs)?.verify(SECRET) === null ? 'no match' : 'match';
   } catch (error) {
@@ -22,14 +26,19 @@ const codeOf = (signed: SignedRequest, nowMs: number): string => {
 };
 
 /** Source: [S3] "Signature Calculations for the Authorization Header: Transferring Payload in a Single Chunk". */
-describe('version 4', () => {
+describe('Signature Version 4', () => {
   const NOW = Date.UTC(2013, 4, 24);
-  const signed = (target: string, signature: string, more: IncomingHttpHeaders = {}, method = 'GET'): SignedRequest => {
+  const signed = (
+    target: string,
+    signature: string,
+    overrides: IncomingHttpHeaders = {},
+    method = 'GET',
+  ): SignedRequest => {
     const headers: IncomingHttpHeaders = {
       host: 'examplebucket.s3.amazonaws.com',
       'x-amz-content-sha256': EMPTY,
       'x-amz-date': '20130524T000000Z',
-      ...more,
+      ...overrides,
     };
     const names = Object.keys(headers).sort().join(';');
     const credential = `${ID}/20130524/us-east-1/s3/aws4_request`;
@@ -50,74 +59,82 @@ describe('version 4', () => {
     },
     'PUT',
   );
-  const published: readonly (readonly [string, SignedRequest])[] = [
+  const examples: readonly (readonly [string, SignedRequest])[] = [
     ['GET', GET],
     ['PUT', PUT],
     ['subresource', signed('/?lifecycle', 'fea454ca298b7da1c68078a5d1bdbfbbe0d65c699e0f91ac7a200a0136783543')],
     ['listing', LIST],
   ];
 
-  test.each(published)('takes the published %s, and no other secret', (_what, example) => {
-    const found = signatureOf(example, NOW);
-    expect(found).toMatchObject({ keyId: ID, isPresigned: false });
-    expect(found?.verify(SECRET)).toEqual({ kind: 'hashed', sha256: example.headers['x-amz-content-sha256'] });
-    expect(found?.verify(`${SECRET}x`)).toBeNull();
-    expect(found?.verify('')).toBeNull();
+  test.each(examples)('verifies the AWS %s example only with the correct secret', (_name, example) => {
+    const parsed = signatureOf(example, NOW);
+    expect(parsed).toMatchObject({ keyId: ID, isPresigned: false });
+    expect(parsed?.verify(SECRET)).toEqual({ kind: 'hashed', sha256: example.headers['x-amz-content-sha256'] });
+    expect(parsed?.verify(`${SECRET}x`)).toBeNull();
+    expect(parsed?.verify('')).toBeNull();
   });
 
-  const changed = (headers: IncomingHttpHeaders): SignedRequest => ({
+  const withHeaders = (headers: IncomingHttpHeaders): SignedRequest => ({
     ...GET,
     headers: { ...GET.headers, ...headers },
   });
   const authorization = (from: string | RegExp, to: string): SignedRequest =>
-    changed({ authorization: GET.headers.authorization?.replace(from, to) });
+    withHeaders({ authorization: GET.headers.authorization?.replace(from, to) });
   test.each<readonly [string, SignedRequest, string]>([
     ['another method', { ...GET, method: 'DELETE' }, 'no match'],
     ['another path', { ...GET, path: '/test.txt2' }, 'no match'],
-    ['one parameter more', { ...GET, query: 'acl' }, 'no match'],
-    ['another signed header', changed({ range: 'bytes=0-10' }), 'no match'],
-    ['another host', changed({ host: 'example.org' }), 'no match'],
-    ['another body', changed({ 'x-amz-content-sha256': 'a'.repeat(64) }), 'no match'],
+    ['an added parameter', { ...GET, query: 'acl' }, 'no match'],
+    ['a modified signed header', withHeaders({ range: 'bytes=0-10' }), 'no match'],
+    ['another host', withHeaders({ host: 'example.org' }), 'no match'],
+    ['another body', withHeaders({ 'x-amz-content-sha256': 'a'.repeat(64) }), 'no match'],
     ['another region', authorization('us-east-1', 'eu-west-1'), 'no match'],
     ['another service', authorization('/s3/', '/sts/'), 'AuthorizationHeaderMalformed'],
     ['a duplicate in SignedHeaders', authorization('range;', 'range;Range;'), 'AuthorizationHeaderMalformed'],
     ['a signed header named like a property of Object', authorization('range;', 'constructor;'), 'no match'],
     ['a second signature in the query', { ...GET, query: 'X-Amz-Signature=0' }, 'InvalidArgument'],
-    ['one byte of the signature wrong', authorization(/.$/, '0'), 'no match'],
-    ['an unsigned header that S3 would obey', changed({ 'x-amz-copy-source': '/other/secret' }), 'AccessDenied'],
-    ['a host that is not signed', authorization('host;', ''), 'AuthorizationHeaderMalformed'],
-    ['a day that is not the one of the key', authorization('20130524', '20130523'), 'AuthorizationHeaderMalformed'],
-    ['no signature', authorization(/Signature=.*/, ''), 'AuthorizationHeaderMalformed'],
-    ['no key', authorization(ID, ''), 'AuthorizationHeaderMalformed'],
+    ['a corrupted signature', authorization(/.$/, '0'), 'no match'],
+    ['an unsigned x-amz-* header', withHeaders({ 'x-amz-copy-source': '/other/secret' }), 'AccessDenied'],
+    ['an unsigned Host header', authorization('host;', ''), 'AuthorizationHeaderMalformed'],
+    [
+      'a credential date that differs from the request date',
+      authorization('20130524', '20130523'),
+      'AuthorizationHeaderMalformed',
+    ],
+    ['a missing signature', authorization(/Signature=.*/, ''), 'AuthorizationHeaderMalformed'],
+    ['a missing access key ID', authorization(ID, ''), 'AuthorizationHeaderMalformed'],
     [
       'a body without a payload hash',
-      changed({ 'x-amz-content-sha256': undefined, 'content-length': '1' }),
+      withHeaders({ 'x-amz-content-sha256': undefined, 'content-length': '1' }),
       'InvalidRequest',
     ],
-    ['a digest in capitals', changed({ 'x-amz-content-sha256': EMPTY.toUpperCase() }), 'InvalidArgument'],
-    ['an unknown coding', changed({ 'x-amz-content-sha256': 'STREAMING-SOMETHING' }), 'InvalidArgument'],
-    ['a date that is none', changed({ 'x-amz-date': 'yesterday' }), 'AccessDenied'],
-  ])('refuses %s', (_what, wrong, code) => {
-    expect(codeOf(wrong, NOW)).toBe(code);
+    ['an uppercase payload hash', withHeaders({ 'x-amz-content-sha256': EMPTY.toUpperCase() }), 'InvalidArgument'],
+    [
+      'an unknown streaming payload type',
+      withHeaders({ 'x-amz-content-sha256': 'STREAMING-SOMETHING' }),
+      'InvalidArgument',
+    ],
+    ['an invalid date', withHeaders({ 'x-amz-date': 'yesterday' }), 'AccessDenied'],
+  ])('rejects %s', (_name, invalidRequest, code) => {
+    expect(verifyRequest(invalidRequest, NOW)).toBe(code);
   });
 
-  test('takes a clock that is off by a quarter of an hour, and no more', () => {
+  test('allows at most 15 minutes of clock skew', () => {
     for (const sign of [-1, 1]) {
-      expect(codeOf(GET, NOW + sign * 15 * MINUTE_MS)).toBe('match');
-      expect(codeOf(GET, NOW + sign * (15 * MINUTE_MS + 1))).toBe('RequestTimeTooSkewed');
+      expect(verifyRequest(GET, NOW + sign * 15 * MINUTE_MS)).toBe('match');
+      expect(verifyRequest(GET, NOW + sign * (15 * MINUTE_MS + 1))).toBe('RequestTimeTooSkewed');
     }
   });
 
-  test('takes the order and the spelling of the query in which it was sent', () => {
-    expect(codeOf({ ...LIST, query: 'prefix=J&max-keys=2' }, NOW)).toBe('match');
-    expect(codeOf({ ...LIST, query: 'prefix=%4A&max-keys=2' }, NOW)).toBe('match');
-    expect(codeOf({ ...LIST, query: 'prefix=j&max-keys=2' }, NOW)).toBe('no match');
-    expect(codeOf({ ...PUT, path: '/test$file.text' }, NOW)).toBe('match');
+  test('canonicalizes parameter order and percent-encoding', () => {
+    expect(verifyRequest({ ...LIST, query: 'prefix=J&max-keys=2' }, NOW)).toBe('match');
+    expect(verifyRequest({ ...LIST, query: 'prefix=%4A&max-keys=2' }, NOW)).toBe('match');
+    expect(verifyRequest({ ...LIST, query: 'prefix=j&max-keys=2' }, NOW)).toBe('no match');
+    expect(verifyRequest({ ...PUT, path: '/test$file.text' }, NOW)).toBe('match');
   });
 });
 
 /** Source: [S3] "Authenticating Requests: Using Query Parameters". */
-describe('a presigned URL of version 4', () => {
+describe('Signature Version 4 presigned URL', () => {
   const NOW = Date.UTC(2013, 4, 24);
   const URL =
     '/test.txt?X-Amz-Algorithm=AWS4-HMAC-SHA256' +
@@ -127,69 +144,71 @@ describe('a presigned URL of version 4', () => {
   const HOST = { host: 'examplebucket.s3.amazonaws.com' };
   const SECONDS = 1000;
 
-  test('is taken as published, from a quarter of an hour before it begins until it expires', () => {
-    const found = signatureOf(request(URL, HOST), NOW);
-    expect(found).toMatchObject({ keyId: ID, isPresigned: true });
-    expect(found?.verify(SECRET)).toEqual({ kind: 'unsigned' });
-    expect(found?.verify('other')).toBeNull();
-    expect(codeOf(request(URL, HOST), NOW + 86_400 * SECONDS)).toBe('match');
-    expect(codeOf(request(URL, HOST), NOW + 86_401 * SECONDS)).toBe('AccessDenied');
-    expect(codeOf(request(URL, HOST), NOW - 16 * MINUTE_MS)).toBe('AccessDenied');
+  test('verifies the AWS example from 15 minutes before its date until it expires', () => {
+    const parsed = signatureOf(request(URL, HOST), NOW);
+    expect(parsed).toMatchObject({ keyId: ID, isPresigned: true });
+    expect(parsed?.verify(SECRET)).toEqual({ kind: 'unsigned' });
+    expect(parsed?.verify('other')).toBeNull();
+    expect(verifyRequest(request(URL, HOST), NOW + 86_400 * SECONDS)).toBe('match');
+    expect(verifyRequest(request(URL, HOST), NOW + 86_401 * SECONDS)).toBe('AccessDenied');
+    expect(verifyRequest(request(URL, HOST), NOW - 16 * MINUTE_MS)).toBe('AccessDenied');
   });
 
   test.each<readonly [string, string, IncomingHttpHeaders, string]>([
-    ['a later end', URL.replace('86400', '86401'), HOST, 'no match'],
-    ['more than a week', URL.replace('86400', '604801'), HOST, 'AccessDenied'],
-    ['no time at all', URL.replace('86400', '0'), HOST, 'AccessDenied'],
+    ['an extended expiry', URL.replace('86400', '86401'), HOST, 'no match'],
+    ['an expiry of more than a week', URL.replace('86400', '604801'), HOST, 'AccessDenied'],
+    ['an expiry of zero', URL.replace('86400', '0'), HOST, 'AccessDenied'],
     ['another object', URL.replace('test', 'other'), HOST, 'no match'],
-    ['a parameter more', `${URL}&versionId=null`, HOST, 'no match'],
+    ['an added parameter', `${URL}&versionId=null`, HOST, 'no match'],
     ['another host', URL, { host: 'example.org' }, 'no match'],
-    ['a source to copy from', URL, { ...HOST, 'x-amz-copy-source': '/other/secret' }, 'AccessDenied'],
-    ['a host that is not signed', URL.replace('=host', '=date'), HOST, 'AuthorizationQueryParametersError'],
-    ['no key', URL.replace(ID, ''), HOST, 'AuthorizationQueryParametersError'],
+    ['an unsigned copy source', URL, { ...HOST, 'x-amz-copy-source': '/other/secret' }, 'AccessDenied'],
+    ['an unsigned Host header', URL.replace('=host', '=date'), HOST, 'AuthorizationQueryParametersError'],
+    ['a missing access key ID', URL.replace(ID, ''), HOST, 'AuthorizationQueryParametersError'],
     ['another algorithm', URL.replace('HMAC-SHA256', 'HMAC-MD5'), HOST, 'AuthorizationQueryParametersError'],
-  ])('refuses %s', (_what, url, headers, code) => {
-    expect(codeOf(request(url, headers), NOW)).toBe(code);
+  ])('rejects %s', (_name, url, headers, code) => {
+    expect(verifyRequest(request(url, headers), NOW)).toBe(code);
   });
 });
 
 /** Source: [S3] "Signing and authenticating REST requests". */
-describe('version 2', () => {
+describe('Signature Version 2', () => {
   const at = (date: string): number => Date.parse(date);
-  const johnsmith = (target: string, date: string, signature: string, more: IncomingHttpHeaders = {}) =>
-    request(target, { date, authorization: `AWS ${ID}:${signature}`, ...more }, { hostBucket: 'johnsmith' });
-  const GET = johnsmith('/photos/puppy.jpg', 'Tue, 27 Mar 2007 19:36:42 +0000', 'bWq2s1WEIj+Ydj0vQ697zp+IXMU=');
-  const ACL = johnsmith('/?acl', 'Tue, 27 Mar 2007 19:44:46 +0000', 'c2WLPFtWHVgbEmeEG93a4cG37dM=');
+  const createExample = (target: string, date: string, signature: string, overrides: IncomingHttpHeaders = {}) =>
+    request(target, { date, authorization: `AWS ${ID}:${signature}`, ...overrides }, { hostBucket: 'johnsmith' });
+  const GET = createExample('/photos/puppy.jpg', 'Tue, 27 Mar 2007 19:36:42 +0000', 'bWq2s1WEIj+Ydj0vQ697zp+IXMU=');
+  const ACL = createExample('/?acl', 'Tue, 27 Mar 2007 19:44:46 +0000', 'c2WLPFtWHVgbEmeEG93a4cG37dM=');
   const LIST_TARGET = '/?prefix=photos&max-keys=50&marker=puppy';
-  const LIST = johnsmith(LIST_TARGET, 'Tue, 27 Mar 2007 19:42:41 +0000', 'htDYFYduRNen8P9ZfE/s9SuKy0U=');
+  const LIST = createExample(LIST_TARGET, 'Tue, 27 Mar 2007 19:42:41 +0000', 'htDYFYduRNen8P9ZfE/s9SuKy0U=');
 
   test.each([
     ['GET', GET],
     ['subresource', ACL],
     ['listing', LIST],
-  ])('takes the published %s, and nothing else', (_what, example) => {
+  ])('verifies the AWS %s example and rejects modifications', (_name, example) => {
     const now = at(example.headers.date ?? '');
-    expect(codeOf(example, now)).toBe('match');
+    expect(verifyRequest(example, now)).toBe('match');
     expect(signatureOf(example, now)?.verify('other')).toBeNull();
-    expect(codeOf({ ...example, method: 'DELETE' }, now)).toBe('no match');
-    expect(codeOf({ ...example, hostBucket: 'other' }, now)).toBe('no match');
-    expect(codeOf({ ...example, headers: { ...example.headers, 'x-amz-acl': 'public-read' } }, now)).toBe('no match');
-    expect(codeOf(example, now + 16 * MINUTE_MS)).toBe('RequestTimeTooSkewed');
+    expect(verifyRequest({ ...example, method: 'DELETE' }, now)).toBe('no match');
+    expect(verifyRequest({ ...example, hostBucket: 'other' }, now)).toBe('no match');
+    expect(verifyRequest({ ...example, headers: { ...example.headers, 'x-amz-acl': 'public-read' } }, now)).toBe(
+      'no match',
+    );
+    expect(verifyRequest(example, now + 16 * MINUTE_MS)).toBe('RequestTimeTooSkewed');
   });
 
   const URL = `/photos/puppy.jpg?AWSAccessKeyId=${ID}&Signature=NpgCjnDzrM%2BWFzoENXmpNDUsSn8%3D&Expires=1175139620`;
   const presigned = (url: string): SignedRequest => request(url, {}, { hostBucket: 'johnsmith' });
 
-  test('takes the published URL until it expires', () => {
-    expect(codeOf(presigned(URL), 1_175_139_620_000)).toBe('match');
-    expect(codeOf(presigned(URL), 1_175_139_620_001)).toBe('AccessDenied');
-    expect(codeOf(presigned(URL.replace('9620', '9621')), 0)).toBe('no match');
+  test('verifies the AWS presigned URL example until it expires', () => {
+    expect(verifyRequest(presigned(URL), 1_175_139_620_000)).toBe('match');
+    expect(verifyRequest(presigned(URL), 1_175_139_620_001)).toBe('AccessDenied');
+    expect(verifyRequest(presigned(URL.replace('9620', '9621')), 0)).toBe('no match');
   });
 
   test.each(['acl', '%61cl', 'retention', 'legal-hold', 'attributes', 'encryption', 'ownershipControls'])(
-    'a URL for the object is none for its %s',
+    'a presigned URL for an object is not valid for its %s subresource',
     (parameter) => {
-      expect(codeOf(presigned(`${URL}&${parameter}`), 0)).not.toBe('match');
+      expect(verifyRequest(presigned(`${URL}&${parameter}`), 0)).not.toBe('match');
     },
   );
 });
@@ -199,24 +218,24 @@ test('version 2 signs every parameter that selects an operation or its target', 
     const signature = createHmac('sha1', SECRET).update('GET\n\n\n1\n/bucket/key').digest('base64');
     return request(`/bucket/key?AWSAccessKeyId=${ID}&Expires=1&Signature=${signature}&${query}`, {});
   };
-  expect(codeOf(signed('unrelated=1'), 0)).toBe('match');
+  expect(verifyRequest(signed('unrelated=1'), 0)).toBe('match');
   const subresources = OPERATIONS.flatMap(({ route }) => /^\S+ \S+\?(\S+)/.exec(route)?.[1] ?? []);
   expect(subresources).toContain('retention');
   for (const name of [...subresources, 'versionId', 'partNumber', 'response-content-type', 'X-Amz-Acl'])
-    expect([name, codeOf(signed(`${name}=1`), 0)]).toEqual([name, 'no match']);
+    expect([name, verifyRequest(signed(`${name}=1`), 0)]).toEqual([name, 'no match']);
 });
 
-test('a request without a signature has none', () => {
+test('an unsigned request parses to null', () => {
   expect(signatureOf(request('/a?prefix=b', { authorization: 'Bearer x' }), 0)).toBeNull();
   expect(signatureOf(request('/a', {}), 0)).toBeNull();
 });
 
-describe('the form of a browser', () => {
+describe('POST Object form', () => {
   const POLICY = Buffer.from('{"expiration":"2026-01-01T00:00:00Z"}').toString('base64');
-  const fieldsOf = (fields: Readonly<Record<string, string>>) => (name: string) => fields[name] ?? null;
+  const createFieldLookup = (fields: Readonly<Record<string, string>>) => (name: string) => fields[name] ?? null;
   const hmac = (key: Buffer | string, text: string): Buffer => createHmac('sha256', key).update(text).digest();
 
-  test('is signed by its policy, in both versions', () => {
+  test('verifies the policy signature in both versions', () => {
     const key = ['20260101', 'eu', 's3', 'aws4_request'].reduce(hmac, Buffer.from(`AWS4${SECRET}`));
     const version4 = {
       policy: POLICY,
@@ -227,11 +246,11 @@ describe('the form of a browser', () => {
     const signature = createHmac('sha1', SECRET).update(POLICY).digest('base64');
     const version2 = { policy: POLICY, awsaccesskeyid: ID, signature };
     for (const fields of [version4, version2]) {
-      expect(formSignature(fieldsOf(fields))?.keyId).toBe(ID);
-      expect(formSignature(fieldsOf(fields))?.verify(SECRET)).toEqual({ kind: 'unsigned' });
-      expect(formSignature(fieldsOf(fields))?.verify('other')).toBeNull();
-      expect(formSignature(fieldsOf({ ...fields, policy: `${POLICY}x` }))?.verify(SECRET)).toBeNull();
+      expect(formSignature(createFieldLookup(fields))?.keyId).toBe(ID);
+      expect(formSignature(createFieldLookup(fields))?.verify(SECRET)).toEqual({ kind: 'unsigned' });
+      expect(formSignature(createFieldLookup(fields))?.verify('other')).toBeNull();
+      expect(formSignature(createFieldLookup({ ...fields, policy: `${POLICY}x` }))?.verify(SECRET)).toBeNull();
     }
-    expect(formSignature(fieldsOf({ policy: POLICY }))).toBeNull();
+    expect(formSignature(createFieldLookup({ policy: POLICY }))).toBeNull();
   });
 });

@@ -3,8 +3,8 @@ import type { MonotonicMs } from '../../../src/common/domain/instant.ts';
 import { WorkTurns } from '../../../src/api/http/work-turns.ts';
 import type { Clock } from '../../../src/common/ports/clock.ts';
 
-/** A clock whose timers run as late as the test says. */
-class LateClock {
+/** A clock that simulates event-loop lag by firing its timers late. */
+class LaggingClock {
   #nowMs = 0;
   #timers: { readonly delayMs: number; readonly fn: () => void }[] = [];
 
@@ -17,63 +17,63 @@ class LateClock {
     return this.#timers.length;
   }
 
-  runTimers(lateMs: number, times = 1): void {
+  runTimers(lagMs: number, times = 1): void {
     for (let i = 0; i < times; i++) {
       const timers = this.#timers;
       this.#timers = [];
-      this.#nowMs += Math.max(0, ...timers.map(({ delayMs }) => delayMs)) + lateMs;
+      this.#nowMs += Math.max(0, ...timers.map(({ delayMs }) => delayMs)) + lagMs;
       for (const { fn } of timers) fn();
     }
   }
 }
 
-function begin(turns: WorkTurns, client: string, count: number, begun: string[] = []): string[] {
+function startRequests(limiter: WorkTurns, client: string, count: number, startedClients: string[] = []): string[] {
   for (let i = 0; i < count; i++) {
-    const turn = turns.begin(client);
-    if (turn === null) begun.push(client);
-    else void turn.then(() => begun.push(client));
+    const ready = limiter.begin(client);
+    if (ready === null) startedClients.push(client);
+    else void ready.then(() => startedClients.push(client));
   }
-  return begun;
+  return startedClients;
 }
 
-test('while the event loop is in time, every request begins at once', () => {
-  const time = new LateClock();
-  const turns = new WorkTurns(time.clock);
-  expect(begin(turns, 'a', 500)).toHaveLength(500);
+test('starts every request immediately while there is no lag', () => {
+  const time = new LaggingClock();
+  const limiter = new WorkTurns(time.clock);
+  expect(startRequests(limiter, 'a', 500)).toHaveLength(500);
   time.runTimers(10, 5);
-  expect(begin(turns, 'a', 500)).toHaveLength(500);
+  expect(startRequests(limiter, 'a', 500)).toHaveLength(500);
 });
 
-test('while it is late, new requests wait until fewer than 128 are left, and clients take turns', async () => {
-  const time = new LateClock();
-  const turns = new WorkTurns(time.clock);
-  begin(turns, 'a', 500);
+test('under lag, queues requests until fewer than 128 are in flight, then dequeues round-robin', async () => {
+  const time = new LaggingClock();
+  const limiter = new WorkTurns(time.clock);
+  startRequests(limiter, 'a', 500);
   time.runTimers(300, 10);
-  const begun: string[] = [];
-  begin(turns, 'a', 10, begun);
-  begin(turns, 'b', 2, begun);
-  for (let i = 0; i < 372; i++) turns.end();
+  const startedClients: string[] = [];
+  startRequests(limiter, 'a', 10, startedClients);
+  startRequests(limiter, 'b', 2, startedClients);
+  for (let i = 0; i < 372; i++) limiter.end();
   await Promise.resolve();
-  expect(begun).toEqual([]);
-  for (let i = 0; i < 5; i++) turns.end();
+  expect(startedClients).toEqual([]);
+  for (let i = 0; i < 5; i++) limiter.end();
   await Promise.resolve();
-  expect(begun).toEqual(['a', 'b', 'a', 'b', 'a']);
+  expect(startedClients).toEqual(['a', 'b', 'a', 'b', 'a']);
 });
 
-test('once it is in time again, more begin with each measurement; without requests none is made', async () => {
-  const time = new LateClock();
-  const turns = new WorkTurns(time.clock);
-  begin(turns, 'a', 500);
+test('raises the limit with each sample once the lag ends, and stops sampling when idle', async () => {
+  const time = new LaggingClock();
+  const limiter = new WorkTurns(time.clock);
+  startRequests(limiter, 'a', 500);
   time.runTimers(300, 10);
-  const begun = begin(turns, 'a', 100);
+  const startedClients = startRequests(limiter, 'a', 100);
   time.runTimers(0, 48);
   await Promise.resolve();
-  expect(begun).toHaveLength(12);
+  expect(startedClients).toHaveLength(12);
   time.runTimers(0, 20);
   await Promise.resolve();
-  expect(begun).toHaveLength(100);
-  for (let i = 0; i < 600; i++) turns.end();
+  expect(startedClients).toHaveLength(100);
+  for (let i = 0; i < 600; i++) limiter.end();
   time.runTimers(0);
   expect(time.timerCount).toBe(0);
-  expect(begin(turns, 'a', 500)).toHaveLength(500);
+  expect(startRequests(limiter, 'a', 500)).toHaveLength(500);
 });

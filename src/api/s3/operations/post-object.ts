@@ -60,7 +60,7 @@ export async function postObject(request: S3Request, bucket: Bucket, inputs: Inp
     // The policy or ACL may have changed while the fields arrived.
     await storeFile(request, await request.reload(bucket), inputs, form, matchesSignedHash);
   } catch (error) {
-    if (body.failure === 'broken') return exchange.metrics.aborted('upload');
+    if (body.failure === 'aborted') return exchange.metrics.aborted('upload');
     throw error instanceof DhtError ? s3ErrorOf(error.code, error.message) : error;
   } finally {
     body.release();
@@ -148,7 +148,7 @@ async function authenticate({ identity, service, req, exchange }: S3Request, fie
   await service.throttle?.check(req, { mechanism: 'signature', keyId, isValid, isDelegated: true });
   if (!isValid) throw new S3Error('SignatureDoesNotMatch', 'The signature of the policy does not match.');
   recheckKey(req, key, service.accessKey);
-  return { kind: 'known', principal: key.user, payload: null, isPresigned: true };
+  return { kind: 'accepted', principal: key.user, payload: null, isPresigned: true };
 }
 
 function respond(request: S3Request, fields: Fields, key: string, etag: string, headers: readonly string[]): void {

@@ -1,8 +1,8 @@
 /**
- * Digests that a client announces for its body, checked before anything is committed: Content-MD5, Content-Digest and
- * Repr-Digest (the same here, for bodies are stored as they come). Algorithms we don't know are ignored, as they must
- * be; a header that can't be read is an error, for its sender believes that it protects something.
- * Source: [RFC 9530] "The Content-Digest Field"; [RFC 1864].
+ * Verifies client-supplied digests before a write is committed: Content-MD5, Content-Digest and Repr-Digest. The last
+ * two are equivalent here, because bodies are stored without decoding. Unknown algorithms are ignored, as the RFC
+ * requires. A malformed header is an error, because the client relies on it. Source: [RFC 9530] "The Content-Digest
+ * Field"; [RFC 1864].
  */
 import { createHash, hash, type Hash } from 'node:crypto';
 import type { IncomingHttpHeaders } from 'node:http';
@@ -22,7 +22,7 @@ const ALGORITHMS: ReadonlyMap<string, { readonly algorithm: AnnouncedDigest['alg
 
 const NONE: readonly AnnouncedDigest[] = [];
 
-/** The digests to check, or a sentence that says which header can't be read. */
+/** Returns the digests to verify, or an error message if a header is malformed. */
 export function announcedDigests(headers: IncomingHttpHeaders): readonly AnnouncedDigest[] | string {
   const md5 = headers['content-md5'];
   const content = headers['content-digest'];
@@ -30,8 +30,8 @@ export function announcedDigests(headers: IncomingHttpHeaders): readonly Announc
   if (md5 === undefined && content === undefined && repr === undefined) return NONE;
   const digests: AnnouncedDigest[] = [];
   if (md5 !== undefined) {
-    const base64 = canonicalBase64(String(md5).trim(), 16);
-    if (base64 === null) return 'Content-MD5 is not the base64 of 16 bytes.';
+    const base64 = normalizeBase64(String(md5).trim(), 16);
+    if (base64 === null) return 'Content-MD5 must be 16 bytes in base64.';
     digests.push({ header: 'Content-MD5', algorithm: 'md5', base64 });
   }
   for (const [header, value] of [
@@ -41,34 +41,34 @@ export function announcedDigests(headers: IncomingHttpHeaders): readonly Announc
     if (value === undefined) continue;
     for (const member of String(value).split(',')) {
       const match = /^[ \t]*([a-z*][a-z0-9_.*-]*)=:([A-Za-z0-9+/=]*):[ \t]*(?:;.*)?$/.exec(member);
-      if (match === null) return `${header} is not a list of algorithm=:base64: members.`;
-      const known = ALGORITHMS.get(match[1] ?? '');
-      if (known === undefined) continue;
-      const base64 = canonicalBase64(match[2] ?? '', known.bytes);
-      if (base64 === null) return `${header} has a ${match[1] ?? ''} that is not the base64 of ${known.bytes} bytes.`;
-      digests.push({ header, algorithm: known.algorithm, base64 });
+      if (match === null) return `${header} must be a list of algorithm=:base64: members.`;
+      const spec = ALGORITHMS.get(match[1] ?? '');
+      if (spec === undefined) continue;
+      const base64 = normalizeBase64(match[2] ?? '', spec.bytes);
+      if (base64 === null) return `The ${match[1] ?? ''} value of ${header} must be ${spec.bytes} bytes in base64.`;
+      digests.push({ header, algorithm: spec.algorithm, base64 });
     }
   }
   return digests;
 }
 
-function canonicalBase64(text: string, byteCount: number): string | null {
+function normalizeBase64(text: string, byteCount: number): string | null {
   const bytes = Buffer.from(text, 'base64');
   const canonical = bytes.toString('base64');
   return bytes.length === byteCount && canonical.replaceAll('=', '') === text.replaceAll('=', '') ? canonical : null;
 }
 
-/** The first announced digest that the body doesn't have, in words; null when all hold. */
+/** Returns an error message for the first digest that does not match, or null. */
 export function digestMismatch(body: Buffer, digests: readonly AnnouncedDigest[]): string | null {
   for (const { header, algorithm, base64 } of digests) {
     const actual = hash(algorithm, body, 'base64');
     if (actual !== base64)
-      return `${header} announced ${algorithm} ${base64}, the ${body.length} bytes received have ${actual}.`;
+      return `${header} mismatch: expected ${algorithm} ${base64}, computed ${actual} over ${body.length} bytes.`;
   }
   return null;
 }
 
-/** The same for a body that comes piece by piece. */
+/** Verifies the digests of a streamed body. */
 export class DigestCheck {
   readonly #digests: readonly (AnnouncedDigest & { readonly hash: Hash })[];
 
@@ -77,14 +77,14 @@ export class DigestCheck {
   }
 
   update(bytes: Buffer): void {
-    for (const { hash: running } of this.#digests) running.update(bytes);
+    for (const { hash: runningHash } of this.#digests) runningHash.update(bytes);
   }
 
-  /** To be asked once, after the last byte. */
+  /** Returns an error message for the first digest that does not match, or null. Call it once, after the last chunk. */
   mismatch(): string | null {
-    for (const { header, algorithm, base64, hash: running } of this.#digests) {
-      const actual = running.digest('base64');
-      if (actual !== base64) return `${header} announced ${algorithm} ${base64}, the bytes received have ${actual}.`;
+    for (const { header, algorithm, base64, hash: runningHash } of this.#digests) {
+      const actual = runningHash.digest('base64');
+      if (actual !== base64) return `${header} mismatch: expected ${algorithm} ${base64}, computed ${actual}.`;
     }
     return null;
   }

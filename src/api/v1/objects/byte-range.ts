@@ -1,7 +1,6 @@
 /**
- * The Range header: which bytes of an object of a known size are asked for. One range is served; several, other units
- * and what can't be read are answered with the whole, which is always allowed and never wrong.
- * Source: [RFC 9110] "Range Requests", "Byte Ranges".
+ * The Range header. Only a single byte range is supported. Multiple ranges, other units and malformed headers yield the
+ * whole object, as the RFC allows. Source: [RFC 9110] "Range Requests", "Byte Ranges".
  */
 import type { ByteRange } from '../../../common/domain/object-operation.ts';
 
@@ -11,17 +10,17 @@ export type RangeChoice =
   | { readonly kind: 'unsatisfiable' };
 
 const WHOLE: RangeChoice = { kind: 'whole' };
-const ONE_RANGE = /^bytes=[ \t]*(?:(\d+)-(\d*)|-(\d+))[ \t]*$/i;
+const SINGLE_RANGE = /^bytes=[ \t]*(?:(\d+)-(\d*)|-(\d+))[ \t]*$/i;
 
-/** `size`: bytes of the object. */
+/** Resolves a Range header against an object of `size` bytes. */
 export function byteRange(header: string | undefined, size: number): RangeChoice {
-  const match = header === undefined ? null : ONE_RANGE.exec(header);
+  const match = header === undefined ? null : SINGLE_RANGE.exec(header);
   if (match === null) return WHOLE;
   const [, first = '', last = '', suffix = ''] = match;
   if (suffix !== '') {
     const length = Math.min(Number(suffix), size);
     if (Number(suffix) === 0) return { kind: 'unsatisfiable' };
-    // The last bytes of nothing are satisfiable, but no Content-Range could say so.
+    // A suffix range of an empty object is satisfiable, but Content-Range cannot express it.
     return length === 0 ? WHOLE : { kind: 'part', range: { offset: size - length, length } };
   }
   const offset = Number(first);

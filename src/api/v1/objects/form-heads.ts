@@ -1,125 +1,125 @@
 /**
- * The heads of a form's parts: names, content types. busboy, which splits the form, passes silently over a part whose
- * head it can't read, takes backslashes out of names and cuts the parameters off a content type. So the heads are taken
- * out before it sees them, and each part gets one that can't be misread.
+ * Parses the part headers of a multipart form. busboy silently skips parts with malformed headers, strips backslashes
+ * from file names and drops Content-Type parameters. The real headers are therefore extracted here and replaced with a
+ * fixed placeholder before busboy splits the form.
  *
- * Names of files are decoded as browsers encode them: of a quote and a line break the percent-encoding, everything else
- * as it is, backslashes too. What can't be understood is an error, never skipped.
- * Source: [RFC 7578] "Multipart/Form-Data"; [HTML] "Multipart form data".
+ * File names are decoded as browsers encode them: only quotes and line breaks are percent-encoded, and backslashes are
+ * literal. Malformed headers are an error. Source: [RFC 7578] "Multipart/Form-Data"; [HTML] "Multipart form data".
  */
 import { DhtError } from '../../../common/domain/error-catalogue.ts';
 import { trimHeaderValue } from '../../http/header-values.ts';
 
-const HEAD_BYTES_MAX = 16 * 1024;
+const MAX_HEADER_BYTES = 16 * 1024;
 /** busboy creates a stream for each part, and one read of the socket can hold thousands of empty parts. */
-const PENDING_HEADS_MAX = 16;
-const HEAD_END = '\r\n\r\n';
-const PLAIN_HEAD = Buffer.from(`\r\nContent-Disposition: form-data; filename="part"${HEAD_END}`);
+const MAX_PENDING_PARTS = 16;
+const HEADERS_END = '\r\n\r\n';
+const PLACEHOLDER_HEADERS = Buffer.from(`\r\nContent-Disposition: form-data; filename="part"${HEADERS_END}`);
 
-/** Browsers encode line breaks in the name of a file, and no other control character. */
+/** Allows control characters, because browsers encode only line breaks in file names. */
 const HEADER = /^([\w!#$%&'*+.^`|~-]+):([^\r\n]*)$/;
-/**
- * A quote behind a backslash belongs to the value, unless the value ends there: then it is a backslash at the end of a
- * name.
- */
+/** A backslash escapes a quote, unless that quote ends the value. In that case the name ends with a backslash. */
 const PARAMETER = /;[ \t]*([\w-]+\*?)=(?:"((?:[^"\\]|\\"(?![ \t]*(?:;|$))|\\)*)"|([^\s;"]+))[ \t]*/y;
-const ENCODED: Readonly<Record<string, string>> = { '\\"': '"', '%22': '"', '%0D': '\r', '%0A': '\n' };
+const ESCAPES: Readonly<Record<string, string>> = { '\\"': '"', '%22': '"', '%0D': '\r', '%0A': '\n' };
 
 export interface PartHead {
-  /** With its directories; null when the part names none. */
+  /** Includes any directories. Null if the part has no file name. */
   readonly fileName: string | null;
   readonly field: string;
   readonly contentType: string;
-  /** Content-Transfer-Encoding, lower case; "binary" when there is none. */
+  /** Content-Transfer-Encoding in lowercase. Defaults to "binary". */
   readonly encoding: string;
 }
 
-export const wrongForm = (what: string): DhtError =>
-  new DhtError('DHT_ERR_REQUEST_INVALID', `The form can not be read: ${what}.`);
+export const wrongForm = (reason: string): DhtError =>
+  new DhtError('DHT_ERR_REQUEST_INVALID', `Malformed form: ${reason}.`);
 
 export class FormHeads {
-  /** A line break, two dashes and the boundary. */
+  /** CRLF, two dashes and the boundary. */
   readonly #delimiter: Buffer;
-  /** Not passed on yet. The first boundary may stand at the very beginning. */
-  #held: Buffer = Buffer.from('\r\n');
-  #isInHead = false;
-  /** The empty line behind a head is still held: a boundary may follow at once, and then the line belongs to it. */
-  #isAtStart = false;
-  #isOver = false;
+  /** Bytes not yet forwarded. Starts with CRLF, because the first boundary may be at offset 0. */
+  #buffered: Buffer = Buffer.from('\r\n');
+  #isInHeaders = false;
+  /** Whether the CRLF that ends the headers is still buffered. If the part is empty, it starts the next delimiter. */
+  #isAtPartStart = false;
+  #isFinished = false;
   #hasBacklog = false;
   #boundaryCount = 0;
-  readonly #heads: string[] = [];
+  readonly #headerBlocks: string[] = [];
 
   constructor(boundary: string) {
     this.#delimiter = Buffer.from(`\r\n--${boundary}`, 'latin1');
   }
 
-  /** The last boundary has come: what follows has no meaning. */
+  /** Whether the closing boundary has been read. Any further bytes are ignored. */
   get isOver(): boolean {
-    return this.#isOver;
+    return this.#isFinished;
   }
 
-  /** Boundaries that were passed on: the n-th part is over when there are more than n. */
+  /** The number of boundaries forwarded. Part n is complete once this exceeds n. */
   get boundaryCount(): number {
     return this.#boundaryCount;
   }
 
-  /** Heads that came and that `next` didn't give. */
+  /** Whether `next` has headers to return. */
   get hasNext(): boolean {
-    return this.#heads.length > 0;
+    return this.#headerBlocks.length > 0;
   }
 
-  /** Whether `replaceIn` stopped early and can make progress without new bytes. */
+  /** Whether `rewrite` stopped early and can make progress without new bytes. */
   get hasBacklog(): boolean {
     return this.#hasBacklog;
   }
 
-  /** The form's next bytes, with the heads replaced, as far as they can be told from a boundary. */
+  /** Consumes form bytes and returns them with the part headers replaced. Holds back a possible partial boundary. */
   replaceIn(bytes: Buffer): Buffer {
-    let rest = bytes.length === 0 ? this.#held : Buffer.concat([this.#held, bytes]);
-    const replaced: Buffer[] = [];
-    const pass = (length: number): void => {
-      replaced.push(rest.subarray(0, length));
+    let rest = bytes.length === 0 ? this.#buffered : Buffer.concat([this.#buffered, bytes]);
+    const output: Buffer[] = [];
+    const forward = (length: number): void => {
+      output.push(rest.subarray(0, length));
       rest = rest.subarray(length);
     };
-    while (!this.#isOver) {
-      this.#hasBacklog = this.#heads.length >= PENDING_HEADS_MAX;
+    while (!this.#isFinished) {
+      this.#hasBacklog = this.#headerBlocks.length >= MAX_PENDING_PARTS;
       if (this.#hasBacklog) break;
-      if (!this.#isInHead) {
-        if (this.#isAtStart && rest.length < this.#delimiter.length) break;
+      if (!this.#isInHeaders) {
+        if (this.#isAtPartStart && rest.length < this.#delimiter.length) break;
         const at = rest.indexOf(this.#delimiter);
-        if (this.#isAtStart && at !== 0) {
+        if (this.#isAtPartStart && at !== 0) {
           rest = rest.subarray(2);
-          this.#isAtStart = false;
+          this.#isAtPartStart = false;
           continue;
         }
-        // The last bytes may be the beginning of a boundary.
-        pass(at < 0 ? Math.max(0, rest.length - this.#delimiter.length + 1) : at + this.#delimiter.length);
+        // The trailing bytes may be the start of a boundary.
+        forward(at < 0 ? Math.max(0, rest.length - this.#delimiter.length + 1) : at + this.#delimiter.length);
         if (at < 0) break;
-        this.#isInHead = true;
-        this.#isAtStart = false;
+        this.#isInHeaders = true;
+        this.#isAtPartStart = false;
         this.#boundaryCount++;
       }
       if (rest.length < 2) break;
-      this.#isOver = rest.toString('latin1', 0, 2) === '--';
-      if (this.#isOver) pass(2);
-      const end = rest.indexOf(HEAD_END);
-      if (this.#isOver || (end < 0 && rest.length <= HEAD_BYTES_MAX)) break;
-      // A head that is too long is cut, and found so when its turn comes.
-      this.#heads.push(rest.toString('latin1', 0, end < 0 ? rest.length : end));
+      this.#isFinished = rest.toString('latin1', 0, 2) === '--';
+      if (this.#isFinished) forward(2);
+      const end = rest.indexOf(HEADERS_END);
+      if (this.#isFinished || (end < 0 && rest.length <= MAX_HEADER_BYTES)) break;
+      // Oversized headers are queued as they are, and rejected when `next` parses them.
+      this.#headerBlocks.push(rest.toString('latin1', 0, end < 0 ? rest.length : end));
       rest = rest.subarray(end < 0 ? rest.length : end + 2);
-      replaced.push(PLAIN_HEAD);
-      this.#isInHead = false;
-      this.#isAtStart = end >= 0;
+      output.push(PLACEHOLDER_HEADERS);
+      this.#isInHeaders = false;
+      this.#isAtPartStart = end >= 0;
     }
-    this.#held = this.#isOver ? Buffer.alloc(0) : rest;
-    return Buffer.concat(replaced);
+    this.#buffered = this.#isFinished ? Buffer.alloc(0) : rest;
+    return Buffer.concat(output);
   }
 
-  /** The next part's. Throws what is wrong with it. */
+  /**
+   * Parses the headers of the next part.
+   *
+   * @throws DhtError DHT_ERR_REQUEST_INVALID if they are malformed.
+   */
   next(): PartHead {
-    const headers = headersOf(this.#heads.shift() ?? '');
-    const parameters = dispositionOf(headers.get('content-disposition') ?? '');
+    const headers = parseHeaderBlock(this.#headerBlocks.shift() ?? '');
+    const parameters = parseDisposition(headers.get('content-disposition') ?? '');
     return {
       fileName: (parameters.get('filename*') ?? parameters.get('filename')) || null,
       field: parameters.get('name') ?? '',
@@ -129,47 +129,46 @@ export class FormHeads {
   }
 }
 
-/** `head`: the rest of the boundary's line, then the headers. */
-function headersOf(head: string): ReadonlyMap<string, string> {
-  if (head.length > HEAD_BYTES_MAX) throw wrongForm(`the head of a part has more than ${HEAD_BYTES_MAX} bytes`);
-  const [rest = '', ...lines] = head.replace(/\r\n[ \t]+/g, ' ').split('\r\n');
-  if (rest.trim() !== '') throw wrongForm('a boundary is followed by something else');
+/** Parses a header block, which starts with the remainder of the boundary line. */
+function parseHeaderBlock(block: string): ReadonlyMap<string, string> {
+  if (block.length > MAX_HEADER_BYTES) throw wrongForm(`part headers exceed ${MAX_HEADER_BYTES} bytes`);
+  const [rest = '', ...lines] = block.replace(/\r\n[ \t]+/g, ' ').split('\r\n');
+  if (rest.trim() !== '') throw wrongForm('unexpected text after a boundary');
   const headers = new Map<string, string>();
   for (const line of lines) {
     const [, name = '', value = ''] = HEADER.exec(line) ?? [];
-    if (name === '') throw wrongForm('the head of a part has a line that is no header');
-    if (headers.has(name.toLowerCase())) throw wrongForm(`a part has two headers ${name}`);
+    if (name === '') throw wrongForm('invalid part header line');
+    if (headers.has(name.toLowerCase())) throw wrongForm(`duplicate part header ${name}`);
     headers.set(name.toLowerCase(), trimHeaderValue(value));
   }
   return headers;
 }
 
-/** The parameters of a Content-Disposition. */
-function dispositionOf(text: string): ReadonlyMap<string, string> {
+/** Returns the parameters of a Content-Disposition header. */
+function parseDisposition(text: string): ReadonlyMap<string, string> {
   const type = /^form-data[ \t]*/i.exec(text)?.[0];
-  if (type === undefined) throw wrongForm('a part has no Content-Disposition: form-data');
+  if (type === undefined) throw wrongForm('a part lacks Content-Disposition: form-data');
   const parameters = new Map<string, string>();
   PARAMETER.lastIndex = type.length;
   for (let at = type.length; at < text.length; at = PARAMETER.lastIndex) {
     const [, name = '', quoted, plain = ''] = PARAMETER.exec(text) ?? [];
-    if (name === '' || parameters.has(name.toLowerCase()))
-      throw wrongForm('a part has a Content-Disposition with a wrong parameter');
-    parameters.set(name.toLowerCase(), name.endsWith('*') ? extendedValue(plain) : decodedValue(quoted ?? plain));
+    if (name === '' || parameters.has(name.toLowerCase())) throw wrongForm('invalid Content-Disposition parameter');
+    parameters.set(name.toLowerCase(), name.endsWith('*') ? decodeExtendedValue(plain) : decodeValue(quoted ?? plain));
   }
   return parameters;
 }
 
-function decodedValue(value: string): string {
+function decodeValue(value: string): string {
   return Buffer.from(value, 'latin1')
     .toString()
-    .replace(/\\"|%22|%0D|%0A/g, (encoded) => ENCODED[encoded] ?? encoded);
+    .replace(/\\"|%22|%0D|%0A/g, (encoded) => ESCAPES[encoded] ?? encoded);
 }
 
-/** Some programs send names so, though forms must not have them. */
-function extendedValue(value: string): string {
+/** Decodes an RFC 8187 value. RFC 7578 forbids these in forms, but some clients send them. */
+function decodeExtendedValue(value: string): string {
   try {
     return decodeURIComponent(/^utf-8'[^']*'(.*)$/i.exec(value)?.[1] ?? '%');
   } catch {
-    throw wrongForm("a part has a parameter that is no UTF-8''text");
+    throw wrongForm("an extended parameter must have the form UTF-8''value");
   }
 }

@@ -1,10 +1,9 @@
 /**
- * A multipart form, read part by part while its bytes still come. busboy splits it (form-heads.ts reads the heads); it
- * is fed the next bytes only when all that it gave were taken, so it holds one piece of the body and never has to slow
- * anybody down.
+ * A streaming multipart form reader. busboy splits the form, and form-heads.ts parses the part headers. busboy receives
+ * more input only after its output has been consumed, so it buffers at most one chunk and needs no backpressure.
  *
- * Invariant: a part ends only where a boundary follows; one that breaks off fails, it never ends early.
- * Source: [RFC 7578] "Multipart/Form-Data"; [busboy].
+ * Invariant: a part ends only at a boundary. A truncated part fails instead of ending early. Source: [RFC 7578]
+ * "Multipart/Form-Data"; [busboy].
  */
 import busboy from 'busboy';
 import type { IncomingHttpHeaders } from 'node:http';
@@ -14,31 +13,30 @@ import type { BodySource } from '../../../common/domain/object-operation.ts';
 import { compactBuffer } from '../../http/chunk-queue.ts';
 import { FormHeads, wrongForm, type PartHead } from './form-heads.ts';
 
-/** Files and fields in a form: bounds the answer, which may have an entry for each. */
+/** Bounds the response, which may have an entry for each file and field. */
 export const FORM_PARTS_MAX = 10_000;
-/**
- * Bytes of a form beside its files: heads of parts, fields, and what stands before the first part and after the last.
- */
+/** Bounds everything but file data: part headers, fields, preamble and epilogue. */
 export const FORM_OVERHEAD_BYTES_MAX = 16 * 1024 * 1024;
-/** Pieces of the body are put together up to this, so that many tiny ones cost no more than a large one. */
+/** Input is batched up to this size, so that many tiny chunks cost no more than one large chunk. */
 const FILL_BYTES = 4096;
 
 const CONTENT_TYPE = /^multipart\/form-data[ \t]*;(?:.*;)?[ \t]*boundary=(?:"([^"\\]{1,200})"|([^\s;"\\]{1,200}))/i;
 
-const tooLarge = (what: string): DhtError => new DhtError('DHT_ERR_TOO_LARGE', `The form has more than ${what}.`);
+const tooLargeError = (limit: string): DhtError =>
+  new DhtError('DHT_ERR_TOO_LARGE', `The form has more than ${limit}.`);
 
-/** A part of a form: a file when it has a name, else a field. */
+/** One part of a form. It is a file if it has a file name, and a field otherwise. */
 export class FormPart implements BodySource {
-  readonly #take: () => Promise<Buffer | null>;
+  readonly #readChunk: () => Promise<Buffer | null>;
   readonly #bytesMax: number;
-  #turn: Promise<unknown> = Promise.resolve();
+  #lastRead: Promise<unknown> = Promise.resolve();
   #byteCount = 0;
   readonly head: PartHead;
 
-  constructor(head: PartHead, bytesMax: number, take: () => Promise<Buffer | null>) {
-    this.head = head;
+  constructor(headers: PartHead, bytesMax: number, readChunk: () => Promise<Buffer | null>) {
+    this.head = headers;
     this.#bytesMax = bytesMax;
-    this.#take = take;
+    this.#readChunk = readChunk;
   }
 
   get byteCount(): number {
@@ -50,51 +48,51 @@ export class FormPart implements BodySource {
   }
 
   async next(): Promise<Buffer | null> {
-    const piece = await this.#inTurn();
-    if (this.isTooLarge) throw new DhtError('DHT_ERR_TOO_LARGE', `The file is longer than ${this.#bytesMax} bytes.`);
-    return piece;
+    const chunk = await this.#readSerially();
+    if (this.isTooLarge) throw new DhtError('DHT_ERR_TOO_LARGE', `File too large (limit ${this.#bytesMax} bytes).`);
+    return chunk;
   }
 
-  /** Takes what is left, so that the form goes on. */
+  /** Discards the rest of the part. */
   async skip(): Promise<void> {
-    while ((await this.#inTurn()) !== null);
+    while ((await this.#readSerially()) !== null);
   }
 
-  /** Who refused the file may have left while it waited for a piece. */
-  #inTurn(): Promise<Buffer | null> {
-    const piece = this.#turn.then(async () => {
-      const taken = await this.#take();
-      this.#byteCount += taken?.length ?? 0;
-      return taken;
+  /** Serializes reads, because a consumer that rejected the file may still have a read pending. */
+  #readSerially(): Promise<Buffer | null> {
+    const chunk = this.#lastRead.then(async () => {
+      const bytes = await this.#readChunk();
+      this.#byteCount += bytes?.length ?? 0;
+      return bytes;
     });
-    this.#turn = piece.catch(() => undefined);
-    return piece;
+    this.#lastRead = chunk.catch(() => undefined);
+    return chunk;
   }
 }
 
 export class FormReader {
   readonly #body: BodySource;
   readonly #fileBytesMax: number;
-  readonly #heads: FormHeads;
+  readonly #headerExtractor: FormHeads;
   readonly #splitter: busboy.Busboy;
-  /** The bytes of the current part, and of those behind it that came with them. */
-  readonly #begun: Readable[] = [];
+  /** The streams of the current part and of any later parts that arrived in the same chunk. */
+  readonly #partStreams: Readable[] = [];
   #current: FormPart | null = null;
   #partCount = 0;
   #overheadBytes = 0;
 
   private constructor(body: BodySource, boundary: string, fileBytesMax: number) {
     this.#body = body;
-    this.#heads = new FormHeads(boundary);
+    this.#headerExtractor = new FormHeads(boundary);
     this.#fileBytesMax = fileBytesMax;
     this.#splitter = busboy({
       headers: { 'content-type': `multipart/form-data; boundary="${boundary}"` },
       fileHwm: Number.MAX_SAFE_INTEGER,
     });
-    this.#splitter.on('file', (_field, bytes) => this.#begun.push(bytes));
+    this.#splitter.on('file', (_field, bytes) => this.#partStreams.push(bytes));
   }
 
-  /** Null when the request's Content-Type is not that of a form. */
+  /** Returns null unless Content-Type is multipart/form-data with a boundary. */
   static create(
     { 'content-type': type = '' }: IncomingHttpHeaders,
     body: BodySource,
@@ -105,57 +103,57 @@ export class FormReader {
     return boundary === undefined ? null : new FormReader(body, boundary, fileBytesMax);
   }
 
-  /** The next part, once the one before was taken; null when the whole form was read. */
+  /** Skips the rest of the current part and returns the next one, or null at the end of the form. */
   async next(): Promise<FormPart | null> {
     if (this.#current !== null) {
       await this.#current.skip();
-      this.#begun.shift();
+      this.#partStreams.shift();
     }
-    while (!this.#heads.hasNext && !this.#heads.isOver) await this.#fill();
-    if (!this.#heads.hasNext) {
+    while (!this.#headerExtractor.hasNext && !this.#headerExtractor.isOver) await this.#fill();
+    if (!this.#headerExtractor.hasNext) {
       while (await this.#read());
       return null;
     }
-    const number = ++this.#partCount;
-    if (number > FORM_PARTS_MAX) throw tooLarge(`${FORM_PARTS_MAX} files and fields`);
-    const head = this.#heads.next();
-    this.#current = new FormPart(head, this.#fileBytesMax, async () => {
-      const piece = await this.#take(number);
-      if (head.fileName !== null || head.field === 'file') this.#overheadBytes -= piece?.length ?? 0;
-      return piece;
+    const partNumber = ++this.#partCount;
+    if (partNumber > FORM_PARTS_MAX) throw tooLargeError(`${FORM_PARTS_MAX} files and fields`);
+    const headers = this.#headerExtractor.next();
+    this.#current = new FormPart(headers, this.#fileBytesMax, async () => {
+      const chunk = await this.#readChunk(partNumber);
+      if (headers.fileName !== null || headers.field === 'file') this.#overheadBytes -= chunk?.length ?? 0;
+      return chunk;
     });
     return this.#current;
   }
 
-  /** Bytes of the current part, which is the form's n-th; null: it is over. */
-  async #take(n: number): Promise<Buffer | null> {
+  /** Returns the next chunk of the current part, whose 1-based index is `n`, or null at its end. */
+  async #readChunk(n: number): Promise<Buffer | null> {
     for (;;) {
-      const piece = this.#begun[0]?.read() as Buffer | null | undefined;
-      if (piece) return compactBuffer(piece);
-      if (this.#heads.boundaryCount > n) return null;
+      const chunk = this.#partStreams[0]?.read() as Buffer | null | undefined;
+      if (chunk) return compactBuffer(chunk);
+      if (this.#headerExtractor.boundaryCount > n) return null;
       await this.#fill();
     }
   }
 
   async #fill(): Promise<void> {
-    if (!(await this.#read())) throw wrongForm('it ends before its last boundary');
+    if (!(await this.#read())) throw wrongForm('missing closing boundary');
   }
 
-  /** False: the body is over. */
+  /** Feeds more input to busboy. Returns false at the end of the body. */
   async #read(): Promise<boolean> {
-    const pieces: Buffer[] = [];
+    const chunks: Buffer[] = [];
     let byteCount = 0;
-    const { hasBacklog } = this.#heads;
+    const { hasBacklog } = this.#headerExtractor;
     while (!hasBacklog && byteCount < FILL_BYTES) {
-      const piece = await this.#body.next();
-      if (piece === null) break;
-      pieces.push(piece);
-      byteCount += piece.length;
+      const chunk = await this.#body.next();
+      if (chunk === null) break;
+      chunks.push(chunk);
+      byteCount += chunk.length;
     }
     this.#overheadBytes += byteCount;
     if (this.#overheadBytes > FORM_OVERHEAD_BYTES_MAX)
-      throw tooLarge(`${FORM_OVERHEAD_BYTES_MAX} bytes beside its files`);
-    const bytes = this.#heads.replaceIn(Buffer.concat(pieces));
+      throw tooLargeError(`${FORM_OVERHEAD_BYTES_MAX} bytes of non-file data`);
+    const bytes = this.#headerExtractor.replaceIn(Buffer.concat(chunks));
     if (bytes.length > 0) this.#splitter.write(bytes);
     return hasBacklog || byteCount > 0;
   }

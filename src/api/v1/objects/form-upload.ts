@@ -1,10 +1,10 @@
 /**
- * POST /v1/objects: a form as a browser or `curl -F` sends it. Each file is stored under its file name, one after the
- * other and in order, while it still comes; the answer has a receipt or a problem for each.
+ * POST /v1/objects uploads a multipart form, as sent by a browser or `curl -F`. Files are streamed to storage in order,
+ * each under its file name. The response has a result for every file.
  *
- * Invariants: 200 says that all of the form was stored, 207 that all files were and other fields were not, and the
- * answer tells of each part. In any other case it is a problem whose `parts` do so. A file that breaks off is not
- * stored. Memory: bounded for each form, whatever its size.
+ * Invariants: 200 means that every part was stored, and 207 that all files were stored but other fields were skipped.
+ * Any other response is a problem whose `parts` field has the results. A truncated file is never stored. Memory use is
+ * bounded regardless of the size of the form.
  */
 import type { IncomingHttpHeaders } from 'node:http';
 import { DhtError, ERRORS } from '../../../common/domain/error-catalogue.ts';
@@ -21,14 +21,14 @@ import { problemMembers, type Problem } from '../../http/problem.ts';
 import { RequestBody } from './request-body.ts';
 import { rawQueryValue, strangeParameter } from '../../http/request-target.ts';
 
-/** Bytes of an answer: far above 10,000 ordinary receipts. */
-const ANSWER_BYTES_MAX = 16 * 1024 * 1024;
+/** Far more than 10,000 typical results need. */
+const MAX_RESPONSE_BYTES = 16 * 1024 * 1024;
 /** A name is held twice, in the results and for finding duplicates, with up to two bytes per character. */
 const MEMORY_PER_RESPONSE_BYTE = 4;
-/** Characters of a field's name that a problem shows. */
-const FIELD_SHOWN_MAX = 100;
-/** Headers that mean one object and one body; ignoring them would break a promise. */
-const HEADERS_OF_ONE = [
+/** Truncates a field name in error messages. */
+const MAX_ECHOED_LENGTH = 100;
+/** These apply to a single object. They are rejected, because a client may rely on them. */
+const SINGLE_OBJECT_HEADERS = [
   'if-match',
   'if-none-match',
   'if-unmodified-since',
@@ -39,44 +39,44 @@ const HEADERS_OF_ONE = [
   'content-range',
   'idempotency-key',
 ];
-/** What became of a part that is not stored. */
+/** The result of a part that was not stored. */
 type PartProblem = { readonly name: string | null } & Pick<Problem, 'code' | 'detail' | 'outcome'>;
 type PartResult = Receipt | PartProblem;
 
-/** What the audit log needs to know about a file, beyond its result. */
+/** Per-file audit fields that the result does not include. */
 interface FileProgress {
   isAuthorized: boolean;
   createdVersionId?: string | undefined;
 }
 
 const PLAIN_ENCODINGS = ['7bit', '8bit', 'binary'];
-/** What a header may have. */
+/** The characters allowed in a header value. */
 const CONTENT_TYPE = /^[\t\x20-\x7e\x80-\xff]*$/;
 
-/** Null: the user may not write an object of this name. */
-type PermitFor = (name: string) => Promise<Permit | null>;
+/** Resolves to null if the caller may not write the object. */
+type AuthorizeWrite = (name: string) => Promise<Permit | null>;
 
 export async function uploadForm(
   exchange: Exchange,
   store: ObjectStore,
-  permitFor: PermitFor,
+  authorizeWrite: AuthorizeWrite,
   query: string,
   fileBytesMax: number,
 ): Promise<void> {
   const { req, res } = exchange;
-  const strange = strangeParameter(query, ['prefix']);
-  if (strange !== null) return exchange.refuse('DHT_ERR_REQUEST_INVALID', strange);
+  const queryError = strangeParameter(query, ['prefix']);
+  if (queryError !== null) return exchange.refuse('DHT_ERR_REQUEST_INVALID', queryError);
   const prefix = parseQueryText(rawQueryValue(query, 'prefix') ?? '', OBJECT_NAME_BYTES_MAX);
   if (prefix === null)
     return exchange.refuse(
       'DHT_ERR_REQUEST_INVALID',
-      `prefix is no UTF-8 without NUL of at most ${OBJECT_NAME_BYTES_MAX} bytes.`,
+      `prefix must be at most ${OBJECT_NAME_BYTES_MAX} bytes of UTF-8 without NUL.`,
     );
-  const unsupported = unsupportedHeader(req.headers);
+  const unsupported = findUnsupportedHeader(req.headers);
   if (unsupported !== null)
     return exchange.refuse(
       'DHT_ERR_REQUEST_INVALID',
-      `${unsupported} is not supported for a form; PUT the files one by one.`,
+      `${unsupported} is not supported for form uploads. PUT each file separately.`,
     );
   if (!announcesBody(req)) return exchange.refuse('DHT_ERR_LENGTH_REQUIRED', 'The request has no body.');
   const body = new RequestBody(req, res, {
@@ -85,10 +85,10 @@ export async function uploadForm(
   });
   const form = FormReader.create(req.headers, body, fileBytesMax);
   if (form === null)
-    return exchange.refuse('DHT_ERR_REQUEST_INVALID', 'Content-Type is not multipart/form-data with a boundary.');
+    return exchange.refuse('DHT_ERR_REQUEST_INVALID', 'Content-Type must be multipart/form-data with a boundary.');
   const results: PartResult[] = [];
   const names = new Set<string>();
-  let answerBytes = 0;
+  let responseBytes = 0;
   try {
     for (let part = await form.next(); part !== null; part = await form.next()) {
       const { fileName } = part.head;
@@ -97,17 +97,17 @@ export async function uploadForm(
         fileName === null
           ? await skipField(exchange, part)
           : names.has(fileName)
-            ? problemOf(exchange, prefix + fileName, DOUBLED)
-            : await storeFile(exchange, store, permitFor, part, prefix + fileName, progress);
+            ? createPartProblem(exchange, prefix + fileName, DUPLICATE_NAME)
+            : await storeFile(exchange, store, authorizeWrite, part, prefix + fileName, progress);
       if (fileName !== null && result !== null) auditFile(exchange, prefix + fileName, progress, result);
       if (fileName !== null) names.add(fileName);
       if (result !== null) results.push(result);
-      // What a refused file has left.
+      // Discard the rest of a rejected file.
       await part.skip();
-      answerBytes += Buffer.byteLength(JSON.stringify(result));
-      if (answerBytes > ANSWER_BYTES_MAX)
-        throw new DhtError('DHT_ERR_TOO_LARGE', `The answer would be longer than ${ANSWER_BYTES_MAX} bytes.`);
-      exchange.reserveMemory(MEMORY_PER_RESPONSE_BYTE * answerBytes);
+      responseBytes += Buffer.byteLength(JSON.stringify(result));
+      if (responseBytes > MAX_RESPONSE_BYTES)
+        throw new DhtError('DHT_ERR_TOO_LARGE', `The response would exceed ${MAX_RESPONSE_BYTES} bytes.`);
+      exchange.reserveMemory(MEMORY_PER_RESPONSE_BYTE * responseBytes);
     }
   } catch (error) {
     if (body.failure !== null) return exchange.metrics.aborted('upload');
@@ -116,17 +116,18 @@ export async function uploadForm(
   } finally {
     body.release();
   }
-  if (names.size === 0) return exchange.problem('DHT_ERR_REQUEST_INVALID', 'The form has no file.', { parts: results });
+  if (names.size === 0)
+    return exchange.problem('DHT_ERR_REQUEST_INVALID', 'The form contains no files.', { parts: results });
   const problems = results.filter((result) => 'code' in result);
-  const [firstFile, ...otherFiles] = problems.filter(({ name }) => name !== null);
-  if (firstFile === undefined) return exchange.answerJson(results, problems.length === 0 ? 200 : 207);
+  const [firstFailure, ...otherFailures] = problems.filter(({ name }) => name !== null);
+  if (firstFailure === undefined) return exchange.answerJson(results, problems.length === 0 ? 200 : 207);
   const storedCount = results.length - problems.length;
-  const start =
+  const summary =
     storedCount === 0
       ? ''
-      : `Only ${storedCount} of ${storedCount + 1 + otherFiles.length} files were stored, as parts tells. The first ` +
-        'that was not: ';
-  exchange.problem(firstFile.code, start + firstFile.detail, { parts: results });
+      : `Only ${storedCount} of ${storedCount + 1 + otherFailures.length} files were stored (see "parts"). First ` +
+        'error: ';
+  exchange.problem(firstFailure.code, summary + firstFailure.detail, { parts: results });
 }
 
 function auditFile({ audit, requestId }: Exchange, name: string, progress: FileProgress, result: PartResult): void {
@@ -139,55 +140,54 @@ function auditFile({ audit, requestId }: Exchange, name: string, progress: FileP
   );
 }
 
-const problemOf = (
+const createPartProblem = (
   exchange: Exchange,
   name: string | null,
-  members: Pick<Problem, 'code' | 'detail' | 'outcome' | 'currentEtag'>,
-): PartProblem => ({ name, ...problemMembers({ outcome: 'not-applied', requestId: exchange.requestId, ...members }) });
+  fields: Pick<Problem, 'code' | 'detail' | 'outcome' | 'currentEtag'>,
+): PartProblem => ({ name, ...problemMembers({ outcome: 'not-applied', requestId: exchange.requestId, ...fields }) });
 
-/**
- * A problem, because only files are stored; null for an empty one, which a browser also sends for a file input left
- * empty.
- */
+/** Skips a non-file field and returns a problem for it. Returns null if it is empty, as an unused file input is. */
 async function skipField(exchange: Exchange, part: FormPart): Promise<PartProblem | null> {
   await part.skip();
   if (part.byteCount === 0) return null;
-  return problemOf(exchange, null, {
+  return createPartProblem(exchange, null, {
     code: 'DHT_ERR_NAME_EMPTY',
     detail:
-      `The field ${JSON.stringify(part.head.field.slice(0, FIELD_SHOWN_MAX))} has no file name; only files are ` +
+      `The field ${JSON.stringify(part.head.field.slice(0, MAX_ECHOED_LENGTH))} has no file name. Only files are ` +
       'stored.',
   });
 }
 
-/** A receipt or a problem. Never rejects. */
+/** Stores one file and returns its result. Never rejects. */
 async function storeFile(
   exchange: Exchange,
   store: ObjectStore,
-  permitFor: PermitFor,
+  authorizeWrite: AuthorizeWrite,
   file: FormPart,
   fullName: string,
   progress: FileProgress,
 ): Promise<PartResult> {
-  const problem = (members: Parameters<typeof problemOf>[2]): PartProblem => problemOf(exchange, fullName, members);
+  const problem = (fields: Parameters<typeof createPartProblem>[2]): PartProblem =>
+    createPartProblem(exchange, fullName, fields);
   const name = objectName(fullName);
-  if (name.kind === 'refused') return problem(name);
+  if (name.kind === 'rejected') return problem(name);
   const { contentType, encoding } = file.head;
   if (!PLAIN_ENCODINGS.includes(encoding))
     return problem({
       code: 'DHT_ERR_REQUEST_INVALID',
-      detail: 'The part has a Content-Transfer-Encoding; send its bytes as they are.',
+      detail: 'Content-Transfer-Encoding is not supported. Send the part unencoded.',
     });
   if (!CONTENT_TYPE.test(contentType))
     return problem({ code: 'DHT_ERR_REQUEST_INVALID', detail: "The part's Content-Type has a control character." });
   if (Buffer.byteLength(contentType) > CONTENT_TYPE_BYTES_MAX)
     return problem({
       code: 'DHT_ERR_REQUEST_INVALID',
-      detail: `The part's Content-Type has more than ${CONTENT_TYPE_BYTES_MAX} bytes.`,
+      detail: `The part's Content-Type exceeds ${CONTENT_TYPE_BYTES_MAX} bytes.`,
     });
   try {
-    const permit = await permitFor(name.name);
-    if (permit === null) return problem({ code: 'DHT_ERR_FORBIDDEN', detail: 'You have no right to write this.' });
+    const permit = await authorizeWrite(name.name);
+    if (permit === null)
+      return problem({ code: 'DHT_ERR_FORBIDDEN', detail: 'Access denied: requires write permission.' });
     progress.isAuthorized = true;
     const outcome = await store.objects.putStream(permit, {
       source: file,
@@ -207,23 +207,21 @@ async function storeFile(
   } catch (error) {
     if (file.isTooLarge) return problem(TOO_LARGE);
     if (error instanceof DhtError) return problem({ code: error.code, detail: error.message });
-    exchange.log.error('A file of a form could not be stored', {
+    exchange.log.error('Failed to store a file from a form upload', {
       requestId: exchange.requestId,
       error: error instanceof Error ? error.stack : String(error),
     });
-    return problem({ code: 'DHT_ERR_INTERNAL', detail: 'The log of the node has the details.', outcome: 'unknown' });
+    return problem({ code: 'DHT_ERR_INTERNAL', detail: 'See the node log for details.', outcome: 'unknown' });
   }
 }
 
-/** Files of different directories may have the same name, and browsers write a"b and a%22b in the same way. */
-const DOUBLED = {
+/** Duplicates can be accidental: files may come from different directories, and browsers encode a"b like a%22b. */
+const DUPLICATE_NAME = {
   code: 'DHT_ERR_REQUEST_INVALID',
-  detail:
-    'The form has a file of this name before this one: rename this one, or send it in a request of its own to ' +
-    'replace the other.',
+  detail: 'Duplicate file name in the form. Rename the file, or upload it separately to overwrite the first one.',
 } as const;
-const TOO_LARGE = { code: 'DHT_ERR_TOO_LARGE', detail: 'The file is longer than this node takes.' } as const;
+const TOO_LARGE = { code: 'DHT_ERR_TOO_LARGE', detail: 'The file exceeds the maximum object size.' } as const;
 
-function unsupportedHeader(headers: IncomingHttpHeaders): string | null {
-  return HEADERS_OF_ONE.find((header) => headers[header] !== undefined) ?? null;
+function findUnsupportedHeader(headers: IncomingHttpHeaders): string | null {
+  return SINGLE_OBJECT_HEADERS.find((header) => headers[header] !== undefined) ?? null;
 }

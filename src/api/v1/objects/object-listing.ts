@@ -1,4 +1,4 @@
-/** GET /v1/objects: one page of names over the whole ring, as JSON. */
+/** GET /v1/objects returns one page of a cluster-wide object listing as JSON. */
 import { assertNever } from '../../../common/domain/assert.ts';
 import { LIST_PAGE_MAX, OBJECT_NAME_BYTES_MAX } from '../../../common/domain/limits.ts';
 import { cursorText, parseCursor } from '../../../common/domain/list-cursor.ts';
@@ -9,26 +9,26 @@ import type { Exchange } from '../../http/exchange.ts';
 import { parseQueryText } from './object-name.ts';
 import { rawQueryValue, strangeParameter } from '../../http/request-target.ts';
 
-/** Bytes of a cursor: room for a name and what goes with it, whatever the encoding. */
-const CURSOR_BYTES_MAX = 4 * OBJECT_NAME_BYTES_MAX;
-/** Any other may be a misspelt prefix, and its sender would take all names for those that it asked for. */
+/** Large enough for an object key plus overhead, in any encoding. */
+const MAX_CURSOR_BYTES = 4 * OBJECT_NAME_BYTES_MAX;
+/** Other parameters are rejected. Ignoring a misspelled "prefix" would return all objects as if they matched. */
 const PARAMETERS = ['prefix', 'delimiter', 'limit', 'cursor'];
 
 export async function listObjects(
   exchange: Exchange,
   store: ObjectStore,
-  asked: Omit<Asked, 'action'>,
+  caller: Omit<Asked, 'action'>,
   request: ListRequest,
 ): Promise<void> {
   const outcome = await exchange.runListing(request.limit, async () => {
     const page = await store.objects.list(request);
-    return page.kind === 'page' ? await withoutHidden(store, asked, request, page) : page;
+    return page.kind === 'page' ? await filterUnauthorized(store, caller, request, page) : page;
   });
   switch (outcome.kind) {
     case 'page': {
       const { objects, commonPrefixes, cursor } = outcome;
-      const shown = objects.map(({ name, size, etag, modified }) => ({ name, size, etag, modified }));
-      return exchange.answerJson({ objects: shown, commonPrefixes, ...(cursor !== null && { cursor }) });
+      const entries = objects.map(({ name, size, etag, modified }) => ({ name, size, etag, modified }));
+      return exchange.answerJson({ objects: entries, commonPrefixes, ...(cursor !== null && { cursor }) });
     }
     case 'failed':
       return exchange.problem(outcome.code, outcome.detail);
@@ -39,41 +39,41 @@ export async function listObjects(
 
 type Page = Extract<ListOutcome, { kind: 'page' }>;
 
-/** A page over several buckets, without what is in those that may not be listed. */
-async function withoutHidden(
+/** Removes the entries of buckets that the caller may not list from a page that spans several buckets. */
+async function filterUnauthorized(
   store: ObjectStore,
-  asked: Omit<Asked, 'action'>,
+  caller: Omit<Asked, 'action'>,
   { prefix }: ListRequest,
   page: Page,
 ): Promise<Page> {
   if (prefix.includes('/')) return page;
-  // The cursor tells a name too, also one that is on no page.
+  // The cursor also reveals an object key, possibly one that is not on the page.
   const end = page.cursor === null ? null : parseCursor(page.cursor);
   const names = [...page.objects.map(({ name }) => name), ...page.commonPrefixes, ...(end === null ? [] : [end.text])];
-  const hidden = await store.gatekeeper.unlisted(asked, names);
-  const isShown = (name: string): boolean => !hidden.has(placeOf(name));
+  const hiddenBuckets = await store.gatekeeper.unlisted(caller, names);
+  const isVisible = (name: string): boolean => !hiddenBuckets.has(placeOf(name));
   return {
     ...page,
-    objects: page.objects.filter(({ name }) => isShown(name)),
-    commonPrefixes: page.commonPrefixes.filter(isShown),
-    cursor: end === null || isShown(end.text) ? page.cursor : cursorText({ kind: 'prefix', text: placeOf(end.text) }),
+    objects: page.objects.filter(({ name }) => isVisible(name)),
+    commonPrefixes: page.commonPrefixes.filter(isVisible),
+    cursor: end === null || isVisible(end.text) ? page.cursor : cursorText({ kind: 'prefix', text: placeOf(end.text) }),
   };
 }
 
-/** What is asked for, or which parameter is wrong. */
+/** Returns the listing request, or an error message if a parameter is invalid. */
 export function parseListing(query: string): ListRequest | string {
-  const strange = strangeParameter(query, PARAMETERS);
-  if (strange !== null) return strange;
-  const text = (name: string, bytesMax: number): string | null =>
+  const queryError = strangeParameter(query, PARAMETERS);
+  if (queryError !== null) return queryError;
+  const parseParameter = (name: string, bytesMax: number): string | null =>
     parseQueryText(rawQueryValue(query, name) ?? '', bytesMax);
-  const prefix = text('prefix', OBJECT_NAME_BYTES_MAX);
-  if (prefix === null) return `prefix is no UTF-8 without NUL of at most ${OBJECT_NAME_BYTES_MAX} bytes.`;
-  const delimiter = text('delimiter', OBJECT_NAME_BYTES_MAX);
-  if (delimiter === null) return `delimiter is no UTF-8 without NUL of at most ${OBJECT_NAME_BYTES_MAX} bytes.`;
-  const cursor = text('cursor', CURSOR_BYTES_MAX);
-  if (cursor === null) return 'cursor is not one that this route gave.';
+  const prefix = parseParameter('prefix', OBJECT_NAME_BYTES_MAX);
+  if (prefix === null) return `prefix must be at most ${OBJECT_NAME_BYTES_MAX} bytes of UTF-8 without NUL.`;
+  const delimiter = parseParameter('delimiter', OBJECT_NAME_BYTES_MAX);
+  if (delimiter === null) return `delimiter must be at most ${OBJECT_NAME_BYTES_MAX} bytes of UTF-8 without NUL.`;
+  const cursor = parseParameter('cursor', MAX_CURSOR_BYTES);
+  if (cursor === null) return 'Invalid cursor.';
   const limitText = rawQueryValue(query, 'limit') ?? String(LIST_PAGE_MAX);
   const limit = /^\d{1,6}$/.test(limitText) ? Number(limitText) : 0;
-  if (limit < 1 || limit > LIST_PAGE_MAX) return `limit is no integer from 1 to ${LIST_PAGE_MAX}.`;
+  if (limit < 1 || limit > LIST_PAGE_MAX) return `limit must be an integer from 1 to ${LIST_PAGE_MAX}.`;
   return { prefix, delimiter: delimiter === '' ? null : delimiter, limit, cursor: cursor === '' ? null : cursor };
 }

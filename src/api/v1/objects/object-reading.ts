@@ -1,7 +1,7 @@
 /**
- * GET and HEAD of an object: conditions first, then a range, then the bytes. Inline bodies leave in one write; large
- * ones piece by piece. The first piece is read before the head is written, so an unreadable object is a clear 503; a
- * failure after that ends with a broken connection, never with a complete-looking short body.
+ * GET and HEAD of an object. Preconditions are evaluated first, then the range. Inline bodies are sent in one write,
+ * and large ones are streamed. The first chunk is read before the headers are sent, so an unreadable object yields a
+ * 503. A later failure closes the connection, so a truncated body never appears complete.
  */
 import { assertNever } from '../../../common/domain/assert.ts';
 import type { ByteRange } from '../../../common/domain/object-operation.ts';
@@ -27,20 +27,17 @@ export async function readObject(
 ): Promise<void> {
   const consistency = rawQueryValue(query, 'consistency') ?? 'linearizable';
   if (consistency !== 'linearizable' && consistency !== 'one')
-    return exchange.refuse(
-      'DHT_ERR_REQUEST_INVALID',
-      `consistency is "${consistency}": allowed is linearizable or one.`,
-    );
+    return exchange.refuse('DHT_ERR_REQUEST_INVALID', `Invalid consistency "${consistency}". Use linearizable or one.`);
   const outcome = await store.objects.get(permit, { consistency, wantBody: method === 'GET' });
   switch (outcome.kind) {
     case 'found':
-      return await answerFound(exchange, outcome, method);
+      return await sendObject(exchange, outcome, method);
     case 'absent':
       return exchange.problem(
         'DHT_ERR_NOT_FOUND',
         strangeParameter(query, ['consistency']) === null
-          ? 'No object has this name.'
-          : 'No object has this name. A "?" in a name is written %3F.',
+          ? 'The object does not exist.'
+          : 'The object does not exist. If its name contains "?", encode it as %3F.',
       );
     case 'unavailable':
       return exchange.problem(outcome.code, outcome.detail);
@@ -49,45 +46,45 @@ export async function readObject(
   }
 }
 
-async function answerFound(exchange: Exchange, found: FoundObject, method: 'GET' | 'HEAD'): Promise<void> {
+async function sendObject(exchange: Exchange, object: FoundObject, method: 'GET' | 'HEAD'): Promise<void> {
   const { headers } = exchange.req;
-  const { size } = found;
-  const { version } = found.record;
-  const verdict = readVerdict(headers, version, exchange.wallNow());
-  switch (verdict.kind) {
-    case 'go-on':
+  const { size } = object;
+  const { version } = object.record;
+  const precondition = readVerdict(headers, version, exchange.wallNow());
+  switch (precondition.kind) {
+    case 'proceed':
       break;
     case 'not-modified':
-      return exchange.answer(304, validators(exchange, found), null);
+      return exchange.answer(304, buildValidatorHeaders(exchange, object), null);
     case 'failed':
       return exchange.problem('DHT_ERR_PRECONDITION_FAILED', mismatchDetail(version, headers['if-match']), {
         currentEtag: entityTag(version),
       });
     case 'invalid':
-      return exchange.refuse('DHT_ERR_REQUEST_INVALID', verdict.detail);
+      return exchange.refuse('DHT_ERR_REQUEST_INVALID', precondition.detail);
     default:
-      return assertNever(verdict);
+      return assertNever(precondition);
   }
-  // A range is of GET alone.
-  const choice = method === 'GET' && isRangeWanted(headers, version) ? byteRange(headers.range, size) : WHOLE;
-  if (choice.kind === 'unsatisfiable')
+  // Range applies only to GET.
+  const selection = method === 'GET' && isRangeWanted(headers, version) ? byteRange(headers.range, size) : WHOLE;
+  if (selection.kind === 'unsatisfiable')
     return exchange.problem('DHT_ERR_RANGE_NOT_SATISFIABLE', `The object has ${size} bytes.`, {
       headers: [['content-range', `bytes */${size}`]],
     });
-  const range = choice.kind === 'part' ? choice.range : { offset: 0, length: size };
-  const status = choice.kind === 'part' ? 206 : 200;
-  const head = objectHeaders(exchange, found, range, choice);
-  if (method === 'HEAD') return exchange.answer(status, head, null);
-  if (found.body === null) return await answerPieces(exchange, found, range, status, head);
+  const range = selection.kind === 'part' ? selection.range : { offset: 0, length: size };
+  const status = selection.kind === 'part' ? 206 : 200;
+  const responseHeaders = buildObjectHeaders(exchange, object, range, selection);
+  if (method === 'HEAD') return exchange.answer(status, responseHeaders, null);
+  if (object.body === null) return await answerPieces(exchange, object, range, status, responseHeaders);
   exchange.sent(range.length);
   exchange.answer(
     status,
-    head,
-    choice.kind === 'part' ? found.body.subarray(range.offset, range.offset + range.length) : found.body,
+    responseHeaders,
+    selection.kind === 'part' ? object.body.subarray(range.offset, range.offset + range.length) : object.body,
   );
 }
 
-function validators(exchange: Exchange, { record, isStalePossible }: FoundObject): string[] {
+function buildValidatorHeaders(exchange: Exchange, { record, isStalePossible }: FoundObject): string[] {
   const etag = entityTag(record.version);
   return [
     'etag',
@@ -96,7 +93,7 @@ function validators(exchange: Exchange, { record, isStalePossible }: FoundObject
     etag.slice(1, -1),
     'last-modified',
     lastModified(record.version, exchange.wallNow()),
-    // A cache may keep it, but has to ask before it answers with it.
+    // Caches may store the response, but must revalidate it.
     'cache-control',
     'no-cache',
     'x-request-id',
@@ -105,13 +102,18 @@ function validators(exchange: Exchange, { record, isStalePossible }: FoundObject
   ];
 }
 
-function objectHeaders(exchange: Exchange, found: FoundObject, range: ByteRange, choice: RangeChoice): string[] {
-  const { size, sha256, record } = found;
-  const headers = validators(exchange, found);
+function buildObjectHeaders(
+  exchange: Exchange,
+  object: FoundObject,
+  range: ByteRange,
+  selection: RangeChoice,
+): string[] {
+  const { size, sha256, record } = object;
+  const headers = buildValidatorHeaders(exchange, object);
   headers.push('content-type', record.contentType, 'content-length', String(range.length), 'accept-ranges', 'bytes');
-  // Of the whole object, also with a part of it.
+  // Repr-Digest covers the whole object, even in a partial response.
   if (sha256 !== null) headers.push('repr-digest', `sha-256=:${Buffer.from(sha256, 'hex').toString('base64')}:`);
-  if (choice.kind === 'part')
+  if (selection.kind === 'part')
     headers.push('content-range', `bytes ${range.offset}-${range.offset + range.length - 1}/${size}`);
   for (const [name, value] of userMeta(record)) headers.push(`x-dht-meta-${name}`, value);
   return headers;

@@ -1,6 +1,6 @@
 /**
- * The routes below /v1/objects: translates between HTTP and object operations, and decides nothing about objects
- * itself. One function call from the raw request to the operation: no router, no parsed query, no stream objects.
+ * Routes for /v1/objects, which translate HTTP requests into object operations. This is the hot path, so it uses no
+ * router, query parser or stream objects.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { rightFor, type Action } from '../../../model/access/actions.ts';
@@ -32,12 +32,12 @@ const COLLECTION_METHODS = 'GET, HEAD, POST';
 
 export interface ObjectRoutesDeps {
   readonly admission: Admission;
-  /** Null while the node is starting. */
+  /** Returns null while the node is starting. */
   readonly store: () => ObjectStore | null;
 }
 
 export interface ObjectRoutesOptions {
-  /** Bytes of the largest body that is taken. */
+  /** The maximum object size in bytes. */
   readonly objectBytesMax: number;
 }
 
@@ -50,15 +50,15 @@ export class ObjectRoutes {
     this.#options = options;
   }
 
-  /** Answers the request when its target is one of these; false otherwise. */
+  /** Handles the request and returns true if its target is under /v1/objects. */
   tryHandle(req: IncomingMessage, res: ServerResponse): boolean {
     const { path, query } = requestTarget(req.url ?? '');
     const isCollection = path === OBJECTS_PATH;
     if (!isCollection && !path.startsWith(OBJECTS_PREFIX)) return false;
     const route: Admitted = {
       route: isCollection ? COLLECTION_ROUTE : OBJECT_ROUTE,
-      refuse,
-      failed: fail,
+      refuse: sendRejection,
+      failed: handleError,
       serve: (exchange, identity) => {
         const encodedName = isCollection ? null : path.slice(OBJECTS_PREFIX.length);
         return this.#serve(exchange, identity, encodedName, query);
@@ -68,19 +68,16 @@ export class ObjectRoutes {
     return true;
   }
 
-  /** `encodedName` null: about the collection. */
+  /** `encodedName` is null for requests to /v1/objects itself. */
   async #serve(exchange: Exchange, identity: Identity, encodedName: string | null, query: string): Promise<void> {
-    const coding = exchange.req.headers['transfer-encoding'];
-    if (coding !== undefined && coding.toLowerCase() !== 'chunked')
+    const encoding = exchange.req.headers['transfer-encoding'];
+    if (encoding !== undefined && encoding.toLowerCase() !== 'chunked')
       return exchange.refuse(
         'DHT_ERR_REQUEST_INVALID',
-        `Transfer-Encoding is "${coding}"; only "chunked" is understood, and a body is stored as it is sent.`,
+        `Unsupported Transfer-Encoding "${encoding}". Only "chunked" is supported.`,
       );
     if (identity.payload?.kind === 'chunked')
-      return exchange.refuse(
-        'DHT_ERR_REQUEST_INVALID',
-        'A body in aws-chunked coding is only taken where S3 is spoken.',
-      );
+      return exchange.refuse('DHT_ERR_REQUEST_INVALID', 'Only the S3 API supports aws-chunked bodies.');
     exchange.user = nameOf(identity.principal);
     if (encodedName === null) await this.#serveCollection(exchange, identity, query);
     else await this.#serveObject(exchange, identity, encodedName, query);
@@ -88,27 +85,28 @@ export class ObjectRoutes {
 
   async #serveObject(exchange: Exchange, identity: Identity, encodedName: string, query: string): Promise<void> {
     const { method } = exchange.req;
-    // Nothing is told to who shows nothing, not even what is wrong with a name.
-    const isStranger = identity.principal.kind === 'anonymous';
+    // Anonymous clients get 401 instead of validation errors.
+    const isAnonymous = identity.principal.kind === 'anonymous';
     const action = ACTIONS[method ?? ''];
-    if (action === undefined) return isStranger ? refuseStranger(exchange) : refuseMethod(exchange, OBJECT_METHODS);
+    if (action === undefined) return isAnonymous ? rejectAnonymous(exchange) : rejectMethod(exchange, OBJECT_METHODS);
     const name = parseObjectName(encodedName);
-    if (name.kind === 'refused') return isStranger ? refuseStranger(exchange) : exchange.refuse(name.code, name.detail);
-    if ((method === 'PUT' || method === 'DELETE') && hasStrangeQuery(exchange.req, query))
+    if (name.kind === 'rejected')
+      return isAnonymous ? rejectAnonymous(exchange) : exchange.refuse(name.code, name.detail);
+    if ((method === 'PUT' || method === 'DELETE') && hasUnexpectedQuery(exchange.req, query))
       return exchange.refuse(
         'DHT_ERR_REQUEST_INVALID',
-        `A ${method} takes no parameters, and a "?" begins some. In a name it is written %3F.`,
+        `${method} takes no query parameters. If the object name contains "?", encode it as %3F.`,
       );
-    if (isRestOfName(query))
+    if (resemblesObjectName(query))
       return exchange.refuse(
         'DHT_ERR_REQUEST_INVALID',
-        'What follows the "?" looks like the rest of a name: there it is written %3F.',
+        'The query string appears to be part of the object name. Encode "?" as %3F.',
       );
-    const store = this.#readyStore(exchange);
+    const store = this.#requireStore(exchange);
     if (store === null) return;
-    const permit = await authorize(exchange, store, { ...asked(exchange, identity), action }, name.name);
+    const permit = await authorize(exchange, store, { ...describeCaller(exchange, identity), action }, name.name);
     exchange.audit?.recordDecision(permit !== null, action);
-    if (permit === null) return refusePermit(exchange, identity, action);
+    if (permit === null) return denyAccess(exchange, identity, action);
     if (method === 'PUT')
       return await putObject(exchange, store, permit, identity.payload, this.#options.objectBytesMax);
     if (announcesBody(exchange.req)) discardBody(exchange.req);
@@ -119,38 +117,41 @@ export class ObjectRoutes {
   async #serveCollection(exchange: Exchange, identity: Identity, query: string): Promise<void> {
     const { method } = exchange.req;
     if (method !== 'GET' && method !== 'HEAD' && method !== 'POST') {
-      const isStranger = identity.principal.kind === 'anonymous';
-      return isStranger ? refuseStranger(exchange) : refuseMethod(exchange, COLLECTION_METHODS);
+      const isAnonymous = identity.principal.kind === 'anonymous';
+      return isAnonymous ? rejectAnonymous(exchange) : rejectMethod(exchange, COLLECTION_METHODS);
     }
-    const store = this.#readyStore(exchange);
+    const store = this.#requireStore(exchange);
     if (store === null) return;
     if (method === 'POST') {
-      if (identity.principal.kind === 'anonymous') return refuseStranger(exchange);
+      if (identity.principal.kind === 'anonymous') return rejectAnonymous(exchange);
       // Each file is stored as it arrives, before a hash of the whole body could be verified.
       if (identity.payload?.kind === 'hashed')
-        return exchange.refuse('DHT_ERR_REQUEST_INVALID', 'Sign a form with x-amz-content-sha256: UNSIGNED-PAYLOAD.');
+        return exchange.refuse(
+          'DHT_ERR_REQUEST_INVALID',
+          'Form uploads must be signed with x-amz-content-sha256: UNSIGNED-PAYLOAD.',
+        );
       const permit = (name: string): Promise<Permit | null> =>
-        authorize(exchange, store, { ...asked(exchange, identity), action: 's3:PutObject' }, name);
+        authorize(exchange, store, { ...describeCaller(exchange, identity), action: 's3:PutObject' }, name);
       return await uploadForm(exchange, store, permit, query, this.#options.objectBytesMax);
     }
     if (announcesBody(exchange.req)) discardBody(exchange.req);
     const request = parseListing(query);
     if (typeof request === 'string') return exchange.refuse('DHT_ERR_REQUEST_INVALID', request);
-    const asking = asked(exchange, identity, {
+    const caller = describeCaller(exchange, identity, {
       's3:delimiter': request.delimiter ?? undefined,
       's3:max-keys': String(request.limit),
     });
-    const permit = await store.gatekeeper.permitListing(asking, request.prefix);
+    const permit = await store.gatekeeper.permitListing(caller, request.prefix);
     exchange.audit?.set(describeName(request.prefix));
     exchange.audit?.recordDecision(permit !== null, 's3:ListBucket');
-    if (permit === null) return refusePermit(exchange, identity, 's3:ListBucket');
+    if (permit === null) return denyAccess(exchange, identity, 's3:ListBucket');
     const isAllowed = async (): Promise<boolean> =>
-      (await store.gatekeeper.permitListing(asking, request.prefix)) !== null;
+      (await store.gatekeeper.permitListing(caller, request.prefix)) !== null;
     recheckInFlight(exchange.req, 's3:ListBucket', isAllowed);
-    await listObjects(exchange, store, asking, request);
+    await listObjects(exchange, store, caller, request);
   }
 
-  #readyStore(exchange: Exchange): ObjectStore | null {
+  #requireStore(exchange: Exchange): ObjectStore | null {
     const store = this.#deps.store();
     if (store !== null) return store;
     exchange.metrics.rejected('not_ready');
@@ -166,14 +167,14 @@ const ACTIONS: Readonly<Record<string, Action | undefined>> = {
   DELETE: 's3:DeleteObject',
 };
 
-/** `more`: what a policy may ask of this request alone. */
-function asked(
+/** Builds the principal and policy condition values. `extraValues` are condition keys specific to the operation. */
+function describeCaller(
   exchange: Exchange,
   { principal }: Identity,
-  more: Readonly<Record<string, string | undefined>> = {},
+  extraValues: Readonly<Record<string, string | undefined>> = {},
 ): Omit<Asked, 'action'> {
-  const moreOf = (key: string): readonly string[] => (more[key] === undefined ? [] : [more[key]]);
-  return { principal, valuesOf: requestValues(exchange, moreOf) };
+  const getExtraValues = (key: string): readonly string[] => (extraValues[key] === undefined ? [] : [extraValues[key]]);
+  return { principal, valuesOf: requestValues(exchange, getExtraValues) };
 }
 
 function authorize({ req }: Exchange, store: ObjectStore, request: Asked, name: string): Promise<Permit | null> {
@@ -184,44 +185,43 @@ function authorize({ req }: Exchange, store: ObjectStore, request: Asked, name: 
   });
 }
 
-function refusePermit(exchange: Exchange, { principal }: Identity, action: Action): void {
-  if (principal.kind === 'anonymous') refuseStranger(exchange);
-  else exchange.refuse('DHT_ERR_FORBIDDEN', `You have no right to ${rightFor(action)} this.`);
+function denyAccess(exchange: Exchange, { principal }: Identity, action: Action): void {
+  if (principal.kind === 'anonymous') rejectAnonymous(exchange);
+  else exchange.refuse('DHT_ERR_FORBIDDEN', `Access denied: requires ${rightFor(action)} permission.`);
 }
 
-function refuse(exchange: Exchange, refusal: Refusal | 'overload'): void {
-  if (refusal !== 'overload') return exchange.refuse(refusal.code, refusal.detail);
-  exchange.refuse('DHT_ERR_OVERLOADED', 'There is no place for another request of this client.');
+function sendRejection(exchange: Exchange, rejection: Refusal | 'overload'): void {
+  if (rejection !== 'overload') return exchange.refuse(rejection.code, rejection.detail);
+  exchange.refuse('DHT_ERR_OVERLOADED', 'Too many concurrent requests from this client.');
 }
 
-function refuseStranger(exchange: Exchange): void {
+function rejectAnonymous(exchange: Exchange): void {
   exchange.metrics.rejected('unauthorized');
-  refuse(exchange, needsCredentials());
+  sendRejection(exchange, needsCredentials());
 }
 
-/** What a step that takes several met. */
-function fail(exchange: Exchange, error: unknown): void {
+/** Converts an error thrown by an operation to a problem response. */
+function handleError(exchange: Exchange, error: unknown): void {
   if (error instanceof DhtError && !exchange.res.headersSent) return exchange.problem(error.code, error.message);
   if (error instanceof S3Error && !exchange.res.headersSent)
     return exchange.problem('DHT_ERR_REQUEST_INVALID', error.message);
   exchange.failed(error);
 }
 
-/** Whether a write has a "?" that may belong to the name: then another object is meant. */
-function hasStrangeQuery(req: IncomingMessage, query: string): boolean {
-  // Every write is linearizable, so a client may say so.
+/** Whether a write has an unexpected query. The "?" may belong to the name, so the write could hit the wrong object. */
+function hasUnexpectedQuery(req: IncomingMessage, query: string): boolean {
+  // All writes are linearizable, so this parameter is harmless.
   return req.url?.includes('?') === true && query !== 'consistency=linearizable';
 }
 
 /**
- * Whether a query has a path or a file's extension. What pages add to get past caches (v=3, 1700000000, 1.2.3, a hash)
- * has none.
+ * Whether the query contains a path or file extension. Cache-busting queries (v=3, 1700000000, 1.2.3, a hash) do not.
  */
-function isRestOfName(query: string): boolean {
+function resemblesObjectName(query: string): boolean {
   return query !== '' && query.split('&').some((part) => !part.includes('=') && /\/|\.[a-z]/i.test(part));
 }
 
-function refuseMethod(exchange: Exchange, allowed: string): void {
+function rejectMethod(exchange: Exchange, allowed: string): void {
   exchange.refuse('DHT_ERR_METHOD_NOT_ALLOWED', `${String(exchange.req.method)} is not one of ${allowed}.`, [
     ['allow', allowed],
   ]);

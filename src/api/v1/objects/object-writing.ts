@@ -1,9 +1,9 @@
 /**
- * PUT and DELETE of an object. A body announced as small is collected and handed over whole, for that is the fast way;
- * every other one is a source that the node reads.
+ * PUT and DELETE of an object. A body with a small Content-Length is buffered, which is faster. Any other body is
+ * streamed.
  *
- * Invariants: a body over the limit is refused before it is read when its length is known; one that breaks off or
- * hasn't its announced digest never becomes visible; every failed write says whether it may be there.
+ * Invariants: an oversized body of known length is rejected before it is read. A truncated body, or one with a digest
+ * mismatch, never becomes visible. Every failed write reports whether it may have been applied.
  */
 import { INLINE_BODY_BYTES_MAX } from '../../../common/domain/limits.ts';
 import type { Permit } from '../../../model/access/decision.ts';
@@ -16,7 +16,7 @@ import type { Exchange } from '../../http/exchange.ts';
 import { RequestBody } from './request-body.ts';
 import { putHeaders, writeHeaders, type PutHeaders } from './write-headers.ts';
 
-/** `payload`: what a signature says of the body; null: there is none. */
+/** Handles PUT. `payload` describes how the signature covers the body, and is null for an unsigned request. */
 export async function putObject(
   exchange: Exchange,
   store: ObjectStore,
@@ -25,14 +25,14 @@ export async function putObject(
   bytesMax: number,
 ): Promise<void> {
   const { req } = exchange;
-  const unsigned = putHeaders(req.headers, exchange.user);
-  if (typeof unsigned === 'string') return exchange.refuse('DHT_ERR_REQUEST_INVALID', unsigned);
-  const headers = payload?.kind === 'hashed' ? withSignedDigest(unsigned, payload.sha256) : unsigned;
+  const parsedHeaders = putHeaders(req.headers, exchange.user);
+  if (typeof parsedHeaders === 'string') return exchange.refuse('DHT_ERR_REQUEST_INVALID', parsedHeaders);
+  const headers = payload?.kind === 'hashed' ? withSignedDigest(parsedHeaders, payload.sha256) : parsedHeaders;
   const length = announcedLength(req);
   if (length === null && req.headers['transfer-encoding'] === undefined)
-    return exchange.refuse('DHT_ERR_LENGTH_REQUIRED', 'The request has neither Content-Length nor Transfer-Encoding.');
-  if (length !== null && length > bytesMax) return refuseTooLarge(exchange, `Content-Length is ${length}`, bytesMax);
-  if (length !== null && length <= INLINE_BODY_BYTES_MAX) await putCollected(exchange, store, permit, headers);
+    return exchange.refuse('DHT_ERR_LENGTH_REQUIRED', 'Content-Length or Transfer-Encoding is required.');
+  if (length !== null && length > bytesMax) return rejectTooLarge(exchange, `Content-Length is ${length}`, bytesMax);
+  if (length !== null && length <= INLINE_BODY_BYTES_MAX) await putBuffered(exchange, store, permit, headers);
   else await putStreamed(exchange, store, permit, headers, length, bytesMax);
 }
 
@@ -49,19 +49,14 @@ export async function deleteObject(exchange: Exchange, store: ObjectStore, permi
   exchange.answer(204, ['x-request-id', exchange.requestId], null);
 }
 
-async function putCollected(
-  exchange: Exchange,
-  store: ObjectStore,
-  permit: Permit,
-  headers: PutHeaders,
-): Promise<void> {
+async function putBuffered(exchange: Exchange, store: ObjectStore, permit: Permit, headers: PutHeaders): Promise<void> {
   const body = await collectBody(exchange.req, exchange.res, INLINE_BODY_BYTES_MAX);
   if (body.kind !== 'body') return exchange.metrics.aborted('upload');
   exchange.received(body.bytes.length);
   const mismatch = digestMismatch(body.bytes, headers.digests);
   if (mismatch !== null) return exchange.refuse('DHT_ERR_DIGEST_MISMATCH', mismatch);
   const { contentType, meta, condition, identity } = headers;
-  answerPut(
+  sendPutResponse(
     exchange,
     await store.objects.put(permit, {
       body: body.bytes,
@@ -112,24 +107,24 @@ async function putStreamed(
   } finally {
     source.release();
   }
-  if (source.failure === 'broken') return exchange.metrics.aborted('upload');
+  if (source.failure === 'aborted') return exchange.metrics.aborted('upload');
   if (source.failure === 'too-large' || outcome === null)
-    return refuseTooLarge(exchange, 'The body is longer', bytesMax);
-  answerPut(exchange, outcome);
+    return rejectTooLarge(exchange, 'The body is too large', bytesMax);
+  sendPutResponse(exchange, outcome);
 }
 
-function answerPut(exchange: Exchange, outcome: ObjectPutOutcome): void {
+function sendPutResponse(exchange: Exchange, outcome: ObjectPutOutcome): void {
   if (outcome.kind !== 'stored') return exchange.writeFailed(outcome);
   const { receipt } = outcome;
   exchange.audit?.set({ createdVersionId: outcome.versionId });
-  const answer = Buffer.from(`${JSON.stringify(receipt)}\n`);
+  const responseBody = Buffer.from(`${JSON.stringify(receipt)}\n`);
   exchange.answer(
     outcome.isCreated ? 201 : 200,
     [
       'content-type',
       'application/json',
       'content-length',
-      String(answer.length),
+      String(responseBody.length),
       'etag',
       receipt.etag,
       'x-dht-version',
@@ -137,16 +132,16 @@ function answerPut(exchange: Exchange, outcome: ObjectPutOutcome): void {
       'x-request-id',
       exchange.requestId,
     ],
-    answer,
+    responseBody,
   );
 }
 
-function refuseTooLarge(exchange: Exchange, what: string, bytesMax: number): void {
+function rejectTooLarge(exchange: Exchange, reason: string, bytesMax: number): void {
   exchange.metrics.rejected('too_large');
-  exchange.refuse('DHT_ERR_TOO_LARGE', `${what}, at most ${bytesMax} bytes are stored.`);
+  exchange.refuse('DHT_ERR_TOO_LARGE', `${reason}. The maximum object size is ${bytesMax} bytes.`);
 }
 
-/** The signature counts only for the body that it was made for. */
+/** Adds the signed payload hash to the digests, so that the signature cannot be reused for another body. */
 function withSignedDigest(headers: PutHeaders, sha256: string): PutHeaders {
   const base64 = Buffer.from(sha256, 'hex').toString('base64');
   return { ...headers, digests: [...headers.digests, { header: 'x-amz-content-sha256', algorithm: 'sha256', base64 }] };

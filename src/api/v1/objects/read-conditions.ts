@@ -1,14 +1,14 @@
 /**
- * The conditions of a GET or HEAD, judged on the version that was read, in the one order that is allowed: If-Match, or
- * else If-Unmodified-Since; then If-None-Match, or else If-Modified-Since; If-Range last, for a range alone.
+ * Evaluates the preconditions of a GET or HEAD against the version that was read, in RFC order: If-Match or else
+ * If-Unmodified-Since, then If-None-Match or else If-Modified-Since, then If-Range.
  *
- * A date in If-Range never holds: two versions may share a second, so our Last-Modified is no strong validator, and a
- * range of another version would be glued to the first part. The answer is the whole then; the ETag does better.
+ * A date in If-Range never matches. Two versions may be written in the same second, so Last-Modified is a weak
+ * validator, and a resumed download could combine both.
  *
- * Last-Modified is never later than Date, and never a date that a replaced version could be taken for the present one
- * by: as long as a write may still get a version of the same second, it is a second early. A version may also be ahead
- * of the clock, by as much as a clock of the ring once was; then every date is before it.
- * Source: [RFC 9110] "Precedence of Preconditions", "Last-Modified", "Weak versus Strong", "If-Range".
+ * Last-Modified is never later than Date. It is reported one second early for as long as another write could get a
+ * timestamp in the same second, so that a stale copy is never validated. Clock skew can put a version's timestamp in
+ * the future, in which case it is newer than every date. Source: [RFC 9110] "Precedence of Preconditions",
+ * "Last-Modified", "Weak versus Strong", "If-Range".
  */
 import type { IncomingHttpHeaders } from 'node:http';
 import { ballotWallMs, equalBallots, type Ballot } from '../../../common/domain/ballot.ts';
@@ -16,15 +16,15 @@ import { IF_MATCH_INVALID, parseEntityTags } from '../../http/entity-tag.ts';
 import { httpDate, parseHttpDate } from '../../http/http-date.ts';
 
 export type ReadVerdict =
-  | { readonly kind: 'go-on' }
+  | { readonly kind: 'proceed' }
   | { readonly kind: 'not-modified' }
   | { readonly kind: 'failed' }
-  /** A header that can't be read and whose sender relies on it. */
+  /** A malformed header that cannot safely be ignored. */
   | { readonly kind: 'invalid'; readonly detail: string };
 
-/** Milliseconds after which no write gets a version of this second any more, though the nodes' clocks differ. */
+/** After this long, no new write can get a timestamp in the same second, even with clock skew. */
 const SETTLED_MS = 60_000;
-const GO_ON: ReadVerdict = { kind: 'go-on' };
+const PROCEED: ReadVerdict = { kind: 'proceed' };
 
 export function readVerdict(headers: IncomingHttpHeaders, version: Ballot, nowMs: number): ReadVerdict {
   const ifMatch = headers['if-match'];
@@ -37,15 +37,15 @@ export function readVerdict(headers: IncomingHttpHeaders, version: Ballot, nowMs
   }
   const ifNoneMatch = headers['if-none-match'];
   if (ifNoneMatch === undefined)
-    return isModifiedAfter(version, headers['if-modified-since'], nowMs) === false ? { kind: 'not-modified' } : GO_ON;
-  // One that can't be read matches nothing, which only costs the bytes.
+    return isModifiedAfter(version, headers['if-modified-since'], nowMs) === false ? { kind: 'not-modified' } : PROCEED;
+  // A malformed If-None-Match matches nothing, which only costs a full response.
   const tags = parseEntityTags(ifNoneMatch);
   const isMatch =
     tags !== null && (tags.kind === 'any' || includes(tags.versions, version) || includes(tags.weakVersions, version));
-  return isMatch ? { kind: 'not-modified' } : GO_ON;
+  return isMatch ? { kind: 'not-modified' } : PROCEED;
 }
 
-/** Whether a range may be served: there is no If-Range, or it names just this version. */
+/** Whether a range may be served: If-Range is absent or matches this version. */
 export function isRangeWanted(headers: IncomingHttpHeaders, version: Ballot): boolean {
   const ifRange = headers['if-range'];
   if (ifRange === undefined) return true;
@@ -59,12 +59,12 @@ export function lastModified(version: Ballot, nowMs: number): string {
 }
 
 function includes(versions: readonly Ballot[], version: Ballot): boolean {
-  return versions.some((one) => equalBallots(one, version));
+  return versions.some((candidate) => equalBallots(candidate, version));
 }
 
 /**
- * In whole seconds, as Last-Modified says it; null when there is no date to compare with. One that is still to come
- * counts as now: nobody has seen what is there then.
+ * Compares at the one-second resolution of Last-Modified. A future date is clamped to now. Returns null if the date is
+ * missing or malformed.
  */
 function isModifiedAfter(version: Ballot, date: string | undefined, nowMs: number): boolean | null {
   const ms = date === undefined ? null : parseHttpDate(date);

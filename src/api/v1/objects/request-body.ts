@@ -1,10 +1,9 @@
 /**
- * The body of a request as a source that is read: whoever stores it sets the pace, and the socket is read ahead by a
- * bounded number of bytes. A client that waits for "100 Continue" is asked for its body at the first read, so a write
- * that is refused before costs it nothing.
+ * A request body as a pull-based source with bounded read-ahead. "100 Continue" is sent on the first read, so a client
+ * whose write is rejected earlier never uploads the body.
  *
- * Invariants: at most READ_AHEAD_BYTES and one piece of the socket are held; the end is reported only when the parser
- * saw the announced end, otherwise `next` rejects, and again on every later call.
+ * Invariants: at most READ_AHEAD_BYTES plus one socket chunk are buffered. The end is reported only if the HTTP parser
+ * reached the declared end. Otherwise `next` rejects, as do all later calls.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { assert } from '../../../common/domain/assert.ts';
@@ -19,27 +18,27 @@ const READ_AHEAD_BYTES = CHUNK_BYTES;
 
 export interface RequestBodyOptions {
   readonly bytesMax: number;
-  /** Sees each piece once, in order, when it arrives. */
+  /** Called once per chunk, in order, on arrival. */
   readonly onBytes: (bytes: Buffer) => void;
 }
 
-interface Waiting {
+interface PendingRead {
   readonly resolve: (bytes: Buffer | null) => void;
   readonly reject: (error: Error) => void;
 }
 
-/** broken: the client went away or broke off. */
-export type BodyFailure = 'broken' | 'too-large';
+/** "aborted" includes a client disconnect. */
+export type BodyFailure = 'aborted' | 'too-large';
 
 export class RequestBody implements BodySource {
   readonly #req: IncomingMessage;
   readonly #res: ServerResponse;
   readonly #options: RequestBodyOptions;
-  #state: 'unasked' | 'flowing' | 'ended' | 'failed' = 'unasked';
+  #state: 'idle' | 'flowing' | 'ended' | 'failed' = 'idle';
   #failure: BodyFailure | null = null;
-  #waiting: Waiting | null = null;
+  #pendingRead: PendingRead | null = null;
   readonly #chunks = new ChunkQueue();
-  #heldBytes = 0;
+  #bufferedBytes = 0;
   #byteCount = 0;
 
   constructor(req: IncomingMessage, res: ServerResponse, options: RequestBodyOptions) {
@@ -48,47 +47,47 @@ export class RequestBody implements BodySource {
     this.#options = options;
   }
 
-  /** Why it failed; null while it hasn't. */
+  /** Null unless reading has failed. */
   get failure(): BodyFailure | null {
     return this.#failure;
   }
 
   next(): Promise<Buffer | null> {
-    assert(this.#waiting === null, 'one piece of a body is asked for at a time');
-    if (this.#state === 'unasked') this.#ask();
-    if (this.#state === 'failed') return Promise.reject(this.#error());
+    assert(this.#pendingRead === null, 'concurrent reads of a request body');
+    if (this.#state === 'idle') this.#start();
+    if (this.#state === 'failed') return Promise.reject(this.#createError());
     const chunk = this.#dequeue();
     if (chunk !== null) return Promise.resolve(chunk);
     if (this.#state === 'ended') return Promise.resolve(null);
     return new Promise((resolve, reject) => {
-      this.#waiting = { resolve, reject };
+      this.#pendingRead = { resolve, reject };
     });
   }
 
-  free(piece: Buffer): void {
-    freeBuffer(piece);
+  free(chunk: Buffer): void {
+    freeBuffer(chunk);
   }
 
-  /** Lets go of the request: what is unread is the caller's to discard. */
+  /** Detaches from the request. The caller must discard any unread data. */
   release(): void {
-    this.#req.off('data', this.#onData).off('end', this.#onEnd).off('close', this.#onBroken);
+    this.#req.off('data', this.#onData).off('end', this.#onEnd).off('close', this.#onAbort);
     this.#chunks.drain();
   }
 
   #dequeue(): Buffer | null {
     const chunk = this.#chunks.shift();
     if (chunk === undefined) return null;
-    this.#heldBytes -= chunk.length;
+    this.#bufferedBytes -= chunk.length;
     if (this.#chunks.isEmpty && this.#state === 'flowing') this.#req.resume();
     return chunk;
   }
 
-  #ask(): void {
+  #start(): void {
     this.#state = 'flowing';
     askForBody(this.#req, this.#res);
-    // Without a body a request counts as destroyed from the start.
-    if (this.#req.destroyed) return announcesBody(this.#req) ? this.#fail('broken') : this.#onEnd();
-    this.#req.on('data', this.#onData).on('end', this.#onEnd).on('close', this.#onBroken).on('error', this.#onBroken);
+    // A request without a body is marked as destroyed from the start.
+    if (this.#req.destroyed) return announcesBody(this.#req) ? this.#fail('aborted') : this.#onEnd();
+    this.#req.on('data', this.#onData).on('end', this.#onEnd).on('close', this.#onAbort).on('error', this.#onAbort);
   }
 
   readonly #onData = (bytes: Buffer): void => {
@@ -97,38 +96,38 @@ export class RequestBody implements BodySource {
     if (this.#byteCount > this.#options.bytesMax) return this.#fail('too-large');
     this.#options.onBytes(bytes);
     this.#chunks.push(bytes);
-    this.#heldBytes += bytes.length;
-    if (!this.#chunks.isEmpty) this.#settle((waiting) => waiting.resolve(this.#dequeue()));
-    if (this.#heldBytes >= READ_AHEAD_BYTES) this.#req.pause();
+    this.#bufferedBytes += bytes.length;
+    if (!this.#chunks.isEmpty) this.#settle((pendingRead) => pendingRead.resolve(this.#dequeue()));
+    if (this.#bufferedBytes >= READ_AHEAD_BYTES) this.#req.pause();
   };
 
   readonly #onEnd = (): void => {
-    if (!this.#req.complete) return this.#fail('broken');
+    if (!this.#req.complete) return this.#fail('aborted');
     if (this.#state !== 'flowing') return;
     this.#state = 'ended';
     this.#chunks.flush();
-    this.#settle((waiting) => waiting.resolve(this.#dequeue()));
+    this.#settle((pendingRead) => pendingRead.resolve(this.#dequeue()));
   };
 
-  readonly #onBroken = (): void => this.#fail('broken');
+  readonly #onAbort = (): void => this.#fail('aborted');
 
   #fail(failure: BodyFailure): void {
     if (this.#state !== 'flowing') return;
     this.#state = 'failed';
     this.#failure = failure;
     this.#chunks.drain();
-    this.#settle((waiting) => waiting.reject(this.#error()));
+    this.#settle((pendingRead) => pendingRead.reject(this.#createError()));
   }
 
-  #settle(how: (waiting: Waiting) => void): void {
-    const waiting = this.#waiting;
-    this.#waiting = null;
-    if (waiting !== null) how(waiting);
+  #settle(settle: (pendingRead: PendingRead) => void): void {
+    const pendingRead = this.#pendingRead;
+    this.#pendingRead = null;
+    if (pendingRead !== null) settle(pendingRead);
   }
 
-  #error(): DhtError {
+  #createError(): DhtError {
     return this.#failure === 'too-large'
-      ? new DhtError('DHT_ERR_TOO_LARGE', `The body is longer than ${this.#options.bytesMax} bytes.`)
-      : new DhtError('DHT_ERR_REQUEST_INVALID', 'The client broke off.');
+      ? new DhtError('DHT_ERR_TOO_LARGE', `Request body too large (limit ${this.#options.bytesMax} bytes).`)
+      : new DhtError('DHT_ERR_REQUEST_INVALID', 'The client aborted the request.');
   }
 }

@@ -1,86 +1,87 @@
 /**
- * Sends what a reader gives, at the pace of the client: the next piece is read once the socket took the last one.
- * Pieces are cut small for a slow client, so that it is seen to move; who leaves stops the reading.
+ * Streams a body reader to the response with backpressure. Writes to a slow client are kept small, so that the stall
+ * watchdog can observe progress. A disconnect cancels the reader.
  *
- * Invariant: the answer is ended only when just the announced bytes were sent; otherwise the connection is cut, and the
- * client sees that it broke.
+ * Invariant: the response ends normally only if exactly the declared number of bytes was sent. Otherwise the connection
+ * is closed, so that the client detects the failure.
  */
 import type { ServerResponse } from 'node:http';
 import { elapsedMs } from '../../../common/domain/instant.ts';
 import type { BodyReader } from '../../../common/domain/object-operation.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
 
-/** Bytes of one write: what a client at 2 KiB/s takes between three looks of the watchdog. */
+/** A client at 2 KiB/s can read this much within three checks of the stall watchdog. */
 const WRITE_BYTES = 64 * 1024;
-/** The same for a client that took the last one at once: fewer writes wake both sides less often. */
+/** Used if the previous write drained quickly. Larger writes cause fewer wakeups on both sides. */
 const FAST_WRITE_BYTES = 256 * 1024;
-const AT_ONCE_MS = 50;
-/** Only then: the system takes the first bytes itself, however slow the client is. */
-const FAST_FROM_BYTES = 4 * 1024 * 1024;
+const FAST_DRAIN_MS = 50;
+/** The kernel buffers the first few MiB, so until then even a slow client appears fast. */
+const FAST_THRESHOLD_BYTES = 4 * 1024 * 1024;
 
 export class ResponseBody {
   readonly #res: ServerResponse;
   readonly #reader: BodyReader;
   readonly #clock: Clock;
-  #isOver = false;
-  #isGone: boolean;
-  #onGone: (() => void) | null = null;
+  #isFinished = false;
+  #isDisconnected: boolean;
+  #onDisconnect: (() => void) | null = null;
 
   constructor(res: ServerResponse, reader: BodyReader, clock: Clock) {
     this.#res = res;
     this.#clock = clock;
     this.#reader = reader;
-    this.#isGone = res.closed;
+    this.#isDisconnected = res.closed;
     res.once('close', () => {
-      this.#isGone = true;
-      if (!this.#isOver) this.cancel();
-      this.#onGone?.();
+      this.#isDisconnected = true;
+      if (!this.#isFinished) this.cancel();
+      this.#onDisconnect?.();
     });
   }
 
-  /** Whether the client left. */
   get isGone(): boolean {
-    return this.#isGone;
+    return this.#isDisconnected;
   }
 
   cancel(): void {
-    this.#isOver = true;
+    this.#isFinished = true;
     this.#reader.cancel();
   }
 
-  /** The next piece; null at the end or when the client left. Rejects as the reader does. */
+  /** Resolves to the next chunk, or to null at the end or after a disconnect. Propagates reader errors. */
   next(): Promise<Buffer | null> {
-    return this.#unlessGone((resolve, reject) => this.#reader.next().then(resolve, reject));
+    return this.#raceDisconnect((resolve, reject) => this.#reader.next().then(resolve, reject));
   }
 
   /**
-   * Sends `first` and all that follows, and ends the answer after `byteCount` bytes. Returns false, having cut the
-   * connection, when the client left or the reader gave another number of bytes; rejects as the reader does.
+   * Sends `first` and all following chunks, and ends the response after `byteCount` bytes. Propagates reader errors.
+   *
+   * @returns False, after closing the connection, if the client disconnected or the reader's length differed.
    */
   async send(first: Buffer | null, byteCount: number, onBytes: (count: number) => void): Promise<boolean> {
     let bytesLeft = byteCount;
     let sentBytes = 0;
     let writeBytes = WRITE_BYTES;
-    for (let piece = first; piece !== null && !this.#isGone; piece = await this.next()) {
-      bytesLeft -= piece.length;
+    for (let chunk = first; chunk !== null && !this.#isDisconnected; chunk = await this.next()) {
+      bytesLeft -= chunk.length;
       if (bytesLeft < 0) break;
-      const { length } = piece;
-      const free = this.#freeOnce(piece);
-      for (let at = 0; at < length && !this.#isGone;) {
-        const part = piece.subarray(at, at + writeBytes);
+      const { length } = chunk;
+      const free = this.#freeOnce(chunk);
+      for (let at = 0; at < length && !this.#isDisconnected;) {
+        const part = chunk.subarray(at, at + writeBytes);
         at += part.length;
         onBytes(part.length);
-        const beginAt = this.#clock.monotonicNow();
-        if (!this.#res.write(part, at === length ? free : undefined)) await this.#drained();
+        const startedAt = this.#clock.monotonicNow();
+        if (!this.#res.write(part, at === length ? free : undefined)) await this.#waitForDrain();
         sentBytes += part.length;
-        const isFast = sentBytes >= FAST_FROM_BYTES && elapsedMs(beginAt, this.#clock.monotonicNow()) < AT_ONCE_MS;
+        const isFast =
+          sentBytes >= FAST_THRESHOLD_BYTES && elapsedMs(startedAt, this.#clock.monotonicNow()) < FAST_DRAIN_MS;
         writeBytes = isFast ? FAST_WRITE_BYTES : WRITE_BYTES;
       }
       // The closed socket no longer uses the chunk. Left to the garbage collector, aborted downloads pile up.
-      if (this.#isGone) free();
+      if (this.#isDisconnected) free();
     }
-    if (bytesLeft === 0 && !this.#isGone) {
-      this.#isOver = true;
+    if (bytesLeft === 0 && !this.#isDisconnected) {
+      this.#isFinished = true;
       this.#res.end();
       return true;
     }
@@ -90,28 +91,28 @@ export class ResponseBody {
   }
 
   /** Returns a write callback that frees the chunk on its first call without an error. */
-  #freeOnce(piece: Buffer) {
+  #freeOnce(chunk: Buffer) {
     let isFreed = false;
     return (error?: Error | null): void => {
       if (isFreed || (error !== undefined && error !== null)) return;
       isFreed = true;
-      this.#reader.free?.(piece);
+      this.#reader.free?.(chunk);
     };
   }
 
-  #drained(): Promise<null> {
-    return this.#unlessGone((resolve) => {
+  #waitForDrain(): Promise<null> {
+    return this.#raceDisconnect((resolve) => {
       const onDrain = (): void => resolve(null);
       this.#res.once('drain', onDrain);
     });
   }
 
-  #unlessGone<T>(
+  #raceDisconnect<T>(
     start: (resolve: (value: T | null) => void, reject: (error: Error) => void) => unknown,
   ): Promise<T | null> {
     return new Promise((resolve, reject) => {
-      this.#onGone = () => resolve(null);
-      if (this.#isGone) resolve(null);
+      this.#onDisconnect = () => resolve(null);
+      if (this.#isDisconnected) resolve(null);
       else start(resolve, reject);
     });
   }

@@ -44,7 +44,7 @@ describe('--users-file', () => {
     ['{', 'not valid JSON'],
     ['{}', 'expected array'],
     ['[{}]', '[0].name'],
-    ['[{"name":"anna","grants":[{"resource":"photos/","rights":["fly"]}]}]', 'anna: rights is a list of'],
+    ['[{"name":"anna","grants":[{"resource":"photos/","rights":["fly"]}]}]', 'anna: grants.0.rights.0: Invalid option'],
     ['[{"name":"anna","keys":[{"secretKey":"secret-of-anna"}]}]', '[0].keys[0].accessKey'],
   ])('rejects %s', (text, detail) => {
     expect(() => parseFirstUsers(text)).toThrow(detail);

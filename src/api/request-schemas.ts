@@ -1,0 +1,119 @@
+/** Request bodies and query parameters of the JSON APIs. The response schemas are in api-types.ts. */
+import { z } from 'zod';
+import { FILES_PAGE_MAX, OBJECT_NAME_BYTES_MAX } from '../common/domain/limits.ts';
+import { parseAddress } from '../common/domain/node-address.ts';
+import { RIGHTS } from '../model/access/actions.ts';
+import { ROLES } from '../model/access/principal.ts';
+import { parseQueryText } from './v1/objects/object-name.ts';
+
+const MAX_GRANTS = 1000;
+const MAX_SEEDS = 100;
+const MAX_PRESIGNED_SECONDS = 7 * 24 * 3600;
+export const MAX_MEMBER_BYTES = 4096;
+
+/** An array of `values`, deduplicated and sorted into their declared order. */
+const subsetOf = <T extends string>(values: readonly T[], minLength = 0) =>
+  z
+    .array(z.enum(values))
+    .min(minLength)
+    .transform((selected) => values.filter((value) => selected.includes(value)));
+
+const percentEncoded = (maxBytes: number) =>
+  z
+    .string()
+    .transform((encoded) => parseQueryText(encoded, maxBytes))
+    .pipe(z.string(`Expected at most ${maxBytes} bytes of UTF-8 without NUL`));
+
+/** Any JSON object, or an empty body. */
+export const anyObject = z.looseObject({}).prefault({});
+
+const grant = z.object({
+  resource: z
+    .string()
+    .regex(/^$|\//, 'Expected BUCKET/, BUCKET/PREFIX, or "" for all buckets')
+    .describe('BUCKET/, BUCKET/PREFIX, or "" for all buckets.'),
+  rights: subsetOf(RIGHTS, 1),
+});
+
+export const putUserBody = z
+  .object({
+    grants: z.array(grant).max(MAX_GRANTS).default([]),
+    mayCreateBuckets: z.boolean().default(false),
+    roles: subsetOf(ROLES).prefault([]),
+    mode: z.literal('create').optional().catch(undefined).describe('Fail if the user already exists.'),
+  })
+  .prefault({});
+
+export const createKeyBody = z
+  .object({
+    accessKey: z.string().optional().describe('Imports an existing key. If omitted, a random key is generated.'),
+    secretKey: z.string().optional(),
+    expires: z
+      .string()
+      .transform(Date.parse)
+      .pipe(z.number('Expected a timestamp such as 2027-01-31T00:00:00Z'))
+      .optional(),
+  })
+  .refine(
+    ({ accessKey, secretKey }) => (accessKey === undefined) === (secretKey === undefined),
+    'Specify both accessKey and secretKey, or neither to generate them',
+  )
+  .prefault({});
+
+const quotaLimit = z.int().min(0).nullable().default(null).describe('Null for no limit.');
+
+export const putQuotaBody = z
+  .object({ bytes: quotaLimit, objects: quotaLimit })
+  .refine(({ bytes, objects }) => bytes !== null || objects !== null, 'Specify bytes, objects, or both');
+
+export const permissionsQuery = z.object({
+  prefix: percentEncoded(OBJECT_NAME_BYTES_MAX).default('').describe('The key prefix to evaluate.'),
+});
+
+export const nodeQuery = z.object({
+  files: z
+    .enum(['true', 'false'])
+    .default('false')
+    .describe('Include files (primary replicas) and backUpFiles (other replicas). Requires the "own" role.'),
+});
+
+export const filesPageQuery = z.object({
+  limit: z
+    .string()
+    .regex(/^\d{1,6}$/, 'Expected an integer')
+    .transform(Number)
+    .pipe(z.int().min(1).max(FILES_PAGE_MAX))
+    .default(FILES_PAGE_MAX)
+    .describe('Maximum number of keys per page.'),
+  cursor: z
+    .string()
+    .regex(/^[A-Za-z0-9_.~=-]{1,200}$/, 'Expected the cursor of a previous page')
+    .optional()
+    .describe('The cursor of the previous page.'),
+});
+
+export const previewQuery = z
+  .object({
+    add: percentEncoded(MAX_MEMBER_BYTES).optional().describe('The host of the new node. May be empty.'),
+    remove: percentEncoded(MAX_MEMBER_BYTES).optional().describe('The member to remove, as host:port.'),
+  })
+  .refine(
+    ({ add, remove }) => (add === undefined) !== (remove === undefined),
+    'Specify either add=HOST or remove=MEMBER',
+  );
+
+const seed = z.string().refine((text) => (parseAddress(text)?.port ?? 0) !== 0, 'Expected host:port');
+
+export const joinBody = z.object({ seeds: z.array(seed).max(MAX_SEEDS) });
+export const removeMemberBody = z.object({ member: z.string().min(1).describe('host:port') });
+export const recoverBody = z.object({ acceptDataLoss: z.boolean().default(false) });
+
+export const signInBody = z.union(
+  [z.object({ link: z.string() }), z.object({ accessKey: z.string(), secretKey: z.string() })],
+  'Specify accessKey and secretKey, or link',
+);
+
+export const shareLinkBody = z.looseObject({
+  path: z.string().regex(/^\/[^?#\s]+$/, 'Expected /BUCKET/KEY, percent-encoded'),
+});
+export const shareLinkExpiry = z.object({ seconds: z.number().min(1).max(MAX_PRESIGNED_SECONDS) });
