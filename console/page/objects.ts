@@ -1,4 +1,5 @@
 /** Buckets and files, in S3's words. */
+import type { BucketSummaryJson } from '../../src/common/domain/api-types.ts';
 import { ApiError, ask, askJson, askXml, escapeXml, objectPath, resourcePath, textIn } from './api.ts';
 
 export interface Entry {
@@ -18,13 +19,7 @@ export interface Version {
   readonly modified: string;
 }
 
-export interface BucketInfo {
-  readonly name: string;
-  readonly created: string;
-  readonly may: Rights;
-  /** Those that the user may see; "" is all of it. */
-  readonly folders: readonly string[];
-}
+export type BucketInfo = BucketSummaryJson;
 
 /** What the user may do, as the node decides it: actions of S3. */
 export type Rights = readonly string[];
