@@ -1,15 +1,15 @@
-/** Makes the console's page: one file with script and style, so that it needs nothing else and nothing else may run. */
+/** Bundles the console into one HTML file with inline script and style, so that its CSP can block all other sources. */
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { gzipSync } from 'node:zlib';
 import * as esbuild from 'esbuild-wasm';
 
-/** Bytes of the page as it travels. */
-const PAGE_BYTES_MAX = 200 * 1024;
+/** Limit on the gzipped size. */
+const MAX_PAGE_BYTES = 200 * 1024;
 
-const here = new URL('.', import.meta.url);
+const consoleDirectory = new URL('.', import.meta.url);
 const { outputFiles } = await esbuild.build({
   entryPoints: ['main.tsx', 'style.css'],
-  absWorkingDir: new URL('page', here).pathname,
+  absWorkingDir: new URL('page', consoleDirectory).pathname,
   outdir: 'out',
   bundle: true,
   minify: true,
@@ -21,11 +21,12 @@ const { outputFiles } = await esbuild.build({
   legalComments: 'none',
   logLevel: 'warning',
 });
-const textOf = (end) => outputFiles.find(({ path }) => path.endsWith(end)).text.trim();
-const page = readFileSync(new URL('page/page.html', here), 'utf8')
-  .replace('/* style */', () => textOf('.css'))
-  .replace('/* script */', () => textOf('.js').replaceAll('</script', String.raw`<\/script`));
+const getOutput = (extension) => outputFiles.find(({ path }) => path.endsWith(extension)).text.trim();
+const page = readFileSync(new URL('page/page.html', consoleDirectory), 'utf8')
+  .replace('/* style */', () => getOutput('.css'))
+  .replace('/* script */', () => getOutput('.js').replaceAll('</script', String.raw`<\/script`));
 const byteCount = gzipSync(page).length;
-if (byteCount > PAGE_BYTES_MAX) throw new Error(`The page has ${byteCount} bytes compressed, above ${PAGE_BYTES_MAX}.`);
-mkdirSync(new URL('../dist', here), { recursive: true });
-writeFileSync(new URL('../dist/console.html', here), page);
+if (byteCount > MAX_PAGE_BYTES)
+  throw new Error(`Console page is too large (${byteCount} bytes gzipped, limit ${MAX_PAGE_BYTES}).`);
+mkdirSync(new URL('../dist', consoleDirectory), { recursive: true });
+writeFileSync(new URL('../dist/console.html', consoleDirectory), page);

@@ -1,4 +1,4 @@
-/** How the page asks its node, in the paths of the gateway and of the admin port; the session's cookie goes along. */
+/** HTTP client for the gateway and admin APIs, which the node serves on the console port. Uses the session cookie. */
 
 export class ApiError extends Error {
   readonly status: number;
@@ -9,45 +9,50 @@ export class ApiError extends Error {
   }
 }
 
-/** What only a page of this origin can send. */
-export const OWN_HEADERS = { 'x-console': '1' };
+/** CSRF protection: a cross-origin page cannot set a custom header. */
+export const CSRF_HEADERS = { 'x-console': '1' };
 
-/** Hears that the session has ended. */
-export const session = { onEnd: (): void => undefined };
+/** `onExpired` is called when a request is rejected with status 401. */
+export const session = { onExpired: (): void => undefined };
 
-export async function ask(path: string, init: RequestInit = {}): Promise<Response> {
+/**
+ * Sends a request to the node.
+ *
+ * @throws ApiError on a non-2xx response, or with status 0 on a network error.
+ */
+export async function apiFetch(path: string, init: RequestInit = {}): Promise<Response> {
   const headers = new Headers(init.headers);
-  for (const [name, value] of Object.entries(OWN_HEADERS)) headers.set(name, value);
-  let answer: Response;
+  for (const [name, value] of Object.entries(CSRF_HEADERS)) headers.set(name, value);
+  let response: Response;
   try {
-    answer = await fetch(path, { cache: 'no-store', ...init, headers });
+    response = await fetch(path, { cache: 'no-store', ...init, headers });
   } catch (error) {
     if (error instanceof DOMException && error.name === 'AbortError') throw error;
-    throw new ApiError(0, 'This node does not answer.');
+    throw new ApiError(0, 'Cannot connect to the node.');
   }
-  if (answer.ok) return answer;
-  if (answer.status === 401 && path !== '/session') session.onEnd();
-  throw new ApiError(answer.status, reasonIn(await answer.text(), answer.status));
+  if (response.ok) return response;
+  if (response.status === 401 && path !== '/session') session.onExpired();
+  throw new ApiError(response.status, parseErrorMessage(await response.text(), response.status));
 }
 
-export async function askJson<T>(path: string, init?: RequestInit): Promise<T> {
-  return (await (await ask(path, init)).json()) as T;
+export async function fetchJson<T>(path: string, init?: RequestInit): Promise<T> {
+  return (await (await apiFetch(path, init)).json()) as T;
 }
 
-export async function askXml(path: string, init?: RequestInit): Promise<Document> {
-  return parseXml(await (await ask(path, init)).text());
+export async function fetchXml(path: string, init?: RequestInit): Promise<Document> {
+  return parseXml(await (await apiFetch(path, init)).text());
 }
 
 export function sendJson<T>(method: string, path: string, value: unknown): Promise<T> {
-  return askJson(path, { method, body: JSON.stringify(value), headers: { 'content-type': 'application/json' } });
+  return fetchJson(path, { method, body: JSON.stringify(value), headers: { 'content-type': 'application/json' } });
 }
 
 export function parseXml(text: string): Document {
   return new DOMParser().parseFromString(text, 'application/xml');
 }
 
-/** The text of the first element of this name; "" when there is none. */
-export function textIn(node: Element | Document, name: string): string {
+/** Returns the text of the first element with this tag name, or "" if there is none. */
+export function getElementText(node: Element | Document, name: string): string {
   return node.getElementsByTagName(name)[0]?.textContent ?? '';
 }
 
@@ -55,29 +60,29 @@ export function escapeXml(text: string): string {
   return text.replace(/[&<>\r]/g, (character) => `&#${character.charCodeAt(0)};`);
 }
 
-/** What an answer says went wrong: problem details, or an error of S3. */
-export function reasonIn(text: string, status: number): string {
+/** Extracts the message from an error response body (problem details JSON or S3 error XML). */
+export function parseErrorMessage(text: string, status: number): string {
   if (text.startsWith('{')) {
     const { detail } = JSON.parse(text) as { readonly detail?: string };
     if (detail !== undefined) return detail;
   }
-  const message = text.startsWith('<') ? textIn(parseXml(text), 'Message') : '';
-  if (message === 'Access Denied') return 'You have no right to do this.';
-  return message === '' ? `The node answered ${status}.` : message;
+  const message = text.startsWith('<') ? getElementText(parseXml(text), 'Message') : '';
+  if (message === 'Access Denied') return 'Access denied.';
+  return message === '' ? `Request failed with status ${status}.` : message;
 }
 
-/** Returns `/BUCKET/KEY`, percent-encoded, for headers and request bodies. Not for URLs: see `objectPath`. */
-export function resourcePath(bucket: string, key: string): string {
+/** Returns `/BUCKET/KEY`, percent-encoded, for headers and request bodies. Not for URLs: see `toObjectUrl`. */
+export function toResourcePath(bucket: string, key: string): string {
   return `/${encodeURIComponent(bucket)}/${key.split('/').map(encodeURIComponent).join('/')}`;
 }
 
 /** Returns an object's URL. The key is in base64url because browsers resolve "." and ".." even if percent-encoded. */
-export function objectPath(bucket: string, key: string): string {
+export function toObjectUrl(bucket: string, key: string): string {
   const base64 = btoa(String.fromCharCode(...new TextEncoder().encode(key)));
   const base64url = base64.replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '');
   return `/object/${encodeURIComponent(bucket)}/${base64url}`;
 }
 
-export function wordsOf(error: unknown): string {
+export function formatError(error: unknown): string {
   return error instanceof Error ? error.message : String(error);
 }

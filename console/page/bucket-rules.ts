@@ -1,18 +1,17 @@
-/** Lifecycle and CORS rules, as far as forms show them; what they don't show goes back as it came. */
-import { ApiError, ask, escapeXml, parseXml, textIn } from './api.ts';
-import { bucketPath } from './objects.ts';
+/** Converts lifecycle and CORS rules between XML and form values. Unsupported settings are written back unchanged. */
+import { ApiError, apiFetch, escapeXml, parseXml, getElementText } from './api.ts';
+import { toBucketUrl } from './objects.ts';
 
 export interface LifecycleRule {
   readonly id: string;
-  /** What the names of its files begin with. */
   readonly prefix: string;
-  /** Days, as they are typed; "": never. */
-  readonly files: string;
-  readonly versions: string;
-  readonly uploads: string;
+  /** The day counts are raw form input; "" disables the action. */
+  readonly expirationDays: string;
+  readonly noncurrentDays: string;
+  readonly abortUploadDays: string;
 }
 
-export interface KeptRule {
+export interface UnsupportedRule {
   readonly id: string;
   readonly xml: string;
 }
@@ -20,26 +19,26 @@ export interface KeptRule {
 export interface LoadedRules<T> {
   readonly rules: readonly T[];
   /** The document that the rules were read from, or null if there was none. */
-  readonly stored: string | null;
+  readonly storedConfig: string | null;
 }
 
 export interface Lifecycle extends LoadedRules<LifecycleRule> {
-  /** Those that a form can't show. */
-  readonly kept: readonly KeptRule[];
+  /** Rules that the form cannot represent. */
+  readonly unsupported: readonly UnsupportedRule[];
 }
 
 export interface CorsRule {
-  /** With spaces between them. */
-  readonly sites: string;
+  /** Space-separated. */
+  readonly origins: string;
   readonly methods: readonly string[];
-  /** XML of everything else. */
-  readonly others: string;
+  /** The remaining child elements of the rule, as XML. */
+  readonly extraXml: string;
 }
 
-/** A setting of the bucket as it is stored; null: there is none. */
+/** Returns a bucket subresource such as "cors" or "policy", or null if it is not set. */
 export async function getSetting(bucket: string, name: string): Promise<string | null> {
   try {
-    return await (await ask(`${bucketPath(bucket)}?${name}`)).text();
+    return await (await apiFetch(`${toBucketUrl(bucket)}?${name}`)).text();
   } catch (error) {
     if (error instanceof ApiError && error.status === 404) return null;
     throw error;
@@ -58,99 +57,113 @@ export async function setSetting(
 ): Promise<void> {
   if ((await getSetting(bucket, name)) !== expected)
     throw new Error('Nothing was saved: this setting has changed since it was loaded. Reopen the settings.');
-  await ask(`${bucketPath(bucket)}?${name}`, body === null ? { method: 'DELETE' } : { method: 'PUT', body });
+  await apiFetch(`${toBucketUrl(bucket)}?${name}`, body === null ? { method: 'DELETE' } : { method: 'PUT', body });
 }
 
-const SHOWN = ['ID', 'Status', 'Prefix', 'Filter', 'Expiration', 'Days', 'NoncurrentVersionExpiration'].concat(
-  'NoncurrentDays',
-  'AbortIncompleteMultipartUpload',
-  'DaysAfterInitiation',
-);
+const SUPPORTED_ELEMENTS = [
+  'ID',
+  'Status',
+  'Prefix',
+  'Filter',
+  'Expiration',
+  'Days',
+  'NoncurrentVersionExpiration',
+].concat('NoncurrentDays', 'AbortIncompleteMultipartUpload', 'DaysAfterInitiation');
 
 export async function getLifecycle(bucket: string): Promise<Lifecycle> {
   const rules: LifecycleRule[] = [];
-  const kept: KeptRule[] = [];
-  const stored = await getSetting(bucket, 'lifecycle');
-  for (const rule of elementsOf(stored, 'Rule')) {
-    const isShown = [...rule.getElementsByTagName('*')].every(({ tagName }) => SHOWN.includes(tagName));
-    const id = textIn(rule, 'ID');
+  const unsupported: UnsupportedRule[] = [];
+  const storedConfig = await getSetting(bucket, 'lifecycle');
+  for (const rule of parseElements(storedConfig, 'Rule')) {
+    const isSupported = [...rule.getElementsByTagName('*')].every(({ tagName }) =>
+      SUPPORTED_ELEMENTS.includes(tagName),
+    );
+    const id = getElementText(rule, 'ID');
     // A text input drops line breaks, which would change the objects that the rule applies to.
-    if (!isShown || /[\r\n]/.test(textIn(rule, 'Prefix')) || textIn(rule, 'Status') !== 'Enabled')
-      kept.push({ id, xml: xmlOf(rule) });
+    if (!isSupported || /[\r\n]/.test(getElementText(rule, 'Prefix')) || getElementText(rule, 'Status') !== 'Enabled')
+      unsupported.push({ id, xml: toXml(rule) });
     else
       rules.push({
         id,
-        prefix: textIn(rule, 'Prefix'),
-        files: textIn(rule, 'Days'),
-        versions: textIn(rule, 'NoncurrentDays'),
-        uploads: textIn(rule, 'DaysAfterInitiation'),
+        prefix: getElementText(rule, 'Prefix'),
+        expirationDays: getElementText(rule, 'Days'),
+        noncurrentDays: getElementText(rule, 'NoncurrentDays'),
+        abortUploadDays: getElementText(rule, 'DaysAfterInitiation'),
       });
   }
-  return { rules, kept, stored };
+  return { rules, unsupported, storedConfig };
 }
 
-export async function setLifecycle(bucket: string, { rules, kept, stored }: Lifecycle): Promise<void> {
-  const all = [...kept.map(({ xml }) => xml), ...rules.map(lifecycleXml)];
-  const body = `<LifecycleConfiguration>${all.join('')}</LifecycleConfiguration>`;
-  await setSetting(bucket, 'lifecycle', all.length === 0 ? null : body, stored);
+export async function setLifecycle(bucket: string, { rules, unsupported, storedConfig }: Lifecycle): Promise<void> {
+  const ruleElements = [...unsupported.map(({ xml }) => xml), ...rules.map(toLifecycleXml)];
+  const body = `<LifecycleConfiguration>${ruleElements.join('')}</LifecycleConfiguration>`;
+  await setSetting(bucket, 'lifecycle', ruleElements.length === 0 ? null : body, storedConfig);
 }
 
-function lifecycleXml({ id, prefix, files, versions, uploads }: LifecycleRule): string {
-  const action = (name: string, unit: string, days: string): string =>
-    days === '' ? '' : element(name, element(unit, escapeXml(days)));
-  return element(
+function toLifecycleXml({ id, prefix, expirationDays, noncurrentDays, abortUploadDays }: LifecycleRule): string {
+  const buildAction = (name: string, unit: string, days: string): string =>
+    days === '' ? '' : buildElement(name, buildElement(unit, escapeXml(days)));
+  return buildElement(
     'Rule',
-    (id === '' ? '' : element('ID', escapeXml(id))) +
-      element('Status', 'Enabled') +
-      element('Filter', element('Prefix', escapeXml(prefix))) +
-      action('Expiration', 'Days', files) +
-      action('NoncurrentVersionExpiration', 'NoncurrentDays', versions) +
-      action('AbortIncompleteMultipartUpload', 'DaysAfterInitiation', uploads),
+    (id === '' ? '' : buildElement('ID', escapeXml(id))) +
+      buildElement('Status', 'Enabled') +
+      buildElement('Filter', buildElement('Prefix', escapeXml(prefix))) +
+      buildAction('Expiration', 'Days', expirationDays) +
+      buildAction('NoncurrentVersionExpiration', 'NoncurrentDays', noncurrentDays) +
+      buildAction('AbortIncompleteMultipartUpload', 'DaysAfterInitiation', abortUploadDays),
   );
 }
 
-/** Enough for pages that read files and upload them, in parts too. */
+/** Sufficient for browser downloads and uploads. Multipart uploads need the ETag header exposed. */
 export const CORS_DEFAULTS = '<AllowedHeader>*</AllowedHeader><ExposeHeader>ETag</ExposeHeader>';
 
-export const sitesOf = ({ sites }: CorsRule): readonly string[] => sites.trim().split(/\s+/);
+export const parseOrigins = ({ origins }: CorsRule): readonly string[] => origins.trim().split(/\s+/);
 
 export async function getCors(bucket: string): Promise<LoadedRules<CorsRule>> {
-  const stored = await getSetting(bucket, 'cors');
-  const rules = elementsOf(stored, 'CORSRule').map((rule) => {
-    const texts = (name: string): string[] =>
+  const storedConfig = await getSetting(bucket, 'cors');
+  const rules = parseElements(storedConfig, 'CORSRule').map((rule) => {
+    const getTexts = (name: string): string[] =>
       [...rule.getElementsByTagName(name)].map(({ textContent }) => textContent ?? '');
-    const others = [...rule.children].filter(({ tagName }) => !/^Allowed(?:Origin|Method)$/.test(tagName));
+    const extraElements = [...rule.children].filter(({ tagName }) => !/^Allowed(?:Origin|Method)$/.test(tagName));
     return {
-      sites: texts('AllowedOrigin').join(' '),
-      methods: texts('AllowedMethod'),
-      others: others.map(xmlOf).join(''),
+      origins: getTexts('AllowedOrigin').join(' '),
+      methods: getTexts('AllowedMethod'),
+      extraXml: extraElements.map(toXml).join(''),
     };
   });
-  return { rules, stored };
+  return { rules, storedConfig };
 }
 
-export async function setCors(bucket: string, { rules, stored }: LoadedRules<CorsRule>): Promise<void> {
-  const each = (name: string, texts: readonly string[]): string =>
-    texts.map((text) => element(name, escapeXml(text))).join('');
-  const nodes = rules.map((rule) =>
-    element('CORSRule', each('AllowedOrigin', sitesOf(rule)) + each('AllowedMethod', rule.methods) + rule.others),
+export async function setCors(bucket: string, { rules, storedConfig }: LoadedRules<CorsRule>): Promise<void> {
+  const buildElements = (name: string, texts: readonly string[]): string =>
+    texts.map((text) => buildElement(name, escapeXml(text))).join('');
+  const ruleElements = rules.map((rule) =>
+    buildElement(
+      'CORSRule',
+      buildElements('AllowedOrigin', parseOrigins(rule)) + buildElements('AllowedMethod', rule.methods) + rule.extraXml,
+    ),
   );
-  await setSetting(bucket, 'cors', rules.length === 0 ? null : element('CORSConfiguration', nodes.join('')), stored);
+  await setSetting(
+    bucket,
+    'cors',
+    rules.length === 0 ? null : buildElement('CORSConfiguration', ruleElements.join('')),
+    storedConfig,
+  );
 }
 
-function elementsOf(text: string | null, name: string): readonly Element[] {
+function parseElements(text: string | null, name: string): readonly Element[] {
   if (text === null) return [];
   const parsed = parseXml(text);
   // DOMParser returns the part before an error. Saving that would drop the remaining rules.
   if (parsed.querySelector('parsererror') !== null)
-    throw new Error('These rules cannot be shown. Edit them with an S3 client.');
+    throw new Error('These rules cannot be displayed. Edit them with an S3 client.');
   return [...parsed.getElementsByTagName(name)];
 }
 
-function element(name: string, content: string): string {
+function buildElement(name: string, content: string): string {
   return `<${name}>${content}</${name}>`;
 }
 
-function xmlOf(node: Element): string {
+function toXml(node: Element): string {
   return new XMLSerializer().serializeToString(node).replace(/ xmlns="[^"]*"/, '');
 }

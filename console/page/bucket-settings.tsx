@@ -1,97 +1,104 @@
-/** What is set for one bucket, for whoever may change it. */
+/** Bucket settings dialog. Each control is enabled only if the user has the matching permission. */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
-import { ApiError, ask, wordsOf } from './api.ts';
+import { ApiError, apiFetch, formatError } from './api.ts';
 import { getSetting, setSetting } from './bucket-rules.ts';
-import { filesHash } from './files.tsx';
-import { tell } from './notes.tsx';
-import { bucketPath, getVersioning, listEntries, publicPolicy, setVersioning, type Rights } from './objects.ts';
+import { toFolderHash } from './object-browser.tsx';
+import { showToast } from './toast.tsx';
+import {
+  toBucketUrl,
+  getVersioning,
+  listEntries,
+  buildPublicPolicy,
+  setVersioning,
+  type AllowedActions,
+} from './objects.ts';
 import { QuotaForm } from './quota-form.tsx';
 import { CorsForm, LifecycleForm } from './rules-forms.tsx';
-import { ActionForm, Dialog, Trouble, useAnswer } from './widgets.tsx';
+import { ActionForm, Dialog, ErrorMessage, useRequest } from './widgets.tsx';
 
 export function BucketSettings({
   bucket,
-  may,
+  allowedActions,
   onClose,
   onChange,
 }: {
   readonly bucket: string;
-  readonly may: Rights;
+  readonly allowedActions: AllowedActions;
   readonly onClose: () => void;
   readonly onChange: () => void;
 }): JSX.Element {
-  const versioning = useAnswer(() => getVersioning(bucket), [bucket]);
+  const versioning = useRequest(() => getVersioning(bucket), [bucket]);
   // "" if there is none, because null means that it has not loaded.
-  const policy = useAnswer(async () => (await getSetting(bucket, 'policy')) ?? '', [bucket]);
+  const policy = useRequest(async () => (await getSetting(bucket, 'policy')) ?? '', [bucket]);
   const isPublic = policy.value?.includes('"PublicRead"') ?? false;
   // The checkbox replaces the whole policy, so it must not touch one that the console did not write.
-  const hasOwnPolicy = Boolean(policy.value) && policy.value !== publicPolicy(bucket);
+  const hasCustomPolicy = Boolean(policy.value) && policy.value !== buildPublicPolicy(bucket);
   const [failure, setFailure] = useState('');
-  const [hasOnlyDeleted, setOnlyDeleted] = useState(false);
-  const change = (action: Promise<void>, reload: () => void): void => {
+  const [hasOnlyDeletedObjects, setHasOnlyDeletedObjects] = useState(false);
+  const applyChange = (action: Promise<void>, reload: () => void): void => {
     setFailure('');
-    action.catch((error: unknown) => setFailure(wordsOf(error))).finally(reload);
+    action.catch((error: unknown) => setFailure(formatError(error))).finally(reload);
   };
-  const remove = async (): Promise<void> => {
-    setOnlyDeleted(false);
+  const deleteBucket = async (): Promise<void> => {
+    setHasOnlyDeletedObjects(false);
     try {
-      await ask(bucketPath(bucket), { method: 'DELETE' });
+      await apiFetch(toBucketUrl(bucket), { method: 'DELETE' });
     } catch (error) {
       if (!(error instanceof ApiError) || error.status !== 409 || !(await isEmpty(bucket))) throw error;
-      setOnlyDeleted(true);
-      throw new Error('The bucket still has deleted files. Delete them for good first.');
+      setHasOnlyDeletedObjects(true);
+      throw new Error('The bucket still contains versions of deleted objects. Delete them permanently first.');
     }
-    tell(`Bucket “${bucket}” deleted.`);
+    showToast(`Bucket “${bucket}” deleted.`);
     onClose();
     onChange();
   };
   return (
     <Dialog title={bucket} onClose={onClose}>
-      <Trouble text={versioning.error || failure} />
+      <ErrorMessage text={versioning.error || failure} />
       <label class="check">
         <input
           type="checkbox"
           checked={versioning.value === 'Enabled'}
-          disabled={versioning.value === null || !may.includes('s3:PutBucketVersioning')}
-          onChange={(event) => change(setVersioning(bucket, event.currentTarget.checked), versioning.reload)}
+          disabled={versioning.value === null || !allowedActions.includes('s3:PutBucketVersioning')}
+          onChange={(event) => applyChange(setVersioning(bucket, event.currentTarget.checked), versioning.reload)}
         />
-        Keep old versions, so that deletes can be undone
+        Enable versioning
       </label>
       <label class="check">
         <input
           type="checkbox"
           checked={isPublic}
-          disabled={policy.value === null || hasOwnPolicy || !may.includes('s3:PutBucketPolicy')}
+          disabled={policy.value === null || hasCustomPolicy || !allowedActions.includes('s3:PutBucketPolicy')}
           onChange={(event) =>
-            change(
+            applyChange(
               setSetting(
                 bucket,
                 'policy',
-                event.currentTarget.checked ? publicPolicy(bucket) : null,
+                event.currentTarget.checked ? buildPublicPolicy(bucket) : null,
                 policy.value || null,
               ),
               policy.reload,
             )
           }
         />
-        Everybody may read the files, without a key
+        Allow public read access
       </label>
-      {hasOwnPolicy && (
+      {hasCustomPolicy && (
         <details>
-          <summary>This bucket has a policy of its own</summary>
+          <summary>Custom bucket policy</summary>
           <pre tabIndex={0}>{policy.value}</pre>
         </details>
       )}
-      {may.includes('s3:PutLifecycleConfiguration') && <LifecycleForm bucket={bucket} />}
-      {may.includes('s3:PutBucketCORS') && <CorsForm bucket={bucket} />}
-      {may.includes('s3:PutBucketQuota') && <QuotaForm bucket={bucket} />}
-      {may.includes('s3:DeleteBucket') && (
+      {allowedActions.includes('s3:PutLifecycleConfiguration') && <LifecycleForm bucket={bucket} />}
+      {allowedActions.includes('s3:PutBucketCORS') && <CorsForm bucket={bucket} />}
+      {allowedActions.includes('s3:PutBucketQuota') && <QuotaForm bucket={bucket} />}
+      {allowedActions.includes('s3:DeleteBucket') && (
         <details>
           <summary>Delete this bucket</summary>
-          <ActionForm action={remove} label="Delete the bucket" isDanger>
-            <p>It has to be empty, old versions included.</p>
-            {hasOnlyDeleted && <a href={filesHash(bucket, '', 'deleted')}>Show deleted files</a>}
+          <ActionForm action={deleteBucket} label="Delete bucket" isDanger>
+            <p>The bucket must be empty, including noncurrent versions and delete markers.</p>
+            {hasOnlyDeletedObjects && <a href={toFolderHash(bucket, '', 'deleted')}>Show deleted objects</a>}
           </ActionForm>
         </details>
       )}
@@ -99,7 +106,7 @@ export function BucketSettings({
   );
 }
 
-/** Whether it has no file that isn't deleted. */
+/** Returns whether the bucket has no current objects. */
 async function isEmpty(bucket: string): Promise<boolean> {
   const { value } = await listEntries(bucket, '', new AbortController().signal, true).next();
   return value === undefined || value.length === 0;

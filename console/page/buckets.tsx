@@ -1,53 +1,51 @@
-/** All buckets that the user has a share in. */
+/** Lists the buckets and prefixes that the user can access. */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
-import { ask } from './api.ts';
+import { apiFetch } from './api.ts';
 import { BucketSettings } from './bucket-settings.tsx';
-import { filesHash } from './files.tsx';
-import { dateText } from './formats.ts';
-import { bucketPath, listBuckets, setVersioning, type BucketInfo } from './objects.ts';
-import { ActionForm, Dialog, Field, Icon, Trouble, useAnswer, textOf } from './widgets.tsx';
+import { toFolderHash } from './object-browser.tsx';
+import { formatDate } from './formats.ts';
+import { toBucketUrl, listBuckets, setVersioning, type BucketInfo } from './objects.ts';
+import { ActionForm, Dialog, Field, Icon, ErrorMessage, useRequest, getFormValue } from './widgets.tsx';
 
 export function Buckets({ mayCreate }: { readonly mayCreate: boolean }): JSX.Element {
-  const { value, error, reload } = useAnswer(listBuckets, []);
+  const { value, error, reload } = useRequest(listBuckets, []);
   const [isCreating, setCreating] = useState(false);
-  const [opened, setOpened] = useState<BucketInfo | null>(null);
+  const [settingsBucket, setSettingsBucket] = useState<BucketInfo | null>(null);
   const create = async (fields: FormData): Promise<void> => {
-    const name = textOf(fields, 'name');
-    await ask(bucketPath(name), { method: 'PUT' });
-    if (fields.has('versions')) await setVersioning(name, true);
+    const name = getFormValue(fields, 'name');
+    await apiFetch(toBucketUrl(name), { method: 'PUT' });
+    if (fields.has('versioning')) await setVersioning(name, true);
     setCreating(false);
-    location.hash = filesHash(name, '');
+    location.hash = toFolderHash(name, '');
   };
-  const shares = (value ?? []).flatMap((bucket) => bucket.folders.map((folder) => ({ bucket, folder })));
+  const locations = (value ?? []).flatMap((bucket) => bucket.folders.map((folder) => ({ bucket, folder })));
   return (
     <section aria-labelledby="buckets">
-      <div class="tools">
+      <div class="toolbar">
         <h1 id="buckets">Buckets</h1>
         {mayCreate && (
           <button type="button" class="primary" onClick={() => setCreating(true)}>
-            New bucket
+            Create bucket
           </button>
         )}
       </div>
-      <Trouble text={error} />
-      {value?.length === 0 && (
-        <p class="empty">There is no bucket yet. Files are kept in buckets: make the first one.</p>
-      )}
+      <ErrorMessage text={error} />
+      {value?.length === 0 && <p class="empty">No buckets. Create a bucket to store objects.</p>}
       <ul class="cards">
-        {shares.map(({ bucket, folder }) => (
+        {locations.map(({ bucket, folder }) => (
           <li key={`${bucket.name}/${folder}`} class="card">
-            <a href={filesHash(bucket.name, folder)}>
+            <a href={toFolderHash(bucket.name, folder)}>
               <Icon name={folder === '' ? 'bucket' : 'folder'} />
               <strong>{`${bucket.name}/${folder}`.slice(0, -1)}</strong>
-              <small>since {dateText(bucket.created)}</small>
+              <small>Created {formatDate(bucket.created)}</small>
             </a>
             {bucket.may.length > 0 && (
               <button
                 type="button"
                 class="plain"
-                aria-label={`Settings of ${bucket.name}`}
-                onClick={() => setOpened(bucket)}
+                aria-label={`Settings for ${bucket.name}`}
+                onClick={() => setSettingsBucket(bucket)}
               >
                 <Icon name="gear" />
               </button>
@@ -56,23 +54,28 @@ export function Buckets({ mayCreate }: { readonly mayCreate: boolean }): JSX.Ele
         ))}
       </ul>
       {isCreating && (
-        <Dialog title="New bucket" onClose={() => setCreating(false)}>
-          <ActionForm action={create} label="Create" busy="Creating: all nodes have to know …">
+        <Dialog title="Create bucket" onClose={() => setCreating(false)}>
+          <ActionForm action={create} label="Create" busyText="Creating the bucket on all nodes…">
             <Field
-              label="Name"
+              label="Bucket name"
               name="name"
               required
               pattern="[a-z0-9][a-z0-9.\-]{1,61}[a-z0-9]"
-              hint="3 to 63 lowercase letters, digits, dots and dashes."
+              hint="3 to 63 lowercase letters, digits, periods and hyphens."
             />
             <label class="check">
-              <input type="checkbox" name="versions" defaultChecked /> Keep old versions, so that deletes can be undone
+              <input type="checkbox" name="versioning" defaultChecked /> Enable versioning
             </label>
           </ActionForm>
         </Dialog>
       )}
-      {opened !== null && (
-        <BucketSettings bucket={opened.name} may={opened.may} onClose={() => setOpened(null)} onChange={reload} />
+      {settingsBucket !== null && (
+        <BucketSettings
+          bucket={settingsBucket.name}
+          allowedActions={settingsBucket.may}
+          onClose={() => setSettingsBucket(null)}
+          onChange={reload}
+        />
       )}
     </section>
   );

@@ -1,84 +1,85 @@
-/** How full the ring is and was, and when it will be full if it goes on like that. */
+/** Disk usage, usage history, and a forecast of when the first disk will be full. */
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import type { CapacityView } from '../../src/node/status/node-service.ts';
-import { askJson } from './api.ts';
-import { bytesText, dateText, secondsText } from './formats.ts';
-import { Trouble, useAnswer } from './widgets.tsx';
+import { fetchJson } from './api.ts';
+import { formatBytes, formatCount, formatDate, formatDuration } from './formats.ts';
+import { ErrorMessage, useRequest } from './widgets.tsx';
 
-/** Milliseconds between two looks; the members take samples every five minutes. */
-const LOOK_MS = 60_000;
+/** Nodes sample their usage every five minutes. */
+const POLL_INTERVAL_MS = 60_000;
 const DAY_MS = 24 * 3600_000;
 const YEAR_SECONDS = 365 * 24 * 3600;
 const RANGES = { '1 day': DAY_MS, '30 days': 30 * DAY_MS, '1 year': 365 * DAY_MS } as const;
 
 export function Capacity(): JSX.Element {
-  const { value, error, reload } = useAnswer(() => askJson<CapacityView>('/admin/v1/ring/capacity'), []);
+  const { value, error, reload } = useRequest(() => fetchJson<CapacityView>('/admin/v1/ring/capacity'), []);
   useEffect(() => {
-    const timer = setInterval(reload, LOOK_MS);
+    const timer = setInterval(reload, POLL_INTERVAL_MS);
     return () => clearInterval(timer);
   }, []);
   return (
     <section class="card" aria-labelledby="capacity">
       <h2 id="capacity">Capacity</h2>
-      <Trouble text={error} />
-      {value !== null && <Used {...value} />}
+      <ErrorMessage text={error} />
+      {value !== null && <Usage {...value} />}
     </section>
   );
 }
 
-function Used({ members, history, firstFull }: CapacityView): JSX.Element {
+function Usage({ members, history, firstFull }: CapacityView): JSX.Element {
   const volumes = members.flatMap(({ name, capacity }) => (capacity === null ? [] : [{ name, ...capacity }]));
-  const usedPart = ({ totalBytes, freeBytes }: (typeof volumes)[number]): number => 1 - freeBytes / (totalBytes || 1);
-  const [fullest] = volumes.toSorted((a, b) => usedPart(b) - usedPart(a));
-  const silent = members.length - volumes.length;
+  const getUsedFraction = ({ totalBytes, freeBytes }: (typeof volumes)[number]): number =>
+    1 - freeBytes / (totalBytes || 1);
+  const [fullest] = volumes.toSorted((a, b) => getUsedFraction(b) - getUsedFraction(a));
+  const unreachableCount = members.length - volumes.length;
   return (
     <>
       {fullest !== undefined && (
         <>
-          <meter aria-label="Used part of the fullest disk" high={0.85} value={usedPart(fullest)} />
+          <meter aria-label="Usage of the fullest disk" high={0.85} value={getUsedFraction(fullest)} />
           <p>
-            {bytesText(fullest.freeBytes)} of {bytesText(fullest.totalBytes)} are free on the fullest disk, that of{' '}
-            {fullest.name}.
+            {formatBytes(fullest.freeBytes)} of {formatBytes(fullest.totalBytes)} free on the fullest disk (
+            {fullest.name}).
           </p>
         </>
       )}
       <History points={history} />
-      <p>{forecast(firstFull)}</p>
-      {silent > 0 && <p class="dim">Without {silent} of the members, which did not answer.</p>}
+      <p>{formatForecast(firstFull)}</p>
+      {unreachableCount > 0 && <p class="muted">Excludes {formatCount(unreachableCount, 'unreachable node')}.</p>}
     </>
   );
 }
 
-function forecast(first: CapacityView['firstFull']): string {
-  if (first === null) return 'It does not get fuller, as far as is known.';
+function formatForecast(first: CapacityView['firstFull']): string {
+  if (first === null) return 'No growth in usage has been observed.';
   const { name, seconds, measuredSeconds } = first;
-  const when = seconds > YEAR_SECONDS ? 'in more than a year' : `in about ${secondsText(seconds)}`;
-  return `If it goes on as in the last ${secondsText(measuredSeconds)}, ${name} is full ${when}, as the first one.`;
+  const timeUntilFull = seconds > YEAR_SECONDS ? 'in more than a year' : `in about ${formatDuration(seconds)}`;
+  return `At the growth rate of the last ${formatDuration(measuredSeconds)}, ${name} will fill up first, ${timeUntilFull}.`;
 }
 
 const WIDTH = 300;
 const HEIGHT = 80;
 
-/** Bytes of all files over time. */
+/** Chart of stored bytes over time, including replicas. */
 function History({ points }: { readonly points: CapacityView['history'] }): JSX.Element | null {
   const [range, setRange] = useState<keyof typeof RANGES>('1 day');
   const last = points.at(-1);
   if (last === undefined) return null;
-  const from = last.atMs - RANGES[range];
-  const shown = points.filter(({ atMs }) => atMs >= from);
-  const first = shown[0] ?? last;
-  const most = Math.max(1, ...shown.map(({ bodyBytes }) => bodyBytes));
+  const startMs = last.atMs - RANGES[range];
+  const visiblePoints = points.filter(({ atMs }) => atMs >= startMs);
+  const first = visiblePoints[0] ?? last;
+  const maxBytes = Math.max(1, ...visiblePoints.map(({ bodyBytes }) => bodyBytes));
   const spanMs = Math.max(1, last.atMs - first.atMs);
-  const at = ({ atMs, bodyBytes }: (typeof points)[number]): string =>
-    `${(((atMs - first.atMs) / spanMs) * WIDTH).toFixed(1)} ${(HEIGHT - (bodyBytes / most) * (HEIGHT - 4)).toFixed(1)}`;
-  const line = `M${[...shown, ...(shown.length === 1 ? [{ ...last, atMs: last.atMs + 1 }] : [])].map(at).join('L')}`;
+  const toCoordinates = ({ atMs, bodyBytes }: (typeof points)[number]): string =>
+    `${(((atMs - first.atMs) / spanMs) * WIDTH).toFixed(1)} ${(HEIGHT - (bodyBytes / maxBytes) * (HEIGHT - 4)).toFixed(1)}`;
+  const line = `M${[...visiblePoints, ...(visiblePoints.length === 1 ? [{ ...last, atMs: last.atMs + 1 }] : [])].map(toCoordinates).join('L')}`;
   return (
     <figure class="history">
       <figcaption>
-        All files, with their copies: <strong>{bytesText(last.bodyBytes)}</strong>
+        Stored data, including replicas: <strong>{formatBytes(last.bodyBytes)}</strong>
         <select
-          aria-label="Time shown"
+          aria-label="Time range"
           value={range}
           onChange={(event) => setRange(event.currentTarget.value as keyof typeof RANGES)}
         >
@@ -91,13 +92,13 @@ function History({ points }: { readonly points: CapacityView['history'] }): JSX.
         viewBox={`0 0 ${WIDTH} ${HEIGHT}`}
         preserveAspectRatio="none"
         role="img"
-        aria-label={`From ${bytesText(first.bodyBytes)} to ${bytesText(last.bodyBytes)}, at most ${bytesText(most)}`}
+        aria-label={`From ${formatBytes(first.bodyBytes)} to ${formatBytes(last.bodyBytes)}, peak ${formatBytes(maxBytes)}`}
       >
         <path d={`${line}V${HEIGHT}H0Z`} class="area" />
         <path d={line} />
       </svg>
       <small>
-        {dateText(new Date(first.atMs).toISOString())} to {dateText(new Date(last.atMs).toISOString())}
+        {formatDate(new Date(first.atMs).toISOString())} to {formatDate(new Date(last.atMs).toISOString())}
       </small>
     </figure>
   );

@@ -1,76 +1,77 @@
-/** What is in a folder, as far as it is known: pages come one after the other, and what is done here shows at once. */
+/** Hook that loads a listing page by page and applies local uploads and deletes to it immediately. */
 import { useEffect, useMemo, useRef, useState } from 'preact/hooks';
-import { wordsOf } from './api.ts';
+import { formatError } from './api.ts';
 import type { Entry } from './objects.ts';
 
-export type Order = 'name' | 'size' | 'modified';
+export type SortKey = 'name' | 'size' | 'modified';
 
-const BY: Readonly<Record<Order, (a: Entry, b: Entry) => number>> = {
+const COMPARATORS: Readonly<Record<SortKey, (a: Entry, b: Entry) => number>> = {
   name: (a, b) => (a.key < b.key ? -1 : a.key > b.key ? 1 : 0),
   size: (a, b) => a.size - b.size,
   modified: (a, b) => (a.modified < b.modified ? -1 : a.modified > b.modified ? 1 : 0),
 };
 
 export interface Listing<E extends Entry> {
-  /** Folders first. */
+  /** Sorted, with folders first. */
   readonly entries: readonly E[];
-  readonly isWhole: boolean;
+  readonly isComplete: boolean;
   readonly error: string;
   readonly add: (entry: E) => void;
   readonly remove: (keys: readonly string[]) => void;
   readonly reload: () => void;
 }
 
-/** `find`: the beginning of the names that are wanted. */
+/** Lists the entries under `folder + filter`, and restarts when the bucket, folder or filter changes. */
 export function useListing<E extends Entry>(
   list: (bucket: string, prefix: string, signal: AbortSignal) => AsyncIterable<readonly E[]>,
   bucket: string,
   folder: string,
-  find: string,
-  order: Order,
-  isDown: boolean,
+  filter: string,
+  order: SortKey,
+  isDescending: boolean,
 ): Listing<E> {
-  const [{ found, isWhole, error }, setState] = useState({
-    found: new Map<string, E>(),
-    isWhole: false,
+  const [{ entriesByKey, isComplete, error }, setState] = useState({
+    entriesByKey: new Map<string, E>(),
+    isComplete: false,
     error: '',
   });
-  const [turn, setTurn] = useState(0);
-  /** Pages that are still to come and what is done here meanwhile meet in it. */
-  const all = useRef(new Map<string, E>());
+  const [reloadCount, setReloadCount] = useState(0);
+  /** Shared by the page loader and local edits, so that a page that arrives later does not discard an edit. */
+  const entriesRef = useRef(new Map<string, E>());
   useEffect(() => {
-    const stop = new AbortController();
-    const known = new Map<string, E>();
-    all.current = known;
+    const controller = new AbortController();
+    const loadedEntries = new Map<string, E>();
+    entriesRef.current = loadedEntries;
     const load = async (): Promise<void> => {
-      for await (const page of list(bucket, folder + find, stop.signal)) {
-        // A folder that was made here is a file with the folder's own name.
-        for (const entry of page) if (entry.key !== folder) known.set(entry.key, entry);
-        setState({ found: new Map(known), isWhole: false, error: '' });
+      for await (const page of list(bucket, folder + filter, controller.signal)) {
+        // Skip the folder marker, an object whose key is the prefix itself.
+        for (const entry of page) if (entry.key !== folder) loadedEntries.set(entry.key, entry);
+        setState({ entriesByKey: new Map(loadedEntries), isComplete: false, error: '' });
       }
-      setState({ found: new Map(known), isWhole: true, error: '' });
+      setState({ entriesByKey: new Map(loadedEntries), isComplete: true, error: '' });
     };
     load().catch((failure: unknown) => {
-      if (!stop.signal.aborted) setState({ found: new Map(known), isWhole: true, error: wordsOf(failure) });
+      if (!controller.signal.aborted)
+        setState({ entriesByKey: new Map(loadedEntries), isComplete: true, error: formatError(failure) });
     });
-    return () => stop.abort();
-  }, [bucket, folder, find, turn]);
+    return () => controller.abort();
+  }, [bucket, folder, filter, reloadCount]);
   const entries = useMemo(() => {
-    const sign = isDown ? -1 : 1;
-    return [...found.values()].sort(
-      (a, b) => Number(b.isFolder) - Number(a.isFolder) || sign * (BY[order](a, b) || BY.name(a, b)),
+    const sign = isDescending ? -1 : 1;
+    return [...entriesByKey.values()].sort(
+      (a, b) => Number(b.isFolder) - Number(a.isFolder) || sign * (COMPARATORS[order](a, b) || COMPARATORS.name(a, b)),
     );
-  }, [found, order, isDown]);
-  const change = (edit: (known: Map<string, E>) => void): void => {
-    edit(all.current);
-    setState((last) => ({ ...last, found: new Map(all.current) }));
+  }, [entriesByKey, order, isDescending]);
+  const applyEdit = (edit: (loadedEntries: Map<string, E>) => void): void => {
+    edit(entriesRef.current);
+    setState((previous) => ({ ...previous, entriesByKey: new Map(entriesRef.current) }));
   };
   return {
     entries,
-    isWhole,
+    isComplete,
     error,
-    add: (entry) => change((known) => known.set(entry.key, entry)),
-    remove: (keys) => change((known) => keys.forEach((key) => known.delete(key))),
-    reload: () => setTurn((last) => last + 1),
+    add: (entry) => applyEdit((loadedEntries) => loadedEntries.set(entry.key, entry)),
+    remove: (keys) => applyEdit((loadedEntries) => keys.forEach((key) => loadedEntries.delete(key))),
+    reload: () => setReloadCount((previous) => previous + 1),
   };
 }

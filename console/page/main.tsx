@@ -1,17 +1,17 @@
-/** The console: who is there, and which view the address names. */
+/** Console entry point: session handling and hash-based routing. */
 import { render, type JSX } from 'preact';
 import { useEffect, useMemo, useState } from 'preact/hooks';
 import type { SessionJson as Session } from '../../src/common/domain/api-types.ts';
-import { askJson, sendJson, session, wordsOf } from './api.ts';
+import { fetchJson, sendJson, session, formatError } from './api.ts';
 import { Buckets } from './buckets.tsx';
-import { DeletedFiles } from './deleted-files.tsx';
-import { Files } from './files.tsx';
-import { NoteLine, tellFailure } from './notes.tsx';
-import { People } from './people.tsx';
-import { Ring } from './ring.tsx';
+import { DeletedObjects } from './deleted-objects.tsx';
+import { ObjectBrowser } from './object-browser.tsx';
+import { ToastRegion, showErrorToast } from './toast.tsx';
+import { Users } from './users.tsx';
+import { Cluster } from './cluster.tsx';
 import { UploadTray } from './upload-tray.tsx';
-import { Uploads } from './uploads.ts';
-import { ActionForm, Field, Trouble, useAnswer } from './widgets.tsx';
+import { UploadQueue } from './uploads.ts';
+import { ActionForm, Field, ErrorMessage, useRequest } from './widgets.tsx';
 
 function useHash(): string {
   const [hash, setHash] = useState(location.hash);
@@ -23,44 +23,44 @@ function useHash(): string {
   return hash;
 }
 
-/** What a link that signs in once has behind its "#"; null: the address is no such link. */
-const linkToken = (): string | null => /^#\/sign-in\/(\w+)$/.exec(location.hash)?.[1] ?? null;
+/** Returns the token of a one-time sign-in link from the URL fragment, or null if there is none. */
+const getLinkToken = (): string | null => /^#\/sign-in\/(\w+)$/.exec(location.hash)?.[1] ?? null;
 
 function App(): JSX.Element | null {
   const [linkError, setLinkError] = useState('');
-  const begin = async (): Promise<Session> => {
-    const link = linkToken();
+  const loadSession = async (): Promise<Session> => {
+    const link = getLinkToken();
     if (link !== null) {
-      // It works no second time, so it doesn't stay in the address.
+      // The token is single-use, so remove it from the URL.
       location.replace('#/');
       await sendJson('POST', '/session', { link }).catch((failure) => {
-        setLinkError(wordsOf(failure));
-        tellFailure(failure);
+        setLinkError(formatError(failure));
+        showErrorToast(failure);
       });
     }
-    return await askJson<Session>('/session');
+    return await fetchJson<Session>('/session');
   };
   const hash = useHash();
-  const { value, error, reload } = useAnswer(begin, []);
+  const { value, error, reload } = useRequest(loadSession, []);
   useEffect(() => {
-    if (linkToken() !== null) reload();
+    if (getLinkToken() !== null) reload();
   }, [hash]);
-  session.onEnd = reload;
-  if (value === null) return error === '' ? null : <Trouble text={error} />;
+  session.onExpired = reload;
+  if (value === null) return error === '' ? null : <ErrorMessage text={error} />;
   return value.user === null && !value.isOpen ? (
     <SignIn
-      trouble={linkError}
+      error={linkError}
       onDone={() => {
         setLinkError('');
         reload();
       }}
     />
   ) : (
-    <Console key={value.user?.name} {...value} hash={hash} onEnd={reload} />
+    <Console key={value.user?.name} {...value} hash={hash} onSignOut={reload} />
   );
 }
 
-function SignIn({ trouble, onDone }: { readonly trouble: string; readonly onDone: () => void }): JSX.Element {
+function SignIn({ error, onDone }: { readonly error: string; readonly onDone: () => void }): JSX.Element {
   const signIn = async (fields: FormData): Promise<void> => {
     await sendJson('POST', '/session', { accessKey: fields.get('key'), secretKey: fields.get('secret') });
     onDone();
@@ -69,7 +69,7 @@ function SignIn({ trouble, onDone }: { readonly trouble: string; readonly onDone
     <main class="sign-in card">
       <Logo />
       <h1>Sign in</h1>
-      <Trouble text={trouble} />
+      <ErrorMessage text={error} />
       <ActionForm action={signIn} label="Sign in">
         <Field label="Access key" name="key" autocomplete="username" required autofocus />
         <Field label="Secret key" name="secret" type="password" autocomplete="current-password" required />
@@ -91,23 +91,29 @@ function Console({
   mayRun,
   user,
   hash,
-  onEnd,
-}: Session & { readonly hash: string; readonly onEnd: () => void }): JSX.Element {
-  const uploads = useMemo(() => new Uploads(), []);
-  const has = (role: string): boolean => isOpen || (user?.roles.some((one) => one === role || one === 'own') ?? false);
-  const views = { files: 'Files', ...(has('own') && { people: 'People' }), ...(has('see') && { ring: 'Ring' }) };
-  const [, named = '', ...parts] = hash.split('/');
-  // The address can be of a view that another user had here.
-  const view = Object.hasOwn(views, named) ? named : 'files';
-  const [bucket = '', ...folders] = named === 'files' || named === 'deleted' ? parts.map(decodeURIComponent) : [];
+  onSignOut,
+}: Session & { readonly hash: string; readonly onSignOut: () => void }): JSX.Element {
+  const uploads = useMemo(() => new UploadQueue(), []);
+  const hasRole = (role: string): boolean =>
+    isOpen || (user?.roles.some((userRole) => userRole === role || userRole === 'own') ?? false);
+  // The keys are URL routes. The API names of the admin and viewer roles are "own" and "see".
+  const views = {
+    files: 'Buckets',
+    ...(hasRole('own') && { people: 'Users' }),
+    ...(hasRole('see') && { ring: 'Cluster' }),
+  };
+  const [, route = '', ...parts] = hash.split('/');
+  // The URL may be left over from another user's session and name a view that this user cannot access.
+  const view = Object.hasOwn(views, route) ? route : 'files';
+  const [bucket = '', ...folders] = route === 'files' || route === 'deleted' ? parts.map(decodeURIComponent) : [];
   const signOut = async (): Promise<void> => {
     await sendJson('DELETE', '/session', {});
     location.hash = '#/';
-    onEnd();
+    onSignOut();
   };
   return (
     <>
-      <header class="top">
+      <header class="top-bar">
         <a href="#/" class="home" aria-label="dht, all buckets">
           <Logo />
           dht
@@ -119,29 +125,29 @@ function Console({
             </a>
           ))}
         </nav>
-        <span class="who">
-          {user === null ? <small>open to everybody</small> : user.name}
+        <span class="account">
+          {user === null ? <small>Authentication disabled</small> : user.name}
           {user !== null && (
-            <button type="button" onClick={() => void signOut().catch(tellFailure)}>
+            <button type="button" onClick={() => void signOut().catch(showErrorToast)}>
               Sign out
             </button>
           )}
         </span>
       </header>
       <main>
-        {view === 'people' && <People />}
-        {view === 'ring' && <Ring mayRun={mayRun} />}
+        {view === 'people' && <Users />}
+        {view === 'ring' && <Cluster mayRun={mayRun} />}
         {view === 'files' &&
           (bucket === '' ? (
-            <Buckets mayCreate={has('own') || user?.mayCreateBuckets === true} />
-          ) : named === 'deleted' ? (
-            <DeletedFiles key={hash} bucket={bucket} folder={folders.join('/')} />
+            <Buckets mayCreate={hasRole('own') || user?.mayCreateBuckets === true} />
+          ) : route === 'deleted' ? (
+            <DeletedObjects key={hash} bucket={bucket} folder={folders.join('/')} />
           ) : (
-            <Files key={bucket} bucket={bucket} folder={folders.join('/')} uploads={uploads} />
+            <ObjectBrowser key={bucket} bucket={bucket} folder={folders.join('/')} uploads={uploads} />
           ))}
       </main>
       <UploadTray uploads={uploads} />
-      <NoteLine />
+      <ToastRegion />
     </>
   );
 }

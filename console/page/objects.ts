@@ -1,9 +1,18 @@
-/** Buckets and files, in S3's words. */
+/** S3 bucket and object operations used by the console. */
 import type { BucketSummaryJson } from '../../src/common/domain/api-types.ts';
-import { ApiError, ask, askJson, askXml, escapeXml, objectPath, resourcePath, textIn } from './api.ts';
+import {
+  ApiError,
+  apiFetch,
+  fetchJson,
+  fetchXml,
+  escapeXml,
+  toObjectUrl,
+  toResourcePath,
+  getElementText,
+} from './api.ts';
 
 export interface Entry {
-  /** The whole key; of a folder with the slash at its end. */
+  /** The full object key, or for a folder the common prefix including its trailing slash. */
   readonly key: string;
   readonly isFolder: boolean;
   readonly size: number;
@@ -14,62 +23,62 @@ export interface Version {
   readonly key: string;
   readonly id: string;
   readonly isLatest: boolean;
-  readonly isMarker: boolean;
+  readonly isDeleteMarker: boolean;
   readonly size: number;
   readonly modified: string;
 }
 
 export type BucketInfo = BucketSummaryJson;
 
-/** What the user may do, as the node decides it: actions of S3. */
-export type Rights = readonly string[];
+/** S3 actions, such as "s3:PutObject", that the server authorizes for the user. */
+export type AllowedActions = readonly string[];
 
-export const bucketPath = (bucket: string): string => `/gateway/${encodeURIComponent(bucket)}`;
+export const toBucketUrl = (bucket: string): string => `/gateway/${encodeURIComponent(bucket)}`;
 
-const XML = { 'content-type': 'application/xml' };
-const DELETES_MAX = 1000;
+const XML_HEADERS = { 'content-type': 'application/xml' };
+const DELETE_BATCH_SIZE = 1000;
 
 export async function listBuckets(): Promise<readonly BucketInfo[]> {
-  return (await askJson<{ readonly buckets: readonly BucketInfo[] }>('/gateway/v1/buckets')).buckets;
+  return (await fetchJson<{ readonly buckets: readonly BucketInfo[] }>('/gateway/v1/buckets')).buckets;
 }
 
-/** With the files of this folder. */
-export async function rightsIn(bucket: string, folder: string): Promise<Rights> {
+/** Returns the actions that the user may perform on objects under the prefix `folder`. */
+export async function getAllowedActions(bucket: string, folder: string): Promise<AllowedActions> {
   const path = `/gateway/v1/buckets/${encodeURIComponent(bucket)}/rights?prefix=${encodeURIComponent(folder)}`;
-  return (await askJson<{ readonly may: Rights }>(path)).may;
+  return (await fetchJson<{ readonly may: AllowedActions }>(path)).may;
 }
 
-/** Page by page. `isDeep`: everything below the prefix, not only what is in this folder. */
+/** Yields ListObjectsV2 results page by page. A recursive listing omits the delimiter. */
 export async function* listEntries(
   bucket: string,
   prefix: string,
   signal: AbortSignal,
-  isDeep = false,
+  isRecursive = false,
 ): AsyncGenerator<readonly Entry[], void> {
   let token = '';
   do {
     const query = new URLSearchParams({ 'list-type': '2', 'encoding-type': 'url', prefix });
-    if (!isDeep) query.set('delimiter', '/');
+    if (!isRecursive) query.set('delimiter', '/');
     if (token !== '') query.set('continuation-token', token);
-    const page = await askXml(`${bucketPath(bucket)}?${query.toString()}`, { signal });
-    const folders = [...page.getElementsByTagName('CommonPrefixes')].map((found) => ({
-      key: decodeURIComponent(textIn(found, 'Prefix')),
+    const page = await fetchXml(`${toBucketUrl(bucket)}?${query.toString()}`, { signal });
+    const folders = [...page.getElementsByTagName('CommonPrefixes')].map((element) => ({
+      key: decodeURIComponent(getElementText(element, 'Prefix')),
       isFolder: true,
       size: 0,
       modified: '',
     }));
-    const files = [...page.getElementsByTagName('Contents')].map((found) => ({
-      key: decodeURIComponent(textIn(found, 'Key')),
+    const objects = [...page.getElementsByTagName('Contents')].map((element) => ({
+      key: decodeURIComponent(getElementText(element, 'Key')),
       isFolder: false,
-      size: Number(textIn(found, 'Size')),
-      modified: textIn(found, 'LastModified'),
+      size: Number(getElementText(element, 'Size')),
+      modified: getElementText(element, 'LastModified'),
     }));
-    yield [...folders, ...files];
-    token = textIn(page, 'NextContinuationToken');
+    yield [...folders, ...objects];
+    token = getElementText(page, 'NextContinuationToken');
   } while (token !== '');
 }
 
-/** Page by page, by name, of each the newest first. */
+/** Yields ListObjectVersions results page by page, ordered by key and then newest first. */
 async function* listVersions(
   bucket: string,
   prefix: string,
@@ -77,41 +86,41 @@ async function* listVersions(
 ): AsyncGenerator<readonly Version[], void> {
   const query = new URLSearchParams({ versions: '', 'encoding-type': 'url', prefix });
   do {
-    const page = await askXml(`${bucketPath(bucket)}?${query.toString()}`, signal === undefined ? {} : { signal });
-    yield [...page.querySelectorAll('Version, DeleteMarker')].map((found) => ({
-      key: decodeURIComponent(textIn(found, 'Key')),
-      id: textIn(found, 'VersionId'),
-      isLatest: textIn(found, 'IsLatest') === 'true',
-      isMarker: found.tagName === 'DeleteMarker',
-      size: Number(textIn(found, 'Size')),
-      modified: textIn(found, 'LastModified'),
+    const page = await fetchXml(`${toBucketUrl(bucket)}?${query.toString()}`, signal === undefined ? {} : { signal });
+    yield [...page.querySelectorAll('Version, DeleteMarker')].map((element) => ({
+      key: decodeURIComponent(getElementText(element, 'Key')),
+      id: getElementText(element, 'VersionId'),
+      isLatest: getElementText(element, 'IsLatest') === 'true',
+      isDeleteMarker: element.tagName === 'DeleteMarker',
+      size: Number(getElementText(element, 'Size')),
+      modified: getElementText(element, 'LastModified'),
     }));
-    query.set('key-marker', decodeURIComponent(textIn(page, 'NextKeyMarker')));
-    query.set('version-id-marker', textIn(page, 'NextVersionIdMarker'));
+    query.set('key-marker', decodeURIComponent(getElementText(page, 'NextKeyMarker')));
+    query.set('version-id-marker', getElementText(page, 'NextVersionIdMarker'));
   } while (query.get('key-marker') !== '');
 }
 
-/** The newest thousand at most, newest first. */
-export async function versionsOf(bucket: string, key: string): Promise<readonly Version[]> {
+/** Returns up to 1,000 versions of an object, newest first. */
+export async function getObjectVersions(bucket: string, key: string): Promise<readonly Version[]> {
   const { value: page } = await listVersions(bucket, key).next();
   return page === undefined ? [] : page.filter((version) => version.key === key);
 }
 
 export interface DeletedEntry extends Entry {
-  /** That hide the file: taking them away brings it back. */
+  /** The delete markers that are newer than the latest data version. Deleting them restores the object. */
   readonly markers: readonly Version[];
-  /** All others. None: nothing can be brought back. */
+  /** All remaining versions. Empty if there is nothing to restore. */
   readonly versions: readonly Version[];
 }
 
-/** Lists the deleted objects below the prefix, page by page. An object appears only once all its versions are known. */
+/** Lists the deleted objects under the prefix, page by page. An object is yielded once all its versions are listed. */
 export async function* listDeleted(
   bucket: string,
   prefix: string,
   signal?: AbortSignal,
 ): AsyncGenerator<readonly DeletedEntry[]> {
   const toEntries = (objects: readonly Version[][]): readonly DeletedEntry[] =>
-    objects.filter(([newest]) => newest?.isMarker).map(deletedEntry);
+    objects.filter(([newest]) => newest?.isDeleteMarker).map(toDeletedEntry);
   const objects: Version[][] = [];
   for await (const page of listVersions(bucket, prefix, signal)) {
     for (const version of page) {
@@ -125,7 +134,7 @@ export async function* listDeleted(
   yield toEntries(objects);
 }
 
-/** Throws unless each object, all below `prefix`, is still deleted and has exactly the versions of its entry. */
+/** Throws unless every entry is still deleted and its versions are unchanged. All keys must start with `prefix`. */
 export async function checkStillDeleted(
   bucket: string,
   prefix: string,
@@ -139,17 +148,24 @@ export async function checkStillDeleted(
   throw new Error(`Nothing was deleted: “${[...unconfirmed.keys()][0] ?? ''}” has changed since this list was loaded.`);
 }
 
-function deletedEntry(all: readonly Version[]): DeletedEntry {
-  const newest = all.findIndex(({ isMarker }) => !isMarker);
-  const markers = newest < 0 ? all : all.slice(0, newest);
-  const { key = '', modified = '' } = all[0] ?? {};
-  return { key, isFolder: false, size: all[newest]?.size ?? 0, modified, markers, versions: all.slice(markers.length) };
+function toDeletedEntry(history: readonly Version[]): DeletedEntry {
+  const newest = history.findIndex(({ isDeleteMarker }) => !isDeleteMarker);
+  const markers = newest < 0 ? history : history.slice(0, newest);
+  const { key = '', modified = '' } = history[0] ?? {};
+  return {
+    key,
+    isFolder: false,
+    size: history[newest]?.size ?? 0,
+    modified,
+    markers,
+    versions: history.slice(markers.length),
+  };
 }
 
-export interface Deleted {
+export interface DeletedObject {
   readonly key: string;
-  /** Of the mark that hides the file; taking it away brings the file back. Null: it is gone. */
-  readonly marker: string | null;
+  /** Version ID of the delete marker, or null if the object was permanently deleted. */
+  readonly deleteMarkerId: string | null;
 }
 
 export interface DeleteTarget {
@@ -159,34 +175,49 @@ export interface DeleteTarget {
   readonly conditions?: { readonly ETag?: string; readonly LastModifiedTime?: string; readonly Size?: string };
 }
 
-/** Targets exactly the listed version. The ID "null" passes to each new object while versioning is suspended. */
-export function targetVersion({ key, id, modified, size }: Version): DeleteTarget {
+/**
+ * Targets exactly this version. Adds preconditions for the ID "null", which is reused while versioning is suspended.
+ */
+export function toDeleteTarget({ key, id, modified, size }: Version): DeleteTarget {
   // A conditional delete matches a delete marker only with the ETag "*".
   const conditions = id === 'null' ? { ETag: '*', LastModifiedTime: modified, Size: String(size) } : {};
   return { key, versionId: id, conditions };
 }
 
-/** Deletes files, or versions of them. Throws what the first that could not be deleted says. */
-export async function deleteObjects(bucket: string, objects: readonly DeleteTarget[]): Promise<readonly Deleted[]> {
-  const deleted: Deleted[] = [];
-  for (let at = 0; at < objects.length; at += DELETES_MAX) {
-    const nodes = objects.slice(at, at + DELETES_MAX).map(({ key, versionId = null, conditions = {} }) => {
-      const version = versionId === null ? '' : `<VersionId>${versionId}</VersionId>`;
-      const checks = Object.entries(conditions).map(([name, value]) => `<${name}>${escapeXml(value)}</${name}>`);
-      return `<Object><Key>${escapeXml(key)}</Key>${version}${checks.join('')}</Object>`;
-    });
-    const body = `<Delete>${nodes.join('')}</Delete>`;
-    const answer = await askXml(`${bucketPath(bucket)}?delete`, { method: 'POST', body, headers: XML });
-    for (const one of answer.getElementsByTagName('Deleted'))
-      deleted.push({ key: textIn(one, 'Key'), marker: textIn(one, 'DeleteMarkerVersionId') || null });
-    const [failed] = answer.getElementsByTagName('Error');
-    if (failed !== undefined) throw new ApiError(403, `${textIn(failed, 'Key')}: ${textIn(failed, 'Message')}`);
+/**
+ * Deletes objects or versions in batches.
+ *
+ * @throws ApiError for the first key that could not be deleted.
+ */
+export async function deleteObjects(
+  bucket: string,
+  objects: readonly DeleteTarget[],
+): Promise<readonly DeletedObject[]> {
+  const deleted: DeletedObject[] = [];
+  for (let start = 0; start < objects.length; start += DELETE_BATCH_SIZE) {
+    const elements = objects
+      .slice(start, start + DELETE_BATCH_SIZE)
+      .map(({ key, versionId = null, conditions = {} }) => {
+        const version = versionId === null ? '' : `<VersionId>${versionId}</VersionId>`;
+        const checks = Object.entries(conditions).map(([name, value]) => `<${name}>${escapeXml(value)}</${name}>`);
+        return `<Object><Key>${escapeXml(key)}</Key>${version}${checks.join('')}</Object>`;
+      });
+    const body = `<Delete>${elements.join('')}</Delete>`;
+    const response = await fetchXml(`${toBucketUrl(bucket)}?delete`, { method: 'POST', body, headers: XML_HEADERS });
+    for (const element of response.getElementsByTagName('Deleted'))
+      deleted.push({
+        key: getElementText(element, 'Key'),
+        deleteMarkerId: getElementText(element, 'DeleteMarkerVersionId') || null,
+      });
+    const [errorElement] = response.getElementsByTagName('Error');
+    if (errorElement !== undefined)
+      throw new ApiError(403, `${getElementText(errorElement, 'Key')}: ${getElementText(errorElement, 'Message')}`);
   }
   return deleted;
 }
 
-/** CopyObject does not take these from its source. */
-const REPEATED_HEADERS = [
+/** CopyObject does not copy these from the source object. */
+const PRESERVED_HEADERS = [
   'x-amz-server-side-encryption',
   'x-amz-server-side-encryption-aws-kms-key-id',
   'x-amz-storage-class',
@@ -194,24 +225,29 @@ const REPEATED_HEADERS = [
 ];
 
 /** Copies an object within its bucket, and returns the ETag of the source that was copied. */
-export async function copyObject(bucket: string, from: string, to: string, versionId = ''): Promise<string> {
+export async function copyObject(
+  bucket: string,
+  sourceKey: string,
+  targetKey: string,
+  versionId = '',
+): Promise<string> {
   const version = versionId === '' ? '' : `?versionId=${encodeURIComponent(versionId)}`;
-  const source = resourcePath(bucket, from) + version;
-  const stored = (await ask(objectPath(bucket, from) + version, { method: 'HEAD' })).headers;
-  const etag = stored.get('etag') ?? '';
+  const source = toResourcePath(bucket, sourceKey) + version;
+  const sourceHeaders = (await apiFetch(toObjectUrl(bucket, sourceKey) + version, { method: 'HEAD' })).headers;
+  const etag = sourceHeaders.get('etag') ?? '';
   const headers = new Headers({ 'x-amz-copy-source': source, 'x-amz-copy-source-if-match': etag });
-  for (const [name, value] of stored) if (REPEATED_HEADERS.includes(name)) headers.set(name, value);
+  for (const [name, value] of sourceHeaders) if (PRESERVED_HEADERS.includes(name)) headers.set(name, value);
   // A rename must not overwrite another object.
-  if (from !== to) headers.set('if-none-match', '*');
-  await ask(objectPath(bucket, to), { method: 'PUT', headers });
+  if (sourceKey !== targetKey) headers.set('if-none-match', '*');
+  await apiFetch(toObjectUrl(bucket, targetKey), { method: 'PUT', headers });
   return etag;
 }
 
-/** Makes a copy of a version current. Throws if that would permanently replace the null version. */
+/** Restores a version by copying it over the current one. Throws if that would overwrite the null version. */
 export async function restoreVersion(bucket: string, key: string, versionId: string): Promise<void> {
   if (versionId !== 'null' && (await getVersioning(bucket)) !== 'Enabled')
     for await (const page of listVersions(bucket, key)) {
-      if (page.some((version) => version.key === key && version.id === 'null' && !version.isMarker))
+      if (page.some((version) => version.key === key && version.id === 'null' && !version.isDeleteMarker))
         throw new Error('Versioning is suspended, so this would destroy another version. Enable versioning first.');
       if (page.at(-1)?.key !== key) break;
     }
@@ -221,17 +257,17 @@ export async function restoreVersion(bucket: string, key: string, versionId: str
 export type Versioning = 'Enabled' | 'Suspended' | '';
 
 export async function getVersioning(bucket: string): Promise<Versioning> {
-  return textIn(await askXml(`${bucketPath(bucket)}?versioning`), 'Status') as Versioning;
+  return getElementText(await fetchXml(`${toBucketUrl(bucket)}?versioning`), 'Status') as Versioning;
 }
 
-export async function setVersioning(bucket: string, isOn: boolean): Promise<void> {
-  const status = isOn ? 'Enabled' : 'Suspended';
+export async function setVersioning(bucket: string, isEnabled: boolean): Promise<void> {
+  const status = isEnabled ? 'Enabled' : 'Suspended';
   const body = `<VersioningConfiguration><Status>${status}</Status></VersioningConfiguration>`;
-  await ask(`${bucketPath(bucket)}?versioning`, { method: 'PUT', body, headers: XML });
+  await apiFetch(`${toBucketUrl(bucket)}?versioning`, { method: 'PUT', body, headers: XML_HEADERS });
 }
 
-/** With which everybody may read the files, and nothing else. */
-export function publicPolicy(bucket: string): string {
+/** Returns a bucket policy that allows anonymous GetObject and nothing else. */
+export function buildPublicPolicy(bucket: string): string {
   const resource = `arn:aws:s3:::${bucket}/*`;
   const statement = { Sid: 'PublicRead', Effect: 'Allow', Principal: '*', Action: 's3:GetObject', Resource: resource };
   return JSON.stringify({ Version: '2012-10-17', Statement: [statement] });
@@ -240,14 +276,17 @@ export function publicPolicy(bucket: string): string {
 export type Tag = readonly [name: string, value: string];
 
 export async function getTags(bucket: string, key: string): Promise<readonly Tag[]> {
-  const found = await askXml(`${objectPath(bucket, key)}?tagging`);
-  return [...found.getElementsByTagName('Tag')].map((tag) => [textIn(tag, 'Key'), textIn(tag, 'Value')]);
+  const response = await fetchXml(`${toObjectUrl(bucket, key)}?tagging`);
+  return [...response.getElementsByTagName('Tag')].map((tag) => [
+    getElementText(tag, 'Key'),
+    getElementText(tag, 'Value'),
+  ]);
 }
 
 export async function setTags(bucket: string, key: string, tags: readonly Tag[]): Promise<void> {
-  const nodes = tags.map(
+  const elements = tags.map(
     ([name, value]) => `<Tag><Key>${escapeXml(name)}</Key><Value>${escapeXml(value)}</Value></Tag>`,
   );
-  const body = `<Tagging><TagSet>${nodes.join('')}</TagSet></Tagging>`;
-  await ask(`${objectPath(bucket, key)}?tagging`, { method: 'PUT', body, headers: XML });
+  const body = `<Tagging><TagSet>${elements.join('')}</TagSet></Tagging>`;
+  await apiFetch(`${toObjectUrl(bucket, key)}?tagging`, { method: 'PUT', body, headers: XML_HEADERS });
 }

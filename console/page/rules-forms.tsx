@@ -1,4 +1,4 @@
-/** Forms for what a bucket deletes by itself, and for which sites may use it. */
+/** Forms for a bucket's lifecycle and CORS rules. */
 import type { ComponentChildren, JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import {
@@ -7,61 +7,78 @@ import {
   getLifecycle,
   setCors,
   setLifecycle,
-  sitesOf,
+  parseOrigins,
   type CorsRule,
   type Lifecycle,
   type LifecycleRule,
   type LoadedRules,
 } from './bucket-rules.ts';
-import { ActionForm, Field, Trouble, useAnswer } from './widgets.tsx';
+import { ActionForm, Field, ErrorMessage, useRequest } from './widgets.tsx';
 
-const NEW_LIFECYCLE: LifecycleRule = { id: '', prefix: '', files: '', versions: '', uploads: '' };
-const NEW_CORS: CorsRule = { sites: '', methods: ['GET', 'HEAD'], others: CORS_DEFAULTS };
+const NEW_LIFECYCLE_RULE: LifecycleRule = {
+  id: '',
+  prefix: '',
+  expirationDays: '',
+  noncurrentDays: '',
+  abortUploadDays: '',
+};
+const NEW_CORS_RULE: CorsRule = { origins: '', methods: ['GET', 'HEAD'], extraXml: CORS_DEFAULTS };
 
 export function LifecycleForm({ bucket }: { readonly bucket: string }): JSX.Element {
-  const { value, error } = useAnswer(() => getLifecycle(bucket), [bucket]);
-  const days = (label: string, count: string, onCount: (count: string) => void): JSX.Element => (
+  const { value, error } = useRequest(() => getLifecycle(bucket), [bucket]);
+  const renderDaysField = (label: string, count: string, onInput: (count: string) => void): JSX.Element => (
     <Field
       label={label}
       type="number"
       min={1}
       placeholder="never"
       value={count}
-      onInput={(event) => onCount(event.currentTarget.value)}
+      onInput={(event) => onInput(event.currentTarget.value)}
     />
   );
   return (
     <details>
-      <summary>Delete automatically</summary>
-      <Trouble text={error} />
+      <summary>Lifecycle rules</summary>
+      <ErrorMessage text={error} />
       {value !== null && (
         <RulesForm<LifecycleRule, Lifecycle>
           initial={value}
           load={() => getLifecycle(bucket)}
-          added={NEW_LIFECYCLE}
-          save={async (edited) => {
-            if (edited.rules.some(({ files, versions, uploads }) => files + versions + uploads === ''))
-              throw new Error('Each rule needs a number of days.');
-            await setLifecycle(bucket, edited);
+          newRule={NEW_LIFECYCLE_RULE}
+          save={async (draft) => {
+            if (
+              draft.rules.some(
+                ({ expirationDays, noncurrentDays, abortUploadDays }) =>
+                  expirationDays + noncurrentDays + abortUploadDays === '',
+              )
+            )
+              throw new Error('Each rule must specify at least one action.');
+            await setLifecycle(bucket, draft);
           }}
-          fields={(rule, change) => (
+          renderFields={(rule, update) => (
             <>
               <Field
-                label="Folder, or beginning of the names"
-                placeholder="all files"
+                label="Prefix"
+                placeholder="all objects"
                 value={rule.prefix}
-                onInput={(event) => change({ ...rule, prefix: event.currentTarget.value })}
+                onInput={(event) => update({ ...rule, prefix: event.currentTarget.value })}
               />
-              {days('Days until files are deleted', rule.files, (files) => change({ ...rule, files }))}
-              {days('Days that old versions are kept', rule.versions, (versions) => change({ ...rule, versions }))}
-              {days('Days until unfinished uploads are dropped', rule.uploads, (uploads) =>
-                change({ ...rule, uploads }),
+              {renderDaysField('Expire current versions after (days)', rule.expirationDays, (expirationDays) =>
+                update({ ...rule, expirationDays }),
+              )}
+              {renderDaysField('Delete noncurrent versions after (days)', rule.noncurrentDays, (noncurrentDays) =>
+                update({ ...rule, noncurrentDays }),
+              )}
+              {renderDaysField(
+                'Abort incomplete multipart uploads after (days)',
+                rule.abortUploadDays,
+                (abortUploadDays) => update({ ...rule, abortUploadDays }),
               )}
             </>
           )}
         >
-          {value.kept.map(({ id }) => (
-            <p key={id}>The rule “{id}” stays as it is: it has settings that this form can't show.</p>
+          {value.unsupported.map(({ id }) => (
+            <p key={id}>Rule “{id}” cannot be edited in this form and is left unchanged.</p>
           ))}
         </RulesForm>
       )}
@@ -69,62 +86,63 @@ export function LifecycleForm({ bucket }: { readonly bucket: string }): JSX.Elem
   );
 }
 
-/** What the Origin header of a page can be like, in which "*" stands for any text. */
-const SITE = /^(?:[\w*+.-]+:\/\/[^/]+|\*[^/]*)$/;
+/** A valid AllowedOrigin: scheme and host without a path, where "*" is a wildcard. */
+const ORIGIN_PATTERN = /^(?:[\w*+.-]+:\/\/[^/]+|\*[^/]*)$/;
 
-const PAGES_MAY = [
-  ['Read files', ['GET', 'HEAD']],
-  ['Upload files', ['PUT', 'POST']],
-  ['Delete files', ['DELETE']],
+const METHOD_GROUPS = [
+  ['Read (GET, HEAD)', ['GET', 'HEAD']],
+  ['Upload (PUT, POST)', ['PUT', 'POST']],
+  ['Delete (DELETE)', ['DELETE']],
 ] as const;
 
 export function CorsForm({ bucket }: { readonly bucket: string }): JSX.Element {
-  const { value, error } = useAnswer(() => getCors(bucket), [bucket]);
-  const withMethods = (rule: CorsRule, methods: readonly string[], isOn: boolean): CorsRule => {
-    const others = rule.methods.filter((method) => !methods.includes(method));
-    return { ...rule, methods: isOn ? [...others, ...methods] : others };
+  const { value, error } = useRequest(() => getCors(bucket), [bucket]);
+  const withMethods = (rule: CorsRule, methods: readonly string[], isAllowed: boolean): CorsRule => {
+    const otherMethods = rule.methods.filter((method) => !methods.includes(method));
+    return { ...rule, methods: isAllowed ? [...otherMethods, ...methods] : otherMethods };
   };
   return (
     <details>
-      <summary>Use by other web sites (CORS)</summary>
-      <p class="dim">Pages of these sites may use the bucket. They still need a key or a link.</p>
-      <Trouble text={error} />
+      <summary>Cross-origin resource sharing (CORS)</summary>
+      <p class="muted">Allows web pages from these origins to access the bucket. Requests must still be authorized.</p>
+      <ErrorMessage text={error} />
       {value !== null && (
         <RulesForm
           initial={value}
           load={() => getCors(bucket)}
-          added={NEW_CORS}
-          save={async ({ rules, stored }) => {
-            if (rules.some(({ methods }) => methods.length === 0)) throw new Error('Say what the pages may do.');
-            const wrong = rules.flatMap(sitesOf).find((site) => !SITE.test(site));
-            if (wrong !== undefined)
+          newRule={NEW_CORS_RULE}
+          save={async ({ rules, storedConfig }) => {
+            if (rules.some(({ methods }) => methods.length === 0))
+              throw new Error('Select at least one method for each rule.');
+            const invalidOrigin = rules.flatMap(parseOrigins).find((origin) => !ORIGIN_PATTERN.test(origin));
+            if (invalidOrigin !== undefined)
               throw new Error(
-                `“${wrong}” is no site. Write https:// and its name, without a path, or * for every site.`,
+                `Invalid origin “${invalidOrigin}”. Use a scheme and host without a path, or * for all origins.`,
               );
-            await setCors(bucket, { rules, stored });
+            await setCors(bucket, { rules, storedConfig });
           }}
-          fields={(rule, change) => (
+          renderFields={(rule, update) => (
             <>
               <Field
-                label="Sites"
+                label="Allowed origins"
                 required
                 placeholder="https://app.example.com"
-                hint="Several with spaces between them; * is every site."
-                value={rule.sites}
-                onInput={(event) => change({ ...rule, sites: event.currentTarget.value })}
+                hint="Separate origins with spaces. Use * for all origins."
+                value={rule.origins}
+                onInput={(event) => update({ ...rule, origins: event.currentTarget.value })}
               />
-              {PAGES_MAY.map(([text, methods]) => (
+              {METHOD_GROUPS.map(([text, methods]) => (
                 <label key={text} class="check inline">
                   <input
                     type="checkbox"
                     checked={methods.some((method) => rule.methods.includes(method))}
-                    onChange={(event) => change(withMethods(rule, methods, event.currentTarget.checked))}
+                    onChange={(event) => update(withMethods(rule, methods, event.currentTarget.checked))}
                   />
                   {text}
                 </label>
               ))}
-              {rule.others !== CORS_DEFAULTS && (
-                <p class="dim">It has settings that this form can't show; they stay as they are.</p>
+              {rule.extraXml !== CORS_DEFAULTS && (
+                <p class="muted">This rule has additional settings, which are left unchanged.</p>
               )}
             </>
           )}
@@ -134,47 +152,49 @@ export function CorsForm({ bucket }: { readonly bucket: string }): JSX.Element {
   );
 }
 
-/** Rules that are saved together. */
+/** Editable list of rules that are saved as one configuration. */
 function RulesForm<T, Loaded extends LoadedRules<T>>({
   initial,
   load,
-  added,
+  newRule,
   save,
-  fields,
+  renderFields,
   children,
 }: {
   readonly initial: Loaded;
   readonly load: () => Promise<Loaded>;
-  /** What a new rule begins with. */
-  readonly added: T;
-  readonly save: (edited: Loaded) => Promise<void>;
-  readonly fields: (rule: T, change: (rule: T) => void) => JSX.Element;
+  /** Initial values of a new rule. */
+  readonly newRule: T;
+  readonly save: (draft: Loaded) => Promise<void>;
+  readonly renderFields: (rule: T, update: (rule: T) => void) => JSX.Element;
   readonly children?: ComponentChildren;
 }): JSX.Element {
-  const [edited, setEdited] = useState(initial);
-  const { rules } = edited;
-  const setRules = (next: readonly T[]): void => setEdited({ ...edited, rules: next });
+  const [draft, setDraft] = useState(initial);
+  const { rules } = draft;
+  const setRules = (next: readonly T[]): void => setDraft({ ...draft, rules: next });
   const submit = async (): Promise<void> => {
-    await save(edited);
+    await save(draft);
     // The save has succeeded even if this fails. The next one is then rejected as stale.
-    setEdited(await load().catch(() => edited));
+    setDraft(await load().catch(() => draft));
   };
   return (
-    <ActionForm action={submit} label="Save" done="Saved.">
+    <ActionForm action={submit} label="Save" doneText="Saved.">
       {children}
       {rules.map((rule, i) => (
         <fieldset key={i}>
           <legend>Rule {i + 1}</legend>
-          {fields(rule, (changed) => setRules(rules.map((one, at) => (at === i ? changed : one))))}
+          {renderFields(rule, (updatedRule) =>
+            setRules(rules.map((existing, index) => (index === i ? updatedRule : existing))),
+          )}
           <div class="actions">
-            <button type="button" class="danger" onClick={() => setRules(rules.filter((_, at) => at !== i))}>
+            <button type="button" class="danger" onClick={() => setRules(rules.filter((_, index) => index !== i))}>
               Remove
             </button>
           </div>
         </fieldset>
       ))}
-      <button type="button" onClick={() => setRules([...rules, added])}>
-        Add a rule
+      <button type="button" onClick={() => setRules([...rules, newRule])}>
+        Add rule
       </button>
     </ActionForm>
   );

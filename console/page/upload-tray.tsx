@@ -1,84 +1,92 @@
-/** What is on its way, and what needs an answer. */
+/** Panel that shows upload progress, failures and overwrite prompts. */
 import type { JSX } from 'preact';
 import { useEffect, useReducer, useState } from 'preact/hooks';
-import { bytesText, countText, nameOf } from './formats.ts';
-import type { Upload, Uploads } from './uploads.ts';
+import { formatBytes, formatCount, getBaseName } from './formats.ts';
+import type { Upload, UploadQueue } from './uploads.ts';
 import { Icon } from './widgets.tsx';
 
-/** Rows; of ten thousand files the rest waits behind them. */
-const SHOWN_MAX = 50;
-const RANK = { sending: 0, taken: 1, failed: 1, paused: 2, waiting: 3, done: 4 } as const;
+/** Further uploads are summarized as a count. */
+const MAX_ROWS = 50;
+const SORT_ORDER = { sending: 0, conflict: 1, failed: 1, paused: 2, waiting: 3, done: 4 } as const;
 
-export function UploadTray({ uploads }: { readonly uploads: Uploads }): JSX.Element | null {
-  const [, draw] = useReducer((count: number) => count + 1, 0);
-  const [isFolded, setFolded] = useState(false);
+export function UploadTray({ uploads }: { readonly uploads: UploadQueue }): JSX.Element | null {
+  const [, rerender] = useReducer((count: number) => count + 1, 0);
+  const [isCollapsed, setCollapsed] = useState(false);
   useEffect(() => {
     let frame = 0;
     uploads.onChange = () => {
       cancelAnimationFrame(frame);
-      frame = requestAnimationFrame(() => draw(undefined));
+      frame = requestAnimationFrame(() => rerender(undefined));
     };
-    const onLeave = (event: BeforeUnloadEvent): void => {
+    const onBeforeUnload = (event: BeforeUnloadEvent): void => {
       if (uploads.isBusy) event.preventDefault();
     };
-    addEventListener('beforeunload', onLeave);
-    return () => removeEventListener('beforeunload', onLeave);
+    addEventListener('beforeunload', onBeforeUnload);
+    return () => removeEventListener('beforeunload', onBeforeUnload);
   }, []);
-  const { all } = uploads;
-  if (all.length === 0) return null;
-  const doneCount = all.filter(({ state }) => state === 'done').length;
-  const shown = all.toSorted((a, b) => RANK[a.state] - RANK[b.state]).slice(0, SHOWN_MAX);
-  const isOver = doneCount === all.length;
+  const { items } = uploads;
+  if (items.length === 0) return null;
+  const doneCount = items.filter(({ state }) => state === 'done').length;
+  const visibleUploads = items.toSorted((a, b) => SORT_ORDER[a.state] - SORT_ORDER[b.state]).slice(0, MAX_ROWS);
+  const isComplete = doneCount === items.length;
   return (
     <aside class="tray" aria-label="Uploads">
       <header>
         <strong role="status">
-          {isOver ? `${countText(doneCount, 'file')} uploaded` : `${doneCount} of ${countText(all.length, 'file')}`}
+          {isComplete
+            ? `${formatCount(doneCount, 'file')} uploaded`
+            : `${doneCount} of ${formatCount(items.length, 'file')}`}
         </strong>
-        {!isOver && (
-          <button type="button" class="plain" aria-expanded={!isFolded} onClick={() => setFolded(!isFolded)}>
-            {isFolded ? 'Show' : 'Hide'}
+        {!isComplete && (
+          <button type="button" class="plain" aria-expanded={!isCollapsed} onClick={() => setCollapsed(!isCollapsed)}>
+            {isCollapsed ? 'Show' : 'Hide'}
           </button>
         )}
         {doneCount > 0 && (
           <button type="button" class="plain" onClick={() => uploads.clear()}>
-            {isOver ? 'Close' : 'Clear'}
+            {isComplete ? 'Close' : 'Clear'}
           </button>
         )}
       </header>
-      {!isFolded && !isOver && (
+      {!isCollapsed && !isComplete && (
         <ul>
-          {shown.map((upload) => (
+          {visibleUploads.map((upload) => (
             <Row key={upload.key} upload={upload} uploads={uploads} />
           ))}
-          {all.length > shown.length && <li class="dim">and {all.length - shown.length} more</li>}
+          {items.length > visibleUploads.length && (
+            <li class="muted">and {items.length - visibleUploads.length} more</li>
+          )}
         </ul>
       )}
     </aside>
   );
 }
 
-function Row({ upload, uploads }: { readonly upload: Upload; readonly uploads: Uploads }): JSX.Element {
+function Row({ upload, uploads }: { readonly upload: Upload; readonly uploads: UploadQueue }): JSX.Element {
   const { state, file, sentBytes, detail, key } = upload;
-  const name = nameOf(key);
+  const name = getBaseName(key);
   const progress =
-    state === 'done' ? 'Done' : state === 'waiting' ? 'Waiting' : `${bytesText(sentBytes)} of ${bytesText(file.size)}`;
+    state === 'done'
+      ? 'Done'
+      : state === 'waiting'
+        ? 'Waiting'
+        : `${formatBytes(sentBytes)} of ${formatBytes(file.size)}`;
   return (
     <li>
-      <span class="cut">{name}</span>
+      <span class="truncate">{name}</span>
       {state === 'sending' && (
         <button type="button" class="plain" aria-label={`Pause ${name}`} onClick={() => uploads.pause(upload)}>
           <Icon name="pause" />
         </button>
       )}
       {(state === 'paused' || state === 'failed') && (
-        <button type="button" class="plain" aria-label={`Go on with ${name}`} onClick={() => uploads.resume(upload)}>
+        <button type="button" class="plain" aria-label={`Resume ${name}`} onClick={() => uploads.resume(upload)}>
           <Icon name="play" />
         </button>
       )}
-      {state === 'taken' && (
+      {state === 'conflict' && (
         <button type="button" onClick={() => uploads.resume(upload, true)}>
-          Replace
+          Overwrite
         </button>
       )}
       {state !== 'done' && (
@@ -87,7 +95,7 @@ function Row({ upload, uploads }: { readonly upload: Upload; readonly uploads: U
         </button>
       )}
       {state !== 'done' && <progress aria-label={name} value={sentBytes} max={Math.max(1, file.size)} />}
-      <small class={state === 'failed' ? 'bad' : 'dim'}>{detail === '' ? progress : detail}</small>
+      <small class={state === 'failed' ? 'bad' : 'muted'}>{detail === '' ? progress : detail}</small>
     </li>
   );
 }

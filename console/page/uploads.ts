@@ -1,36 +1,45 @@
 /**
- * Files on their way into the ring: a few at a time, large ones in parts. What fails for a while (a node that restarts,
- * a network that is away) is tried again by itself; a part that has arrived is never sent twice.
+ * Upload queue with bounded concurrency. Large files use multipart upload. Transient failures, such as a node restart
+ * or a network outage, are retried, and completed parts are never resent.
  *
- * Nothing is replaced without a question: a name that is taken waits until somebody says so.
+ * Uploads are conditional (If-None-Match), so overwriting an existing object requires the user's confirmation.
  */
-import { ApiError, ask, askXml, objectPath, OWN_HEADERS, reasonIn, textIn, wordsOf } from './api.ts';
+import {
+  ApiError,
+  apiFetch,
+  fetchXml,
+  toObjectUrl,
+  CSRF_HEADERS,
+  parseErrorMessage,
+  getElementText,
+  formatError,
+} from './api.ts';
 
-export type UploadState = 'waiting' | 'sending' | 'paused' | 'taken' | 'failed' | 'done';
+export type UploadState = 'waiting' | 'sending' | 'paused' | 'conflict' | 'failed' | 'done';
 
-/** Files at a time, and parts of one file at a time. A browser has six connections to one host. */
-const FILES_MAX = 3;
-const PARTS_AT_ONCE = 2;
-/** Bytes of a part; more where a file would have more parts than S3 allows. */
-const PART_BYTES = 16 * 2 ** 20;
-const PARTS_MAX = 10_000;
-/** Milliseconds before each further try, about ten minutes in all. */
-const RETRY_MS = [500, 1000, 2000, 4000, 8000, ...Array.from({ length: 60 }, () => 10_000)];
+/** The product of these two limits matches the six connections per host that browsers allow. */
+const FILE_CONCURRENCY = 3;
+const PART_CONCURRENCY = 2;
+/** Minimum part size. Increased for files that would otherwise exceed the S3 limit on the number of parts. */
+const MIN_PART_BYTES = 16 * 2 ** 20;
+const MAX_PARTS = 10_000;
+/** Backoff schedule, about ten minutes in total. */
+const RETRY_DELAYS_MS = [500, 1000, 2000, 4000, 8000, ...Array.from({ length: 60 }, () => 10_000)];
 
 export class Upload {
   readonly bucket: string;
   readonly key: string;
   readonly file: File;
   state: UploadState = 'waiting';
-  /** Why it failed, or what it waits for. */
+  /** Error or retry message for display. */
   detail = '';
-  mayReplace = false;
-  /** Null: it is sent as a whole, or hasn't begun. */
+  mayOverwrite = false;
+  /** Multipart upload ID. Null for a single PUT, or before the multipart upload is created. */
   uploadId: string | null = null;
   readonly etags = new Map<number, string>();
-  /** Bytes under way, by part. */
-  readonly moving = new Map<number, number>();
-  stop = new AbortController();
+  /** Bytes sent so far for each in-flight part, by part number. */
+  readonly inFlightBytes = new Map<number, number>();
+  controller = new AbortController();
 
   constructor(bucket: string, key: string, file: File) {
     this.bucket = bucket;
@@ -39,68 +48,67 @@ export class Upload {
   }
 
   get partBytes(): number {
-    return Math.max(PART_BYTES, Math.ceil(this.file.size / PARTS_MAX));
+    return Math.max(MIN_PART_BYTES, Math.ceil(this.file.size / MAX_PARTS));
   }
 
   get sentBytes(): number {
     if (this.state === 'done') return this.file.size;
     let count = 0;
-    for (const number of this.etags.keys())
-      count += Math.min(this.partBytes, this.file.size - (number - 1) * this.partBytes);
-    for (const bytes of this.moving.values()) count += bytes;
+    for (const partNumber of this.etags.keys())
+      count += Math.min(this.partBytes, this.file.size - (partNumber - 1) * this.partBytes);
+    for (const bytes of this.inFlightBytes.values()) count += bytes;
     return Math.min(count, this.file.size);
   }
 }
 
-export class Uploads {
-  all: readonly Upload[] = [];
-  /** Called at every change. */
+export class UploadQueue {
+  items: readonly Upload[] = [];
   onChange: () => void = () => undefined;
-  /** A file has arrived. */
+  /** Called when an upload completes. */
   onDone: (upload: Upload) => void = () => undefined;
 
   add(uploads: readonly Upload[]): void {
-    this.all = [...this.all, ...uploads];
-    this.#next();
+    this.items = [...this.items, ...uploads];
+    this.#schedule();
   }
 
   pause(upload: Upload): void {
     upload.state = 'paused';
-    upload.stop.abort();
-    this.#next();
+    upload.controller.abort();
+    this.#schedule();
   }
 
-  /** Goes on after a pause or a failure. */
-  resume(upload: Upload, mayReplace = upload.mayReplace): void {
-    Object.assign(upload, { state: 'waiting', detail: '', mayReplace, stop: new AbortController() });
-    this.#next();
+  /** Requeues a paused, failed or conflicting upload. */
+  resume(upload: Upload, mayOverwrite = upload.mayOverwrite): void {
+    Object.assign(upload, { state: 'waiting', detail: '', mayOverwrite, controller: new AbortController() });
+    this.#schedule();
   }
 
-  /** Gives it up, with what has arrived of it. */
+  /** Cancels the upload and aborts its multipart upload, if any. */
   remove(upload: Upload): void {
-    upload.stop.abort();
-    this.all = this.all.filter((one) => one !== upload);
+    upload.controller.abort();
+    this.items = this.items.filter((item) => item !== upload);
     const { uploadId, state } = upload;
     if (uploadId !== null && state !== 'done')
-      ask(`${pathOf(upload)}?uploadId=${uploadId}`, { method: 'DELETE' }).catch(() => undefined);
-    this.#next();
+      apiFetch(`${toUploadUrl(upload)}?uploadId=${uploadId}`, { method: 'DELETE' }).catch(() => undefined);
+    this.#schedule();
   }
 
   clear(): void {
-    this.all = this.all.filter(({ state }) => state !== 'done');
+    this.items = this.items.filter(({ state }) => state !== 'done');
     this.onChange();
   }
 
   get isBusy(): boolean {
-    return this.all.some(({ state }) => state === 'sending' || state === 'waiting');
+    return this.items.some(({ state }) => state === 'sending' || state === 'waiting');
   }
 
-  #next(): void {
-    let free = FILES_MAX - this.all.filter(({ state }) => state === 'sending').length;
-    for (const upload of this.all) {
-      if (free <= 0) break;
+  #schedule(): void {
+    let freeSlots = FILE_CONCURRENCY - this.items.filter(({ state }) => state === 'sending').length;
+    for (const upload of this.items) {
+      if (freeSlots <= 0) break;
       if (upload.state !== 'waiting') continue;
-      free -= 1;
+      freeSlots -= 1;
       void this.#run(upload);
     }
     this.onChange();
@@ -108,80 +116,85 @@ export class Uploads {
 
   async #run(upload: Upload): Promise<void> {
     upload.state = 'sending';
-    const { signal } = upload.stop;
+    const { signal } = upload.controller;
     try {
-      if (upload.file.size <= PART_BYTES) await this.#whole(upload, signal);
-      else await this.#inParts(upload, signal);
+      if (upload.file.size <= MIN_PART_BYTES) await this.#putObject(upload, signal);
+      else await this.#uploadMultipart(upload, signal);
       upload.state = 'done';
       this.onDone(upload);
     } catch (error) {
       if (!signal.aborted) {
-        const isTaken = error instanceof ApiError && error.status === 412;
-        upload.state = isTaken ? 'taken' : 'failed';
-        upload.detail = isTaken ? 'There is a file of this name.' : wordsOf(error);
-        upload.stop.abort();
+        const isConflict = error instanceof ApiError && error.status === 412;
+        upload.state = isConflict ? 'conflict' : 'failed';
+        upload.detail = isConflict ? 'An object with this key already exists.' : formatError(error);
+        upload.controller.abort();
       }
     }
-    upload.moving.clear();
-    this.#next();
+    upload.inFlightBytes.clear();
+    this.#schedule();
   }
 
-  async #whole(upload: Upload, signal: AbortSignal): Promise<void> {
+  async #putObject(upload: Upload, signal: AbortSignal): Promise<void> {
     const { file } = upload;
-    await this.#send(upload, 1, pathOf(upload), file, signal, { ...typeOf(file), ...conditionOf(upload) });
+    await this.#send(upload, 1, toUploadUrl(upload), file, signal, {
+      ...toContentTypeHeader(file),
+      ...toConditionalHeaders(upload),
+    });
   }
 
-  async #inParts(upload: Upload, signal: AbortSignal): Promise<void> {
+  async #uploadMultipart(upload: Upload, signal: AbortSignal): Promise<void> {
     const { file, partBytes, etags } = upload;
-    const path = pathOf(upload);
+    const path = toUploadUrl(upload);
     if (upload.uploadId === null) {
-      // It would be a pity to learn that only at the end.
-      if (!upload.mayReplace && (await isThere(path, signal))) throw new ApiError(412, '');
-      const begin = (): Promise<Document> =>
-        askXml(`${path}?uploads`, { method: 'POST', headers: typeOf(file), signal });
-      upload.uploadId = textIn(await this.#tried(upload, signal, begin), 'UploadId');
+      // Detect a conflict now rather than at CompleteMultipartUpload, after all the data has been sent.
+      if (!upload.mayOverwrite && (await objectExists(path, signal))) throw new ApiError(412, '');
+      const createUpload = (): Promise<Document> =>
+        fetchXml(`${path}?uploads`, { method: 'POST', headers: toContentTypeHeader(file), signal });
+      upload.uploadId = getElementText(await this.#withRetries(upload, signal, createUpload), 'UploadId');
     }
     const { uploadId } = upload;
     const count = Math.ceil(file.size / partBytes);
-    const missing = Array.from({ length: count }, (_, i) => i + 1).filter((number) => !etags.has(number));
+    const pendingParts = Array.from({ length: count }, (_, i) => i + 1).filter((partNumber) => !etags.has(partNumber));
     const worker = async (): Promise<void> => {
-      for (let number = missing.shift(); number !== undefined; number = missing.shift()) {
-        const part = file.slice((number - 1) * partBytes, number * partBytes);
-        const target = `${path}?partNumber=${number}&uploadId=${uploadId}`;
-        etags.set(number, await this.#send(upload, number, target, part, signal, {}));
-        upload.moving.delete(number);
+      for (let partNumber = pendingParts.shift(); partNumber !== undefined; partNumber = pendingParts.shift()) {
+        const part = file.slice((partNumber - 1) * partBytes, partNumber * partBytes);
+        const target = `${path}?partNumber=${partNumber}&uploadId=${uploadId}`;
+        etags.set(partNumber, await this.#send(upload, partNumber, target, part, signal, {}));
+        upload.inFlightBytes.delete(partNumber);
       }
     };
-    await Promise.all(Array.from({ length: PARTS_AT_ONCE }, worker));
+    await Promise.all(Array.from({ length: PART_CONCURRENCY }, worker));
     const parts = [...etags].sort(([a], [b]) => a - b);
-    const nodes = parts.map(([number, etag]) => `<Part><PartNumber>${number}</PartNumber><ETag>${etag}</ETag></Part>`);
-    const body = `<CompleteMultipartUpload>${nodes.join('')}</CompleteMultipartUpload>`;
-    const headers = { 'content-type': 'application/xml', ...conditionOf(upload) };
-    await this.#tried(upload, signal, () =>
-      ask(`${path}?uploadId=${uploadId}`, { method: 'POST', body, headers, signal }),
+    const elements = parts.map(
+      ([partNumber, etag]) => `<Part><PartNumber>${partNumber}</PartNumber><ETag>${etag}</ETag></Part>`,
+    );
+    const body = `<CompleteMultipartUpload>${elements.join('')}</CompleteMultipartUpload>`;
+    const headers = { 'content-type': 'application/xml', ...toConditionalHeaders(upload) };
+    await this.#withRetries(upload, signal, () =>
+      apiFetch(`${path}?uploadId=${uploadId}`, { method: 'POST', body, headers, signal }),
     );
   }
 
-  /** Sends bytes and says how far they are. Resolves with their ETag. */
+  /** Sends one PUT with progress reporting and retries. Returns the ETag. */
   #send(
     upload: Upload,
-    number: number,
+    partNumber: number,
     path: string,
     body: Blob,
     signal: AbortSignal,
     headers: Readonly<Record<string, string>>,
   ): Promise<string> {
-    const once = (): Promise<string> =>
+    const attempt = (): Promise<string> =>
       new Promise((resolve, reject) => {
-        // fetch() can't tell how much of a body was sent.
+        // fetch() does not report upload progress.
         const request = new XMLHttpRequest();
         const abort = (): void => request.abort();
         signal.addEventListener('abort', abort);
         request.open('PUT', path);
-        for (const [name, value] of Object.entries({ ...OWN_HEADERS, ...headers }))
+        for (const [name, value] of Object.entries({ ...CSRF_HEADERS, ...headers }))
           request.setRequestHeader(name, value);
         request.upload.onprogress = ({ loaded }) => {
-          upload.moving.set(number, loaded);
+          upload.inFlightBytes.set(partNumber, loaded);
           this.onChange();
         };
         request.onloadend = () => {
@@ -189,26 +202,31 @@ export class Uploads {
           const { status, responseText } = request;
           if (status === 200) resolve(request.getResponseHeader('etag') ?? '');
           else
-            reject(new ApiError(status, status === 0 ? 'This node does not answer.' : reasonIn(responseText, status)));
+            reject(
+              new ApiError(
+                status,
+                status === 0 ? 'Cannot connect to the node.' : parseErrorMessage(responseText, status),
+              ),
+            );
         };
         request.send(body);
       });
-    return this.#tried(upload, signal, once);
+    return this.#withRetries(upload, signal, attempt);
   }
 
-  /** Tries again what may succeed later. */
-  async #tried<T>(upload: Upload, signal: AbortSignal, once: () => Promise<T>): Promise<T> {
+  /** Retries on network errors and 5xx responses. */
+  async #withRetries<T>(upload: Upload, signal: AbortSignal, attempt: () => Promise<T>): Promise<T> {
     for (let failures = 0; ; failures += 1) {
       try {
         signal.throwIfAborted();
-        const result = await once();
+        const result = await attempt();
         upload.detail = '';
         return result;
       } catch (error) {
-        const waitMs = RETRY_MS[failures];
-        const isPassing = error instanceof ApiError && (error.status === 0 || error.status >= 500);
-        if (signal.aborted || !isPassing || waitMs === undefined) throw error;
-        upload.detail = `${error.message} Trying again …`;
+        const waitMs = RETRY_DELAYS_MS[failures];
+        const isTransient = error instanceof ApiError && (error.status === 0 || error.status >= 500);
+        if (signal.aborted || !isTransient || waitMs === undefined) throw error;
+        upload.detail = `${error.message} Retrying…`;
         this.onChange();
         await new Promise((resolve) => {
           setTimeout(resolve, waitMs);
@@ -218,21 +236,21 @@ export class Uploads {
   }
 }
 
-function pathOf({ bucket, key }: Upload): string {
-  return objectPath(bucket, key);
+function toUploadUrl({ bucket, key }: Upload): string {
+  return toObjectUrl(bucket, key);
 }
 
-function typeOf({ type }: File): Readonly<Record<string, string>> {
+function toContentTypeHeader({ type }: File): Readonly<Record<string, string>> {
   return { 'content-type': type === '' ? 'application/octet-stream' : type };
 }
 
-function conditionOf({ mayReplace }: Upload): Readonly<Record<string, string>> {
-  return mayReplace ? {} : { 'if-none-match': '*' };
+function toConditionalHeaders({ mayOverwrite }: Upload): Readonly<Record<string, string>> {
+  return mayOverwrite ? {} : { 'if-none-match': '*' };
 }
 
-async function isThere(path: string, signal: AbortSignal): Promise<boolean> {
+async function objectExists(path: string, signal: AbortSignal): Promise<boolean> {
   try {
-    await ask(path, { method: 'HEAD', signal });
+    await apiFetch(path, { method: 'HEAD', signal });
     return true;
   } catch (error) {
     if (error instanceof ApiError && error.status === 404) return false;
@@ -240,28 +258,30 @@ async function isThere(path: string, signal: AbortSignal): Promise<boolean> {
   }
 }
 
-/** What was dropped, with all that is in its folders, and the path of each file. */
-export async function filesOf(items: DataTransferItemList): Promise<readonly (readonly [path: string, file: File])[]> {
-  const found: (readonly [string, File])[] = [];
-  // The list is empty after the first wait.
+/** Returns the dropped files with their relative paths, recursing into directories. */
+export async function readDroppedFiles(
+  items: DataTransferItemList,
+): Promise<readonly (readonly [path: string, file: File])[]> {
+  const files: (readonly [string, File])[] = [];
+  // Read the items synchronously, because the browser clears the list after the first await.
   const entries = [...items].map((item) => item.webkitGetAsEntry()).filter((entry) => entry !== null);
   const walk = async (entry: FileSystemEntry, path: string): Promise<void> => {
     if (entry.isFile) {
       const file = await new Promise<File>((resolve, reject) => {
         (entry as FileSystemFileEntry).file(resolve, reject);
       });
-      found.push([path + entry.name, file]);
+      files.push([path + entry.name, file]);
       return;
     }
     const reader = (entry as FileSystemDirectoryEntry).createReader();
     for (;;) {
-      const some = await new Promise<FileSystemEntry[]>((resolve, reject) => {
+      const batch = await new Promise<FileSystemEntry[]>((resolve, reject) => {
         reader.readEntries(resolve, reject);
       });
-      if (some.length === 0) return;
-      for (const one of some) await walk(one, `${path}${entry.name}/`);
+      if (batch.length === 0) return;
+      for (const child of batch) await walk(child, `${path}${entry.name}/`);
     }
   };
   for (const entry of entries) await walk(entry, '');
-  return found;
+  return files;
 }

@@ -1,7 +1,7 @@
-/** Small things that every view uses. */
+/** Shared UI components and hooks. */
 import type { ComponentChildren, JSX, TargetedEvent } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
-import { wordsOf } from './api.ts';
+import { formatError } from './api.ts';
 
 const ICONS = {
   folder: 'M3 6a2 2 0 0 1 2-2h4l2 2h8a2 2 0 0 1 2 2v9a2 2 0 0 1-2 2H5a2 2 0 0 1-2-2z',
@@ -22,7 +22,7 @@ export function Icon({ name }: { readonly name: keyof typeof ICONS }): JSX.Eleme
   );
 }
 
-/** A dialog that gives the focus to its first field, and then back; Escape closes it. */
+/** Modal dialog. Focuses its first field on opening and restores focus on closing. Escape closes it. */
 export function Dialog({
   title,
   onClose,
@@ -32,7 +32,7 @@ export function Dialog({
   readonly title: string;
   readonly onClose: () => void;
   readonly children: ComponentChildren;
-  /** At the edge of the page, over its whole height. */
+  /** Renders as a full-height side panel. */
   readonly side?: boolean;
 }): JSX.Element {
   const dialog = useRef<HTMLDialogElement>(null);
@@ -44,7 +44,7 @@ export function Dialog({
       if (opener instanceof HTMLElement) opener.focus();
     };
   }, []);
-  // Some fields come only after an answer.
+  // Runs after every render, because some fields appear only once their data has loaded.
   useEffect(() => {
     if (document.activeElement === dialog.current)
       dialog.current?.querySelector<HTMLElement>('.field input:not(details *)')?.focus();
@@ -73,29 +73,29 @@ export function Dialog({
   );
 }
 
-/** What was written into a field of a form. */
-export function textOf(fields: FormData, name: string): string {
+/** Returns the value of a text field, or "" if it is missing. */
+export function getFormValue(fields: FormData, name: string): string {
   const value = fields.get(name);
   return typeof value === 'string' ? value : '';
 }
 
-/** A form whose sending can fail: it then says why. */
+/** Form that runs an async action on submit and displays any error. */
 export function ActionForm({
   action,
   label,
   children,
   isDanger = false,
-  busy = '',
-  done = '',
+  busyText = '',
+  doneText = '',
 }: {
   readonly action: (fields: FormData) => Promise<void>;
   readonly label: string;
   readonly children?: ComponentChildren;
   readonly isDanger?: boolean;
-  /** What it says while it takes long. */
-  readonly busy?: string;
-  /** What it says after it succeeded, where the form stays. */
-  readonly done?: string;
+  /** Status text while the action is running. */
+  readonly busyText?: string;
+  /** Status text after the action succeeds. */
+  readonly doneText?: string;
 }): JSX.Element {
   const [error, setError] = useState('');
   const [isDone, setDone] = useState(false);
@@ -107,7 +107,7 @@ export function ActionForm({
     setDone(false);
     action(new FormData(event.currentTarget))
       .then(() => setDone(true))
-      .catch((failure: unknown) => setError(wordsOf(failure)))
+      .catch((failure: unknown) => setError(formatError(failure)))
       .finally(() => setBusy(false));
   };
   return (
@@ -122,13 +122,13 @@ export function ActionForm({
         <button type="submit" class={isDanger ? 'danger' : 'primary'} disabled={isBusy}>
           {label}
         </button>
-        {busy + done !== '' && <span role="status">{isBusy ? busy : isDone && done}</span>}
+        {busyText + doneText !== '' && <span role="status">{isBusy ? busyText : isDone && doneText}</span>}
       </div>
     </form>
   );
 }
 
-/** Browsers show the title with their own words when the text doesn't match the pattern. */
+/** Labeled input. The hint is also the title, which browsers include in the message for a pattern mismatch. */
 export function Field({
   label,
   hint = '',
@@ -143,15 +143,15 @@ export function Field({
   );
 }
 
-/** A text to take along, such as a link or a secret. */
-export function CopyText({ label, text }: { readonly label: string; readonly text: string }): JSX.Element {
+/** Read-only field with a Copy button. */
+export function CopyField({ label, text }: { readonly label: string; readonly text: string }): JSX.Element {
   const [isCopied, setCopied] = useState(false);
   const input = useRef<HTMLInputElement>(null);
   const copy = (): void => {
     input.current?.select();
-    // Browsers have a clipboard only for pages that came safely.
-    const copied = navigator.clipboard?.writeText(text) ?? Promise.resolve(document.execCommand('copy'));
-    void Promise.resolve(copied).then(() => setCopied(true));
+    // The Clipboard API is available only in secure contexts.
+    const copyResult = navigator.clipboard?.writeText(text) ?? Promise.resolve(document.execCommand('copy'));
+    void Promise.resolve(copyResult).then(() => setCopied(true));
   };
   return (
     <div class="copy">
@@ -166,27 +166,27 @@ export function CopyText({ label, text }: { readonly label: string; readonly tex
   );
 }
 
-/** What a request found, and asks again when `keys` change. */
-export function useAnswer<T>(
+/** Runs `load` on mount and whenever `deps` change. `value` is null until the first result, and after an error. */
+export function useRequest<T>(
   load: () => Promise<T>,
-  keys: readonly unknown[],
+  deps: readonly unknown[],
 ): { readonly value: T | null; readonly error: string; readonly reload: () => void } {
-  const [turn, setTurn] = useState(0);
-  const [found, setFound] = useState<{ value: T | null; error: string }>({ value: null, error: '' });
+  const [reloadCount, setReloadCount] = useState(0);
+  const [result, setResult] = useState<{ value: T | null; error: string }>({ value: null, error: '' });
   useEffect(() => {
-    let isWanted = true;
+    let isCurrent = true;
     load().then(
-      (value) => isWanted && setFound({ value, error: '' }),
-      (error: unknown) => isWanted && setFound({ value: null, error: wordsOf(error) }),
+      (value) => isCurrent && setResult({ value, error: '' }),
+      (error: unknown) => isCurrent && setResult({ value: null, error: formatError(error) }),
     );
     return () => {
-      isWanted = false;
+      isCurrent = false;
     };
-  }, [...keys, turn]);
-  return { ...found, reload: () => setTurn((last) => last + 1) };
+  }, [...deps, reloadCount]);
+  return { ...result, reload: () => setReloadCount((count) => count + 1) };
 }
 
-export function Trouble({ text }: { readonly text: string }): JSX.Element | null {
+export function ErrorMessage({ text }: { readonly text: string }): JSX.Element | null {
   return text === '' ? null : (
     <p class="error" role="alert">
       {text}

@@ -1,36 +1,42 @@
-/** `npm run generate -- screenshots`: makes the pictures of the console in docs/ anew. Needs Chromium. */
+/** `npm run generate -- screenshots`: regenerates the console screenshots in docs/guides. Requires Chromium. */
 import path from 'node:path';
-import { BROWSER, ConsoleFixture, createBucket, textFile, upload } from '../../test/e2e/console/console-fixture.ts';
+import {
+  BROWSER,
+  ConsoleFixture,
+  createBucket,
+  createTextFile,
+  upload,
+} from '../../test/e2e/console/console-fixture.ts';
 
 const DOCS = path.resolve(import.meta.dirname, '../../docs/guides');
-const SIZE = { width: 1100, height: 640 };
-const POEM = 'Files go round,\nand one of three\nmay fall.\n';
+const VIEWPORT = { width: 1100, height: 640 };
+const SAMPLE_TEXT = 'Quarterly report\nRevenue: 1,200\nExpenses: 800\n';
 
-if (BROWSER === null) throw new Error('there is no Chromium here; DHT_TEST_BROWSER names one');
+if (BROWSER === null) throw new Error('Chromium not found; set DHT_TEST_BROWSER to its path');
 const fixture = await ConsoleFixture.start(3);
 try {
-  const page = await fixture.signedIn({ viewport: SIZE });
-  await createBucket(page, 'letters');
+  const page = await fixture.openSignedIn({ viewport: VIEWPORT });
+  await createBucket(page, 'documents');
   for (const folder of ['2025', '2026', 'drafts']) {
-    await page.goto(`${fixture.url}#/files/letters/${folder}/`);
+    await page.goto(`${fixture.url}#/files/documents/${folder}/`);
     await page.getByRole('heading', { name: folder }).waitFor();
-    await upload(page, [textFile('first.txt', POEM)]);
+    await upload(page, [createTextFile('first.txt', SAMPLE_TEXT)]);
   }
-  await page.goto(`${fixture.url}#/files/letters/`);
-  const names = ['invitation.txt', 'minutes of March.md', 'poem.txt', 'recipe for bread.txt', 'to Ada.txt'];
+  await page.goto(`${fixture.url}#/files/documents/`);
+  const names = ['inventory.txt', 'meeting-notes.md', 'report.txt', 'release-notes.txt', 'todo.txt'];
   await upload(
     page,
-    names.map((name, i) => textFile(name, POEM.repeat(1 + i * 40))),
+    names.map((name, i) => createTextFile(name, SAMPLE_TEXT.repeat(1 + i * 40))),
   );
-  await page.getByRole('grid').getByText('poem.txt').click();
+  await page.getByRole('grid').getByText('report.txt').click();
   await page.locator('pre').waitFor();
   await page.screenshot({ path: path.join(DOCS, 'console-files.png') });
   await page.keyboard.press('Escape');
 
-  await page.getByRole('link', { name: 'Ring' }).click();
-  await page.getByRole('heading', { name: 'Everything is safe' }).waitFor();
-  const lost = fixture.ring.nodes[2];
-  lost?.kill('SIGKILL');
+  await page.getByRole('link', { name: 'Cluster' }).click();
+  await page.getByRole('heading', { name: 'Cluster is healthy' }).waitFor();
+  const failedNode = fixture.ring.nodes[2];
+  failedNode?.kill('SIGKILL');
   await page.getByText('down for').waitFor();
   await page.screenshot({ path: path.join(DOCS, 'console-ring.png') });
 } finally {

@@ -1,141 +1,153 @@
-/** What people set for a bucket in the console, and what clients of S3 then see. */
+/** Changes bucket settings and objects in the console, and verifies the result through the S3 API. */
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import type { Locator, Page } from 'playwright-core';
-import { barriers, BROWSER, ConsoleFixture, createBucket, ROOT, textFile, upload } from './console-fixture.ts';
+import {
+  findA11yViolations,
+  BROWSER,
+  ConsoleFixture,
+  createBucket,
+  ROOT,
+  createTextFile,
+  upload,
+} from './console-fixture.ts';
 
-const withBrowser = BROWSER === null ? describe.skip : describe;
-const BY_TAG =
+const describeWithBrowser = BROWSER === null ? describe.skip : describe;
+const TAG_FILTER_RULE =
   '<Rule><ID>by-tag</ID><Status>Enabled</Status><Filter><Tag><Key>state</Key><Value>old</Value></Tag></Filter>' +
   '<Expiration><Days>7</Days></Expiration></Rule>';
 
-withBrowser('the settings of a bucket', () => {
+describeWithBrowser('console bucket settings', () => {
   let fixture: ConsoleFixture;
   let page: Page;
 
   beforeAll(async () => {
     fixture = await ConsoleFixture.start(1);
-    page = await fixture.signedIn({ viewport: { width: 390, height: 800 } });
+    page = await fixture.openSignedIn({ viewport: { width: 390, height: 800 } });
   });
 
   afterAll(() => fixture.stop());
 
-  /** Without what a test left open. */
-  const home = async (): Promise<void> => {
+  /** Reloads the console, discarding any dialog that a previous test left open. */
+  const goHome = async (): Promise<void> => {
     await page.goto('about:blank');
     await page.goto(fixture.url);
   };
-  const opened = async (bucket: string, section: string): Promise<Locator> => {
-    await home();
-    await page.getByRole('button', { name: `Settings of ${bucket}` }).click();
+  const openSettings = async (bucket: string, section: string): Promise<Locator> => {
+    await goHome();
+    await page.getByRole('button', { name: `Settings for ${bucket}` }).click();
     await page.getByText(section).click();
     return page.locator('details', { hasText: section });
   };
-  const ask = async (path: string, init: RequestInit = {}): Promise<string> => {
+  const request = async (path: string, init: RequestInit = {}): Promise<string> => {
     const headers = { authorization: `Bearer ${ROOT.id}:${ROOT.secret}` };
     return await (await fetch(`${fixture.ring.nodes[0]?.url ?? ''}${path}`, { headers, ...init })).text();
   };
-  const setting = (bucket: string, name: string, body?: string): Promise<string> =>
-    ask(`/${bucket}?${name}`, body === undefined ? {} : { method: 'PUT', body });
+  const requestSubresource = (bucket: string, name: string, body?: string): Promise<string> =>
+    request(`/${bucket}?${name}`, body === undefined ? {} : { method: 'PUT', body });
   const save = async (section: Locator): Promise<void> => {
-    expect(await barriers(page)).toEqual([]);
+    expect(await findA11yViolations(page)).toEqual([]);
     await section.getByRole('button', { name: 'Save' }).click();
     await section.getByText('Saved.').waitFor();
   };
 
-  test('lifecycle rules are made, changed and removed, and those that no form shows stay', async () => {
+  test('creates and removes lifecycle rules, and preserves rules that the form does not support', async () => {
     await createBucket(page, 'logs');
-    await setting('logs', 'lifecycle', `<LifecycleConfiguration>${BY_TAG}</LifecycleConfiguration>`);
-    let section = await opened('logs', 'Delete automatically');
-    await section.getByText('The rule “by-tag” stays as it is').waitFor();
-    await section.getByRole('button', { name: 'Add a rule' }).click();
+    await requestSubresource(
+      'logs',
+      'lifecycle',
+      `<LifecycleConfiguration>${TAG_FILTER_RULE}</LifecycleConfiguration>`,
+    );
+    let section = await openSettings('logs', 'Lifecycle rules');
+    await section.getByText('Rule “by-tag” cannot be edited').waitFor();
+    await section.getByRole('button', { name: 'Add rule' }).click();
     await section.getByRole('button', { name: 'Save' }).click();
-    await section.getByText('Each rule needs a number of days.').waitFor();
-    await section.getByLabel('Folder').fill('a&b/');
-    await section.getByLabel('until files are deleted').fill('30');
-    await section.getByLabel('unfinished uploads').fill('2');
+    await section.getByText('Each rule must specify at least one action.').waitFor();
+    await section.getByLabel('Prefix').fill('a&b/');
+    await section.getByLabel('Expire current versions').fill('30');
+    await section.getByLabel('incomplete multipart uploads').fill('2');
     await save(section);
-    const stored = await setting('logs', 'lifecycle');
+    const stored = await requestSubresource('logs', 'lifecycle');
     expect(stored).toContain('<Key>state</Key><Value>old</Value>');
     expect(stored).toContain('<Prefix>a&amp;b/</Prefix>');
     expect(stored).toContain('<Expiration><Days>30</Days></Expiration>');
     expect(stored).toContain('<DaysAfterInitiation>2</DaysAfterInitiation>');
 
-    section = await opened('logs', 'Delete automatically');
-    expect(await section.getByLabel('Folder').inputValue()).toBe('a&b/');
-    expect(await section.getByLabel('until files are deleted').inputValue()).toBe('30');
+    section = await openSettings('logs', 'Lifecycle rules');
+    expect(await section.getByLabel('Prefix').inputValue()).toBe('a&b/');
+    expect(await section.getByLabel('Expire current versions').inputValue()).toBe('30');
     await section.getByRole('button', { name: 'Remove' }).click();
     await save(section);
-    const left = await setting('logs', 'lifecycle');
-    expect(left).toContain('by-tag');
-    expect(left).not.toContain('a&amp;b');
+    const remainingRules = await requestSubresource('logs', 'lifecycle');
+    expect(remainingRules).toContain('by-tag');
+    expect(remainingRules).not.toContain('a&amp;b');
   });
 
-  test('a bucket that looks empty leads to its deleted files, which come back or go for good', async () => {
-    await home();
+  test('DeleteBucket failure links to the deleted objects, which can be restored or permanently deleted', async () => {
+    await goHome();
     await createBucket(page, 'kept');
-    await ask('/kept/a.txt', { method: 'PUT', body: 'a' });
-    for (const body of ['old', 'new']) await ask('/kept/sub/b.txt', { method: 'PUT', body });
-    // The second delete leaves another marker.
-    for (const name of ['a.txt', 'sub/b.txt', 'sub/b.txt']) await ask(`/kept/${name}`, { method: 'DELETE' });
+    await request('/kept/a.txt', { method: 'PUT', body: 'a' });
+    for (const body of ['old', 'new']) await request('/kept/sub/b.txt', { method: 'PUT', body });
+    // Deleting sub/b.txt twice creates two delete markers.
+    for (const name of ['a.txt', 'sub/b.txt', 'sub/b.txt']) await request(`/kept/${name}`, { method: 'DELETE' });
     const deleteBucket = async (): Promise<void> => {
-      const section = await opened('kept', 'Delete this bucket');
-      await section.getByRole('button', { name: 'Delete the bucket' }).click();
+      const section = await openSettings('kept', 'Delete this bucket');
+      await section.getByRole('button', { name: 'Delete bucket' }).click();
     };
     await deleteBucket();
-    await page.getByText('The bucket still has deleted files.').waitFor();
-    expect(await barriers(page)).toEqual([]);
-    await page.getByRole('link', { name: 'Show deleted files' }).click();
+    await page.getByText('The bucket still contains versions of deleted objects.').waitFor();
+    expect(await findA11yViolations(page)).toEqual([]);
+    await page.getByRole('link', { name: 'Show deleted objects' }).click();
 
     const grid = page.getByRole('grid');
     await grid.getByText('a.txt').waitFor();
     await grid.getByText('sub/b.txt').click();
-    expect(await barriers(page)).toEqual([]);
+    expect(await findA11yViolations(page)).toEqual([]);
     await page.getByRole('button', { name: 'Restore' }).click();
-    await page.getByText('1 file restored.').waitFor();
-    expect(await ask('/kept/sub/b.txt')).toBe('new');
+    await page.getByText('1 object restored.').waitFor();
+    expect(await request('/kept/sub/b.txt')).toBe('new');
     expect(await grid.getByRole('row').allInnerTexts()).toEqual([expect.stringContaining('a.txt')]);
 
-    await page.getByRole('link', { name: 'Back to the files' }).click();
+    await page.getByRole('link', { name: 'Back to objects' }).click();
     await grid.getByText('sub', { exact: true }).waitFor();
-    await ask('/kept/sub/b.txt', { method: 'DELETE' });
-    await page.getByRole('link', { name: 'Show deleted files' }).click();
-    await page.getByText('2 deleted files').waitFor();
+    await request('/kept/sub/b.txt', { method: 'DELETE' });
+    await page.getByRole('link', { name: 'Show deleted objects' }).click();
+    await page.getByText('2 deleted objects').waitFor();
     await grid.focus();
     await page.keyboard.press('Control+a');
     await page.keyboard.press('Delete');
-    expect(await barriers(page)).toEqual([]);
-    await page.getByRole('dialog').getByRole('button', { name: 'Delete for good' }).click();
-    await page.getByText('2 files deleted for good.').waitFor();
+    expect(await findA11yViolations(page)).toEqual([]);
+    await page.getByRole('dialog').getByRole('button', { name: 'Delete permanently' }).click();
+    await page.getByText('2 objects permanently deleted.').waitFor();
     await deleteBucket();
     await page.getByText('Bucket “kept” deleted.').waitFor();
   });
 
-  test('restoring a file does not delete the null version that has replaced its delete marker', async () => {
-    await ask('/suspended', { method: 'PUT' });
+  test('restoring an object does not delete the null version that has replaced its delete marker', async () => {
+    await request('/suspended', { method: 'PUT' });
     const setVersioning = (status: string): Promise<string> =>
-      setting(
+      requestSubresource(
         'suspended',
         'versioning',
         `<VersioningConfiguration><Status>${status}</Status></VersioningConfiguration>`,
       );
     await setVersioning('Enabled');
-    await ask('/suspended/a.txt', { method: 'PUT', body: 'old' });
+    await request('/suspended/a.txt', { method: 'PUT', body: 'old' });
     await setVersioning('Suspended');
-    await ask('/suspended/a.txt', { method: 'DELETE' });
+    await request('/suspended/a.txt', { method: 'DELETE' });
     await page.goto(`${fixture.url}#/deleted/suspended/`);
     await page.getByRole('grid').getByText('a.txt').click();
-    await ask('/suspended/a.txt', { method: 'PUT', body: 'new' });
+    await request('/suspended/a.txt', { method: 'PUT', body: 'new' });
     const deletion = page.waitForResponse(/\?delete$/);
     await page.getByRole('button', { name: 'Restore' }).click();
     await deletion;
-    expect(await ask('/suspended/a.txt')).toBe('new');
+    expect(await request('/suspended/a.txt')).toBe('new');
   });
 
-  test('renaming keeps the encryption, and a write that arrives after the copy', async () => {
-    await ask('/moves', { method: 'PUT' });
+  test('renaming preserves encryption and does not delete a write that arrives after the copy', async () => {
+    await request('/moves', { method: 'PUT' });
     const authorization = `Bearer ${ROOT.id}:${ROOT.secret}`;
     const headers = { authorization, 'x-amz-server-side-encryption': 'AES256' };
-    await ask('/moves/a.txt', { method: 'PUT', body: 'old', headers });
+    await request('/moves/a.txt', { method: 'PUT', body: 'old', headers });
     await page.goto(`${fixture.url}#/files/moves/`);
     await page.getByRole('grid').getByText('a.txt').click();
     await page.locator('summary', { hasText: 'Rename' }).click();
@@ -143,7 +155,7 @@ withBrowser('the settings of a bucket', () => {
     await page.route(
       /\?delete$/,
       async (route) => {
-        await ask('/moves/a.txt', { method: 'PUT', body: 'new' });
+        await request('/moves/a.txt', { method: 'PUT', body: 'new' });
         await route.continue();
       },
       { times: 1 },
@@ -151,26 +163,26 @@ withBrowser('the settings of a bucket', () => {
     const deletion = page.waitForResponse(/\?delete$/);
     await page.getByRole('button', { name: 'Rename' }).click();
     await deletion;
-    expect(await ask('/moves/a.txt')).toBe('new');
+    expect(await request('/moves/a.txt')).toBe('new');
     const copy = await fetch(`${fixture.ring.nodes[0]?.url ?? ''}/moves/b.txt`, { headers: { authorization } });
     expect([await copy.text(), copy.headers.get('x-amz-server-side-encryption')]).toEqual(['old', 'AES256']);
   });
 
-  test('a quota is set, shows what is used, and refuses what does not fit', async () => {
-    await home();
+  test('sets a quota, shows usage, and rejects an upload that exceeds it', async () => {
+    await goHome();
     await createBucket(page, 'small');
-    await upload(page, [textFile('one.txt', 'x'.repeat(600_000))]);
-    const section = await opened('small', 'Quota');
+    await upload(page, [createTextFile('one.txt', 'x'.repeat(600_000))]);
+    const section = await openSettings('small', 'Quota');
     await section.getByLabel('Size').fill('1');
     await section.getByLabel('Unit').selectOption('MiB');
-    await section.getByLabel('Number of files').fill('20');
+    await section.getByLabel('Number of objects').fill('20');
     await save(section);
     await section.getByText('586 KiB of 1.0 MiB').waitFor();
-    await section.getByText('1 of 20 files').waitFor();
-    expect(await barriers(page)).toEqual([]);
+    await section.getByText('1 of 20 objects').waitFor();
+    expect(await findA11yViolations(page)).toEqual([]);
     await page.keyboard.press('Escape');
     await page.getByRole('link', { name: 'small' }).click();
-    await page.getByLabel('Files to upload').setInputFiles([textFile('two.txt', 'x'.repeat(600_000))]);
+    await page.getByLabel('Files to upload').setInputFiles([createTextFile('two.txt', 'x'.repeat(600_000))]);
     await page.getByText('bucket quota exceeded').waitFor();
   });
 
@@ -178,27 +190,27 @@ withBrowser('the settings of a bucket', () => {
     ['10', 'GiB'],
     ['1500', 'MiB'],
     ['2.5', 'TiB'],
-  ])('a quota of %s %s is shown as it was typed', async (size, unit) => {
+  ])('displays a quota of %s %s as entered', async (size, unit) => {
     const bucket = `large-${unit.toLowerCase()}`;
-    await home();
+    await goHome();
     await createBucket(page, bucket);
-    let section = await opened(bucket, 'Quota');
+    let section = await openSettings(bucket, 'Quota');
     expect(await section.getByLabel('Unit').inputValue()).toBe('GiB');
     await section.getByLabel('Size').fill(size);
     await section.getByLabel('Unit').selectOption(unit);
     await save(section);
-    section = await opened(bucket, 'Quota');
+    section = await openSettings(bucket, 'Quota');
     expect(await section.getByLabel('Size').inputValue()).toBe(size);
     expect(await section.getByLabel('Unit').inputValue()).toBe(unit);
   });
 
-  test('who may only read is offered nothing else', async () => {
-    await home();
+  test('hides write actions from a read-only user', async () => {
+    await goHome();
     await createBucket(page, 'papers');
-    await upload(page, [textFile('one.txt', '1')]);
+    await upload(page, [createTextFile('one.txt', '1')]);
     const key = { id: 'reader-key', secret: 'secret-of-the-reader' };
     const call = (method: string, path: string, value: object): Promise<string> =>
-      ask(`/v1/users/reader${path}`, { method, body: JSON.stringify(value) });
+      request(`/v1/users/reader${path}`, { method, body: JSON.stringify(value) });
     await call('PUT', '', {
       grants: [
         { resource: 'papers/', rights: ['list', 'read'] },
@@ -206,18 +218,18 @@ withBrowser('the settings of a bucket', () => {
       ],
     });
     await call('POST', '/keys', { accessKey: key.id, secretKey: key.secret });
-    const reader = await fixture.signedIn({}, key);
+    const reader = await fixture.openSignedIn({}, key);
     await reader.getByRole('link', { name: 'papers' }).waitFor();
     expect(await reader.getByRole('button').allInnerTexts()).toEqual(['Sign out']);
     await reader.getByRole('link', { name: 'small/in' }).click();
     await reader.getByRole('button', { name: 'Upload' }).waitFor();
-    await reader.getByRole('link', { name: 'Files', exact: true }).click();
+    await reader.getByRole('navigation', { name: 'Console' }).getByRole('link', { name: 'Buckets' }).click();
     await reader.getByRole('link', { name: 'papers' }).click();
     await reader.getByRole('grid').getByText('one.txt').click();
     await reader.getByText('Properties').waitFor();
     await reader.getByText('Tags').click();
-    const offered = (await reader.getByRole('button').allInnerTexts()).join(' ');
-    expect(offered).not.toMatch(/Add|Rename|Upload|New folder/);
+    const buttonLabels = (await reader.getByRole('button').allInnerTexts()).join(' ');
+    expect(buttonLabels).not.toMatch(/Add|Rename|Upload|Create folder/);
     await reader.keyboard.press('Escape');
     await reader.getByRole('grid').focus();
     await reader.keyboard.press('Control+a');
@@ -226,27 +238,27 @@ withBrowser('the settings of a bucket', () => {
     await reader.context().close();
   });
 
-  test('other sites may use a bucket as its form says, and what that does not show stays', async () => {
-    await home();
+  test('edits CORS rules and preserves settings that the form does not support', async () => {
+    await goHome();
     await createBucket(page, 'site');
     const rule =
       '<CORSRule><ID>old</ID><AllowedMethod>GET</AllowedMethod><AllowedOrigin>https://a.example</AllowedOrigin>' +
       '<AllowedHeader>x-one</AllowedHeader><MaxAgeSeconds>60</MaxAgeSeconds></CORSRule>';
-    await setting('site', 'cors', `<CORSConfiguration>${rule}</CORSConfiguration>`);
-    let section = await opened('site', 'Use by other web sites');
-    await section.getByText('It has settings that this form').waitFor();
-    await section.getByLabel('Sites').fill('https://a.example https://b.example');
-    await section.getByRole('button', { name: 'Add a rule' }).click();
-    const added = section.getByRole('group', { name: 'Rule 2' });
-    await added.getByLabel('Upload files').check();
-    for (const wrong of ['app.example.com', 'https://app.example.com/']) {
-      await added.getByLabel('Sites').fill(`* ${wrong}`);
+    await requestSubresource('site', 'cors', `<CORSConfiguration>${rule}</CORSConfiguration>`);
+    let section = await openSettings('site', 'Cross-origin resource sharing');
+    await section.getByText('This rule has additional settings').waitFor();
+    await section.getByLabel('Allowed origins').fill('https://a.example https://b.example');
+    await section.getByRole('button', { name: 'Add rule' }).click();
+    const newRule = section.getByRole('group', { name: 'Rule 2' });
+    await newRule.getByLabel('Upload (PUT, POST)').check();
+    for (const invalidOrigin of ['app.example.com', 'https://app.example.com/']) {
+      await newRule.getByLabel('Allowed origins').fill(`* ${invalidOrigin}`);
       await section.getByRole('button', { name: 'Save' }).click();
-      await section.getByText(`“${wrong}” is no site.`).waitFor();
+      await section.getByText(`Invalid origin “${invalidOrigin}”.`).waitFor();
     }
-    await added.getByLabel('Sites').fill('https://*.example.org');
+    await newRule.getByLabel('Allowed origins').fill('https://*.example.org');
     await save(section);
-    const stored = await setting('site', 'cors');
+    const stored = await requestSubresource('site', 'cors');
     expect(stored).toContain('<ID>old</ID><AllowedMethod>GET</AllowedMethod><AllowedOrigin>https://a.example');
     expect(stored).toContain('https://b.example</AllowedOrigin><AllowedHeader>x-one</AllowedHeader><MaxAgeSeconds>60');
     const preflight = await fetch(`${fixture.ring.nodes[0]?.url ?? ''}/site/a.txt`, {
@@ -255,74 +267,82 @@ withBrowser('the settings of a bucket', () => {
     });
     expect(preflight.headers.get('access-control-allow-origin')).toBe('https://shop.example.org');
 
-    section = await opened('site', 'Use by other web sites');
+    section = await openSettings('site', 'Cross-origin resource sharing');
     await section.getByRole('button', { name: 'Remove' }).first().click();
     await section.getByRole('button', { name: 'Remove' }).first().click();
     await save(section);
-    expect(await setting('site', 'cors')).toContain('NoSuchCORSConfiguration');
+    expect(await requestSubresource('site', 'cors')).toContain('NoSuchCORSConfiguration');
   });
 
   test('the public access checkbox cannot delete a policy that has other statements', async () => {
-    await ask('/guarded', { method: 'PUT' });
+    await request('/guarded', { method: 'PUT' });
     const common = { Principal: '*', Resource: 'arn:aws:s3:::guarded/*' };
     const Statement = [
       { ...common, Sid: 'PublicRead', Effect: 'Allow', Action: 's3:GetObject' },
       { ...common, Effect: 'Deny', Action: 's3:DeleteObject' },
     ];
-    await setting('guarded', 'policy', JSON.stringify({ Version: '2012-10-17', Statement }));
-    await opened('guarded', 'Delete this bucket');
-    await page.getByText('This bucket has a policy of its own').waitFor({ timeout: 5000 });
-    expect(await page.getByLabel('Everybody may read').isDisabled()).toBe(true);
+    await requestSubresource('guarded', 'policy', JSON.stringify({ Version: '2012-10-17', Statement }));
+    await openSettings('guarded', 'Delete this bucket');
+    await page.getByText('Custom bucket policy').waitFor({ timeout: 5000 });
+    expect(await page.getByLabel('Allow public read access').isDisabled()).toBe(true);
   });
 
-  test('Delete asks for confirmation if versioning was suspended after the page loaded', async () => {
+  test('Delete requires confirmation if versioning was suspended after the page loaded', async () => {
     const setStatus = (status: string): Promise<string> =>
-      setting('paused', 'versioning', `<VersioningConfiguration><Status>${status}</Status></VersioningConfiguration>`);
-    await ask('/paused', { method: 'PUT' });
-    await ask('/paused/a.txt', { method: 'PUT', body: 'only copy' });
+      requestSubresource(
+        'paused',
+        'versioning',
+        `<VersioningConfiguration><Status>${status}</Status></VersioningConfiguration>`,
+      );
+    await request('/paused', { method: 'PUT' });
+    await request('/paused/a.txt', { method: 'PUT', body: 'only copy' });
     await setStatus('Enabled');
-    await home();
+    await goHome();
     await page.goto(`${fixture.url}#/files/paused/`);
-    await page.getByRole('link', { name: 'Deleted files' }).waitFor({ timeout: 5000 });
+    await page.getByRole('link', { name: 'Show deleted objects' }).waitFor({ timeout: 5000 });
     await setStatus('Suspended');
     await page.getByRole('row', { name: 'a.txt' }).getByRole('gridcell').first().click();
     await page.getByRole('button', { name: 'Delete', exact: true }).click();
     await page.getByRole('dialog').waitFor({ timeout: 5000 });
-    expect(await ask('/paused/a.txt')).toBe('only copy');
+    expect(await request('/paused/a.txt')).toBe('only copy');
   });
 
-  const setVersioningOf = (bucket: string, status: string): Promise<string> =>
-    setting(bucket, 'versioning', `<VersioningConfiguration><Status>${status}</Status></VersioningConfiguration>`);
+  const setBucketVersioning = (bucket: string, status: string): Promise<string> =>
+    requestSubresource(
+      bucket,
+      'versioning',
+      `<VersioningConfiguration><Status>${status}</Status></VersioningConfiguration>`,
+    );
 
   test('restoring a version does not replace the null version while versioning is suspended', async () => {
-    await ask('/history', { method: 'PUT' });
-    await setVersioningOf('history', 'Enabled');
-    await ask('/history/a.txt', { method: 'PUT', body: 'old' });
-    await setVersioningOf('history', 'Suspended');
-    await ask('/history/a.txt', { method: 'PUT', body: 'only copy' });
-    await home();
+    await request('/history', { method: 'PUT' });
+    await setBucketVersioning('history', 'Enabled');
+    await request('/history/a.txt', { method: 'PUT', body: 'old' });
+    await setBucketVersioning('history', 'Suspended');
+    await request('/history/a.txt', { method: 'PUT', body: 'only copy' });
+    await goHome();
     await page.goto(`${fixture.url}#/files/history/`);
     await page.getByRole('grid').getByText('a.txt').click();
     await page.locator('summary', { hasText: 'Versions' }).click();
-    await page.getByRole('button', { name: 'Bring back' }).click();
-    await page.getByText(/Brought back|Enable versioning first/).waitFor({ state: 'attached' });
-    expect(await ask('/history/a.txt')).toBe('only copy');
+    await page.getByRole('button', { name: 'Restore' }).click();
+    await page.getByText(/Version restored|Enable versioning first/).waitFor({ state: 'attached' });
+    expect(await request('/history/a.txt')).toBe('only copy');
   });
 
   test('permanent deletion keeps an object that was restored after the page loaded', async () => {
-    await ask('/trash', { method: 'PUT' });
-    await setVersioningOf('trash', 'Enabled');
-    await ask('/trash/a.txt', { method: 'PUT', body: 'restored' });
-    await ask('/trash/a.txt', { method: 'DELETE' });
-    await home();
+    await request('/trash', { method: 'PUT' });
+    await setBucketVersioning('trash', 'Enabled');
+    await request('/trash/a.txt', { method: 'PUT', body: 'restored' });
+    await request('/trash/a.txt', { method: 'DELETE' });
+    await goHome();
     await page.goto(`${fixture.url}#/deleted/trash/`);
     await page.getByRole('grid').getByText('a.txt').click();
-    await page.getByRole('button', { name: 'Delete for good' }).click();
-    const marker = /<DeleteMarker>.*?<VersionId>(\w+)</.exec(await setting('trash', 'versions'))?.[1] ?? '';
-    await ask(`/trash/a.txt?versionId=${marker}`, { method: 'DELETE' });
-    await page.getByRole('dialog').getByRole('button', { name: 'Delete for good' }).click();
-    await page.getByText(/file deleted for good|Nothing was deleted/).waitFor();
-    expect(await ask('/trash/a.txt')).toBe('restored');
+    await page.getByRole('button', { name: 'Delete permanently' }).click();
+    const marker = /<DeleteMarker>.*?<VersionId>(\w+)</.exec(await requestSubresource('trash', 'versions'))?.[1] ?? '';
+    await request(`/trash/a.txt?versionId=${marker}`, { method: 'DELETE' });
+    await page.getByRole('dialog').getByRole('button', { name: 'Delete permanently' }).click();
+    await page.getByText(/object permanently deleted|Nothing was deleted/).waitFor();
+    expect(await request('/trash/a.txt')).toBe('restored');
   });
 
   const denyDeletes = {
@@ -334,43 +354,43 @@ withBrowser('the settings of a bucket', () => {
   const corsRule = '<CORSRule><AllowedMethod>GET</AllowedMethod><AllowedOrigin>*</AllowedOrigin></CORSRule>';
 
   test.each([
-    ['lifecycle', 'Delete automatically', `<LifecycleConfiguration>${BY_TAG}</LifecycleConfiguration>`],
-    ['cors', 'Use by other web sites', `<CORSConfiguration>${corsRule}</CORSConfiguration>`],
+    ['lifecycle', 'Lifecycle rules', `<LifecycleConfiguration>${TAG_FILTER_RULE}</LifecycleConfiguration>`],
+    ['cors', 'Cross-origin resource sharing', `<CORSConfiguration>${corsRule}</CORSConfiguration>`],
     ['policy', 'Delete this bucket', JSON.stringify({ Version: '2012-10-17', Statement: [denyDeletes] })],
   ])('a stale form does not overwrite the %s configuration', async (name, title, body) => {
     const bucket = `stale-${name}`;
-    await ask(`/${bucket}`, { method: 'PUT' });
-    const section = await opened(bucket, title);
+    await request(`/${bucket}`, { method: 'PUT' });
+    const section = await openSettings(bucket, title);
     const control =
-      name === 'policy' ? page.getByLabel('Everybody may read') : section.getByRole('button', { name: 'Save' });
+      name === 'policy' ? page.getByLabel('Allow public read access') : section.getByRole('button', { name: 'Save' });
     await control.click({ trial: true });
-    await setting(bucket, name, body);
-    const stored = await setting(bucket, name);
+    await requestSubresource(bucket, name, body);
+    const stored = await requestSubresource(bucket, name);
     await control.click();
     await page.getByText('Nothing was saved').waitFor({ timeout: 5000 });
-    expect(await setting(bucket, name)).toBe(stored);
+    expect(await requestSubresource(bucket, name)).toBe(stored);
   });
 
-  test('the lifecycle form saves repeatedly, and keeps a prefix that an input cannot hold', async () => {
-    await ask('/twice', { method: 'PUT' });
-    const rule = BY_TAG.replace(/<Tag>.*<\/Tag>/, '<Prefix>\n</Prefix>');
-    await setting('twice', 'lifecycle', `<LifecycleConfiguration>${rule}</LifecycleConfiguration>`);
-    const section = await opened('twice', 'Delete automatically');
-    await section.getByText('The rule “by-tag” stays as it is').waitFor({ timeout: 5000 });
-    await section.getByRole('button', { name: 'Add a rule' }).click();
+  test('the lifecycle form can be saved repeatedly and preserves a prefix that contains a newline', async () => {
+    await request('/twice', { method: 'PUT' });
+    const rule = TAG_FILTER_RULE.replace(/<Tag>.*<\/Tag>/, '<Prefix>\n</Prefix>');
+    await requestSubresource('twice', 'lifecycle', `<LifecycleConfiguration>${rule}</LifecycleConfiguration>`);
+    const section = await openSettings('twice', 'Lifecycle rules');
+    await section.getByText('Rule “by-tag” cannot be edited').waitFor({ timeout: 5000 });
+    await section.getByRole('button', { name: 'Add rule' }).click();
     for (const days of ['30', '40']) {
-      await section.getByLabel('until files are deleted').fill(days);
+      await section.getByLabel('Expire current versions').fill(days);
       await save(section);
     }
-    expect(await setting('twice', 'lifecycle')).toMatch(/<Prefix>\n<.*<Days>40</);
+    expect(await requestSubresource('twice', 'lifecycle')).toMatch(/<Prefix>\n<.*<Days>40</);
   });
 
   const openDeleted = async (bucket: string, keys: readonly string[]): Promise<void> => {
-    await ask(`/${bucket}`, { method: 'PUT' });
-    await setVersioningOf(bucket, 'Enabled');
-    for (const key of keys) await ask(`/${bucket}/${key}`, { method: 'PUT', body: 'x' });
-    for (const key of new Set(keys)) await ask(`/${bucket}/${key}`, { method: 'DELETE' });
-    await home();
+    await request(`/${bucket}`, { method: 'PUT' });
+    await setBucketVersioning(bucket, 'Enabled');
+    for (const key of keys) await request(`/${bucket}/${key}`, { method: 'PUT', body: 'x' });
+    for (const key of new Set(keys)) await request(`/${bucket}/${key}`, { method: 'DELETE' });
+    await goHome();
     await page.goto(`${fixture.url}#/deleted/${bucket}/`);
   };
 
@@ -388,30 +408,30 @@ withBrowser('the settings of a bucket', () => {
   test('permanent deletion does nothing if the object has gained versions since the page loaded', async () => {
     await openDeleted('grown', ['a.txt']);
     await page.getByRole('grid').getByText('a.txt').click();
-    await page.getByRole('button', { name: 'Delete for good' }).click();
-    await ask('/grown/a.txt', { method: 'PUT', body: 'new' });
-    await ask('/grown/a.txt', { method: 'DELETE' });
-    const versions = await setting('grown', 'versions');
-    await page.getByRole('dialog').getByRole('button', { name: 'Delete for good' }).click();
-    await page.getByText(/file deleted for good|Nothing was deleted/).waitFor();
-    expect(await setting('grown', 'versions')).toBe(versions);
+    await page.getByRole('button', { name: 'Delete permanently' }).click();
+    await request('/grown/a.txt', { method: 'PUT', body: 'new' });
+    await request('/grown/a.txt', { method: 'DELETE' });
+    const versions = await requestSubresource('grown', 'versions');
+    await page.getByRole('dialog').getByRole('button', { name: 'Delete permanently' }).click();
+    await page.getByText(/object permanently deleted|Nothing was deleted/).waitFor();
+    expect(await requestSubresource('grown', 'versions')).toBe(versions);
   });
 
   test('removing a tag does not drop tags that were added since the page loaded', async () => {
     const putTags = (...keys: string[]): Promise<string> => {
       const tags = keys.map((key) => `<Tag><Key>${key}</Key><Value>1</Value></Tag>`);
-      return setting('tagged/a.txt', 'tagging', `<Tagging><TagSet>${tags.join('')}</TagSet></Tagging>`);
+      return requestSubresource('tagged/a.txt', 'tagging', `<Tagging><TagSet>${tags.join('')}</TagSet></Tagging>`);
     };
-    await ask('/tagged', { method: 'PUT' });
-    await ask('/tagged/a.txt', { method: 'PUT', body: 'x' });
+    await request('/tagged', { method: 'PUT' });
+    await request('/tagged/a.txt', { method: 'PUT', body: 'x' });
     await putTags('old');
-    await home();
+    await goHome();
     await page.goto(`${fixture.url}#/files/tagged/`);
     await page.getByRole('grid').getByText('a.txt').click();
     await page.getByText('Tags (1)').click();
     await putTags('old', 'new');
     await page.locator('details', { hasText: 'Tags (1)' }).getByRole('button').first().click();
     await page.getByText('Nothing was saved').first().waitFor({ state: 'attached', timeout: 5000 });
-    expect(await setting('tagged/a.txt', 'tagging')).toContain('<Key>new</Key>');
+    expect(await requestSubresource('tagged/a.txt', 'tagging')).toContain('<Key>new</Key>');
   });
 });

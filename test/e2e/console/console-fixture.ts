@@ -1,4 +1,4 @@
-/** A ring with keys, and a browser that looks at the console of its first node. */
+/** Starts a cluster with authentication enabled, and a browser for the console of its first node. */
 import { existsSync, readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { chromium, type Browser, type Page } from 'playwright-core';
@@ -8,11 +8,11 @@ const AXE = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.mi
 export const ROOT = { id: 'rootkey', secret: 'root-secret' };
 const ENVIRONMENT = { DHT_ROOT_ACCESS_KEY: ROOT.id, DHT_ROOT_SECRET_KEY: ROOT.secret };
 const BROWSERS = ['/usr/bin/chromium', '/usr/bin/chromium-browser', '/usr/bin/google-chrome'];
-/** Milliseconds for a node to start on a busy machine, and for anything to appear. */
-const START_MS = 90_000;
-const PATIENCE_MS = 30_000;
+/** Generous, to tolerate a loaded machine. */
+const START_TIMEOUT_MS = 90_000;
+const UI_TIMEOUT_MS = 30_000;
 
-/** Null: there is none here. */
+/** Path of the Chromium executable, or null if none is installed. */
 export const BROWSER: string | null =
   [process.env['DHT_TEST_BROWSER'] ?? '', ...BROWSERS].find((path) => path !== '' && existsSync(path)) ?? null;
 
@@ -35,7 +35,7 @@ export class ConsoleFixture {
       for (let i = 0; i < nodeCount; i++) {
         const node = await ring.add();
         fixture.startNode(node);
-        await ring.untilReady(node, START_MS);
+        await ring.untilReady(node, START_TIMEOUT_MS);
       }
       return fixture;
     } catch (error) {
@@ -44,10 +44,10 @@ export class ConsoleFixture {
     }
   }
 
-  /** Also again, after it was killed. */
+  /** Starts or restarts a node. */
   startNode(node: RealNode): void {
-    const [founder] = this.ring.nodes;
-    const seeds = founder === undefined || founder === node ? [] : ['--join', founder.name];
+    const [bootstrapNode] = this.ring.nodes;
+    const seeds = bootstrapNode === undefined || bootstrapNode === node ? [] : ['--join', bootstrapNode.name];
     const flags = ['--console-port', String(this.#ports[node.index]), '--s3-domain', 's3.localhost'];
     this.ring.start(node, [...flags, ...seeds], null, ENVIRONMENT);
   }
@@ -56,16 +56,16 @@ export class ConsoleFixture {
     return `http://localhost:${this.#ports[0] ?? 0}/`;
   }
 
-  /** A page of its own session, at the sign-in. */
+  /** Opens the sign-in page in a new browser context. */
   async open(options: Parameters<Browser['newContext']>[0] = {}): Promise<Page> {
     const context = await this.browser.newContext({ viewport: { width: 1200, height: 760 }, ...options });
-    context.setDefaultTimeout(PATIENCE_MS);
+    context.setDefaultTimeout(UI_TIMEOUT_MS);
     const page = await context.newPage();
     await page.goto(this.url);
     return page;
   }
 
-  async signedIn(options: Parameters<Browser['newContext']>[0] = {}, key = ROOT): Promise<Page> {
+  async openSignedIn(options: Parameters<Browser['newContext']>[0] = {}, key = ROOT): Promise<Page> {
     const page = await this.open(options);
     await signIn(page, key);
     await page.getByRole('heading', { name: 'Buckets' }).waitFor();
@@ -85,10 +85,10 @@ export async function signIn(page: Page, { id, secret }: typeof ROOT): Promise<v
 }
 
 export async function createBucket(page: Page, name: string): Promise<void> {
-  await page.getByRole('link', { name: 'Files', exact: true }).click();
-  await page.getByRole('button', { name: 'New bucket' }).click();
+  await page.getByRole('navigation', { name: 'Console' }).getByRole('link', { name: 'Buckets' }).click();
+  await page.getByRole('button', { name: 'Create bucket' }).click();
   await page.getByLabel('Name').fill(name);
-  await page.getByRole('button', { name: 'Create' }).click();
+  await page.getByRole('button', { name: 'Create', exact: true }).click();
   await page.getByRole('grid').waitFor();
 }
 
@@ -98,7 +98,7 @@ export interface TestFile {
   readonly buffer: Buffer;
 }
 
-export function textFile(name: string, text: string): TestFile {
+export function createTextFile(name: string, text: string): TestFile {
   return { name, mimeType: 'text/plain', buffer: Buffer.from(text) };
 }
 
@@ -108,14 +108,14 @@ export async function upload(page: Page, files: readonly TestFile[]): Promise<vo
   await page.getByRole('button', { name: 'Close' }).click();
 }
 
-/** What keeps people from using the page, as axe-core finds it. */
-export async function barriers(page: Page): Promise<readonly string[]> {
+/** Returns the accessibility violations that axe-core reports for the page. */
+export async function findA11yViolations(page: Page): Promise<readonly string[]> {
   await page.evaluate(AXE);
   return await page.evaluate(async () => {
-    interface Found {
+    interface AxeResults {
       readonly violations: readonly { readonly id: string; readonly nodes: readonly { readonly html: string }[] }[];
     }
-    const { axe } = globalThis as unknown as { readonly axe: { run(): Promise<Found> } };
+    const { axe } = globalThis as unknown as { readonly axe: { run(): Promise<AxeResults> } };
     const { violations } = await axe.run();
     return violations.map(({ id, nodes }) => `${id}: ${nodes.map(({ html }) => html).join(' ')}`);
   });

@@ -1,4 +1,4 @@
-/** What people do with the console, in a real browser, against a real ring. */
+/** End-to-end tests of the console in Chromium against a three-node cluster. */
 import { spawn } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { createReadStream } from 'node:fs';
@@ -8,16 +8,25 @@ import path from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import type { Page } from 'playwright-core';
 import type { CapacityView } from '../../../src/node/status/node-service.ts';
-import { barriers, BROWSER, ConsoleFixture, createBucket, ROOT, signIn, textFile, upload } from './console-fixture.ts';
-import { playing, recordedFilm, secondOfSound } from './media.ts';
+import {
+  findA11yViolations,
+  BROWSER,
+  ConsoleFixture,
+  createBucket,
+  ROOT,
+  signIn,
+  createTextFile,
+  upload,
+} from './console-fixture.ts';
+import { buildPlaybackScript, recordVideo, createSilentWav } from './media.ts';
 
-const withBrowser = BROWSER === null ? describe.skip : describe;
-if (BROWSER === null) console.warn('skipped: there is no Chromium here');
+const describeWithBrowser = BROWSER === null ? describe.skip : describe;
+if (BROWSER === null) console.warn('Skipping browser tests: Chromium not found');
 
-/** Milliseconds for 1 GiB: it takes about 50 s of CPU time in all, and others may want the cores too. */
-const LARGE_FILE_MS = 240_000;
+/** Uploading 1 GiB takes about 50 s of CPU time; the rest is headroom for a loaded machine. */
+const LARGE_UPLOAD_TIMEOUT_MS = 240_000;
 
-/** 1 GiB, of which each MiB says which one it is. */
+/** Writes a sparse 1 GiB file in which each MiB starts with its index, so that misordered parts are detected. */
 async function writeLargeFile(file: string): Promise<void> {
   const handle = await open(file, 'w');
   await handle.truncate(2 ** 30);
@@ -25,13 +34,13 @@ async function writeLargeFile(file: string): Promise<void> {
   await handle.close();
 }
 
-async function sha256Of(bytes: AsyncIterable<Uint8Array>): Promise<string> {
+async function computeSha256(bytes: AsyncIterable<Uint8Array>): Promise<string> {
   const digest = createHash('sha256');
-  for await (const piece of bytes) digest.update(piece);
+  for await (const chunk of bytes) digest.update(chunk);
   return digest.digest('hex');
 }
 
-withBrowser('the console', () => {
+describeWithBrowser('console', () => {
   let fixture: ConsoleFixture;
 
   beforeAll(async () => {
@@ -40,9 +49,9 @@ withBrowser('the console', () => {
 
   afterAll(() => fixture.stop());
 
-  const nameOf = (page: Page, text: string): ReturnType<Page['locator']> => page.getByRole('grid').getByText(text);
+  const findEntry = (page: Page, text: string): ReturnType<Page['locator']> => page.getByRole('grid').getByText(text);
 
-  test('asks for a key, says when it is wrong, and forgets it after signing out', async () => {
+  test('rejects invalid credentials, signs in, and signs out', async () => {
     const page = await fixture.open();
     await signIn(page, { id: ROOT.id, secret: 'wrong' });
     await page.getByText('Invalid access key or secret key.').waitFor();
@@ -53,108 +62,112 @@ withBrowser('the console', () => {
     await page.context().close();
   });
 
-  test('signs in by a link, once', async () => {
+  test('a sign-in link works only once', async () => {
     const headers = { authorization: `Bearer ${ROOT.id}:${ROOT.secret}` };
-    const made = await fetch(`${fixture.ring.nodes[0]?.adminUrl}/v1/sign-in-link`, { method: 'POST', headers });
-    const { path: link } = (await made.json()) as { path: string };
+    const response = await fetch(`${fixture.ring.nodes[0]?.adminUrl}/v1/sign-in-link`, { method: 'POST', headers });
+    const { path: link } = (await response.json()) as { path: string };
     const [first, second] = [await fixture.open(), await fixture.open()];
-    const open = async (page: Page): Promise<void> => {
+    const openLink = async (page: Page): Promise<void> => {
       await page.goto('about:blank');
       await page.goto(fixture.url + link.slice(1));
     };
-    await open(first);
+    await openLink(first);
     await first.getByRole('heading', { name: 'Buckets' }).waitFor();
     expect(first.url()).toBe(`${fixture.url}#/`);
-    await open(second);
+    await openLink(second);
     await second.getByText('The sign-in link has expired').waitFor();
     await second.getByLabel('Access key').waitFor();
     await Promise.all([first, second].map((page) => page.context().close()));
   });
 
-  test('uploads, shows, downloads, tags and shares a file', async () => {
-    const page = await fixture.signedIn();
+  test('uploads, previews, downloads, tags and shares an object', async () => {
+    const page = await fixture.openSignedIn();
     await createBucket(page, 'letters');
-    await upload(page, [textFile('a & b.txt', 'hello, ring'), textFile('ä.txt', 'other')]);
-    await nameOf(page, 'a & b.txt').click();
-    await page.locator('pre').getByText('hello, ring').waitFor();
-    const downloading = page.waitForEvent('download');
+    await upload(page, [createTextFile('a & b.txt', 'hello, world'), createTextFile('ä.txt', 'other')]);
+    await findEntry(page, 'a & b.txt').click();
+    await page.locator('pre').getByText('hello, world').waitFor();
+    const downloadEvent = page.waitForEvent('download');
     await page.getByRole('link', { name: 'Download' }).first().click();
-    expect(await readFile(await (await downloading).path(), 'utf8')).toBe('hello, ring');
+    expect(await readFile(await (await downloadEvent).path(), 'utf8')).toBe('hello, world');
 
     await page.getByText('Tags', { exact: true }).click();
-    await page.getByLabel('Tag', { exact: true }).fill('state');
+    await page.getByLabel('Key', { exact: true }).fill('state');
     await page.getByLabel('Value').fill('sent');
     await page.getByRole('button', { name: 'Add' }).click();
     await page.getByText('state: sent').waitFor();
 
-    await page.getByText('Share by a link').click();
-    await page.getByRole('button', { name: 'Make a link' }).click();
-    const url = await page.getByRole('textbox', { name: 'Link' }).inputValue();
-    expect(await (await fetch(url)).text()).toBe('hello, ring');
+    await page.getByText('Share with a presigned URL').click();
+    await page.getByRole('button', { name: 'Create presigned URL' }).click();
+    const url = await page.getByRole('textbox', { name: 'Presigned URL' }).inputValue();
+    expect(await (await fetch(url)).text()).toBe('hello, world');
     await page.context().close();
   });
 
-  test('opens, shares and deletes a key with ".." without touching the bucket that it points to', async () => {
-    const page = await fixture.signedIn();
+  test('opens, shares and deletes a key containing ".." without accessing another bucket', async () => {
+    const page = await fixture.openSignedIn();
     await createBucket(page, 'payroll');
-    await upload(page, [textFile('pay.txt', 'confidential')]);
+    await upload(page, [createTextFile('pay.txt', 'confidential')]);
     await createBucket(page, 'inbox');
-    const put = { headers: { 'x-console': '1', 'content-type': 'text/plain' }, data: 'planted' };
+    const put = { headers: { 'x-console': '1', 'content-type': 'text/plain' }, data: 'injected' };
     expect((await page.request.put(`${fixture.url}gateway/inbox/..%2Fpayroll%2Fpay.txt`, put)).status()).toBe(200);
     await page.goto(`${fixture.url}#/files/inbox/../payroll/`);
-    await nameOf(page, 'pay.txt').click();
-    await page.locator('pre').getByText('planted').waitFor();
-    await page.getByText('Share by a link').click();
-    await page.getByRole('button', { name: 'Make a link' }).click();
-    expect(await (await fetch(await page.getByRole('textbox', { name: 'Link' }).inputValue())).text()).toBe('planted');
+    await findEntry(page, 'pay.txt').click();
+    await page.locator('pre').getByText('injected').waitFor();
+    await page.getByText('Share with a presigned URL').click();
+    await page.getByRole('button', { name: 'Create presigned URL' }).click();
+    expect(await (await fetch(await page.getByRole('textbox', { name: 'Presigned URL' }).inputValue())).text()).toBe(
+      'injected',
+    );
     await page.keyboard.press('Escape');
     await page.getByRole('grid').focus();
     await page.keyboard.press('Control+a');
     await page.keyboard.press('Delete');
-    await page.getByText('1 file deleted.').waitFor();
+    await page.getByText('1 object deleted.').waitFor();
     expect(await (await page.request.get(`${fixture.url}gateway/payroll/pay.txt`)).text()).toBe('confidential');
     await page.context().close();
   });
 
-  test('does not take its own host name for a bucket', async () => {
+  test('does not treat its own hostname as a virtual-hosted bucket', async () => {
     const page = await fixture.open();
     await page.goto(fixture.url.replace('localhost', 'console.s3.localhost'));
     await signIn(page, ROOT);
     await createBucket(page, 'hosted');
-    await upload(page, [textFile('a.txt', '1')]);
-    await nameOf(page, 'a.txt').click();
-    await page.getByText('Share by a link').click();
-    await page.getByRole('button', { name: 'Make a link' }).click();
-    expect(await page.getByRole('textbox', { name: 'Link' }).inputValue()).toMatch(/\/\/s3.localhost:\d+\/hosted\//);
+    await upload(page, [createTextFile('a.txt', '1')]);
+    await findEntry(page, 'a.txt').click();
+    await page.getByText('Share with a presigned URL').click();
+    await page.getByRole('button', { name: 'Create presigned URL' }).click();
+    expect(await page.getByRole('textbox', { name: 'Presigned URL' }).inputValue()).toMatch(
+      /\/\/s3.localhost:\d+\/hosted\//,
+    );
     await page.context().close();
   });
 
-  test('deletes and brings back, and asks before it replaces', async () => {
-    const page = await fixture.signedIn();
+  test('undoes a delete, confirms an overwrite, and restores a version', async () => {
+    const page = await fixture.openSignedIn();
     await createBucket(page, 'drafts');
-    await upload(page, [textFile('one.txt', '1'), textFile('two.txt', '2')]);
+    await upload(page, [createTextFile('one.txt', '1'), createTextFile('two.txt', '2')]);
     await page.getByRole('grid').focus();
     await page.keyboard.press('Control+a');
     await page.keyboard.press('Delete');
-    await page.getByText('2 files deleted.').waitFor();
-    expect(await nameOf(page, 'one.txt').count()).toBe(0);
+    await page.getByText('2 objects deleted.').waitFor();
+    expect(await findEntry(page, 'one.txt').count()).toBe(0);
     await page.getByRole('button', { name: 'Undo' }).click();
-    await nameOf(page, 'one.txt').waitFor();
+    await findEntry(page, 'one.txt').waitFor();
 
-    await page.getByLabel('Files to upload').setInputFiles([textFile('one.txt', 'new')]);
-    await page.getByText('There is a file of this name.').waitFor();
-    await page.getByRole('button', { name: 'Replace' }).click();
+    await page.getByLabel('Files to upload').setInputFiles([createTextFile('one.txt', 'new')]);
+    await page.getByText('An object with this key already exists.').waitFor();
+    await page.getByRole('button', { name: 'Overwrite' }).click();
     await page.getByText('1 file uploaded').waitFor();
-    await nameOf(page, 'one.txt').click();
+    await findEntry(page, 'one.txt').click();
     await page.locator('pre').getByText('new').waitFor();
     await page.getByText('Versions', { exact: true }).click();
-    await page.getByRole('button', { name: 'Bring back' }).first().click();
-    await page.getByText('Brought back.').waitFor();
+    await page.getByRole('button', { name: 'Restore' }).first().click();
+    await page.getByText('Version restored.').waitFor();
     await page.context().close();
   });
 
-  test('shows a file that came while its folder was still being listed', async () => {
-    const page = await fixture.signedIn();
+  test('shows an object that was uploaded while the listing was in flight', async () => {
+    const page = await fixture.openSignedIn();
     await createBucket(page, 'late');
     const uploaded = Promise.withResolvers<undefined>();
     await page.route('**/gateway/late?list-type=2*', async (route) => {
@@ -163,25 +176,25 @@ withBrowser('the console', () => {
       await route.fulfill({ response });
     });
     await page.reload();
-    await upload(page, [textFile('late.txt', '1')]);
+    await upload(page, [createTextFile('late.txt', '1')]);
     uploaded.resolve(undefined);
-    await page.getByText('1 entry').waitFor();
-    await nameOf(page, 'late.txt').waitFor();
+    await page.getByText('1 item').waitFor();
+    await findEntry(page, 'late.txt').waitFor();
     await page.context().close();
   });
 
-  test('takes files and folders that are dropped, with what is in them', async () => {
-    const page = await fixture.signedIn();
+  test('uploads dropped files and directories recursively', async () => {
+    const page = await fixture.openSignedIn();
     await createBucket(page, 'dropped');
     const directory = await mkdtemp(path.join(os.tmpdir(), 'dht-console-'));
     await mkdir(path.join(directory, 'trip/day 1'), { recursive: true });
     await writeFile(path.join(directory, 'note.txt'), 'a file');
     await writeFile(path.join(directory, 'trip/plan.txt'), 'in a folder');
-    await writeFile(path.join(directory, 'trip/day 1/sea.txt'), 'in a folder of it');
+    await writeFile(path.join(directory, 'trip/day 1/sea.txt'), 'in a subfolder');
     const files = ['note.txt', 'trip'].map((name) => path.join(directory, name));
-    const browser = await page.context().newCDPSession(page);
+    const cdp = await page.context().newCDPSession(page);
     for (const type of ['dragEnter', 'dragOver', 'drop'] as const)
-      await browser.send('Input.dispatchDragEvent', {
+      await cdp.send('Input.dispatchDragEvent', {
         type,
         x: 600,
         y: 400,
@@ -189,70 +202,70 @@ withBrowser('the console', () => {
       });
     await page.getByText('3 files uploaded').waitFor();
     await page.getByRole('button', { name: 'Close' }).click();
-    await nameOf(page, 'note.txt').waitFor();
-    await nameOf(page, 'trip').click();
-    await nameOf(page, 'plan.txt').waitFor();
-    await nameOf(page, 'day 1').click();
-    await nameOf(page, 'sea.txt').click();
-    await page.locator('pre').getByText('in a folder of it').waitFor();
+    await findEntry(page, 'note.txt').waitFor();
+    await findEntry(page, 'trip').click();
+    await findEntry(page, 'plan.txt').waitFor();
+    await findEntry(page, 'day 1').click();
+    await findEntry(page, 'sea.txt').click();
+    await page.locator('pre').getByText('in a subfolder').waitFor();
     await rm(directory, { recursive: true });
     await page.context().close();
   });
 
-  test('plays sound and film', async () => {
-    const page = await fixture.signedIn();
+  test('plays audio and video previews', async () => {
+    const page = await fixture.openSignedIn();
     await createBucket(page, 'media');
     await upload(page, [
-      { name: 'tone.wav', mimeType: 'audio/wav', buffer: secondOfSound() },
-      { name: 'film.webm', mimeType: 'video/webm', buffer: await recordedFilm(page) },
+      { name: 'tone.wav', mimeType: 'audio/wav', buffer: createSilentWav() },
+      { name: 'video.webm', mimeType: 'video/webm', buffer: await recordVideo(page) },
     ]);
-    const played = async (name: string, element: 'audio' | 'video'): Promise<unknown> => {
-      await nameOf(page, name).click();
+    const playPreview = async (name: string, element: 'audio' | 'video'): Promise<unknown> => {
+      await findEntry(page, name).click();
       await page.locator(element).waitFor();
-      const state = await page.evaluate(playing(element));
+      const state = await page.evaluate(buildPlaybackScript(element));
       await page.keyboard.press('Escape');
       return state;
     };
-    expect(await played('tone.wav', 'audio')).toEqual({ seconds: 1, width: 0 });
-    expect(await played('film.webm', 'video')).toMatchObject({ width: 64 });
+    expect(await playPreview('tone.wav', 'audio')).toEqual({ seconds: 1, width: 0 });
+    expect(await playPreview('video.webm', 'video')).toMatchObject({ width: 64 });
     await page.context().close();
   });
 
   test(
-    'uploads 1 GiB though its node is killed on the way, and no byte is wrong',
+    'a 1 GiB multipart upload completes intact although the node is killed and restarted',
     async () => {
-      const page = await fixture.signedIn();
-      await createBucket(page, 'films');
+      const page = await fixture.openSignedIn();
+      await createBucket(page, 'videos');
       const directory = await mkdtemp(path.join(os.tmpdir(), 'dht-console-'));
-      const file = path.join(directory, 'film.bin');
+      const file = path.join(directory, 'video.bin');
       await writeLargeFile(file);
       const [node, other] = fixture.ring.nodes;
       if (node === undefined || other === undefined) throw new Error('no node');
       let partCount = 0;
-      const isUnderWay = new Promise<void>((resolve) => {
+      const tenPartsUploaded = new Promise<void>((resolve) => {
         page.on('response', (response) => {
           if (response.url().includes('partNumber=') && ++partCount === 10) resolve();
         });
       });
       await page.getByLabel('Files to upload').setInputFiles(file);
-      await isUnderWay;
+      await tenPartsUploaded;
       node.kill('SIGKILL');
       await node.exited;
-      await page.getByText('Trying again').waitFor();
+      await page.getByText('Retrying').waitFor();
       fixture.startNode(node);
-      await page.getByText('1 file uploaded').waitFor({ timeout: LARGE_FILE_MS });
+      await page.getByText('1 file uploaded').waitFor({ timeout: LARGE_UPLOAD_TIMEOUT_MS });
       const headers = { authorization: `Bearer ${ROOT.id}:${ROOT.secret}` };
-      const stored = await fetch(other.objectUrl('films/film.bin'), { headers });
+      const stored = await fetch(other.objectUrl('videos/video.bin'), { headers });
       if (stored.body === null) throw new Error('no body');
-      expect(await sha256Of(stored.body)).toBe(await sha256Of(createReadStream(file)));
+      expect(await computeSha256(stored.body)).toBe(await computeSha256(createReadStream(file)));
       await rm(directory, { recursive: true });
       await page.context().close();
     },
-    2 * LARGE_FILE_MS,
+    2 * LARGE_UPLOAD_TIMEOUT_MS,
   );
 
-  test('scrolls a hundred thousand files', async () => {
-    const page = await fixture.signedIn();
+  test('renders only the visible rows of a 100,000-object listing', async () => {
+    const page = await fixture.openSignedIn();
     await createBucket(page, 'many');
     await page.route('**/gateway/many?list-type=2*', async (route) => {
       const from = Number(new URL(route.request().url()).searchParams.get('continuation-token') ?? 0);
@@ -264,36 +277,36 @@ withBrowser('the console', () => {
       await route.fulfill({ contentType: 'application/xml', body: `<R>${files.join('')}${next}</R>` });
     });
     await page.reload();
-    await page.getByText('100,000 entries').waitFor({ timeout: 60_000 });
+    await page.getByText('100,000 items').waitFor({ timeout: 60_000 });
     await page.getByRole('grid').focus();
     await page.keyboard.press('End');
-    await nameOf(page, 'file-099999').waitFor();
+    await findEntry(page, 'file-099999').waitFor();
     expect(await page.getByRole('row').count()).toBeLessThan(60);
     await page.context().close();
   });
 
-  test('makes users, shows their secret once, and shows them only what is theirs', async () => {
-    const page = await fixture.signedIn();
-    await page.getByRole('link', { name: 'People' }).click();
-    await page.getByRole('button', { name: 'New user' }).click();
+  test('creates a user, shows the secret key once, and limits the user to authorized views', async () => {
+    const page = await fixture.openSignedIn();
+    await page.getByRole('link', { name: 'Users' }).click();
+    await page.getByRole('button', { name: 'Create user' }).click();
     await page.getByLabel('Name').fill('ann');
-    await page.getByRole('button', { name: 'Create, with a key' }).click();
+    await page.getByRole('button', { name: 'Create user and access key' }).click();
     const id = await page.getByRole('textbox', { name: 'Access key' }).inputValue();
     const secret = await page.getByRole('textbox', { name: 'Secret key' }).inputValue();
     await page.keyboard.press('Escape');
     await page.getByText(id).waitFor();
     expect(await page.content()).not.toContain(secret);
 
-    const own = await fixture.signedIn({}, { id, secret });
-    await own.getByText('There is no bucket yet.').waitFor();
-    expect(await own.getByRole('navigation', { name: 'Console' }).innerText()).toBe('Files');
-    await Promise.all([page, own].map((one) => one.context().close()));
+    const userPage = await fixture.openSignedIn({}, { id, secret });
+    await userPage.getByText('No buckets.').waitFor();
+    expect(await userPage.getByRole('navigation', { name: 'Console' }).innerText()).toBe('Buckets');
+    await Promise.all([page, userPage].map((openPage) => openPage.context().close()));
   });
 
-  test('says at once that a node is gone, and that it is back', async () => {
-    const page = await fixture.signedIn();
-    await page.getByRole('link', { name: 'Ring' }).click();
-    await page.getByRole('heading', { name: 'Everything is safe' }).waitFor();
+  test('reports a node failure and its recovery', async () => {
+    const page = await fixture.openSignedIn();
+    await page.getByRole('link', { name: 'Cluster' }).click();
+    await page.getByRole('heading', { name: 'Cluster is healthy' }).waitFor();
     const node = fixture.ring.nodes[2];
     if (node === undefined) throw new Error('no node');
     node.kill('SIGKILL');
@@ -305,119 +318,123 @@ withBrowser('the console', () => {
       await route.fulfill({ json: { ...json, bytesPerSecond: 1 } });
     });
     await page.getByRole('button', { name: `Remove ${node.name}` }).click();
-    await page.getByText('It is down, so the others make the missing copies').waitFor();
+    await page.getByText('The node is down, so its data will be re-replicated').waitFor();
     await page.keyboard.press('Escape');
     fixture.startNode(node);
-    await page.getByRole('heading', { name: 'Everything is safe' }).waitFor();
+    await page.getByRole('heading', { name: 'Cluster is healthy' }).waitFor();
     await page.context().close();
   });
 
-  test('adds a node by the command that it shows, and removes it, saying before what that does', async () => {
-    const page = await fixture.signedIn();
-    await page.getByRole('link', { name: 'Ring' }).click();
-    await page.getByRole('heading', { name: 'Everything is safe' }).waitFor();
+  test('previews the impact, adds a node with the displayed command, and removes it', async () => {
+    const page = await fixture.openSignedIn();
+    await page.getByRole('link', { name: 'Cluster' }).click();
+    await page.getByRole('heading', { name: 'Cluster is healthy' }).waitFor();
     const names = fixture.ring.nodes.map(({ name }) => name);
     await page.getByRole('button', { name: `Remove ${names[1]}` }).click();
     await page.getByText('Only 2 nodes would remain, but the replication factor is 3.').waitFor();
-    expect(await page.getByRole('button', { name: 'Remove this node' }).count()).toBe(0);
+    expect(await page.getByRole('button', { name: 'Remove node' }).count()).toBe(0);
     await page.keyboard.press('Escape');
 
-    await page.getByRole('button', { name: 'Add a node' }).click();
+    await page.getByRole('button', { name: 'Add node' }).click();
     await page.getByText('During the rebalance, each object has at least 3 replicas.').waitFor();
-    expect(await barriers(page)).toEqual([]);
-    const command = await page.getByRole('textbox', { name: 'Start it with' }).inputValue();
+    expect(await findA11yViolations(page)).toEqual([]);
+    const command = await page.getByRole('textbox', { name: 'Start command' }).inputValue();
     await page.keyboard.press('Escape');
-    const added = spawn(`exec ${command}`, { shell: true, stdio: 'ignore' });
-    const ended = new Promise((resolve) => {
-      added.once('exit', resolve);
+    const child = spawn(`exec ${command}`, { shell: true, stdio: 'ignore' });
+    const exitCode = new Promise((resolve) => {
+      child.once('exit', resolve);
     });
     try {
-      const fourth = page
+      const fourthNodeStatus = page
         .getByRole('row')
         .filter({ hasNotText: new RegExp(names.join('|')) })
         .getByText('up');
-      await fourth.waitFor();
-      await page.getByRole('heading', { name: 'Everything is safe' }).waitFor();
-      const [name = ''] = /localhost:\d+/.exec((await fourth.locator('xpath=ancestor::tr').textContent()) ?? '') ?? [];
+      await fourthNodeStatus.waitFor();
+      await page.getByRole('heading', { name: 'Cluster is healthy' }).waitFor();
+      const [name = ''] =
+        /localhost:\d+/.exec((await fourthNodeStatus.locator('xpath=ancestor::tr').textContent()) ?? '') ?? [];
       await page.getByRole('button', { name: `Remove ${name}` }).click();
       await page.getByText('If one fails, there is no spare node to re-replicate to').waitFor();
-      await page.getByRole('button', { name: 'Remove this node' }).click();
+      await page.getByRole('button', { name: 'Remove node' }).click();
       await page.getByText(`${name} is leaving and handing off its data.`).waitFor();
-      await page.getByRole('heading', { name: '3 members' }).waitFor();
-      expect(await ended).toBe(0);
+      await page.getByRole('heading', { name: '3 nodes' }).waitFor();
+      expect(await exitCode).toBe(0);
     } finally {
-      added.kill('SIGKILL');
+      child.kill('SIGKILL');
     }
     await page.context().close();
   });
 
-  test('shows how full the ring was, and when it will be full', async () => {
-    const page = await fixture.signedIn();
+  test('shows the usage history and the disk-full forecast', async () => {
+    const page = await fixture.openSignedIn();
     await page.route('**/admin/v1/ring/capacity', async (route) => {
       const response = await route.fetch();
-      const answer = (await response.json()) as CapacityView;
-      // Members take a sample as soon as they start.
-      expect(answer.history.length).toBeGreaterThan(0);
-      expect(answer.members.every(({ capacity }) => (capacity?.totalBytes ?? 0) > 0)).toBe(true);
+      const capacityView = (await response.json()) as CapacityView;
+      // Nodes record a sample at startup.
+      expect(capacityView.history.length).toBeGreaterThan(0);
+      expect(capacityView.members.every(({ capacity }) => (capacity?.totalBytes ?? 0) > 0)).toBe(true);
       const json: CapacityView = {
-        ...answer,
+        ...capacityView,
         history: Array.from({ length: 60 }, (_, day) => ({ atMs: day * 86_400_000, bodyBytes: (day + 1) * 2 ** 30 })),
         firstFull: { name: 'a:1', seconds: 40 * 86_400, measuredSeconds: 7 * 86_400 },
       };
       await route.fulfill({ json });
     });
-    await page.getByRole('link', { name: 'Ring' }).click();
-    await page.getByText('If it goes on as in the last 7 days, a:1 is full in about 40 days').waitFor();
-    await page.getByLabel('Time shown').selectOption('30 days');
+    await page.getByRole('link', { name: 'Cluster' }).click();
+    await page.getByText('At the growth rate of the last 7 days, a:1 will fill up first, in about 40 days').waitFor();
+    await page.getByLabel('Time range').selectOption('30 days');
     await page.getByRole('img', { name: 'From 30.0 GiB to 60.0 GiB' }).waitFor();
     await page.context().close();
   });
 
-  test('shows no way to change the ring to who may only see it', async () => {
-    const page = await fixture.signedIn();
+  test('hides the add and remove node actions from the viewer role', async () => {
+    const page = await fixture.openSignedIn();
     const reader = { id: 'reader-key', secret: 'reader-secret' };
-    const post = async (method: string, path: string, value: object): Promise<void> => {
-      const sent = {
+    const sendAsRoot = async (method: string, path: string, value: object): Promise<void> => {
+      const init = {
         method,
         headers: { authorization: `Bearer ${ROOT.id}:${ROOT.secret}` },
         body: JSON.stringify(value),
       };
-      expect((await fetch(`${fixture.ring.nodes[0]?.url}${path}`, sent)).ok).toBe(true);
+      expect((await fetch(`${fixture.ring.nodes[0]?.url}${path}`, init)).ok).toBe(true);
     };
-    await post('PUT', '/v1/users/reader', { roles: ['see'] });
-    await post('POST', '/v1/users/reader/keys', { accessKey: reader.id, secretKey: reader.secret });
+    await sendAsRoot('PUT', '/v1/users/reader', { roles: ['see'] });
+    await sendAsRoot('POST', '/v1/users/reader/keys', { accessKey: reader.id, secretKey: reader.secret });
     await page.getByRole('button', { name: 'Sign out' }).click();
     await signIn(page, reader);
-    await page.getByRole('link', { name: 'Ring' }).click();
-    await page.getByRole('heading', { name: '3 members' }).waitFor();
-    expect(await page.getByRole('button', { name: /Add a node|Remove/ }).count()).toBe(0);
+    await page.getByRole('link', { name: 'Cluster' }).click();
+    await page.getByRole('heading', { name: '3 nodes' }).waitFor();
+    expect(await page.getByRole('button', { name: /Add node|Remove/ }).count()).toBe(0);
     await page.context().close();
   });
 
-  test.each(['light', 'dark'] as const)('has no barriers in %s colours, and fits a phone', async (colorScheme) => {
-    const page = await fixture.open({ colorScheme, viewport: { width: 390, height: 800 } });
-    await page.getByLabel('Access key').waitFor();
-    expect(await barriers(page)).toEqual([]);
-    await signIn(page, ROOT);
-    const look = async (): Promise<void> => {
-      expect(await barriers(page)).toEqual([]);
-      expect(await page.evaluate('document.documentElement.scrollWidth')).toBeLessThanOrEqual(390);
-    };
-    await page.getByRole('heading', { name: 'Buckets' }).waitFor();
-    await createBucket(page, `colours-${colorScheme}`);
-    await upload(page, [textFile('one.txt', '1')]);
-    await look();
-    await nameOf(page, 'one.txt').click();
-    await page.getByText('Properties').waitFor();
-    await look();
-    await page.keyboard.press('Escape');
-    await page.getByRole('link', { name: 'Ring' }).click();
-    await page.getByRole('heading', { name: '3 members' }).waitFor();
-    await page.getByText('on the fullest disk').waitFor();
-    await look();
-    await page.getByRole('link', { name: 'People' }).click();
-    await page.getByRole('button', { name: 'New user' }).click();
-    await look();
-    await page.context().close();
-  });
+  test.each(['light', 'dark'] as const)(
+    'has no accessibility violations in %s mode and fits a phone screen',
+    async (colorScheme) => {
+      const page = await fixture.open({ colorScheme, viewport: { width: 390, height: 800 } });
+      await page.getByLabel('Access key').waitFor();
+      expect(await findA11yViolations(page)).toEqual([]);
+      await signIn(page, ROOT);
+      const checkPage = async (): Promise<void> => {
+        expect(await findA11yViolations(page)).toEqual([]);
+        expect(await page.evaluate('document.documentElement.scrollWidth')).toBeLessThanOrEqual(390);
+      };
+      await page.getByRole('heading', { name: 'Buckets' }).waitFor();
+      await createBucket(page, `theme-${colorScheme}`);
+      await upload(page, [createTextFile('one.txt', '1')]);
+      await checkPage();
+      await findEntry(page, 'one.txt').click();
+      await page.getByText('Properties').waitFor();
+      await checkPage();
+      await page.keyboard.press('Escape');
+      await page.getByRole('link', { name: 'Cluster' }).click();
+      await page.getByRole('heading', { name: '3 nodes' }).waitFor();
+      await page.getByText('on the fullest disk').waitFor();
+      await checkPage();
+      await page.getByRole('link', { name: 'Users' }).click();
+      await page.getByRole('button', { name: 'Create user' }).click();
+      await checkPage();
+      await page.context().close();
+    },
+  );
 });

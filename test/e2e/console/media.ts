@@ -1,12 +1,12 @@
-/** A sound and a film, small and without a licence. */
+/** Generates small audio and video fixtures, which avoids checking in licensed media. */
 import type { Page } from 'playwright-core';
 
-/** Silence, as a WAV file of 8,000 samples. */
-export function secondOfSound(): Buffer {
-  const head = Buffer.alloc(44);
-  head.write('RIFF\0\0\0\0WAVEfmt ', 'latin1');
-  head.write('data', 36, 'latin1');
-  // Lengths of file, format and data; samples and bytes a second.
+/** Returns a WAV file with one second of silence (8,000 samples). */
+export function createSilentWav(): Buffer {
+  const header = Buffer.alloc(44);
+  header.write('RIFF\0\0\0\0WAVEfmt ', 'latin1');
+  header.write('data', 36, 'latin1');
+  // RIFF size, fmt chunk size, sample rate, byte rate, data size.
   for (const [at, value] of [
     [4, 8036],
     [16, 16],
@@ -14,41 +14,41 @@ export function secondOfSound(): Buffer {
     [28, 8000],
     [40, 8000],
   ] as const)
-    head.writeUInt32LE(value, at);
-  // PCM, one channel, a byte a sample.
+    header.writeUInt32LE(value, at);
+  // PCM format, mono, block alignment, bits per sample.
   for (const [at, value] of [
     [20, 1],
     [22, 1],
     [32, 1],
     [34, 8],
   ] as const)
-    head.writeUInt16LE(value, at);
-  return Buffer.concat([head, Buffer.alloc(8000, 128)]);
+    header.writeUInt16LE(value, at);
+  return Buffer.concat([header, Buffer.alloc(8000, 128)]);
 }
 
-/** 64 pixels wide. The browser makes it itself. */
-export async function recordedFilm(page: Page): Promise<Buffer> {
+/** Records a WebM video, 64 pixels wide, in the browser. */
+export async function recordVideo(page: Page): Promise<Buffer> {
   const bytes = await page.evaluate<number[]>(`(async () => {
     const canvas = Object.assign(document.createElement('canvas'), { width: 64, height: 48 });
-    const paint = canvas.getContext('2d');
+    const context = canvas.getContext('2d');
     const recorder = new MediaRecorder(canvas.captureStream(25), { mimeType: 'video/webm' });
-    const pieces = [];
-    recorder.ondataavailable = ({ data }) => pieces.push(data);
+    const chunks = [];
+    recorder.ondataavailable = ({ data }) => chunks.push(data);
     const stopped = new Promise((resolve) => { recorder.onstop = resolve; });
     recorder.start();
     for (let i = 0; i < 10; i++) {
-      paint.fillRect(i * 6, 0, 6, 48);
+      context.fillRect(i * 6, 0, 6, 48);
       await new Promise((resolve) => { setTimeout(resolve, 40); });
     }
     recorder.stop();
     await stopped;
-    return [...new Uint8Array(await new Blob(pieces).arrayBuffer())];
+    return [...new Uint8Array(await new Blob(chunks).arrayBuffer())];
   })()`);
   return Buffer.from(bytes);
 }
 
-/** A script that plays what is shown, and says what it is. Fails when the browser can't play it. */
-export function playing(element: 'audio' | 'video'): string {
+/** Returns a page script that plays the media element and returns its duration and width. Rejects if playback fails. */
+export function buildPlaybackScript(element: 'audio' | 'video'): string {
   return `(async () => {
     const media = document.querySelector('${element}');
     media.muted = true;

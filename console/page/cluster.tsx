@@ -1,0 +1,233 @@
+/** Cluster page: health, nodes, capacity, rebalance and repair status, and events. */
+import type { JSX } from 'preact';
+import { useEffect, useState } from 'preact/hooks';
+import type { MemberView, NodeView, RingEvent, RingView } from '../../src/node/status/node-service.ts';
+import { fetchJson, formatError } from './api.ts';
+import { formatBytes, formatCount, formatPercent, formatDuration } from './formats.ts';
+import { Capacity } from './capacity.tsx';
+import { AddNode, RebalanceProgress, RemoveNode } from './topology-changes.tsx';
+import { RingDiagram, getNodeStatus } from './ring-diagram.tsx';
+import { ErrorMessage } from './widgets.tsx';
+
+/** Each cluster event also triggers a refresh. */
+const POLL_INTERVAL_MS = 2000;
+const MAX_EVENTS = 100;
+const EVENT_KINDS: readonly RingEvent['kind'][] = [
+  'layout',
+  'joining',
+  'joined',
+  'leaving',
+  'left',
+  'suspected',
+  'refuted',
+  'down',
+  'restarting',
+  'returned',
+  'moved',
+  'repaired',
+];
+
+export function Cluster({ mayRun }: { readonly mayRun: boolean }): JSX.Element {
+  const [state, setState] = useState<{ readonly ring: RingView; readonly node: NodeView } | null>(null);
+  const [error, setError] = useState('');
+  const [events, setEvents] = useState<readonly RingEvent[]>([]);
+  const [highlightedNodeId, setHighlightedNodeId] = useState<string | null>(null);
+  const [isAdding, setAdding] = useState(false);
+  const [nodeToRemove, setNodeToRemove] = useState<MemberView | null>(null);
+  useEffect(() => {
+    let isLoading = false;
+    const refresh = async (): Promise<void> => {
+      if (isLoading || document.hidden) return;
+      isLoading = true;
+      try {
+        const [ring, node] = await Promise.all([
+          fetchJson<RingView>('/admin/v1/ring'),
+          fetchJson<NodeView>('/admin/v1/node'),
+        ]);
+        setState({ ring, node });
+        setError('');
+      } catch (failure) {
+        setError(`${formatError(failure)} The displayed status may be stale.`);
+      }
+      isLoading = false;
+    };
+    const timer = setInterval(() => void refresh(), POLL_INTERVAL_MS);
+    const source = new EventSource('/admin/v1/events');
+    const onEvent = ({ data }: MessageEvent<string>): void => {
+      const event = JSON.parse(data) as RingEvent;
+      setEvents((previous) =>
+        previous.some(({ id }) => id === event.id) ? previous : [event, ...previous].slice(0, MAX_EVENTS),
+      );
+      void refresh();
+    };
+    for (const kind of EVENT_KINDS) source.addEventListener(kind, onEvent);
+    void refresh();
+    return () => {
+      clearInterval(timer);
+      source.close();
+    };
+  }, []);
+  if (state === null) return <ErrorMessage text={error} />;
+  const { ring, node } = state;
+  return (
+    <>
+      <ErrorMessage text={error} />
+      <div class="cluster">
+        <Health ring={ring} />
+        <RebalanceProgress ring={ring} />
+        <section class="card" aria-labelledby="token-ring">
+          <h2 id="token-ring">Token ring</h2>
+          <RingDiagram ring={ring} highlightedNodeId={highlightedNodeId} />
+        </section>
+        <NodeTable
+          ring={ring}
+          node={node}
+          onHighlight={setHighlightedNodeId}
+          actions={mayRun ? { add: () => setAdding(true), remove: setNodeToRemove } : null}
+        />
+        <Capacity />
+        <RepairStatus ring={ring} />
+        <Events events={events} />
+      </div>
+      {isAdding && <AddNode onClose={() => setAdding(false)} />}
+      {nodeToRemove !== null && (
+        <RemoveNode
+          name={nodeToRemove.name}
+          isCurrentNode={nodeToRemove.nodeId === node.nodeId}
+          isDown={nodeToRemove.liveness === 'down'}
+          onClose={() => setNodeToRemove(null)}
+        />
+      )}
+    </>
+  );
+}
+
+function Health({ ring }: { readonly ring: RingView }): JSX.Element {
+  const isUnavailable = ring.arcs.unavailable > 0 || ring.members.length === 0;
+  return (
+    <section class={`card health ${ring.isSafe ? 'up' : isUnavailable ? 'bad' : 'warn'}`} aria-live="polite">
+      <h1>
+        {ring.isSafe ? 'Cluster is healthy' : isUnavailable ? 'Some objects are unavailable' : 'Reduced redundancy'}
+      </h1>
+      <p>{ring.safety}</p>
+      <ul>
+        {ring.warnings.map((text) => (
+          <li key={text}>{text}</li>
+        ))}
+      </ul>
+    </section>
+  );
+}
+
+function NodeTable({
+  ring,
+  node,
+  onHighlight,
+  actions,
+}: {
+  readonly ring: RingView;
+  readonly node: NodeView;
+  readonly onHighlight: (nodeId: string | null) => void;
+  /** Null if the user may not add or remove nodes. */
+  readonly actions: { readonly add: () => void; readonly remove: (member: MemberView) => void } | null;
+}): JSX.Element {
+  const renderRow = (member: MemberView): JSX.Element => {
+    const { name, text } = getNodeStatus(member);
+    return (
+      <tr key={member.nodeId} onMouseEnter={() => onHighlight(member.nodeId)} onMouseLeave={() => onHighlight(null)}>
+        <th scope="row">
+          {member.name}
+          {member.nodeId === node.nodeId && <small>this node</small>}
+        </th>
+        <td>
+          <span class={`state ${name}`}>{text}</span>
+          {member.trouble !== null && <small>{member.trouble}</small>}
+        </td>
+        <td class="number">{formatPercent(member.ownedShare)}</td>
+        <td>{member.disk}</td>
+        {actions !== null && (
+          <td class="number">
+            {member.state === 'member' && (
+              <button
+                type="button"
+                class="plain"
+                aria-label={`Remove ${member.name}`}
+                onClick={() => actions.remove(member)}
+              >
+                Remove
+              </button>
+            )}
+          </td>
+        )}
+      </tr>
+    );
+  };
+  const members = [...ring.members].sort((a, b) => a.name.localeCompare(b.name, undefined, { numeric: true }));
+  return (
+    <section class="card wide" aria-labelledby="nodes">
+      <header>
+        <h2 id="nodes">{formatCount(ring.members.length, 'node')}</h2>
+        {actions !== null && (
+          <button type="button" onClick={actions.add}>
+            Add node
+          </button>
+        )}
+      </header>
+      <table>
+        <thead>
+          <tr>
+            <th scope="col">Name</th>
+            <th scope="col">Status</th>
+            <th scope="col" class="number">
+              Ownership
+            </th>
+            <th scope="col">Disk</th>
+            {actions !== null && <td />}
+          </tr>
+        </thead>
+        <tbody>{members.map(renderRow)}</tbody>
+      </table>
+    </section>
+  );
+}
+
+function RepairStatus({ ring: { moves, repair } }: { readonly ring: RingView }): JSX.Element {
+  const rows: readonly (readonly [string, string])[] = [
+    ['Token ranges in catch-up', String(moves.arcs)],
+    ['Data remaining', formatBytes(moves.bytesLeft)],
+    ['Time remaining', moves.estimatedSeconds === null ? '–' : formatDuration(moves.estimatedSeconds)],
+    ['Under-replicated objects', String(repair.underReplicatedObjects)],
+    ['Queued hints', String(repair.hintsQueued)],
+    ['Transfer rate limit', `${formatBytes(repair.bytesPerSecond)}/s`],
+  ];
+  return (
+    <section class="card" aria-labelledby="repair">
+      <h2 id="repair">Rebalance and repair</h2>
+      <p>{repair.summary}</p>
+      <dl>
+        {rows.map(([name, value]) => (
+          <div key={name}>
+            <dt>{name}</dt>
+            <dd>{value}</dd>
+          </div>
+        ))}
+      </dl>
+    </section>
+  );
+}
+
+function Events({ events }: { readonly events: readonly RingEvent[] }): JSX.Element {
+  return (
+    <section class="card" aria-labelledby="events">
+      <h2 id="events">Events</h2>
+      {events.length === 0 && <p class="muted">No events since this node started.</p>}
+      <ol class="events" tabIndex={0} aria-label="Events, newest first">
+        {events.map(({ id, at, message }) => (
+          <li key={id}>
+            <time dateTime={at}>{new Date(at).toLocaleTimeString()}</time> {message}
+          </li>
+        ))}
+      </ol>
+    </section>
+  );
+}

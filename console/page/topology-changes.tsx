@@ -1,0 +1,200 @@
+/** Dialogs that preview adding or removing a node, and the progress of the resulting rebalance. */
+import type { JSX } from 'preact';
+import { useEffect, useState } from 'preact/hooks';
+import type { PreviewJson as Preview } from '../../src/common/domain/api-types.ts';
+import type { CapacityView, MemberView, RingView } from '../../src/node/status/node-service.ts';
+import { fetchJson, sendJson } from './api.ts';
+import { formatBytes, formatCount, formatDuration } from './formats.ts';
+import { showToast } from './toast.tsx';
+import { ActionForm, CopyField, Dialog, Field, getFormValue, ErrorMessage, useRequest } from './widgets.tsx';
+
+const POLL_INTERVAL_MS = 2000;
+
+export function AddNode({ onClose }: { readonly onClose: () => void }): JSX.Element {
+  const [host, setHost] = useState('');
+  const { value, error } = useRequest(
+    () => fetchJson<Preview>(`/admin/v1/ring/preview?add=${encodeURIComponent(host)}`),
+    [host],
+  );
+  return (
+    <Dialog title="Add node" onClose={onClose}>
+      <ErrorMessage text={error} />
+      {value === null && error === '' && <p>Estimating the impact…</p>}
+      {value?.isElsewhere === true && (
+        <ActionForm action={(fields) => Promise.resolve(setHost(getFormValue(fields, 'host')))} label="Show command">
+          <Field label="Hostname of the new node" name="host" value={host} placeholder="d.example" required />
+        </ActionForm>
+      )}
+      {value !== null && <Impact preview={value} />}
+      {typeof value?.command === 'string' && value.refusal === null && (
+        <>
+          <CopyField label="Start command" text={value.command} />
+          {value.isElsewhere === true && (
+            <p>
+              <code>secret</code> is a copy of the cluster secret file. The console never displays the secret.
+            </p>
+          )}
+          <p>The node joins automatically and then appears in the node list.</p>
+        </>
+      )}
+    </Dialog>
+  );
+}
+
+export function RemoveNode({
+  name,
+  isCurrentNode,
+  isDown,
+  onClose,
+}: {
+  readonly name: string;
+  /** Whether this node serves the current console session. */
+  readonly isCurrentNode: boolean;
+  readonly isDown: boolean;
+  readonly onClose: () => void;
+}): JSX.Element {
+  const { value, error } = useRequest(
+    () => fetchJson<Preview>(`/admin/v1/ring/preview?remove=${encodeURIComponent(name)}`),
+    [name],
+  );
+  const remove = async (): Promise<void> => {
+    await sendJson('POST', '/admin/v1/ring/remove', { member: name });
+    showToast(`${name} is being removed.`);
+    onClose();
+  };
+  return (
+    <Dialog title={`Remove ${name}`} onClose={onClose}>
+      <ErrorMessage text={error} />
+      {value === null && error === '' && <p>Estimating the impact…</p>}
+      {value !== null && <Impact preview={value} />}
+      {value?.refusal === null &&
+        (value.command === null ? (
+          <>
+            <p>
+              {isDown
+                ? 'The node is down, so its data will be re-replicated from the remaining replicas.'
+                : 'The node hands off its data and then exits. If restarted, it rejoins the cluster.'}
+            </p>
+            {isCurrentNode && (
+              <p class="warn">This node serves the current console. Continue in the console of another node.</p>
+            )}
+            <ActionForm action={remove} label="Remove node" isDanger />
+          </>
+        ) : (
+          <CopyField label="Removal command" text={value.command} />
+        ))}
+    </Dialog>
+  );
+}
+
+function Impact({ preview }: { readonly preview: Preview }): JSX.Element {
+  const {
+    refusal: rejectionReason,
+    arcs: rangeCount,
+    bytes,
+    receivers,
+    seconds,
+    isPaceMeasured,
+    bytesPerSecond,
+    risks,
+  } = preview;
+  if (rejectionReason !== null) return <ErrorMessage text={`Cannot proceed: ${rejectionReason}`} />;
+  const throughput = `${formatBytes(bytesPerSecond)}/s`;
+  return (
+    <div class="impact">
+      <dl>
+        <div>
+          <dt>Data to move</dt>
+          <dd>
+            about {formatBytes(bytes)} in {formatCount(rangeCount, 'token range')}
+          </dd>
+        </div>
+        {receivers.map((receiver) => (
+          <div key={receiver.name}>
+            <dt>to {receiver.name}</dt>
+            <dd>
+              {formatBytes(receiver.bytes)}, {formatCount(receiver.arcs, 'token range')}
+            </dd>
+          </div>
+        ))}
+        <div>
+          <dt>Estimated duration</dt>
+          <dd>{seconds < 10 ? 'a few seconds' : `about ${formatDuration(seconds)}`}</dd>
+        </div>
+      </dl>
+      <small>
+        {isPaceMeasured
+          ? `Based on the throughput of recent transfers, ${throughput} per node.`
+          : `Assumes ${throughput} per node, because no throughput has been measured yet.`}
+      </small>
+      <ul>
+        {risks.map((text) => (
+          <li key={text}>{text}</li>
+        ))}
+      </ul>
+    </div>
+  );
+}
+
+const STATE_LABELS: Readonly<Record<MemberView['state'], string>> = {
+  member: '',
+  joining: 'is joining',
+  leaving: 'is leaving',
+  lost: 'is being replaced',
+};
+
+/** Shows the progress of the current rebalance. Renders nothing if the layout is stable. */
+export function RebalanceProgress({ ring }: { readonly ring: RingView }): JSX.Element | null {
+  const isRebalancing = ring.phase === 'moving';
+  const [remaining, setRemaining] = useState<RemainingWork>(NO_REMAINING_WORK);
+  useEffect(() => {
+    setRemaining(NO_REMAINING_WORK);
+    if (!isRebalancing) return;
+    const poll = (): void => {
+      fetchJson<CapacityView>('/admin/v1/ring/capacity').then(
+        ({ members }) => setRemaining((previous) => sumRemainingWork(members, previous)),
+        // The cluster page already reports connection errors.
+        () => undefined,
+      );
+    };
+    poll();
+    const timer = setInterval(poll, POLL_INTERVAL_MS);
+    return () => clearInterval(timer);
+  }, [isRebalancing, ring.epoch]);
+  if (!isRebalancing) return null;
+  const transitioningNodes = ring.members.filter(({ state }) => state !== 'member');
+  return (
+    <section class="card full-width" aria-labelledby="changes" aria-live="polite">
+      <h2 id="changes">
+        {transitioningNodes.map(({ name, state }) => `${name} ${STATE_LABELS[state]}`).join(', ') || 'Rebalancing'}
+      </h2>
+      <progress
+        aria-label="Rebalance progress"
+        max={remaining.totalRanges || 1}
+        value={remaining.totalRanges - remaining.ranges}
+      />
+      <p>
+        {remaining.ranges === 0
+          ? 'Almost complete.'
+          : `Remaining: ${formatCount(remaining.ranges, 'token range')}` +
+            (remaining.bytes === 0 ? '.' : `, about ${formatBytes(remaining.bytes)}.`)}
+      </p>
+    </section>
+  );
+}
+
+interface RemainingWork {
+  readonly ranges: number;
+  readonly bytes: number;
+  /** The highest remaining count observed, which serves as the progress bar's total. */
+  readonly totalRanges: number;
+}
+
+const NO_REMAINING_WORK: RemainingWork = { ranges: 0, bytes: 0, totalRanges: 0 };
+
+function sumRemainingWork(members: CapacityView['members'], { totalRanges }: RemainingWork): RemainingWork {
+  const sum = (field: 'arcsLeft' | 'bytesLeft'): number =>
+    members.reduce((total, { capacity }) => total + (capacity?.[field] ?? 0), 0);
+  const ranges = sum('arcsLeft');
+  return { ranges, bytes: sum('bytesLeft'), totalRanges: Math.max(totalRanges, ranges) };
+}

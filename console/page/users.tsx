@@ -1,0 +1,233 @@
+/** Management of users, permissions and access keys. */
+import type { JSX } from 'preact';
+import { useState } from 'preact/hooks';
+import type {
+  GrantJson as Grant,
+  KeyJson as Key,
+  NewKeyJson as NewKey,
+  UserJson as User,
+} from '../../src/common/domain/api-types.ts';
+import { apiFetch, fetchJson, sendJson } from './api.ts';
+import { formatCount, formatDate } from './formats.ts';
+import { showToast, showErrorToast } from './toast.tsx';
+import { ActionForm, CopyField, Dialog, Field, ErrorMessage, useRequest, getFormValue } from './widgets.tsx';
+
+/** The API calls these `rights`. */
+const PERMISSIONS = ['list', 'read', 'write', 'delete', 'administer', 'backup'] as const;
+/** Labels, keyed by the role's API name. */
+const ROLES = {
+  see: 'Viewer: view cluster status',
+  run: 'Operator: manage the cluster',
+  own: 'Admin: full access, including user management',
+} as const;
+const USERS_PATH = '/gateway/v1/users';
+const KEYS_PATH = '/gateway/v1/keys';
+
+const NEW_USER: User = { name: '', grants: [], mayCreateBuckets: true, roles: [] };
+
+export function Users(): JSX.Element {
+  const users = useRequest(() => fetchJson<{ readonly users: readonly User[] }>(USERS_PATH), []);
+  const keys = useRequest(() => fetchJson<{ readonly keys: readonly Key[] }>(KEYS_PATH), []);
+  const [editedUser, setEditedUser] = useState<User | null>(null);
+  const [createdKey, setCreatedKey] = useState<NewKey | null>(null);
+  const createKey = async (user: string): Promise<void> => {
+    setCreatedKey(await sendJson<NewKey>('POST', `${USERS_PATH}/${encodeURIComponent(user)}/keys`, {}));
+    keys.reload();
+  };
+  const getUserKeys = (user: string): readonly Key[] => (keys.value?.keys ?? []).filter((key) => key.user === user);
+  const deleteKey = (id: string): void => {
+    apiFetch(`${KEYS_PATH}/${encodeURIComponent(id)}`, { method: 'DELETE' })
+      .then(() => {
+        showToast(`Access key ${id} deleted.`);
+        keys.reload();
+      })
+      .catch(showErrorToast);
+  };
+  return (
+    <section aria-labelledby="users">
+      <div class="toolbar">
+        <h1 id="users">Users</h1>
+        <button type="button" class="primary" onClick={() => setEditedUser(NEW_USER)}>
+          Create user
+        </button>
+      </div>
+      <ErrorMessage text={users.error || keys.error} />
+      {users.value?.users.length === 0 && <p class="empty">No users. Create a user to issue access keys.</p>}
+      <ul class="users">
+        {(users.value?.users ?? []).map((user) => (
+          <li key={user.name} class="card">
+            <header>
+              <strong>{user.name}</strong>
+              <small>{summarizePermissions(user)}</small>
+              <button type="button" aria-label={`Edit ${user.name}`} onClick={() => setEditedUser(user)}>
+                Edit
+              </button>
+              <button
+                type="button"
+                aria-label={`Create access key for ${user.name}`}
+                onClick={() => {
+                  createKey(user.name).catch(showErrorToast);
+                }}
+              >
+                Create access key
+              </button>
+            </header>
+            <ul>
+              {getUserKeys(user.name).map(({ accessKey, created, lastUsed }) => (
+                <li key={accessKey}>
+                  <code>{accessKey}</code>
+                  <small>
+                    Created {formatDate(created)},{' '}
+                    {lastUsed === null ? 'never used' : `last used ${formatDate(lastUsed)}`}
+                  </small>
+                  <button
+                    type="button"
+                    class="plain danger"
+                    aria-label={`Delete access key ${accessKey}`}
+                    onClick={() => deleteKey(accessKey)}
+                  >
+                    Delete
+                  </button>
+                </li>
+              ))}
+            </ul>
+          </li>
+        ))}
+      </ul>
+      {editedUser !== null && (
+        <UserForm
+          user={editedUser}
+          onClose={() => setEditedUser(null)}
+          onChange={users.reload}
+          onCreateKey={createKey}
+        />
+      )}
+      {createdKey !== null && (
+        <Dialog title="New access key" onClose={() => setCreatedKey(null)}>
+          <p>The secret key is shown only once. Store it securely.</p>
+          <CopyField label="Access key" text={createdKey.accessKey} />
+          <CopyField label="Secret key" text={createdKey.secretKey} />
+        </Dialog>
+      )}
+    </section>
+  );
+}
+
+function summarizePermissions({ roles, grants, mayCreateBuckets }: User): string {
+  if (roles.includes('own')) return 'Admin';
+  const labels = [
+    ...(mayCreateBuckets ? ['can create buckets'] : []),
+    ...(grants.length === 0 ? [] : [formatCount(grants.length, 'grant')]),
+    ...(roles.length === 0 ? [] : ['cluster access']),
+  ];
+  return labels.length === 0 ? 'no permissions' : labels.join(', ');
+}
+
+/** Converts form input to a grant resource, as the CLI does: a bucket name covers the whole bucket, "*" all buckets. */
+function toResource(text: string): string {
+  if (text === '*') return '';
+  return text.includes('/') ? text : `${text}/`;
+}
+
+function UserForm({
+  user,
+  onClose,
+  onChange,
+  onCreateKey,
+}: {
+  readonly user: User;
+  readonly onClose: () => void;
+  readonly onChange: () => void;
+  readonly onCreateKey: (user: string) => Promise<void>;
+}): JSX.Element {
+  const isNew = user.name === '';
+  const [grants, setGrants] = useState(() =>
+    user.grants.map((grant) => ({ ...grant, resource: grant.resource || '*' })),
+  );
+  const save = async (fields: FormData): Promise<void> => {
+    const name = isNew ? getFormValue(fields, 'name') : user.name;
+    await sendJson('PUT', `${USERS_PATH}/${encodeURIComponent(name)}`, {
+      grants: grants
+        .filter(({ rights }) => rights.length > 0)
+        .map(({ resource, rights }) => ({ resource: toResource(resource), rights })),
+      mayCreateBuckets: fields.has('buckets'),
+      roles: Object.keys(ROLES).filter((role) => fields.has(role)),
+      ...(isNew && { mode: 'create' }),
+    });
+    onClose();
+    onChange();
+    if (isNew) await onCreateKey(name);
+  };
+  const deleteUser = async (): Promise<void> => {
+    await apiFetch(`${USERS_PATH}/${encodeURIComponent(user.name)}`, { method: 'DELETE' });
+    onClose();
+    onChange();
+  };
+  const replaceGrant = (index: number, grant: Grant): void =>
+    setGrants(grants.map((existing, i) => (i === index ? grant : existing)));
+  return (
+    <Dialog title={isNew ? 'Create user' : user.name} onClose={onClose}>
+      <ActionForm action={save} label={isNew ? 'Create user and access key' : 'Save'}>
+        {isNew && (
+          <Field
+            label="User name"
+            name="name"
+            required
+            pattern="[A-Za-z0-9][A-Za-z0-9._@\-]{0,62}"
+            hint="Up to 63 letters, digits and . _ @ -. Must start with a letter or digit."
+          />
+        )}
+        <label class="check">
+          <input type="checkbox" name="buckets" defaultChecked={user.mayCreateBuckets} /> Can create buckets, with full
+          access to them
+        </label>
+        {Object.entries(ROLES).map(([role, text]) => (
+          <label key={role} class="check">
+            <input type="checkbox" name={role} defaultChecked={user.roles.includes(role)} /> {text}
+          </label>
+        ))}
+        {grants.map((grant, i) => (
+          <fieldset key={i}>
+            <legend>Bucket access grant</legend>
+            <Field
+              label="Bucket or prefix"
+              value={grant.resource}
+              placeholder="photos/2026/"
+              pattern="[^\/].*"
+              hint="A bucket name, bucket/prefix, or * for all buckets."
+              required
+              onInput={(event) => replaceGrant(i, { ...grant, resource: event.currentTarget.value })}
+            />
+            {PERMISSIONS.map((permission) => (
+              <label key={permission} class="check inline">
+                <input
+                  type="checkbox"
+                  checked={grant.rights.includes(permission)}
+                  onChange={({ currentTarget }) => {
+                    const otherPermissions = grant.rights.filter((existing) => existing !== permission);
+                    replaceGrant(i, {
+                      ...grant,
+                      rights: currentTarget.checked ? [...otherPermissions, permission] : otherPermissions,
+                    });
+                  }}
+                />
+                {permission}
+              </label>
+            ))}
+          </fieldset>
+        ))}
+        <button type="button" onClick={() => setGrants([...grants, { resource: '', rights: ['list', 'read'] }])}>
+          Add grant
+        </button>
+      </ActionForm>
+      {!isNew && (
+        <details>
+          <summary>Delete this user</summary>
+          <ActionForm action={deleteUser} label="Delete user" isDanger>
+            <p>All access keys of {user.name} are revoked immediately. Buckets are not deleted.</p>
+          </ActionForm>
+        </details>
+      )}
+    </Dialog>
+  );
+}
