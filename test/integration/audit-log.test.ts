@@ -1,4 +1,4 @@
-/** What the audit log records for requests on every port. */
+/** Audit log entries for requests on the gateway, admin and console ports. */
 import { createHmac } from 'node:crypto';
 import * as net from 'node:net';
 import { S3 } from '@aws-sdk/client-s3';
@@ -17,7 +17,7 @@ const DENIED = { decision: 'deny', outcome: 'error' };
 const Bucket = 'files';
 
 const registers = new MemoryObjects();
-let edge: EdgeFixture;
+let fixture: EdgeFixture;
 let anna: S3;
 
 function start(auditReads: boolean): Promise<EdgeFixture> {
@@ -27,7 +27,7 @@ function start(auditReads: boolean): Promise<EdgeFixture> {
 
 function connect({ id, secret }: typeof ROOT): S3 {
   const credentials = { accessKeyId: id, secretAccessKey: secret };
-  const endpoint = `http://127.0.0.1:${edge.port}`;
+  const endpoint = `http://127.0.0.1:${fixture.port}`;
   return new S3({ endpoint, credentials, region: 'us-east-1', forcePathStyle: true, maxAttempts: 1 });
 }
 
@@ -35,18 +35,18 @@ const bearer = ({ id, secret }: typeof ROOT): string => `Bearer ${id}:${secret}`
 
 function send(key: typeof ROOT | null, method: string, path: string, body?: string | FormData): Promise<Response> {
   const headers = key === null ? {} : { authorization: bearer(key) };
-  return fetch(`http://127.0.0.1:${edge.port}${path}`, { method, headers, body: body ?? null });
+  return fetch(`http://127.0.0.1:${fixture.port}${path}`, { method, headers, body: body ?? null });
 }
 
-/** Returns the entries since the last call. There is no need to wait: they are written before the response. */
+/** Returns the entries since the last call. Entries are written before the response, so no polling is needed. */
 function takeEntries(): Record<string, unknown>[] {
-  const lines = edge.auditLines.splice(0);
+  const lines = fixture.auditLines.splice(0);
   expect(lines.join()).not.toContain('secret-of');
   return lines.map((line) => JSON.parse(line) as Record<string, unknown>);
 }
 
 beforeAll(async () => {
-  edge = await start(false);
+  fixture = await start(false);
   const root = connect(ROOT);
   await root.createBucket({ Bucket });
   await root.putBucketVersioning({ Bucket, VersioningConfiguration: { Status: 'Enabled' } });
@@ -59,10 +59,10 @@ beforeAll(async () => {
 
 beforeEach(() => void takeEntries());
 afterEach(() => void jest.restoreAllMocks());
-afterAll(() => edge.stop());
+afterAll(() => fixture.stop());
 
 describe('S3', () => {
-  test('names the principal, resource, versions and copy source, and omits permitted reads', async () => {
+  test('records the principal, resource, versions and copy source, and omits allowed reads', async () => {
     const { VersionId, $metadata } = await anna.putObject({ Bucket, Key: 'own/a', Body: 'x' });
     await anna.headObject({ Bucket, Key: 'own/a' });
     const copy = await anna.copyObject({ Bucket, Key: 'own/b', CopySource: `files/own/a?versionId=${VersionId}` });
@@ -100,7 +100,7 @@ describe('S3', () => {
     expect(takeEntries()).toMatchObject([AS_ANNA]);
   });
 
-  test('names the action that was denied', async () => {
+  test('records the denied action', async () => {
     await expect(anna.copyObject({ Bucket, Key: 'own/c', CopySource: 'files/private' })).rejects.toThrow();
     await expect(anna.getObject({ Bucket, Key: 'private' })).rejects.toThrow();
     const common = { ...AS_ANNA, ...DENIED, action: 's3:GetObject', error: 'AccessDenied' };
@@ -119,7 +119,7 @@ describe('S3', () => {
     ]);
   });
 
-  test("POST Object names the form's signer only if the signature is valid", async () => {
+  test("POST Object records the form's signer only if the signature is valid", async () => {
     const conditions = [{ bucket: Bucket }, { key: 'own/form' }];
     const policy = btoa(JSON.stringify({ expiration: '2099-01-01T00:00:00Z', conditions }));
     for (const secret of [ANNA.secret, 'wrong']) {
@@ -137,16 +137,16 @@ describe('S3', () => {
     ]);
   });
 
-  test('a virtual-hosted-style request names its bucket', async () => {
+  test('records the bucket of a virtual-hosted-style request', async () => {
     const head = `Host: files.s3.test\r\nAuthorization: ${bearer(ANNA)}\r\nConnection: close\r\nContent-Length: 0`;
-    await edge.raw(`PUT /own/hosted HTTP/1.1\r\n${head}\r\n\r\n`);
+    await fixture.raw(`PUT /own/hosted HTTP/1.1\r\n${head}\r\n\r\n`);
     expect(takeEntries()).toMatchObject([{ ...ALLOWED, bucket: Bucket, key: 'own/hosted' }]);
   });
 
-  test('failed authentication names the claimed key, and no signature', async () => {
+  test('failed authentication records the claimed access key ID but not the signature', async () => {
     await expect(connect({ id: ANNA.id, secret: 'wrong' }).deleteObject({ Bucket, Key: 'own/a' })).rejects.toThrow();
     await send(null, 'GET', `/files/own/a?AWSAccessKeyId=${ANNA.id}&Expires=1&Signature=secret-of-the-url`);
-    await send({ id: ANNA.id, secret: 'secret-of-nobody' }, 'GET', '/v1/objects/files/own/a');
+    await send({ id: ANNA.id, secret: 'secret-of-unknown' }, 'GET', '/v1/objects/files/own/a');
     const common = { ...DENIED, user: null, accessKeyId: ANNA.id, bucket: Bucket, key: 'own/a' };
     const expired = { ...common, accessKeyId: `${ANNA.id.slice(0, 4)}…` };
     expect(takeEntries()).toMatchObject([{ ...common, error: 'SignatureDoesNotMatch' }, expired, common]);
@@ -159,7 +159,7 @@ describe('S3', () => {
     expect(takeEntries().map(({ accessKeyId }) => accessKeyId)).toEqual(['secr…', 'secr…', 'DHT0A1B2C3D4E5F60718']);
   });
 
-  test('tells a write that may have been applied from one that was never authorized', async () => {
+  test('distinguishes a write with an unknown outcome from one that failed before authorization', async () => {
     const failure = { kind: 'unknown', code: 'DHT_ERR_OUTCOME_UNKNOWN', detail: 'timed out' } as const;
     await connect(ROOT).createBucket({ Bucket: 'plain' });
     takeEntries();
@@ -173,34 +173,34 @@ describe('S3', () => {
   });
 });
 
-describe('a client that disconnects', () => {
-  const head = (line: string): string => `${line} HTTP/1.1\r\nHost: x\r\nAuthorization: ${bearer(ROOT)}\r\n`;
+describe('client disconnect', () => {
+  const requestHead = (line: string): string => `${line} HTTP/1.1\r\nHost: x\r\nAuthorization: ${bearer(ROOT)}\r\n`;
 
   test.each([
     ['/unversioned/a', 'DeleteObject'],
     ['/v1/objects/unversioned/a', 'DeleteObject'],
-    ['/v1/users/nobody', 'DeleteUser'],
+    ['/v1/users/unknown', 'DeleteUser'],
   ])('during DELETE %s is audited with the outcome', async (path, operation) => {
     await send(ROOT, 'PUT', '/unversioned');
     await send(ROOT, 'PUT', '/unversioned/a', 'x');
     takeEntries();
-    const socket = net.connect(edge.port, '127.0.0.1');
+    const socket = net.connect(fixture.port, '127.0.0.1');
     const remove = registers.delete.bind(registers);
     jest.spyOn(registers, 'delete').mockImplementationOnce(async (request) => {
       const outcome = await remove(request);
       socket.resetAndDestroy();
-      // A round trip, during which the server sees the reset.
-      await edge.admin('/readyz');
+      // Wait one round trip so that the server processes the reset.
+      await fixture.admin('/readyz');
       return outcome;
     });
-    socket.write(`${head(`DELETE ${path}`)}\r\n`);
-    await until(() => Promise.resolve(edge.auditLines.length > 0), 5_000, 'an entry');
+    socket.write(`${requestHead(`DELETE ${path}`)}\r\n`);
+    await until(() => Promise.resolve(fixture.auditLines.length > 0), 5_000, 'an audit entry is written');
     expect(takeEntries()).toMatchObject([{ ...ALLOWED, operation, user: 'root', remote: '127.0.0.1', status: 204 }]);
   });
 
   test.each(['/files/cut', '/v1/objects/files/cut', '/v1/users/cut'])('during PUT %s is audited', async (path) => {
-    await edge.raw(`${head(`PUT ${path}`)}Content-Length: 10\r\n\r\n{`, { end: true });
-    await until(() => Promise.resolve(edge.auditLines.length > 0), 5_000, 'an entry');
+    await fixture.raw(`${requestHead(`PUT ${path}`)}Content-Length: 10\r\n\r\n{`, { end: true });
+    await until(() => Promise.resolve(fixture.auditLines.length > 0), 5_000, 'an audit entry is written');
     expect(takeEntries()).toMatchObject([{ user: 'root', outcome: 'error' }]);
   });
 });
@@ -215,12 +215,12 @@ test('a /v1 form has one entry per file', async () => {
   ]);
 });
 
-test('administrative operations name their subject', async () => {
+test('administrative operations record their target', async () => {
   await send(ROOT, 'POST', '/v1/users/anna/keys', JSON.stringify({ accessKey: 'second', secretKey: 'secret-of-it' }));
   await send(ANNA, 'DELETE', '/v1/keys/second');
   await send(ROOT, 'PUT', '/v1/buckets/files/quota', '{"objects":1000}');
   const init = { method: 'POST', headers: { authorization: bearer(ROOT) }, body: '{"member":"localhost:7401"}' };
-  await edge.admin('/v1/ring/remove', init);
+  await fixture.admin('/v1/ring/remove', init);
   expect(takeEntries()).toMatchObject([
     { ...ALLOWED, user: 'root', operation: 'CreateAccessKey', targetUser: 'anna', targetAccessKeyId: 'second' },
     { ...DENIED, ...AS_ANNA, operation: 'DeleteAccessKey', targetAccessKeyId: 'second' },
@@ -232,12 +232,12 @@ test('administrative operations name their subject', async () => {
 test('a console session is audited from sign-in to sign-out', async () => {
   let cookie = '';
   const call = (method: string, path: string, body: object = {}): Promise<Response> =>
-    fetch(`http://127.0.0.1:${edge.consolePort}${path}`, {
+    fetch(`http://127.0.0.1:${fixture.consolePort}${path}`, {
       method,
       headers: { 'x-console': '1', cookie },
       body: method === 'DELETE' ? null : JSON.stringify(body),
     });
-  await call('POST', '/session', { accessKey: ANNA.id, secretKey: 'secret-of-nobody' });
+  await call('POST', '/session', { accessKey: ANNA.id, secretKey: 'secret-of-unknown' });
   const { headers } = await call('POST', '/session', { accessKey: ANNA.id, secretKey: ANNA.secret });
   cookie = headers.get('set-cookie')?.split(';')[0] ?? '';
   await call('PUT', `/object/files/${Buffer.from('own/c').toString('base64url')}`);
@@ -263,17 +263,17 @@ test.each([
 ])('%s %s with a forged console cookie is a denial', async (method, path) => {
   for (const [id, accessKeyId] of [
     [ANNA.id, ANNA.id],
-    ['secret-of-nobody', 'secr…'],
+    ['secret-of-unknown', 'secr…'],
   ] as const) {
     const value = [Buffer.from(id).toString('base64url'), Date.now() + 60_000, '0'.repeat(32), 'A'.repeat(43)];
-    const headers = { 'x-console': '1', cookie: `dht-session-${edge.consolePort}=${value.join('.')}` };
-    await fetch(`http://127.0.0.1:${edge.consolePort}${path}`, { method, headers });
+    const headers = { 'x-console': '1', cookie: `dht-session-${fixture.consolePort}=${value.join('.')}` };
+    await fetch(`http://127.0.0.1:${fixture.consolePort}${path}`, { method, headers });
     expect(takeEntries()).toMatchObject([{ ...DENIED, user: null, via: 'console', accessKeyId }]);
   }
 });
 
 test('opening the console without a cookie is not a denial', async () => {
-  await fetch(`http://127.0.0.1:${edge.consolePort}/session`);
+  await fetch(`http://127.0.0.1:${fixture.consolePort}/session`);
   expect(takeEntries()).toEqual([]);
 });
 
@@ -281,18 +281,20 @@ test('an entry is one line of bounded size', async () => {
   const key = 'a\n{"user":"root"}\u2028\u009b\u001b';
   await send(null, 'DELETE', `/files/${encodeURIComponent(key)}`);
   await send(null, 'DELETE', `/${'b'.repeat(7000)}/k?${'p&'.repeat(3000)}`);
-  for (const line of edge.auditLines) expect(line).toMatch(/^[ -~…]{1,3000}\n$/);
+  for (const line of fixture.auditLines) expect(line).toMatch(/^[ -~…]{1,3000}\n$/);
   expect(takeEntries()).toMatchObject([{ key, user: null }, { key: 'k' }]);
 });
 
-test('--audit-reads adds permitted reads', async () => {
-  const reading = await start(true);
-  await (await reading.admin('/metrics')).text();
-  await (await reading.object('files/private', { headers: { authorization: bearer(ROOT) } })).text();
-  await fetch(`http://127.0.0.1:${reading.port}/files/private`, { headers: { authorization: bearer(ROOT) } });
-  await reading.stop();
+test('--audit-reads also records allowed reads', async () => {
+  const auditedFixture = await start(true);
+  await (await auditedFixture.admin('/metrics')).text();
+  await (await auditedFixture.object('files/private', { headers: { authorization: bearer(ROOT) } })).text();
+  await fetch(`http://127.0.0.1:${auditedFixture.port}/files/private`, {
+    headers: { authorization: bearer(ROOT) },
+  });
+  await auditedFixture.stop();
   const common = { ...ALLOWED, operation: 'GetObject', key: 'private' };
-  expect(reading.auditLines.map((line): unknown => JSON.parse(line))).toMatchObject([
+  expect(auditedFixture.auditLines.map((line): unknown => JSON.parse(line))).toMatchObject([
     { ...common, sequence: 1 },
     { ...common, sequence: 2, versionId: expect.any(String) },
   ]);

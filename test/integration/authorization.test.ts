@@ -13,44 +13,44 @@ type Client = (method: string, target: string, headers?: Headers, body?: string)
 const OBJECTS = 'arn:aws:s3:::files/*';
 const COPY = { 'x-amz-copy-source': '/files/a' };
 const PUBLIC = { 'x-amz-acl': 'public-read' };
-const TAGGED = { 'x-amz-tagging': 'keep=yes' };
+const TAGGING_HEADER = { 'x-amz-tagging': 'keep=yes' };
 const BYPASS = { 'x-amz-bypass-governance-retention': 'true' };
-const GOVERNED = {
+const GOVERNANCE_RETENTION = {
   'x-amz-object-lock-mode': 'GOVERNANCE',
   'x-amz-object-lock-retain-until-date': '2099-01-01T00:00:00Z',
 };
 
 let gateway: S3Gateway;
 
-const clientOf =
+const createClient =
   (name: string): Client =>
   (method, target, headers = {}, body = '') => {
     const credential = name === 'root' ? ROOT_KEY : { id: `${name}-key`, secret: `secret-of-the-${name}-key` };
     return gateway.send(method, target, { credential, headers, body });
   };
 /** Olga owns the bucket "files". Anna and Ben start without any access. */
-const [root, olga, anna, ben] = [clientOf('root'), clientOf('olga'), clientOf('anna'), clientOf('ben')];
+const [root, olga, anna, ben] = [createClient('root'), createClient('olga'), createClient('anna'), createClient('ben')];
 
 /** Returns the S3 error code, or "ok". */
-async function result(pending: Promise<S3Response>): Promise<string> {
+async function awaitResult(pending: Promise<S3Response>): Promise<string> {
   const { status, code } = await pending;
   return code ?? (status < 300 ? 'ok' : String(status));
 }
 
-async function ok(pending: Promise<S3Response>): Promise<S3Response> {
+async function expectOk(pending: Promise<S3Response>): Promise<S3Response> {
   const response = await pending;
   expect(response.code ?? response.status).toBeLessThan(300);
   return response;
 }
 
-async function denied(pending: Promise<S3Response>): Promise<void> {
-  expect(await result(pending)).toBe('AccessDenied');
+async function expectDenied(pending: Promise<S3Response>): Promise<void> {
+  expect(await awaitResult(pending)).toBe('AccessDenied');
 }
 
-const anonymousStatus = async (target: string): Promise<number> => (await gateway.ask('HEAD', target)).status;
+const getAnonymousStatus = async (target: string): Promise<number> => (await gateway.ask('HEAD', target)).status;
 
-function grant(name: string, ...rights: readonly Right[]): Promise<void> {
-  const grants = rights.length === 0 ? [] : [{ resource: 'files/', rights }];
+function grant(name: string, ...permissions: readonly Right[]): Promise<void> {
+  const grants = permissions.length === 0 ? [] : [{ resource: 'files/', rights: permissions }];
   return gateway.identities.saveUser({ name, grants, mayCreateBuckets: false, roles: [] }, 'any');
 }
 
@@ -63,7 +63,7 @@ const allow = (Action: string | readonly string[], elements: object = {}): objec
 });
 const deny = (Action: string | readonly string[], elements: object = {}): object =>
   allow(Action, { Effect: 'Deny', Principal: '*', ...elements });
-const when = (operator: string, key: string, value: unknown): object => ({
+const condition = (operator: string, key: string, value: unknown): object => ({
   Condition: { [operator]: { [key]: value } },
 });
 const putPolicy = (...Statement: readonly object[]): Promise<S3Response> =>
@@ -80,24 +80,24 @@ const aclDocument = (grantee: string, type = 'CanonicalUser', owner = 'olga'): s
 
 function blockPublicAccess(setting: string): Promise<S3Response> {
   const body = `<PublicAccessBlockConfiguration><${setting}>true</${setting}></PublicAccessBlockConfiguration>`;
-  return ok(olga('PUT', '/files?publicAccessBlock', {}, body));
+  return expectOk(olga('PUT', '/files?publicAccessBlock', {}, body));
 }
 
 const configure = (settings: object): Promise<void> => gateway.store.buckets.update('files', () => settings);
 const enableObjectLock = (): Promise<void> => configure({ versioning: 'enabled', objectLock: { default: null } });
 
-async function ownerOf(key: string): Promise<string | undefined> {
-  return /<Owner><ID>([^<]*)/.exec((await ok(root('GET', `/files/${key}?acl`))).text)?.[1];
+async function getOwner(key: string): Promise<string | undefined> {
+  return /<Owner><ID>([^<]*)/.exec((await expectOk(root('GET', `/files/${key}?acl`))).text)?.[1];
 }
 
 async function createUpload(client: Client, key: string, headers: Headers = {}): Promise<string> {
-  const { text } = await ok(client('POST', `/files/${key}?uploads`, headers));
+  const { text } = await expectOk(client('POST', `/files/${key}?uploads`, headers));
   return `/files/${key}?uploadId=${/<UploadId>(\w+)/.exec(text)?.[1] ?? ''}`;
 }
 
 /** Uploads one part and returns the body of CompleteMultipartUpload. */
 async function uploadPart(client: Client, upload: string): Promise<string> {
-  const { etag = '' } = (await ok(client('PUT', `${upload}&partNumber=1`, {}, 'x'))).headers;
+  const { etag = '' } = (await expectOk(client('PUT', `${upload}&partNumber=1`, {}, 'x'))).headers;
   const part = `<Part><PartNumber>1</PartNumber><ETag>${etag}</ETag></Part>`;
   return `<CompleteMultipartUpload>${part}</CompleteMultipartUpload>`;
 }
@@ -118,8 +118,8 @@ async function storeObject(attributes: Attributes): Promise<void> {
   await gateway.registers.put({ ...object, condition: { kind: 'none' }, opId: null });
 }
 
-/** Runs `interfere` once, just before the nth store operation of this kind on the register. */
-function before(operation: string, register: string, interfere: () => Promise<unknown>, nth = 1): void {
+/** Runs `interfere` once, just before the nth `operation` on `register`. */
+function injectBefore(operation: string, register: string, interfere: () => Promise<unknown>, nth = 1): void {
   let count = 0;
   gateway.registers.before = async (kind, name) => {
     if (kind === operation && name === register && ++count === nth) await interfere();
@@ -130,84 +130,87 @@ beforeEach(async () => {
   gateway = await S3Gateway.start();
   await gateway.addUser('olga', [], true);
   for (const name of ['anna', 'ben']) await gateway.addUser(name);
-  await ok(olga('PUT', '/files'));
-  await ok(olga('PUT', '/files/a', {}, 'x'));
+  await expectOk(olga('PUT', '/files'));
+  await expectOk(olga('PUT', '/files/a', {}, 'x'));
 });
 afterEach(() => gateway.stop());
 
 describe('object ownership', () => {
   test('revoking a grant ends access to every object written under it', async () => {
     await grant('anna', 'read', 'write');
-    await ok(anna('PUT', '/files/put'));
-    await ok(anna('PUT', '/files/private', { 'x-amz-acl': 'private' }));
-    await ok(anna('PUT', '/files/shared', { 'x-amz-acl': 'bucket-owner-full-control' }));
-    await ok(anna('PUT', '/files/copy', COPY));
-    await ok(anna('PUT', '/v1/objects/files/v1'));
+    await expectOk(anna('PUT', '/files/put'));
+    await expectOk(anna('PUT', '/files/private', { 'x-amz-acl': 'private' }));
+    await expectOk(anna('PUT', '/files/shared', { 'x-amz-acl': 'bucket-owner-full-control' }));
+    await expectOk(anna('PUT', '/files/copy', COPY));
+    await expectOk(anna('PUT', '/v1/objects/files/v1'));
     expect(await postForm({ key: 'form' }, 'anna')).toBe(204);
     const upload = await createUpload(anna, 'multipart', { 'x-amz-acl': 'private' });
-    await ok(anna('POST', upload, {}, await uploadPart(anna, upload)));
+    await expectOk(anna('POST', upload, {}, await uploadPart(anna, upload)));
     const keys = ['put', 'private', 'shared', 'copy', 'v1', 'form', 'multipart'];
-    for (const key of keys) await denied(anna('PUT', `/files/${key}?acl`, PUBLIC));
+    for (const key of keys) await expectDenied(anna('PUT', `/files/${key}?acl`, PUBLIC));
     await grant('anna');
     for (const key of keys) {
-      expect(await ownerOf(key)).toBe('olga');
-      await denied(anna('GET', `/files/${key}`));
+      expect(await getOwner(key)).toBe('olga');
+      await expectDenied(anna('GET', `/files/${key}`));
     }
   });
 
   test('a canned ACL set by a user with administer does not name that user', async () => {
     await grant('anna', 'administer');
-    for (const target of ['/files?acl', '/files/a?acl']) await ok(anna('PUT', target, { 'x-amz-acl': 'private' }));
+    for (const target of ['/files?acl', '/files/a?acl'])
+      await expectOk(anna('PUT', target, { 'x-amz-acl': 'private' }));
     await grant('anna');
-    for (const target of ['/files', '/files/a']) await denied(anna('GET', target));
+    for (const target of ['/files', '/files/a']) await expectDenied(anna('GET', target));
   });
 
   test('objects written by an administrator belong to the bucket owner', async () => {
-    await ok(root('PUT', '/files/b'));
-    expect(await ownerOf('b')).toBe('olga');
+    await expectOk(root('PUT', '/files/b'));
+    expect(await getOwner('b')).toBe('olga');
   });
 
   test.each([
     ['ACL', () => olga('PUT', '/files?acl', { 'x-amz-grant-write': 'id=ben' })],
     ['policy', () => putPolicy(allow('s3:PutObject'))],
-  ])('a writer admitted by the bucket %s owns its objects', async (_source, admit) => {
-    await ok(admit());
-    await ok(ben('PUT', '/files/b'));
+  ])('a writer authorized by the bucket %s owns its objects', async (_source, authorize) => {
+    await expectOk(authorize());
+    await expectOk(ben('PUT', '/files/b'));
     await configure({ acl: null, policy: null });
-    await ok(ben('GET', '/files/b'));
-    await denied(anna('GET', '/files/b'));
+    await expectOk(ben('GET', '/files/b'));
+    await expectDenied(anna('GET', '/files/b'));
     await configure({ ownership: 'BucketOwnerEnforced' });
-    await denied(ben('GET', '/files/b'));
-    expect(await ownerOf('b')).toBe('olga');
+    await expectDenied(ben('GET', '/files/b'));
+    expect(await getOwner('b')).toBe('olga');
   });
 
   test('ownership controls give new objects to the bucket owner', async () => {
-    await ok(putPolicy(allow('s3:PutObject')));
+    await expectOk(putPolicy(allow('s3:PutObject')));
     await configure({ ownership: 'BucketOwnerEnforced' });
-    await ok(ben('PUT', '/files/enforced'));
+    await expectOk(ben('PUT', '/files/enforced'));
     await configure({ ownership: 'BucketOwnerPreferred' });
-    await ok(ben('PUT', '/files/preferred', { 'x-amz-acl': 'bucket-owner-full-control' }));
-    await ok(ben('PUT', '/files/kept'));
-    expect(await Promise.all(['enforced', 'preferred', 'kept'].map(ownerOf))).toEqual(['olga', 'olga', 'ben']);
+    await expectOk(ben('PUT', '/files/preferred', { 'x-amz-acl': 'bucket-owner-full-control' }));
+    await expectOk(ben('PUT', '/files/kept'));
+    expect(await Promise.all(['enforced', 'preferred', 'kept'].map(getOwner))).toEqual(['olga', 'olga', 'ben']);
   });
 
-  test('the writer of an object from release 0.2 keeps access only while the ACL or policy admits it', async () => {
+  test('the writer of an object from release 0.2 keeps access only while it has write access', async () => {
     await storeObject({ owner: 'ben', acl: '[{"grantee":{"user":"ben"},"permission":"FULL_CONTROL"}]' });
     await grant('ben', 'write');
-    await denied(ben('GET', '/files/a'));
-    await denied(ben('PUT', '/files/a?acl', PUBLIC));
-    await ok(putPolicy(allow('s3:PutObject', { Principal: '*', ...when('StringEquals', 's3:x-amz-acl', 'private') })));
-    await ok(ben('GET', '/files/a'));
+    await expectDenied(ben('GET', '/files/a'));
+    await expectDenied(ben('PUT', '/files/a?acl', PUBLIC));
+    await expectOk(
+      putPolicy(allow('s3:PutObject', { Principal: '*', ...condition('StringEquals', 's3:x-amz-acl', 'private') })),
+    );
+    await expectOk(ben('GET', '/files/a'));
     await blockPublicAccess('RestrictPublicBuckets');
-    await denied(ben('GET', '/files/a'));
-    await ok(olga('PUT', '/files?acl', { 'x-amz-grant-write': 'id=ben' }));
-    await ok(ben('GET', '/files/a'));
+    await expectDenied(ben('GET', '/files/a'));
+    await expectOk(olga('PUT', '/files?acl', { 'x-amz-grant-write': 'id=ben' }));
+    await expectOk(ben('GET', '/files/a'));
   });
 
   test('anonymous clients do not own an object without an owner', async () => {
     await configure({ acl: [{ grantee: { group: 'all' }, permission: 'WRITE' }] });
     await storeObject({});
-    expect(await anonymousStatus('/files/a')).toBe(403);
+    expect(await getAnonymousStatus('/files/a')).toBe(403);
   });
 });
 
@@ -219,28 +222,30 @@ describe('grantees and principals', () => {
     ['id=anonymous', 'InvalidArgument'],
     ['name=anna', 'InvalidArgument'],
     ['emailAddress="anna@example.org"', 'UnresolvableGrantByEmailAddress'],
-  ])('%s is rejected on every path', async (grantee, code) => {
+  ])('%s is rejected by every operation that accepts an ACL', async (grantee, code) => {
     const headers = { 'x-amz-grant-read': `id=ben, ${grantee}` };
     for (const target of ['/other', '/files?acl', '/files/a?acl', '/files/b'])
-      expect(await result(olga('PUT', target, headers))).toBe(code);
-    expect(await result(olga('PUT', '/files/b', { ...headers, ...COPY }))).toBe(code);
-    expect(await result(olga('POST', '/files/b?uploads', headers))).toBe(code);
+      expect(await awaitResult(olga('PUT', target, headers))).toBe(code);
+    expect(await awaitResult(olga('PUT', '/files/b', { ...headers, ...COPY }))).toBe(code);
+    expect(await awaitResult(olga('POST', '/files/b?uploads', headers))).toBe(code);
     expect(await postForm({ key: 'b', ...headers }, 'olga')).toBe(400);
   });
 
   test('an email grantee is the user with exactly that name', async () => {
     await grant('anna@example.org');
-    await ok(olga('PUT', '/files/a?acl', { 'x-amz-grant-read': 'emailAddress="anna@example.org"' }));
+    await expectOk(olga('PUT', '/files/a?acl', { 'x-amz-grant-read': 'emailAddress="anna@example.org"' }));
     expect((await olga('GET', '/files/a?acl')).text).toContain('<ID>anna@example.org</ID>');
-    await denied(anna('GET', '/files/a'));
+    await expectDenied(anna('GET', '/files/a'));
   });
 
-  test('a policy names existing users, and cannot deny an administrator', async () => {
-    expect(await result(putPolicy(allow('s3:GetObject', { Principal: { AWS: 'future' } })))).toBe('MalformedPolicy');
-    expect(await result(putPolicy(deny('s3:GetObject', { Principal: { AWS: 'root' } })))).toBe('MalformedPolicy');
-    await ok(putPolicy(allow('s3:GetObject', { Principal: { AWS: ['root', 'ben'] } })));
+  test('a policy must name existing users and cannot deny an administrator', async () => {
+    expect(await awaitResult(putPolicy(allow('s3:GetObject', { Principal: { AWS: 'future' } })))).toBe(
+      'MalformedPolicy',
+    );
+    expect(await awaitResult(putPolicy(deny('s3:GetObject', { Principal: { AWS: 'root' } })))).toBe('MalformedPolicy');
+    await expectOk(putPolicy(allow('s3:GetObject', { Principal: { AWS: ['root', 'ben'] } })));
     await gateway.identities.deleteUser('ben');
-    await ok(olga('PUT', '/files?policy', {}, (await olga('GET', '/files?policy')).text));
+    await expectOk(olga('PUT', '/files?policy', {}, (await olga('GET', '/files?policy')).text));
   });
 
   test.each(['root', 'operator', 'anonymous', 'lifecycle'])('no user can be named %s', async (name) => {
@@ -255,21 +260,21 @@ describe('grantees and principals', () => {
   });
 
   test("a new user inherits nothing from a deleted user's name", async () => {
-    await ok(putPolicy(allow('s3:GetObject')));
-    await ok(olga('PUT', '/files/a?acl', { 'x-amz-grant-read': 'id=anna' }));
+    await expectOk(putPolicy(allow('s3:GetObject')));
+    await expectOk(olga('PUT', '/files/a?acl', { 'x-amz-grant-read': 'id=anna' }));
     for (const name of ['olga', 'anna', 'ben']) {
       await gateway.identities.deleteUser(name);
       await gateway.addUser(name);
       await grant(name);
-      await denied(clientOf(name)('GET', '/files/a'));
+      await expectDenied(createClient(name)('GET', '/files/a'));
     }
-    expect((await ok(olga('GET', '/'))).text).not.toContain('files');
-    await ok(root('PUT', '/files/a?acl', {}, (await root('GET', '/files/a?acl')).text));
-    await denied(anna('GET', '/files/a'));
+    expect((await expectOk(olga('GET', '/'))).text).not.toContain('files');
+    await expectOk(root('PUT', '/files/a?acl', {}, (await root('GET', '/files/a?acl')).text));
+    await expectDenied(anna('GET', '/files/a'));
 
-    await ok(root('PUT', '/files/a?acl', { 'x-amz-grant-read': 'id=anna' }));
-    await ok(root('PUT', '/files?policy', {}, (await root('GET', '/files?policy')).text));
-    for (const client of [anna, ben]) await ok(client('GET', '/files/a'));
+    await expectOk(root('PUT', '/files/a?acl', { 'x-amz-grant-read': 'id=anna' }));
+    await expectOk(root('PUT', '/files?policy', {}, (await root('GET', '/files?policy')).text));
+    for (const client of [anna, ben]) await expectOk(client('GET', '/files/a'));
   });
 });
 
@@ -280,8 +285,8 @@ describe('ACL requests', () => {
     await storeObject({ owner: id });
     await configure({ acl });
     for (const target of ['/files?acl', '/files/a?acl']) {
-      const { text } = await ok(anna('GET', target));
-      await ok(anna('PUT', target, {}, text));
+      const { text } = await expectOk(anna('GET', target));
+      await expectOk(anna('PUT', target, {}, text));
       expect((await anna('GET', target)).text).toBe(text);
     }
   });
@@ -297,33 +302,35 @@ describe('ACL requests', () => {
     ['AccessDenied', {}, aclDocument('<ID>anna</ID>', 'CanonicalUser', 'anna')],
   ])('fail with %s (%#)', async (code, headers, body) => {
     for (const target of ['/files?acl', '/files/a?acl'])
-      expect(await result(olga('PUT', target, headers, body))).toBe(code);
+      expect(await awaitResult(olga('PUT', target, headers, body))).toBe(code);
   });
 
   test('an empty x-amz-acl means no ACL', async () => {
     await grant('anna', 'write');
-    await ok(putPolicy(deny('s3:PutObjectAcl'), deny('s3:PutObject', when('Null', 's3:x-amz-acl', false))));
-    await ok(anna('PUT', '/files/b', { 'x-amz-acl': '' }));
-    await ok(olga('PUT', '/other', { 'x-amz-acl': '' }));
+    await expectOk(putPolicy(deny('s3:PutObjectAcl'), deny('s3:PutObject', condition('Null', 's3:x-amz-acl', false))));
+    await expectOk(anna('PUT', '/files/b', { 'x-amz-acl': '' }));
+    await expectOk(olga('PUT', '/other', { 'x-amz-acl': '' }));
   });
 
   test('BucketOwnerEnforced accepts only the ACL that it reports', async () => {
-    await ok(olga('PUT', '/files/a?acl', PUBLIC));
+    await expectOk(olga('PUT', '/files/a?acl', PUBLIC));
     await configure({ ownership: 'BucketOwnerEnforced' });
-    expect(await anonymousStatus('/files/a')).toBe(403);
+    expect(await getAnonymousStatus('/files/a')).toBe(403);
     for (const target of ['/files?acl', '/files/a?acl']) {
-      await ok(olga('PUT', target, {}, (await olga('GET', target)).text));
-      expect(await result(olga('PUT', target, { 'x-amz-acl': 'private' }))).toBe('AccessControlListNotSupported');
-      expect(await result(olga('PUT', target, {}, aclDocument('<ID>ben</ID>')))).toBe('AccessControlListNotSupported');
+      await expectOk(olga('PUT', target, {}, (await olga('GET', target)).text));
+      expect(await awaitResult(olga('PUT', target, { 'x-amz-acl': 'private' }))).toBe('AccessControlListNotSupported');
+      expect(await awaitResult(olga('PUT', target, {}, aclDocument('<ID>ben</ID>')))).toBe(
+        'AccessControlListNotSupported',
+      );
     }
-    expect(await result(olga('PUT', '/files/b', PUBLIC))).toBe('AccessControlListNotSupported');
+    expect(await awaitResult(olga('PUT', '/files/b', PUBLIC))).toBe('AccessControlListNotSupported');
   });
 
-  test('an ACL is not applied to an object that another owner wrote meanwhile', async () => {
+  test('an ACL is not applied to an object that another owner overwrote concurrently', async () => {
     await storeObject({ owner: 'ben', 'writer-owned': 'yes' });
-    before('amend', 'files/a', () => storeObject({ owner: 'olga' }));
-    expect(await result(olga('PUT', '/files/a?acl', { 'x-amz-acl': 'private' }))).toBe('OperationAborted');
-    await denied(ben('GET', '/files/a'));
+    injectBefore('amend', 'files/a', () => storeObject({ owner: 'olga' }));
+    expect(await awaitResult(olga('PUT', '/files/a?acl', { 'x-amz-acl': 'private' }))).toBe('OperationAborted');
+    await expectDenied(ben('GET', '/files/a'));
   });
 });
 
@@ -331,74 +338,77 @@ describe('upload options', () => {
   const OPTIONS: readonly (readonly [string, Headers])[] = [
     ['s3:PutObjectAcl', PUBLIC],
     ['s3:PutObjectAcl', { 'x-amz-grant-read': 'id=anna' }],
-    ['s3:PutObjectTagging', TAGGED],
-    ['s3:PutObjectRetention', GOVERNED],
+    ['s3:PutObjectTagging', TAGGING_HEADER],
+    ['s3:PutObjectRetention', GOVERNANCE_RETENTION],
     ['s3:PutObjectLegalHold', { 'x-amz-object-lock-legal-hold': 'ON' }],
   ];
 
   test.each(OPTIONS)('require %s from a policy (%j)', async (action, headers) => {
     await enableObjectLock();
-    await ok(putPolicy(allow(['s3:PutObject', 's3:GetObject'])));
-    await ok(ben('PUT', '/files/b', { 'x-amz-acl': 'private' }));
-    await denied(ben('PUT', '/files/b', headers));
-    await denied(ben('PUT', '/files/b', { ...headers, ...COPY, 'x-amz-tagging-directive': 'REPLACE' }));
-    await denied(ben('POST', '/files/b?uploads', headers));
-    await ok(putPolicy(allow(['s3:PutObject', action])));
-    await ok(ben('PUT', '/files/b', headers));
+    await expectOk(putPolicy(allow(['s3:PutObject', 's3:GetObject'])));
+    await expectOk(ben('PUT', '/files/b', { 'x-amz-acl': 'private' }));
+    await expectDenied(ben('PUT', '/files/b', headers));
+    await expectDenied(ben('PUT', '/files/b', { ...headers, ...COPY, 'x-amz-tagging-directive': 'REPLACE' }));
+    await expectDenied(ben('POST', '/files/b?uploads', headers));
+    await expectOk(putPolicy(allow(['s3:PutObject', action])));
+    await expectOk(ben('PUT', '/files/b', headers));
   });
 
-  test('see the condition values of the upload', async () => {
-    await ok(putPolicy(allow('s3:Put*'), deny('s3:Put*', when('Null', 's3:x-amz-server-side-encryption', true))));
-    await ok(ben('PUT', '/files/b', { ...PUBLIC, ...TAGGED, 'x-amz-server-side-encryption': 'AES256' }));
+  test('are authorized with the condition keys of the upload', async () => {
+    await expectOk(
+      putPolicy(allow('s3:Put*'), deny('s3:Put*', condition('Null', 's3:x-amz-server-side-encryption', true))),
+    );
+    await expectOk(ben('PUT', '/files/b', { ...PUBLIC, ...TAGGING_HEADER, 'x-amz-server-side-encryption': 'AES256' }));
   });
 
-  test('a grant to write cannot share an object, even with the writer', async () => {
+  test('a write grant does not allow sharing an object, even with the writer', async () => {
     await grant('anna', 'write');
-    await denied(anna('PUT', '/files/b', { 'x-amz-grant-read': 'id=anna' }));
+    await expectDenied(anna('PUT', '/files/b', { 'x-amz-grant-read': 'id=anna' }));
     expect(await postForm({ key: 'b', acl: 'public-read' }, 'anna')).toBe(403);
   });
 
-  test('WRITE in the bucket ACL includes an ACL and tags, but no lock, unless the policy denies them', async () => {
+  test('bucket ACL WRITE allows an ACL and tags unless the policy denies them, but not Object Lock', async () => {
     await enableObjectLock();
-    await ok(olga('PUT', '/files?acl', { 'x-amz-grant-write': 'id=ben' }));
-    await ok(ben('PUT', '/files/b', { ...PUBLIC, ...TAGGED }));
-    await denied(ben('PUT', '/files/b', GOVERNED));
-    await denied(ben('PUT', '/files/a?acl', PUBLIC));
-    await denied(ben('DELETE', '/files/a?versionId=null'));
-    await ok(putPolicy(deny(['s3:PutObjectAcl', 's3:PutObjectTagging'])));
-    for (const headers of [{ 'x-amz-acl': 'private' }, TAGGED]) await denied(ben('PUT', '/files/b', headers));
+    await expectOk(olga('PUT', '/files?acl', { 'x-amz-grant-write': 'id=ben' }));
+    await expectOk(ben('PUT', '/files/b', { ...PUBLIC, ...TAGGING_HEADER }));
+    await expectDenied(ben('PUT', '/files/b', GOVERNANCE_RETENTION));
+    await expectDenied(ben('PUT', '/files/a?acl', PUBLIC));
+    await expectDenied(ben('DELETE', '/files/a?versionId=null'));
+    await expectOk(putPolicy(deny(['s3:PutObjectAcl', 's3:PutObjectTagging'])));
+    for (const headers of [{ 'x-amz-acl': 'private' }, TAGGING_HEADER])
+      await expectDenied(ben('PUT', '/files/b', headers));
   });
 });
 
 describe('policy conditions', () => {
-  test('multipart requests are judged by the headers that created the upload', async () => {
+  test('multipart requests are authorized against the headers of CreateMultipartUpload', async () => {
     const plain = await createUpload(olga, 'plain');
     const SSE = 'x-amz-server-side-encryption';
-    await ok(putPolicy(allow('s3:PutObject'), deny('s3:PutObject', when('Null', `s3:${SSE}`, true))));
-    await denied(ben('POST', '/files/b?uploads'));
-    await denied(ben('PUT', `${plain}&partNumber=1`, { [SSE]: 'AES256' }, 'x'));
+    await expectOk(putPolicy(allow('s3:PutObject'), deny('s3:PutObject', condition('Null', `s3:${SSE}`, true))));
+    await expectDenied(ben('POST', '/files/b?uploads'));
+    await expectDenied(ben('PUT', `${plain}&partNumber=1`, { [SSE]: 'AES256' }, 'x'));
     const upload = await createUpload(ben, 'b', { [SSE]: 'AES256' });
     const parts = await uploadPart(ben, upload);
-    await denied(anna('POST', upload, {}, parts));
-    for (let i = 0; i < 2; i++) await ok(ben('POST', upload, {}, parts));
-    expect(await result(ben('PUT', `${upload}&partNumber=1`, {}, 'x'))).toBe('NoSuchUpload');
+    await expectDenied(anna('POST', upload, {}, parts));
+    for (let i = 0; i < 2; i++) await expectOk(ben('POST', upload, {}, parts));
+    expect(await awaitResult(ben('PUT', `${upload}&partNumber=1`, {}, 'x'))).toBe('NoSuchUpload');
   });
 
   test('completing a multipart upload requires the permissions for its ACL and Object Lock settings', async () => {
-    await ok(olga('PUT', '/locked', { 'x-amz-bucket-object-lock-enabled': 'true' }));
-    const grantAll = (...rights: readonly Right[]): Promise<void> =>
+    await expectOk(olga('PUT', '/locked', { 'x-amz-bucket-object-lock-enabled': 'true' }));
+    const grantAll = (...permissions: readonly Right[]): Promise<void> =>
       gateway.identities.saveUser(
-        { name: 'anna', grants: [{ resource: '', rights }], mayCreateBuckets: false, roles: [] },
+        { name: 'anna', grants: [{ resource: '', rights: permissions }], mayCreateBuckets: false, roles: [] },
         'any',
       );
-    for (const headers of [PUBLIC, GOVERNED, { 'x-amz-object-lock-legal-hold': 'ON' }]) {
+    for (const headers of [PUBLIC, GOVERNANCE_RETENTION, { 'x-amz-object-lock-legal-hold': 'ON' }]) {
       await grantAll('write', 'administer');
-      const { text } = await ok(anna('POST', '/locked/b?uploads', headers));
+      const { text } = await expectOk(anna('POST', '/locked/b?uploads', headers));
       const upload = `/locked/b?uploadId=${/<UploadId>(\w+)/.exec(text)?.[1] ?? ''}`;
       const parts = await uploadPart(anna, upload);
       await grantAll('write');
-      await denied(anna('POST', upload, {}, parts));
-      await ok(olga('POST', upload, {}, parts));
+      await expectDenied(anna('POST', upload, {}, parts));
+      await expectOk(olga('POST', upload, {}, parts));
     }
   });
 
@@ -407,8 +417,8 @@ describe('policy conditions', () => {
     const parts = await uploadPart(olga, upload);
     const block = '<BlockPublicAcls>true</BlockPublicAcls>';
     const body = `<PublicAccessBlockConfiguration>${block}</PublicAccessBlockConfiguration>`;
-    await ok(olga('PUT', '/files?publicAccessBlock', {}, body));
-    await denied(olga('POST', upload, {}, parts));
+    await expectOk(olga('PUT', '/files?publicAccessBlock', {}, body));
+    await expectDenied(olga('POST', upload, {}, parts));
   });
 
   test('a multipart upload does not store the SSE-C key', async () => {
@@ -427,57 +437,59 @@ describe('policy conditions', () => {
     'the copy source %s matches both spellings in a policy',
     async (source) => {
       for (const value of ['files/a', '/files/a']) {
-        await ok(putPolicy(deny('s3:PutObject', when('StringEquals', 's3:x-amz-copy-source', value))));
-        await denied(olga('PUT', '/files/b', { 'x-amz-copy-source': source }));
+        await expectOk(putPolicy(deny('s3:PutObject', condition('StringEquals', 's3:x-amz-copy-source', value))));
+        await expectDenied(olga('PUT', '/files/b', { 'x-amz-copy-source': source }));
       }
     },
   );
 
   test('an input that the operation ignores satisfies no condition', async () => {
-    await ok(
+    await expectOk(
       putPolicy(
-        allow('s3:PutObject', { Principal: '*', ...when('StringEquals', 's3:x-amz-metadata-directive', 'COPY') }),
-        allow('s3:*', { Resource: '*', ...when('StringEquals', 's3:prefix', 'a') }),
+        allow('s3:PutObject', { Principal: '*', ...condition('StringEquals', 's3:x-amz-metadata-directive', 'COPY') }),
+        allow('s3:*', { Resource: '*', ...condition('StringEquals', 's3:prefix', 'a') }),
       ),
     );
-    await ok(ben('GET', '/files?prefix=a'));
-    await denied(ben('GET', '/files/a?prefix=a'));
-    await denied(ben('PUT', '/files/b', { 'x-amz-metadata-directive': 'COPY' }));
+    await expectOk(ben('GET', '/files?prefix=a'));
+    await expectDenied(ben('GET', '/files/a?prefix=a'));
+    await expectDenied(ben('PUT', '/files/b', { 'x-amz-metadata-directive': 'COPY' }));
     expect(await postForm({ key: 'b', 'x-amz-metadata-directive': 'COPY' })).not.toBe(204);
   });
 
   test('request tags come from the header, the body or the copy source', async () => {
     const actions = ['s3:PutObject', 's3:PutObjectTagging'];
-    await ok(putPolicy(allow('s3:Get*'), allow(actions, when('StringEquals', 's3:RequestObjectTag/keep', 'yes'))));
-    await ok(ben('PUT', '/files/b', TAGGED));
-    await denied(ben('PUT', '/files/b'));
-    await denied(ben('PUT', '/files/b', { ...COPY, ...TAGGED }));
-    await denied(ben('PUT', '/files/b', { ...COPY, 'x-amz-tagging-directive': 'REPLACE' }));
-    await denied(ben('PUT', '/files/a?tagging', TAGGED, tagging('no')));
-    await ok(ben('PUT', '/files/a?tagging', {}, tagging('yes')));
-    await ok(ben('PUT', '/files/b', COPY));
+    await expectOk(
+      putPolicy(allow('s3:Get*'), allow(actions, condition('StringEquals', 's3:RequestObjectTag/keep', 'yes'))),
+    );
+    await expectOk(ben('PUT', '/files/b', TAGGING_HEADER));
+    await expectDenied(ben('PUT', '/files/b'));
+    await expectDenied(ben('PUT', '/files/b', { ...COPY, ...TAGGING_HEADER }));
+    await expectDenied(ben('PUT', '/files/b', { ...COPY, 'x-amz-tagging-directive': 'REPLACE' }));
+    await expectDenied(ben('PUT', '/files/a?tagging', TAGGING_HEADER, tagging('no')));
+    await expectOk(ben('PUT', '/files/a?tagging', {}, tagging('yes')));
+    await expectOk(ben('PUT', '/files/b', COPY));
   });
 
   test('Object Lock keys apply to headers and bodies', async () => {
     await enableObjectLock();
     const retain = ['s3:PutObject', 's3:PutObjectRetention'];
-    await ok(
+    await expectOk(
       putPolicy(
-        deny(retain, when('StringEquals', 's3:object-lock-mode', 'COMPLIANCE')),
-        deny(retain, when('NumericGreaterThan', 's3:object-lock-remaining-retention-days', 36_500)),
-        deny('s3:PutObjectLegalHold', when('StringEquals', 's3:object-lock-legal-hold', 'OFF')),
+        deny(retain, condition('StringEquals', 's3:object-lock-mode', 'COMPLIANCE')),
+        deny(retain, condition('NumericGreaterThan', 's3:object-lock-remaining-retention-days', 36_500)),
+        deny('s3:PutObjectLegalHold', condition('StringEquals', 's3:object-lock-legal-hold', 'OFF')),
       ),
     );
-    await denied(olga('PUT', '/files/b', { ...GOVERNED, 'x-amz-object-lock-mode': 'COMPLIANCE' }));
-    await denied(olga('PUT', '/files/a?retention', {}, retention('COMPLIANCE')));
-    await denied(olga('PUT', '/files/a?retention', {}, retention('GOVERNANCE', '2999-01-01T00:00:00Z')));
-    await ok(olga('PUT', '/files/a?retention', {}, retention('GOVERNANCE')));
-    await ok(olga('PUT', '/files/a?legal-hold', {}, '<LegalHold><Status>ON</Status></LegalHold>'));
-    await denied(olga('PUT', '/files/a?legal-hold', {}, '<LegalHold><Status>OFF</Status></LegalHold>'));
+    await expectDenied(olga('PUT', '/files/b', { ...GOVERNANCE_RETENTION, 'x-amz-object-lock-mode': 'COMPLIANCE' }));
+    await expectDenied(olga('PUT', '/files/a?retention', {}, retention('COMPLIANCE')));
+    await expectDenied(olga('PUT', '/files/a?retention', {}, retention('GOVERNANCE', '2999-01-01T00:00:00Z')));
+    await expectOk(olga('PUT', '/files/a?retention', {}, retention('GOVERNANCE')));
+    await expectOk(olga('PUT', '/files/a?legal-hold', {}, '<LegalHold><Status>ON</Status></LegalHold>'));
+    await expectDenied(olga('PUT', '/files/a?legal-hold', {}, '<LegalHold><Status>OFF</Status></LegalHold>'));
   });
 
   describe('on existing tags', () => {
-    const KEEP = when('StringEquals', 's3:ExistingObjectTag/keep', 'yes');
+    const KEEP = condition('StringEquals', 's3:ExistingObjectTag/keep', 'yes');
     const retag = (): Promise<void> => storeObject({ tags: '[["keep","yes"]]' });
 
     test.each([
@@ -489,35 +501,35 @@ describe('policy conditions', () => {
       ['suspended', 'PUT', '/files/a'],
     ])('are rechecked with the operation: versioning %s, %s %s', async (versioning, method, target) => {
       await configure({ versioning });
-      await ok(putPolicy(deny('s3:*', KEEP)));
-      const isBlind = versioning === 'off' && method !== 'GET' && !target.includes('?');
-      before(isBlind ? method.toLowerCase() : 'get', 'files/a', retag, isBlind ? 1 : 2);
+      await expectOk(putPolicy(deny('s3:*', KEEP)));
+      const isUnconditional = versioning === 'off' && method !== 'GET' && !target.includes('?');
+      injectBefore(isUnconditional ? method.toLowerCase() : 'get', 'files/a', retag, isUnconditional ? 1 : 2);
       expect((await olga(method, target)).status).toBe(503);
-      await denied(olga(method, target));
+      await expectDenied(olga(method, target));
     });
 
-    test('are never assumed while request tags are still unknown', async () => {
-      await ok(putPolicy(deny('s3:PutObject', KEEP)));
-      before('put', 'files/a', retag);
-      await ok(olga('PUT', '/files/b'));
+    test('are still rechecked when the request tags come from a copy source', async () => {
+      await expectOk(putPolicy(deny('s3:PutObject', KEEP)));
+      injectBefore('put', 'files/a', retag);
+      await expectOk(olga('PUT', '/files/b'));
       expect((await olga('PUT', '/files/a', { 'x-amz-copy-source': 'files/b' })).status).toBe(503);
     });
 
     test('are those of the requested version', async () => {
       await retag();
       await configure({ versioning: 'enabled' });
-      await ok(olga('PUT', '/files/a'));
-      await ok(putPolicy(deny('s3:GetObject*', KEEP)));
-      await ok(olga('GET', '/files/a'));
-      await denied(olga('GET', '/files/a?versionId=null'));
+      await expectOk(olga('PUT', '/files/a'));
+      await expectOk(putPolicy(deny('s3:GetObject*', KEEP)));
+      await expectOk(olga('GET', '/files/a'));
+      await expectDenied(olga('GET', '/files/a?versionId=null'));
     });
   });
 
   test('apply to /v1', async () => {
-    await ok(putPolicy(deny('s3:*', { Resource: 'arn:aws:s3:::files/${aws:username}' })));
+    await expectOk(putPolicy(deny('s3:*', { Resource: 'arn:aws:s3:::files/${aws:username}' })));
     for (const method of ['GET', 'PUT', 'DELETE'])
       expect((await olga(method, '/v1/objects/files/olga')).status).toBe(403);
-    await ok(olga('PUT', '/v1/objects/files/anna'));
+    await expectOk(olga('PUT', '/v1/objects/files/anna'));
   });
 });
 
@@ -525,65 +537,69 @@ describe('reads', () => {
   test('a Deny of s3:GetObject also covers attributes and copies', async () => {
     const attributes = { 'x-amz-object-attributes': 'ETag' };
     const upload = await createUpload(olga, 'b');
-    await ok(olga('GET', '/files/a?attributes', attributes));
-    await ok(putPolicy(deny('s3:GetObject')));
-    await denied(olga('GET', '/files/a?attributes', attributes));
-    await denied(olga('PUT', '/files/b', COPY));
-    await denied(olga('PUT', `${upload}&partNumber=1`, COPY));
+    await expectOk(olga('GET', '/files/a?attributes', attributes));
+    await expectOk(putPolicy(deny('s3:GetObject')));
+    await expectDenied(olga('GET', '/files/a?attributes', attributes));
+    await expectDenied(olga('PUT', '/files/b', COPY));
+    await expectDenied(olga('PUT', `${upload}&partNumber=1`, COPY));
   });
 
-  test('configuration that cannot be set has its AWS action', async () => {
-    await ok(putPolicy(deny('s3:GetBucketLogging', { Resource: '*' })));
-    await denied(olga('GET', '/files?logging'));
-    await ok(olga('GET', '/files?notification'));
+  test('an unsupported bucket configuration is still authorized by its AWS action', async () => {
+    await expectOk(putPolicy(deny('s3:GetBucketLogging', { Resource: '*' })));
+    await expectDenied(olga('GET', '/files?logging'));
+    await expectOk(olga('GET', '/files?notification'));
   });
 
-  test('a version requires the version action', async () => {
-    await ok(putPolicy(allow(['s3:GetObject', 's3:PutObject', 's3:DeleteObject'])));
-    await denied(ben('GET', '/files/a?versionId=null'));
-    await denied(ben('PUT', '/files/b', { 'x-amz-copy-source': 'files/a?versionId=null' }));
-    await denied(ben('DELETE', '/files/a?versionId=null'));
-    await ok(putPolicy(allow('s3:GetObjectVersion', when('StringEquals', 's3:VersionId', 'null'))));
-    await ok(ben('GET', '/files/a?versionId=null'));
+  test('accessing a specific version requires the version action', async () => {
+    await expectOk(putPolicy(allow(['s3:GetObject', 's3:PutObject', 's3:DeleteObject'])));
+    await expectDenied(ben('GET', '/files/a?versionId=null'));
+    await expectDenied(ben('PUT', '/files/b', { 'x-amz-copy-source': 'files/a?versionId=null' }));
+    await expectDenied(ben('DELETE', '/files/a?versionId=null'));
+    await expectOk(putPolicy(allow('s3:GetObjectVersion', condition('StringEquals', 's3:VersionId', 'null'))));
+    await expectOk(ben('GET', '/files/a?versionId=null'));
   });
 
-  test('tags and locks stay hidden without their own permissions', async () => {
+  test('tag and Object Lock headers are omitted without their own permissions', async () => {
     await enableObjectLock();
-    await ok(olga('PUT', '/files/a', { ...TAGGED, ...GOVERNED, 'x-amz-object-lock-legal-hold': 'ON' }));
-    await ok(putPolicy(allow('s3:GetObject'), allow('s3:Put*')));
-    const shown = async (client: Client): Promise<readonly string[]> =>
-      Object.keys((await ok(client('GET', '/files/a'))).headers).filter((name) => /tagging|object-lock/.test(name));
-    expect(await shown(olga)).toHaveLength(4);
-    expect(await shown(ben)).toEqual([]);
-    await denied(ben('PUT', '/files/b', COPY));
-    await ok(ben('PUT', '/files/b', { ...COPY, 'x-amz-tagging-directive': 'REPLACE' }));
+    await expectOk(
+      olga('PUT', '/files/a', { ...TAGGING_HEADER, ...GOVERNANCE_RETENTION, 'x-amz-object-lock-legal-hold': 'ON' }),
+    );
+    await expectOk(putPolicy(allow('s3:GetObject'), allow('s3:Put*')));
+    const listProtectedHeaders = async (client: Client): Promise<readonly string[]> =>
+      Object.keys((await expectOk(client('GET', '/files/a'))).headers).filter((name) =>
+        /tagging|object-lock/.test(name),
+      );
+    expect(await listProtectedHeaders(olga)).toHaveLength(4);
+    expect(await listProtectedHeaders(ben)).toEqual([]);
+    await expectDenied(ben('PUT', '/files/b', COPY));
+    await expectOk(ben('PUT', '/files/b', { ...COPY, 'x-amz-tagging-directive': 'REPLACE' }));
   });
 
-  test('the permit to learn that a key is missing does not read an object that appears', async () => {
-    await ok(olga('DELETE', '/files/a'));
+  test('a request authorized only to get NoSuchKey cannot read a concurrently created object', async () => {
+    await expectOk(olga('DELETE', '/files/a'));
     await grant('anna', 'list');
-    before('get', 'files/a', () => storeObject({}), 2);
-    expect(await result(anna('GET', '/files/a'))).toBe('NoSuchKey');
+    injectBefore('get', 'files/a', () => storeObject({}), 2);
+    expect(await awaitResult(anna('GET', '/files/a'))).toBe('NoSuchKey');
   });
 });
 
 test('bypassing governance retention requires its own permission', async () => {
   await enableObjectLock();
-  const versionId = String((await ok(olga('PUT', '/files/b', GOVERNED))).headers['x-amz-version-id']);
-  await ok(putPolicy(allow(['s3:DeleteObjectVersion', 's3:PutObjectRetention'])));
-  await denied(ben('DELETE', `/files/b?versionId=${versionId}`, BYPASS));
-  await denied(ben('PUT', '/files/b?retention', BYPASS, '<Retention/>'));
-  await ok(olga('DELETE', `/files/b?versionId=${versionId}`, BYPASS));
+  const versionId = String((await expectOk(olga('PUT', '/files/b', GOVERNANCE_RETENTION))).headers['x-amz-version-id']);
+  await expectOk(putPolicy(allow(['s3:DeleteObjectVersion', 's3:PutObjectRetention'])));
+  await expectDenied(ben('DELETE', `/files/b?versionId=${versionId}`, BYPASS));
+  await expectDenied(ben('PUT', '/files/b?retention', BYPASS, '<Retention/>'));
+  await expectOk(olga('DELETE', `/files/b?versionId=${versionId}`, BYPASS));
 });
 
 describe('Block Public Access', () => {
   const publicPolicy = (): Promise<S3Response> => putPolicy(allow('s3:GetObject', { Principal: '*' }));
 
-  test('BlockPublicAcls rejects public ACLs on every path', async () => {
+  test('BlockPublicAcls rejects public ACLs in every operation', async () => {
     await blockPublicAccess('BlockPublicAcls');
-    for (const target of ['/files?acl', '/files/a?acl', '/files/b']) await denied(olga('PUT', target, PUBLIC));
-    await denied(olga('PUT', '/files/b', { ...COPY, 'x-amz-acl': 'authenticated-read' }));
-    await denied(olga('POST', '/files/b?uploads', PUBLIC));
+    for (const target of ['/files?acl', '/files/a?acl', '/files/b']) await expectDenied(olga('PUT', target, PUBLIC));
+    await expectDenied(olga('PUT', '/files/b', { ...COPY, 'x-amz-acl': 'authenticated-read' }));
+    await expectDenied(olga('POST', '/files/b?uploads', PUBLIC));
     expect(await postForm({ key: 'b', acl: 'public-read' }, 'olga')).toBe(403);
   });
 
@@ -591,26 +607,26 @@ describe('Block Public Access', () => {
     ['BlockPublicAcls', () => olga('PUT', '/files?acl', PUBLIC)],
     ['BlockPublicPolicy', publicPolicy],
   ])('%s is checked atomically with the update', async (setting, publish) => {
-    before('put', `${BUCKET_PREFIX}files`, () => blockPublicAccess(setting));
-    await denied(publish());
+    injectBefore('put', `${BUCKET_PREFIX}files`, () => blockPublicAccess(setting));
+    await expectDenied(publish());
   });
 
   test('IgnorePublicAcls covers object ACLs', async () => {
-    await ok(olga('PUT', '/files/a?acl', PUBLIC));
-    expect(await anonymousStatus('/files/a')).toBe(200);
+    await expectOk(olga('PUT', '/files/a?acl', PUBLIC));
+    expect(await getAnonymousStatus('/files/a')).toBe(200);
     await blockPublicAccess('IgnorePublicAcls');
-    expect(await anonymousStatus('/files/a')).toBe(403);
+    expect(await getAnonymousStatus('/files/a')).toBe(403);
   });
 
   test('RestrictPublicBuckets disables a public policy, but not ACLs, grants or other policies', async () => {
     await blockPublicAccess('RestrictPublicBuckets');
-    await ok(putPolicy(allow('s3:GetObject')));
-    await ok(ben('GET', '/files/a'));
-    await ok(publicPolicy());
-    await denied(ben('GET', '/files/a'));
-    await ok(olga('PUT', '/files/a?acl', { 'x-amz-grant-read': 'id=ben' }));
+    await expectOk(putPolicy(allow('s3:GetObject')));
+    await expectOk(ben('GET', '/files/a'));
+    await expectOk(publicPolicy());
+    await expectDenied(ben('GET', '/files/a'));
+    await expectOk(olga('PUT', '/files/a?acl', { 'x-amz-grant-read': 'id=ben' }));
     await grant('anna', 'read');
-    for (const client of [anna, ben]) await ok(client('GET', '/files/a'));
+    for (const client of [anna, ben]) await expectOk(client('GET', '/files/a'));
   });
 });
 
@@ -619,11 +635,11 @@ describe('the backup permission', () => {
 
   test('reads, writes and deletes, but cannot destroy a version', async () => {
     await configure({ versioning: 'enabled' });
-    await ok(anna('PUT', '/files/a', TAGGED, 'new'));
-    await ok(anna('DELETE', await createUpload(anna, 'a')));
-    await ok(anna('DELETE', '/v1/objects/files/a'));
-    await ok(anna('GET', '/files?versions'));
-    await denied(anna('DELETE', '/files/a?versionId=null'));
+    await expectOk(anna('PUT', '/files/a', TAGGING_HEADER, 'new'));
+    await expectOk(anna('DELETE', await createUpload(anna, 'a')));
+    await expectOk(anna('DELETE', '/v1/objects/files/a'));
+    await expectOk(anna('GET', '/files?versions'));
+    await expectDenied(anna('DELETE', '/files/a?versionId=null'));
     const versions = '<Delete><Object><Key>a</Key><VersionId>null</VersionId></Object></Delete>';
     expect((await anna('POST', '/files?delete', {}, versions)).text).toContain('AccessDenied');
     for (const target of [
@@ -632,14 +648,14 @@ describe('the backup permission', () => {
       '/files?versioning',
       '/files?lifecycle',
     ])
-      await denied(anna('PUT', target, {}, tagging('no')));
-    for (const target of ['/files/a?tagging', '/files']) await denied(anna('DELETE', target));
+      await expectDenied(anna('PUT', target, {}, tagging('no')));
+    for (const target of ['/files/a?tagging', '/files']) await expectDenied(anna('DELETE', target));
     expect((await anna('GET', '/files/a?versionId=null')).text).toBe('x');
   });
 
   test.each(['off', 'suspended'])('is read-only while versioning is %s', async (versioning) => {
     await configure({ versioning });
-    await ok(anna('GET', '/files/a'));
-    for (const method of ['PUT', 'DELETE']) await denied(anna(method, '/files/a'));
+    await expectOk(anna('GET', '/files/a'));
+    for (const method of ['PUT', 'DELETE']) await expectDenied(anna(method, '/files/a'));
   });
 });

@@ -1,4 +1,4 @@
-/** What a browser makes of the two ports: stored files stay files, and pages of other sites get nothing. */
+/** Browser security on the gateway and admin ports: stored XSS, cross-site requests and DNS rebinding. */
 import * as https from 'node:https';
 import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
 import { INLINE_BODY_BYTES_MAX } from '../../src/common/domain/limits.ts';
@@ -6,23 +6,23 @@ import { parseBearerTokens } from '../../src/api/http/bearer-tokens.ts';
 import { CERTIFICATE_KEY, NAMED_CERTIFICATE } from '../support/gateway-certificate.ts';
 import { EdgeFixture } from './edge-fixture.ts';
 
-let edge: EdgeFixture;
+let fixture: EdgeFixture;
 
 beforeEach(async () => {
-  edge = await EdgeFixture.start();
+  fixture = await EdgeFixture.start();
 });
 
-afterEach(() => edge.stop());
+afterEach(() => fixture.stop());
 
 const SCRIPT = '<script>fetch("/v1/objects")</script>';
 
-function expectInert(response: Response): void {
+function expectSandboxed(response: Response): void {
   expect(response.headers.get('content-security-policy')).toBe("sandbox; frame-ancestors 'none'");
   expect(response.headers.get('x-content-type-options')).toBe('nosniff');
   expect(response.headers.get('cross-origin-resource-policy')).toBe('same-origin');
 }
 
-describe('a stored file is no page of this origin', () => {
+describe('stored XSS protection', () => {
   test.each([
     'text/html',
     'image/svg+xml',
@@ -40,50 +40,50 @@ describe('a stored file is no page of this origin', () => {
     'nonsense',
     'text/plain, text/html',
     '',
-  ])('when its type is "%s"', async (type) => {
-    await edge.object('x', { method: 'PUT', body: SCRIPT, headers: { 'content-type': type } });
-    expectInert(await edge.object('x'));
+  ])('sandboxes an object with Content-Type "%s"', async (type) => {
+    await fixture.object('x', { method: 'PUT', body: SCRIPT, headers: { 'content-type': type } });
+    expectSandboxed(await fixture.object('x'));
   });
 
-  test('on any answer, whatever its status and method', async () => {
+  test('sandboxes every response, regardless of status and method', async () => {
     const headers = { 'content-type': 'text/html' };
-    const created = await edge.object('x', { method: 'PUT', body: SCRIPT, headers });
+    const created = await fixture.object('x', { method: 'PUT', body: SCRIPT, headers });
     const etag = created.headers.get('etag') ?? '';
-    await edge.object('large', { method: 'PUT', body: Buffer.alloc(INLINE_BODY_BYTES_MAX + 1, SCRIPT), headers });
-    const list = `http://127.0.0.1:${edge.port}/v1/objects`;
-    const answers: readonly (readonly [number, Promise<Response>])[] = [
-      [200, edge.object('x')],
-      [200, edge.object('large')],
-      [206, edge.object('x', { headers: { range: 'bytes=0-7' } })],
-      [206, edge.object('large', { headers: { range: 'bytes=0-7' } })],
-      [200, edge.object('x', { method: 'HEAD' })],
-      [304, edge.object('x', { headers: { 'if-none-match': etag } })],
-      [412, edge.object('x', { headers: { 'if-match': '"<script>"' } })],
-      [416, edge.object('x', { headers: { range: 'bytes=1000-' } })],
-      [404, edge.object('%3Cscript%3E')],
-      [400, edge.object('x?consistency=%3Cscript%3E')],
-      [400, edge.object('%3Cscript%3E%')],
-      [405, edge.object('x', { method: 'PATCH' })],
-      [200, edge.object('x', { method: 'PUT', body: SCRIPT, headers })],
+    await fixture.object('large', { method: 'PUT', body: Buffer.alloc(INLINE_BODY_BYTES_MAX + 1, SCRIPT), headers });
+    const list = `http://127.0.0.1:${fixture.port}/v1/objects`;
+    const cases: readonly (readonly [number, Promise<Response>])[] = [
+      [200, fixture.object('x')],
+      [200, fixture.object('large')],
+      [206, fixture.object('x', { headers: { range: 'bytes=0-7' } })],
+      [206, fixture.object('large', { headers: { range: 'bytes=0-7' } })],
+      [200, fixture.object('x', { method: 'HEAD' })],
+      [304, fixture.object('x', { headers: { 'if-none-match': etag } })],
+      [412, fixture.object('x', { headers: { 'if-match': '"<script>"' } })],
+      [416, fixture.object('x', { headers: { range: 'bytes=1000-' } })],
+      [404, fixture.object('%3Cscript%3E')],
+      [400, fixture.object('x?consistency=%3Cscript%3E')],
+      [400, fixture.object('%3Cscript%3E%')],
+      [405, fixture.object('x', { method: 'PATCH' })],
+      [200, fixture.object('x', { method: 'PUT', body: SCRIPT, headers })],
       [200, fetch(list)],
       [400, fetch(`${list}?limit=%3Cscript%3E`)],
-      [404, fetch(`http://127.0.0.1:${edge.port}/%3Cscript%3E`)],
+      [404, fetch(`http://127.0.0.1:${fixture.port}/%3Cscript%3E`)],
     ];
-    for (const [status, answer] of answers) {
-      const response = await answer;
+    for (const [status, pending] of cases) {
+      const response = await pending;
       expect(response.status).toBe(status);
-      expectInert(response);
+      expectSandboxed(response);
     }
   });
 
-  test('on the answer to bytes that are no request', async () => {
-    expect(await edge.raw('GET <script> <script>\r\n\r\n')).toMatch(
+  test('sandboxes the response to a malformed request', async () => {
+    expect(await fixture.raw('GET <script> <script>\r\n\r\n')).toMatch(
       /^HTTP\/1\.1 400 [^]*\r\ncontent-security-policy: sandbox; frame-ancestors 'none'\r\n/,
     );
   });
 
-  test('and can set no header of an answer but its own metadata', async () => {
-    const smuggled = [
+  test('an upload cannot set response headers other than its user metadata', async () => {
+    const injectedHeaders = [
       'refresh',
       'link',
       'set-cookie',
@@ -94,18 +94,22 @@ describe('a stored file is no page of this origin', () => {
       'clear-site-data',
     ];
     const headers = Object.fromEntries(
-      smuggled.flatMap((name) => [
+      injectedHeaders.flatMap((name) => [
         [name, 'smuggled'],
         [`x-dht-meta-${name}`, 'own'],
       ]),
     );
-    expect((await edge.object('x', { method: 'PUT', body: SCRIPT, headers })).status).toBe(201);
-    const got = await edge.object('x');
-    for (const name of smuggled)
-      expect([name, got.headers.get(name), got.headers.get(`x-dht-meta-${name}`)]).toEqual([name, null, 'own']);
+    expect((await fixture.object('x', { method: 'PUT', body: SCRIPT, headers })).status).toBe(201);
+    const response = await fixture.object('x');
+    for (const name of injectedHeaders)
+      expect([name, response.headers.get(name), response.headers.get(`x-dht-meta-${name}`)]).toEqual([
+        name,
+        null,
+        'own',
+      ]);
   });
 
-  test('nor where the admin port shows names', async () => {
+  test('sandboxes admin responses that contain object keys', async () => {
     for (const path of [
       '/v1/node?files=true',
       '/v1/ring/lookup?name=%3Cscript%3E',
@@ -114,15 +118,15 @@ describe('a stored file is no page of this origin', () => {
       '/%3Cscript%3E',
       '/v1/node?files=%3Cscript%3E',
     ]) {
-      expectInert(await edge.admin(path));
+      expectSandboxed(await fixture.admin(path));
     }
   });
 });
 
-describe('a page of another site', () => {
+describe('cross-site request protection', () => {
   type Headers = Readonly<Record<string, string>>;
   const LENGTH = 'Content-Length: 0\r\n';
-  /** Every method on every kind of route that answers without a token. */
+  /** Methods and routes that are served without a token when authentication is disabled. */
   const REQUESTS: readonly (readonly ['gateway' | 'admin', string, string])[] = [
     ['gateway', 'GET', '/v1/objects/here'],
     ['gateway', 'HEAD', '/v1/objects/here'],
@@ -161,124 +165,132 @@ describe('a page of another site', () => {
     ['admin', 'GET', '/none'],
   ];
 
-  test('is tried on every route but the probes', () => {
+  test('the test requests cover every route except the health probes', () => {
     const targets = (port: 'gateway' | 'admin'): string[] =>
-      REQUESTS.filter(([at]) => at === port).map(([, , target]) => target);
-    expect(edge.untried('gateway', targets('gateway'))).toEqual([]);
-    expect(edge.untried('admin', targets('admin'))).toEqual(['/livez', '/readyz', '/startupz', '/healthz/cluster']);
+      REQUESTS.filter(([requestPort]) => requestPort === port).map(([, , target]) => target);
+    expect(fixture.untried('gateway', targets('gateway'))).toEqual([]);
+    expect(fixture.untried('admin', targets('admin'))).toEqual(['/livez', '/readyz', '/startupz', '/healthz/cluster']);
   });
 
-  const ask = async (port: 'gateway' | 'admin', method: string, target: string, headers: Headers): Promise<string> => {
+  const send = async (port: 'gateway' | 'admin', method: string, target: string, headers: Headers): Promise<string> => {
     const lines = Object.entries({ Connection: 'close', ...headers })
       .map(([name, value]) => `${name}: ${value}\r\n`)
       .join('');
-    return await edge.raw(`${method} ${target} HTTP/1.1\r\n${lines}${LENGTH}\r\n`, {
-      port: port === 'gateway' ? edge.port : edge.adminPort,
+    return await fixture.raw(`${method} ${target} HTTP/1.1\r\n${lines}${LENGTH}\r\n`, {
+      port: port === 'gateway' ? fixture.port : fixture.adminPort,
     });
   };
 
   test.each<[string, Headers]>([
-    ['sends a form', { Host: 'localhost:8080', Origin: 'https://site.example', 'Sec-Fetch-Site': 'cross-site' }],
-    ['embeds an image or opens an object', { Host: 'localhost:8080', 'Sec-Fetch-Site': 'cross-site' }],
     [
-      'is served on this machine too',
+      'a cross-site form submission',
+      { Host: 'localhost:8080', Origin: 'https://site.example', 'Sec-Fetch-Site': 'cross-site' },
+    ],
+    ['a cross-site image or navigation', { Host: 'localhost:8080', 'Sec-Fetch-Site': 'cross-site' }],
+    [
+      'a page on another localhost port',
       { Host: 'localhost:8080', 'Sec-Fetch-Site': 'same-site', Referer: 'http://localhost:3000/' },
     ],
-    ['is in an old browser, without Sec-Fetch-Site', { Host: 'localhost:8080', Origin: 'http://localhost:3000' }],
-    ['is a file or sandboxed', { Host: '127.0.0.1:8080', Origin: 'null' }],
+    ['a browser that does not send Sec-Fetch-Site', { Host: 'localhost:8080', Origin: 'http://localhost:3000' }],
+    ['a file: or sandboxed page', { Host: '127.0.0.1:8080', Origin: 'null' }],
     [
-      'has made its name point here',
+      'DNS rebinding',
       { Host: 'site.example:8080', Origin: 'http://site.example:8080', 'Sec-Fetch-Site': 'same-origin' },
     ],
-    ['has made its name point here, and only reads', { Host: 'site.example' }],
-    ['has a name that looks like an address', { Host: '127.0.0.1.site.example' }],
-    ['has a name that ends like an allowed one', { Host: 'notown.example' }],
-    ['has made up a token', { Host: 'site.example', Authorization: 'Bearer 0123456789abcdef' }],
-  ])('gets nothing when it %s', async (_what, headers) => {
-    await edge.object('here', { method: 'PUT', body: 'secret' });
+    ['DNS rebinding without an Origin header', { Host: 'site.example' }],
+    ['a hostname that starts with an IP address', { Host: '127.0.0.1.site.example' }],
+    ['a hostname that ends with an allowed host', { Host: 'notown.example' }],
+    ['an invalid bearer token', { Host: 'site.example', Authorization: 'Bearer 0123456789abcdef' }],
+  ])('rejects %s', async (_label, headers) => {
+    await fixture.object('here', { method: 'PUT', body: 'secret' });
     for (const [port, method, target] of REQUESTS) {
-      const answer = await ask(port, method, target, headers);
-      expect([method, target, answer.slice(0, 12)]).toEqual([method, target, 'HTTP/1.1 403']);
-      if (method !== 'HEAD') expect(answer).toMatch(/(?:DHT_ERR_CROSS_SITE|<Code>AccessDenied<)[^]*--allowed-hosts/);
-      expect(answer).not.toMatch(/secret|access-control/i);
+      const response = await send(port, method, target, headers);
+      expect([method, target, response.slice(0, 12)]).toEqual([method, target, 'HTTP/1.1 403']);
+      if (method !== 'HEAD') expect(response).toMatch(/(?:DHT_ERR_CROSS_SITE|<Code>AccessDenied<)[^]*--allowed-hosts/);
+      expect(response).not.toMatch(/secret|access-control/i);
     }
-    expect(edge.node.stored.get('here')?.body.toString()).toBe('secret');
-    expect([edge.node.leaves, edge.node.joins]).toEqual([0, []]);
+    expect(fixture.node.stored.get('here')?.body.toString()).toBe('secret');
+    expect([fixture.node.leaves, fixture.node.joins]).toEqual([0, []]);
   });
 
   test.each<[string, Headers]>([
-    ['a program at localhost', { Host: 'localhost:8080' }],
-    ['a program at an IPv4 address', { Host: '10.1.2.3:8080' }],
-    ['a program at an IPv6 address', { Host: '[fd00::1]:8080' }],
-    ['a program that calls the node by its own name', { Host: 'node-0.peers.example:8080' }],
-    ['a program that ends the name with a dot', { Host: 'node-0.peers.example.' }],
-    ['a program that calls it by an allowed name', { Host: 'FILES.example' }],
-    ['a program that calls it by a name below an allowed one', { Host: 'dht.storage.svc' }],
-    ['a program that calls it by a name without a dot, as Compose gives them', { Host: 'storage:8080' }],
-    ['a person who types the address', { Host: 'localhost:8080', 'Sec-Fetch-Site': 'none' }],
+    ['a client that uses localhost', { Host: 'localhost:8080' }],
+    ['a client that uses an IPv4 address', { Host: '10.1.2.3:8080' }],
+    ['a client that uses an IPv6 address', { Host: '[fd00::1]:8080' }],
+    ["a client that uses the node's hostname", { Host: 'node-0.peers.example:8080' }],
+    ['a hostname with a trailing dot', { Host: 'node-0.peers.example.' }],
+    ['a host in the allowlist', { Host: 'FILES.example' }],
+    ['a subdomain of a wildcard in the allowlist', { Host: 'dht.storage.svc' }],
+    ['a single-label hostname, as used by Docker Compose', { Host: 'storage:8080' }],
+    ['a URL typed into the address bar', { Host: 'localhost:8080', 'Sec-Fetch-Site': 'none' }],
     [
-      'a page of the node itself',
+      'a same-origin page',
       { Host: 'localhost:8080', Origin: 'http://localhost:8080', 'Sec-Fetch-Site': 'same-origin' },
     ],
     [
-      'a page of the node behind a proxy that ends TLS',
+      'a same-origin page behind a TLS-terminating proxy',
       { Host: 'files.example', Origin: 'https://files.example', 'Sec-Fetch-Site': 'same-origin' },
     ],
     [
-      'a page of the node behind a proxy that calls it by its address',
+      'a same-origin page behind a proxy that rewrites Host',
       { Host: '10.1.2.3:8080', Origin: 'https://files.example', 'Sec-Fetch-Site': 'same-origin' },
     ],
     [
-      'a page of an allowed site',
+      'a cross-site request from an allowed origin',
       { Host: 'localhost:8080', Origin: 'https://files.example', 'Sec-Fetch-Site': 'cross-site' },
     ],
     [
-      'a link on a page of an allowed site',
+      'a link from an allowed origin',
       { Host: 'localhost:8080', Referer: 'https://files.example/wiki', 'Sec-Fetch-Site': 'cross-site' },
     ],
-  ])('is not %s', async (_what, headers) => {
-    await edge.stop();
-    edge = await EdgeFixture.start({ allowedHosts: ['files.example', '*.storage.svc'] });
+  ])('allows %s', async (_label, headers) => {
+    await fixture.stop();
+    fixture = await EdgeFixture.start({ allowedHosts: ['files.example', '*.storage.svc'] });
     for (const [port, method, target] of REQUESTS.filter(([, , path]) => path !== '/v1/events'))
-      expect(await ask(port, method, target, headers)).not.toMatch(/^HTTP\/1.1 40[13]/);
+      expect(await send(port, method, target, headers)).not.toMatch(/^HTTP\/1.1 40[13]/);
   });
 
-  test('"*" stands for any name of the node, and for no other site', async () => {
-    await edge.stop();
-    edge = await EdgeFixture.start({ allowedHosts: ['*'] });
-    expect(await ask('gateway', 'GET', '/v1/objects', { Host: 'any.example' })).toMatch(/^HTTP\/1.1 200/);
-    expect(await ask('gateway', 'GET', '/v1/objects', { Host: 'any.example', Origin: 'http://site.example' })).toMatch(
+  test('"*" allows any Host but no cross-site Origin', async () => {
+    await fixture.stop();
+    fixture = await EdgeFixture.start({ allowedHosts: ['*'] });
+    expect(await send('gateway', 'GET', '/v1/objects', { Host: 'any.example' })).toMatch(/^HTTP\/1.1 200/);
+    expect(await send('gateway', 'GET', '/v1/objects', { Host: 'any.example', Origin: 'http://site.example' })).toMatch(
       /^HTTP\/1.1 403/,
     );
   });
 
-  test('is told by the host in an absolute target, which goes before the header', async () => {
-    expect(await ask('gateway', 'GET', 'http://site.example/v1/objects', { Host: 'localhost' })).toMatch(
+  test('the host of an absolute-form target takes precedence over the Host header', async () => {
+    expect(await send('gateway', 'GET', 'http://site.example/v1/objects', { Host: 'localhost' })).toMatch(
       /^HTTP\/1.1 403/,
     );
-    expect(await ask('gateway', 'GET', 'http://localhost/v1/objects', { Host: 'localhost' })).toMatch(/^HTTP\/1.1 200/);
+    expect(await send('gateway', 'GET', 'http://localhost/v1/objects', { Host: 'localhost' })).toMatch(
+      /^HTTP\/1.1 200/,
+    );
   });
 
-  test('does not count where a valid token is shown', async () => {
-    await edge.stop();
-    edge = await EdgeFixture.start({ tokens: parseBearerTokens('anna:anna-token-0123456789') });
-    const foreign = { Host: 'site.example', Origin: 'https://site.example' };
+  test('does not apply to requests with a valid token', async () => {
+    await fixture.stop();
+    fixture = await EdgeFixture.start({ tokens: parseBearerTokens('anna:anna-token-0123456789') });
+    const crossSiteHeaders = { Host: 'site.example', Origin: 'https://site.example' };
     expect(
-      await ask('gateway', 'GET', '/v1/objects', { ...foreign, Authorization: 'Bearer anna-token-0123456789' }),
+      await send('gateway', 'GET', '/v1/objects', {
+        ...crossSiteHeaders,
+        Authorization: 'Bearer anna-token-0123456789',
+      }),
     ).toMatch(/^HTTP\/1.1 200/);
-    expect(await ask('gateway', 'GET', '/v1/objects', foreign)).toMatch(/^HTTP\/1.1 401/);
+    expect(await send('gateway', 'GET', '/v1/objects', crossSiteHeaders)).toMatch(/^HTTP\/1.1 401/);
   });
 
-  test('can not call the node by a name of its certificate, for a browser checks that', async () => {
-    await edge.stop();
-    edge = await EdgeFixture.start({
+  test('allows the hostnames in the TLS certificate, which browsers verify', async () => {
+    await fixture.stop();
+    fixture = await EdgeFixture.start({
       tls: { cert: Buffer.from(NAMED_CERTIFICATE), key: Buffer.from(CERTIFICATE_KEY) },
     });
-    const status = (host: string): Promise<number | undefined> =>
+    const getStatus = (host: string): Promise<number | undefined> =>
       new Promise((resolve, reject) => {
         const options = {
           host: '127.0.0.1',
-          port: edge.port,
+          port: fixture.port,
           path: '/v1/objects',
           headers: { host },
           rejectUnauthorized: false,
@@ -288,23 +300,27 @@ describe('a page of another site', () => {
           .get(options, (response) => response.resume().on('end', () => resolve(response.statusCode)))
           .on('error', reject);
       });
-    expect([await status('files.example'), await status('dht-0.pods.example'), await status('localhost')]).toEqual([
-      200, 200, 200,
-    ]);
-    expect([await status('site.example'), await status('pods.example')]).toEqual([403, 403]);
+    expect([
+      await getStatus('files.example'),
+      await getStatus('dht-0.pods.example'),
+      await getStatus('localhost'),
+    ]).toEqual([200, 200, 200]);
+    expect([await getStatus('site.example'), await getStatus('pods.example')]).toEqual([403, 403]);
   });
 
-  test('does not keep probes from being answered', async () => {
+  test('does not apply to health probes', async () => {
     for (const path of ['/livez', '/readyz', '/startupz', '/healthz/cluster'])
-      expect(await ask('admin', 'GET', path, { Host: 'balancer.example' })).toMatch(/^HTTP\/1.1 200/);
+      expect(await send('admin', 'GET', path, { Host: 'balancer.example' })).toMatch(/^HTTP\/1.1 200/);
   });
 });
 
-test('two Host headers are refused on both ports', async () => {
-  for (const port of [edge.port, edge.adminPort]) {
+test('both ports reject duplicate Host headers', async () => {
+  for (const port of [fixture.port, fixture.adminPort]) {
     for (const second of ['Host: localhost', 'hOsT: site.example']) {
-      const answer = await edge.raw(`GET /v1/openapi.json HTTP/1.1\r\nHost: localhost\r\n${second}\r\n\r\n`, { port });
-      expect(answer).toMatch(/^HTTP\/1.1 400 [^]*more than one Host header/);
+      const response = await fixture.raw(`GET /v1/openapi.json HTTP/1.1\r\nHost: localhost\r\n${second}\r\n\r\n`, {
+        port,
+      });
+      expect(response).toMatch(/^HTTP\/1.1 400 [^]*more than one Host header/);
     }
   }
 });

@@ -1,29 +1,29 @@
-/** The program, which keeps in COUNTS_FILE how often it did what costs much. */
+/** Node entry point that counts garbage collections and disk syncs, and writes the counts to COUNTS_FILE. */
 import { writeFileSync } from 'node:fs';
 import { constants, PerformanceObserver, type PerformanceNodeEntry } from 'node:perf_hooks';
 import { NodeDisk } from '../../src/platform/runtime/node-disk.ts';
 
 export interface Counts {
-  /** Collections of the whole heap. */
+  /** Major (full-heap) garbage collections. */
   readonly collections: number;
-  /** Collections of the young generation: one for each 8 MiB of new objects, more in a young process. */
+  /** Young-generation collections: about one per 8 MiB allocated, and more shortly after startup. */
   readonly scavenges: number;
-  /** Waits for the medium: of files, directories, and durable writes. */
+  /** File syncs, directory syncs and durable writes. */
   readonly syncs: number;
 }
 
 const counts = { collections: 0, scavenges: 0, syncs: 0 } satisfies Counts;
 
-function add(what: keyof Counts): void {
-  counts[what] += 1;
+function increment(counter: keyof Counts): void {
+  counts[counter] += 1;
   writeFileSync(process.env['COUNTS_FILE'] ?? '', JSON.stringify(counts));
 }
 
 new PerformanceObserver((list) => {
   for (const { detail } of list.getEntries() as PerformanceNodeEntry[]) {
     const { kind } = detail as { readonly kind: number };
-    if (kind === constants.NODE_PERFORMANCE_GC_MAJOR) add('collections');
-    if (kind === constants.NODE_PERFORMANCE_GC_MINOR) add('scavenges');
+    if (kind === constants.NODE_PERFORMANCE_GC_MAJOR) increment('collections');
+    if (kind === constants.NODE_PERFORMANCE_GC_MINOR) increment('scavenges');
   }
 }).observe({ entryTypes: ['gc'] });
 
@@ -33,17 +33,17 @@ disk.open = async function openCounted(...args) {
   const file = await open.apply(this, args);
   const { sync, writeDurably } = file;
   file.sync = function syncCounted() {
-    add('syncs');
+    increment('syncs');
     return sync.call(this);
   };
-  file.writeDurably = function writeCounted(...written) {
-    add('syncs');
-    return writeDurably.apply(this, written);
+  file.writeDurably = function writeCounted(...args) {
+    increment('syncs');
+    return writeDurably.apply(this, args);
   };
   return file;
 };
 disk.syncDirectory = function syncCounted(directory) {
-  add('syncs');
+  increment('syncs');
   return syncDirectory.call(this, directory);
 };
 

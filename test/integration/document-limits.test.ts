@@ -1,4 +1,4 @@
-/** Memory limits for request bodies that are buffered whole. */
+/** Memory limits for request bodies that are fully buffered. */
 import { once } from 'node:events';
 import { request, type IncomingMessage } from 'node:http';
 import { expect, test } from '@jest/globals';
@@ -6,29 +6,31 @@ import { S3Gateway } from '../support/s3-gateway.ts';
 
 const BODY = `<Delete><Object><Key>a</Key></Object></Delete>`.padEnd(4_000_000);
 
-test('a user cannot buffer more than 32 MiB of documents, and does not use up the limit of others', async () => {
+test('a user cannot buffer more than 32 MiB of XML bodies, and does not consume the limit of other users', async () => {
   const gateway = await S3Gateway.start();
   const credential = await gateway.addUser('anna');
   await gateway.send('PUT', '/files');
   const headers = { authorization: `Bearer ${credential.id}:${credential.secret}`, 'content-length': BODY.length };
-  const held = Array.from({ length: 9 }, () =>
+  const pendingRequests = Array.from({ length: 9 }, () =>
     request(`http://${gateway.host}/files?delete`, { method: 'POST', headers, agent: false }),
   );
   try {
-    const statuses = held.map(
-      (one) =>
+    const statuses = pendingRequests.map(
+      (pendingRequest) =>
         new Promise<number | undefined>((resolve) => {
-          one.on('error', () => resolve(undefined)).on('response', (response) => resolve(response.resume().statusCode));
-          one.write(BODY.slice(0, -1));
+          pendingRequest
+            .on('error', () => resolve(undefined))
+            .on('response', (response) => resolve(response.resume().statusCode));
+          pendingRequest.write(BODY.slice(0, -1));
         }),
     );
     expect(await Promise.race(statuses)).toBe(503);
     expect((await gateway.send('POST', '/files?delete', { body: BODY })).status).toBe(200);
-    for (const one of held) one.end(' ');
+    for (const pendingRequest of pendingRequests) pendingRequest.end(' ');
     await Promise.all(statuses);
     expect((await gateway.send('POST', '/files?delete', { credential, body: BODY })).status).toBe(200);
   } finally {
-    for (const one of held) one.destroy();
+    for (const pendingRequest of pendingRequests) pendingRequest.destroy();
     await gateway.stop();
   }
 }, 20_000);
@@ -37,17 +39,17 @@ test('DeleteObjects responses count against the limit until the client has read 
   const gateway = await S3Gateway.start();
   const credential = await gateway.addUser('anna');
   await gateway.send('PUT', '/files');
-  // The response repeats the key, with six bytes for each quote.
+  // The response echoes the key, and each escaped quote takes six bytes.
   const body = `<Delete><Object><Key>${'"'.repeat(3_000_000)}</Key></Object></Delete>`;
   const headers = { authorization: `Bearer ${credential.id}:${credential.secret}` };
-  const held = request(`http://${gateway.host}/files?delete`, { method: 'POST', headers, agent: false });
+  const pendingRequest = request(`http://${gateway.host}/files?delete`, { method: 'POST', headers, agent: false });
   try {
-    const [unread] = (await once(held.end(body), 'response')) as [IncomingMessage];
+    const [unreadResponse] = (await once(pendingRequest.end(body), 'response')) as [IncomingMessage];
     expect((await gateway.send('POST', '/files?delete', { credential, body })).status).toBe(503);
-    await once(unread.resume(), 'end');
+    await once(unreadResponse.resume(), 'end');
     expect((await gateway.send('POST', '/files?delete', { credential, body })).status).toBe(200);
   } finally {
-    held.destroy();
+    pendingRequest.destroy();
     await gateway.stop();
   }
 }, 20_000);

@@ -1,4 +1,4 @@
-/** The apps of all ports on real sockets before a fake node, and a client that sends exactly the bytes it is given. */
+/** Test fixture that serves the gateway, admin and console apps on real sockets, backed by a fake node. */
 import type { RequestListener } from 'node:http';
 import * as net from 'node:net';
 import { OBJECT_BYTES_MAX } from '../../src/common/domain/limits.ts';
@@ -33,7 +33,7 @@ import { NodeRandom } from '../../src/platform/runtime/node-random.ts';
 import type { ProgressOptions } from '../../src/platform/runtime/progress-watchdog.ts';
 import { FakeNode } from './fake-node.ts';
 
-interface EdgeOptions {
+interface HttpFixtureOptions {
   readonly connectionsMax?: number;
   readonly requestsMax?: number;
   readonly uploadsMax?: number;
@@ -43,16 +43,16 @@ interface EdgeOptions {
   readonly tokens?: readonly BearerToken[] | null;
   readonly tls?: TlsIdentity | null;
   readonly allowedHosts?: readonly string[];
-  /** The gateway's. */
+  /** Clock used by the HTTP apps. */
   readonly clock?: Clock;
-  /** In place of the fake one. */
+  /** Replaces the fake node. */
   readonly service?: NodeService | null;
   readonly rootKey?: Credential | null;
   readonly isConsoleExposed?: boolean;
   readonly auditReads?: boolean;
 }
 
-/** Of an express router. */
+/** A layer of an Express router. */
 interface Layer {
   readonly route?: { readonly path: string; readonly methods: Readonly<Record<string, boolean>> };
 }
@@ -62,18 +62,18 @@ const HOSTING: Hosting = {
   removal: (member) => (member === 'pod:7400' ? { command: 'scale' } : null),
 };
 
-/** Longer than any test. */
-const PATIENT: ProgressOptions = { intervalMs: 60_000, sentBytesMin: 1, takingLooksMax: 10 };
+/** Progress limits that no test is slow enough to hit. */
+const LENIENT_PROGRESS: ProgressOptions = { intervalMs: 60_000, sentBytesMin: 1, takingLooksMax: 10 };
 
 export class EdgeFixture {
   readonly node = new FakeNode();
   readonly logLines: string[] = [];
   isStarted = true;
   readonly auditLines: string[] = [];
-  /** May be replaced by a gateway's that began with some. */
+  /** Assign to simulate token rotation. Has no effect unless the fixture was started with tokens. */
   tokens: readonly BearerToken[] = [];
   readonly #servers: HttpServer[];
-  readonly #undescribed = new Set<string>();
+  readonly #undocumentedResponses = new Set<string>();
   readonly #routes = new Map<Port, readonly string[]>();
 
   private constructor(servers: HttpServer[]) {
@@ -98,7 +98,7 @@ export class EdgeFixture {
     uploadsMax = 16,
     adminToken = null,
     objectBytesMax = OBJECT_BYTES_MAX,
-    progress = PATIENT,
+    progress = LENIENT_PROGRESS,
     tokens = null,
     tls = null,
     allowedHosts = ['own.example'],
@@ -107,7 +107,7 @@ export class EdgeFixture {
     rootKey = null,
     isConsoleExposed = false,
     auditReads = false,
-  }: EdgeOptions = {}): Promise<EdgeFixture> {
+  }: HttpFixtureOptions = {}): Promise<EdgeFixture> {
     const servers: HttpServer[] = [];
     const fixture = new EdgeFixture(servers);
     fixture.tokens = tokens ?? [];
@@ -115,7 +115,7 @@ export class EdgeFixture {
     const requestIds = new RequestIds(new NodeRandom());
     const log = createLogger((line) => fixture.logLines.push(line), { level: 'debug', format: 'json', fields: {} });
     const node = (): NodeService | null => (fixture.isStarted ? (service ?? fixture.node) : null);
-    const serve = {
+    const serverOptions = {
       host: '127.0.0.1',
       port: 0,
       connectionsMax,
@@ -124,14 +124,14 @@ export class EdgeFixture {
     };
     const registers: ObjectService = (service ?? fixture.node).objects;
     const documents = new Documents(registers);
-    const vault = new Vault({ documents, random: new NodeRandom(), sealingKeys: () => [Buffer.alloc(32, 1)] });
+    const keyring = new Vault({ documents, random: new NodeRandom(), sealingKeys: () => [Buffer.alloc(32, 1)] });
     const store = new ObjectStore(
-      { registers, clock, random: new NodeRandom(), log, owns: () => true, sealer: vault },
+      { registers, clock, random: new NodeRandom(), log, owns: () => true, sealer: keyring },
       { sweeper: SWEEPER_OPTIONS, lifecycle: { walkMs: DAY_MS, dayMs: DAY_MS } },
     );
     const identities = new Identities({
       documents,
-      vault,
+      vault: keyring,
       clock,
       random: new NodeRandom(),
       log,
@@ -171,7 +171,7 @@ export class EdgeFixture {
       },
       { requestsMax, uploadsMax, objectBytesMax, version: '0' },
     );
-    servers.push(await HttpServer.start(fixture.#watched('gateway', gateway), { ...serve, tls }));
+    servers.push(await HttpServer.start(fixture.#withOpenApiCheck('gateway', gateway), { ...serverOptions, tls }));
     const signInLinks = new SignInLinks({ clock, random: new NodeRandom() });
     const admin = createAdminApp(
       {
@@ -186,8 +186,8 @@ export class EdgeFixture {
       },
       { version: '0' },
     );
-    servers.push(await HttpServer.start(fixture.#watched('admin', admin), { ...serve, tls: null }));
-    const page = createConsoleApp(
+    servers.push(await HttpServer.start(fixture.#withOpenApiCheck('admin', admin), { ...serverOptions, tls: null }));
+    const consoleApp = createConsoleApp(
       { clock, log, requestIds, access, gateway, admin, signInLinks, documents, random: new NodeRandom() },
       {
         page: '<style>a {}</style><script>1</script>',
@@ -199,7 +199,7 @@ export class EdgeFixture {
         isExposed: isConsoleExposed,
       },
     );
-    servers.push(await HttpServer.start(page, { ...serve, tls: null }));
+    servers.push(await HttpServer.start(consoleApp, { ...serverOptions, tls: null }));
     return fixture;
   }
 
@@ -207,26 +207,31 @@ export class EdgeFixture {
     this.#servers[0]?.renewTls(identity);
   }
 
-  /** Throws when there was an answer that the OpenAPI description doesn't have. */
+  /**
+   * Stops all servers.
+   *
+   * @throws If any response had a status that the OpenAPI document does not list.
+   */
   async stop(): Promise<void> {
     await Promise.all(this.#servers.map((server) => server.close(0)));
-    if (this.#undescribed.size > 0) throw new Error(`not in openapi-document.ts: ${[...this.#undescribed].join(', ')}`);
+    if (this.#undocumentedResponses.size > 0)
+      throw new Error(`Responses missing from the OpenAPI document: ${[...this.#undocumentedResponses].join(', ')}`);
   }
 
-  /** What the app of the port has in its router: `get /path`, and `/path` where it answers every method. */
+  /** Returns the routes of a port in the form `get /path`. */
   routes(port: Port): readonly string[] {
     return this.#routes.get(port) ?? [];
   }
 
-  /** Paths in the router of the port that none of the targets has. */
+  /** Returns the route paths of a port that none of `targets` covers. */
   untried(port: Port, targets: readonly string[]): readonly string[] {
-    const tried = new Set(targets.map((target) => requestTarget(target).path));
+    const coveredPaths = new Set(targets.map((target) => requestTarget(target).path));
     const paths = this.routes(port).map((route) => route.replace(/^\w+ /, ''));
-    return [...new Set(paths)].filter((path) => !tried.has(path));
+    return [...new Set(paths)].filter((path) => !coveredPaths.has(path));
   }
 
-  /** The app, with each answer held against the description. */
-  #watched(port: Port, app: RequestListener): RequestListener {
+  /** Wraps an app to record its routes and check each response status against the OpenAPI document. */
+  #withOpenApiCheck(port: Port, app: RequestListener): RequestListener {
     const { stack } = (app as unknown as { readonly router: { readonly stack: readonly Layer[] } }).router;
     this.#routes.set(
       port,
@@ -246,11 +251,10 @@ export class EdgeFixture {
       const operation = paths[route]?.[method] ?? (method === 'head' ? paths[route]?.['get'] : undefined);
       res.on('finish', () => {
         const { statusCode: status } = res;
-        // 500 is a fault of the node, on any route.
-        // Outside /v1 the gateway speaks S3, which others describe.
+        // Paths outside /v1 belong to the S3 API, which the document does not cover. Any route may return 500.
         if (port === 'gateway' && !isApiPath(path)) return;
-        const isDescribed = operation === undefined ? status >= 400 : status === 500 || status in operation.responses;
-        if (!isDescribed) this.#undescribed.add(`${method} ${route} ${status}`);
+        const isDocumented = operation === undefined ? status >= 400 : status === 500 || status in operation.responses;
+        if (!isDocumented) this.#undocumentedResponses.add(`${method} ${route} ${status}`);
       });
       app(req, res);
     };
@@ -264,7 +268,9 @@ export class EdgeFixture {
     return fetch(`http://127.0.0.1:${this.adminPort}${path}`, init);
   }
 
-  /** Sends the bytes as they are and returns all that comes until the server closes; half-closes when `end` is set. */
+  /**
+   * Sends raw bytes and returns everything received until the server closes. Half-closes the socket if `end` is set.
+   */
   raw(
     bytes: string | Buffer,
     { end = false, port = this.port }: { end?: boolean; port?: number } = {},
@@ -281,7 +287,7 @@ export class EdgeFixture {
     });
   }
 
-  /** One request with a raw target; the connection closes after the answer. */
+  /** Sends one request with an unnormalized target and returns the raw response. */
   target(target: string, method = 'GET'): Promise<string> {
     return this.raw(`${method} ${target} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n`);
   }
@@ -298,8 +304,13 @@ export interface ProblemJson {
   readonly currentEtag?: string | null;
 }
 
+/**
+ * Parses an RFC 9457 problem details response.
+ *
+ * @throws If the response has another content type.
+ */
 export async function problemOf(response: Response): Promise<ProblemJson> {
   if (response.headers.get('content-type') !== 'application/problem+json')
-    throw new Error(`no problem: ${response.status} ${await response.text()}`);
+    throw new Error(`Expected application/problem+json, got ${response.status} ${await response.text()}`);
   return (await response.json()) as ProblemJson;
 }

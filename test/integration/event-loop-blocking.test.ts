@@ -38,8 +38,8 @@ async function expectSharedRenders(scrape: () => Promise<Response>): Promise<voi
 }
 
 test('concurrent scrapes of the admin port share renders, and later ones are fresh', async () => {
-  const edge = await EdgeFixture.start();
-  await expectSharedRenders(() => edge.admin('/metrics')).finally(() => edge.stop());
+  const fixture = await EdgeFixture.start();
+  await expectSharedRenders(() => fixture.admin('/metrics')).finally(() => fixture.stop());
 });
 
 test('concurrent scrapes of the canary share renders, and later ones are fresh', async () => {
@@ -53,32 +53,32 @@ test('concurrent scrapes of the canary share renders, and later ones are fresh',
 
 test('concurrent cluster health checks share evaluations', async () => {
   const evaluate = jest.spyOn(FakeNode.prototype, 'clusterHealth');
-  const edge = await EdgeFixture.start({ service: new FakeNode() });
-  await Promise.all(Array.from({ length: SCRAPES }, async () => (await edge.admin('/healthz/cluster')).text()));
-  await edge.stop();
+  const fixture = await EdgeFixture.start({ service: new FakeNode() });
+  await Promise.all(Array.from({ length: SCRAPES }, async () => (await fixture.admin('/healthz/cluster')).text()));
+  await fixture.stop();
   expect(evaluate).toHaveBeenCalled();
   expect(evaluate.mock.calls.length).toBeLessThan(SCRAPES / 2);
 });
 
-/** Returns a function that reports the most XML characters parsed in one turn of the event loop. */
+/** Spies on the XML parser. The returned function reports the most characters parsed in one event-loop tick. */
 function watchParser(): () => number {
   const { write } = sax.SAXParser.prototype as { write: (this: sax.SAXParser, text: string) => sax.SAXParser };
-  let inTurn = 0;
-  let most = 0;
+  let charsInTick = 0;
+  let maxChars = 0;
   jest.spyOn(sax.SAXParser.prototype, 'write').mockImplementation(function (this: sax.SAXParser, text) {
-    if (inTurn === 0) setImmediate(() => (inTurn = 0));
-    most = Math.max(most, (inTurn += text?.length ?? 0));
+    if (charsInTick === 0) setImmediate(() => (charsInTick = 0));
+    maxChars = Math.max(maxChars, (charsInTick += text?.length ?? 0));
     return write.call(this, text);
   });
-  return () => most;
+  return () => maxChars;
 }
 
 test('DeleteObjects parses 1000 fully escaped keys in slices', async () => {
-  const longestTurn = watchParser();
+  const getMaxCharsPerTick = watchParser();
   const objects = Array.from({ length: 1000 }, (_, i) => `<Object><Key>${i}${'&#65;'.repeat(200)}</Key></Object>`);
   const response = await gateway.send('POST', '/files?delete', { body: `<Delete>${objects.join('')}</Delete>` });
   expect(response.text.match(/<Deleted><Key>\d+A{200}</g)).toHaveLength(1000);
-  expect(longestTurn()).toBeLessThan(200_000);
+  expect(getMaxCharsPerTick()).toBeLessThan(200_000);
 }, 20_000);
 
 test.each([
@@ -86,8 +86,8 @@ test.each([
   ['PUT', '/files?lifecycle', 'LifecycleConfiguration'],
   ['PUT', '/files?acl', 'AccessControlPolicy'],
 ])('%s %s parses its body in slices', async (method, path, root) => {
-  const longestTurn = watchParser();
+  const getMaxCharsPerTick = watchParser();
   const response = await gateway.send(method, path, { body: `<${root}>${'&#65;'.repeat(100_000)}</${root}>` });
   expect(response.text).toContain('must not contain text');
-  expect(longestTurn()).toBeLessThan(200_000);
+  expect(getMaxCharsPerTick()).toBeLessThan(200_000);
 });

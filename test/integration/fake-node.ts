@@ -1,6 +1,4 @@
-/**
- * A NodeService over one map, for tests of the edges: right enough to see what the gateway asked for and what it shows.
- */
+/** In-memory NodeService for HTTP-layer tests. Records the requests it receives and supports stubbed outcomes. */
 import { createHash } from 'node:crypto';
 import { ballotText, type Ballot } from '../../src/common/domain/ballot.ts';
 import { DhtError } from '../../src/common/domain/error-catalogue.ts';
@@ -52,19 +50,19 @@ export class FakeNode implements NodeService {
   removeOutcome: LeaveOutcome = { kind: 'leaving' };
   health: HealthView = { isOk: true, reason: 'serving' };
   joinOutcome: JoinOutcome = { kind: 'joined' };
-  /** Whether the loss was accepted, of each recovery asked for. */
+  /** The `acceptDataLoss` argument of each `recover` call. */
   readonly recoveries: boolean[] = [];
   recoverOutcome: RecoverOutcome = { kind: 'recovered', epoch: 9 };
-  /** What the next operations answer instead of doing anything. */
+  /** When set, the operation returns this outcome without taking effect. */
   nextPut: PutOutcome | (() => Promise<PutOutcome>) | null = null;
   nextDelete: DeleteOutcome | null = null;
   nextGet: GetOutcome | null = null;
   nextList: ListOutcome | null = null;
-  /** Reads all of a large body and keeps none of it. */
+  /** Consumes streamed bodies without storing them. */
   isForgetful = false;
-  /** Waits before each read of a streamed body: a slow ring. */
+  /** Awaited before each read of a streamed body, to simulate a slow cluster. */
   beforeRead: () => Promise<void> = () => Promise.resolve();
-  /** What the reader of a large body does at a position, instead of giving bytes. */
+  /** Awaited before each read of a large object, to inject a delay or failure at an offset. */
   atRead: (offset: number) => Promise<void> | null = () => null;
   readersCancelled = 0;
   #clock = 1_700_000_000_000 * 1024;
@@ -75,7 +73,7 @@ export class FakeNode implements NodeService {
     putStream: (request: PutStreamRequest): Promise<PutOutcome> => this.#putStream(request),
     list: (request: ListRequest): Promise<ListOutcome> => this.#list(request),
     delete: (request: DeleteRequest): Promise<DeleteOutcome> => this.#delete(request),
-    amend: (): Promise<PutOutcome> => Promise.reject(new Error('no test of this node amends an object')),
+    amend: (): Promise<PutOutcome> => Promise.reject(new Error('FakeNode does not support metadata updates')),
   };
 
   async #put(request: PutRequest): Promise<PutOutcome> {
@@ -121,29 +119,27 @@ export class FakeNode implements NodeService {
     return { kind: 'stored', isCreated: current === null, receipt };
   }
 
-  /**
-   * As the coordinator does it: small bodies become a put, and nothing is visible before the last byte was verified.
-   */
+  /** As in the real coordinator, the object becomes visible only after the whole body has been verified. */
   async #putStream(request: PutStreamRequest): Promise<PutOutcome> {
     this.streams.push(request);
-    const pieces: Buffer[] = [];
+    const chunks: Buffer[] = [];
     let size = 0;
     try {
       for (;;) {
         await this.beforeRead();
-        const piece = await request.source.next();
-        if (piece === null) break;
-        size += piece.length;
-        if (!this.isForgetful) pieces.push(piece);
+        const chunk = await request.source.next();
+        if (chunk === null) break;
+        size += chunk.length;
+        if (!this.isForgetful) chunks.push(chunk);
       }
     } catch {
-      return { kind: 'not-applied', code: 'DHT_ERR_REQUEST_INVALID', detail: 'The body broke off.' };
+      return { kind: 'not-applied', code: 'DHT_ERR_REQUEST_INVALID', detail: 'The upload was aborted.' };
     }
     if (request.expectedSize !== null && request.expectedSize !== size)
-      return { kind: 'not-applied', code: 'DHT_ERR_REQUEST_INVALID', detail: 'Another length.' };
-    const body = Buffer.concat(pieces);
-    const refusal = request.verify(() => createHash('sha256').update(body).digest('hex'));
-    if (refusal !== null) return { kind: 'not-applied', ...refusal };
+      return { kind: 'not-applied', code: 'DHT_ERR_REQUEST_INVALID', detail: 'Body length mismatch.' };
+    const body = Buffer.concat(chunks);
+    const rejection = request.verify(() => createHash('sha256').update(body).digest('hex'));
+    if (rejection !== null) return { kind: 'not-applied', ...rejection };
     const { name, contentType, condition, opId } = request;
     const meta = [...request.meta, ...(request.metaOfBody?.() ?? [])];
     return await this.#put({ name, contentType, meta, condition, opId, body });
@@ -160,8 +156,8 @@ export class FakeNode implements NodeService {
       const record = this.stored.get(name)?.record;
       if (record === undefined) return [];
       const { size } = record.body;
-      const listed = { name, size, etag: '"e"', modified: '2023-11-14T22:13:20.000Z' };
-      return [size === 0 ? { ...listed, record } : listed];
+      const entry = { name, size, etag: '"e"', modified: '2023-11-14T22:13:20.000Z' };
+      return [size === 0 ? { ...entry, record } : entry];
     });
     return Promise.resolve({
       kind: 'page',
@@ -171,15 +167,15 @@ export class FakeNode implements NodeService {
     });
   }
 
-  #reader(body: Buffer, range: ByteRange): BodyReader {
-    let at = range.offset;
+  #openReader(body: Buffer, range: ByteRange): BodyReader {
+    let offset = range.offset;
     const end = range.offset + range.length;
     return {
       next: async () => {
-        await this.atRead(at);
-        const piece = body.subarray(at, Math.min(at + CHUNK_BYTES, end));
-        at += piece.length;
-        return piece.length === 0 ? null : piece;
+        await this.atRead(offset);
+        const chunk = body.subarray(offset, Math.min(offset + CHUNK_BYTES, end));
+        offset += chunk.length;
+        return chunk.length === 0 ? null : chunk;
       },
       cancel: () => void this.readersCancelled++,
     };
@@ -187,13 +183,13 @@ export class FakeNode implements NodeService {
 
   #get(request: GetRequest): Promise<GetOutcome> {
     if (this.nextGet !== null) return Promise.resolve(this.nextGet);
-    const found = this.stored.get(request.name);
-    if (found === undefined) return Promise.resolve({ kind: 'absent' });
+    const entry = this.stored.get(request.name);
+    if (entry === undefined) return Promise.resolve({ kind: 'absent' });
     return Promise.resolve({
       kind: 'found',
-      record: found.record,
-      body: request.wantBody && found.record.body.where === 'inline' ? found.body : null,
-      open: (range) => this.#reader(found.body, range),
+      record: entry.record,
+      body: request.wantBody && entry.record.body.where === 'inline' ? entry.body : null,
+      open: (range) => this.#openReader(entry.body, range),
       isStalePossible: request.consistency === 'one',
     });
   }
@@ -250,12 +246,12 @@ export class FakeNode implements NodeService {
   }
 
   files(cursor: string | null, limit: number): Promise<FilesPage> {
-    const all = [...this.stored.keys()].sort();
-    const from = cursor === null ? 0 : Number(cursor);
+    const names = [...this.stored.keys()].sort();
+    const start = cursor === null ? 0 : Number(cursor);
     return Promise.resolve({
-      files: all.slice(from, from + limit),
+      files: names.slice(start, start + limit),
       backUpFiles: [],
-      cursor: from + limit < all.length ? String(from + limit) : null,
+      cursor: start + limit < names.length ? String(start + limit) : null,
     });
   }
 
@@ -296,14 +292,14 @@ export class FakeNode implements NodeService {
         comparisonsLeft: 0,
         oldestUnrepairedSeconds: null,
         bytesPerSecond: 1,
-        summary: 'Nothing lacks a copy.',
+        summary: 'All objects are fully replicated.',
       },
       isSafe: true,
-      safety: 'Everything is safe.',
+      safety: 'Healthy.',
       isRemovable: false,
-      removal: 'No: it is the last.',
+      removal: 'The last member cannot be removed.',
       recoveries: [],
-      warnings: ['One member tolerates no failure.'],
+      warnings: ['A single-node cluster has no fault tolerance.'],
     };
   }
 
@@ -348,8 +344,8 @@ export class FakeNode implements NodeService {
   }
 
   preview({ name }: WantedChange): Promise<ChangePreview> {
-    if (name === 'nobody:1')
-      return Promise.reject(new DhtError('DHT_ERR_REQUEST_INVALID', 'the ring has no member "nobody:1"'));
+    if (name === 'unknown:1')
+      return Promise.reject(new DhtError('DHT_ERR_REQUEST_INVALID', 'Unknown member "unknown:1".'));
     return Promise.resolve({
       name,
       refusal: null,

@@ -1,15 +1,15 @@
-/** A pod's gateway and the tokens in the Secret of its installation, with the real program and an API on loopback. */
+/** Gateway tokens stored in a Kubernetes Secret, tested with a real node process and a mock Kubernetes API. */
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { MockApi } from '../support/mock-kubernetes-api.ts';
 import { RealRing, until, type RealNode } from '../support/real-ring.ts';
 
-const POD = path.resolve(import.meta.dirname, '../e2e/chaos/local-node.ts');
-const READY_MS_MAX = 60_000;
+const POD_ENTRY_POINT = path.resolve(import.meta.dirname, '../e2e/chaos/local-node.ts');
+const READY_TIMEOUT_MS = 60_000;
 
 let api: MockApi;
-let ring: RealRing;
+let cluster: RealRing;
 let node: RealNode;
 
 beforeEach(async () => {
@@ -23,63 +23,67 @@ beforeEach(async () => {
     '--kubernetes-secret',
     'dht-cluster',
   ];
-  ring = await RealRing.create({ hasSecretFile: false, flags });
-  node = await ring.add();
+  cluster = await RealRing.create({ hasSecretFile: false, flags });
+  node = await cluster.add();
 });
 afterEach(async () => {
-  await ring.stop();
+  await cluster.stop();
   await api.stop();
 });
 
-const tokensFile = (): string => path.join(ring.directory, 'tokens');
-const entry = (name: string): string => Buffer.from(api.secret.data?.[name] ?? '', 'base64').toString();
+const tokensFile = (): string => path.join(cluster.directory, 'tokens');
+const readSecretEntry = (name: string): string => Buffer.from(api.secret.data?.[name] ?? '', 'base64').toString();
 
 async function start(...flags: readonly string[]): Promise<void> {
-  // As in a StatefulSet, where the first pods' names are the seeds, its own among them.
-  ring.start(node, ['--join', node.name, ...flags], POD, { CHAOS_API: api.url });
-  await ring.untilReady(node, READY_MS_MAX);
+  // As in a StatefulSet, the seed list includes the pod itself.
+  cluster.start(node, ['--join', node.name, ...flags], POD_ENTRY_POINT, { CHAOS_API: api.url });
+  await cluster.untilReady(node, READY_TIMEOUT_MS);
 }
 
-async function statusWith(token: string | null): Promise<number> {
+async function getStatusWithToken(token: string | null): Promise<number> {
   const headers = token === null ? {} : { authorization: `Bearer ${token}` };
   return (await fetch(`${node.url}/v1/objects`, { headers })).status;
 }
 
 test(
-  'the first pod makes a token, without which nobody gets in, and follows the mounted Secret from then on',
+  'the first pod generates a token, requires it, and then reloads tokens from the mounted Secret',
   async () => {
-    // An operator who empties the entry asks for a new token.
+    // An empty entry triggers generation of a new token.
     writeFileSync(tokensFile(), '');
     await start('--kubernetes-tokens', '--gateway-tokens-file', tokensFile());
-    const [name, token = ''] = entry('tokens').split(':');
+    const [name, token = ''] = readSecretEntry('tokens').split(':');
     expect([name, token.length]).toEqual(['first', 48]);
-    expect([await statusWith(null), await statusWith('anonymous'), await statusWith(token)]).toEqual([401, 401, 200]);
+    expect([
+      await getStatusWithToken(null),
+      await getStatusWithToken('anonymous'),
+      await getStatusWithToken(token),
+    ]).toEqual([401, 401, 200]);
     writeFileSync(tokensFile(), 'web:another-token-of-the-operator');
     await until(
-      async () => (await statusWith('another-token-of-the-operator')) === 200,
-      READY_MS_MAX,
+      async () => (await getStatusWithToken('another-token-of-the-operator')) === 200,
+      READY_TIMEOUT_MS,
       'the new token is in use',
     );
-    expect(await statusWith(token)).toBe(401);
+    expect(await getStatusWithToken(token)).toBe(401);
   },
-  2 * READY_MS_MAX,
+  2 * READY_TIMEOUT_MS,
 );
 
 test(
-  'a ring that was founded before there were tokens stays open',
+  'a cluster bootstrapped without tokens keeps authentication disabled',
   async () => {
     await start();
     await until(
-      () => Promise.resolve(entry('tokens') !== '' && entry('clusterId') !== ''),
-      READY_MS_MAX,
-      'the Secret is filled',
+      () => Promise.resolve(readSecretEntry('tokens') !== '' && readSecretEntry('clusterId') !== ''),
+      READY_TIMEOUT_MS,
+      'the Secret is populated',
     );
     node.kill('SIGKILL');
     await node.exited;
-    const { tokens: _, ...before } = api.secret.data ?? {};
-    api.secret = { ...api.secret, data: before };
+    const { tokens: _, ...dataWithoutTokens } = api.secret.data ?? {};
+    api.secret = { ...api.secret, data: dataWithoutTokens };
     await start('--kubernetes-tokens', '--gateway-tokens-file', tokensFile());
-    expect([await statusWith(null), entry('tokens')]).toEqual([200, 'anonymous']);
+    expect([await getStatusWithToken(null), readSecretEntry('tokens')]).toEqual([200, 'anonymous']);
   },
-  2 * READY_MS_MAX,
+  2 * READY_TIMEOUT_MS,
 );

@@ -4,36 +4,36 @@ import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
 import { INLINE_BODY_BYTES_MAX } from '../../src/common/domain/limits.ts';
 import { EdgeFixture, problemOf } from './edge-fixture.ts';
 
-/** Bodies above the inline limit, from clients good and bad. */
+/** Streaming uploads through /v1: bodies above the inline limit, and slow or misbehaving clients. */
 const MIB = 1024 * 1024;
 const LARGE = Buffer.alloc(3 * MIB + 5, 'large body ');
-let edge: EdgeFixture;
+let fixture: EdgeFixture;
 
 beforeEach(async () => {
-  edge = await EdgeFixture.start();
+  fixture = await EdgeFixture.start();
 });
 
-afterEach(() => edge.stop());
+afterEach(() => fixture.stop());
 
 const put = (name: string, body: Buffer, headers: Record<string, string> = {}): Promise<Response> =>
-  edge.object(name, { method: 'PUT', body, headers });
-const chunked = (name: string, body: Buffer, headers: Record<string, string> = {}): Promise<Response> =>
-  edge.object(name, {
+  fixture.object(name, { method: 'PUT', body, headers });
+const putChunked = (name: string, body: Buffer, headers: Record<string, string> = {}): Promise<Response> =>
+  fixture.object(name, {
     method: 'PUT',
     body: new Blob([new Uint8Array(body)]).stream(),
     duplex: 'half',
     headers,
   } as RequestInit);
-const stored = (name: string): Buffer | undefined => edge.node.stored.get(name)?.body;
+const getStoredBody = (name: string): Buffer | undefined => fixture.node.stored.get(name)?.body;
 const until = async (condition: () => boolean): Promise<void> => {
   while (!condition()) await new Promise((resolve) => setImmediate(resolve));
 };
 
-describe('a large body', () => {
-  test('of known length is streamed with its length, its headers and its condition', async () => {
+describe('large upload', () => {
+  test('with Content-Length is streamed with its size, headers and precondition', async () => {
     const response = await put('x', LARGE, {
       'content-type': 'text/plain',
-      'x-dht-meta-colour': 'blue',
+      'x-dht-meta-color': 'blue',
       'if-none-match': '*',
       'idempotency-key': 'k',
     });
@@ -42,261 +42,267 @@ describe('a large body', () => {
       size: LARGE.length,
       sha256: createHash('sha256').update(LARGE).digest('hex'),
     });
-    expect(edge.node.streams[0]).toMatchObject({
+    expect(fixture.node.streams[0]).toMatchObject({
       expectedSize: LARGE.length,
       contentType: 'text/plain',
-      meta: [['colour', 'blue']],
+      meta: [['color', 'blue']],
       condition: { kind: 'absent' },
     });
-    expect(edge.node.streams[0]?.opId).toMatch(/^[0-9a-f]{32}$/);
-    expect(stored('x')?.equals(LARGE)).toBe(true);
+    expect(fixture.node.streams[0]?.opId).toMatch(/^[0-9a-f]{32}$/);
+    expect(getStoredBody('x')?.equals(LARGE)).toBe(true);
     expect((await put('x', LARGE, { 'if-none-match': '*' })).status).toBe(412);
     expect((await put('x', LARGE)).status).toBe(200);
   });
 
-  test('of unknown length is streamed too, whatever its length', async () => {
+  test('with chunked encoding is streamed regardless of size', async () => {
     for (const length of [1, INLINE_BODY_BYTES_MAX, INLINE_BODY_BYTES_MAX + 1, LARGE.length]) {
-      expect((await chunked(`${length}`, LARGE.subarray(0, length))).status).toBe(201);
-      expect(edge.node.streams.at(-1)?.expectedSize).toBeNull();
-      expect(stored(`${length}`)?.equals(LARGE.subarray(0, length))).toBe(true);
+      expect((await putChunked(`${length}`, LARGE.subarray(0, length))).status).toBe(201);
+      expect(fixture.node.streams.at(-1)?.expectedSize).toBeNull();
+      expect(getStoredBody(`${length}`)?.equals(LARGE.subarray(0, length))).toBe(true);
     }
   });
 
-  test('just above the inline limit is streamed, one at it is collected', async () => {
+  test('is buffered up to the inline limit and streamed above it', async () => {
     await put('at', LARGE.subarray(0, INLINE_BODY_BYTES_MAX));
-    expect(edge.node.streams).toHaveLength(0);
+    expect(fixture.node.streams).toHaveLength(0);
     await put('above', LARGE.subarray(0, INLINE_BODY_BYTES_MAX + 1));
-    expect(edge.node.streams).toHaveLength(1);
+    expect(fixture.node.streams).toHaveLength(1);
   });
 
-  test('is stored only when it has its announced digests', async () => {
-    const good = {
+  test('is stored only if it matches its declared digests', async () => {
+    const digestHeaders = {
       'content-md5': createHash('md5').update(LARGE).digest('base64'),
       'content-digest': `sha-256=:${createHash('sha256').update(LARGE).digest('base64')}:`,
       'repr-digest': `sha-512=:${createHash('sha512').update(LARGE).digest('base64')}:`,
     };
-    expect((await put('good', LARGE, good)).status).toBe(201);
-    for (const header of Object.keys(good)) {
-      for (const send of [put, chunked]) {
-        const lie = Buffer.from(LARGE);
-        lie[LARGE.length - 1] = 0;
-        expect(await problemOf(await send('bad', lie, { [header]: good[header as keyof typeof good] }))).toMatchObject({
+    expect((await put('good', LARGE, digestHeaders)).status).toBe(201);
+    for (const header of Object.keys(digestHeaders)) {
+      for (const send of [put, putChunked]) {
+        const corruptBody = Buffer.from(LARGE);
+        corruptBody[LARGE.length - 1] = 0;
+        expect(
+          await problemOf(
+            await send('bad', corruptBody, { [header]: digestHeaders[header as keyof typeof digestHeaders] }),
+          ),
+        ).toMatchObject({
           status: 422,
           code: 'DHT_ERR_DIGEST_MISMATCH',
           outcome: 'not-applied',
         });
       }
     }
-    expect(stored('bad')).toBeUndefined();
+    expect(getStoredBody('bad')).toBeUndefined();
   });
 
-  test('above the largest size is refused: by its length before it is sent, else when it gets there', async () => {
-    await edge.stop();
-    edge = await EdgeFixture.start({ objectBytesMax: MIB });
-    const announced = await edge.raw(`PUT /v1/objects/x HTTP/1.1\r\nHost: x\r\nContent-Length: ${MIB + 1}\r\n\r\n`, {
-      end: true,
-    });
-    expect(announced).toMatch(/^HTTP\/1\.1 413 /);
-    expect(announced).toContain('"outcome":"not-applied"');
-    expect(edge.node.streams).toHaveLength(0);
-    expect(await problemOf(await chunked('x', LARGE.subarray(0, MIB + 1)))).toMatchObject({
+  test('is rejected as soon as its declared or received size exceeds the maximum', async () => {
+    await fixture.stop();
+    fixture = await EdgeFixture.start({ objectBytesMax: MIB });
+    const declaredSizeResponse = await fixture.raw(
+      `PUT /v1/objects/x HTTP/1.1\r\nHost: x\r\nContent-Length: ${MIB + 1}\r\n\r\n`,
+      {
+        end: true,
+      },
+    );
+    expect(declaredSizeResponse).toMatch(/^HTTP\/1\.1 413 /);
+    expect(declaredSizeResponse).toContain('"outcome":"not-applied"');
+    expect(fixture.node.streams).toHaveLength(0);
+    expect(await problemOf(await putChunked('x', LARGE.subarray(0, MIB + 1)))).toMatchObject({
       status: 413,
       outcome: 'not-applied',
     });
-    expect((await chunked('y', LARGE.subarray(0, MIB))).status).toBe(201);
-    expect(stored('x')).toBeUndefined();
-    const endless = await edge.raw(
+    expect((await putChunked('y', LARGE.subarray(0, MIB))).status).toBe(201);
+    expect(getStoredBody('x')).toBeUndefined();
+    const overflowResponse = await fixture.raw(
       'PUT /v1/objects/x HTTP/1.1\r\nHost: x\r\nContent-Length: 99999999999999999999\r\n\r\n',
     );
-    expect(endless).toMatch(/^HTTP\/1\.1 4(13|00) /);
+    expect(overflowResponse).toMatch(/^HTTP\/1\.1 4(13|00) /);
   });
 
-  test('is asked for with 100 Continue only when the node reads it', async () => {
+  test('receives 100 Continue only when the node starts reading the body', async () => {
     const head =
       'PUT /v1/objects/x HTTP/1.1\r\nHost: x\r\nConnection: close\r\nExpect: 100-continue\r\nContent-Length: ' +
       `${LARGE.length}\r\n\r\n`;
-    expect(await edge.raw(Buffer.concat([Buffer.from(head), LARGE]))).toMatch(
+    expect(await fixture.raw(Buffer.concat([Buffer.from(head), LARGE]))).toMatch(
       /^HTTP\/1\.1 100 Continue\r\n\r\nHTTP\/1\.1 201 /,
     );
-    edge.node.objects.putStream = () =>
+    fixture.node.objects.putStream = () =>
       Promise.resolve({ kind: 'not-applied', code: 'DHT_ERR_NO_QUORUM', detail: 'alone' });
-    const refused = await edge.raw(head.replace('Connection: close\r\n', ''));
-    expect(refused).toMatch(/^HTTP\/1\.1 503 /);
-    expect(refused.toLowerCase()).toContain('connection: close');
+    const rejection = await fixture.raw(head.replace('Connection: close\r\n', ''));
+    expect(rejection).toMatch(/^HTTP\/1\.1 503 /);
+    expect(rejection.toLowerCase()).toContain('connection: close');
   });
 
-  test('that the node refuses in the middle is answered, and the next request on the connection too', async () => {
-    edge.node.objects.putStream = async ({ source }) => {
+  test('that is rejected midway gets a response and leaves the connection usable', async () => {
+    fixture.node.objects.putStream = async ({ source }) => {
       await source.next();
       return { kind: 'not-applied', code: 'DHT_ERR_DISK_FULL', detail: 'full' };
     };
     const get = 'GET /v1/objects/none HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n';
-    const answer = await edge.raw(
+    const response = await fixture.raw(
       Buffer.concat([
         Buffer.from(`PUT /v1/objects/x HTTP/1.1\r\nHost: x\r\nContent-Length: ${LARGE.length}\r\n\r\n`),
         LARGE,
         Buffer.from(get),
       ]),
     );
-    expect(answer).toMatch(/^HTTP\/1\.1 507 [^]*HTTP\/1\.1 404 /);
+    expect(response).toMatch(/^HTTP\/1\.1 507 [^]*HTTP\/1\.1 404 /);
   });
 });
 
-describe('a client', () => {
+describe('client', () => {
   test.each([
-    ['breaks off', `Content-Length: ${LARGE.length}\r\n\r\n${'x'.repeat(MIB)}`],
-    ['announces more than it sends', `Content-Length: ${MIB + 1}\r\n\r\n${'x'.repeat(MIB)}`],
-    ['breaks off between chunks', `Transfer-Encoding: chunked\r\n\r\n40000\r\n${'x'.repeat(0x40000)}\r\n`],
-    ['breaks off in a chunk', `Transfer-Encoding: chunked\r\n\r\n40001\r\n${'x'.repeat(0x40000)}`],
-    ['sends a chunk without a length', `Transfer-Encoding: chunked\r\n\r\n40000\r\n${'x'.repeat(0x40000)}\r\nzz\r\n`],
-  ])('that %s leaves nothing behind, and the old version stays', async (_what, rest) => {
+    ['aborts the upload', `Content-Length: ${LARGE.length}\r\n\r\n${'x'.repeat(MIB)}`],
+    ['sends fewer bytes than Content-Length', `Content-Length: ${MIB + 1}\r\n\r\n${'x'.repeat(MIB)}`],
+    ['aborts between chunks', `Transfer-Encoding: chunked\r\n\r\n40000\r\n${'x'.repeat(0x40000)}\r\n`],
+    ['aborts within a chunk', `Transfer-Encoding: chunked\r\n\r\n40001\r\n${'x'.repeat(0x40000)}`],
+    ['sends an invalid chunk size', `Transfer-Encoding: chunked\r\n\r\n40000\r\n${'x'.repeat(0x40000)}\r\nzz\r\n`],
+  ])('that %s leaves the previous version intact', async (_label, requestTail) => {
     await put('x', Buffer.from('old'));
-    await edge.raw(`PUT /v1/objects/x HTTP/1.1\r\nHost: x\r\n${rest}`, { end: true });
-    await until(() => edge.node.streams.length === 1);
-    expect(stored('x')?.toString()).toBe('old');
+    await fixture.raw(`PUT /v1/objects/x HTTP/1.1\r\nHost: x\r\n${requestTail}`, { end: true });
+    await until(() => fixture.node.streams.length === 1);
+    expect(getStoredBody('x')?.toString()).toBe('old');
     expect((await put('y', LARGE)).status).toBe(201);
-    expect(edge.logLines).toEqual([]);
+    expect(fixture.logLines).toEqual([]);
   });
 
-  test('that goes away in the middle makes the source fail, now and later', async () => {
-    const socket = net.connect(edge.port, '127.0.0.1');
+  test('that disconnects midway causes later reads of the body source to fail', async () => {
+    const socket = net.connect(fixture.port, '127.0.0.1');
     socket.on('error', () => undefined);
     socket.write(
       `PUT /v1/objects/x HTTP/1.1\r\nHost: x\r\nContent-Length: ${LARGE.length}\r\n\r\n${'x'.repeat(200_000)}`,
     );
-    await until(() => edge.node.streams.length === 1);
+    await until(() => fixture.node.streams.length === 1);
     socket.resetAndDestroy();
     while (
-      !(await (await edge.admin('/metrics')).text()).includes(
+      !(await (await fixture.admin('/metrics')).text()).includes(
         'dht_gateway_aborted_transfers_total{transfer="upload"} 1',
       )
     );
-    await expect(edge.node.streams[0]?.source.next()).rejects.toThrow('aborted');
-    expect(edge.node.puts).toEqual([]);
+    await expect(fixture.node.streams[0]?.source.next()).rejects.toThrow('aborted');
+    expect(fixture.node.puts).toEqual([]);
   });
 
-  test('that sends faster than the ring takes is held back, not buffered', async () => {
+  test('that sends faster than the cluster writes gets backpressure', async () => {
     let release: () => void = () => undefined;
-    const held = new Promise<void>((resolve) => (release = resolve));
+    const gate = new Promise<void>((resolve) => (release = resolve));
     let reads = 0;
-    edge.node.beforeRead = () => (reads++ === 0 ? Promise.resolve() : held);
+    fixture.node.beforeRead = () => (reads++ === 0 ? Promise.resolve() : gate);
     const size = 64 * MIB;
-    const socket = net.connect(edge.port, '127.0.0.1');
+    const socket = net.connect(fixture.port, '127.0.0.1');
     socket.write(`PUT /v1/objects/x HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Length: ${size}\r\n\r\n`);
-    const piece = Buffer.alloc(MIB);
-    for (let sent = 0; sent < size; sent += MIB) socket.write(piece);
+    const block = Buffer.alloc(MIB);
+    for (let sent = 0; sent < size; sent += MIB) socket.write(block);
     let before = -1;
-    const taken = (): number => socket.bytesWritten - socket.writableLength;
-    while (before !== taken() || taken() === 0) {
-      before = taken();
+    const getFlushedBytes = (): number => socket.bytesWritten - socket.writableLength;
+    while (before !== getFlushedBytes() || getFlushedBytes() === 0) {
+      before = getFlushedBytes();
       await new Promise((resolve) => setTimeout(resolve, 50));
     }
     expect(socket.bytesWritten - socket.writableLength).toBeLessThan(24 * MIB);
-    edge.node.isForgetful = true;
+    fixture.node.isForgetful = true;
     release();
-    const answer = await new Promise<string>((resolve) =>
+    const response = await new Promise<string>((resolve) =>
       socket.once('data', (chunk: Buffer) => resolve(chunk.toString())),
     );
-    expect(answer).toMatch(/^HTTP\/1\.1 201 /);
+    expect(response).toMatch(/^HTTP\/1\.1 201 /);
     socket.destroy();
   });
 
   test.each([
-    ['sends nothing any more', `PUT /v1/objects/x HTTP/1.1\r\nHost: x\r\nContent-Length: ${LARGE.length}\r\n\r\nabc`],
+    ['stalls in a large body', `PUT /v1/objects/x HTTP/1.1\r\nHost: x\r\nContent-Length: ${LARGE.length}\r\n\r\nabc`],
+    ['stalls in a small body', 'PUT /v1/objects/x HTTP/1.1\r\nHost: x\r\nContent-Length: 10\r\n\r\nabc'],
     [
-      'sends nothing any more of a small body',
-      'PUT /v1/objects/x HTTP/1.1\r\nHost: x\r\nContent-Length: 10\r\n\r\nabc',
-    ],
-    [
-      'never ends its form',
+      'stalls in a form',
       'POST /v1/objects HTTP/1.1\r\nHost: x\r\nContent-Type: multipart/form-data; ' +
         'boundary=b\r\nTransfer-Encoding: chunked\r\n\r\n3\r\n--b\r\n',
     ],
-  ])('that %s is cut', async (_what, bytes) => {
-    await edge.stop();
-    edge = await EdgeFixture.start({ progress: { intervalMs: 20, sentBytesMin: 1, takingLooksMax: 3 } });
-    expect(await edge.raw(bytes)).toBe('');
-    expect(edge.node.puts).toEqual([]);
+  ])('that %s is disconnected', async (_label, bytes) => {
+    await fixture.stop();
+    fixture = await EdgeFixture.start({ progress: { intervalMs: 20, sentBytesMin: 1, takingLooksMax: 3 } });
+    expect(await fixture.raw(bytes)).toBe('');
+    expect(fixture.node.puts).toEqual([]);
     expect((await put('y', LARGE)).status).toBe(201);
   });
 
-  test('that does not take its answer is cut', async () => {
-    await edge.stop();
-    edge = await EdgeFixture.start({ progress: { intervalMs: 20, sentBytesMin: 1, takingLooksMax: 3 } });
+  test('that does not read the response is disconnected', async () => {
+    await fixture.stop();
+    fixture = await EdgeFixture.start({ progress: { intervalMs: 20, sentBytesMin: 1, takingLooksMax: 3 } });
     await put('x', LARGE);
-    const found = await edge.node.objects.get({ name: 'x', consistency: 'linearizable', wantBody: true });
-    if (found.kind !== 'found') throw new Error('not there');
-    let isCancelled = false;
-    edge.node.nextGet = {
-      ...found,
-      record: { ...found.record, body: { ...found.record.body, size: 1e9 } },
-      open: () => ({ next: () => Promise.resolve(LARGE), cancel: () => (isCancelled = true) }),
+    const outcome = await fixture.node.objects.get({ name: 'x', consistency: 'linearizable', wantBody: true });
+    if (outcome.kind !== 'found') throw new Error('Object not found');
+    let isCanceled = false;
+    fixture.node.nextGet = {
+      ...outcome,
+      record: { ...outcome.record, body: { ...outcome.record.body, size: 1e9 } },
+      open: () => ({ next: () => Promise.resolve(LARGE), cancel: () => (isCanceled = true) }),
     };
-    const socket = net.connect(edge.port, '127.0.0.1');
+    const socket = net.connect(fixture.port, '127.0.0.1');
     socket.on('error', () => undefined);
     socket.pause();
     socket.write('GET /v1/objects/x HTTP/1.1\r\nHost: x\r\n\r\n');
-    await until(() => isCancelled);
+    await until(() => isCanceled);
     socket.destroy();
   });
 
-  test('that sends slowly but moves is served', async () => {
-    await edge.stop();
-    edge = await EdgeFixture.start({ progress: { intervalMs: 100, sentBytesMin: 10, takingLooksMax: 3 } });
-    const socket = net.connect(edge.port, '127.0.0.1');
-    const answer = new Promise<string>((resolve) => socket.once('data', (chunk: Buffer) => resolve(chunk.toString())));
+  test('that sends slowly but makes progress is served', async () => {
+    await fixture.stop();
+    fixture = await EdgeFixture.start({ progress: { intervalMs: 100, sentBytesMin: 10, takingLooksMax: 3 } });
+    const socket = net.connect(fixture.port, '127.0.0.1');
+    const response = new Promise<string>((resolve) =>
+      socket.once('data', (chunk: Buffer) => resolve(chunk.toString())),
+    );
     socket.write('PUT /v1/objects/x HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n');
     for (let i = 0; i < 20; i++) {
       socket.write('a\r\n0123456789\r\n');
       await new Promise((resolve) => setTimeout(resolve, 20));
     }
     socket.write('0\r\n\r\n');
-    expect(await answer).toMatch(/^HTTP\/1\.1 201 /);
-    expect(stored('x')?.length).toBe(200);
+    expect(await response).toMatch(/^HTTP\/1\.1 201 /);
+    expect(getStoredBody('x')?.length).toBe(200);
     socket.destroy();
   });
 });
 
-test('400 MiB up and down leave the memory of the process flat', async () => {
+test('memory use stays bounded during a 400 MiB upload and download', async () => {
   const size = 400 * MIB;
-  edge.node.isForgetful = true;
-  const piece = Buffer.alloc(256 * 1024);
+  fixture.node.isForgetful = true;
+  const chunk = Buffer.alloc(256 * 1024);
   let peak = 0;
-  const look = setInterval(() => (peak = Math.max(peak, process.memoryUsage.rss())), 5);
-  const atStart = process.memoryUsage.rss();
+  const sampler = setInterval(() => (peak = Math.max(peak, process.memoryUsage.rss())), 5);
+  const initialRss = process.memoryUsage.rss();
   try {
-    async function* pieces(): AsyncGenerator<Buffer> {
-      for (let sent = 0; sent < size; sent += piece.length) {
+    async function* generateChunks(): AsyncGenerator<Buffer> {
+      for (let sent = 0; sent < size; sent += chunk.length) {
         await new Promise((resolve) => setImmediate(resolve));
-        yield piece;
+        yield chunk;
       }
     }
-    const response = await edge.object('x', {
+    const response = await fixture.object('x', {
       method: 'PUT',
-      body: pieces(),
+      body: generateChunks(),
       duplex: 'half',
     } as unknown as RequestInit);
     expect(response.status).toBe(201);
     await put('y', LARGE);
-    edge.node.isForgetful = false;
+    fixture.node.isForgetful = false;
     await put('y', LARGE);
-    const found = await edge.node.objects.get({ name: 'y', consistency: 'linearizable', wantBody: true });
-    if (found.kind !== 'found') throw new Error('not there');
-    let given = 0;
-    edge.node.nextGet = {
-      ...found,
-      record: { ...found.record, body: { ...found.record.body, size } },
+    const outcome = await fixture.node.objects.get({ name: 'y', consistency: 'linearizable', wantBody: true });
+    if (outcome.kind !== 'found') throw new Error('Object not found');
+    let producedBytes = 0;
+    fixture.node.nextGet = {
+      ...outcome,
+      record: { ...outcome.record, body: { ...outcome.record.body, size } },
       open: () => ({
-        next: () => Promise.resolve((given += piece.length) <= size ? piece : null),
+        next: () => Promise.resolve((producedBytes += chunk.length) <= size ? chunk : null),
         cancel: () => undefined,
       }),
     };
     let received = 0;
-    for await (const part of (await edge.object('y')).body ?? []) received += (part as Uint8Array).length;
+    for await (const part of (await fixture.object('y')).body ?? []) received += (part as Uint8Array).length;
     expect(received).toBe(size);
   } finally {
-    clearInterval(look);
+    clearInterval(sampler);
   }
-  // The client lives in the same process, and its garbage too.
-  expect(peak - atStart).toBeLessThan(0.6 * size);
+  // The bound is loose because the client allocates in the same process.
+  expect(peak - initialRss).toBeLessThan(0.6 * size);
 });

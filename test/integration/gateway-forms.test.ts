@@ -4,22 +4,22 @@ import { FORM_OVERHEAD_BYTES_MAX, FORM_PARTS_MAX } from '../../src/api/v1/object
 import { SimRandom } from '../simulation/harness/sim-random.ts';
 import { EdgeFixture, problemOf, type ProblemJson } from './edge-fixture.ts';
 
-/** POST of a form: as browsers and other clients send it, and as nobody should. */
-let edge: EdgeFixture;
+/** POST /v1/objects with valid and malformed multipart/form-data bodies. */
+let fixture: EdgeFixture;
 const MIB = 1024 * 1024;
 const BOUNDARY = '----geckoformboundary7f3a';
 
 beforeEach(async () => {
-  edge = await EdgeFixture.start();
+  fixture = await EdgeFixture.start();
 });
 
-afterEach(() => edge.stop());
+afterEach(() => fixture.stop());
 
-const url = (query = ''): string => `http://127.0.0.1:${edge.port}/v1/objects${query}`;
-const part = (head: string, body: string | Buffer): Buffer =>
-  Buffer.concat([Buffer.from(`--${BOUNDARY}\r\n${head}\r\n\r\n`), Buffer.from(body), Buffer.from('\r\n')]);
-const file = (name: string, body: string | Buffer, contentType = 'text/plain'): Buffer =>
-  part(`Content-Disposition: form-data; name="files"; filename="${name}"\r\nContent-Type: ${contentType}`, body);
+const url = (query = ''): string => `http://127.0.0.1:${fixture.port}/v1/objects${query}`;
+const part = (head: string, content: string | Buffer): Buffer =>
+  Buffer.concat([Buffer.from(`--${BOUNDARY}\r\n${head}\r\n\r\n`), Buffer.from(content), Buffer.from('\r\n')]);
+const file = (name: string, content: string | Buffer, contentType = 'text/plain'): Buffer =>
+  part(`Content-Disposition: form-data; name="files"; filename="${name}"\r\nContent-Type: ${contentType}`, content);
 const END = Buffer.from(`--${BOUNDARY}--\r\n`);
 const post = (
   parts: readonly Buffer[],
@@ -30,26 +30,26 @@ const post = (
     body: Buffer.concat(parts),
     headers: { 'content-type': `multipart/form-data; boundary=${BOUNDARY}`, ...headers },
   });
-const body = (name: string): string | undefined => edge.node.stored.get(name)?.body.toString();
+const getStoredBody = (name: string): string | undefined => fixture.node.stored.get(name)?.body.toString();
 type Result = Partial<ProblemJson> & {
   readonly name: string | null;
   readonly size?: number;
   readonly parts?: readonly Result[];
 };
-const results = async (response: Response): Promise<readonly Result[]> => {
-  const answer = (await response.json()) as readonly Result[] | Result;
-  const parts = 'parts' in answer ? (answer.parts ?? []) : (answer as readonly Result[]);
+const readResults = async (response: Response): Promise<readonly Result[]> => {
+  const json = (await response.json()) as readonly Result[] | Result;
+  const parts = 'parts' in json ? (json.parts ?? []) : (json as readonly Result[]);
   const problems = parts.filter(({ code }) => code !== undefined);
-  // A script has to notice that a file is missing.
-  const ofFile = problems.find(({ name }) => name !== null);
-  expect(response.status).toBe(ofFile?.status ?? (problems.length > 0 ? 207 : 200));
+  // A failed file must fail the whole request, so that scripts detect it.
+  const fileError = problems.find(({ name }) => name !== null);
+  expect(response.status).toBe(fileError?.status ?? (problems.length > 0 ? 207 : 200));
   return parts;
 };
 
-describe('a form', () => {
-  test('as a browser sends it stores each file under its name and type, and is answered in order', async () => {
+describe('form upload', () => {
+  test('stores each file of a browser form with its name and type, and returns results in order', async () => {
     // An empty text field, two files of one input, a file input left empty, and the submit button.
-    const answer = await results(
+    const results = await readResults(
       await post([
         part('Content-Disposition: form-data; name="comment"', ''),
         file('häuser/dach %22rot%22.jpg', 'JPEG', 'image/jpeg; q="1"'),
@@ -59,41 +59,41 @@ describe('a form', () => {
         END,
       ]),
     );
-    expect(answer).toMatchObject([
+    expect(results).toMatchObject([
       { name: 'häuser/dach "rot".jpg', size: 4, durableCopies: 1 },
       { name: 'empty.txt', size: 0 },
     ]);
-    expect(body('häuser/dach "rot".jpg')).toBe('JPEG');
-    expect(edge.node.puts[0]?.contentType).toBe('image/jpeg; q="1"');
+    expect(getStoredBody('häuser/dach "rot".jpg')).toBe('JPEG');
+    expect(fixture.node.puts[0]?.contentType).toBe('image/jpeg; q="1"');
   });
 
   test.each([
-    ['a quote', 'filename="5%22 disk.txt"', '5" disk.txt'],
-    ['a quote, from programs that escape it', 'filename="5\\" disk.txt"', '5" disk.txt'],
+    ['a percent-encoded quote', 'filename="5%22 disk.txt"', '5" disk.txt'],
+    ['a backslash-escaped quote', 'filename="5\\" disk.txt"', '5" disk.txt'],
     ['line breaks', 'filename="a%0D%0Ab%0Ac"', 'a\r\nb\nc'],
     ['a percent sign', 'filename="100% %41 %2F %0a.txt"', '100% %41 %2F %0a.txt'],
     ['backslashes', 'filename="C:\\dir\\\\a"', 'C:\\dir\\\\a'],
-    ['a backslash at its end', 'filename="a\\"', 'a\\'],
-    ['a backslash at its end, before another parameter', 'filename="a\\"; size=3', 'a\\'],
+    ['a trailing backslash', 'filename="a\\"', 'a\\'],
+    ['a trailing backslash before another parameter', 'filename="a\\"; size=3', 'a\\'],
     ['semicolons and equals signs', 'filename="a; filename=b; c"', 'a; filename=b; c'],
     ['control characters', 'filename="\t\x01\x7f"', '\t\x01\x7f'],
     ['directories', 'filename="/dir/sub//a"', '/dir/sub//a'],
-    ['spaces around it', 'filename=" a "', ' a '],
-    ['other letters', 'filename="\u{1f600} \u00e9"', '\u{1f600} \u00e9'],
-    ['no quotes around it', 'filename=a.txt', 'a.txt'],
-    ['an encoding of its own', 'filename="x"; filename*=utf-8\'en\'%e2%82%ac%2522', '\u20ac%22'],
-  ])('stores a file whose name has %s under that name', async (_what, parameter, name) => {
-    const answer = await results(
+    ['leading and trailing spaces', 'filename=" a "', ' a '],
+    ['non-ASCII characters', 'filename="\u{1f600} \u00e9"', '\u{1f600} \u00e9'],
+    ['no surrounding quotes', 'filename=a.txt', 'a.txt'],
+    ['RFC 8187 encoding', 'filename="x"; filename*=utf-8\'en\'%e2%82%ac%2522', '\u20ac%22'],
+  ])('stores a file whose name has %s', async (_label, parameter, name) => {
+    const results = await readResults(
       await post([part(`Content-Disposition: form-data; name="f"; ${parameter}`, 'x'), file('other', 'y'), END]),
     );
-    expect(answer).toMatchObject([{ name, size: 1 }, { name: 'other' }]);
-    expect([...edge.node.stored.keys()]).toEqual([name, 'other']);
+    expect(results).toMatchObject([{ name, size: 1 }, { name: 'other' }]);
+    expect([...fixture.node.stored.keys()]).toEqual([name, 'other']);
   });
 
-  test('may have files without the line break that ends their content, when they have none', async () => {
+  test('accepts an empty file without a trailing CRLF', async () => {
     const empty = file('empty', '').subarray(0, -2);
     expect(
-      await results(await post([empty, file('a', '1'), file('empty too', '').subarray(0, -2), END])),
+      await readResults(await post([empty, file('a', '1'), file('empty too', '').subarray(0, -2), END])),
     ).toMatchObject([
       { name: 'empty', size: 0 },
       { name: 'a', size: 1 },
@@ -101,8 +101,8 @@ describe('a form', () => {
     ]);
   });
 
-  test('is told of each field that is not stored: only files are', async () => {
-    const answer = await results(
+  test('reports each non-file field as not stored', async () => {
+    const results = await readResults(
       await post([
         part('Content-Disposition: form-data; name="comment"', 'holiday'),
         file('a', '1'),
@@ -113,29 +113,29 @@ describe('a form', () => {
         END,
       ]),
     );
-    expect(answer).toMatchObject([
+    expect(results).toMatchObject([
       { name: null, code: 'DHT_ERR_NAME_EMPTY', detail: expect.stringContaining('"comment"') as unknown },
       { name: 'a' },
       { name: null, code: 'DHT_ERR_NAME_EMPTY', outcome: 'not-applied' },
     ]);
-    expect([...edge.node.stored.keys()]).toEqual(['a']);
+    expect([...fixture.node.stored.keys()]).toEqual(['a']);
   });
 
-  test('made by fetch, with files of every size, is stored byte by byte, small and large', async () => {
+  test('stores small and large files from fetch byte for byte', async () => {
     const sizes = [0, 1, INLINE_BODY_BYTES_MAX, INLINE_BODY_BYTES_MAX + 1, 5 * MIB + 3, 2];
     const form = new FormData();
     for (const size of sizes)
       form.append('f', new Blob([Buffer.alloc(size, `${size} \r\n--${BOUNDARY}`)]), `of-${size}`);
-    const answer = await results(await fetch(url('?prefix=up%2Fload+ed/'), { method: 'POST', body: form }));
-    expect(answer.map(({ name, size }) => [name, size])).toEqual(sizes.map((size) => [`up/load ed/of-${size}`, size]));
+    const results = await readResults(await fetch(url('?prefix=up%2Fload+ed/'), { method: 'POST', body: form }));
+    expect(results.map(({ name, size }) => [name, size])).toEqual(sizes.map((size) => [`up/load ed/of-${size}`, size]));
     for (const size of sizes)
       expect(
-        edge.node.stored.get(`up/load ed/of-${size}`)?.body.equals(Buffer.alloc(size, `${size} \r\n--${BOUNDARY}`)),
+        fixture.node.stored.get(`up/load ed/of-${size}`)?.body.equals(Buffer.alloc(size, `${size} \r\n--${BOUNDARY}`)),
       ).toBe(true);
   });
 
-  test('with files that can not be stored has a problem at their place, and the others are stored', async () => {
-    const answer = await results(
+  test('reports an error for each invalid file and stores the others', async () => {
+    const results = await readResults(
       await post([
         file('good', '1'),
         file('a/../b', '2'),
@@ -151,7 +151,7 @@ describe('a form', () => {
         END,
       ]),
     );
-    expect(answer.map(({ name, code }) => code ?? name)).toEqual([
+    expect(results.map(({ name, code }) => code ?? name)).toEqual([
       'good',
       'DHT_ERR_NAME_DOT_SEGMENT',
       'DHT_ERR_NAME_DOT_SEGMENT',
@@ -164,30 +164,35 @@ describe('a form', () => {
       'DHT_ERR_NAME_INVALID',
       'last',
     ]);
-    expect(answer[1]).toMatchObject({ name: 'a/../b', status: 400, outcome: 'not-applied', retryable: false });
-    expect(answer[4]).toMatchObject({ name: 'good', detail: expect.stringContaining('Rename') as unknown });
-    expect([...edge.node.stored.keys()]).toEqual(['good', 'last']);
-    expect(body('good')).toBe('1');
+    expect(results[1]).toMatchObject({ name: 'a/../b', status: 400, outcome: 'not-applied', retryable: false });
+    expect(results[4]).toMatchObject({ name: 'good', detail: expect.stringContaining('Rename') as unknown });
+    expect([...fixture.node.stored.keys()]).toEqual(['good', 'last']);
+    expect(getStoredBody('good')).toBe('1');
   });
 
-  test('goes on after a file that the ring refused unread', async () => {
-    const { putStream } = edge.node.objects;
-    edge.node.objects.putStream = (request) =>
-      request.name.startsWith('refused')
+  test('continues after a file that the cluster rejected without reading it', async () => {
+    const { putStream } = fixture.node.objects;
+    fixture.node.objects.putStream = (request) =>
+      request.name.startsWith('rejected')
         ? Promise.resolve({ kind: 'not-applied', code: 'DHT_ERR_NO_QUORUM', detail: 'alone' })
         : putStream(request);
-    const answer = await results(
-      await post([file('refused', Buffer.alloc(MIB)), file('refused too', Buffer.alloc(MIB)), file('taken', 'x'), END]),
+    const results = await readResults(
+      await post([
+        file('rejected', Buffer.alloc(MIB)),
+        file('rejected-2', Buffer.alloc(MIB)),
+        file('accepted', 'x'),
+        END,
+      ]),
     );
-    expect(answer).toMatchObject([
+    expect(results).toMatchObject([
       { code: 'DHT_ERR_NO_QUORUM', outcome: 'not-applied', retryable: true },
       { code: 'DHT_ERR_NO_QUORUM' },
-      { name: 'taken' },
+      { name: 'accepted' },
     ]);
   });
 
-  test('of which nothing is stored has the status of the first file that failed', async () => {
-    edge.node.objects.putStream = ({ name }) =>
+  test('returns the status of the first failed file if no file is stored', async () => {
+    fixture.node.objects.putStream = ({ name }) =>
       Promise.resolve({
         kind: 'not-applied',
         code: name === 'first' ? 'DHT_ERR_DISK_FULL' : 'DHT_ERR_NO_QUORUM',
@@ -204,7 +209,7 @@ describe('a form', () => {
     expect((await post([file('..', '1'), END])).status).toBe(400);
   });
 
-  test('of which some files are stored fails, and tells how many are and why', async () => {
+  test('fails with the stored count and the first error if only some files are stored', async () => {
     const response = await post([file('a', '1'), file('..', '2'), file('b', '3'), END]);
     expect(response.status).toBe(400);
     expect(await response.json()).toMatchObject({
@@ -215,35 +220,35 @@ describe('a form', () => {
     });
   });
 
-  test('has a largest file', async () => {
-    await edge.stop();
-    edge = await EdgeFixture.start({ objectBytesMax: MIB });
+  test('enforces the maximum object size per file', async () => {
+    await fixture.stop();
+    fixture = await EdgeFixture.start({ objectBytesMax: MIB });
     expect(
-      await results(await post([file('big', Buffer.alloc(MIB + 1)), file('fits', Buffer.alloc(MIB)), END])),
+      await readResults(await post([file('big', Buffer.alloc(MIB + 1)), file('fits', Buffer.alloc(MIB)), END])),
     ).toMatchObject([
       { name: 'big', code: 'DHT_ERR_TOO_LARGE' },
       { name: 'fits', size: MIB },
     ]);
-    expect([...edge.node.stored.keys()]).toEqual(['fits']);
+    expect([...fixture.node.stored.keys()]).toEqual(['fits']);
   });
 
-  test('may have ten thousand files, and not one more', async () => {
-    const many = Array.from({ length: FORM_PARTS_MAX }, (_, i) => file(`f${i}`, `${i}`));
-    expect(await results(await post([...many, END]))).toHaveLength(FORM_PARTS_MAX);
-    expect(edge.node.stored.size).toBe(FORM_PARTS_MAX);
-    const response = await post([...many, file('one more', ''), END]);
+  test('accepts at most 10,000 files', async () => {
+    const files = Array.from({ length: FORM_PARTS_MAX }, (_, i) => file(`f${i}`, `${i}`));
+    expect(await readResults(await post([...files, END]))).toHaveLength(FORM_PARTS_MAX);
+    expect(fixture.node.stored.size).toBe(FORM_PARTS_MAX);
+    const response = await post([...files, file('one more', ''), END]);
     const problem = (await response.json()) as Result;
     expect([response.status, problem.code, problem.parts?.length]).toEqual([413, 'DHT_ERR_TOO_LARGE', FORM_PARTS_MAX]);
-    expect(body('one more')).toBeUndefined();
+    expect(getStoredBody('one more')).toBeUndefined();
   });
 
-  test('of fields without end is not read for ever', async () => {
+  test('limits the number of fields and the size of non-file data', async () => {
     const field = part('Content-Disposition: form-data; name="a"', 'x');
     expect((await problemOf(await post([...Array.from({ length: FORM_PARTS_MAX + 1 }, () => field), END]))).code).toBe(
       'DHT_ERR_TOO_LARGE',
     );
-    const long = part('Content-Disposition: form-data; name="a"', Buffer.alloc(FORM_OVERHEAD_BYTES_MAX + 1));
-    expect((await problemOf(await post([long, END]))).code).toBe('DHT_ERR_TOO_LARGE');
+    const oversizedField = part('Content-Disposition: form-data; name="a"', Buffer.alloc(FORM_OVERHEAD_BYTES_MAX + 1));
+    expect((await problemOf(await post([oversizedField, END]))).code).toBe('DHT_ERR_TOO_LARGE');
     expect((await problemOf(await post([Buffer.alloc(FORM_OVERHEAD_BYTES_MAX + 1), END]))).code).toBe(
       'DHT_ERR_TOO_LARGE',
     );
@@ -252,51 +257,51 @@ describe('a form', () => {
     );
   });
 
-  test('whose file is large needs no memory for it', async () => {
-    edge.node.isForgetful = true;
+  test('streams a large file with bounded memory', async () => {
+    fixture.node.isForgetful = true;
     const size = 256 * MIB;
-    const piece = Buffer.alloc(256 * 1024, 'x');
-    const atStart = process.memoryUsage.rss();
+    const chunk = Buffer.alloc(256 * 1024, 'x');
+    const initialRss = process.memoryUsage.rss();
     let peak = 0;
-    async function* pieces(): AsyncGenerator<Buffer> {
+    async function* chunks(): AsyncGenerator<Buffer> {
       yield file('big', '').subarray(0, -2);
-      for (let sent = 0; sent < size; sent += piece.length) {
+      for (let sent = 0; sent < size; sent += chunk.length) {
         await new Promise((resolve) => setImmediate(resolve));
         peak = Math.max(peak, process.memoryUsage.rss());
-        yield piece;
+        yield chunk;
       }
       yield Buffer.from('\r\n');
       yield END;
     }
     const response = await fetch(url(), {
       method: 'POST',
-      body: pieces(),
+      body: chunks(),
       duplex: 'half',
       headers: { 'content-type': `multipart/form-data; boundary=${BOUNDARY}` },
     } as unknown as RequestInit);
-    expect(await results(response)).toHaveLength(1);
-    // The client is in this process, too.
-    expect(peak - atStart).toBeLessThan(0.75 * size);
+    expect(await readResults(response)).toHaveLength(1);
+    // The bound is loose because the client allocates in the same process.
+    expect(peak - initialRss).toBeLessThan(0.75 * size);
   });
 });
 
-describe('what is no form, or not to its end', () => {
+describe('malformed or truncated form', () => {
   test.each([
-    ['another type', { 'content-type': 'application/json' }],
-    ['an encoded form', { 'content-type': 'application/x-www-form-urlencoded' }],
-    ['no boundary', { 'content-type': 'multipart/form-data' }],
+    ['a JSON content type', { 'content-type': 'application/json' }],
+    ['a URL-encoded form', { 'content-type': 'application/x-www-form-urlencoded' }],
+    ['a missing boundary', { 'content-type': 'multipart/form-data' }],
     ['an empty boundary', { 'content-type': 'multipart/form-data; boundary=' }],
-    ['a mixed one', { 'content-type': `multipart/mixed; boundary=${BOUNDARY}` }],
-    ['a condition', { 'if-none-match': '*' }],
-    ['a digest', { 'content-md5': 'AAAA' }],
-  ])('%s is refused with 400', async (_what, headers) => {
+    ['multipart/mixed', { 'content-type': `multipart/mixed; boundary=${BOUNDARY}` }],
+    ['a precondition header', { 'if-none-match': '*' }],
+    ['a digest header', { 'content-md5': 'AAAA' }],
+  ])('rejects %s with 400', async (_label, headers) => {
     expect(
       (await problemOf(await post([file('x', '1'), END], { headers: headers as Record<string, string> }))).status,
     ).toBe(400);
-    expect(edge.node.streams).toEqual([]);
+    expect(fixture.node.streams).toEqual([]);
   });
 
-  test('no file, no body, a wrong prefix and a wrong boundary are refused', async () => {
+  test('rejects a form without files, an invalid prefix, a mismatched boundary and a missing body', async () => {
     expect(await problemOf(await post([END]))).toMatchObject({ status: 400 });
     expect(await problemOf(await post([part('Content-Disposition: form-data; name="a"', 'x'), END]))).toMatchObject({
       status: 400,
@@ -313,67 +318,70 @@ describe('what is no form, or not to its end', () => {
       ),
     ).toMatchObject({ status: 400 });
     expect((await problemOf(await fetch(url(), { method: 'POST' }))).status).toBe(411);
-    expect(edge.node.stored.size).toBe(0);
+    expect(fixture.node.stored.size).toBe(0);
   });
 
   test.each([
-    ['in a file', [file('b', 'half of it').subarray(0, -6)]],
-    ['in a head', [Buffer.from(`--${BOUNDARY}\r\nContent-Dispo`)]],
-    ['in a bad head', [part('Content-Disposition form-data', 'x'), END]],
-    ['in a part that says nothing of itself', [part('Content-Type: text/plain', 'x'), END]],
-    ['in a part of another kind', [part('Content-Disposition: attachment; filename="b"', 'x'), END]],
-    ['in a name that is not closed', [part('Content-Disposition: form-data; filename="b', 'x'), END]],
-    ['in a part with two names', [part('Content-Disposition: form-data; filename="b"; filename="c"', 'x'), END]],
+    ['a truncated file', [file('b', 'half of it').subarray(0, -6)]],
+    ['a truncated part header', [Buffer.from(`--${BOUNDARY}\r\nContent-Dispo`)]],
+    ['a malformed part header', [part('Content-Disposition form-data', 'x'), END]],
+    ['a part without Content-Disposition', [part('Content-Type: text/plain', 'x'), END]],
+    ['a disposition other than form-data', [part('Content-Disposition: attachment; filename="b"', 'x'), END]],
+    ['an unterminated filename', [part('Content-Disposition: form-data; filename="b', 'x'), END]],
+    ['duplicate filename parameters', [part('Content-Disposition: form-data; filename="b"; filename="c"', 'x'), END]],
     [
-      'in a part with two heads',
+      'duplicate Content-Disposition headers',
       [part('Content-Disposition: form-data; filename="b"\r\ncontent-disposition: form-data; filename="c"', 'x'), END],
     ],
-    ['in a name of another encoding', [part("Content-Disposition: form-data; filename*=utf-16''b", 'x'), END]],
+    ['an unsupported filename charset', [part("Content-Disposition: form-data; filename*=utf-16''b", 'x'), END]],
     [
-      'in an endless head',
+      'an oversized part header',
       [part(`Content-Disposition: form-data; filename="b"\r\nX: ${'x'.repeat(20_000)}`, 'x'), END],
     ],
     [
-      'in a line that is almost a boundary',
+      'a boundary with trailing characters',
       [Buffer.from(`--${BOUNDARY}x\r\nContent-Disposition: form-data; filename="b"\r\n\r\nx\r\n`), END],
     ],
-  ])('a form that ends %s is a problem that tells of the files before, and stores no other', async (_where, rest) => {
+  ])('fails at %s, and stores and reports only the preceding files', async (_label, rest) => {
     const response = await post([file('a', 'whole'), ...rest]);
     expect(response.status).toBe(400);
     const problem = (await response.json()) as Result;
     expect(problem.code).toBe('DHT_ERR_REQUEST_INVALID');
     expect(problem.parts?.[0]).toMatchObject({ name: 'a', size: 5 });
-    expect([...edge.node.stored.keys()]).toEqual(['a']);
+    expect([...fixture.node.stored.keys()]).toEqual(['a']);
   });
 
-  test('a file is whole only when a boundary follows', async () => {
+  test('does not store a file that is not followed by a boundary', async () => {
     const response = await post([file('a', 'whole?')]);
     expect((await response.json()) as Result).toMatchObject({
       status: 400,
       parts: [{ name: 'a', code: 'DHT_ERR_REQUEST_INVALID', outcome: 'not-applied' }],
     });
-    expect(edge.node.stored.size).toBe(0);
+    expect(fixture.node.stored.size).toBe(0);
   });
 
-  test('a client that breaks off in a file stores nothing of it', async () => {
+  test('does not store a file if the client aborts while sending it', async () => {
     const head =
       'POST /v1/objects HTTP/1.1\r\nHost: x\r\nContent-Type: multipart/form-data; ' +
       `boundary=${BOUNDARY}\r\nContent-Length: 9000000\r\n\r\n`;
-    await edge.raw(Buffer.concat([Buffer.from(head), file('a', '1'), file('b', Buffer.alloc(MIB)).subarray(0, -100)]), {
-      end: true,
-    });
+    await fixture.raw(
+      Buffer.concat([Buffer.from(head), file('a', '1'), file('b', Buffer.alloc(MIB)).subarray(0, -100)]),
+      {
+        end: true,
+      },
+    );
     while (
-      !(await (await edge.admin('/metrics')).text()).includes(
+      !(await (await fixture.admin('/metrics')).text()).includes(
         'dht_gateway_aborted_transfers_total{transfer="upload"} 1',
       )
     );
-    expect([...edge.node.stored.keys()]).toEqual(['a']);
-    expect(edge.logLines).toEqual([]);
+    expect([...fixture.node.stored.keys()]).toEqual(['a']);
+    expect(fixture.logLines).toEqual([]);
   });
 });
 
-describe('a form in any shape', () => {
-  const whole = Buffer.concat([
+describe('fuzzed form', () => {
+  const validForm = Buffer.concat([
     Buffer.from('preamble\r\n'),
     file('one', 'first'),
     file('none', '').subarray(0, -2),
@@ -387,31 +395,31 @@ describe('a form in any shape', () => {
       'POST /v1/objects HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Type: multipart/form-data; ' +
         `boundary=${BOUNDARY}\r\n${length}\r\n\r\n`,
     );
-  const inChunks = (bytes: Buffer, cut: () => number): Buffer => {
-    const pieces: Buffer[] = [head('Transfer-Encoding: chunked')];
-    for (let at = 0; at < bytes.length;) {
-      const piece = bytes.subarray(at, at + cut());
-      pieces.push(Buffer.from(`${piece.length.toString(16)}\r\n`), piece, Buffer.from('\r\n'));
-      at += piece.length;
+  const encodeChunked = (bytes: Buffer, nextChunkSize: () => number): Buffer => {
+    const chunks: Buffer[] = [head('Transfer-Encoding: chunked')];
+    for (let offset = 0; offset < bytes.length;) {
+      const chunk = bytes.subarray(offset, offset + nextChunkSize());
+      chunks.push(Buffer.from(`${chunk.length.toString(16)}\r\n`), chunk, Buffer.from('\r\n'));
+      offset += chunk.length;
     }
-    return Buffer.concat([...pieces, Buffer.from('0\r\n\r\n')]);
+    return Buffer.concat([...chunks, Buffer.from('0\r\n\r\n')]);
   };
 
-  test('is read the same however it is cut', async () => {
+  test('is parsed identically for any chunking', async () => {
     const random = new SimRandom('form-1');
     for (let run = 0; run < 60; run++) {
-      edge.node.stored.clear();
-      const longest = [1, 3, 50, 2000][run % 4] ?? 1;
-      const answer = await edge.raw(inChunks(whole, () => 1 + random.below(longest)));
-      expect(answer).toMatch(/^HTTP\/1\.1 207 /);
-      expect([...edge.node.stored.keys()]).toEqual(['one', 'none', 'two', '€ rates']);
-      expect(body('two')?.length).toBe(5000);
+      fixture.node.stored.clear();
+      const maxChunkSize = [1, 3, 50, 2000][run % 4] ?? 1;
+      const response = await fixture.raw(encodeChunked(validForm, () => 1 + random.below(maxChunkSize)));
+      expect(response).toMatch(/^HTTP\/1\.1 207 /);
+      expect([...fixture.node.stored.keys()]).toEqual(['one', 'none', 'two', '€ rates']);
+      expect(getStoredBody('two')?.length).toBe(5000);
     }
   });
 
-  test('broken by chance never ends the process, and is always answered or cut', async () => {
+  test('never crashes the server, and gets a response or a closed connection', async () => {
     const random = new SimRandom('form-2');
-    const special = [
+    const fragments = [
       '\r',
       '\n',
       '\r\n',
@@ -435,30 +443,30 @@ describe('a form in any shape', () => {
     ];
     const statuses = new Map<string, number>();
     for (let run = 0; run < 1500; run++) {
-      let form = Buffer.from(whole);
+      let form = Buffer.from(validForm);
       for (let change = random.below(4); change >= 0; change--) {
-        const at = random.below(form.length);
+        const offset = random.below(form.length);
         const kind = random.below(4);
-        const put = Buffer.from(special[random.below(special.length)] ?? '', 'latin1');
-        if (kind === 0) form[at] = random.below(256);
-        else if (kind === 1) form = Buffer.concat([form.subarray(0, at), put, form.subarray(at)]);
-        else if (kind === 2) form = Buffer.concat([form.subarray(0, at), form.subarray(at + random.below(60))]);
-        else form = Buffer.concat([form.subarray(0, at), form.subarray(random.below(form.length))]);
+        const fragment = Buffer.from(fragments[random.below(fragments.length)] ?? '', 'latin1');
+        if (kind === 0) form[offset] = random.below(256);
+        else if (kind === 1) form = Buffer.concat([form.subarray(0, offset), fragment, form.subarray(offset)]);
+        else if (kind === 2) form = Buffer.concat([form.subarray(0, offset), form.subarray(offset + random.below(60))]);
+        else form = Buffer.concat([form.subarray(0, offset), form.subarray(random.below(form.length))]);
         if (form.length === 0) form = Buffer.from('x');
       }
-      const isLying = run % 10 === 0;
-      const bytes = isLying
+      const isTruncated = run % 10 === 0;
+      const bytes = isTruncated
         ? Buffer.concat([head(`Content-Length: ${form.length + 1}`), form])
-        : inChunks(form, () => 1 + random.below(400));
-      const answer = await edge.raw(bytes, { end: isLying });
-      const status = answer.slice(9, 12);
+        : encodeChunked(form, () => 1 + random.below(400));
+      const response = await fixture.raw(bytes, { end: isTruncated });
+      const status = response.slice(9, 12);
       statuses.set(status, (statuses.get(status) ?? 0) + 1);
-      if (!isLying) expect(['200', '207', '400']).toContain(status);
+      if (!isTruncated) expect(['200', '207', '400']).toContain(status);
     }
     expect((statuses.get('200') ?? 0) + (statuses.get('207') ?? 0)).toBeGreaterThan(100);
     expect(statuses.get('400')).toBeGreaterThan(100);
-    expect(edge.logLines).toEqual([]);
-    expect((await results(await post([file('after', 'all'), END])))[0]).toMatchObject({ name: 'after' });
-    expect(await (await edge.admin('/metrics')).text()).toMatch(/^dht_gateway_inflight_requests 0$/m);
+    expect(fixture.logLines).toEqual([]);
+    expect((await readResults(await post([file('after', 'all'), END])))[0]).toMatchObject({ name: 'after' });
+    expect(await (await fixture.admin('/metrics')).text()).toMatch(/^dht_gateway_inflight_requests 0$/m);
   });
 });

@@ -1,4 +1,4 @@
-/** The scripts of `helm test` against a real node whose gateway asks for a token over HTTPS. */
+/** Runs the `helm test` scripts against a real node that requires a token and serves HTTPS. */
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
 import { spawn } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
@@ -9,25 +9,32 @@ import { RealRing, type RealNode } from '../support/real-ring.ts';
 const SCRIPTS = path.resolve(import.meta.dirname, '../../charts/dht/files');
 const TOKEN = 'a-token-of-the-installation';
 
-let ring: RealRing;
+let cluster: RealRing;
 let node: RealNode;
 
-const file = (name: string): string => path.join(ring.directory, name);
+const filePath = (name: string): string => path.join(cluster.directory, name);
 
 beforeAll(async () => {
-  ring = await RealRing.create();
-  writeFileSync(file('tokens'), `web: ${TOKEN}\r\nci:another-token-of-the-file\n`);
-  writeFileSync(file('tls.crt'), CERTIFICATE);
-  writeFileSync(file('tls.key'), CERTIFICATE_KEY);
-  writeFileSync(file('other.crt'), RENEWED_CERTIFICATE);
-  node = await ring.startNew(
+  cluster = await RealRing.create();
+  writeFileSync(filePath('tokens'), `web: ${TOKEN}\r\nci:another-token-of-the-file\n`);
+  writeFileSync(filePath('tls.crt'), CERTIFICATE);
+  writeFileSync(filePath('tls.key'), CERTIFICATE_KEY);
+  writeFileSync(filePath('other.crt'), RENEWED_CERTIFICATE);
+  node = await cluster.startNew(
     [],
-    ['--gateway-tokens-file', file('tokens'), '--tls-cert-file', file('tls.crt'), '--tls-key-file', file('tls.key')],
+    [
+      '--gateway-tokens-file',
+      filePath('tokens'),
+      '--tls-cert-file',
+      filePath('tls.crt'),
+      '--tls-key-file',
+      filePath('tls.key'),
+    ],
   );
   node.scheme = 'https';
 }, 60_000);
 afterAll(async () => {
-  await ring.stop();
+  await cluster.stop();
 });
 
 async function run(
@@ -38,8 +45,8 @@ async function run(
   const child = spawn(process.execPath, [path.join(SCRIPTS, script), ...args], { env: environment });
   let output = '';
   for (const stream of [child.stdout, child.stderr])
-    stream.on('data', (piece: Buffer) => {
-      output += piece.toString();
+    stream.on('data', (chunk: Buffer) => {
+      output += chunk.toString();
     });
   const code = await new Promise((resolve) => {
     child.once('close', resolve);
@@ -48,23 +55,23 @@ async function run(
   return { isOk: code === 0, output };
 }
 
-test('an object is stored, read and removed with the first token of the file', async () => {
-  const environment = { TOKENS_FILE: file('tokens'), CERTIFICATE_FILE: file('tls.crt') };
+test('object-test writes, reads and deletes an object using the first token in the file', async () => {
+  const environment = { TOKENS_FILE: filePath('tokens'), CERTIFICATE_FILE: filePath('tls.crt') };
   expect(await run('object-test.mjs', [node.url], environment)).toEqual({
     isOk: true,
     output: expect.stringContaining('stored, read back'),
   });
 });
 
-test('a gateway with another certificate is told nothing', async () => {
-  const environment = { TOKENS_FILE: file('tokens'), CERTIFICATE_FILE: file('other.crt') };
+test('object-test fails if the gateway presents an untrusted certificate', async () => {
+  const environment = { TOKENS_FILE: filePath('tokens'), CERTIFICATE_FILE: filePath('other.crt') };
   expect(await run('object-test.mjs', [node.url], environment)).toEqual({
     isOk: false,
     output: expect.stringContaining('certificate'),
   });
 });
 
-test('the ring is looked at without a token', async () => {
+test('ring-test checks the member count without a token', async () => {
   expect(await run('ring-test.mjs', ['127.0.0.1', String(node.adminPort), '1'], {})).toEqual({
     isOk: true,
     output: expect.stringContaining('1 pods share one ring'),

@@ -1,4 +1,4 @@
-/** Nodes that are gone for good, as real processes: killed, their directories removed. */
+/** Permanent node loss: real processes are killed and their data directories deleted. */
 import { execFile } from 'node:child_process';
 import { rm } from 'node:fs/promises';
 import path from 'node:path';
@@ -6,36 +6,36 @@ import { afterEach, describe, expect, test } from '@jest/globals';
 import { RealRing, until, type RealNode } from '../support/real-ring.ts';
 
 const ENTRY_POINT = path.resolve(import.meta.dirname, '../../src/app/main.ts');
-const TEST_MS_MAX = 120_000;
-const FILES = Array.from({ length: 30 }, (_, i) => `dir/file ${i}`);
+const TEST_TIMEOUT_MS = 120_000;
+const KEYS = Array.from({ length: 30 }, (_, i) => `dir/file ${i}`);
 
-let ring: RealRing;
-afterEach(() => ring.stop(), 30_000);
+let cluster: RealRing;
+afterEach(() => cluster.stop(), 30_000);
 
-async function ringOf(count: number, flags: readonly string[] = []): Promise<RealNode[]> {
-  ring = await RealRing.create({ flags: ['--tokens', '4', '--candidates', '2', ...flags] });
+async function startCluster(count: number, flags: readonly string[] = []): Promise<RealNode[]> {
+  cluster = await RealRing.create({ flags: ['--tokens', '4', '--candidates', '2', ...flags] });
   const nodes: RealNode[] = [];
-  for (let i = 0; i < count; i++) nodes.push(await ring.startNew(nodes.slice(0, 1)));
+  for (let i = 0; i < count; i++) nodes.push(await cluster.startNew(nodes.slice(0, 1)));
   await until(async () => (await (nodes[0] as RealNode).ring()).phase === 'stable', 20_000, 'the ring is stable');
   return nodes;
 }
 
-async function store(through: RealNode): Promise<void> {
-  for (const name of FILES)
-    expect((await fetch(through.objectUrl(name), { method: 'PUT', body: `body of ${name}` })).ok).toBe(true);
+async function putObjects(node: RealNode): Promise<void> {
+  for (const name of KEYS)
+    expect((await fetch(node.objectUrl(name), { method: 'PUT', body: `body of ${name}` })).ok).toBe(true);
 }
 
-async function expectAll(through: RealNode): Promise<void> {
-  for (const name of FILES) expect(await (await fetch(through.objectUrl(name))).text()).toBe(`body of ${name}`);
+async function expectAllObjects(node: RealNode): Promise<void> {
+  for (const name of KEYS) expect(await (await fetch(node.objectUrl(name))).text()).toBe(`body of ${name}`);
 }
 
-async function lose(node: RealNode): Promise<void> {
+async function destroyNode(node: RealNode): Promise<void> {
   node.kill('SIGKILL');
   await node.exited;
-  await rm(path.join(ring.directory, 'data', `localhost_${node.port}`), { recursive: true });
+  await rm(path.join(cluster.directory, 'data', `localhost_${node.port}`), { recursive: true });
 }
 
-function dht(
+function runCli(
   node: RealNode,
   ...args: readonly string[]
 ): Promise<{ readonly exitCode: number; readonly text: string }> {
@@ -46,77 +46,77 @@ function dht(
   });
 }
 
-async function isDown(seenBy: RealNode, node: RealNode): Promise<boolean> {
-  return (await seenBy.ring()).members.some((member) => member.name === node.name && member.liveness === 'down');
+async function isDown(observer: RealNode, node: RealNode): Promise<boolean> {
+  return (await observer.ring()).members.some((member) => member.name === node.name && member.liveness === 'down');
 }
 
-describe('nodes that are gone for good', () => {
+describe('permanent node loss', () => {
   test.each([2, 3])(
-    'all but one of %i: the last one is recovered, has every object, and takes new nodes in',
+    'the sole survivor of %i nodes recovers with every object and accepts new nodes',
     async (count) => {
-      const nodes = await ringOf(count);
-      const last = nodes.at(-1) as RealNode;
+      const nodes = await startCluster(count);
+      const survivor = nodes.at(-1) as RealNode;
       const lost = nodes.slice(0, -1);
-      await store(nodes[0] as RealNode);
-      const refused = await dht(last, 'recover', '--accept-data-loss');
-      expect(refused.exitCode).toBe(3);
-      expect(refused.text).toContain('nothing to recover');
-      for (const node of lost) await lose(node);
+      await putObjects(nodes[0] as RealNode);
+      const rejection = await runCli(survivor, 'recover', '--accept-data-loss');
+      expect(rejection.exitCode).toBe(3);
+      expect(rejection.text).toContain('nothing to recover');
+      for (const node of lost) await destroyNode(node);
       await until(
-        async () => (await Promise.all(lost.map((node) => isDown(last, node)))).every(Boolean),
+        async () => (await Promise.all(lost.map((node) => isDown(survivor, node)))).every(Boolean),
         30_000,
-        'the failure is certain',
+        'the lost nodes are marked down',
       );
 
-      const cost = await dht(last, 'recover');
-      expect(cost.exitCode).toBe(3);
-      expect(cost.text).toContain(
+      const dryRun = await runCli(survivor, 'recover');
+      expect(dryRun.exitCode).toBe(3);
+      expect(dryRun.text).toContain(
         `Given up for good: ${lost
           .map((node) => node.name)
           .sort()
           .join(', ')}.`,
       );
-      expect((await fetch(last.objectUrl(FILES[0] as string))).status).toBe(503);
-      const done = await dht(last, 'recover', '--accept-data-loss');
-      expect(done).toMatchObject({ exitCode: 0 });
-      await until(async () => (await last.ring()).members.length === 1, 20_000, 'a ring of one');
-      await expectAll(last);
-      expect((await dht(last, 'status')).text).toContain('recovered with possible data loss');
+      expect((await fetch(survivor.objectUrl(KEYS[0] as string))).status).toBe(503);
+      const recovery = await runCli(survivor, 'recover', '--accept-data-loss');
+      expect(recovery).toMatchObject({ exitCode: 0 });
+      await until(async () => (await survivor.ring()).members.length === 1, 20_000, 'the cluster has one member');
+      await expectAllObjects(survivor);
+      expect((await runCli(survivor, 'status')).text).toContain('recovered with possible data loss');
 
-      const fresh = await ring.startNew([last]);
+      const newNode = await cluster.startNew([survivor]);
       await until(
-        async () => (await last.ring()).members.length === 2 && (await last.ring()).phase === 'stable',
+        async () => (await survivor.ring()).members.length === 2 && (await survivor.ring()).phase === 'stable',
         20_000,
-        'a ring of two',
+        'the cluster has two members',
       );
-      await expectAll(fresh);
+      await expectAllObjects(newNode);
     },
-    TEST_MS_MAX,
+    TEST_TIMEOUT_MS,
   );
 
   test(
-    'one of four is taken out by the others, who say so beforehand, and has its copies again elsewhere',
+    'one of four nodes is removed automatically after a warning, and its data is re-replicated',
     async () => {
-      const nodes = await ringOf(4, ['--out-after', '4']);
+      const nodes = await startCluster(4, ['--out-after', '4']);
       const [first, lost] = [nodes[0] as RealNode, nodes[3] as RealNode];
-      await store(first);
-      await lose(lost);
+      await putObjects(first);
+      await destroyNode(lost);
       await until(
         async () =>
           (await first.ring()).members.some((member) => member.trouble?.includes('will be removed in') === true),
         30_000,
-        'its fate is told',
+        'the pending removal is reported',
       );
       await until(
         async () => (await first.ring()).members.length === 3 && (await first.ring()).phase === 'stable',
         40_000,
-        'it is out',
+        'the lost node is removed',
       );
       expect((await first.ring()).isSafe).toBe(true);
       const metrics = await (await fetch(`${first.adminUrl}/metrics`)).text();
       expect(metrics).toMatch(/dht_ring_changes_total\{change="remove"\} 1/);
-      for (const node of nodes.slice(0, 3)) await expectAll(node);
+      for (const node of nodes.slice(0, 3)) await expectAllObjects(node);
     },
-    TEST_MS_MAX,
+    TEST_TIMEOUT_MS,
   );
 });

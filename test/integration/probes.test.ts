@@ -11,12 +11,12 @@ const OK: HealthView = { isOk: true, reason: 'serving in epoch 7' };
 
 let server: HttpServer;
 let node: FakeNode;
-let drains: string | null;
+let drainReason: string | null;
 
 beforeEach(async () => {
   node = new FakeNode();
   node.health = OK;
-  drains = null;
+  drainReason = null;
   server = await HttpServer.start(
     createProbesApp(
       healthChecks({
@@ -24,7 +24,7 @@ beforeEach(async () => {
         node: () => node,
         waitsFor: () => null,
         heldUp: () => null,
-        drains: () => drains,
+        drains: () => drainReason,
       }),
     ),
     {
@@ -45,18 +45,18 @@ async function probe(path: string, method = 'GET'): Promise<string> {
   return `${response.status} ${(await response.text()).trim()}`;
 }
 
-test('the port for probes says yes or no, and nothing about the node', async () => {
+test('the probe port returns only a status and exposes no node details', async () => {
   for (const path of ['/livez', '/readyz', '/startupz', '/readyz?verbose']) expect(await probe(path)).toBe('200 ok');
-  drains = 'draining';
+  drainReason = 'draining';
   expect(await probe('/readyz')).toBe('503 unavailable');
-  node.health = { isOk: false, reason: 'waits for 10.0.0.7' };
+  node.health = { isOk: false, reason: 'waiting for 10.0.0.7' };
   expect(await probe('/startupz')).toBe('503 unavailable');
   expect(await probe('/livez')).toBe('200 ok');
   for (const path of ['/', '/metrics', '/v1/node', '/v1/ring']) expect(await probe(path)).toBe('404 not found');
 });
 
-test('a probe is answered whatever others do on its port', async () => {
-  const others = [
+test('probes succeed while other clients stall or flood the port', async () => {
+  const abusiveSockets = [
     '',
     'GET /livez HT',
     'GET /livez HTTP/1.1\r\nHost: x\r\n\r\n'.repeat(500),
@@ -70,5 +70,5 @@ test('a probe is answered whatever others do on its port', async () => {
     }),
   );
   for (let i = 0; i < 20; i++) expect(await probe('/livez')).toBe('200 ok');
-  for (const socket of others) socket.destroy();
+  for (const socket of abusiveSockets) socket.destroy();
 });

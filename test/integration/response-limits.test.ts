@@ -1,4 +1,4 @@
-/** Memory limits for responses that are buffered whole. */
+/** Memory limits for responses that are fully buffered. */
 import { once } from 'node:events';
 import { request, ServerResponse, type ClientRequest, type IncomingMessage } from 'node:http';
 import { afterEach, beforeEach, expect, jest, test } from '@jest/globals';
@@ -20,7 +20,7 @@ afterEach(async () => {
   await gateway.stop();
 });
 
-/** Reserves all but 20 KiB of the client's share in the gateway's own instance. */
+/** Reserves all but 20 KiB of the client's share of the gateway's response memory. */
 async function fillShare(): Promise<void> {
   await gateway.send('PUT', '/files/medium', { body: 'x'.repeat(30_000) });
   const reserve = jest.spyOn(ResponseMemory.prototype, 'reserve');
@@ -28,7 +28,7 @@ async function fillShare(): Promise<void> {
   (reserve.mock.contexts[0] as ResponseMemory).reserve('', 96 * MIB - 20 * 1024);
 }
 
-test('a client gets three quarters of the memory, and leaves some for others', () => {
+test('one client can reserve at most three quarters of the response memory', () => {
   const memory = new ResponseMemory();
   memory.reserve('a', 96 * MIB);
   expect(() => memory.reserve('a', 1)).toThrow('Too many large responses');
@@ -47,24 +47,24 @@ test('a response retains neither the rest of its object nor a slab of the buffer
 });
 
 test('unread listings are rejected beyond the limit, until the client disconnects', async () => {
-  // Each quote takes six bytes, so a page has 6 MB: more than the kernel's socket buffers accept.
+  // Each escaped quote takes six bytes, so a page is 6 MB, which exceeds the kernel's socket buffers.
   const quotes = '%22'.repeat(1000);
   for (let i = 0; i < 1000; i++) await gateway.ask('PUT', `/files/${quotes}${i}`, { key });
-  const held: ClientRequest[] = [];
+  const pendingRequests: ClientRequest[] = [];
   try {
     let status: number | undefined = 200;
-    while (status === 200 && held.length < 30) {
-      const one = request(`http://${gateway.host}/files`, {
+    while (status === 200 && pendingRequests.length < 30) {
+      const pendingRequest = request(`http://${gateway.host}/files`, {
         headers: { authorization: `Bearer ${key}` },
         agent: false,
       });
-      held.push(one);
-      status = ((await once(one.end(), 'response')) as [IncomingMessage])[0].statusCode;
+      pendingRequests.push(pendingRequest);
+      status = ((await once(pendingRequest.end(), 'response')) as [IncomingMessage])[0].statusCode;
     }
     expect(status).toBe(503);
     expect((await gateway.send('GET', '/files?max-keys=1')).status).toBe(200);
   } finally {
-    for (const one of held) one.destroy();
+    for (const pendingRequest of pendingRequests) pendingRequest.destroy();
   }
   while ((await gateway.send('GET', '/files')).status === 503);
 }, 120_000);
@@ -102,20 +102,20 @@ test("a user's unfinished JSON bodies are limited, and do not block other users"
   const { id, secret } = await gateway.addUser('anna');
   const path = '/v1/buckets/files/quota';
   const headers = { authorization: `Bearer ${id}:${secret}`, 'content-length': 2, expect: '100-continue' };
-  const held: ClientRequest[] = [];
+  const pendingRequests: ClientRequest[] = [];
   try {
     let status: number | undefined = 100;
-    while (status === 100 && held.length < 60) {
-      const one = request(`http://${gateway.host}${path}`, { method: 'PUT', headers, agent: false });
-      held.push(one.on('error', () => undefined));
+    while (status === 100 && pendingRequests.length < 60) {
+      const pendingRequest = request(`http://${gateway.host}${path}`, { method: 'PUT', headers, agent: false });
+      pendingRequests.push(pendingRequest.on('error', () => undefined));
       status = await new Promise((resolve) => {
-        one.on('continue', () => resolve(100)).on('response', ({ statusCode }) => resolve(statusCode));
+        pendingRequest.on('continue', () => resolve(100)).on('response', ({ statusCode }) => resolve(statusCode));
       });
     }
     expect(status).toBe(503);
     expect((await gateway.ask('PUT', path, { key, body: '{"objects":5}' })).status).toBe(200);
   } finally {
-    for (const one of held) one.destroy();
+    for (const pendingRequest of pendingRequests) pendingRequest.destroy();
   }
   while ((await gateway.ask('PUT', path, { key: `${id}:${secret}`, body: '{}' })).status === 503);
 }, 60_000);
@@ -128,25 +128,28 @@ test('ListMultipartUploads finds every upload across internal pages', async () =
   expect((await list('uploads&delimiter=/')).match(/<CommonPrefixes>/g)).toHaveLength(2);
 }, 60_000);
 
-test.each(['/files', '/files?versions', '/v1/objects?prefix=files/'])('concurrent listings of %s wait', async (url) => {
-  const list = gateway.registers.list.bind(gateway.registers);
-  let inFlight = 0;
-  let peak = 0;
-  jest.spyOn(gateway.registers, 'list').mockImplementation(async (wanted) => {
-    peak = Math.max(peak, ++inFlight);
-    await new Promise((resolve) => setTimeout(resolve, 30));
-    inFlight--;
-    return await list(wanted);
-  });
-  const responses = await Promise.all(Array.from({ length: 24 }, () => gateway.ask('GET', url, { key })));
-  expect(responses.filter(({ status }) => status !== 200)).toEqual([]);
-  expect(peak).toBeLessThanOrEqual(8);
-});
+test.each(['/files', '/files?versions', '/v1/objects?prefix=files/'])(
+  'limits concurrent listings of %s',
+  async (url) => {
+    const list = gateway.registers.list.bind(gateway.registers);
+    let inFlight = 0;
+    let peak = 0;
+    jest.spyOn(gateway.registers, 'list').mockImplementation(async (query) => {
+      peak = Math.max(peak, ++inFlight);
+      await new Promise((resolve) => setTimeout(resolve, 30));
+      inFlight--;
+      return await list(query);
+    });
+    const responses = await Promise.all(Array.from({ length: 24 }, () => gateway.ask('GET', url, { key })));
+    expect(responses.filter(({ status }) => status !== 200)).toEqual([]);
+    expect(peak).toBeLessThanOrEqual(8);
+  },
+);
 
 test('a listing does not retain user metadata', async () => {
   await gateway.send('PUT', '/files/a', { body: 'x', headers: { 'x-amz-meta-color': 'red' } });
-  const wanted = { prefix: 'files/', delimiter: null, limit: 1, cursor: null, records: 'all' } as const;
-  const page = JSON.stringify(await gateway.store.objects.list(wanted));
+  const query = { prefix: 'files/', delimiter: null, limit: 1, cursor: null, records: 'all' } as const;
+  const page = JSON.stringify(await gateway.store.objects.list(query));
   expect(page).toContain('!etag');
   expect(page).not.toContain('color');
 });
@@ -163,20 +166,20 @@ test.each([
   expect(await put(201)).toBe(400);
 });
 
-test.each(['/', '/v1/buckets'])('GET %s reads only a few buckets at a time', async (url) => {
+test.each(['/', '/v1/buckets'])('GET %s reads buckets with bounded concurrency', async (url) => {
   for (let i = 0; i < 100; i++) await gateway.store.buckets.create(`bucket-${i}`, { owner: 'root' }, true);
   const get = gateway.registers.get.bind(gateway.registers);
   let inFlight = 0;
   let peak = 0;
-  jest.spyOn(gateway.registers, 'get').mockImplementation((wanted) => {
+  jest.spyOn(gateway.registers, 'get').mockImplementation((query) => {
     peak = Math.max(peak, ++inFlight);
-    return get(wanted).finally(() => inFlight--);
+    return get(query).finally(() => inFlight--);
   });
   expect((await gateway.ask('GET', url, { key })).status).toBe(200);
   expect(peak).toBe(32);
 });
 
-test('neither the bucket cache nor a bucket retains unlimited settings', async () => {
+test('the caches of buckets and parsed policies are bounded', async () => {
   const { buckets } = gateway.store;
   const statement = { Sid: 'x'.repeat(100_000), Effect: 'Deny', Principal: '*', Action: '*', Resource: '*' };
   const policy = JSON.stringify({ Statement: [statement] });
@@ -190,9 +193,9 @@ test('neither the bucket cache nor a bucket retains unlimited settings', async (
   expect(first.access.policy).toEqual(parsed);
 });
 
-test('ListParts and ListMultipartUploads count a whole page, whatever their limit', async () => {
-  const permit = { bucket: 'files', key: 'a', owner: null, contentType: '', meta: [] };
-  const { id } = await gateway.store.uploads.begin({ ...permit, storageClass: null, checksum: null });
+test('ListParts and ListMultipartUploads reserve a full page regardless of the requested limit', async () => {
+  const authorization = { bucket: 'files', key: 'a', owner: null, contentType: '', meta: [] };
+  const { id } = await gateway.store.uploads.begin({ ...authorization, storageClass: null, checksum: null });
   const runListing = jest.spyOn(Exchange.prototype, 'runListing');
   await gateway.send('GET', `/files/a?max-parts=1&uploadId=${id}`);
   await gateway.send('GET', '/files?max-uploads=1&uploads');

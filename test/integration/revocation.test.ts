@@ -1,4 +1,4 @@
-/** Access that is revoked while a client holds back the end of its request body. */
+/** Revocation of access while a request is in flight or queued. */
 import { createHmac } from 'node:crypto';
 import { request } from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -31,10 +31,10 @@ function signedForm(name: string): string {
   return form({ key: 'a', AWSAccessKeyId: `${name}-key`, policy, signature }, 'a');
 }
 
-/** The argument names both the bucket and the user. */
+/** `name` is used for both the bucket and the user. */
 const REQUESTS = {
   PutObject: (name) => ['PUT', `/${name}/a`, 'replaced'],
-  PutBucketPolicy: (name) => ['PUT', `/${name}?policy=`, policyFor('*', name)],
+  PutBucketPolicy: (name) => ['PUT', `/${name}?policy=`, buildPolicy('*', name)],
   DeleteObjects: (name) => ['POST', `/${name}?delete=`, '<Delete><Object><Key>a</Key></Object></Delete>'],
   PostObject: (name) => ['POST', `/${name}`, signedForm(name)],
   'a /v1 PUT': (name) => ['PUT', `/v1/objects/${name}/a`, 'replaced'],
@@ -42,24 +42,28 @@ const REQUESTS = {
   PutUser: (name) => ['PUT', `/v1/users/${name}`, '{"roles":["own"]}'],
 } satisfies Record<string, (name: string) => Request>;
 
-function policyFor(Principal: string, bucket: string): string {
+function buildPolicy(Principal: string, bucket: string): string {
   const Resource = [`arn:aws:s3:::${bucket}`, `arn:aws:s3:::${bucket}/*`];
   return JSON.stringify({ Statement: { Effect: 'Allow', Principal, Action: 's3:*', Resource } });
 }
 
-/** Sends all but the last byte, revokes, sends the rest, and returns whether the request succeeded. */
-async function succeeds(name: string, operation: keyof typeof REQUESTS, revoked: Revocation): Promise<boolean> {
-  const saveUser = (rights: readonly Right[], roles: readonly Role[] = []): Promise<void> =>
+/** Sends all but the last byte, revokes access, sends the rest, and returns whether the request succeeded. */
+async function sendWithRevocation(
+  name: string,
+  operation: keyof typeof REQUESTS,
+  revoked: Revocation,
+): Promise<boolean> {
+  const saveUser = (permissions: readonly Right[], roles: readonly Role[] = []): Promise<void> =>
     gateway.identities.saveUser(
-      { name, grants: [{ resource: `${name}/`, rights }], mayCreateBuckets: false, roles },
+      { name, grants: [{ resource: `${name}/`, rights: permissions }], mayCreateBuckets: false, roles },
       'any',
     );
-  const rights = ['write', 'delete', 'administer'] as const;
+  const initialPermissions = ['write', 'delete', 'administer'] as const;
   const credential = await gateway.addUser(name);
   await gateway.send('PUT', `/${name}`);
   await gateway.send('PUT', `/${name}/a`, { body: 'original' });
-  if (revoked === 'policy') await gateway.send('PUT', `/${name}?policy`, { body: policyFor(name, name) });
-  else await saveUser(rights, revoked === 'role' ? ['own'] : []);
+  if (revoked === 'policy') await gateway.send('PUT', `/${name}?policy`, { body: buildPolicy(name, name) });
+  else await saveUser(initialPermissions, revoked === 'role' ? ['own'] : []);
 
   const [method, target, body] = REQUESTS[operation](name);
   const [path = '', query = ''] = target.split('?');
@@ -71,27 +75,27 @@ async function succeeds(name: string, operation: keyof typeof REQUESTS, revoked:
       : operation !== 'PostObject' &&
         signedHeaders(credential, { method, host: gateway.host, path, query, body, headers: {} })),
   };
-  const held = request(`http://${gateway.host}${target}`, { method, headers, agent: false });
+  const pendingRequest = request(`http://${gateway.host}${target}`, { method, headers, agent: false });
   const outcome = new Promise<boolean>((resolve) => {
-    held.on('error', () => resolve(false));
-    held.on('response', (response) => {
+    pendingRequest.on('error', () => resolve(false));
+    pendingRequest.on('response', (response) => {
       response.toArray().then(
         (chunks) => resolve((response.statusCode ?? 500) < 300 && !chunks.join('').includes('<Error>')),
         () => resolve(false),
       );
     });
   });
-  held.write(body.slice(0, -1));
+  pendingRequest.write(body.slice(0, -1));
   await sleep(500);
   if (revoked === 'key') await gateway.identities.deleteKey(credential.id);
   else if (revoked === 'policy') await gateway.send('DELETE', `/${name}?policy`);
-  else await saveUser(revoked === 'grant' ? ['read'] : [...rights, 'read']);
+  else await saveUser(revoked === 'grant' ? ['read'] : [...initialPermissions, 'read']);
   await Promise.race([outcome, sleep(5_000)]);
-  held.end(body.slice(-1));
+  pendingRequest.end(body.slice(-1));
   return await outcome;
 }
 
-test('a request in flight succeeds only if nothing was revoked', async () => {
+test('an in-flight request succeeds only if its access was not revoked', async () => {
   const operations = (Object.keys(REQUESTS) as (keyof typeof REQUESTS)[]).filter((name) => name !== 'PutUser');
   const cases = [
     ...operations.flatMap((operation) =>
@@ -99,34 +103,36 @@ test('a request in flight succeeds only if nothing was revoked', async () => {
     ),
     ['PutUser', 'role'] as const,
   ];
-  const outcomes = await Promise.all(cases.map(([operation, revoked], i) => succeeds(`case${i}`, operation, revoked)));
+  const outcomes = await Promise.all(
+    cases.map(([operation, revoked], i) => sendWithRevocation(`case${i}`, operation, revoked)),
+  );
   expect(cases.filter((_, i) => outcomes[i])).toEqual(cases.filter(([, revoked]) => revoked === 'nothing'));
 }, 30_000);
 
-test('a queued DeleteObjects does not block other users, and does not outlive its grant', async () => {
+test('a queued DeleteObjects does not block other users, and fails if its grant is revoked', async () => {
   const user = { name: 'queued', mayCreateBuckets: false, roles: [] };
   const credential = await gateway.addUser(user.name);
   await gateway.identities.saveUser({ ...user, grants: [{ resource: 'queue/', rights: ['delete'] }] }, 'any');
   await gateway.send('PUT', '/queue');
   await gateway.send('PUT', '/queue/kept', { body: 'original' });
-  const stalled = Promise.withResolvers<void>();
-  const { gatekeeper } = gateway.store;
-  const permit = gatekeeper.permit.bind(gatekeeper);
-  const spy = jest.spyOn(gatekeeper, 'permit').mockImplementation(async (asked, bucket, key) => {
-    if (key === 'slow') await stalled.promise;
-    return await permit(asked, bucket, key);
+  const gate = Promise.withResolvers<void>();
+  const { gatekeeper: authorizer } = gateway.store;
+  const authorize = authorizer.permit.bind(authorizer);
+  const spy = jest.spyOn(authorizer, 'permit').mockImplementation(async (authRequest, bucket, key) => {
+    if (key === 'slow') await gate.promise;
+    return await authorize(authRequest, bucket, key);
   });
-  const bodyOf = (key: string): string => `<Delete><Object><Key>${key}</Key></Object></Delete>`;
+  const buildDeleteBody = (key: string): string => `<Delete><Object><Key>${key}</Key></Object></Delete>`;
   const deleteKey = (key: string): Promise<unknown> =>
-    gateway.send('POST', '/queue?delete', { body: bodyOf(key), credential }).catch(() => null);
+    gateway.send('POST', '/queue?delete', { body: buildDeleteBody(key), credential }).catch(() => null);
   const requests = Array.from({ length: 32 }, () => deleteKey('slow'));
   while (spy.mock.calls.filter(([, , key]) => key === 'slow').length < 24) await sleep(10);
   requests.push(deleteKey('kept'));
   await sleep(2_500);
 
-  expect((await gateway.send('POST', '/queue?delete', { body: bodyOf('other') })).status).toBe(200);
+  expect((await gateway.send('POST', '/queue?delete', { body: buildDeleteBody('other') })).status).toBe(200);
   await gateway.identities.saveUser({ ...user, grants: [] }, 'any');
-  stalled.resolve();
+  gate.resolve();
   await Promise.all(requests);
   spy.mockRestore();
   expect((await gateway.send('HEAD', '/queue/kept')).status).toBe(200);
@@ -137,18 +143,18 @@ test.each(['grant', 'policy'])('a running DeleteObjects stops when its %s is rev
   const credential = await gateway.addUser(name);
   await gateway.send('PUT', `/${name}`);
   await gateway.send('PUT', `/${name}/a`, { body: 'original' });
-  if (name === 'policy') await gateway.send('PUT', `/${name}?policy`, { body: policyFor(name, name) });
+  if (name === 'policy') await gateway.send('PUT', `/${name}?policy`, { body: buildPolicy(name, name) });
   else await gateway.identities.saveUser({ ...user, grants: [{ resource: `${name}/`, rights: ['delete'] }] }, 'any');
-  const { gatekeeper } = gateway.store;
-  const permit = gatekeeper.permit.bind(gatekeeper);
+  const { gatekeeper: authorizer } = gateway.store;
+  const authorize = authorizer.permit.bind(authorizer);
   let isRevoked = false;
-  const spy = jest.spyOn(gatekeeper, 'permit').mockImplementation(async (asked, bucket, key) => {
+  const spy = jest.spyOn(authorizer, 'permit').mockImplementation(async (authRequest, bucket, key) => {
     if (key === 'a' && !isRevoked) {
       isRevoked = true;
       if (name === 'policy') await gateway.send('DELETE', `/${name}?policy`);
       else await gateway.identities.saveUser({ ...user, grants: [] }, 'any').then(() => sleep(2_100));
     }
-    return await permit(asked, bucket, key);
+    return await authorize(authRequest, bucket, key);
   });
   const body = '<Delete><Object><Key>a</Key><ETag>"0"</ETag></Object><Object><Key>a</Key></Object></Delete>';
   await gateway.send('POST', `/${name}?delete`, { body, credential }).catch(() => null);
@@ -157,20 +163,20 @@ test.each(['grant', 'policy'])('a running DeleteObjects stops when its %s is rev
   expect((await gateway.send('HEAD', `/${name}/a`)).status).toBe(200);
 });
 
-test('a queued listing does not outlive its key, grant or bucket policy', async () => {
-  const stalled = Promise.withResolvers<void>();
+test('a queued listing fails if its access key, grant or bucket policy is revoked', async () => {
+  const gate = Promise.withResolvers<void>();
   let queuedCount = 0;
   const run = Object.getOwnPropertyDescriptor(FairSemaphore.prototype, 'run')?.value as FairSemaphore['run'];
   const list = async (name: string, target: string, revoked: Revocation): Promise<() => Promise<boolean>> => {
-    const saveUser = (rights: readonly Right[]): Promise<void> =>
+    const saveUser = (permissions: readonly Right[]): Promise<void> =>
       gateway.identities.saveUser(
-        { name, grants: [{ resource: `${name}/`, rights }], mayCreateBuckets: false, roles: [] },
+        { name, grants: [{ resource: `${name}/`, rights: permissions }], mayCreateBuckets: false, roles: [] },
         'any',
       );
     const credential = await gateway.addUser(name);
     await gateway.send('PUT', `/${name}`);
     await gateway.send('POST', `/${name}/a?uploads`);
-    if (revoked === 'policy') await gateway.send('PUT', `/${name}?policy`, { body: policyFor(name, name) });
+    if (revoked === 'policy') await gateway.send('PUT', `/${name}?policy`, { body: buildPolicy(name, name) });
     else await saveUser(['list', 'read']);
     return async () => {
       const response = gateway.send('GET', target.replace('NAME', name), { credential }).catch(() => null);
@@ -190,14 +196,14 @@ test('a queued listing does not outlive its key, grant or bucket policy', async 
     ...args
   ) {
     queuedCount++;
-    await stalled.promise;
+    await gate.promise;
     return await run.apply(this, args);
   });
   const outcomes = Promise.all(starts.map((start) => start()));
   while (queuedCount < cases.length) await sleep(10);
   await sleep(2_500);
   spy.mockRestore();
-  stalled.resolve();
+  gate.resolve();
   const succeeded = await outcomes;
   expect(cases.filter((_, i) => succeeded[i])).toEqual(cases.filter(({ revoked }) => revoked === 'nothing'));
 }, 30_000);

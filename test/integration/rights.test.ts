@@ -1,6 +1,6 @@
 /**
- * Every route of S3 and of /v1 on the gateway's port, asked with no key, a wrong one, one without the right, and one
- * that has the right and no other: nothing happens and nothing is told without it.
+ * Calls every S3 and /v1 route anonymously, with an invalid key, without the required permission, and with only that
+ * permission. Unauthorized requests must not change or disclose anything.
  */
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
 import { RIGHTS, rightFor, type Right } from '../../src/model/access/actions.ts';
@@ -13,73 +13,78 @@ import { ROOT_KEY, S3Gateway, type Asking } from '../support/s3-gateway.ts';
 
 const SECRET = 'secret-for-tests';
 const ROOT = `${ROOT_KEY.id}:${ROOT_KEY.secret}`;
-const CONTENT = 'what nobody else may read';
-const keyOf = (user: string): string => `${user}-key:${SECRET}`;
-const only = (right: Right): string => keyOf(`only-${right}`);
-const allBut = (right: Right): string => keyOf(`all-but-${right}`);
+const CONTENT = 'confidential content';
+const credentialFor = (user: string): string => `${user}-key:${SECRET}`;
+const credentialWithOnly = (permission: Right): string => credentialFor(`only-${permission}`);
+const credentialWithout = (permission: Right): string => credentialFor(`all-but-${permission}`);
 
 let gateway: S3Gateway;
-let stored: S3Gateway['registers']['registers'] extends Map<infer K, infer V> ? [K, V][] : never;
+let initialRegisters: S3Gateway['registers']['registers'] extends Map<infer K, infer V> ? [K, V][] : never;
 let uploadId = '';
 
-/** What is stored; when a key was used last is no matter. */
-const state = (): readonly string[] =>
+/** Snapshots all register versions except access keys, whose last-used time changes on any request. */
+const snapshotState = (): readonly string[] =>
   [...gateway.registers.registers]
     .filter(([name]) => !name.startsWith(KEY_PREFIX))
     .map(([name, { record }]) => `${name} ${record.version.hlc}`);
 
-async function addUser(name: string, rights: Partial<User>): Promise<void> {
-  await gateway.identities.saveUser({ name, grants: [], mayCreateBuckets: false, roles: [], ...rights }, 'create');
+async function addUser(name: string, permissions: Partial<User>): Promise<void> {
+  await gateway.identities.saveUser({ name, grants: [], mayCreateBuckets: false, roles: [], ...permissions }, 'create');
   await gateway.identities.createKey(name, { credential: { id: `${name}-key`, secret: SECRET }, expiresMs: null });
 }
 
 beforeAll(async () => {
   gateway = await S3Gateway.start();
-  const grant = (rights: readonly Right[]): readonly Grant[] => [{ resource: 'photos/', rights }];
-  for (const right of RIGHTS) {
-    await addUser(`only-${right}`, { grants: grant([right]) });
-    await addUser(`all-but-${right}`, {
-      grants: grant(RIGHTS.filter((other) => other !== right && other !== 'backup')),
+  const grant = (permissions: readonly Right[]): readonly Grant[] => [{ resource: 'photos/', rights: permissions }];
+  for (const permission of RIGHTS) {
+    await addUser(`only-${permission}`, { grants: grant([permission]) });
+    await addUser(`all-but-${permission}`, {
+      grants: grant(RIGHTS.filter((other) => other !== permission && other !== 'backup')),
     });
   }
   await addUser('copier', { grants: grant(['read', 'write']) });
   await addUser('lister', { grants: [{ resource: 'albums/', rights: ['list'] }] });
-  await addUser('maker', { mayCreateBuckets: true });
-  await addUser('stranger', { grants: [{ resource: 'photos2/', rights: RIGHTS }], roles: ['see', 'run'] });
-  const root = async (method: string, target: string, init: Asking = {}): Promise<string> => {
+  await addUser('creator', { mayCreateBuckets: true });
+  await addUser('outsider', { grants: [{ resource: 'photos2/', rights: RIGHTS }], roles: ['see', 'run'] });
+  const sendAsRoot = async (method: string, target: string, init: Asking = {}): Promise<string> => {
     const response = await gateway.ask(method, target, { key: ROOT, ...init });
     expect(response.status).toBe(200);
     return await response.text();
   };
-  await root('PUT', '/photos');
-  await root('PUT', '/photos/a.txt', { body: CONTENT });
-  uploadId = /<UploadId>(\w+)</.exec(await root('POST', '/photos/a.txt?uploads'))?.[1] ?? '';
-  stored = [...gateway.registers.registers];
+  await sendAsRoot('PUT', '/photos');
+  await sendAsRoot('PUT', '/photos/a.txt', { body: CONTENT });
+  uploadId = /<UploadId>(\w+)</.exec(await sendAsRoot('POST', '/photos/a.txt?uploads'))?.[1] ?? '';
+  initialRegisters = [...gateway.registers.registers];
 });
 afterAll(() => gateway.stop());
 const restore = (): void => {
   gateway.registers.registers.clear();
-  for (const [name, value] of stored) gateway.registers.registers.set(name, value);
+  for (const [name, value] of initialRegisters) gateway.registers.registers.set(name, value);
 };
 beforeEach(restore);
 
-/** The request is refused whatever else it is, and changes nothing. */
-async function isRefused(method: string, target: string, init: Asking, key: string | undefined): Promise<void> {
-  const before = state();
+/** Asserts that the request returns 401 or 403, discloses no object data and changes nothing. */
+async function expectDenied(method: string, target: string, init: Asking, key: string | undefined): Promise<void> {
+  const before = snapshotState();
   const response = await gateway.ask(method, target, { ...init, ...(key !== undefined && { key }) });
   const text = await response.text();
   const { status } = response;
-  const isTold = text.includes(CONTENT);
-  expect({ key, status, isTold }).toEqual({ key, status: status === 401 ? 401 : 403, isTold: false });
-  expect(state()).toEqual(before);
+  const isDisclosed = text.includes(CONTENT);
+  expect({ key, status, isDisclosed }).toEqual({ key, status: status === 401 ? 401 : 403, isDisclosed: false });
+  expect(snapshotState()).toEqual(before);
 }
 
-const WRONG_KEYS = [undefined, 'nobody-key:nothing', `${ROOT_KEY.id}:${SECRET}`, keyOf('stranger')];
+const UNAUTHORIZED_CREDENTIALS = [
+  undefined,
+  'unknown-key:nothing',
+  `${ROOT_KEY.id}:${SECRET}`,
+  credentialFor('outsider'),
+];
 
 interface Case {
   readonly method: string;
   readonly target: () => string;
-  readonly right: Right;
+  readonly permission: Right;
   readonly init?: Asking;
 }
 
@@ -92,7 +97,7 @@ const OPERATION_CASES = OPERATIONS.flatMap(({ name, route, handler }): (readonly
       .replace('BUCKET', 'photos')
       .replace('KEY', 'a.txt')
       .replace('uploadId', `uploadId=${uploadId}${method === 'PUT' ? '&partNumber=1' : ''}`);
-  return [[`${name} (${handler.action})`, { method, target, right: rightFor(handler.action) }]];
+  return [[`${name} (${handler.action})`, { method, target, permission: rightFor(handler.action) }]];
 });
 
 const form = (): FormData => {
@@ -101,128 +106,149 @@ const form = (): FormData => {
   fields.set('file', new Blob(['b']), 'b.txt');
   return fields;
 };
-const object = (): string => '/v1/objects/photos/a.txt';
+const objectPath = (): string => '/v1/objects/photos/a.txt';
 
 describe.each<readonly [string, Case]>([
   ...OPERATION_CASES,
-  ['GET a version', { method: 'GET', target: () => '/photos/a.txt?versionId=null', right: 'read' }],
-  ['DELETE a version', { method: 'DELETE', target: () => '/photos/a.txt?versionId=null', right: 'delete' }],
-  ['POST a form', { method: 'POST', target: () => '/photos', right: 'write', init: { body: form() } }],
-  ['GET /v1 object', { method: 'GET', target: object, right: 'read' }],
-  ['HEAD /v1 object', { method: 'HEAD', target: object, right: 'read' }],
-  ['PUT /v1 object', { method: 'PUT', target: object, right: 'write', init: { body: 'x' } }],
-  ['DELETE /v1 object', { method: 'DELETE', target: object, right: 'delete' }],
-  ['GET /v1 listing', { method: 'GET', target: () => '/v1/objects?prefix=photos/', right: 'list' }],
+  ['GET a version', { method: 'GET', target: () => '/photos/a.txt?versionId=null', permission: 'read' }],
+  ['DELETE a version', { method: 'DELETE', target: () => '/photos/a.txt?versionId=null', permission: 'delete' }],
+  ['POST a form', { method: 'POST', target: () => '/photos', permission: 'write', init: { body: form() } }],
+  ['GET /v1 object', { method: 'GET', target: objectPath, permission: 'read' }],
+  ['HEAD /v1 object', { method: 'HEAD', target: objectPath, permission: 'read' }],
+  ['PUT /v1 object', { method: 'PUT', target: objectPath, permission: 'write', init: { body: 'x' } }],
+  ['DELETE /v1 object', { method: 'DELETE', target: objectPath, permission: 'delete' }],
+  ['GET /v1 listing', { method: 'GET', target: () => '/v1/objects?prefix=photos/', permission: 'list' }],
   [
     'POST /v1 form',
-    { method: 'POST', target: () => '/v1/objects?prefix=photos/', right: 'write', init: { body: form() } },
+    { method: 'POST', target: () => '/v1/objects?prefix=photos/', permission: 'write', init: { body: form() } },
   ],
-  ['GET quota', { method: 'GET', target: () => '/v1/buckets/photos/quota', right: 'administer' }],
+  ['GET quota', { method: 'GET', target: () => '/v1/buckets/photos/quota', permission: 'administer' }],
   [
     'PUT quota',
-    { method: 'PUT', target: () => '/v1/buckets/photos/quota', right: 'administer', init: { body: '{"bytes":9}' } },
+    {
+      method: 'PUT',
+      target: () => '/v1/buckets/photos/quota',
+      permission: 'administer',
+      init: { body: '{"bytes":9}' },
+    },
   ],
-  ['DELETE quota', { method: 'DELETE', target: () => '/v1/buckets/photos/quota', right: 'administer' }],
-])('%s', (_name, { method, target, right, init = {} }) => {
-  test(`needs the right to ${right}`, async () => {
-    for (const key of [...WRONG_KEYS, allBut(right)]) await isRefused(method, target(), init, key);
-    const response = await gateway.ask(method, target(), { ...init, key: only(right) });
+  ['DELETE quota', { method: 'DELETE', target: () => '/v1/buckets/photos/quota', permission: 'administer' }],
+])('%s', (_name, { method, target, permission, init = {} }) => {
+  test(`requires the ${permission} permission`, async () => {
+    for (const key of [...UNAUTHORIZED_CREDENTIALS, credentialWithout(permission)])
+      await expectDenied(method, target(), init, key);
+    const response = await gateway.ask(method, target(), { ...init, key: credentialWithOnly(permission) });
     await response.body?.cancel();
     expect([401, 403]).not.toContain(response.status);
   });
 });
 
-test('a copy needs the right to read its source, as a whole object and as a part', async () => {
+test('CopyObject and UploadPartCopy require read permission on the source', async () => {
   const init = { headers: { 'x-amz-copy-source': '/photos/a.txt' } };
   for (const target of ['/photos/b.txt', `/photos/a.txt?uploadId=${uploadId}&partNumber=1`]) {
-    for (const key of [...WRONG_KEYS, only('write'), only('read')]) await isRefused('PUT', target, init, key);
-    expect((await gateway.ask('PUT', target, { ...init, key: keyOf('copier') })).status).toBe(200);
+    for (const key of [...UNAUTHORIZED_CREDENTIALS, credentialWithOnly('write'), credentialWithOnly('read')])
+      await expectDenied('PUT', target, init, key);
+    expect((await gateway.ask('PUT', target, { ...init, key: credentialFor('copier') })).status).toBe(200);
   }
 });
 
 test.each([
   { 'x-amz-acl': 'public-read' },
-  { 'x-amz-grant-read': 'id=stranger' },
+  { 'x-amz-grant-read': 'id=outsider' },
   { 'x-amz-object-lock-legal-hold': 'ON' },
   { 'x-amz-object-lock-mode': 'COMPLIANCE', 'x-amz-object-lock-retain-until-date': '2099-01-01T00:00:00Z' },
-])('who may only write opens no object to others, and locks none: %j', async (headers) => {
-  await isRefused('PUT', '/photos/b.txt', { headers, body: 'b' }, only('write'));
-  await isRefused('POST', '/photos/b.txt?uploads', { headers }, only('write'));
-  const harmless = { 'x-amz-acl': 'private' };
-  const response = await gateway.ask('PUT', '/photos/b.txt', { headers: harmless, body: 'b', key: only('write') });
+])('write permission alone cannot share or lock an object: %j', async (headers) => {
+  await expectDenied('PUT', '/photos/b.txt', { headers, body: 'b' }, credentialWithOnly('write'));
+  await expectDenied('POST', '/photos/b.txt?uploads', { headers }, credentialWithOnly('write'));
+  const privateAcl = { 'x-amz-acl': 'private' };
+  const response = await gateway.ask('PUT', '/photos/b.txt', {
+    headers: privateAcl,
+    body: 'b',
+    key: credentialWithOnly('write'),
+  });
   expect(response.status).toBe(200);
 });
 
-test('many objects are deleted by who may delete each', async () => {
+test('DeleteObjects authorizes each key', async () => {
   const body = '<Delete><Object><Key>a.txt</Key></Object></Delete>';
-  const before = state();
-  for (const key of [undefined, keyOf('stranger'), allBut('delete')]) {
+  const before = snapshotState();
+  for (const key of [undefined, credentialFor('outsider'), credentialWithout('delete')]) {
     const response = await gateway.ask('POST', '/photos?delete', { body, ...(key !== undefined && { key }) });
     expect(await response.text()).toMatch(/<Error><Key>a.txt<\/Key><Code>AccessDenied</);
-    expect(state()).toEqual(before);
+    expect(snapshotState()).toEqual(before);
   }
-  await gateway.ask('POST', '/photos?delete', { body, key: only('delete') });
+  await gateway.ask('POST', '/photos?delete', { body, key: credentialWithOnly('delete') });
   expect(gateway.registers.names()).not.toContain('photos/a.txt');
 });
 
-test('buckets are made by who may make them', async () => {
-  for (const key of [...WRONG_KEYS, only('administer')]) await isRefused('PUT', '/albums', {}, key);
-  expect((await gateway.ask('PUT', '/albums', { key: keyOf('maker') })).status).toBe(200);
+test('CreateBucket requires permission to create buckets', async () => {
+  for (const key of [...UNAUTHORIZED_CREDENTIALS, credentialWithOnly('administer')])
+    await expectDenied('PUT', '/albums', {}, key);
+  expect((await gateway.ask('PUT', '/albums', { key: credentialFor('creator') })).status).toBe(200);
 });
 
-test('everybody sees those buckets that they have a share in', async () => {
-  const listed = async (init: Asking): Promise<boolean> =>
+test('ListBuckets returns only the buckets that the user can access', async () => {
+  const listBuckets = async (init: Asking): Promise<boolean> =>
     (await (await gateway.ask('GET', '/', init)).text()).includes('<Name>photos</Name>');
-  await isRefused('GET', '/', {}, undefined);
-  expect(await listed({ key: keyOf('stranger') })).toBe(false);
-  expect(await listed({ key: only('read') })).toBe(true);
+  await expectDenied('GET', '/', {}, undefined);
+  expect(await listBuckets({ key: credentialFor('outsider') })).toBe(false);
+  expect(await listBuckets({ key: credentialWithOnly('read') })).toBe(true);
 });
 
-test('everybody learns what they may do, and nothing else', async () => {
-  const may = async (key: string, target: string): Promise<unknown> =>
+test("/v1/buckets reports only the caller's own permissions", async () => {
+  const getAllowedActions = async (key: string, target: string): Promise<unknown> =>
     ((await (await gateway.ask('GET', target, { key })).json()) as { readonly may: unknown }).may;
-  const rights = '/v1/buckets/photos/rights';
-  expect(await may(only('read'), rights)).toEqual([]);
-  expect(await may(only('write'), `${rights}?prefix=2026/`)).toEqual(['s3:PutObject', 's3:PutObjectTagging']);
-  expect(await may(only('delete'), rights)).toEqual(['s3:DeleteObject']);
-  expect(await may(keyOf('stranger'), rights)).toEqual([]);
-  expect(await may(keyOf('stranger'), '/v1/buckets/none/rights')).toEqual([]);
+  const permissionsPath = '/v1/buckets/photos/rights';
+  expect(await getAllowedActions(credentialWithOnly('read'), permissionsPath)).toEqual([]);
+  expect(await getAllowedActions(credentialWithOnly('write'), `${permissionsPath}?prefix=2026/`)).toEqual([
+    's3:PutObject',
+    's3:PutObjectTagging',
+  ]);
+  expect(await getAllowedActions(credentialWithOnly('delete'), permissionsPath)).toEqual(['s3:DeleteObject']);
+  expect(await getAllowedActions(credentialFor('outsider'), permissionsPath)).toEqual([]);
+  expect(await getAllowedActions(credentialFor('outsider'), '/v1/buckets/none/rights')).toEqual([]);
   await gateway.identities.saveUser(
     {
-      name: 'maker',
+      name: 'creator',
       grants: [{ resource: 'photos/in/', rights: ['list', 'write'] }],
       mayCreateBuckets: true,
       roles: [],
     },
     'any',
   );
-  expect(await may(keyOf('maker'), `${rights}?prefix=in/`)).toContain('s3:PutObject');
-  expect(await may(keyOf('maker'), rights)).toEqual([]);
+  expect(await getAllowedActions(credentialFor('creator'), `${permissionsPath}?prefix=in/`)).toContain('s3:PutObject');
+  expect(await getAllowedActions(credentialFor('creator'), permissionsPath)).toEqual([]);
 
-  const listed = async (key: string): Promise<unknown> => (await gateway.ask('GET', '/v1/buckets', { key })).json();
-  expect(await listed(keyOf('stranger'))).toEqual({ buckets: [] });
-  expect(await listed(only('read'))).toMatchObject({ buckets: [{ name: 'photos', may: [], folders: [''] }] });
-  expect(await listed(keyOf('maker'))).toMatchObject({ buckets: [{ name: 'photos', folders: ['in/'] }] });
-  expect(JSON.stringify(await listed(only('administer')))).toContain('s3:PutBucketCORS');
-  for (const target of ['/v1/buckets', rights]) expect((await gateway.ask('GET', target)).status).toBe(401);
+  const listBuckets = async (key: string): Promise<unknown> =>
+    (await gateway.ask('GET', '/v1/buckets', { key })).json();
+  expect(await listBuckets(credentialFor('outsider'))).toEqual({ buckets: [] });
+  expect(await listBuckets(credentialWithOnly('read'))).toMatchObject({
+    buckets: [{ name: 'photos', may: [], folders: [''] }],
+  });
+  expect(await listBuckets(credentialFor('creator'))).toMatchObject({
+    buckets: [{ name: 'photos', folders: ['in/'] }],
+  });
+  expect(JSON.stringify(await listBuckets(credentialWithOnly('administer')))).toContain('s3:PutBucketCORS');
+  for (const target of ['/v1/buckets', permissionsPath]) expect((await gateway.ask('GET', target)).status).toBe(401);
 });
 
-test('users and keys are for who owns the service', async () => {
+test('the user and access key routes require the admin role', async () => {
   const routes = gateway.routes.filter((route) => /\/v1\/(?:users|keys)/.test(route));
   expect(routes.length).toBeGreaterThan(5);
   for (const route of routes) {
     const [method = '', path = ''] = route.split(' ');
-    const target = path.replace(':name', path.includes('keys/') ? 'stranger-key' : 'stranger');
+    const target = path.replace(':name', path.includes('keys/') ? 'outsider-key' : 'outsider');
     const init = method === 'GET' || method === 'DELETE' ? {} : { body: '{}' };
-    for (const key of [...WRONG_KEYS, only('administer')]) await isRefused(method, target, init, key);
+    for (const key of [...UNAUTHORIZED_CREDENTIALS, credentialWithOnly('administer')])
+      await expectDenied(method, target, init, key);
     expect((await gateway.ask(method, target, { ...init, key: ROOT })).status).toBeLessThan(300);
     restore();
   }
 });
 
-test("names that the service keeps for itself are nobody's to list", async () => {
-  const madeUp = `cursor=${cursorText({ kind: 'name', text: '' })}`;
-  for (const query of ['', `?${madeUp}`, `?delimiter=/&${madeUp}`]) {
+test('listings never include reserved keys', async () => {
+  const forgedCursor = `cursor=${cursorText({ kind: 'name', text: '' })}`;
+  for (const query of ['', `?${forgedCursor}`, `?delimiter=/&${forgedCursor}`]) {
     const response = await gateway.ask('GET', `/v1/objects${query}`, { key: ROOT });
     const page = (await response.json()) as {
       readonly objects: readonly { readonly name: string }[];
@@ -243,21 +269,21 @@ test('clients cannot set internal attributes through user metadata', async () =>
   }
 });
 
-test('/v1 lists a bucket for its owner, and not for whom its policy keeps out', async () => {
-  const maker = keyOf('maker');
-  await gateway.ask('PUT', '/albums', { key: maker });
+test('the owner can list a bucket through /v1, and a Deny in the bucket policy overrides a grant', async () => {
+  const creator = credentialFor('creator');
+  await gateway.ask('PUT', '/albums', { key: creator });
   const list = async (key: string): Promise<number> =>
     (await gateway.ask('GET', '/v1/objects?prefix=albums/', { key })).status;
-  expect(await list(maker)).toBe(200);
-  expect(await list(only('list'))).toBe(403);
-  expect(await list(keyOf('lister'))).toBe(200);
+  expect(await list(creator)).toBe(200);
+  expect(await list(credentialWithOnly('list'))).toBe(403);
+  expect(await list(credentialFor('lister'))).toBe(200);
   const statement = { Effect: 'Deny', Principal: '*', Action: 's3:ListBucket', Resource: 'arn:aws:s3:::albums' };
   const body = JSON.stringify({ Statement: statement });
-  expect((await gateway.ask('PUT', '/albums?policy', { key: maker, body })).status).toBe(204);
-  expect(await list(keyOf('lister'))).toBe(403);
+  expect((await gateway.ask('PUT', '/albums?policy', { key: creator, body })).status).toBe(204);
+  expect(await list(credentialFor('lister'))).toBe(403);
 });
 
-test('/v1 lists names of several buckets without those that the user may not list', async () => {
+test('a /v1 listing across buckets omits the buckets that the user cannot list', async () => {
   await addUser('watcher', { grants: [{ resource: '', rights: ['list'] }] });
   for (const bucket of ['open', 'shut']) await gateway.ask('PUT', `/${bucket}`, { key: ROOT });
   for (const name of ['open/a', 'shut/a']) await gateway.ask('PUT', `/v1/objects/${name}`, { key: ROOT, body: 'x' });
@@ -267,31 +293,31 @@ test('/v1 lists names of several buckets without those that the user may not lis
     (await gateway.ask('GET', `/v1/objects${query}`, { key })).text();
   for (const query of ['', '?delimiter=/', '?prefix=s']) {
     expect(await list(ROOT, query)).toContain('shut/');
-    expect(await list(keyOf('watcher'), query)).not.toContain('shut/');
+    expect(await list(credentialFor('watcher'), query)).not.toContain('shut/');
   }
-  expect(await list(keyOf('watcher'), '')).toContain('open/a');
+  expect(await list(credentialFor('watcher'), '')).toContain('open/a');
 
-  // Page by page: where one ends is said by the last name that was looked at.
+  // The cursor encodes the last key scanned, so check that pagination does not leak a hidden key.
   await gateway.ask('PUT', '/v1/objects/shut', { key: ROOT, body: 'in no bucket' });
   await gateway.ask('PUT', '/v1/objects/zoo', { key: ROOT, body: 'in no bucket' });
-  const shown: string[] = [];
+  const listedKeys: string[] = [];
   for (let cursor: string | undefined = ''; cursor !== undefined;) {
-    const text = await list(keyOf('watcher'), `?prefix=&limit=1&cursor=${encodeURIComponent(cursor)}`);
+    const text = await list(credentialFor('watcher'), `?prefix=&limit=1&cursor=${encodeURIComponent(cursor)}`);
     const page = JSON.parse(text) as { readonly objects: readonly { name: string }[]; readonly cursor?: string };
-    shown.push(...page.objects.map(({ name }) => name));
+    listedKeys.push(...page.objects.map(({ name }) => name));
     ({ cursor } = page);
     expect(Buffer.from(cursor ?? '', 'base64url').toString()).not.toContain('shut/a');
   }
-  expect(shown).toEqual(expect.arrayContaining(['open/a', 'shut', 'zoo']));
-  expect(shown).not.toContain('shut/a');
+  expect(listedKeys).toEqual(expect.arrayContaining(['open/a', 'shut', 'zoo']));
+  expect(listedKeys).not.toContain('shut/a');
 });
 
-test('a policy may ask how /v1 lists', async () => {
+test('the s3:max-keys condition applies to /v1 listings', async () => {
   const Condition = { NumericGreaterThan: { 's3:max-keys': 10 } };
   const statement = { Effect: 'Deny', Principal: '*', Action: 's3:ListBucket', Resource: 'arn:aws:s3:::photos' };
   const body = JSON.stringify({ Statement: { ...statement, Condition } });
   await gateway.ask('PUT', '/photos?policy', { key: ROOT, body });
   const list = async (limit: number): Promise<number> =>
-    (await gateway.ask('GET', `/v1/objects?prefix=photos/&limit=${limit}`, { key: only('list') })).status;
+    (await gateway.ask('GET', `/v1/objects?prefix=photos/&limit=${limit}`, { key: credentialWithOnly('list') })).status;
   expect([await list(10), await list(11)]).toEqual([200, 403]);
 });

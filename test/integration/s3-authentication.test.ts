@@ -1,4 +1,4 @@
-/** Nothing that must be signed takes effect unsigned, and what is signed takes effect as it was signed. */
+/** S3 request signing: unsigned inputs must have no effect, and signed inputs must be applied exactly as signed. */
 import { createHmac, hash } from 'node:crypto';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { encodeForm, FORM_TYPE, sendRaw, type RawRequest, type RawResponse } from '../support/raw-request.ts';
@@ -16,8 +16,8 @@ beforeAll(async () => {
 });
 afterAll(() => gateway.stop());
 
-const send = (method: string, target: string, more: Partial<RawRequest> = {}): Promise<RawResponse> =>
-  sendRaw(Number(host.split(':')[1]), { method, target, ...more, headers: { host, ...more.headers } });
+const send = (method: string, target: string, overrides: Partial<RawRequest> = {}): Promise<RawResponse> =>
+  sendRaw(Number(host.split(':')[1]), { method, target, ...overrides, headers: { host, ...overrides.headers } });
 const presign = (method: string, path: string, query: Record<string, string> = {}, signedHost = host): string =>
   `${path}?${signedQuery(ROOT_KEY, { method, host: signedHost, path }, query)}`;
 const signV2 = (text: string): string => createHmac('sha1', ROOT_KEY.secret).update(text).digest('base64');
@@ -28,8 +28,8 @@ describe('Signature Version 4', () => {
   test('a repeated header is signed and applied with its values joined by a comma', async () => {
     const signed = { 'x-amz-meta-list': 'a,b', 'content-type': 'text/plain,x' };
     const headers = signedHeaders(ROOT_KEY, { method: 'PUT', host, path: '/files/repeated', headers: signed });
-    const split = { ...headers, 'x-amz-meta-list': ['a', 'b'], 'content-type': ['text/plain', 'x'] };
-    expect((await send('PUT', '/files/repeated', { headers: split })).status).toBe(200);
+    const splitHeaders = { ...headers, 'x-amz-meta-list': ['a', 'b'], 'content-type': ['text/plain', 'x'] };
+    expect((await send('PUT', '/files/repeated', { headers: splitHeaders })).status).toBe(200);
     expect((await head('/files/repeated')).headers).toMatchObject(signed);
   });
 
@@ -42,14 +42,14 @@ describe('Signature Version 4', () => {
       expect((await head(path)).headers['x-amz-meta-title']).toBe(latin1('voilà'));
   });
 
-  test('signed query parameters act as headers in any case, and a header cannot override them', async () => {
+  test('signed query parameters act as case-insensitive headers, and a header cannot override them', async () => {
     const url = presign('PUT', '/files/hoisted', { 'X-Amz-Meta-Owner': 'alice' });
     expect((await send('PUT', url, { headers: { 'x-amz-meta-owner': 'mallory' } })).code).toBe('AccessDenied');
     expect((await send('PUT', url, { headers: { 'x-amz-meta-owner': 'alice' } })).status).toBe(200);
     expect((await send('PUT', url)).status).toBe(200);
     expect((await head('/files/hoisted')).headers['x-amz-meta-owner']).toBe('alice');
-    const twice = presign('PUT', '/files/hoisted', { 'X-Amz-Meta-Owner': 'a', 'x-amz-meta-owner': 'b' });
-    expect((await send('PUT', twice)).code).toBe('InvalidArgument');
+    const duplicateUrl = presign('PUT', '/files/hoisted', { 'X-Amz-Meta-Owner': 'a', 'x-amz-meta-owner': 'b' });
+    expect((await send('PUT', duplicateUrl)).code).toBe('InvalidArgument');
   });
 
   test('an unsigned x-amz-content-sha256 header cannot replace the hash in a presigned URL', async () => {
@@ -69,7 +69,7 @@ describe('Signature Version 4', () => {
     expect([copy.code, (await gateway.send('GET', '/files/b')).code]).toEqual(['InvalidArgument', 'NoSuchKey']);
   });
 
-  test('one signature never covers two meanings of a target', async () => {
+  test('re-encoding a target invalidates the signature if it changes the meaning', async () => {
     const url = presign('GET', '/files', { prefix: 'a b+%FF' });
     expect((await send('GET', url.replace('%20', '+'))).status).toBe(200);
     for (const [from, to] of [
@@ -99,8 +99,8 @@ describe('Signature Version 4', () => {
     expect((await send('POST', '/v1/objects', upload)).status).toBe(400);
 
     const put = signedHeaders(ROOT_KEY, { ...request, path: '/v1/objects/files/c' });
-    const added = { headers: { ...put, 'x-dht-meta-a': 'b' }, body: '{}' };
-    expect((await send('PUT', '/v1/objects/files/c', added)).status).toBe(401);
+    const withUnsignedHeader = { headers: { ...put, 'x-dht-meta-a': 'b' }, body: '{}' };
+    expect((await send('PUT', '/v1/objects/files/c', withUnsignedHeader)).status).toBe(401);
   });
 });
 
@@ -157,7 +157,7 @@ describe('virtual hosts', () => {
     expect((await gateway.send('GET', '/payroll/a')).text).toBe('confidential');
   });
 
-  test('a preflight request for a presigned key under v1/ is answered by the CORS rules', async () => {
+  test('a preflight request for a presigned key under v1/ is handled by the CORS rules', async () => {
     const headers = { host: 'files.s3.test', origin: 'https://a.example', 'access-control-request-method': 'PUT' };
     const url = presign('PUT', '/v1/a', {}, headers.host);
     expect((await send('OPTIONS', url, { headers })).code).toBe('AccessForbidden');
@@ -204,7 +204,7 @@ describe('POST Object', () => {
     expect((await post([['key', '${filename}']], 'evil', [['starts-with', '$key', '$']])).code).toBe('AccessDenied');
   });
 
-  test('repeated metadata is joined, and encryption and checksum are confirmed', async () => {
+  test('repeated metadata is joined, and the response echoes the encryption and checksum headers', async () => {
     const sha1 = hash('sha1', 'x', 'base64');
     const response = await post([
       ['key', 'confirmed'],
@@ -244,7 +244,7 @@ describe('POST Object', () => {
       ],
       'MaxPostPreDataLengthExceededError',
     ],
-  ])('a form with %s is rejected', async (_what, fields, code) => {
+  ])('a form with %s is rejected', async (_label, fields, code) => {
     expect((await post([['key', 'rejected'], ...fields])).code).toBe(code);
     expect((await head('/files/rejected')).status).toBe(404);
   });

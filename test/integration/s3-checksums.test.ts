@@ -19,7 +19,9 @@ type Transport = (method: string, target: string, body: Buffer, name: string, va
 const SMALL = Buffer.from('123456789');
 const LARGE = randomBytes(INLINE_BODY_BYTES_MAX + 1);
 const FULL_PART = randomBytes(5 * 2 ** 20);
-const UNSUPPORTED = Object.values(ModelAlgorithm).filter((name) => !CHECKSUM_ALGORITHMS.some((one) => one === name));
+const UNSUPPORTED = Object.values(ModelAlgorithm).filter(
+  (name) => !CHECKSUM_ALGORITHMS.some((supported) => supported === name),
+);
 const UNSIGNED_TRAILER = { 'x-amz-content-sha256': 'STREAMING-UNSIGNED-PAYLOAD-TRAILER' };
 
 let gateway: S3Gateway;
@@ -32,13 +34,13 @@ beforeAll(async () => {
 afterAll(() => gateway.stop());
 
 const newPath = (): string => `/data/key-${keyCount++}`;
-const headerOf = (algorithm: string): string => `x-amz-checksum-${algorithm.toLowerCase()}`;
-const element = (xml: string, name: string): string | undefined => new RegExp(`<${name}>(.*?)</`).exec(xml)?.[1];
+const checksumHeader = (algorithm: string): string => `x-amz-checksum-${algorithm.toLowerCase()}`;
+const findElement = (xml: string, name: string): string | undefined => new RegExp(`<${name}>(.*?)</`).exec(xml)?.[1];
 
 function checksum(algorithm: ChecksumAlgorithm, ...bodies: readonly Buffer[]): string {
-  const running = startChecksum(algorithm);
-  for (const body of bodies) running.update(body);
-  return running.digest().toString('base64');
+  const hasher = startChecksum(algorithm);
+  for (const body of bodies) hasher.update(body);
+  return hasher.digest().toString('base64');
 }
 
 const wrongChecksum = (algorithm: ChecksumAlgorithm): string => checksum(algorithm, Buffer.from('other'));
@@ -48,8 +50,8 @@ async function send(method: string, target: string, body: Buffer | string, heade
   return code ?? (status < 300 ? 'OK' : String(status));
 }
 
-async function codeOf(response: Response): Promise<string> {
-  return element(await response.text(), 'Code') ?? (response.ok ? 'OK' : String(response.status));
+async function readErrorCode(response: Response): Promise<string> {
+  return findElement(await response.text(), 'Code') ?? (response.ok ? 'OK' : String(response.status));
 }
 
 function unsignedChunks(body: Buffer, trailers: string): Buffer {
@@ -92,14 +94,14 @@ async function sendSignedChunks(
   }
   encoded += `0;chunk-signature=${sign('PAYLOAD', '', '')}\r\n`;
   if (trailer !== null) encoded += `${trailer}\r\nx-amz-trailer-signature:${sign('TRAILER', `${trailer}\n`)}\r\n`;
-  return codeOf(await gateway.ask(method, target, { headers, body: Buffer.from(`${encoded}\r\n`, 'latin1') }));
+  return readErrorCode(await gateway.ask(method, target, { headers, body: Buffer.from(`${encoded}\r\n`, 'latin1') }));
 }
 
 async function sendPresigned(method: string, target: string, body: Buffer, parameters: Fields): Promise<string> {
   const [path = '', query] = target.split('?');
-  const all = { ...Object.fromEntries(new URLSearchParams(query)), ...parameters };
-  const signed = signedQuery(ROOT_KEY, { method, host: gateway.host, path }, all);
-  return codeOf(await gateway.ask(method, `${path}?${signed}`, { body: new Uint8Array(body) }));
+  const allFields = { ...Object.fromEntries(new URLSearchParams(query)), ...parameters };
+  const signed = signedQuery(ROOT_KEY, { method, host: gateway.host, path }, allFields);
+  return readErrorCode(await gateway.ask(method, `${path}?${signed}`, { body: new Uint8Array(body) }));
 }
 
 const TRANSPORTS: readonly (readonly [string, Transport])[] = [
@@ -126,15 +128,15 @@ const TRANSPORTS: readonly (readonly [string, Transport])[] = [
 ];
 
 /** Returns the checksum that HeadObject reports, or the status if there is no object. */
-async function storedChecksum(path: string, algorithm: string): Promise<unknown> {
+async function getStoredChecksum(path: string, algorithm: string): Promise<unknown> {
   const { status, headers } = await gateway.send('HEAD', path, { headers: { 'x-amz-checksum-mode': 'ENABLED' } });
-  return status === 200 ? headers[headerOf(algorithm)] : status;
+  return status === 200 ? headers[checksumHeader(algorithm)] : status;
 }
 
 /** Returns the target of CompleteMultipartUpload. */
 async function createUpload(path: string, headers: Fields = {}): Promise<string> {
   const { text } = await gateway.send('POST', `${path}?uploads`, { headers });
-  return `${path}?uploadId=${element(text, 'UploadId') ?? ''}`;
+  return `${path}?uploadId=${findElement(text, 'UploadId') ?? ''}`;
 }
 
 const partTarget = (upload: string, number: number): string => upload.replace('?', `?partNumber=${number}&`);
@@ -148,14 +150,14 @@ function manifest(bodies: readonly Buffer[], extra: (body: Buffer) => string = (
 
 async function postForm(path: string, fields: Fields): Promise<string> {
   const form = new FormData();
-  const all = { key: path.slice('/data/'.length), ...fields };
-  const conditions = Object.entries({ bucket: 'data', ...all }).map(([name, value]) => ({ [name]: value }));
+  const allFields = { key: path.slice('/data/'.length), ...fields };
+  const conditions = Object.entries({ bucket: 'data', ...allFields }).map(([name, value]) => ({ [name]: value }));
   const policy = btoa(JSON.stringify({ expiration: new Date(Date.now() + 60_000), conditions }));
   const signature = createHmac('sha1', ROOT_KEY.secret).update(policy).digest('base64');
-  for (const [name, value] of Object.entries({ ...all, AWSAccessKeyId: ROOT_KEY.id, policy, signature }))
+  for (const [name, value] of Object.entries({ ...allFields, AWSAccessKeyId: ROOT_KEY.id, policy, signature }))
     form.append(name, value);
   form.append('file', new Blob([SMALL]));
-  return codeOf(await gateway.ask('POST', '/data', { body: form }));
+  return readErrorCode(await gateway.ask('POST', '/data', { body: form }));
 }
 
 test('the algorithms produce the published check values', () => {
@@ -173,9 +175,9 @@ test('the algorithms produce the published check values', () => {
 });
 
 describe.each(CHECKSUM_ALGORITHMS)('%s', (algorithm) => {
-  const name = headerOf(algorithm);
-  const wrong = wrongChecksum(algorithm);
-  const chosen = { 'x-amz-checksum-algorithm': algorithm };
+  const name = checksumHeader(algorithm);
+  const wrongValue = wrongChecksum(algorithm);
+  const algorithmHeader = { 'x-amz-checksum-algorithm': algorithm };
 
   describe.each(TRANSPORTS)('in %s', (_name, transport) => {
     test.each([
@@ -183,25 +185,25 @@ describe.each(CHECKSUM_ALGORITHMS)('%s', (algorithm) => {
       ['large', LARGE],
     ])('PutObject verifies and stores it for a %s body', async (_size, body) => {
       const path = newPath();
-      expect(await transport('PUT', path, body, name, wrong)).toBe('BadDigest');
-      expect(await storedChecksum(path, algorithm)).toBe(404);
+      expect(await transport('PUT', path, body, name, wrongValue)).toBe('BadDigest');
+      expect(await getStoredChecksum(path, algorithm)).toBe(404);
       expect(await transport('PUT', path, body, name, checksum(algorithm, body))).toBe('OK');
-      expect(await storedChecksum(path, algorithm)).toBe(checksum(algorithm, body));
+      expect(await getStoredChecksum(path, algorithm)).toBe(checksum(algorithm, body));
     });
 
     test('UploadPart verifies and stores it', async () => {
-      const upload = await createUpload(newPath(), chosen);
+      const upload = await createUpload(newPath(), algorithmHeader);
       expect(await transport('PUT', partTarget(upload, 1), SMALL, name, checksum(algorithm, SMALL))).toBe('OK');
-      expect(await transport('PUT', partTarget(upload, 1), LARGE, name, wrong)).toBe('BadDigest');
+      expect(await transport('PUT', partTarget(upload, 1), LARGE, name, wrongValue)).toBe('BadDigest');
       const { text } = await gateway.send('GET', upload);
-      expect(element(text, `Checksum${algorithm}`)).toBe(checksum(algorithm, SMALL));
+      expect(findElement(text, `Checksum${algorithm}`)).toBe(checksum(algorithm, SMALL));
     });
 
     test('DeleteObjects deletes only if it matches', async () => {
       const path = newPath();
       await gateway.send('PUT', path);
       const body = Buffer.from(`<Delete><Object><Key>${path.slice('/data/'.length)}</Key></Object></Delete>`);
-      expect(await transport('POST', '/data?delete=', body, name, wrong)).toBe('BadDigest');
+      expect(await transport('POST', '/data?delete=', body, name, wrongValue)).toBe('BadDigest');
       expect((await gateway.send('HEAD', path)).status).toBe(200);
       expect(await transport('POST', '/data?delete=', body, name, checksum(algorithm, body))).toBe('OK');
       expect((await gateway.send('HEAD', path)).status).toBe(404);
@@ -210,10 +212,10 @@ describe.each(CHECKSUM_ALGORITHMS)('%s', (algorithm) => {
 
   test('POST Object verifies and stores it', async () => {
     const path = newPath();
-    expect(await postForm(path, { ...chosen, [name]: wrong })).toBe('BadDigest');
-    expect(await storedChecksum(path, algorithm)).toBe(404);
-    expect(await postForm(path, { ...chosen, [name]: checksum(algorithm, SMALL) })).toBe('OK');
-    expect(await storedChecksum(path, algorithm)).toBe(checksum(algorithm, SMALL));
+    expect(await postForm(path, { ...algorithmHeader, [name]: wrongValue })).toBe('BadDigest');
+    expect(await getStoredChecksum(path, algorithm)).toBe(404);
+    expect(await postForm(path, { ...algorithmHeader, [name]: checksum(algorithm, SMALL) })).toBe('OK');
+    expect(await getStoredChecksum(path, algorithm)).toBe(checksum(algorithm, SMALL));
   });
 
   test.each([
@@ -222,52 +224,55 @@ describe.each(CHECKSUM_ALGORITHMS)('%s', (algorithm) => {
   ])('CopyObject and UploadPartCopy compute it for a %s source with another algorithm', async (_size, body) => {
     const [source, copy] = [newPath(), newPath()];
     await send('PUT', source, body, { 'x-amz-sdk-checksum-algorithm': algorithm === 'SHA1' ? 'CRC32' : 'SHA1' });
-    expect(await send('PUT', copy, '', { ...chosen, 'x-amz-copy-source': source })).toBe('OK');
-    expect(await storedChecksum(copy, algorithm)).toBe(checksum(algorithm, body));
+    expect(await send('PUT', copy, '', { ...algorithmHeader, 'x-amz-copy-source': source })).toBe('OK');
+    expect(await getStoredChecksum(copy, algorithm)).toBe(checksum(algorithm, body));
     const headers = { 'x-amz-copy-source': source, 'x-amz-copy-source-range': `bytes=0-${body.length - 1}` };
-    const { text } = await gateway.send('PUT', partTarget(await createUpload(copy, chosen), 1), { headers });
-    expect(element(text, `Checksum${algorithm}`)).toBe(checksum(algorithm, body));
+    const { text } = await gateway.send('PUT', partTarget(await createUpload(copy, algorithmHeader), 1), { headers });
+    expect(findElement(text, `Checksum${algorithm}`)).toBe(checksum(algorithm, body));
     expect(text).not.toContain('ChecksumType');
   });
 
-  test.each(['COMPOSITE', 'FULL_OBJECT'])('a %s multipart upload is verified or refused', async (type) => {
-    const path = newPath();
-    const headers = { ...chosen, 'x-amz-checksum-type': type };
-    const isSupported = type === 'COMPOSITE' ? algorithm !== 'CRC64NVME' : isCrc(algorithm);
-    if (!isSupported) return expect(await send('POST', `${path}?uploads`, '', headers)).toBe('InvalidRequest');
-    const upload = await createUpload(path, headers);
-    const bodies = [FULL_PART, SMALL];
-    for (const [i, body] of bodies.entries()) await send('PUT', partTarget(upload, i + 1), body, {});
-    const digests = bodies.map((body) => Buffer.from(checksum(algorithm, body), 'base64'));
-    const value = checksum(algorithm, ...(type === 'COMPOSITE' ? digests : bodies));
-    const stored = type === 'COMPOSITE' ? `${value}-2` : value;
-    const tag = `Checksum${algorithm}`;
-    const document = manifest(bodies, (body) => `<${tag}>${checksum(algorithm, body)}</${tag}>`);
-    const expectRejections = async (): Promise<void> => {
-      const otherType = { 'x-amz-checksum-type': type === 'COMPOSITE' ? 'FULL_OBJECT' : 'COMPOSITE' };
-      for (const bad of [{ [name]: wrong }, { [name]: `${value}-3` }, otherType])
-        expect(await send('POST', upload, document, bad)).toBe('BadDigest');
-      const otherAlgorithm = { [headerOf(algorithm === 'CRC32' ? 'CRC32C' : 'CRC32')]: value };
-      expect(await send('POST', upload, document, otherAlgorithm)).toBe('InvalidRequest');
-      const badParts = manifest(bodies, () => `<${tag}>${wrong}</${tag}>`);
-      expect(await send('POST', upload, badParts, {})).toBe('InvalidPart');
-    };
-    await expectRejections();
-    expect(await storedChecksum(path, algorithm)).toBe(404);
-    expect(await send('POST', upload, document, { [name]: value, 'x-amz-checksum-type': type })).toBe('OK');
-    expect(await storedChecksum(path, algorithm)).toBe(stored);
-    const attributes = await gateway.send('GET', `${path}?attributes`, {
-      headers: { 'x-amz-object-attributes': 'Checksum' },
-    });
-    expect(element(attributes.text, tag)).toBe(value);
-    // A retry is verified like the first attempt.
-    await expectRejections();
-    expect(await send('POST', upload, document, { [name]: stored })).toBe('OK');
-  });
+  test.each(['COMPOSITE', 'FULL_OBJECT'])(
+    'a %s multipart upload is verified, or rejected if the type is unsupported',
+    async (type) => {
+      const path = newPath();
+      const headers = { ...algorithmHeader, 'x-amz-checksum-type': type };
+      const isSupported = type === 'COMPOSITE' ? algorithm !== 'CRC64NVME' : isCrc(algorithm);
+      if (!isSupported) return expect(await send('POST', `${path}?uploads`, '', headers)).toBe('InvalidRequest');
+      const upload = await createUpload(path, headers);
+      const bodies = [FULL_PART, SMALL];
+      for (const [i, body] of bodies.entries()) await send('PUT', partTarget(upload, i + 1), body, {});
+      const digests = bodies.map((body) => Buffer.from(checksum(algorithm, body), 'base64'));
+      const value = checksum(algorithm, ...(type === 'COMPOSITE' ? digests : bodies));
+      const stored = type === 'COMPOSITE' ? `${value}-2` : value;
+      const tag = `Checksum${algorithm}`;
+      const document = manifest(bodies, (body) => `<${tag}>${checksum(algorithm, body)}</${tag}>`);
+      const expectRejections = async (): Promise<void> => {
+        const otherType = { 'x-amz-checksum-type': type === 'COMPOSITE' ? 'FULL_OBJECT' : 'COMPOSITE' };
+        for (const badHeaders of [{ [name]: wrongValue }, { [name]: `${value}-3` }, otherType])
+          expect(await send('POST', upload, document, badHeaders)).toBe('BadDigest');
+        const otherAlgorithm = { [checksumHeader(algorithm === 'CRC32' ? 'CRC32C' : 'CRC32')]: value };
+        expect(await send('POST', upload, document, otherAlgorithm)).toBe('InvalidRequest');
+        const badParts = manifest(bodies, () => `<${tag}>${wrongValue}</${tag}>`);
+        expect(await send('POST', upload, badParts, {})).toBe('InvalidPart');
+      };
+      await expectRejections();
+      expect(await getStoredChecksum(path, algorithm)).toBe(404);
+      expect(await send('POST', upload, document, { [name]: value, 'x-amz-checksum-type': type })).toBe('OK');
+      expect(await getStoredChecksum(path, algorithm)).toBe(stored);
+      const attributes = await gateway.send('GET', `${path}?attributes`, {
+        headers: { 'x-amz-object-attributes': 'Checksum' },
+      });
+      expect(findElement(attributes.text, tag)).toBe(value);
+      // A retry is verified like the first attempt.
+      await expectRejections();
+      expect(await send('POST', upload, document, { [name]: stored })).toBe('OK');
+    },
+  );
 });
 
 describe.each(UNSUPPORTED)('%s is rejected', (algorithm) => {
-  const [name, value] = [headerOf(algorithm), 'AAAAAAAAAAA='];
+  const [name, value] = [checksumHeader(algorithm), 'AAAAAAAAAAA='];
 
   test.each(TRANSPORTS)('in %s', async (_name, transport) => {
     const path = newPath();
@@ -277,18 +282,18 @@ describe.each(UNSUPPORTED)('%s is rejected', (algorithm) => {
 
   test('as an algorithm name, a form field and in CompleteMultipartUpload', async () => {
     const [source, path] = [newPath(), newPath()];
-    const chosen = { 'x-amz-checksum-algorithm': algorithm };
+    const algorithmHeader = { 'x-amz-checksum-algorithm': algorithm };
     const upload = await createUpload(path);
     await send('PUT', source, SMALL, {});
     await send('PUT', partTarget(upload, 1), SMALL, {});
     const part = (): string => `<Checksum${algorithm}>${value}</Checksum${algorithm}>`;
     const codes = [
       await send('PUT', path, SMALL, { 'x-amz-sdk-checksum-algorithm': algorithm }),
-      await send('PUT', path, '', { ...chosen, 'x-amz-copy-source': source }),
-      await send('POST', `${path}?uploads`, '', chosen),
+      await send('PUT', path, '', { ...algorithmHeader, 'x-amz-copy-source': source }),
+      await send('POST', `${path}?uploads`, '', algorithmHeader),
       await send('POST', upload, manifest([SMALL]), { [name]: value }),
       await postForm(path, { [name]: value }),
-      await postForm(path, chosen),
+      await postForm(path, algorithmHeader),
     ];
     expect(codes).toEqual(codes.map(() => 'InvalidArgument'));
     expect(await send('POST', upload, manifest([SMALL], part), {})).toBe('NotImplemented');
@@ -326,9 +331,9 @@ describe('contradictory declarations', () => {
     ['a decoded length without aws-chunked', { 'x-amz-decoded-content-length': '3' }, null, 'InvalidRequest'],
     ['a header and another trailer', { ...declared, 'x-amz-checksum-sha1': sha1 }, trailer, 'InvalidRequest'],
     ['a trailer of another algorithm', { ...declared, 'x-amz-sdk-checksum-algorithm': 'SHA1' }, trailer, 'BadDigest'],
-    ['a wrong header and a right trailer', { ...declared, 'x-amz-checksum-crc32': 'AAAAAA==' }, trailer, 'BadDigest'],
+    ['a wrong header and a correct trailer', { ...declared, 'x-amz-checksum-crc32': 'AAAAAA==' }, trailer, 'BadDigest'],
     [
-      'a trailer that is no checksum',
+      'a trailer that is not a checksum',
       { ...chunked, 'x-amz-trailer': 'x-amz-acl' },
       'x-amz-acl:a\r\n',
       'InvalidRequest',
@@ -342,7 +347,7 @@ describe('contradictory declarations', () => {
     expect((await gateway.send('HEAD', path)).status).toBe(404);
   });
 
-  test('UploadPart rejects a checksum of another algorithm than that of the upload', async () => {
+  test("UploadPart rejects a checksum whose algorithm differs from the upload's", async () => {
     const upload = await createUpload(newPath(), { 'x-amz-checksum-algorithm': 'CRC32C' });
     expect(await send('PUT', partTarget(upload, 1), SMALL, { 'x-amz-checksum-crc32': crc32 })).toBe('InvalidRequest');
   });

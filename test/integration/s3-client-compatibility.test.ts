@@ -12,7 +12,7 @@ beforeEach(async () => {
 });
 afterEach(() => gateway.stop());
 
-async function versionAfter(method: string, path: string): Promise<string> {
+async function sendForVersionId(method: string, path: string): Promise<string> {
   return String((await gateway.send(method, path)).headers['x-amz-version-id']);
 }
 
@@ -38,18 +38,18 @@ test('copying an object onto itself can change its checksum algorithm or remove 
 });
 
 test('errors distinguish a delete marker from a missing version', async () => {
-  const missing = await versionAfter('PUT', '/data/a');
-  const marker = await versionAfter('DELETE', '/data/a');
+  const missing = await sendForVersionId('PUT', '/data/a');
+  const marker = await sendForVersionId('DELETE', '/data/a');
   await gateway.send('DELETE', `/data/a?versionId=${missing}`);
-  const codes = async (versionId: string): Promise<unknown[]> => {
+  const getErrorCodes = async (versionId: string): Promise<unknown[]> => {
     const headers = { 'x-amz-copy-source': `/data/a?versionId=${versionId}` };
     return [
       (await gateway.send('PUT', '/data/b', { headers })).code,
       (await gateway.send('DELETE', `/data/a?tagging&versionId=${versionId}`)).code,
     ];
   };
-  expect(await codes(missing)).toEqual(['NoSuchVersion', 'NoSuchVersion']);
-  expect(await codes(marker)).toEqual(['InvalidRequest', 'MethodNotAllowed']);
+  expect(await getErrorCodes(missing)).toEqual(['NoSuchVersion', 'NoSuchVersion']);
+  expect(await getErrorCodes(marker)).toEqual(['InvalidRequest', 'MethodNotAllowed']);
 });
 
 test('a legal hold that is OFF is reported, and does not prevent deletion', async () => {
@@ -78,7 +78,7 @@ function putPresigned(query: Record<string, string>, headers: Record<string, str
 }
 
 test.each(['x-amz-meta-note', 'X-Amz-Security-Token', 'x-amz-tagging', 'Content-Type', 'utm_source', '1700000000'])(
-  'the empty parameter %s of a presigned URL is not taken for a subresource',
+  'the empty parameter %s of a presigned URL is not treated as a subresource',
   async (name) => {
     expect((await putPresigned({ [name]: '' })).status).toBe(200);
   },
@@ -94,11 +94,11 @@ test('a presigned URL can carry standard object headers in its query', async () 
   });
 });
 
-test('Content-MD5 in the query of a presigned URL is verified, whatever the header says', async () => {
-  const [right, wrong] = [hash('md5', 'text', 'base64'), hash('md5', 'other', 'base64')];
-  expect((await putPresigned({ 'Content-MD5': wrong })).status).toBe(400);
-  expect((await putPresigned({ 'Content-MD5': wrong }, { 'content-md5': right })).status).toBe(400);
-  expect((await putPresigned({ 'Content-MD5': right })).status).toBe(200);
+test('Content-MD5 in the query of a presigned URL is verified regardless of the header', async () => {
+  const [correctMd5, wrongMd5] = [hash('md5', 'text', 'base64'), hash('md5', 'other', 'base64')];
+  expect((await putPresigned({ 'Content-MD5': wrongMd5 })).status).toBe(400);
+  expect((await putPresigned({ 'Content-MD5': wrongMd5 }, { 'content-md5': correctMd5 })).status).toBe(400);
+  expect((await putPresigned({ 'Content-MD5': correctMd5 })).status).toBe(200);
 });
 
 test('large objects written through /v1 to a versioned bucket have distinct, stable ETags', async () => {
@@ -108,7 +108,7 @@ test('large objects written through /v1 to a versioned bucket have distinct, sta
     return String((await gateway.send('HEAD', '/data/a')).headers.etag);
   };
   const first = await write('1');
-  const versionId = await versionAfter('HEAD', '/data/a');
+  const versionId = await sendForVersionId('HEAD', '/data/a');
   expect(await write('2')).not.toBe(first);
   expect((await gateway.send('PUT', '/data/a', { headers: { 'if-match': first } })).status).toBe(412);
   expect((await gateway.send('HEAD', `/data/a?versionId=${versionId}`)).headers.etag).toBe(first);
@@ -140,7 +140,7 @@ test.each([
     'CORSConfiguration',
     '<CORSRule><ID>@</ID><AllowedMethod>GET</AllowedMethod><AllowedOrigin>*</AllowedOrigin></CORSRule>',
   ],
-])('a %s configuration cannot have a character that clients could not read back', async (name, root, rule) => {
+])('a %s configuration rejects characters that clients could not parse in a response', async (name, root, rule) => {
   const put = async (id: string): Promise<string | null> =>
     (await gateway.send('PUT', `/data?${name}`, { body: `<${root}>${rule.replace('@', id)}</${root}>` })).code;
   for (const id of ['\x01', '&#1;', '\uffff']) expect(await put(id)).toBe('MalformedXML');

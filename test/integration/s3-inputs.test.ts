@@ -13,7 +13,7 @@ beforeAll(async () => {
 });
 afterAll(() => gateway.stop());
 
-async function ok(method: string, target: string, body = '', headers: Headers = {}): Promise<S3Response> {
+async function expectOk(method: string, target: string, body = '', headers: Headers = {}): Promise<S3Response> {
   const response = await gateway.send(method, target, { body, headers });
   expect([response.code, response.status < 300]).toEqual([null, true]);
   return response;
@@ -22,12 +22,12 @@ async function ok(method: string, target: string, body = '', headers: Headers = 
 /** Returns the path of a new bucket that has the object "a". */
 async function createBucket(headers: Headers = {}): Promise<string> {
   const bucket = `/bucket-${++bucketCount}`;
-  await ok('PUT', bucket, '', headers);
-  await ok('PUT', `${bucket}/a`, '0123456789');
+  await expectOk('PUT', bucket, '', headers);
+  await expectOk('PUT', `${bucket}/a`, '0123456789');
   return bucket;
 }
 
-/** Asserts that the request fails with this code and leaves every record as it was. */
+/** Asserts that the request fails with `code` and modifies no record. */
 async function expectRejected(
   code: string,
   method: string,
@@ -78,7 +78,7 @@ describe('writes', () => {
     ['POST', '?delete', {}, 'MalformedXML', '<Delete><Object><Key/></Object></Delete>'],
     ['PUT', '-2', { 'x-amz-bucket-object-lock-enabled': 'Enabled' }, 'InvalidArgument', ''],
     ['PUT', '', { 'x-amz-object-ownership': 'BucketOwnerEnforced' }, 'BucketAlreadyOwnedByYou', ''],
-  ])('%s %s with %j is %s', async (method, target, headers, code, body) => {
+  ])('%s %s with %j returns %s', async (method, target, headers, code, body) => {
     await expectRejected(code, method, (await createBucket()) + target, body, headers);
   });
 
@@ -87,22 +87,25 @@ describe('writes', () => {
     [{ 'x-amz-copy-source-if-unmodified-since': 'last week' }, '', 'InvalidArgument'],
     [{ 'x-amz-source-expected-bucket-owner': 'other' }, '', 'AccessDenied'],
     [{}, 'a body', 'UnexpectedContent'],
-  ])('CopyObject with %j and body %j is %s', async (headers, body, code) => {
+  ])('CopyObject with %j and body %j returns %s', async (headers, body, code) => {
     const bucket = await createBucket();
     await expectRejected(code, 'PUT', `${bucket}/b`, body, { 'x-amz-copy-source': `${bucket}/a`, ...headers });
   });
 
   test('a part with an SSE-C key is not stored in plaintext by an unencrypted upload', async () => {
     const bucket = await createBucket();
-    const [id] = findAll((await ok('POST', `${bucket}/b?uploads`)).text, 'UploadId');
+    const [id] = findAll((await expectOk('POST', `${bucket}/b?uploads`)).text, 'UploadId');
     await expectRejected('InvalidRequest', 'PUT', `${bucket}/b?partNumber=1&uploadId=${id}`, 'secret', CUSTOMER_KEY);
   });
 
   test('a precondition on CreateMultipartUpload is checked when the upload completes', async () => {
     const bucket = await createBucket();
-    const [id] = findAll((await ok('POST', `${bucket}/b?uploads`, '', { 'if-none-match': '*' })).text, 'UploadId');
-    const { headers } = await ok('PUT', `${bucket}/b?partNumber=1&uploadId=${id}`, 'late');
-    await ok('PUT', `${bucket}/b`, 'early');
+    const [id] = findAll(
+      (await expectOk('POST', `${bucket}/b?uploads`, '', { 'if-none-match': '*' })).text,
+      'UploadId',
+    );
+    const { headers } = await expectOk('PUT', `${bucket}/b?partNumber=1&uploadId=${id}`, 'late');
+    await expectOk('PUT', `${bucket}/b`, 'early');
     const body =
       `<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>${headers.etag}</ETag></Part>` +
       '</CompleteMultipartUpload>';
@@ -112,8 +115,8 @@ describe('writes', () => {
   test('headers and parameters with no defined meaning are ignored', async () => {
     const bucket = await createBucket();
     const headers = { 'x-amz-future': '1', 'x-trace-id': '1', 'x-amz-request-payer': 'requester', via: 'proxy' };
-    await ok('PUT', `${bucket}/a?x-id=PutObject&_=1&_=2`, 'new', headers);
-    expect((await ok('GET', `${bucket}/a?nocache&utm_source=x`, '', headers)).text).toBe('new');
+    await expectOk('PUT', `${bucket}/a?x-id=PutObject&_=1&_=2`, 'new', headers);
+    expect((await expectOk('GET', `${bucket}/a?nocache&utm_source=x`, '', headers)).text).toBe('new');
   });
 
   test('a version whose metadata is at the size limit can still be deleted', async () => {
@@ -123,36 +126,36 @@ describe('writes', () => {
     let [fits, exceeds] = [10_000, 15_000];
     while (exceeds - fits > 1) {
       const length = Math.floor((fits + exceeds) / 2);
-      const { headers } = await ok('PUT', `${bucket}/b`, '', { 'cache-control': 'a'.repeat(length) });
+      const { headers } = await expectOk('PUT', `${bucket}/b`, '', { 'cache-control': 'a'.repeat(length) });
       if ((await gateway.send('PUT', `${bucket}/b?tagging`, { body: tagging })).code === null) fits = length;
       else exceeds = length;
-      await ok('DELETE', `${bucket}/b?versionId=${String(headers['x-amz-version-id'])}`);
+      await expectOk('DELETE', `${bucket}/b?versionId=${String(headers['x-amz-version-id'])}`);
     }
     expect(exceeds).toBeLessThan(15_000);
   });
 
   test('DeleteObjects does not trim keys', async () => {
     const bucket = await createBucket();
-    await ok('POST', `${bucket}?delete`, '<Delete><Object><Key> a </Key></Object></Delete>');
-    await ok('HEAD', `${bucket}/a`);
+    await expectOk('POST', `${bucket}?delete`, '<Delete><Object><Key> a </Key></Object></Delete>');
+    await expectOk('HEAD', `${bucket}/a`);
   });
 });
 
 describe('reads', () => {
-  test('If-Range returns a range only of the version that it names', async () => {
+  test('If-Range returns a range only if it matches the current ETag', async () => {
     const bucket = await createBucket();
-    const { etag = '', 'last-modified': modified = '' } = (await ok('HEAD', `${bucket}/a`)).headers;
+    const { etag = '', 'last-modified': modified = '' } = (await expectOk('HEAD', `${bucket}/a`)).headers;
     const resume = async (validator: string): Promise<string> =>
-      (await ok('GET', `${bucket}/a`, '', { range: 'bytes=8-', 'if-range': validator })).text;
+      (await expectOk('GET', `${bucket}/a`, '', { range: 'bytes=8-', 'if-range': validator })).text;
     expect(await resume(etag)).toBe('89');
     for (const validator of ['"other"', `W/${etag}`, '*', modified]) expect(await resume(validator)).toBe('0123456789');
   });
 
   test('only a signed request can override response headers', async () => {
     const bucket = await createBucket();
-    await ok('PUT', `${bucket}/a?acl`, '', { 'x-amz-acl': 'public-read' });
+    await expectOk('PUT', `${bucket}/a?acl`, '', { 'x-amz-acl': 'public-read' });
     const target = `${bucket}/a?response-content-type=text%2Fhtml`;
-    expect((await ok('GET', target)).headers['content-type']).toBe('text/html');
+    expect((await expectOk('GET', target)).headers['content-type']).toBe('text/html');
     expect((await gateway.ask('HEAD', `${bucket}/a`)).status).toBe(200);
     for (const method of ['GET', 'HEAD']) expect((await gateway.ask(method, target)).status).toBe(400);
   });
@@ -164,20 +167,20 @@ describe('reads', () => {
     ['?list-type=3', {}, 'InvalidArgument'],
     ['?prefix=a&prefix=b', {}, 'InvalidArgument'],
     ['?versions&key-marker=a&version-id-marker=x', {}, 'InvalidArgument'],
-  ])('GET %s with %j is %s', async (target, headers, code) => {
+  ])('GET %s with %j returns %s', async (target, headers, code) => {
     await expectRejected(code, 'GET', (await createBucket()) + target, '', headers);
   });
 
   test('304 carries the caching headers', async () => {
     const bucket = await createBucket();
-    await ok('PUT', `${bucket}/a`, '', { 'cache-control': 'max-age=60' });
+    await expectOk('PUT', `${bucket}/a`, '', { 'cache-control': 'max-age=60' });
     const { status, headers } = await gateway.send('GET', `${bucket}/a`, { headers: { 'if-none-match': '*' } });
     expect([status, headers['cache-control'], headers['content-type']]).toEqual([304, 'max-age=60', undefined]);
   });
 
-  test('reading a delete marker reports it', async () => {
+  test('reading a delete marker returns 404 with x-amz-delete-marker', async () => {
     const bucket = await createBucket({ 'x-amz-bucket-object-lock-enabled': 'true' });
-    await ok('DELETE', `${bucket}/a`);
+    await expectOk('DELETE', `${bucket}/a`);
     for (const [method, query] of [
       ['GET', ''],
       ['HEAD', ''],
@@ -194,9 +197,9 @@ describe('reads', () => {
     '?%s resumes exactly after the marker',
     async (parameter) => {
       const bucket = await createBucket();
-      for (const key of ['d/', 'd/1', 'd/2', 'e/1']) await ok('PUT', `${bucket}/${key}`);
+      for (const key of ['d/', 'd/1', 'd/2', 'e/1']) await expectOk('PUT', `${bucket}/${key}`);
       const list = async (marker: string, prefix: string): Promise<string[]> => {
-        const { text } = await ok('GET', `${bucket}?${parameter}=${marker}&delimiter=%2F&prefix=${prefix}`);
+        const { text } = await expectOk('GET', `${bucket}?${parameter}=${marker}&delimiter=%2F&prefix=${prefix}`);
         return [...findAll(text, 'Key'), ...findAll(text, 'Prefix').slice(1)];
       };
       expect(await list('d%2F1', '')).toEqual(['e/']);
@@ -223,9 +226,9 @@ describe('lifecycle rules', () => {
     '<Filter><ObjectSizeLessThan>5</ObjectSizeLessThan><And><ObjectSizeLessThan>99</ObjectSizeLessThan></And></Filter>',
   ])('%s keeps every condition', async (filter) => {
     const bucket = await createBucket();
-    await ok('PUT', `${bucket}?lifecycle`, configuration(filter + EXPIRE));
+    await expectOk('PUT', `${bucket}?lifecycle`, configuration(filter + EXPIRE));
     const expires = async (key: string, body: string, headers: Headers = {}): Promise<boolean> =>
-      'x-amz-expiration' in (await ok('PUT', `${bucket}/${key}`, body, headers)).headers;
+      'x-amz-expiration' in (await expectOk('PUT', `${bucket}/${key}`, body, headers)).headers;
     expect([await expires('tmp/a', '123', { 'x-amz-tagging': 'k=v' }), await expires('tmpx', '123456')]).toEqual([
       true,
       false,
@@ -234,8 +237,8 @@ describe('lifecycle rules', () => {
 
   test('a prefix of whitespace is not the empty prefix', async () => {
     const bucket = await createBucket();
-    await ok('PUT', `${bucket}?lifecycle`, configuration(`<Filter><Prefix> </Prefix></Filter>${EXPIRE}`));
-    expect((await ok('HEAD', `${bucket}/a`)).headers).not.toHaveProperty('x-amz-expiration');
+    await expectOk('PUT', `${bucket}?lifecycle`, configuration(`<Filter><Prefix> </Prefix></Filter>${EXPIRE}`));
+    expect((await expectOk('HEAD', `${bucket}/a`)).headers).not.toHaveProperty('x-amz-expiration');
   });
 
   test.each([
@@ -258,7 +261,7 @@ describe('lifecycle rules', () => {
     ['<Filter/><Expiration><Date>2090-02-31T00:00:00Z</Date></Expiration>', 'MalformedXML'],
     ['<Filter/><Expiration><Date>0001-01-01T00:00:00Z</Date></Expiration>', 'InvalidArgument'],
     ['<Filter/><Expiration><Days>1</Days><Date>2090-01-01T00:00:00Z</Date></Expiration>', 'MalformedXML'],
-  ])('%s is %s', async (rule, code) => {
+  ])('%s returns %s', async (rule, code) => {
     await expectRejected(code, 'PUT', `${await createBucket()}?lifecycle`, configuration(rule));
   });
 
@@ -267,22 +270,26 @@ describe('lifecycle rules', () => {
     `${EXPIRE}<ID>r</ID><Filter><Prefix></Prefix></Filter>`,
     `${EXPIRE}<ID>r</ID><Filter><And><Prefix></Prefix>${TAG}</And></Filter>`,
     '<Expiration><ExpiredObjectDeleteMarker>false</ExpiredObjectDeleteMarker></Expiration><ID>r</ID><Prefix>a</Prefix>',
-  ])('%s is read back as written, which Terraform waits for', async (rule) => {
+  ])('%s is read back exactly as written, as Terraform requires', async (rule) => {
     const bucket = await createBucket();
-    await ok('PUT', `${bucket}?lifecycle`, configuration(rule));
-    const { text, headers } = await ok('GET', `${bucket}?lifecycle`);
+    await expectOk('PUT', `${bucket}?lifecycle`, configuration(rule));
+    const { text, headers } = await expectOk('GET', `${bucket}?lifecycle`);
     expect(text).toContain(`<Rule>${rule}<Status>Enabled</Status></Rule>`);
     expect(headers['x-amz-transition-default-minimum-object-size']).toBe('all_storage_classes_128K');
   });
 
-  test('an expiration beyond the year 9999 is not announced', async () => {
+  test('x-amz-expiration is omitted for a date after the year 9999', async () => {
     const bucket = await createBucket();
-    await ok('PUT', `${bucket}?lifecycle`, configuration('<Filter/><Expiration><Days>2147483647</Days></Expiration>'));
-    expect((await ok('HEAD', `${bucket}/a`)).headers).not.toHaveProperty('x-amz-expiration');
+    await expectOk(
+      'PUT',
+      `${bucket}?lifecycle`,
+      configuration('<Filter/><Expiration><Days>2147483647</Days></Expiration>'),
+    );
+    expect((await expectOk('HEAD', `${bucket}/a`)).headers).not.toHaveProperty('x-amz-expiration');
   });
 });
 
-describe('settings that would be misread, or would make later requests fail', () => {
+describe('invalid or ambiguous configuration', () => {
   const lock = (period: string): string =>
     '<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule><DefaultRetention>' +
     `<Mode>COMPLIANCE</Mode>${period}</DefaultRetention></Rule></ObjectLockConfiguration>`;
@@ -290,9 +297,9 @@ describe('settings that would be misread, or would make later requests fail', ()
     '<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault>' +
     `<SSEAlgorithm>${algorithm}</SSEAlgorithm><KMSMasterKeyID>${keyId}</KMSMasterKeyID>` +
     '</ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>';
-  const cors = (more: string): string =>
+  const cors = (extraElements: string): string =>
     '<CORSConfiguration><CORSRule><AllowedMethod>GET</AllowedMethod>' +
-    `<AllowedOrigin>*</AllowedOrigin>${more}</CORSRule></CORSConfiguration>`;
+    `<AllowedOrigin>*</AllowedOrigin>${extraElements}</CORSRule></CORSConfiguration>`;
   const retention = (date: string): string =>
     `<Retention><Mode>COMPLIANCE</Mode><RetainUntilDate>${date}</RetainUntilDate></Retention>`;
 
@@ -316,7 +323,7 @@ describe('settings that would be misread, or would make later requests fail', ()
     ],
     ['/a?retention', 'InvalidArgument', retention('3000')],
     ['/a?tagging', 'InvalidTag', '<Tagging><TagSet><Tag><Key>a</Key><Value>\x01</Value></Tag></TagSet></Tagging>'],
-  ])('PUT %s is %s (%#)', async (target, code, body) => {
+  ])('PUT %s returns %s (%#)', async (target, code, body) => {
     await expectRejected(
       code,
       'PUT',
@@ -327,13 +334,13 @@ describe('settings that would be misread, or would make later requests fail', ()
 });
 
 describe.each(['false', 'true'])('copying an object onto itself (versioning: %s)', (isVersioned) => {
-  /** Returns the copy's error code and the resulting body, if `method` is sent after the copy has read its source. */
+  /** Sends `method` after the copy has read its source. Returns the copy's error code and the resulting body. */
   async function race(method: string, conditions: Headers = {}, query = ''): Promise<readonly (string | null)[]> {
     const path = `${await createBucket({ 'x-amz-bucket-object-lock-enabled': isVersioned })}/a`;
     gateway.registers.before = async (operation, name) => {
       if (operation !== 'put' || name !== path.slice(1)) return;
       gateway.registers.before = () => Promise.resolve();
-      await ok(method, path, method === 'PUT' ? 'newer' : '');
+      await expectOk(method, path, method === 'PUT' ? 'newer' : '');
     };
     const headers = { 'x-amz-copy-source': path + query, 'x-amz-metadata-directive': 'REPLACE', ...conditions };
     const { code } = await gateway.send('PUT', path, { headers });
@@ -365,13 +372,13 @@ test.each(['current', 'noncurrent', 'behind a delete marker'])(
     const bucket = await createBucket();
     const path = `${bucket}/a`;
     const setVersioning = (status: string): Promise<S3Response> =>
-      ok(
+      expectOk(
         'PUT',
         `${bucket}?versioning`,
         `<VersioningConfiguration><Status>${status}</Status></VersioningConfiguration>`,
       );
     await setVersioning('Enabled');
-    if (position !== 'current') await ok(position === 'noncurrent' ? 'PUT' : 'DELETE', path);
+    if (position !== 'current') await expectOk(position === 'noncurrent' ? 'PUT' : 'DELETE', path);
     await setVersioning('Suspended');
     const headers = { 'x-amz-copy-source': `${path}?versionId=null`, 'x-amz-metadata-directive': 'REPLACE' };
     await expectRejected(position.endsWith('marker') ? 'NoSuchKey' : 'PreconditionFailed', 'PUT', path, '', {
@@ -381,23 +388,23 @@ test.each(['current', 'noncurrent', 'behind a delete marker'])(
     gateway.registers.before = async (operation, name) => {
       if (operation !== 'put' || name !== path.slice(1)) return;
       gateway.registers.before = () => Promise.resolve();
-      await ok('PUT', path, 'newer');
+      await expectOk('PUT', path, 'newer');
     };
-    await ok('PUT', path, '', headers);
-    expect((await ok('GET', path)).text).toBe('newer');
+    await expectOk('PUT', path, '', headers);
+    expect((await expectOk('GET', path)).text).toBe('newer');
   },
 );
 
 test.each(['', 'DELETE'])('a self-copy restores the null version after %j', async (method) => {
   const bucket = await createBucket();
-  await ok(
+  await expectOk(
     'PUT',
     `${bucket}?versioning`,
     '<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>',
   );
-  await ok(method || 'PUT', `${bucket}/a`);
-  await ok('PUT', `${bucket}/a`, '', { 'x-amz-copy-source': `${bucket}/a?versionId=null` });
-  expect((await ok('GET', `${bucket}/a`)).text).toBe('0123456789');
+  await expectOk(method || 'PUT', `${bucket}/a`);
+  await expectOk('PUT', `${bucket}/a`, '', { 'x-amz-copy-source': `${bucket}/a?versionId=null` });
+  expect((await expectOk('GET', `${bucket}/a`)).text).toBe('0123456789');
 });
 
 describe.each(['CopyObject', 'UploadPartCopy'])('%s', (operation) => {
@@ -405,14 +412,14 @@ describe.each(['CopyObject', 'UploadPartCopy'])('%s', (operation) => {
     const bucket = await createBucket();
     const source = { 'x-amz-copy-source': `${bucket}/a` };
     if (operation === 'CopyObject') return { target: `${bucket}/b`, source };
-    const id = /<UploadId>(\w+)</.exec((await ok('POST', `${bucket}/b?uploads`)).text)?.[1] ?? '';
+    const id = /<UploadId>(\w+)</.exec((await expectOk('POST', `${bucket}/b?uploads`)).text)?.[1] ?? '';
     return { target: `${bucket}/b?partNumber=1&uploadId=${id}`, source };
   }
 
   test('rejects a checksum value, but accepts the other checksum headers', async () => {
     const { target, source } = await prepare();
     await expectRejected('InvalidRequest', 'PUT', target, '', { ...source, 'x-amz-checksum-crc32': 'AAAAAA==' });
-    await ok('PUT', target, '', {
+    await expectOk('PUT', target, '', {
       ...source,
       'x-amz-checksum-algorithm': 'CRC32',
       'x-amz-checksum-type': 'FULL_OBJECT',
@@ -424,7 +431,7 @@ describe.each(['CopyObject', 'UploadPartCopy'])('%s', (operation) => {
     const { target, source } = await prepare();
     const headers = { ...source, 'transfer-encoding': 'chunked' };
     await expectRejected('UnexpectedContent', 'PUT', target, 'data', headers);
-    await ok('PUT', target, '', headers);
+    await expectOk('PUT', target, '', headers);
   });
 });
 
@@ -434,12 +441,12 @@ test('/v1 cannot write a key that is too long for S3, and DeleteObjects removes 
     return (await gateway.ask('PUT', `/v1/objects/long/${'k'.repeat(length)}`, init)).status;
   };
   expect(await put(1025)).toBe(201);
-  await ok('PUT', '/long');
+  await expectOk('PUT', '/long');
   expect([await put(1024), await put(1026)]).toEqual([201, 400]);
-  await ok('DELETE', `/long/${'k'.repeat(1024)}`);
+  await expectOk('DELETE', `/long/${'k'.repeat(1024)}`);
   const object = `<Object><Key>${'k'.repeat(1025)}</Key><VersionId>null</VersionId></Object>`;
-  await ok('POST', '/long?delete', `<Delete>${object}</Delete>`);
-  await ok('DELETE', '/long');
+  await expectOk('POST', '/long?delete', `<Delete>${object}</Delete>`);
+  await expectOk('DELETE', '/long');
 });
 
 test('POST Object rejects a key that is not UTF-8, which could collide with another key', async () => {

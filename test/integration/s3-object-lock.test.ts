@@ -12,7 +12,7 @@ const NOW = Date.now();
 const BYPASS = { 'x-amz-bypass-governance-retention': 'true' };
 const HOLD = { 'x-amz-object-lock-legal-hold': 'ON' };
 const dateIn = (days: number): string => new Date(NOW + days * DAY_MS).toISOString();
-const retained = (mode: string) => ({
+const retentionHeaders = (mode: string) => ({
   'x-amz-object-lock-mode': mode,
   'x-amz-object-lock-retain-until-date': dateIn(2),
 });
@@ -32,14 +32,14 @@ function send(method: string, target: string, { body = '', ...init }: SignedRequ
   return gateway.send(method, `/${bucket}${target}`, { ...init, body, headers: { ...digest, ...init.headers } });
 }
 
-async function succeed(method: string, target: string, init: SignedRequestInit = {}): Promise<S3Response> {
+async function expectOk(method: string, target: string, init: SignedRequestInit = {}): Promise<S3Response> {
   const response = await send(method, target, init);
   expect([response.code, response.status < 300]).toEqual([null, true]);
   return response;
 }
 
 async function put(headers: Record<string, string> = {}): Promise<string> {
-  return String((await succeed('PUT', '/a', { headers, body: 'data' })).headers['x-amz-version-id']);
+  return String((await expectOk('PUT', '/a', { headers, body: 'data' })).headers['x-amz-version-id']);
 }
 
 async function exists(versionId: string): Promise<boolean> {
@@ -57,14 +57,14 @@ beforeAll(async () => {
 afterAll(() => gateway.stop());
 beforeEach(async () => {
   bucket = `locked-${++bucketCount}`;
-  await succeed('PUT', '', { headers: { 'x-amz-bucket-object-lock-enabled': 'true' } });
+  await expectOk('PUT', '', { headers: { 'x-amz-bucket-object-lock-enabled': 'true' } });
   const statement = {
     Effect: 'Allow',
     Principal: { AWS: 'arn:aws:iam:::user/anna' },
     Action: ['s3:DeleteObjectVersion', 's3:PutObjectRetention', 's3:PutObject'],
     Resource: `arn:aws:s3:::${bucket}/*`,
   };
-  await succeed('PUT', '?policy', { body: JSON.stringify({ Version: '2012-10-17', Statement: [statement] }) });
+  await expectOk('PUT', '?policy', { body: JSON.stringify({ Version: '2012-10-17', Statement: [statement] }) });
 });
 
 describe.each<readonly [string, (versionId: string, init: SignedRequestInit) => Promise<S3Response>]>([
@@ -79,18 +79,30 @@ describe.each<readonly [string, (versionId: string, init: SignedRequestInit) => 
 ])('%s', (_operation, deleteVersion) => {
   test.each<readonly [string, Record<string, string>, Record<string, string>, 'root' | 'user', boolean]>([
     ['deletes an unlocked version', {}, {}, 'user', true],
-    ['keeps COMPLIANCE despite a bypass', retained('COMPLIANCE'), BYPASS, 'root', false],
-    ['keeps a legal hold despite a bypass', HOLD, BYPASS, 'root', false],
-    ['keeps GOVERNANCE without a bypass', retained('GOVERNANCE'), {}, 'root', false],
     [
-      'keeps GOVERNANCE if the bypass is "false"',
-      retained('GOVERNANCE'),
+      'cannot delete under COMPLIANCE retention, even with a bypass',
+      retentionHeaders('COMPLIANCE'),
+      BYPASS,
+      'root',
+      false,
+    ],
+    ['cannot delete under a legal hold, even with a bypass', HOLD, BYPASS, 'root', false],
+    ['cannot delete under GOVERNANCE retention without a bypass', retentionHeaders('GOVERNANCE'), {}, 'root', false],
+    [
+      'cannot delete under GOVERNANCE retention if the bypass is "false"',
+      retentionHeaders('GOVERNANCE'),
       { 'x-amz-bypass-governance-retention': 'false' },
       'root',
       false,
     ],
-    ['keeps GOVERNANCE if the bypass is not permitted', retained('GOVERNANCE'), BYPASS, 'user', false],
-    ['deletes GOVERNANCE with a bypass', retained('GOVERNANCE'), BYPASS, 'root', true],
+    [
+      'cannot delete under GOVERNANCE retention without the bypass permission',
+      retentionHeaders('GOVERNANCE'),
+      BYPASS,
+      'user',
+      false,
+    ],
+    ['deletes under GOVERNANCE retention with a bypass', retentionHeaders('GOVERNANCE'), BYPASS, 'root', true],
   ])('%s', async (_name, lock, headers, caller, isDeleted) => {
     const credential = caller === 'root' ? ROOT_KEY : user;
     for (const versionId of [await put(lock), await put(lock)]) {
@@ -116,48 +128,48 @@ describe('PutObjectRetention', () => {
     ['cannot remove', 'COMPLIANCE', '<Retention/>', BYPASS, 'AccessDenied'],
     ['needs a bypass to shorten', 'GOVERNANCE', retentionXml('GOVERNANCE', 1), {}, 'AccessDenied'],
     ['needs a bypass to remove', 'GOVERNANCE', '<Retention/>', {}, 'AccessDenied'],
-    ['with a bypass removes', 'GOVERNANCE', '<Retention/>', BYPASS, null],
-  ])('%s %s', async (_name, mode, body, headers, code) => {
-    await put(retained(mode));
+    ['with a bypass, removes', 'GOVERNANCE', '<Retention/>', BYPASS, null],
+  ])('%s %s retention', async (_name, mode, body, headers, code) => {
+    await put(retentionHeaders(mode));
     expect((await send('PUT', '/a?retention', { body, headers })).code).toBe(code);
     expect((await send('GET', '/a?retention')).text.includes(dateIn(2))).toBe(code !== null);
   });
 
   test('rejects a bypass without the permission', async () => {
-    await put(retained('GOVERNANCE'));
+    await put(retentionHeaders('GOVERNANCE'));
     const shorten = { body: retentionXml('GOVERNANCE', 1), headers: BYPASS, credential: user };
     expect((await send('PUT', '/a?retention', shorten)).code).toBe('AccessDenied');
-    await succeed('PUT', '/a?retention', { body: retentionXml('GOVERNANCE', 3), credential: user });
+    await expectOk('PUT', '/a?retention', { body: retentionXml('GOVERNANCE', 3), credential: user });
   });
 
-  test('replaces a retention that has expired', async () => {
+  test('replaces an expired retention period', async () => {
     await put();
     await setAttributes({ 'retention-mode': 'COMPLIANCE', 'retain-until': String(NOW - 1) });
-    await succeed('PUT', '/a?retention', { body: retentionXml('GOVERNANCE', 1) });
+    await expectOk('PUT', '/a?retention', { body: retentionXml('GOVERNANCE', 1) });
   });
 });
 
-test('PutObjectLegalHold protects the version that it names until the hold is removed', async () => {
+test('PutObjectLegalHold protects the specified version until the hold is removed', async () => {
   const [versionId] = [await put(), await put()];
   for (const [status, code] of [
     ['ON', 'AccessDenied'],
     ['OFF', null],
   ] as const) {
     const body = `<LegalHold><Status>${status}</Status></LegalHold>`;
-    await succeed('PUT', `/a?legal-hold&versionId=${versionId}`, { body });
+    await expectOk('PUT', `/a?legal-hold&versionId=${versionId}`, { body });
     expect((await send('DELETE', `/a?versionId=${versionId}`)).code).toBe(code);
   }
 });
 
-describe('the bucket configuration', () => {
-  test('applies the default retention to versions without their own, but not to delete markers', async () => {
+describe('bucket configuration', () => {
+  test('applies the default retention to versions without explicit retention, but not to delete markers', async () => {
     const rule = '<Rule><DefaultRetention><Mode>GOVERNANCE</Mode><Days>1</Days></DefaultRetention></Rule>';
-    await succeed('PUT', '?object-lock', { body: lockXml(rule) });
+    await expectOk('PUT', '?object-lock', { body: lockXml(rule) });
     expect((await send('DELETE', `/a?versionId=${await put()}`)).code).toBe('AccessDenied');
-    await put(retained('COMPLIANCE'));
+    await put(retentionHeaders('COMPLIANCE'));
     expect((await send('GET', '/a?retention')).text).toContain(`<Mode>COMPLIANCE</Mode><RetainUntilDate>${dateIn(2)}`);
-    const marker = String((await succeed('DELETE', '/a')).headers['x-amz-version-id']);
-    await succeed('DELETE', `/a?versionId=${marker}`);
+    const marker = String((await expectOk('DELETE', '/a')).headers['x-amz-version-id']);
+    await expectOk('DELETE', `/a?versionId=${marker}`);
   });
 
   test('cannot suspend versioning', async () => {
@@ -167,7 +179,7 @@ describe('the bucket configuration', () => {
 
   test('must enable versioning and Object Lock before a version can be locked', async () => {
     bucket += '-unversioned';
-    await succeed('PUT', '');
+    await expectOk('PUT', '');
     await put();
     const responses = [
       await send('PUT', '?object-lock', { body: lockXml() }),
@@ -184,10 +196,10 @@ describe('the bucket configuration', () => {
 
 test('CopyObject inherits content headers and user metadata, but no lock or internal state', async () => {
   const inherited = { 'cache-control': 'no-store', 'content-language': 'de', 'x-amz-meta-color': 'red' };
-  await put({ ...inherited, ...retained('COMPLIANCE'), ...HOLD });
+  await put({ ...inherited, ...retentionHeaders('COMPLIANCE'), ...HOLD });
   await setAttributes({ ending: 'yes' });
-  await succeed('PUT', '/copy', { headers: { 'x-amz-copy-source': `${bucket}/a`, 'cache-control': 'ignored' } });
-  expect((await succeed('HEAD', '/copy')).headers).toMatchObject(inherited);
+  await expectOk('PUT', '/copy', { headers: { 'x-amz-copy-source': `${bucket}/a`, 'cache-control': 'ignored' } });
+  expect((await expectOk('HEAD', '/copy')).headers).toMatchObject(inherited);
   const copy = await gateway.store.objects.find(ownersPermit(bucket, 'copy'), null);
   const names = ['ending', 'modified', 'version', 'legal-hold', 'retain-until'] as const;
   expect(copy.kind === 'found' && names.filter((name) => attributeOf(copy.record, name) !== null)).toEqual([]);

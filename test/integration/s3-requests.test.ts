@@ -1,4 +1,4 @@
-/** What S3 clients send beside the bytes: codings, sums, conditions, origins; before registers in memory. */
+/** S3 request handling: presigned URLs, aws-chunked encoding, checksums, preconditions, CORS and bucket defaults. */
 import { createHash } from 'node:crypto';
 import { crc32 } from 'node:zlib';
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
@@ -9,10 +9,10 @@ const key = `${ROOT_KEY.id}:${ROOT_KEY.secret}`;
 const ETAG = `"${createHash('md5').update('hello').digest('hex')}"`;
 
 let gateway: S3Gateway;
-const ask = (method: string, init: Asking = {}): Promise<Response> =>
+const send = (method: string, init: Asking = {}): Promise<Response> =>
   gateway.ask(method, '/photos/a.txt', { key, ...init });
 const read = async (): Promise<string | null> => {
-  const response = await ask('GET');
+  const response = await send('GET');
   return response.status === 200 ? await response.text() : null;
 };
 
@@ -22,57 +22,57 @@ beforeAll(async () => {
 });
 afterAll(() => gateway.stop());
 beforeEach(async () => {
-  await ask('DELETE');
+  await send('DELETE');
 });
 
-test('a signed link says in its query what other clients say in headers', async () => {
+test('a presigned URL carries x-amz-* headers in its query', async () => {
   const request = { method: 'PUT', host: gateway.host, path: '/photos/a.txt' };
   const query = signedQuery(ROOT_KEY, request, {
     'x-amz-acl': 'public-read',
     'x-amz-meta-camera': 'old one',
-    // Of the empty body that was there when the link was signed.
+    // The checksum of an empty body, which SDKs compute when presigning.
     'x-amz-checksum-crc32': 'AAAAAA==',
   });
   expect((await gateway.ask('PUT', `/photos/a.txt?${query}`, { body: 'hello' })).status).toBe(200);
   const response = await gateway.ask('GET', '/photos/a.txt');
   expect([await response.text(), response.headers.get('x-amz-meta-camera')]).toEqual(['hello', 'old one']);
-  const other = query.replace('old%20one', 'new%20one');
-  expect((await gateway.ask('PUT', `/photos/a.txt?${other}`, { body: 'hello' })).status).toBe(403);
+  const tamperedQuery = query.replace('old%20one', 'new%20one');
+  expect((await gateway.ask('PUT', `/photos/a.txt?${tamperedQuery}`, { body: 'hello' })).status).toBe(403);
 });
 
-test('a signed document is the one that was signed', async () => {
+test('an XML body must match its signed payload hash and Content-MD5', async () => {
   const body = '<Delete><Object><Key>a.txt</Key></Object></Delete>';
-  await ask('PUT', { body: 'hello' });
-  const signed = (text: string): Readonly<Record<string, string>> =>
+  await send('PUT', { body: 'hello' });
+  const signBody = (text: string): Readonly<Record<string, string>> =>
     signedHeaders(ROOT_KEY, { method: 'POST', host: gateway.host, path: '/photos', query: 'delete=', body: text });
   const post = async (headers: Readonly<Record<string, string>>): Promise<number> =>
     (await gateway.ask('POST', '/photos?delete=', { body, headers })).status;
-  expect(await post(signed(body.replace('a.txt', 'b.txt')))).toBe(400);
-  expect(await post({ ...signed(body), 'content-md5': ETAG })).toBe(400);
+  expect(await post(signBody(body.replace('a.txt', 'b.txt')))).toBe(400);
+  expect(await post({ ...signBody(body), 'content-md5': ETAG })).toBe(400);
   expect(await read()).toBe('hello');
-  expect(await post(signed(body))).toBe(200);
+  expect(await post(signBody(body))).toBe(200);
   expect(await read()).toBeNull();
 });
 
-test('an upload ends with its bucket, though another one of that name follows', async () => {
-  const made = async (method: string, target: string, init: Asking = {}): Promise<string> => {
+test('a multipart upload does not survive deleting and re-creating its bucket', async () => {
+  const expectOk = async (method: string, target: string, init: Asking = {}): Promise<string> => {
     const response = await gateway.ask(method, target, { key, ...init });
     expect([200, 204]).toContain(response.status);
     return await response.text();
   };
-  await made('PUT', '/album');
-  const id = /<UploadId>(\w+)</.exec(await made('POST', '/album/a?uploads'))?.[1] ?? '';
-  await made('PUT', `/album/a?uploadId=${id}&partNumber=1`, { body: 'secret' });
-  await made('DELETE', '/album');
+  await expectOk('PUT', '/album');
+  const id = /<UploadId>(\w+)</.exec(await expectOk('POST', '/album/a?uploads'))?.[1] ?? '';
+  await expectOk('PUT', `/album/a?uploadId=${id}&partNumber=1`, { body: 'secret' });
+  await expectOk('DELETE', '/album');
   gateway.registers.nowMs += 1000;
-  await made('PUT', '/album');
-  expect(await made('GET', '/album?uploads')).not.toContain(id);
+  await expectOk('PUT', '/album');
+  expect(await expectOk('GET', '/album?uploads')).not.toContain(id);
   const body = '<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag/></Part></CompleteMultipartUpload>';
   expect((await gateway.ask('POST', `/album/a?uploadId=${id}`, { key, body })).status).toBe(404);
 });
 
-test('a version that was copied back is kept like any other', async () => {
-  const version = async (status: string): Promise<void> => {
+test('a null version restored by CopyObject is retained when it becomes noncurrent', async () => {
+  const setVersioning = async (status: string): Promise<void> => {
     const body = `<VersioningConfiguration><Status>${status}</Status></VersioningConfiguration>`;
     expect((await gateway.ask('PUT', '/films?versioning', { key, body })).status).toBe(200);
   };
@@ -81,23 +81,23 @@ test('a version that was copied back is kept like any other', async () => {
   };
   await gateway.ask('PUT', '/films', { key });
   await put({ body: 'old' });
-  await version('Enabled');
+  await setVersioning('Enabled');
   await put({ body: 'new' });
-  await version('Suspended');
+  await setVersioning('Suspended');
   await put({ headers: { 'x-amz-copy-source': '/films/a?versionId=null' } });
-  await version('Enabled');
+  await setVersioning('Enabled');
   await put({ body: 'newest' });
   expect(await (await gateway.ask('GET', '/films/a?versionId=null', { key })).text()).toBe('old');
 });
 
-describe('an upload', () => {
-  const sumOf = (text: string): string => {
-    const sum = Buffer.alloc(4);
-    sum.writeUInt32BE(crc32(text));
-    return sum.toString('base64');
+describe('PutObject integrity', () => {
+  const computeCrc32 = (text: string): string => {
+    const checksum = Buffer.alloc(4);
+    checksum.writeUInt32BE(crc32(text));
+    return checksum.toString('base64');
   };
   const TRAILER = 'x-amz-checksum-crc32';
-  const coded = (body: string, length = '5'): Asking => ({
+  const awsChunked = (body: string, length = '5'): Asking => ({
     body,
     headers: {
       'content-encoding': 'aws-chunked, gzip',
@@ -105,18 +105,18 @@ describe('an upload', () => {
       'x-amz-trailer': TRAILER,
     },
   });
-  const right = `5\r\nhello\r\n0\r\n${TRAILER}:${sumOf('hello')}\r\n\r\n`;
-  // Larger ones are read in another way.
-  const long = 'x'.repeat(300_000);
-  const longRight = `${long.length.toString(16)}\r\n${long}\r\n0\r\n${TRAILER}:${sumOf(long)}\r\n\r\n`;
+  const validBody = `5\r\nhello\r\n0\r\n${TRAILER}:${computeCrc32('hello')}\r\n\r\n`;
+  // Large bodies take the streaming code path.
+  const large = 'x'.repeat(300_000);
+  const largeBody = `${large.length.toString(16)}\r\n${large}\r\n0\r\n${TRAILER}:${computeCrc32(large)}\r\n\r\n`;
 
   test.each([
-    ['small', 'hello', right],
-    ['large', long, longRight],
-  ])('in pieces is stored without their heads: %s', async (_what, text, body) => {
-    const stored = await ask('PUT', coded(body, String(text.length)));
-    expect([stored.status, stored.headers.get(TRAILER)]).toEqual([200, sumOf(text)]);
-    const head = await ask('HEAD');
+    ['small', 'hello', validBody],
+    ['large', large, largeBody],
+  ])('strips aws-chunked framing from a %s body', async (_label, text, body) => {
+    const response = await send('PUT', awsChunked(body, String(text.length)));
+    expect([response.status, response.headers.get(TRAILER)]).toEqual([200, computeCrc32(text)]);
+    const head = await send('HEAD');
     expect([head.headers.get('content-length'), head.headers.get('content-encoding')]).toEqual([
       String(text.length),
       'gzip',
@@ -124,62 +124,70 @@ describe('an upload', () => {
   });
 
   test.each<readonly [string, Asking, string]>([
-    ['another sum behind it', coded(right.replace(sumOf('hello'), sumOf('other'))), 'BadDigest'],
-    ['another sum behind a large one', coded(longRight.replace('xxx\r', 'xxy\r'), '300000'), 'BadDigest'],
-    ['no sum behind it, though one was to come', coded('5\r\nhello\r\n0\r\n\r\n'), 'MalformedTrailerError'],
-    ['no last piece', coded('5\r\nhello\r\n'), 'IncompleteBody'],
-    ['no last piece of a large one', coded(longRight.slice(0, 300_010), '300000'), 'IncompleteBody'],
-    ['another length than announced', coded(right, '6'), 'IncompleteBody'],
-    ['another sum in its head', { body: 'hello', headers: { [TRAILER]: sumOf('other') } }, 'BadDigest'],
-    ['a sum that is none', { body: 'hello', headers: { [TRAILER]: 'AAAA' } }, 'BadDigest'],
-    ['another MD5', { body: 'hello', headers: { 'content-md5': 'A'.repeat(22) + '==' } }, 'BadDigest'],
-    ['an MD5 that is none', { body: 'hello', headers: { 'content-md5': 'AAAA' } }, 'InvalidDigest'],
-  ])('with %s is refused, and nothing is stored', async (_what, init, code) => {
-    const response = await ask('PUT', init);
+    [
+      'a mismatched trailing checksum',
+      awsChunked(validBody.replace(computeCrc32('hello'), computeCrc32('other'))),
+      'BadDigest',
+    ],
+    [
+      'a mismatched trailing checksum on a large body',
+      awsChunked(largeBody.replace('xxx\r', 'xxy\r'), '300000'),
+      'BadDigest',
+    ],
+    ['a missing declared trailer', awsChunked('5\r\nhello\r\n0\r\n\r\n'), 'MalformedTrailerError'],
+    ['a missing final chunk', awsChunked('5\r\nhello\r\n'), 'IncompleteBody'],
+    ['a missing final chunk on a large body', awsChunked(largeBody.slice(0, 300_010), '300000'), 'IncompleteBody'],
+    ['a mismatched decoded length', awsChunked(validBody, '6'), 'IncompleteBody'],
+    ['a mismatched checksum header', { body: 'hello', headers: { [TRAILER]: computeCrc32('other') } }, 'BadDigest'],
+    ['a malformed checksum header', { body: 'hello', headers: { [TRAILER]: 'AAAA' } }, 'BadDigest'],
+    ['a mismatched Content-MD5', { body: 'hello', headers: { 'content-md5': 'A'.repeat(22) + '==' } }, 'BadDigest'],
+    ['a malformed Content-MD5', { body: 'hello', headers: { 'content-md5': 'AAAA' } }, 'InvalidDigest'],
+  ])('rejects %s and stores nothing', async (_label, init, code) => {
+    const response = await send('PUT', init);
     expect([response.status, await response.text()]).toEqual([400, expect.stringContaining(`<Code>${code}</Code>`)]);
     expect(await read()).toBeNull();
   });
 });
 
-describe('a condition', () => {
+describe('conditional requests', () => {
   const put = async (headers: Readonly<Record<string, string>>, body = 'other'): Promise<number> =>
-    (await ask('PUT', { body, headers })).status;
-  const OTHER = `"${'0'.repeat(32)}"`;
+    (await send('PUT', { body, headers })).status;
+  const OTHER_ETAG = `"${'0'.repeat(32)}"`;
 
-  test('of a write is on there being an object, or on its ETag with quotes or without', async () => {
+  test('PutObject supports If-None-Match, and If-Match with a quoted or unquoted ETag', async () => {
     expect(await put({ 'if-match': ETAG })).toBe(404);
     expect(await put({ 'if-none-match': '*' }, 'hello')).toBe(200);
     expect(await put({ 'if-none-match': '*' })).toBe(412);
-    expect(await put({ 'if-match': OTHER })).toBe(412);
+    expect(await put({ 'if-match': OTHER_ETAG })).toBe(412);
     expect(await put({ 'if-none-match': ETAG })).toBe(412);
     expect(await read()).toBe('hello');
     expect(await put({ 'if-match': ETAG.replaceAll('"', '') })).toBe(200);
     expect(await read()).toBe('other');
   });
 
-  test('of two that create the same object, one does', async () => {
-    const made = await Promise.all(['a', 'b', 'c'].map((body) => put({ 'if-none-match': '*' }, body)));
-    expect(made.toSorted((a, b) => a - b)).toEqual([200, 412, 412]);
+  test('exactly one concurrent PutObject with If-None-Match: * succeeds', async () => {
+    const statuses = await Promise.all(['a', 'b', 'c'].map((body) => put({ 'if-none-match': '*' }, body)));
+    expect(statuses.toSorted((a, b) => a - b)).toEqual([200, 412, 412]);
   });
 
-  test('of a read or a delete is on the ETag too', async () => {
+  test('GetObject and DeleteObject support ETag preconditions', async () => {
     await put({}, 'hello');
-    const status = async (method: string, name: string, tag: string): Promise<number> =>
-      (await ask(method, { headers: { [name]: tag } })).status;
-    expect(await status('GET', 'if-match', ETAG)).toBe(200);
-    expect(await status('GET', 'if-match', OTHER)).toBe(412);
-    expect(await status('GET', 'if-none-match', `${OTHER}, ${ETAG}`)).toBe(304);
-    expect(await status('GET', 'if-none-match', OTHER)).toBe(200);
-    expect(await status('DELETE', 'if-match', OTHER)).toBe(412);
+    const getStatus = async (method: string, name: string, tag: string): Promise<number> =>
+      (await send(method, { headers: { [name]: tag } })).status;
+    expect(await getStatus('GET', 'if-match', ETAG)).toBe(200);
+    expect(await getStatus('GET', 'if-match', OTHER_ETAG)).toBe(412);
+    expect(await getStatus('GET', 'if-none-match', `${OTHER_ETAG}, ${ETAG}`)).toBe(304);
+    expect(await getStatus('GET', 'if-none-match', OTHER_ETAG)).toBe(200);
+    expect(await getStatus('DELETE', 'if-match', OTHER_ETAG)).toBe(412);
     expect(await read()).toBe('hello');
-    expect(await status('DELETE', 'if-match', ETAG)).toBe(204);
+    expect(await getStatus('DELETE', 'if-match', ETAG)).toBe(204);
     expect(await read()).toBeNull();
   });
 });
 
-test('pages of other sites use a bucket as its rules say', async () => {
-  const rule = (origin: string, method: string, more = ''): string =>
-    `<CORSRule><AllowedOrigin>${origin}</AllowedOrigin><AllowedMethod>${method}</AllowedMethod>${more}</CORSRule>`;
+test("cross-origin requests follow the bucket's CORS rules", async () => {
+  const rule = (origin: string, method: string, extra = ''): string =>
+    `<CORSRule><AllowedOrigin>${origin}</AllowedOrigin><AllowedMethod>${method}</AllowedMethod>${extra}</CORSRule>`;
   const rules = rule('https://*.example', 'PUT', '<AllowedHeader>x-amz-*</AllowedHeader>') + rule('*', 'GET');
   const body = `<CORSConfiguration>${rules}</CORSConfiguration>`;
   expect((await gateway.ask('PUT', '/photos?cors', { key, body })).status).toBe(200);
@@ -193,12 +201,12 @@ test('pages of other sites use a bucket as its rules say', async () => {
   expect(await preflight('https://a.example.org', 'PUT')).toEqual([403, null]);
   expect(await preflight('https://a.example', 'DELETE')).toEqual([403, null]);
   expect(await preflight('https://site.example.org', 'GET')).toEqual([200, '*']);
-  const got = await ask('GET', { headers: { origin: 'https://site.example.org' } });
-  expect(got.headers.get('access-control-allow-origin')).toBe('*');
-  expect(got.headers.get('access-control-allow-credentials')).toBeNull();
+  const getResponse = await send('GET', { headers: { origin: 'https://site.example.org' } });
+  expect(getResponse.headers.get('access-control-allow-origin')).toBe('*');
+  expect(getResponse.headers.get('access-control-allow-credentials')).toBeNull();
 });
 
-test('what is wrong with a rule is said before what is not supported', async () => {
+test('an invalid lifecycle rule is reported before an unsupported transition', async () => {
   const rule = (date: string): string =>
     '<LifecycleConfiguration><Rule><ID>a</ID><Prefix/><Status>Enabled</Status><Transition>' +
     `<Date>${date}</Date><StorageClass>GLACIER</StorageClass></Transition></Rule></LifecycleConfiguration>`;
@@ -207,7 +215,7 @@ test('what is wrong with a rule is said before what is not supported', async () 
   expect([await put('20220927'), await put('2022-09-27')]).toEqual([400, 501]);
 });
 
-test("a bucket that is open to others by its access list can not be made its owner's alone", async () => {
+test('BucketOwnerEnforced is rejected while the bucket ACL grants access to others', async () => {
   const ownership =
     '<OwnershipControls><Rule><ObjectOwnership>BucketOwnerEnforced</ObjectOwnership></Rule></OwnershipControls>';
   await gateway.ask('PUT', '/shared', { key, headers: { 'x-amz-acl': 'public-read' } });
@@ -222,7 +230,7 @@ test("a bucket that is open to others by its access list can not be made its own
   expect((await gateway.ask('PUT', '/shared2', { key, headers })).status).toBe(400);
 });
 
-test('a deleted object is deleted again under If-Match: *, and not under an ETag', async () => {
+test('DeleteObject on a delete marker succeeds with If-Match: * and fails with an ETag', async () => {
   const body = '<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>';
   await gateway.ask('PUT', '/kept', { key });
   await gateway.ask('PUT', '/kept?versioning', { key, body });
@@ -233,23 +241,24 @@ test('a deleted object is deleted again under If-Match: *, and not under an ETag
   expect((await gateway.ask('PUT', '/kept/a', { key, body: 'y', headers: { 'if-none-match': '*' } })).status).toBe(200);
 });
 
-test('what an object is like that a client encrypted is told with its key', async () => {
+test('GetObjectAttributes on an SSE-C object requires the key', async () => {
   const secret = Buffer.alloc(32, 7);
   const headers = {
     'x-amz-server-side-encryption-customer-algorithm': 'AES256',
     'x-amz-server-side-encryption-customer-key': secret.toString('base64'),
     'x-amz-server-side-encryption-customer-key-md5': createHash('md5').update(secret).digest('base64'),
   };
-  await gateway.ask('PUT', '/photos/sealed', { key, headers, body: 'x' });
-  const wanted = { 'x-amz-object-attributes': 'ObjectSize' };
-  const attributes = async (more: object): Promise<number> =>
-    (await gateway.ask('GET', '/photos/sealed?attributes', { key, headers: { ...wanted, ...more } })).status;
-  expect([await attributes({}), await attributes(headers)]).toEqual([400, 200]);
-  const missing = await gateway.ask('GET', '/photos/sealed?partNumber=5', { key });
+  await gateway.ask('PUT', '/photos/encrypted', { key, headers, body: 'x' });
+  const attributeHeaders = { 'x-amz-object-attributes': 'ObjectSize' };
+  const getAttributesStatus = async (extra: object): Promise<number> =>
+    (await gateway.ask('GET', '/photos/encrypted?attributes', { key, headers: { ...attributeHeaders, ...extra } }))
+      .status;
+  expect([await getAttributesStatus({}), await getAttributesStatus(headers)]).toEqual([400, 200]);
+  const missing = await gateway.ask('GET', '/photos/encrypted?partNumber=5', { key });
   expect(await missing.text()).toContain('<Code>InvalidPart</Code>');
 });
 
-test('the default retention of a bucket locks what comes over /v1 too', async () => {
+test('default retention also applies to writes through /v1', async () => {
   await gateway.ask('PUT', '/locked', { key, headers: { 'x-amz-bucket-object-lock-enabled': 'true' } });
   const body =
     '<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule><DefaultRetention>' +
@@ -257,45 +266,50 @@ test('the default retention of a bucket locks what comes over /v1 too', async ()
   expect((await gateway.ask('PUT', '/locked?object-lock', { key, body })).status).toBe(200);
   for (const target of ['/locked/s3', '/v1/objects/locked/v1']) await gateway.ask('PUT', target, { key, body: 'x' });
   for (const name of ['s3', 'v1']) {
-    const version = (await gateway.ask('HEAD', `/locked/${name}`, { key })).headers.get('x-amz-version-id') ?? '';
-    expect((await gateway.ask('DELETE', `/locked/${name}?versionId=${version}`, { key })).status).toBe(403);
+    const versionId = (await gateway.ask('HEAD', `/locked/${name}`, { key })).headers.get('x-amz-version-id') ?? '';
+    expect((await gateway.ask('DELETE', `/locked/${name}?versionId=${versionId}`, { key })).status).toBe(403);
     expect((await gateway.ask('DELETE', `/locked/${name}`, { key })).status).toBe(204);
   }
 });
 
-test.each(['Suspended', 'Enabled', null])('a bucket encrypts what comes over /v1 too; versions: %s', async (status) => {
-  const bucket = `sealed-${String(status).toLowerCase()}`;
-  await gateway.ask('PUT', `/${bucket}`, { key });
-  const versioning = `<VersioningConfiguration><Status>${status ?? ''}</Status></VersioningConfiguration>`;
-  if (status !== null) await gateway.ask('PUT', `/${bucket}?versioning`, { key, body: versioning });
-  const encryption =
-    '<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>AES256' +
-    '</SSEAlgorithm></ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>';
-  expect((await gateway.ask('PUT', `/${bucket}?encryption`, { key, body: encryption })).status).toBe(200);
-  for (const text of ['in plain sight', 'in plain sight '.repeat(20_000)]) {
-    const name = `${bucket}/${text.length}`;
-    const headers = { 'idempotency-key': name };
-    for (const _try of [1, 2]) {
-      const stored = await gateway.ask('PUT', `/v1/objects/${name}`, { key, headers, body: text });
-      expect(await stored.json()).toMatchObject({ sha256: createHash('sha256').update(text).digest('hex') });
+test.each(['Suspended', 'Enabled', null])(
+  'default encryption also applies to writes through /v1 (versioning: %s)',
+  async (status) => {
+    const bucket = `encrypted-${String(status).toLowerCase()}`;
+    await gateway.ask('PUT', `/${bucket}`, { key });
+    const versioning = `<VersioningConfiguration><Status>${status ?? ''}</Status></VersioningConfiguration>`;
+    if (status !== null) await gateway.ask('PUT', `/${bucket}?versioning`, { key, body: versioning });
+    const encryption =
+      '<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>AES256' +
+      '</SSEAlgorithm></ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>';
+    expect((await gateway.ask('PUT', `/${bucket}?encryption`, { key, body: encryption })).status).toBe(200);
+    for (const text of ['in plain sight', 'in plain sight '.repeat(20_000)]) {
+      const name = `${bucket}/${text.length}`;
+      const headers = { 'idempotency-key': name };
+      for (const _attempt of [1, 2]) {
+        const response = await gateway.ask('PUT', `/v1/objects/${name}`, { key, headers, body: text });
+        expect(await response.json()).toMatchObject({ sha256: createHash('sha256').update(text).digest('hex') });
+      }
+      for (const target of [`/v1/objects/${name}`, `/${name}`])
+        expect(await (await gateway.ask('GET', target, { key })).text()).toBe(text);
+      const head = await gateway.ask('HEAD', `/${name}`, { key });
+      expect(head.headers.get('x-amz-server-side-encryption')).toBe('AES256');
     }
-    for (const target of [`/v1/objects/${name}`, `/${name}`])
-      expect(await (await gateway.ask('GET', target, { key })).text()).toBe(text);
-    const shown = await gateway.ask('HEAD', `/${name}`, { key });
-    expect(shown.headers.get('x-amz-server-side-encryption')).toBe('AES256');
-  }
-  expect([...gateway.registers.registers.values()].filter(({ body }) => body.includes('in plain sight'))).toEqual([]);
-});
+    expect([...gateway.registers.registers.values()].filter(({ body }) => body.includes('in plain sight'))).toEqual([]);
+  },
+);
 
-test('a body that is longer than announced is refused before it ends', async () => {
-  const [announced, sent] = [200_000, 300_000];
+test('a body that exceeds its declared length is rejected without waiting for the rest', async () => {
+  const [declaredBytes, sentBytes] = [200_000, 300_000];
   const body = new ReadableStream({
     start: (stream) => {
-      stream.enqueue(Buffer.concat([Buffer.from(`${sent.toString(16)}\r\n`), Buffer.alloc(sent), Buffer.from('\r\n')]));
+      stream.enqueue(
+        Buffer.concat([Buffer.from(`${sentBytes.toString(16)}\r\n`), Buffer.alloc(sentBytes), Buffer.from('\r\n')]),
+      );
     },
   });
-  const headers = { 'content-encoding': 'aws-chunked', 'x-amz-decoded-content-length': String(announced) };
-  const response = await ask('PUT', { headers, body, duplex: 'half' } as Asking);
+  const headers = { 'content-encoding': 'aws-chunked', 'x-amz-decoded-content-length': String(declaredBytes) };
+  const response = await send('PUT', { headers, body, duplex: 'half' } as Asking);
   expect([response.status, await response.text()]).toEqual([400, expect.stringContaining('IncompleteBody')]);
   expect(await read()).toBeNull();
 }, 5000);

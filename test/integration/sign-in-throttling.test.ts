@@ -1,15 +1,15 @@
-/** Throttling, trusted proxies and virtual hosts as a real node wires them across its ports. */
+/** Sign-in throttling, trusted proxies and virtual hosts across all ports of a real node. */
 import { expect, test } from '@jest/globals';
 import { encodeForm, FORM_TYPE, sendRaw, type RawRequest, type RawResponse } from '../support/raw-request.ts';
 import { NODE_KEY, signRequest, startSecuredNode } from '../support/secured-node.ts';
 import { signedQuery } from '../support/sign-request.ts';
 
-const from = (address: string, request: RawRequest): RawRequest => ({
+const withForwardedFor = (address: string, request: RawRequest): RawRequest => ({
   ...request,
   headers: { host: 'localhost', ...request.headers, 'x-forwarded-for': address },
 });
 
-test('every way to guess a secret is throttled by the forwarded client address', async () => {
+test('failed authentication is throttled by forwarded client address for every mechanism', async () => {
   const { ports } = await startSecuredNode(['--trusted-proxies', '127.0.0.1']);
   const get = (target: string, headers: RawRequest['headers']): RawRequest => ({ method: 'GET', target, headers });
   const signIn = (secretKey: string): RawRequest => ({
@@ -40,19 +40,19 @@ test('every way to guess a secret is throttled by the forwarded client address',
   ];
   const codes = await Promise.all(
     guesses.map(async ([port, guess, count, code], n) => {
-      const send = (i: number): Promise<RawResponse> => sendRaw(port, from(`192.0.2.${n}`, guess(i)));
+      const send = (i: number): Promise<RawResponse> => sendRaw(port, withForwardedFor(`192.0.2.${n}`, guess(i)));
       const responses = await Promise.all(Array.from({ length: count }, (_, i) => send(i)));
       return responses.find((response) => response.code === code && /sign-ins/.test(response.text))?.code;
     }),
   );
   expect(codes).toEqual(guesses.map(([, , , code]) => code));
-  expect((await sendRaw(ports.console, from('198.51.100.1', signIn(NODE_KEY.secret)))).status).toBe(200);
-  expect((await sendRaw(ports.gateway, from('192.0.2.0', signRequest('GET', '/')))).status).toBe(200);
+  expect((await sendRaw(ports.console, withForwardedFor('198.51.100.1', signIn(NODE_KEY.secret)))).status).toBe(200);
+  expect((await sendRaw(ports.gateway, withForwardedFor('192.0.2.0', signRequest('GET', '/')))).status).toBe(200);
   const metrics = await sendRaw(ports.admin, get('/metrics', { host: 'localhost' }));
   expect(metrics.text).toMatch(/^dht_gateway_sign_in_failures_total\{.*mechanism="console".*\} 10$/m);
 }, 60_000);
 
-test('policies and Location use the forwarded client; the admin port rejects bucket URLs', async () => {
+test('policies and Location honor X-Forwarded-*, and the admin port rejects virtual-hosted URLs', async () => {
   const { ports, send } = await startSecuredNode(['--trusted-proxies', '127.0.0.1', '--s3-domain', 's3.test']);
   const Condition = { IpAddress: { 'aws:SourceIp': '192.0.2.0/24' }, Bool: { 'aws:SecureTransport': 'true' } };
   const Statement = [
@@ -63,7 +63,7 @@ test('policies and Location use the forwarded client; the admin port rejects buc
     const headers = { host: 'files.s3.test', 'content-type': FORM_TYPE, 'x-forwarded-proto': scheme };
     return sendRaw(
       ports.gateway,
-      from(address, { method: 'POST', target: '/', headers, body: encodeForm([['key', 'a']]) }),
+      withForwardedFor(address, { method: 'POST', target: '/', headers, body: encodeForm([['key', 'a']]) }),
     );
   };
   expect((await post('192.0.2.1', 'https')).head).toContain('location: https://files.s3.test/a\r\n');

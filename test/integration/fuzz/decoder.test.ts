@@ -1,7 +1,7 @@
 /**
- * The decoder of peer frames, and what is inside them, under damage that random bytes don't reach: valid streams
- * changed in places and cut anywhere, frames whose checksum is right and whose content isn't, counts and lengths that
- * promise more than there is. It never throws, always ends, and holds no more than what it was given (invariant I24).
+ * Fuzzes the peer frame and message decoders with inputs that random bytes would not reach: mutated valid streams,
+ * malformed frames with valid checksums, and oversized counts and lengths. Decoding must terminate, must not throw, and
+ * must not buffer more than its input (invariant I24).
  */
 import { describe, expect, test } from '@jest/globals';
 import { fc } from '../../support/property-testing.ts';
@@ -19,26 +19,26 @@ import { anyMessage, messageByKind } from '../../unit/rpc/protocol/arbitrary-mes
 
 const ENVELOPE = { reqId: 1, epoch: 1, deadlineMs: 1 };
 
-function bytesOf(message: PeerMessage): Buffer {
+function encodeFrame(message: PeerMessage): Buffer {
   const outcome = encodeMessage(message, ENVELOPE);
   if (outcome.kind !== 'encoded') throw new Error(outcome.detail);
   return Buffer.concat([...outcome.chunks]);
 }
 
-/** Feeds the pieces as a connection does; returns what was decoded and how it ended. */
-function read(pieces: readonly Buffer[]): { messages: PeerMessage[]; frames: number; isInvalid: boolean } {
+/** Feeds chunks to a frame decoder as a connection would, and returns the decoded messages and the final state. */
+function decodeStream(chunks: readonly Buffer[]): { messages: PeerMessage[]; frames: number; isInvalid: boolean } {
   const decoder = new FrameDecoder(FRAME_LIMITS);
   const messages: PeerMessage[] = [];
   let frames = 0;
-  let given = 0;
-  for (const piece of pieces) {
-    decoder.push(Buffer.from(piece));
-    given += piece.length;
-    for (let turns = 0; ; turns++) {
-      // A frame takes its header at least, so there are only so many of them in what was given.
-      expect(turns).toBeLessThanOrEqual(given / FRAME_HEADER_BYTES + 1);
+  let inputBytes = 0;
+  for (const chunk of chunks) {
+    decoder.push(Buffer.from(chunk));
+    inputBytes += chunk.length;
+    for (let iterations = 0; ; iterations++) {
+      // Every frame has a header, which bounds the number of frames in the input.
+      expect(iterations).toBeLessThanOrEqual(inputBytes / FRAME_HEADER_BYTES + 1);
       const result = decoder.next();
-      expect(decoder.heldBytes).toBeLessThanOrEqual(given);
+      expect(decoder.heldBytes).toBeLessThanOrEqual(inputBytes);
       if (result.kind === 'invalid') return { messages, frames, isInvalid: true };
       if (result.kind === 'need-more') break;
       frames += 1;
@@ -49,62 +49,62 @@ function read(pieces: readonly Buffer[]): { messages: PeerMessage[]; frames: num
   return { messages, frames, isInvalid: false };
 }
 
-function cut(bytes: Buffer, lengths: readonly number[]): Buffer[] {
-  const pieces: Buffer[] = [];
-  let at = 0;
-  for (const length of lengths) pieces.push(bytes.subarray(at, (at += length)));
-  return [...pieces, bytes.subarray(at)];
+function splitIntoChunks(bytes: Buffer, lengths: readonly number[]): Buffer[] {
+  const chunks: Buffer[] = [];
+  let offset = 0;
+  for (const length of lengths) chunks.push(bytes.subarray(offset, (offset += length)));
+  return [...chunks, bytes.subarray(offset)];
 }
 
-interface Damage {
-  readonly kind: 'flip' | 'cut' | 'insert' | 'repeat';
-  readonly at: number;
+interface Mutation {
+  readonly kind: 'flip' | 'delete' | 'insert' | 'repeat';
+  readonly offset: number;
   readonly bytes: Uint8Array;
 }
-const damage = fc.record<Damage>({
-  kind: fc.constantFrom('flip', 'cut', 'insert', 'repeat'),
-  at: fc.nat(),
+const anyMutation = fc.record<Mutation>({
+  kind: fc.constantFrom('flip', 'delete', 'insert', 'repeat'),
+  offset: fc.nat(),
   bytes: fc.uint8Array({ minLength: 1, maxLength: 50 }),
 });
 
-function damaged(bytes: Buffer, { kind, at, bytes: extra }: Damage): Buffer {
-  const from = at % (bytes.length + 1);
+function applyMutation(bytes: Buffer, { kind, offset, bytes: extra }: Mutation): Buffer {
+  const start = offset % (bytes.length + 1);
   switch (kind) {
     case 'flip': {
       const copy = Buffer.from(bytes);
       for (const [i, byte] of extra.entries())
-        if (from + i < copy.length) copy[from + i] = (copy[from + i] ?? 0) ^ byte;
+        if (start + i < copy.length) copy[start + i] = (copy[start + i] ?? 0) ^ byte;
       return copy;
     }
-    case 'cut':
-      return Buffer.concat([bytes.subarray(0, from), bytes.subarray(from + extra.length)]);
+    case 'delete':
+      return Buffer.concat([bytes.subarray(0, start), bytes.subarray(start + extra.length)]);
     case 'insert':
-      return Buffer.concat([bytes.subarray(0, from), extra, bytes.subarray(from)]);
+      return Buffer.concat([bytes.subarray(0, start), extra, bytes.subarray(start)]);
     default:
-      return Buffer.concat([bytes.subarray(0, from), bytes.subarray(Math.max(0, from - extra.length))]);
+      return Buffer.concat([bytes.subarray(0, start), bytes.subarray(Math.max(0, start - extra.length))]);
   }
 }
 
-describe('a damaged stream', () => {
-  test('gives the messages before the damage, however it comes in pieces, and then nothing that was not sent', () => {
+describe('corrupt stream', () => {
+  test('yields the messages before the corruption and never a message that was not sent, for any chunking', () => {
     fc.assert(
       fc.property(
         fc.array(anyMessage, { minLength: 1, maxLength: 5 }),
-        fc.array(damage, { minLength: 1, maxLength: 3 }),
+        fc.array(anyMutation, { minLength: 1, maxLength: 3 }),
         fc.array(fc.nat(200), { maxLength: 30 }),
-        (messages, damages, lengths) => {
-          const whole = messages.map(bytesOf);
-          const stream = damages.reduce(damaged, Buffer.concat(whole));
-          const { messages: found } = read(cut(stream, lengths));
-          let intact = 0;
-          for (let end = 0; intact < whole.length; intact++) {
-            const next = whole[intact] as Buffer;
+        (messages, mutations, lengths) => {
+          const encodedFrames = messages.map(encodeFrame);
+          const stream = mutations.reduce(applyMutation, Buffer.concat(encodedFrames));
+          const { messages: decoded } = decodeStream(splitIntoChunks(stream, lengths));
+          let intactCount = 0;
+          for (let end = 0; intactCount < encodedFrames.length; intactCount++) {
+            const next = encodedFrames[intactCount] as Buffer;
             if (!stream.subarray(end, end + next.length).equals(next)) break;
             end += next.length;
           }
-          expect(found.slice(0, intact)).toEqual(messages.slice(0, intact));
-          const sent = new Set(whole.map((bytes) => bytes.toString('latin1')));
-          for (const message of found) expect(sent.has(bytesOf(message).toString('latin1'))).toBe(true);
+          expect(decoded.slice(0, intactCount)).toEqual(messages.slice(0, intactCount));
+          const sentFrames = new Set(encodedFrames.map((bytes) => bytes.toString('latin1')));
+          for (const message of decoded) expect(sentFrames.has(encodeFrame(message).toString('latin1'))).toBe(true);
         },
       ),
       { numRuns: 600 },
@@ -112,28 +112,28 @@ describe('a damaged stream', () => {
   });
 });
 
-describe('a frame whose checksum is right', () => {
-  test('may hold anything: it is a message or malformed, and a message is encoded again as one', () => {
+describe('frame with a valid checksum', () => {
+  test('decodes as malformed or as a message that round-trips, for any payload', () => {
     fc.assert(
       fc.property(
         anyMessage,
-        fc.array(damage, { minLength: 1, maxLength: 3 }),
+        fc.array(anyMutation, { minLength: 1, maxLength: 3 }),
         fc.boolean(),
-        (message, damages, isHead) => {
-          const bytes = bytesOf(message);
+        (message, mutations, isHead) => {
+          const bytes = encodeFrame(message);
           const type = bytes[3] ?? 0;
           const headBytes = bytes.readUInt32BE(28);
           let head = bytes.subarray(FRAME_HEADER_BYTES, FRAME_HEADER_BYTES + headBytes);
           let body = bytes.subarray(FRAME_HEADER_BYTES + headBytes);
-          if (isHead) head = damages.reduce(damaged, head);
-          else body = damages.reduce(damaged, body);
-          const headed = Buffer.concat([Buffer.alloc(FRAME_HEADER_BYTES), head]);
-          sealFrame(headed, body, type, ENVELOPE);
-          const { messages, frames, isInvalid } = read([Buffer.concat([headed, body])]);
+          if (isHead) head = mutations.reduce(applyMutation, head);
+          else body = mutations.reduce(applyMutation, body);
+          const framePrefix = Buffer.concat([Buffer.alloc(FRAME_HEADER_BYTES), head]);
+          sealFrame(framePrefix, body, type, ENVELOPE);
+          const { messages, frames, isInvalid } = decodeStream([Buffer.concat([framePrefix, body])]);
           expect(frames + Number(isInvalid)).toBe(1);
-          for (const found of messages)
-            if (encodeMessage(found, ENVELOPE).kind === 'encoded')
-              expect(read([bytesOf(found)]).messages).toEqual([found]);
+          for (const decoded of messages)
+            if (encodeMessage(decoded, ENVELOPE).kind === 'encoded')
+              expect(decodeStream([encodeFrame(decoded)]).messages).toEqual([decoded]);
         },
       ),
       { numRuns: 3000 },
@@ -141,41 +141,41 @@ describe('a frame whose checksum is right', () => {
   });
 
   test.each(Object.entries(messageByKind))(
-    'costs little time and memory whatever it promises: %s',
+    'decodes in bounded time and memory regardless of declared lengths: %s',
     (_kind, arbitrary) => {
-      const type = bytesOf(fc.sample(arbitrary, { numRuns: 1, seed: 2 })[0] as PeerMessage)[3] ?? 0;
+      const type = encodeFrame(fc.sample(arbitrary, { numRuns: 1, seed: 2 })[0] as PeerMessage)[3] ?? 0;
       const limits = FRAME_LIMITS[type];
       for (const fill of [0x00, 0x01, 0x7f, 0xff]) {
         const head = Buffer.alloc(limits?.headBytesMax ?? 0, fill);
         const body = Buffer.alloc(limits?.bodyBytesMax ?? 0, fill);
-        const beganAt = performance.now();
+        const startMs = performance.now();
         const before = process.memoryUsage();
         const outcome = decodeMessage({ kind: 'frame', ...ENVELOPE, type, head, body });
         const after = process.memoryUsage();
         expect(['message', 'malformed']).toContain(outcome.kind);
-        // A list's items are objects of some hundred bytes each for at least a byte on the wire.
+        // A list item takes at least one byte on the wire and a few hundred bytes in memory.
         expect(after.heapUsed + after.arrayBuffers - before.heapUsed - before.arrayBuffers).toBeLessThan(
           400 * (head.length + body.length) + 8 * 2 ** 20,
         );
-        expect(performance.now() - beganAt).toBeLessThan(5_000);
+        expect(performance.now() - startMs).toBeLessThan(5_000);
       }
     },
   );
 });
 
-describe('what the store can not keep', () => {
-  const high = { epoch: 2 ** 32, hlc: 1, nodeId: 'a'.repeat(32) as NodeId };
-  const low = { ...high, epoch: 2 ** 32 - 1 };
+describe('storage format limits', () => {
+  const oversizedBallot = { epoch: 2 ** 32, hlc: 1, nodeId: 'a'.repeat(32) as NodeId };
+  const maxBallot = { ...oversizedBallot, epoch: 2 ** 32 - 1 };
   const object = (version: Ballot, size: number): PeerMessage => ({
     kind: 'accept',
     epoch: 1,
     name: 'a',
-    ballot: low,
+    ballot: maxBallot,
     holders: [],
     record: {
       kind: 'object',
       version,
-      historyWatermark: low,
+      historyWatermark: maxBallot,
       ops: [],
       body: { bodyId: 'b'.repeat(32) as BodyId, size, sha256: 'c'.repeat(64), where: 'file', chunkCrcs: [] },
       contentType: '',
@@ -192,15 +192,19 @@ describe('what the store can not keep', () => {
     body: null,
   });
 
-  test('is taken up to its limit, and malformed above: epochs of four bytes, bodies of 5 TiB', () => {
-    for (const message of [prepare(low), object(low, OBJECT_BYTES_MAX)])
-      expect(read([bytesOf(message)]).messages).toEqual([message]);
-    for (const message of [prepare(high), object(high, 1), object(low, OBJECT_BYTES_MAX + 1)])
-      expect(read([bytesOf(message)])).toEqual({ messages: [], frames: 1, isInvalid: false });
+  test('accepts epochs up to 32 bits and bodies up to 5 TiB, and treats larger values as malformed', () => {
+    for (const message of [prepare(maxBallot), object(maxBallot, OBJECT_BYTES_MAX)])
+      expect(decodeStream([encodeFrame(message)]).messages).toEqual([message]);
+    for (const message of [
+      prepare(oversizedBallot),
+      object(oversizedBallot, 1),
+      object(maxBallot, OBJECT_BYTES_MAX + 1),
+    ])
+      expect(decodeStream([encodeFrame(message)])).toEqual({ messages: [], frames: 1, isInvalid: false });
   });
 });
 
-/** Values as they are in messages, so that there is one arbitrary for each. */
+/** Arbitraries for records and layouts, derived from the messages that carry them. */
 const record = messageByKind.accept
   .map((message) => (message.kind === 'accept' ? message.record : null))
   .filter((value) => value !== null);
@@ -209,12 +213,12 @@ const layout = messageByKind['layout-announce']
   .filter((value) => value !== null);
 
 describe.each([
-  ['a record', record, writeRecord, readRecord],
-  ['a layout', layout, writeLayout, readLayout],
-] as const)('%s as bytes', (_what, arbitrary, write, decode) => {
+  ['record', record, writeRecord, readRecord],
+  ['layout', layout, writeLayout, readLayout],
+] as const)('%s encoding', (_label, arbitrary, write, decode) => {
   const encode = (value: unknown): Buffer => {
     const writer = new BinaryWriter();
-    (write as (to: BinaryWriter, value: unknown) => void)(writer, value);
+    (write as (writer: BinaryWriter, value: unknown) => void)(writer, value);
     return Buffer.from(writer.finish());
   };
   const tryDecode = (bytes: Buffer): unknown => {
@@ -227,13 +231,13 @@ describe.each([
     }
   };
 
-  test('comes back, leaves what is behind it alone, and is refused when any end of it is missing', () => {
+  test('round-trips, ignores trailing bytes, and rejects truncated input', () => {
     fc.assert(
-      fc.property(arbitrary as fc.Arbitrary<unknown>, fc.uint8Array({ maxLength: 9 }), (value, behind) => {
+      fc.property(arbitrary as fc.Arbitrary<unknown>, fc.uint8Array({ maxLength: 9 }), (value, trailingBytes) => {
         const bytes = encode(value);
-        const reader = new BinaryReader(Buffer.concat([bytes, behind]));
+        const reader = new BinaryReader(Buffer.concat([bytes, trailingBytes]));
         expect(decode(reader)).toEqual(value);
-        expect(reader.remaining).toBe(behind.length);
+        expect(reader.remaining).toBe(trailingBytes.length);
         for (let end = 0; end < bytes.length; end += 1 + Math.floor(bytes.length / 60))
           expect(tryDecode(bytes.subarray(0, end))).toBeNull();
       }),
@@ -241,14 +245,14 @@ describe.each([
     );
   });
 
-  test('is another value or refused when it is damaged, never an exception of another kind', () => {
+  test('decodes corrupt input to a valid value or throws DecodeError', () => {
     fc.assert(
       fc.property(
         arbitrary as fc.Arbitrary<unknown>,
-        fc.array(damage, { minLength: 1, maxLength: 2 }),
-        (value, damages) => {
-          const found = tryDecode(damages.reduce(damaged, encode(value)));
-          if (found !== null) expect(tryDecode(encode(found))).toEqual(found);
+        fc.array(anyMutation, { minLength: 1, maxLength: 2 }),
+        (value, mutations) => {
+          const decoded = tryDecode(mutations.reduce(applyMutation, encode(value)));
+          if (decoded !== null) expect(tryDecode(encode(decoded))).toEqual(decoded);
         },
       ),
       { numRuns: 2000 },

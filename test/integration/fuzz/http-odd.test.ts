@@ -1,9 +1,9 @@
 /**
- * Odd clients at both ports of a node that runs in this process: requests drawn from all that HTTP allows and some that
- * it doesn't, in a row, cut off, in pieces, half-closed or reset. None is answered with 500, the node's log has no
- * error, the next ordinary request works, and in the end the odd ones hold no connection and no place any more. An
- * unhandled rejection fails the test. For longer: `HTTP_FUZZ_CLIENTS=20000 npm run jest --
- * test/integration/fuzz/http-odd`.
+ * Fuzzes the gateway and admin ports of an in-process node with valid and invalid requests that are pipelined,
+ * truncated, fragmented, half-closed or reset. The node must not return 500, log an error, raise an unhandled
+ * rejection, or leak a connection or request slot, and must keep serving normal requests.
+ *
+ * Set HTTP_FUZZ_CLIENTS (for example to 20000) for a longer run.
  */
 import { mkdtempSync, rmSync } from 'node:fs';
 import * as net from 'node:net';
@@ -27,16 +27,16 @@ import { oddRequest, PATHS, type Port } from '../../support/odd-requests.ts';
 import { until } from '../../support/real-ring.ts';
 import { silentLog } from '../../support/silent-log.ts';
 
-const CLIENTS = Number(process.env['HTTP_FUZZ_CLIENTS'] ?? 600);
-const AT_ONCE = 12;
-/** Milliseconds after which a client goes that has not said that it is done. */
-const PATIENCE_MS = 40;
-/** Milliseconds within which everybody else is answered or cut. */
-const ANSWER_MS = 10_000;
+const CLIENT_COUNT = Number(process.env['HTTP_FUZZ_CLIENTS'] ?? 600);
+const CONCURRENCY = 12;
+/** Time after which a client that does not half-close disconnects. */
+const LINGER_MS = 40;
+/** Time within which the server must respond to a half-closed client or disconnect it. */
+const RESPONSE_TIMEOUT_MS = 10_000;
 
 const directory = mkdtempSync(path.join(tmpdir(), 'dht-odd-'));
 let node: DhtNode;
-let edge: EdgeFixture;
+let fixture: EdgeFixture;
 let isTls = false;
 
 beforeAll(async () => {
@@ -73,7 +73,7 @@ beforeAll(async () => {
   await until(() => Promise.resolve(node.readiness().isOk), 10_000, 'the node is ready');
 }, 60_000);
 
-afterEach(() => edge.stop());
+afterEach(() => fixture.stop());
 
 afterAll(async () => {
   await node.stop();
@@ -81,49 +81,57 @@ afterAll(async () => {
 });
 
 const EVENTS = '/v1/events';
-type Leaving = 'ends' | 'stays' | 'resets';
+type CloseMode = 'half-close' | 'linger' | 'reset';
 
 interface Client {
   readonly port: Port;
-  readonly pieces: readonly Buffer[];
-  readonly leaving: Leaving;
+  readonly chunks: readonly Buffer[];
+  readonly closeMode: CloseMode;
 }
 
-function client(seed: string): Client {
+function generateClient(seed: string): Client {
   const random = new SimRandom(seed);
   const port = pick<Port>(random, ['gateway', 'gateway', 'gateway', 'admin']);
   const requests: Buffer[] = [];
-  // Events have no end: what follows them is never read, nor that the client has gone, until the next sign of life.
-  for (let more = 1 + random.below(5); more > 0 && requests.at(-1)?.includes(EVENTS) !== true; more--)
+  // Stop at an event stream request. The stream never ends, so later requests are not read, and a disconnect is
+  // detected only at the next heartbeat.
+  for (let remaining = 1 + random.below(5); remaining > 0 && requests.at(-1)?.includes(EVENTS) !== true; remaining--)
     requests.push(oddRequest(random, port));
   let bytes = Buffer.concat(requests);
   if (chance(random, 0.15)) bytes = bytes.subarray(0, random.below(bytes.length));
-  const cuts = chance(random, 0.8)
+  const splitPoints = chance(random, 0.8)
     ? []
     : Array.from({ length: 1 + random.below(4) }, () => random.below(bytes.length + 1)).sort((a, b) => a - b);
-  const pieces = [0, ...cuts].map((from, i) => bytes.subarray(from, cuts[i] ?? bytes.length));
-  const leaving = bytes.includes(EVENTS)
-    ? 'stays'
-    : pick<Leaving>(random, ['ends', 'ends', 'ends', 'ends', 'ends', 'stays', 'resets']);
-  return { port, pieces, leaving };
+  const chunks = [0, ...splitPoints].map((from, i) => bytes.subarray(from, splitPoints[i] ?? bytes.length));
+  const closeMode = bytes.includes(EVENTS)
+    ? 'linger'
+    : pick<CloseMode>(random, [
+        'half-close',
+        'half-close',
+        'half-close',
+        'half-close',
+        'half-close',
+        'linger',
+        'reset',
+      ]);
+  return { port, chunks, closeMode };
 }
 
-/** `has`: what has come back so far. */
-interface Dialled {
+interface Connection {
   readonly socket: net.Socket;
   readonly reset: () => void;
-  readonly has: () => string;
+  readonly getReceived: () => string;
   readonly closed: Promise<unknown>;
 }
 
-function dial(port: Port): Dialled {
-  const plain = net.connect({
-    port: port === 'gateway' ? edge.port : edge.adminPort,
+function connect(port: Port): Connection {
+  const tcpSocket = net.connect({
+    port: port === 'gateway' ? fixture.port : fixture.adminPort,
     host: '127.0.0.1',
     allowHalfOpen: true,
   });
-  const secure = { socket: plain, allowHalfOpen: true, ca: CERTIFICATE, servername: 'localhost' };
-  const socket = isTls && port === 'gateway' ? tls.connect(secure) : plain;
+  const tlsOptions = { socket: tcpSocket, allowHalfOpen: true, ca: CERTIFICATE, servername: 'localhost' };
+  const socket = isTls && port === 'gateway' ? tls.connect(tlsOptions) : tcpSocket;
   const chunks: Buffer[] = [];
   socket
     .on('data', (chunk: Buffer) => chunks.push(chunk))
@@ -131,128 +139,130 @@ function dial(port: Port): Dialled {
     .on('end', () => socket.destroy());
   return {
     socket,
-    reset: () => plain.resetAndDestroy(),
-    has: () => Buffer.concat(chunks).toString('latin1'),
+    reset: () => tcpSocket.resetAndDestroy(),
+    getReceived: () => Buffer.concat(chunks).toString('latin1'),
     closed: new Promise((resolve) => socket.on('close', resolve)),
   };
 }
 
-/** What comes back until one of both has gone; null: the node neither answered to the end nor closed. */
-async function play({ port, pieces, leaving }: Client): Promise<string | null> {
-  const { socket, reset, has, closed } = dial(port);
-  for (const piece of pieces) {
-    socket.write(piece);
-    if (pieces.length > 1)
+/** Runs a client and returns the bytes it received, or null if the server neither finished responding nor closed. */
+async function runClient({ port, chunks, closeMode }: Client): Promise<string | null> {
+  const { socket, reset, getReceived, closed } = connect(port);
+  for (const chunk of chunks) {
+    socket.write(chunk);
+    if (chunks.length > 1)
       await new Promise((resolve) => {
         setTimeout(resolve, 1);
       });
   }
-  if (leaving === 'ends') socket.end();
-  let isLate = false;
+  if (closeMode === 'half-close') socket.end();
+  let isTimedOut = false;
   const timer = setTimeout(
     () => {
-      isLate = leaving === 'ends';
-      if (leaving === 'resets') reset();
+      isTimedOut = closeMode === 'half-close';
+      if (closeMode === 'reset') reset();
       else socket.destroy();
     },
-    leaving === 'ends' ? ANSWER_MS : PATIENCE_MS,
+    closeMode === 'half-close' ? RESPONSE_TIMEOUT_MS : LINGER_MS,
   );
   await closed;
   clearTimeout(timer);
-  return isLate ? null : has();
+  return isTimedOut ? null : getReceived();
 }
 
-async function ask(port: Port, requests: string): Promise<string> {
-  const { socket, has, closed } = dial(port);
+async function sendRaw(port: Port, requests: string): Promise<string> {
+  const { socket, getReceived, closed } = connect(port);
   socket.write(requests);
   await closed;
-  return has();
+  return getReceived();
 }
 
-async function expectOrdinary(i: number): Promise<void> {
+async function expectHealthy(i: number): Promise<void> {
   // Calls overlap, so each uses its own key.
   const target = `/v1/objects/ordinary-${i}`;
-  const answers = await ask(
+  const responses = await sendRaw(
     'gateway',
     `PUT ${target} HTTP/1.1\r\nHost: x\r\nContent-Length: 8\r\n\r\n${String(i).padEnd(8)}GET ` +
       `${target} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n`,
   );
-  expect(answers).toMatch(new RegExp(`^HTTP/1.1 20[01] [^]*HTTP/1.1 200 [^]*\r\n\r\n${String(i).padEnd(8)}$`));
-  expect(await ask('admin', 'GET /v1/node HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n')).toMatch(
+  expect(responses).toMatch(new RegExp(`^HTTP/1.1 20[01] [^]*HTTP/1.1 200 [^]*\r\n\r\n${String(i).padEnd(8)}$`));
+  expect(await sendRaw('admin', 'GET /v1/node HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n')).toMatch(
     /^HTTP\/1.1 200 /,
   );
 }
 
-/** How many connections this machine may have at a time with a request on each. */
-async function room(port: Port): Promise<number> {
+/** Returns how many concurrent connections with an in-flight request the port accepts from this address. */
+async function measureCapacity(port: Port): Promise<number> {
   const request = port === 'gateway' ? 'PUT /v1/objects/room' : 'POST /v1/ring/recover';
-  const all = Array.from({ length: 100 }, () => dial(port));
+  const connections = Array.from({ length: 100 }, () => connect(port));
   await Promise.all(
-    all.map(async ({ socket, closed }) => {
+    connections.map(async ({ socket, closed }) => {
       socket.write(`${request} HTTP/1.1\r\nHost: x\r\nExpect: 100-continue\r\nContent-Length: 1\r\n\r\n`);
       await Promise.race([closed, new Promise((resolve) => socket.once('data', resolve))]);
     }),
   );
-  const served = all.filter(({ has }) => has().startsWith('HTTP/1.1 100 '));
-  for (const { socket } of all) socket.destroy();
-  await Promise.all(all.map(({ closed }) => closed));
-  return served.length;
+  const admitted = connections.filter(({ getReceived }) => getReceived().startsWith('HTTP/1.1 100 '));
+  for (const { socket } of connections) socket.destroy();
+  await Promise.all(connections.map(({ closed }) => closed));
+  return admitted.length;
 }
 
-const socketCount = (): number => process.getActiveResourcesInfo().filter((kind) => kind === 'TCPSocketWrap').length;
+const countSockets = (): number => process.getActiveResourcesInfo().filter((kind) => kind === 'TCPSocketWrap').length;
 
 test.each([
   ['HTTP', false],
   ['HTTPS', true],
 ])(
-  `${CLIENTS} odd clients by %s are answered or cut, and leave nothing behind`,
+  `${CLIENT_COUNT} fuzzed %s clients get a response or are disconnected, and leak no resources`,
   async (name, isSecure) => {
     isTls = isSecure;
-    const socketsBefore = socketCount();
-    edge = await EdgeFixture.start({
+    const socketsBefore = countSockets();
+    fixture = await EdgeFixture.start({
       service: node,
       requestsMax: 100,
       tls: isTls ? { cert: Buffer.from(CERTIFICATE), key: Buffer.from(CERTIFICATE_KEY) } : null,
     });
-    expect([edge.untried('gateway', PATHS.gateway), edge.untried('admin', PATHS.admin)]).toEqual([
+    expect([fixture.untried('gateway', PATHS.gateway), fixture.untried('admin', PATHS.admin)]).toEqual([
       [],
       ['/v1/node/leave'],
     ]);
-    await expectOrdinary(0);
-    const roomBefore = [await room('gateway'), await room('admin')];
+    await expectHealthy(0);
+    const capacityBefore = [await measureCapacity('gateway'), await measureCapacity('admin')];
     const statuses = new Map<string, number>();
     let next = 0;
     await Promise.all(
-      Array.from({ length: AT_ONCE }, async () => {
-        for (let i = next++; i < CLIENTS; i = next++) {
-          const odd = client(`odd ${name} ${i}`);
-          const fail = (what: string): never => {
+      Array.from({ length: CONCURRENCY }, async () => {
+        for (let i = next++; i < CLIENT_COUNT; i = next++) {
+          const fuzzedClient = generateClient(`odd ${name} ${i}`);
+          const fail = (message: string): never => {
             throw new Error(
-              `client ${i} ${what.slice(0, 5000)}\nIt sent ` +
-                `${JSON.stringify(Buffer.concat(odd.pieces).toString('latin1').slice(0, 5000))}`,
+              `Client ${i} ${message.slice(0, 5000)}\nRequest: ` +
+                `${JSON.stringify(Buffer.concat(fuzzedClient.chunks).toString('latin1').slice(0, 5000))}`,
             );
           };
-          const answer = (await play(odd)) ?? fail(`was neither answered nor cut within ${ANSWER_MS} ms`);
-          if (answer !== '' && !/^HTTP\/1.1 [1-5]\d\d /.test(answer)) fail(`got what is no answer: ${answer}`);
-          for (const [, status = ''] of answer.matchAll(/HTTP\/1.1 (\d{3}) /g)) {
-            if (status === '500') fail(`got 500: ${answer}`);
+          const response =
+            (await runClient(fuzzedClient)) ??
+            fail(`got no response and was not disconnected within ${RESPONSE_TIMEOUT_MS} ms`);
+          if (response !== '' && !/^HTTP\/1.1 [1-5]\d\d /.test(response)) fail(`got a malformed response: ${response}`);
+          for (const [, status = ''] of response.matchAll(/HTTP\/1.1 (\d{3}) /g)) {
+            if (status === '500') fail(`got 500: ${response}`);
             statuses.set(status, (statuses.get(status) ?? 0) + 1);
           }
-          if (i % 50 === 0) await expectOrdinary(i);
+          if (i % 50 === 0) await expectHealthy(i);
         }
       }),
     );
-    await expectOrdinary(CLIENTS);
-    await until(() => Promise.resolve(socketCount() <= socketsBefore), 15_000, 'no odd client holds a connection');
-    expect([await room('gateway'), await room('admin')]).toEqual(roomBefore);
-    await until(() => Promise.resolve(socketCount() <= socketsBefore), 15_000, 'nobody holds a connection');
-    expect(await ask('admin', 'GET /metrics HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n')).toMatch(
+    await expectHealthy(CLIENT_COUNT);
+    await until(() => Promise.resolve(countSockets() <= socketsBefore), 15_000, 'all fuzzed connections are closed');
+    expect([await measureCapacity('gateway'), await measureCapacity('admin')]).toEqual(capacityBefore);
+    await until(() => Promise.resolve(countSockets() <= socketsBefore), 15_000, 'all connections are closed');
+    expect(await sendRaw('admin', 'GET /metrics HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n')).toMatch(
       /^dht_gateway_inflight_requests 0$/m,
     );
-    expect(edge.logLines.filter((line) => /"level":"(?:error|warn)"/.test(line))).toEqual([]);
-    // Many get far into the node.
+    expect(fixture.logLines.filter((line) => /"level":"(?:error|warn)"/.test(line))).toEqual([]);
+    // Confirm that the generated requests reach a wide range of code paths.
     for (const status of ['200', '201', '204', '400', '404', '405', '412', '416'])
       expect([...statuses.keys()]).toContain(status);
   },
-  60_000 + CLIENTS * 100,
+  60_000 + CLIENT_COUNT * 100,
 );

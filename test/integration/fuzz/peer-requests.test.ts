@@ -1,7 +1,7 @@
 /**
- * A node as a process of its own, and a peer that is let in and then says anything: bytes before HELLO, broken HELLOs,
- * damaged frames, and requests of every kind that are well formed and mean nothing. The process goes on, still serves
- * clients, and its log has no error: whatever comes in, the worst that happens is that one connection closes.
+ * Fuzzes the peer port of a node process with bytes before HELLO, malformed HELLOs, corrupt frames, and well-formed but
+ * meaningless requests of every kind. The node may close the connection, but must keep serving clients and must not log
+ * an error.
  */
 import { readFileSync } from 'node:fs';
 import { connect, type Socket } from 'node:net';
@@ -15,14 +15,14 @@ import { isRequest, type Channel, type PeerMessage } from '../../../src/rpc/prot
 import { messageByKind } from '../../unit/rpc/protocol/arbitrary-messages.ts';
 import { RealRing, until, type RealNode } from '../../support/real-ring.ts';
 
-let ring: RealRing;
+let cluster: RealRing;
 let node: RealNode;
 let clusterId: ClusterId;
 let epoch = 0;
 
 beforeAll(async () => {
-  ring = await RealRing.create({ isInsecure: true });
-  node = await ring.startNew([]);
+  cluster = await RealRing.create({ isInsecure: true });
+  node = await cluster.startNew([]);
   clusterId = (await node.ring()).clusterId as ClusterId;
 }, 60_000);
 
@@ -30,7 +30,7 @@ beforeEach(async () => {
   if (node.isRunning) epoch = (await node.ring()).epoch;
 });
 
-afterAll(() => ring.stop(), 60_000);
+afterAll(() => cluster.stop(), 60_000);
 
 function dial(): Promise<Socket> {
   expectRunning();
@@ -41,7 +41,7 @@ function dial(): Promise<Socket> {
   });
 }
 
-function hello(channel: Channel): Buffer {
+function buildHello(channel: Channel): Buffer {
   return encodeHello({
     versionMin: 3,
     versionMax: 3,
@@ -54,13 +54,13 @@ function hello(channel: Channel): Buffer {
   });
 }
 
-/** Sends the bytes and half-closes; resolves with the number of frames that came back when the node has closed too. */
-async function say(bytes: Buffer): Promise<number> {
+/** Sends the bytes and half-closes. Resolves with the number of frames received once the node closes the connection. */
+async function sendBytes(bytes: Buffer): Promise<number> {
   const socket = await dial();
   const decoder = new FrameDecoder(FRAME_LIMITS);
   let frames = 0;
-  socket.on('data', (piece: Buffer) => {
-    decoder.push(piece);
+  socket.on('data', (chunk: Buffer) => {
+    decoder.push(chunk);
     while (decoder.next().kind === 'frame') frames += 1;
   });
   socket.end(bytes);
@@ -70,45 +70,45 @@ async function say(bytes: Buffer): Promise<number> {
   return frames;
 }
 
-/** Sends requests one after the other and waits for as many answers, or for the end of the connection. */
-async function ask(requests: readonly PeerMessage[], channel: Channel, at: number): Promise<number> {
+/** Pipelines the requests, then waits until all replies have arrived or the connection closes. */
+async function sendRequests(requests: readonly PeerMessage[], channel: Channel, offset: number): Promise<number> {
   const socket = await dial();
   const decoder = new FrameDecoder(FRAME_LIMITS);
-  let answers = -1;
+  let replyCount = -1;
   const done = new Promise<void>((resolve) => {
     socket.once('close', () => resolve());
-    socket.on('data', (piece: Buffer) => {
-      decoder.push(piece);
-      while (decoder.next().kind === 'frame') answers += 1;
-      if (answers === requests.length) resolve();
+    socket.on('data', (chunk: Buffer) => {
+      decoder.push(chunk);
+      while (decoder.next().kind === 'frame') replyCount += 1;
+      if (replyCount === requests.length) resolve();
     });
   });
-  socket.write(hello(channel));
+  socket.write(buildHello(channel));
   for (const [i, request] of requests.entries()) {
-    const outcome = encodeMessage(request, { reqId: i + 1, epoch: at, deadlineMs: 2_000 });
+    const outcome = encodeMessage(request, { reqId: i + 1, epoch: offset, deadlineMs: 2_000 });
     if (outcome.kind === 'encoded') for (const chunk of outcome.chunks) socket.write(chunk);
-    else answers += 1;
+    else replyCount += 1;
   }
   await done;
   socket.destroy();
-  return answers;
+  return replyCount;
 }
 
 function expectRunning(): void {
-  if (!node.isRunning) throw new Error(`the node has ended:\n${readFileSync(node.logFile, 'utf8').slice(-3000)}`);
+  if (!node.isRunning) throw new Error(`Node exited:\n${readFileSync(node.logFile, 'utf8').slice(-3000)}`);
 }
 
 async function expectAlive(): Promise<void> {
   expectRunning();
-  // Joiners that don't exist are let in, and given up after their time; meanwhile writes may lack a majority.
+  // Fuzzed join requests admit nonexistent nodes. Writes may lack a quorum until those joins time out.
   await until(
     async () => {
-      const stored = await fetch(node.objectUrl('alive'), { method: 'PUT', body: 'yes' });
-      await stored.arrayBuffer();
-      return stored.ok && (await (await fetch(node.objectUrl('alive'))).text()) === 'yes';
+      const response = await fetch(node.objectUrl('alive'), { method: 'PUT', body: 'yes' });
+      await response.arrayBuffer();
+      return response.ok && (await (await fetch(node.objectUrl('alive'))).text()) === 'yes';
     },
     90_000,
-    'the node takes a write, and reads it back',
+    'a write succeeds and can be read back',
   );
   const errors = readFileSync(node.logFile, 'utf8')
     .split('\n')
@@ -120,16 +120,16 @@ const REQUESTS = Object.entries(messageByKind).filter(([, arbitrary]) =>
   isRequest(fc.sample(arbitrary, { numRuns: 1, seed: 3 })[0] as PeerMessage),
 );
 
-describe('a node', () => {
-  test('outlives bytes that are no HELLO, and parts of one', async () => {
+describe('peer port', () => {
+  test('survives invalid and truncated HELLOs', async () => {
     await fc.assert(
       fc.asyncProperty(
         fc.uint8Array({ minLength: 1, maxLength: 300 }),
         fc.nat(200),
         fc.boolean(),
-        async (bytes, at, isChanged) => {
-          const start = hello('data');
-          await say(isChanged ? Buffer.concat([start.subarray(0, at), bytes]) : Buffer.from(bytes));
+        async (bytes, offset, hasHelloPrefix) => {
+          const start = buildHello('data');
+          await sendBytes(hasHelloPrefix ? Buffer.concat([start.subarray(0, offset), bytes]) : Buffer.from(bytes));
         },
       ),
       { numRuns: 60 },
@@ -137,19 +137,24 @@ describe('a node', () => {
     await expectAlive();
   });
 
-  test('outlives damaged frames behind a good HELLO', async () => {
+  test('survives corrupt frames after a valid HELLO', async () => {
     await fc.assert(
       fc.asyncProperty(
         fc.constantFrom(...REQUESTS).chain(([, arbitrary]) => arbitrary),
         fc.nat(),
         fc.uint8Array({ minLength: 1, maxLength: 20 }),
-        async (message, at, bytes) => {
+        async (message, offset, bytes) => {
           const outcome = encodeMessage(message, { reqId: 1, epoch, deadlineMs: 1_000 });
           if (outcome.kind !== 'encoded') return;
-          const whole = Buffer.concat([...outcome.chunks]);
-          const from = at % whole.length;
-          await say(
-            Buffer.concat([hello('control'), whole.subarray(0, from), bytes, whole.subarray(from + bytes.length)]),
+          const frame = Buffer.concat([...outcome.chunks]);
+          const start = offset % frame.length;
+          await sendBytes(
+            Buffer.concat([
+              buildHello('control'),
+              frame.subarray(0, start),
+              bytes,
+              frame.subarray(start + bytes.length),
+            ]),
           );
         },
       ),
@@ -159,19 +164,19 @@ describe('a node', () => {
   }, 60_000);
 
   test.each(REQUESTS)(
-    'answers any %s that is well formed, in its epoch and in others, and goes on',
+    'survives any well-formed %s request in the current or a future epoch',
     async (_kind, arbitrary) => {
       await fc.assert(
         fc.asyncProperty(
           fc.array(arbitrary, { minLength: 1, maxLength: 8 }),
           fc.constantFrom<Channel>('control', 'data', 'body'),
           fc.constantFrom(0, 0, 1, 1000),
-          async (messages, channel, ahead) => {
-            // Registers are asked about in the node's own epoch too: further than its fence.
+          async (messages, channel, epochOffset) => {
+            // Give half of the requests a realistic epoch so that they get past epoch fencing.
             const requests = messages.map((message, i) =>
-              'epoch' in message && i % 2 === 0 ? { ...message, epoch: epoch + ahead } : message,
+              'epoch' in message && i % 2 === 0 ? { ...message, epoch: epoch + epochOffset } : message,
             );
-            await ask(requests, channel, epoch + ahead);
+            await sendRequests(requests, channel, epoch + epochOffset);
             expectRunning();
           },
         ),
@@ -182,11 +187,11 @@ describe('a node', () => {
     120_000,
   );
 
-  test('starts again on what all that left on its disk', async () => {
+  test('the node restarts from the data that fuzzing left on disk', async () => {
     node.kill('SIGKILL');
     await node.exited;
-    ring.start(node, []);
-    await ring.untilReady(node);
+    cluster.start(node, []);
+    await cluster.untilReady(node);
     await expectAlive();
   }, 120_000);
 });

@@ -37,7 +37,7 @@ const TOKENS = [
 const LINE_TOKENS = ['\r', '\n', '\r\n', '\r\n ', '\r\n--b', '\r\n--b\r\n\r\n', '1\r\nx\r\n'];
 
 /** Inserts a repeated token, repeats a slice, or deletes one. Repetition is what exposes superlinear code. */
-function mutated(text: string, growthMax: number, tokens: readonly string[]): fc.Arbitrary<string> {
+function mutateText(text: string, growthMax: number, tokens: readonly string[]): fc.Arbitrary<string> {
   const edit = fc.record({
     kind: fc.constantFrom('insert', 'insert', 'repeat', 'delete'),
     at: fc.nat(text.length),
@@ -54,28 +54,31 @@ function mutated(text: string, growthMax: number, tokens: readonly string[]): fc
     }, text),
   );
 }
-const mutatedBody = (text: string, growthMax: number): fc.Arbitrary<string> =>
-  mutated(text, growthMax, [...TOKENS, ...LINE_TOKENS]);
+const mutateBody = (text: string, growthMax: number): fc.Arbitrary<string> =>
+  mutateText(text, growthMax, [...TOKENS, ...LINE_TOKENS]);
 
 /** Mutates the target or one header, within the 16 KiB limit of a request head. */
-function mutatedHead(probe: Probe): fc.Arbitrary<Probe> {
+function mutateHead(probe: Probe): fc.Arbitrary<Probe> {
   const targetTokens = TOKENS.filter((token) => !/[\s\xa0]/.test(token));
   return fc.oneof(
-    mutated(probe.target, 14_000, targetTokens).map((target) => ({ ...probe, target })),
+    mutateText(probe.target, 14_000, targetTokens).map((target) => ({ ...probe, target })),
     ...Object.entries(probe.headers).map(([name, value]) =>
-      mutated(String(value), 14_000, TOKENS).map((text) => ({ ...probe, headers: { ...probe.headers, [name]: text } })),
+      mutateText(String(value), 14_000, TOKENS).map((text) => ({
+        ...probe,
+        headers: { ...probe.headers, [name]: text },
+      })),
     ),
   );
 }
 
-const unsigned = (method: string, target: string, headers: Probe['headers'] = {}, body = ''): Probe => ({
+const unsignedRequest = (method: string, target: string, headers: Probe['headers'] = {}, body = ''): Probe => ({
   method,
   target,
   headers: { host: 'localhost', ...headers },
   body,
 });
 const BEARER = { authorization: `Bearer ${NODE_KEY.id}:${NODE_KEY.secret}` };
-const postForm = (body: string): Probe => unsigned('POST', '/files', { 'content-type': FORM_TYPE }, body);
+const postForm = (body: string): Probe => unsignedRequest('POST', '/files', { 'content-type': FORM_TYPE }, body);
 const putChunked = (body: string, length: number): Probe => ({
   ...signRequest('PUT', '/files/chunked', '', {
     'content-encoding': 'aws-chunked',
@@ -90,7 +93,7 @@ function signedForm(policyText: string): string {
   const fields = { key: 'up/${filename}', 'Content-Type': 'a/b', policy, AWSAccessKeyId: NODE_KEY.id, signature };
   return encodeForm(Object.entries(fields));
 }
-const withBody = (method: string, target: string, body: string): Probe => unsigned(method, target, BEARER, body);
+const withBody = (method: string, target: string, body: string): Probe => unsignedRequest(method, target, BEARER, body);
 
 const POST_POLICY = JSON.stringify({
   expiration: '2999-01-01T00:00:00Z',
@@ -136,10 +139,10 @@ const TARGETS: Readonly<Record<string, () => fc.Arbitrary<Probe>>> = {
     const presigned = signedQuery(NODE_KEY, { method: 'GET', host: 'localhost', path: '/files/a' }, { 'x-amz-a': 'b' });
     const date = new Date().toUTCString();
     return fc.oneof(
-      mutatedHead(signRequest('GET', '/files/a?versionId=null', '', { 'x-amz-meta-a': 'b  c' })),
-      mutatedHead(unsigned('GET', `/files/a?${presigned}`)),
-      mutatedHead(unsigned('GET', '/files/a?acl', { date, authorization: 'AWS root:abc=', 'x-amz-a': 'b' })),
-      mutatedHead(unsigned('GET', '/files/a?AWSAccessKeyId=root&Expires=99999999999&Signature=a&content-type=b')),
+      mutateHead(signRequest('GET', '/files/a?versionId=null', '', { 'x-amz-meta-a': 'b  c' })),
+      mutateHead(unsignedRequest('GET', `/files/a?${presigned}`)),
+      mutateHead(unsignedRequest('GET', '/files/a?acl', { date, authorization: 'AWS root:abc=', 'x-amz-a': 'b' })),
+      mutateHead(unsignedRequest('GET', '/files/a?AWSAccessKeyId=root&Expires=99999999999&Signature=a&content-type=b')),
     );
   },
   headers: () => {
@@ -153,47 +156,57 @@ const TARGETS: Readonly<Record<string, () => fc.Arbitrary<Probe>>> = {
     const write = { ...BEARER, 'x-amz-tagging': 'a=b', 'x-amz-grant-read': 'id="root"', 'content-encoding': 'gzip' };
     const preflight = { origin: 'a', 'access-control-request-method': 'GET', 'access-control-request-headers': 'x,y' };
     return fc.oneof(
-      mutatedHead(unsigned('GET', '/files/a?response-content-type=a', read)),
-      mutatedHead(unsigned('PUT', '/files/b', write)),
-      mutatedHead(unsigned('PUT', '/files/c', { ...BEARER, 'x-amz-copy-source': '/files/a?versionId=null' })),
-      mutatedHead(unsigned('OPTIONS', '/policies/a', preflight)),
-      mutatedHead(unsigned('GET', '/v1/objects/files/a', { ...read, 'if-match': '"a"' })),
-      mutatedHead(
-        unsigned('PUT', '/v1/objects/d', { ...BEARER, 'content-digest': 'sha-256=:YQ==:', 'content-type': 'a/b' }),
+      mutateHead(unsignedRequest('GET', '/files/a?response-content-type=a', read)),
+      mutateHead(unsignedRequest('PUT', '/files/b', write)),
+      mutateHead(unsignedRequest('PUT', '/files/c', { ...BEARER, 'x-amz-copy-source': '/files/a?versionId=null' })),
+      mutateHead(unsignedRequest('OPTIONS', '/policies/a', preflight)),
+      mutateHead(unsignedRequest('GET', '/v1/objects/files/a', { ...read, 'if-match': '"a"' })),
+      mutateHead(
+        unsignedRequest('PUT', '/v1/objects/d', {
+          ...BEARER,
+          'content-digest': 'sha-256=:YQ==:',
+          'content-type': 'a/b',
+        }),
       ),
-      mutatedHead({ ...unsigned('GET', '/v1/ring/lookup?name=a', { authorization: 'Basic YTpi' }), port: 'admin' }),
-      mutatedHead({ ...unsigned('GET', '/gateway/v1/objects', { cookie: 'a=b; dht-session=a.1.b' }), port: 'console' }),
+      mutateHead({
+        ...unsignedRequest('GET', '/v1/ring/lookup?name=a', { authorization: 'Basic YTpi' }),
+        port: 'admin',
+      }),
+      mutateHead({
+        ...unsignedRequest('GET', '/gateway/v1/objects', { cookie: 'a=b; dht-session=a.1.b' }),
+        port: 'console',
+      }),
     );
   },
   'aws-chunked bodies': () =>
     fc.oneof(
-      mutatedBody(`3;chunk-signature=${'0'.repeat(64)}\r\nabc\r\n0\r\na:b\r\n\r\n`, 200_000).map((body) =>
+      mutateBody(`3;chunk-signature=${'0'.repeat(64)}\r\nabc\r\n0\r\na:b\r\n\r\n`, 200_000).map((body) =>
         putChunked(body, 3),
       ),
-      mutatedBody(`${encodeChunks('abcdef', 2)}\r\n`, 200_000).map((body) => putChunked(body, 200_000)),
+      mutateBody(`${encodeChunks('abcdef', 2)}\r\n`, 200_000).map((body) => putChunked(body, 200_000)),
     ),
   forms: () =>
     fc.oneof(
-      mutatedBody(signedForm(POST_POLICY), 15_000).map(postForm),
-      mutatedBody(signedForm(POST_POLICY), 600_000).map(postForm),
-      mutatedBody(POST_POLICY, 40_000).map((policy) => postForm(signedForm(policy))),
-      mutatedHead(postForm(signedForm(POST_POLICY))),
-      mutatedBody('{"accessKey":"root","secretKey":"a"}', 15_000).map((body): Probe => ({
-        ...unsigned('POST', '/session', { 'x-console': '1' }, body),
+      mutateBody(signedForm(POST_POLICY), 15_000).map(postForm),
+      mutateBody(signedForm(POST_POLICY), 600_000).map(postForm),
+      mutateBody(POST_POLICY, 40_000).map((policy) => postForm(signedForm(policy))),
+      mutateHead(postForm(signedForm(POST_POLICY))),
+      mutateBody('{"accessKey":"root","secretKey":"a"}', 15_000).map((body): Probe => ({
+        ...unsignedRequest('POST', '/session', { 'x-console': '1' }, body),
         port: 'console',
       })),
     ),
   XML: () =>
     fc.oneof(
-      mutatedBody(XML_BODIES[0][2], 250_000).map((body) => unsigned('POST', '/files?delete', {}, body)),
+      mutateBody(XML_BODIES[0][2], 250_000).map((body) => unsignedRequest('POST', '/files?delete', {}, body)),
       ...XML_BODIES.map(([method, target, xml]) =>
-        mutatedBody(xml, 200_000).map((body) => withBody(method, target, body)),
+        mutateBody(xml, 200_000).map((body) => withBody(method, target, body)),
       ),
     ),
   policies: () =>
     fc.oneof(
-      mutatedBody(BUCKET_POLICY, 19_000).map((body) => withBody('PUT', '/policies?policy', body)),
-      mutatedHead(unsigned('GET', `/policies/${'a'.repeat(500)}b`, { referer: 'a'.repeat(500) })),
+      mutateBody(BUCKET_POLICY, 19_000).map((body) => withBody('PUT', '/policies?policy', body)),
+      mutateHead(unsignedRequest('GET', `/policies/${'a'.repeat(500)}b`, { referer: 'a'.repeat(500) })),
     ),
 };
 
@@ -213,7 +226,7 @@ function knownAttacks(): Readonly<Record<string, Probe>> {
     'replacement patterns in a file name': postForm(
       encodeForm([['key', '${filename}'.repeat(300)]], "$'".repeat(1000)),
     ),
-    'a long file name inserted often': postForm(
+    'a long file name substituted many times': postForm(
       encodeForm([['key', `${'${filename}'.repeat(5900)}€`]], 'n'.repeat(15_000)),
     ),
     'many large fields': postForm(encodeForm(Array.from({ length: 200 }, (_, i) => [`f${i}`, 'v'.repeat(60_000)]))),
@@ -226,18 +239,28 @@ function knownAttacks(): Readonly<Record<string, Probe>> {
     'one-byte aws-chunks of a small object': putChunked(`${encodeChunks(data.slice(0, 40_000), 1)}\r\n`, 40_000),
     'one-byte HTTP chunks on S3': { ...withBody('PUT', '/files/tiny', data.slice(0, 100_000)), chunkBytes: 1 },
     'one-byte HTTP chunks on /v1': { ...withBody('PUT', '/v1/objects/tiny', data.slice(0, 100_000)), chunkBytes: 1 },
-    'one-byte HTTP chunks of XML': { ...unsigned('POST', '/files?delete', {}, data.slice(0, 100_000)), chunkBytes: 1 },
-    'many XML attributes': unsigned('POST', '/files?delete', {}, `<Delete ${repeatNumbered(20_000, 'a#="" ')}/>`),
+    'one-byte HTTP chunks of XML': {
+      ...unsignedRequest('POST', '/files?delete', {}, data.slice(0, 100_000)),
+      chunkBytes: 1,
+    },
+    'many XML attributes': unsignedRequest(
+      'POST',
+      '/files?delete',
+      {},
+      `<Delete ${repeatNumbered(20_000, 'a#="" ')}/>`,
+    ),
     'many x-amz-* query parameters': signRequest('GET', `/files/a?${repeatNumbered(1100, 'x-amz-#=&')}z=`),
-    'a long Referer against a long wildcard pattern': unsigned('GET', '/wildcards/a', { referer: 'a'.repeat(15_000) }),
-    'the same for each of 1,000 keys': unsigned(
+    'a long Referer against a long wildcard pattern': unsignedRequest('GET', '/wildcards/a', {
+      referer: 'a'.repeat(15_000),
+    }),
+    'a long Referer against a long wildcard pattern for 1,000 keys': unsignedRequest(
       'POST',
       '/wildcards?delete',
       { referer: 'a'.repeat(15_000) },
       deleteMany,
     ),
-    'an anonymous DeleteObjects of 1,000 keys': unsigned('POST', '/files?delete', {}, deleteMany),
-    'a preflight request for 2,500 headers': unsigned('OPTIONS', '/files/a', {
+    'an anonymous DeleteObjects of 1,000 keys': unsignedRequest('POST', '/files?delete', {}, deleteMany),
+    'a preflight request for 2,500 headers': unsignedRequest('OPTIONS', '/files/a', {
       origin: 'a',
       'access-control-request-method': 'GET',
       'access-control-request-headers': headerNames,
@@ -247,12 +270,12 @@ function knownAttacks(): Readonly<Record<string, Probe>> {
 
 let probeCount = 0;
 
-/** Returns how the probe violates the budget, or null. */
+/** Sends the probe and returns a description of the budget violation, or null. */
 async function measure({ program, ports }: SecuredNode, probe: Probe): Promise<string | null> {
   const pid = program.process.pid ?? 0;
   await resetPeakResident(pid);
   const [cpuBefore, memoryBefore] = await Promise.all([processorSeconds(pid), residentMiB(pid)]);
-  // A new source address each time, so that throttling of failed sign-ins does not hide the code behind it.
+  // Use a new source address for each probe so that sign-in throttling does not mask the code under test.
   const localAddress = `127.1.${(++probeCount >> 7) & 255}.${1 + (probeCount & 127)}`;
   const { status, text } = await sendRaw(ports[probe.port ?? 'gateway'], { ...probe, localAddress });
   const cpuMs = 1000 * ((await processorSeconds(pid)) - cpuBefore);
@@ -293,7 +316,7 @@ async function prepare({ send }: SecuredNode): Promise<void> {
     await prepare(node);
     const violations: string[] = [];
     const check = async (name: string, probe: Probe): Promise<void> => {
-      // Compilation, garbage collection and background work are also counted, but they do not repeat.
+      // Retry, because JIT compilation, garbage collection and background work can inflate a single measurement.
       let violation = await measure(node, probe);
       for (let retry = 0; retry < 2 && violation !== null && !violation.startsWith('status'); retry++)
         violation = await measure(node, probe);
@@ -304,9 +327,12 @@ async function prepare({ send }: SecuredNode): Promise<void> {
       if (violation !== null) violations.push(`${name}: ${violation}: ${JSON.stringify(summary().slice(0, 1000))}`);
     };
     for (const [name, probe] of Object.entries(knownAttacks())) await check(name, probe);
-    for (let done = 0; done < RUNS; done += 100)
+    for (let runsDone = 0; runsDone < RUNS; runsDone += 100)
       for (const [name, arbitrary] of Object.entries(TARGETS)) {
-        const probes = fc.sample(fc.noBias(arbitrary()), { seed: SEED + done, numRuns: Math.min(100, RUNS - done) });
+        const probes = fc.sample(fc.noBias(arbitrary()), {
+          seed: SEED + runsDone,
+          numRuns: Math.min(100, RUNS - runsDone),
+        });
         for (const probe of probes) await check(name, probe);
       }
     expect(violations).toEqual([]);

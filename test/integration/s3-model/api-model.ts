@@ -53,7 +53,7 @@ export function listPaths(value: unknown, path = ''): string[] {
   return [path, ...children];
 }
 
-/** Returns a copy of an SDK input with one member set. In a list, that is the member of the first item. */
+/** Returns a copy of an SDK input with one member set. A path through a list applies to its first item. */
 export function withMember(input: Shape, path: string, value: unknown): Shape {
   const [head = '', ...rest] = path.split('.');
   if (rest.length === 0) return { ...input, [head]: value };

@@ -113,7 +113,7 @@ const READS = [
 ];
 const ATTRIBUTES = { ObjectAttributes: ['ETag', 'Checksum', 'ObjectParts', 'StorageClass', 'ObjectSize'] };
 
-/** Operations that are not listed take the bucket, and the key if they have one. */
+/** Operations that are not listed here use a request with only the bucket and key. */
 const SCENARIOS: Readonly<Record<string, readonly Prepare[]>> = {
   CreateBucket: [
     request({ Bucket: 'new', CreateBucketConfiguration: { Tags: [TAG] } }, [

@@ -1,7 +1,7 @@
 /**
- * Walks AWS's S3 model. Each input member of each implemented operation is sent to the gateway, and must change the
- * response or what can be read afterwards, unless exemptions.ts says why it need not. Each output member must appear
- * in some response, with the same proviso. Upgrading the SDK therefore reveals what AWS has added.
+ * Checks the gateway against AWS's S3 API model. Every input member of every implemented operation must change the
+ * response or a subsequent read, and every output member must appear in some response, unless it is listed in
+ * exemptions.ts. Upgrading the SDK therefore reveals new members.
  */
 import { S3ServiceException } from '@aws-sdk/client-s3';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
@@ -19,7 +19,7 @@ let versionId: unknown;
 let restoreFixture: () => Promise<void>;
 const seenOutputs = new Set<string>();
 
-/** test/integration covers each algorithm in a matrix, so here one of them stands for all. */
+/** Collapses all checksum members into one name, because s3-checksums.test.ts covers each algorithm. */
 const outputName = (operation: string, path: string): string =>
   `${operation}.${path.replace(/Checksum(?:CRC|SHA|MD5|XXHASH)\w*$/, 'Checksum<algorithm>')}`;
 const isExempt = (exemptions: readonly Exemption[], name: string): boolean =>
@@ -31,7 +31,7 @@ beforeAll(async () => {
     requestChecksumCalculation: 'WHEN_REQUIRED',
     responseChecksumValidation: 'WHEN_REQUIRED',
   });
-  // The SDK computes the checksum that ChecksumAlgorithm selects, and only a wrong one shows that it is verified.
+  // Corrupt the checksum that the SDK computes for ChecksumAlgorithm: only a wrong value proves that it is verified.
   client.middlewareStack.add(
     (next) => (context) => {
       const { headers } = context.request as { headers: Record<string, string> };
@@ -97,7 +97,7 @@ test.each(IMPLEMENTED.map((operation) => [operation.name, operation] as const))(
     const baselines: { prepare: Prepare; paths: readonly string[]; observed: string }[] = [];
     for (const prepare of scenariosOf(operation)) {
       const observed = await observe(operation, prepare);
-      // A baseline that fails or varies would make every member look honored.
+      // A failing or nondeterministic baseline would make every member appear to be honored.
       expect(observed).not.toMatch(/^\{"error"/);
       expect(await observe(operation, prepare)).toBe(observed);
       baselines.push({ prepare, observed, paths: listPaths((await prepare(s3, versionId)).input) });
