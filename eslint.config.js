@@ -1,12 +1,11 @@
 /**
- * Correctness only; layout of the text is left to the writer.
+ * Correctness rules only; Prettier handles formatting.
  *
- * Beside the usual rules this file bans what would make a run of the simulator differ from the next run with the same
- * seed: outside `src/platform/runtime/` no code reads a clock, draws a random number, waits for
- * real work or touches the
- * operating system other than through a port. Each message names the replacement. Tests are free of these bans.
+ * This file also bans sources of nondeterminism, so that a simulation is reproducible from its seed. Outside
+ * `src/platform/runtime/`, code must use a port for time, randomness, asynchronous I/O and operating system access.
+ * Each message names the replacement. Tests other than the simulation harness are exempt.
  *
- * Which folder may import which is checked by `test/unit/import-ranks.test.ts`.
+ * `test/unit/import-ranks.test.ts` enforces the dependency order between directories.
  */
 import { builtinModules } from 'node:module';
 import { defineConfig } from 'eslint/config';
@@ -14,17 +13,17 @@ import tseslint from 'typescript-eslint';
 
 // --- Determinism: globals ------------------------------------------------------------------------------------------
 
-const USE_CLOCK = 'Take a Clock (src/common/ports): after() or sleep().';
-const USE_NOW = 'Take a Clock (src/common/ports): monotonicNow() for time-outs, wallNow() for version stamps.';
-const USE_RANDOM = 'Take a Random (src/common/ports): one forked stream for each component.';
-const USE_OPTIONS = 'Take it as a value in the options; src/app/config reads settings, src/app/main.ts hands them on.';
-const USE_LOG = 'Take a Log (src/common/ports).';
-const USE_PORT =
-  'Take a port (ByteNetwork, Disk, PeerDiscovery, ... in src/common/ports); src/platform/runtime opens it on Node.';
+const USE_CLOCK = 'Inject a Clock (src/common/ports) and use after() or sleep().';
+const USE_NOW = 'Inject a Clock (src/common/ports): monotonicNow() for timeouts, wallNow() for version timestamps.';
+const USE_RANDOM = 'Inject a Random (src/common/ports), with one forked stream per component.';
+const USE_OPTIONS = 'Pass the value in as an option. src/app/config reads settings and src/app/main.ts injects them.';
+const USE_LOG = 'Inject a Log (src/common/ports).';
+const USE_PORT = 'Inject a port from src/common/ports (ByteNetwork, Disk, ...); src/platform/runtime implements them.';
 const USE_SYNC =
-  'Real asynchronous work breaks the order of a seeded run. Use the synchronous call of node:crypto or node:zlib.';
-const USE_CALLBACK = 'Take a typed callback in Deps, or return effects.';
-const USE_OWNER = 'Collection is not deterministic. Let an owner release it: stop(), close().';
+  'Thread pool work makes simulations nondeterministic. Use the synchronous node:crypto or node:zlib API.';
+const USE_CALLBACK = 'Accept a typed callback in Deps, or return effects.';
+const USE_EXPLICIT_RELEASE =
+  'Garbage collection is nondeterministic. Release resources explicitly with stop() or close().';
 
 const bannedGlobals = {
   setTimeout: USE_CLOCK,
@@ -33,10 +32,10 @@ const bannedGlobals = {
   clearTimeout: 'Cancel the Timer that Clock.after() returned.',
   clearInterval: 'Cancel the Timer that Clock.after() returned.',
   clearImmediate: 'Cancel the Timer that Clock.after() returned.',
-  queueMicrotask: 'Call it now, or use Clock.after(0, fn).',
+  queueMicrotask: 'Call the function directly, or use Clock.after(0, fn).',
   scheduler: USE_CLOCK,
   performance: USE_NOW,
-  crypto: 'Random: take a Random (src/common/ports). Hashes: import the synchronous functions from node:crypto.',
+  crypto: 'For randomness, inject a Random (src/common/ports). For hashes, import from node:crypto.',
   process: USE_OPTIONS,
   console: USE_LOG,
   fetch: USE_PORT,
@@ -50,8 +49,8 @@ const bannedGlobals = {
   sessionStorage: USE_PORT,
   CompressionStream: USE_SYNC,
   DecompressionStream: USE_SYNC,
-  WeakRef: USE_OWNER,
-  FinalizationRegistry: USE_OWNER,
+  WeakRef: USE_EXPLICIT_RELEASE,
+  FinalizationRegistry: USE_EXPLICIT_RELEASE,
   require: 'Use a static import.',
 };
 
@@ -75,8 +74,8 @@ const restrictedProperties = [
 // --- Syntax --------------------------------------------------------------------------------------------------------
 
 const languageBans = [
-  { selector: 'ExportDefaultDeclaration', message: 'Export it by name.' },
-  { selector: 'ExportSpecifier[exported.name="default"]', message: 'Export it by name.' },
+  { selector: 'ExportDefaultDeclaration', message: 'Use a named export.' },
+  { selector: 'ExportSpecifier[exported.name="default"]', message: 'Use a named export.' },
   { selector: 'TSEnumDeclaration', message: 'Use a const object and the union of its values.' },
 ];
 
@@ -85,13 +84,13 @@ const determinismSyntaxBans = [
   { selector: 'CallExpression[callee.name="Date"]', message: USE_NOW },
   {
     selector: 'ImportExpression[source.type!="Literal"]',
-    message: 'Name the module in a literal, so that the import ranks can be checked.',
+    message: 'Use a string literal so that import ranks can be checked.',
   },
 ];
 
 // --- Determinism: modules ------------------------------------------------------------------------------------------
 
-/** Node's modules that neither wait nor touch the operating system; also in test/unit/import-ranks.test.ts. */
+/** Built-in modules that do no I/O. Keep in sync with test/unit/import-ranks.test.ts. */
 const pureModules = [
   'assert',
   'assert/strict',
@@ -149,25 +148,29 @@ const moduleMessages = {
   process: USE_OPTIONS,
   os: USE_OPTIONS,
   console: USE_LOG,
-  stream: 'Only in src/api and src/platform/runtime. Elsewhere take an AsyncIterable of bytes.',
-  http: 'Only in src/platform/runtime; its types also in src/api.',
+  stream: 'Allowed only in src/api and src/platform/runtime. Elsewhere, use an AsyncIterable of bytes.',
+  http: 'Allowed only in src/platform/runtime. src/api may import its types.',
 };
 
-/** `allowed`: names of modules free to import; `allowedTypes`: those of which types are. */
+/** Bans impure built-in modules, except those in `allowed` and type imports from those in `allowedTypes`. */
 function restrictedImports({ allowed = [], allowedTypes = [] } = {}) {
   const paths = [];
-  for (const listed of builtinModules) {
-    const name = listed.replace(/^node:/, '');
+  for (const specifier of builtinModules) {
+    const name = specifier.replace(/^node:/, '');
     if (pureModules.includes(name) || allowed.includes(name)) continue;
     const message = moduleMessages[name] ?? USE_PORT;
     const allowTypeImports = allowedTypes.includes(name);
     paths.push(
       { name: `node:${name}`, message, allowTypeImports },
-      { name, message: `${message} (And write node:${name}.)` },
+      { name, message: `${message} (Also use the node:${name} specifier.)` },
     );
   }
   for (const name of ['crypto', 'node:crypto']) {
-    paths.push({ name, allowImportNames: pureCryptoNames, message: `Random: ${USE_RANDOM} Else: ${USE_SYNC}` });
+    paths.push({
+      name,
+      allowImportNames: pureCryptoNames,
+      message: `For randomness: ${USE_RANDOM} Otherwise: ${USE_SYNC}`,
+    });
   }
   for (const name of ['zlib', 'node:zlib']) paths.push({ name, allowImportNames: pureZlibNames, message: USE_SYNC });
   paths.push({ name: 'node:util', importNames: ['promisify', 'default'], message: USE_PORT });
@@ -190,7 +193,7 @@ export default defineConfig(
     rules: {
       'no-restricted-syntax': ['error', ...languageBans],
 
-      // Promises: nothing runs that nobody waits for.
+      // Promise handling.
       '@typescript-eslint/no-floating-promises': 'error',
       '@typescript-eslint/no-misused-promises': 'error',
       '@typescript-eslint/await-thenable': 'error',
@@ -199,7 +202,7 @@ export default defineConfig(
       'no-async-promise-executor': 'error',
       'no-promise-executor-return': 'error',
 
-      // Types: no hole in what the compiler knows.
+      // Type safety.
       '@typescript-eslint/no-explicit-any': 'error',
       '@typescript-eslint/no-unsafe-argument': 'error',
       '@typescript-eslint/no-unsafe-assignment': 'error',
@@ -221,7 +224,7 @@ export default defineConfig(
       '@typescript-eslint/restrict-plus-operands': 'error',
       '@typescript-eslint/require-array-sort-compare': ['error', { ignoreStringArrays: true }],
 
-      // The language's own traps.
+      // Common JavaScript mistakes.
       'array-callback-return': 'error',
       eqeqeq: 'error',
       'no-cond-assign': 'error',
@@ -245,13 +248,13 @@ export default defineConfig(
     },
   },
 
-  // Scripts of k6 have other globals, so another project.
+  // k6 scripts have different globals and their own tsconfig.
   {
     files: ['loadtest/k6/**/*.ts', 'loadtest/scenarios/**/*.ts'],
     languageOptions: { parserOptions: { project: './loadtest/tsconfig.json' } },
   },
 
-  // The console's page runs in a browser.
+  // The console runs in a browser.
   {
     files: ['console/page/*.{ts,tsx}'],
     languageOptions: { parserOptions: { project: './console/tsconfig.json' } },
@@ -260,7 +263,7 @@ export default defineConfig(
   {
     files: ['{test,scripts}/**/*.ts'],
     rules: {
-      // A test may look at some cases and leave the others to `default`.
+      // Tests may handle some cases and leave the rest to `default`.
       '@typescript-eslint/switch-exhaustiveness-check': ['error', { considerDefaultExhaustiveForUnions: true }],
       '@typescript-eslint/unbound-method': 'off',
       'no-promise-executor-return': 'off',
@@ -268,13 +271,13 @@ export default defineConfig(
         'error',
         {
           paths: [
-            { name: 'fast-check', message: 'Import fc from test/support/property-testing.ts: its seed is fixed.' },
+            { name: 'fast-check', message: 'Import fc from test/support/property-testing.ts, which fixes the seed.' },
           ],
         },
       ],
     },
   },
-  // Everything but the adapters of the ports is deterministic, and so is the simulator.
+  // The simulator and all of src except the port adapters must be deterministic.
   {
     files: ['src/**/*.ts', 'test/simulation/harness/**/*.ts'],
     ignores: ['src/platform/runtime/**'],
@@ -285,7 +288,7 @@ export default defineConfig(
       '@typescript-eslint/no-restricted-imports': restrictedImports(),
     },
   },
-  // The gateway speaks express, whose requests and answers are node's own streams.
+  // Express requests and responses are Node streams.
   {
     files: ['src/api/**/*.ts'],
     rules: {
@@ -295,17 +298,17 @@ export default defineConfig(
       }),
     },
   },
-  // Which memory a chunk gets changes nothing that anybody sees.
+  // Buffer reuse has no observable effect, so it may depend on garbage collection.
   {
     files: ['src/common/domain/body-memory.ts'],
     rules: { 'no-restricted-globals': restrictedGlobals('FinalizationRegistry') },
   },
-  // The composition roots meet the process.
+  // The composition roots need `process`.
   {
     files: ['src/app/main.ts', 'src/app/program/**/*.ts'],
     rules: { 'no-restricted-globals': restrictedGlobals('process') },
   },
-  // setImmediate: between two events the simulator lets all microtasks run out.
+  // The simulator uses setImmediate to drain microtasks between events.
   { files: ['test/simulation/harness/**/*.ts'], rules: { 'no-restricted-globals': restrictedGlobals('setImmediate') } },
   {
     files: [
@@ -315,7 +318,7 @@ export default defineConfig(
     ],
     rules: { 'no-restricted-globals': restrictedGlobals('setImmediate', 'process', 'console') },
   },
-  // A swarm runs in processes of its own.
+  // The swarm runs in child processes.
   {
     files: ['test/simulation/harness/swarm-main.ts'],
     rules: { '@typescript-eslint/no-restricted-imports': restrictedImports({ allowed: ['child_process'] }) },

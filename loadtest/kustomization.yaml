@@ -1,13 +1,14 @@
-# A load test inside the cluster, for the k6-operator (https://grafana.com/docs/k6/latest/set-up/set-up-distributed-k6/):
+# Runs a load test inside Kubernetes with the k6-operator (https://grafana.com/docs/k6/latest/set-up/set-up-distributed-k6/):
 #   kubectl apply -k loadtest && kubectl -n dht logs -f -l k6_cr=dht-steady,runner=true
-# It stands here and not in k8s/ because kustomize takes files only from below itself. A test holds the lists against the folders.
+# This file is not in k8s/ because kustomize only loads files below its own directory.
+# A test checks that the file lists are complete.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: dht
 resources:
   - k8s/testrun-steady.yaml
 generatorOptions:
-  # The operator's resources are not known to kustomize, so it could not write a changed name into them.
+  # kustomize cannot rewrite ConfigMap references in the operator's custom resource.
   disableNameSuffixHash: true
   labels:
     app.kubernetes.io/name: dht-loadtest

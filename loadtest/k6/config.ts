@@ -13,33 +13,34 @@ import { scenarioProfile, type Profile, type ScenarioName, type ScenarioProfiles
 import type { Environment } from '../lib/report.ts';
 import type { Credentials } from './sigv4.ts';
 
-const BASE_URL_DEFAULT = 'http://localhost:8080';
-const PROFILE_DEFAULT = 'ci';
-const SEED_MAX = 2 ** 31;
+const DEFAULT_BASE_URL = 'http://localhost:8080';
+const DEFAULT_PROFILE = 'ci';
+const SEED_MODULUS = 2 ** 31;
 
-export const profileName = __ENV['PROFILE'] ?? PROFILE_DEFAULT;
+export const profileName = __ENV['PROFILE'] ?? DEFAULT_PROFILE;
 export const profile = JSON.parse(open(import.meta.resolve(`../profiles/${profileName}.json`))) as Profile;
-export const baseUrls: readonly string[] = urls('BASE_URL', BASE_URL_DEFAULT);
-export const adminUrls: readonly string[] = urls('ADMIN_URL', '');
+export const baseUrls: readonly string[] = readUrls('BASE_URL', DEFAULT_BASE_URL);
+export const adminUrls: readonly string[] = readUrls('ADMIN_URL', '');
 export const api = parseApi(__ENV['API'] ?? 's3');
 export const bucket = __ENV['BUCKET'] ?? 'loadtest';
 export const credentials = parseToken(__ENV['TOKEN'] ?? '');
 export const summaryFile = __ENV['SUMMARY_FILE'] ?? '';
 export const isAckedLogged = __ENV['ACKED_LOG'] === '1';
 
-/** Told by the starter: each virtual user loads this module by itself, and all have to agree. */
-export const seed = Math.floor(Math.abs(Number(__ENV['SEED'] ?? '1'))) % SEED_MAX;
+/** Comes from the environment because each virtual user loads this module separately and all must use the same seed. */
+export const seed = Math.floor(Math.abs(Number(__ENV['SEED'] ?? '1'))) % SEED_MODULUS;
 
+/** Returns the scenario's settings, with RATE and DURATION applied, and its key space. */
 export function scenarioOf<N extends ScenarioName>(
   name: N,
-): { readonly own: ScenarioProfiles[N]; readonly keys: KeySpace } {
+): { readonly settings: ScenarioProfiles[N]; readonly keys: KeySpace } {
   return {
-    own: scenarioProfile(profile, name, { rate: number('RATE'), seconds: number('DURATION') }),
+    settings: scenarioProfile(profile, name, { rate: readNumber('RATE'), seconds: readNumber('DURATION') }),
     keys: new KeySpace(name, seed),
   };
 }
 
-/** What the starter found out; the rest is asked of the target. */
+/** Returns the environment details supplied by the runner. The rest are queried from the target. */
 export function toldEnvironment(): Partial<Environment> {
   return JSON.parse(__ENV['ENVIRONMENT'] ?? '{}') as Partial<Environment>;
 }
@@ -55,17 +56,17 @@ function parseToken(text: string): Credentials | null {
   return secretKey === '' || secretKey === 'anonymous' ? null : { accessKey, secretKey };
 }
 
-function urls(name: string, fallback: string): readonly string[] {
+function readUrls(name: string, fallback: string): readonly string[] {
   return (__ENV[name] ?? fallback)
     .split(',')
     .map((url) => url.trim().replace(/\/+$/, ''))
     .filter((url) => url !== '');
 }
 
-function number(name: string): number | null {
+function readNumber(name: string): number | null {
   const text = __ENV[name];
   if (text === undefined || text === '') return null;
   const value = Number(text);
-  if (!Number.isFinite(value) || value <= 0) throw new Error(`${name} is "${text}": a number above 0 is needed`);
+  if (!Number.isFinite(value) || value <= 0) throw new Error(`Invalid ${name} "${text}": expected a positive number`);
   return value;
 }

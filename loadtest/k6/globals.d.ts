@@ -1,4 +1,4 @@
-/** What k6 has beside its modules and its types leave out. */
+/** k6 globals that are missing from its type definitions. */
 declare global {
   const console: {
     log(text: string): void;

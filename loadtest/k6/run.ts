@@ -1,6 +1,6 @@
 /**
- * What every scenario has in common: options, the preconditions and the objects that exist before the load begins
- * (`setup`), and the report at the end (`handleSummary`).
+ * Code shared by all scenarios: k6 options, readiness checks and preloading (`setup`), and the final report
+ * (`handleSummary`).
  */
 import { sleep } from 'k6';
 import http from 'k6/http';
@@ -28,17 +28,17 @@ import {
 import { bearerHeader, buildRequest, generationHeader, type ApiRequest } from './requests.ts';
 import { httpAnswer, logAcked } from './store.ts';
 
-const READY_SECONDS_MAX = 60;
-const SEEDED_AT_ONCE = 20;
-const SEEDING_ATTEMPTS_MAX = 50;
+const READY_TIMEOUT_SECONDS = 60;
+const PRELOAD_BATCH_SIZE = 20;
+const MAX_PRELOAD_ATTEMPTS = 50;
 
-/** What setup hands to the virtual users and to the report. */
+/** The result of `setup`, which k6 passes to the virtual users and the summary. */
 export interface Prepared {
   readonly beganAt: string;
   readonly environment: Environment;
 }
 
-export function runOptions(scenarios: Record<string, Scenario>, ...limits: readonly Limits[]): Options {
+export function buildOptions(scenarios: Record<string, Scenario>, ...thresholds: readonly Limits[]): Options {
   return {
     scenarios:
       adminUrls.length === 0
@@ -48,24 +48,24 @@ export function runOptions(scenarios: Record<string, Scenario>, ...limits: reado
             observe: {
               executor: 'constant-vus',
               vus: 1,
-              duration: `${lastSecond(scenarios)}s`,
+              duration: `${computeEndSeconds(scenarios)}s`,
               exec: 'observe',
               gracefulStop: '5s',
             },
           },
-    thresholds: allLimits(...limits),
+    thresholds: allLimits(...thresholds),
     summaryTrendStats: ['avg', 'med', 'p(95)', 'p(99)', 'max', 'count'],
     setupTimeout: '300s',
     userAgent: 'dht-loadtest',
   };
 }
 
-/** Seconds of measured load behind which nothing of the warm-up is left. */
+/** Returns a start time `seconds` after the end of the warm-up. */
 export function afterWarmup(seconds = 0): { readonly startTime: string } {
   return { startTime: `${profile.warmupSeconds + seconds}s` };
 }
 
-/** Requests that arrive at a rate, whatever became of earlier ones. */
+/** Returns an open-model scenario: requests start at a constant rate regardless of response times. */
 export function arrivals(rate: number, seconds: number, execName = 'request'): Scenario {
   return {
     executor: 'constant-arrival-rate',
@@ -79,23 +79,23 @@ export function arrivals(rate: number, seconds: number, execName = 'request'): S
   };
 }
 
-/** Connections, caches and just-in-time compilation: what a fresh ring does first says nothing about it. */
+/** Returns an unmeasured phase that warms up connections, caches and the JIT compiler. */
 export function warmup(rate: number, execName = 'request'): Record<string, Scenario> {
   return { warmup: { ...arrivals(rate, profile.warmupSeconds, execName), gracefulStop: '0s' } };
 }
 
-/** Waits for each gateway, stores `keys.shared(0..count - 1)` as generation 0, and says what it found. */
+/** Waits for every gateway, preloads `count` shared keys at generation 0, and describes the environment. */
 export function prepare(keys: KeySpace, count: number, size: number = profile.bodyBytes): Prepared {
   for (const url of baseUrls) waitUntilReady(url);
   const versions = baseUrls.map(fetchVersion).filter((version) => version !== null);
   const replicationFactor = api === 'v1' ? fetchReplicationFactor(`${keys.prefix}probe`) : null;
-  for (let first = 0; first < count; first += SEEDED_AT_ONCE) {
-    seedKeys(
-      Array.from({ length: Math.min(SEEDED_AT_ONCE, count - first) }, (_, i) => keys.shared(first + i)),
+  for (let first = 0; first < count; first += PRELOAD_BATCH_SIZE) {
+    preloadKeys(
+      Array.from({ length: Math.min(PRELOAD_BATCH_SIZE, count - first) }, (_, i) => keys.shared(first + i)),
       size,
     );
   }
-  const told = toldEnvironment();
+  const runnerEnvironment = toldEnvironment();
   if (isAckedLogged) console.log(PREPARED_LINE);
   const environment: Environment = {
     target: baseUrls.join(', '),
@@ -105,7 +105,7 @@ export function prepare(keys: KeySpace, count: number, size: number = profile.bo
     chartVersion: null,
     machine: null,
     replicationFactor,
-    ...told,
+    ...runnerEnvironment,
   };
   return { beganAt: new Date().toISOString(), environment };
 }
@@ -113,18 +113,18 @@ export function prepare(keys: KeySpace, count: number, size: number = profile.bo
 export function summarize(
   name: ScenarioName,
   data: unknown,
-  more: Partial<ReportOptions> = {},
+  extraOptions: Partial<ReportOptions> = {},
 ): Record<string, string> {
   const measured = data as Measured;
-  const prepared = measured.setup_data as Prepared | undefined;
-  if (prepared === undefined) return { stdout: `\n${name}: not prepared, see above\n` };
+  const setupData = measured.setup_data as Prepared | undefined;
+  if (setupData === undefined) return { stdout: `\n${name}: setup failed; see the errors above\n` };
   const report = makeReport(measured, {
     scenario: name,
     profile: profileName,
     seed,
-    ...prepared,
-    ...more,
-    notes: [`API: ${api}`, ...(more.notes ?? [])],
+    ...setupData,
+    ...extraOptions,
+    notes: [`API: ${api}`, ...(extraOptions.notes ?? [])],
   });
   return {
     stdout: reportText(report),
@@ -140,13 +140,14 @@ function call(origin: string, request: ApiRequest): HttpAnswer {
 }
 
 function waitUntilReady(url: string): void {
-  const deadline = Date.now() + 1000 * READY_SECONDS_MAX;
+  const deadline = Date.now() + 1000 * READY_TIMEOUT_SECONDS;
   for (;;) {
-    const answer = api === 's3' ? ensureBucket(url) : call(url, { method: 'GET', key: '', query: { limit: '1' } });
-    if (answer.status === 200) return;
-    if (answer.status === 401 || answer.status === 403)
-      throw new Error(`${url} denied access; set TOKEN to name:token. ${describe(answer)}`);
-    if (Date.now() > deadline) throw new Error(`${url} not ready after ${READY_SECONDS_MAX} s: ${describe(answer)}`);
+    const response = api === 's3' ? ensureBucket(url) : call(url, { method: 'GET', key: '', query: { limit: '1' } });
+    if (response.status === 200) return;
+    if (response.status === 401 || response.status === 403)
+      throw new Error(`${url} denied access; set TOKEN to name:token. ${describe(response)}`);
+    if (Date.now() > deadline)
+      throw new Error(`${url} not ready after ${READY_TIMEOUT_SECONDS} s: ${describe(response)}`);
     sleep(1);
   }
 }
@@ -154,9 +155,9 @@ function waitUntilReady(url: string): void {
 /** Creates the bucket and enables versioning as needed. Returns the last response, which is 200 on success. */
 function ensureBucket(url: string): HttpAnswer {
   const versioning = { key: '', query: { versioning: '' } };
-  let answer = call(url, { method: 'GET', ...versioning });
-  if (answer.status === 404) answer = call(url, { method: 'PUT', key: '' });
-  if (answer.status !== 200 || answer.text().includes('<Status>Enabled</Status>')) return answer;
+  let response = call(url, { method: 'GET', ...versioning });
+  if (response.status === 404) response = call(url, { method: 'PUT', key: '' });
+  if (response.status !== 200 || response.text().includes('<Status>Enabled</Status>')) return response;
   const body = '<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>';
   return call(url, { method: 'PUT', ...versioning, body });
 }
@@ -172,24 +173,27 @@ function fetchReplicationFactor(key: string): number | null {
   return match === null ? null : Number(match[1]);
 }
 
-function seedKeys(names: readonly string[], size: number): void {
+function preloadKeys(names: readonly string[], size: number): void {
   const random = new SeededRandom(seed);
   const operations = new Map(names.map((name) => [name, operationKey(Date.now(), random)]));
-  let left = names;
-  for (let attempt = 1; left.length > 0; attempt++) {
-    if (attempt > SEEDING_ATTEMPTS_MAX)
-      throw new Error(`${left[0] ?? ''} and ${left.length - 1} others could not be stored before the load`);
+  let remaining = names;
+  for (let attempt = 1; remaining.length > 0; attempt++) {
+    if (attempt > MAX_PRELOAD_ATTEMPTS)
+      throw new Error(`Failed to preload ${remaining[0] ?? ''} and ${remaining.length - 1} other keys`);
     if (attempt > 1) sleep(0.2);
     const responses = http.batch(
-      left.map((name, i) => {
+      remaining.map((name, i) => {
         const body = payload(name, 0, size);
-        const own = { ...generationHeader(0), ...(api === 'v1' && { 'idempotency-key': operations.get(name) ?? '' }) };
+        const putHeaders = {
+          ...generationHeader(0),
+          ...(api === 'v1' && { 'idempotency-key': operations.get(name) ?? '' }),
+        };
         const origin = baseUrls[i % baseUrls.length] ?? '';
-        const { url, headers } = buildRequest(origin, { method: 'PUT', key: name, headers: own, body });
+        const { url, headers } = buildRequest(origin, { method: 'PUT', key: name, headers: putHeaders, body });
         return ['PUT', url, body, { headers, timeout: '10s', tags: TAGS }] as const;
       }),
     );
-    left = left.filter((name, i) => {
+    remaining = remaining.filter((name, i) => {
       const response = responses[i];
       if (response === undefined || (response.status !== 200 && response.status !== 201)) return true;
       logAcked(name, 0, versionOf(httpAnswer(response)));
@@ -198,8 +202,10 @@ function seedKeys(names: readonly string[], size: number): void {
   }
 }
 
-/** When the last scenario ends: their lengths are known but for those that end by themselves. */
-function lastSecond(scenarios: Record<string, Scenario>): number {
+/**
+ * Returns when the last scenario ends, in seconds. Iteration-based scenarios have no fixed duration and are ignored.
+ */
+function computeEndSeconds(scenarios: Record<string, Scenario>): number {
   let last = 1;
   for (const scenario of Object.values(scenarios)) {
     const start = seconds(scenario.startTime);

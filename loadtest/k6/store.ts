@@ -38,30 +38,30 @@ import { buildRequest, generationHeader, routeName, type Fields, type Method } f
 const PART_BYTES = 5 * 1024 * 1024;
 /** One in this many small writes is a single-part multipart upload. */
 const MULTIPART_EVERY = 8;
-/** Acknowledged versions that a virtual user remembers for reads by version ID. */
-const WRITTEN_MAX = 64;
-/** Milliseconds for which a gateway that refused a connection isn't asked. */
-const LEFT_OUT_MS = 1000;
-/** Of a user: what a whole ring says when it is down needs no second thousand lines. */
-const REFUSALS_TOLD_MAX = 50;
-/** Of a request that k6 itself broke off, at the end of a run. */
-const GIVEN_UP = 'context canceled';
-/** k6's error codes of requests that never left: names that don't resolve, and connections that were not made. */
+/** Acknowledged versions that a virtual user tracks for reads by version ID. */
+const MAX_TRACKED_VERSIONS = 64;
+/** How long to skip a gateway after a failed connection attempt. */
+const GATEWAY_BACKOFF_MS = 1000;
+/** Per virtual user, so that a cluster outage cannot flood the log. */
+const MAX_LOGGED_REJECTIONS = 50;
+/** The error for requests that k6 cancels at the end of a run. */
+const CANCELED_ERROR = 'context canceled';
+/** Matches the k6 error codes for DNS and connection failures, where the request was never sent. */
 const isUnsent = (code: number): boolean => (code >= 1100 && code < 1120) || (code >= 1210 && code < 1220);
 
 export type Operation = 'put' | 'get' | 'delete' | 'head' | 'list' | 'multipart' | 'get-version' | 'delete-version';
 type Response = RefinedResponse<ResponseType>;
 
-// What a client asks for on purpose is no failure; whether a 404 was deserved is for KeyWatch to say.
+// Scenarios provoke these statuses on purpose. `KeyChecker` decides whether a 404 is correct.
 http.setResponseCallback(http.expectedStatuses({ min: 200, max: 399 }, 404, 412, 416));
 
 export const sha256 = (bytes: ArrayBuffer): string => crypto.sha256(bytes, 'hex');
 
 let lastDigest = { key: '', generation: 0, size: 0, sha256: '' };
-/** Remembers one: a large body is read right after it was written. */
+/** Caches the last digest, because a large body is read right after it is written. */
 export const expectedDigest: ExpectedDigest = (key, generation, size) => {
-  const known = lastDigest;
-  if (known.key !== key || known.generation !== generation || known.size !== size)
+  const cached = lastDigest;
+  if (cached.key !== key || cached.generation !== generation || cached.size !== size)
     lastDigest = { key, generation, size, sha256: sha256(payload(key, generation, size)) };
   return lastDigest.sha256;
 };
@@ -69,12 +69,12 @@ export const expectedDigest: ExpectedDigest = (key, generation, size) => {
 export class GatewayStore implements StoreClient {
   /** Time on the wire of the last `put` (all its requests) or `get`. */
   lastMilliseconds = 0;
-  /** Further attempts at the same thing don't count as unavailable again. */
+  /** Set during retries, so that only first attempts count toward `unavailable`. */
   isRetrying = false;
-  #turn = 0;
-  #refusals = 0;
+  #requestCount = 0;
+  #rejectionCount = 0;
   readonly #timeoutMs: number;
-  readonly #leftOutUntil = new Map<string, number>();
+  readonly #skipUntil = new Map<string, number>();
   /** Oldest first. Includes delete markers, which have no generation. Empty with /v1. */
   #written: (WrittenVersion | (Omit<WrittenVersion, 'generation'> & { readonly generation: null }))[] = [];
 
@@ -87,15 +87,15 @@ export class GatewayStore implements StoreClient {
     const isMultipart =
       api === 's3' && (body.byteLength > PART_BYTES || (textHash(name) + generation) % MULTIPART_EVERY === 0);
     this.lastMilliseconds = 0;
-    const answer = isMultipart
+    const result = isMultipart
       ? this.#putMultipart(name, body, headers)
-      : writeAnswer(this.#note('put', this.send('put', 'PUT', name, body, headers)));
-    if (answer.kind === 'acknowledged') {
+      : writeAnswer(this.#recordResponse('put', this.send('put', 'PUT', name, body, headers)));
+    if (result.kind === 'acknowledged') {
       ackedPuts.add(1);
-      logAcked(name, generation, answer.version);
-      this.#remember(name, generation, answer.version);
-    } else if (answer.kind === 'unknown') unknownWrites.add(1);
-    return Promise.resolve(answer);
+      logAcked(name, generation, result.version);
+      this.#trackVersion(name, generation, result.version);
+    } else if (result.kind === 'unknown') unknownWrites.add(1);
+    return Promise.resolve(result);
   }
 
   get(name: string): Promise<ReadAnswer> {
@@ -104,14 +104,14 @@ export class GatewayStore implements StoreClient {
   }
 
   remove(name: string): Promise<WriteAnswer> {
-    const answer = writeAnswer(this.#note('delete', this.send('delete', 'DELETE', name, null)));
-    if (isAckedLogged && answer.kind !== 'not-applied') console.log(removedLine(name));
-    if (answer.kind === 'acknowledged') this.#remember(name, null, answer.version);
-    else if (answer.kind === 'unknown') unknownWrites.add(1);
-    return Promise.resolve(answer);
+    const result = writeAnswer(this.#recordResponse('delete', this.send('delete', 'DELETE', name, null)));
+    if (isAckedLogged && result.kind !== 'not-applied') console.log(removedLine(name));
+    if (result.kind === 'acknowledged') this.#trackVersion(name, null, result.version);
+    else if (result.kind === 'unknown') unknownWrites.add(1);
+    return Promise.resolve(result);
   }
 
-  /** Verifies the oldest remembered write by its version ID, and forgets it once it has been read. */
+  /** Verifies the oldest tracked write by version ID, and stops tracking it once it has been read. */
   verifyOldestVersion(): void {
     const [oldest] = this.#written;
     if (oldest !== undefined && (oldest.generation === null || this.#verifyVersion(oldest))) this.#written.shift();
@@ -130,7 +130,7 @@ export class GatewayStore implements StoreClient {
   pruneNoncurrent(name: string): void {
     if (api !== 's3') return;
     const query = { versions: '', prefix: name, 'max-keys': '20' };
-    const listing = this.#note('list', this.send('list', 'GET', '', null, {}, { query }));
+    const listing = this.#recordResponse('list', this.send('list', 'GET', '', null, {}, { query }));
     for (const version of xmlValues(listing.text(), 'Version')) {
       if (xmlValues(version, 'Key')[0] === name && xmlValues(version, 'IsLatest')[0] === 'false')
         this.#deleteVersion(name, xmlValues(version, 'VersionId')[0] ?? '');
@@ -157,14 +157,19 @@ export class GatewayStore implements StoreClient {
       const request = buildRequest(url, { method, key: name, query, headers, body });
       const response = http.request(method, request.url, body, { ...params, headers: request.headers });
       if (!isUnsent(response.error_code)) return response;
-      this.#leftOutUntil.set(url, Date.now() + LEFT_OUT_MS);
+      this.#skipUntil.set(url, Date.now() + GATEWAY_BACKOFF_MS);
       if (attempt >= baseUrls.length) return response;
     }
   }
 
   #putMultipart(name: string, body: ArrayBuffer, headers: Fields): WriteAnswer {
-    const call = (method: Method, query: Fields, content: ArrayBuffer | string | null, own: Fields = {}): HttpAnswer =>
-      this.#note('multipart', this.send('multipart', method, name, content, own, { query }));
+    const call = (
+      method: Method,
+      query: Fields,
+      content: ArrayBuffer | string | null,
+      requestHeaders: Fields = {},
+    ): HttpAnswer =>
+      this.#recordResponse('multipart', this.send('multipart', method, name, content, requestHeaders, { query }));
     const created = call('POST', { uploads: '' }, null, headers);
     const [uploadId] = xmlValues(created.text(), 'UploadId');
     if (created.status !== 200 || uploadId === undefined) return { kind: 'not-applied', detail: describe(created) };
@@ -187,7 +192,7 @@ export class GatewayStore implements StoreClient {
 
   #read(operation: Operation, name: string, query: Fields): ReadAnswer {
     const response = this.send(operation, 'GET', name, null, {}, { query, responseType: 'binary' });
-    return readAnswer(this.#note(operation, response), () => {
+    return readAnswer(this.#recordResponse(operation, response), () => {
       const bytes = response.body as ArrayBuffer;
       return { size: bytes.byteLength, sha256: sha256(bytes) };
     });
@@ -195,50 +200,58 @@ export class GatewayStore implements StoreClient {
 
   /** Returns false if the store was unavailable. */
   #verifyVersion(written: WrittenVersion): boolean {
-    const answer = this.#read('get-version', written.key, { versionId: written.version });
-    if (answer.kind === 'unavailable') return false;
+    const result = this.#read('get-version', written.key, { versionId: written.version });
+    if (result.kind === 'unavailable') return false;
     versionReads.add(1);
-    findings.verdict(judgeVersion(written, answer, expectedDigest));
+    findings.verdict(judgeVersion(written, result, expectedDigest));
     return true;
   }
 
   #deleteVersion(name: string, versionId: string): void {
-    this.#note('delete-version', this.send('delete-version', 'DELETE', name, null, {}, { query: { versionId } }));
+    this.#recordResponse(
+      'delete-version',
+      this.send('delete-version', 'DELETE', name, null, {}, { query: { versionId } }),
+    );
   }
 
-  #remember(key: string, generation: number | null, version: string | null): void {
+  #trackVersion(key: string, generation: number | null, version: string | null): void {
     if (api !== 's3' || version === null) return;
     this.#written.push({ key, generation, version });
-    if (this.#written.length > WRITTEN_MAX) this.#written.shift();
+    if (this.#written.length > MAX_TRACKED_VERSIONS) this.#written.shift();
   }
 
   #nextUrl(): string {
     const now = Date.now();
     for (let i = 0; i < baseUrls.length; i++) {
-      const url = baseUrls[(exec.vu.idInTest + this.#turn++) % baseUrls.length] ?? '';
-      if ((this.#leftOutUntil.get(url) ?? 0) <= now) return url;
+      const url = baseUrls[(exec.vu.idInTest + this.#requestCount++) % baseUrls.length] ?? '';
+      if ((this.#skipUntil.get(url) ?? 0) <= now) return url;
     }
-    return baseUrls[(exec.vu.idInTest + this.#turn) % baseUrls.length] ?? '';
+    return baseUrls[(exec.vu.idInTest + this.#requestCount) % baseUrls.length] ?? '';
   }
 
-  #note(operation: Operation, response: Response): HttpAnswer {
-    const answer = httpAnswer(response);
+  #recordResponse(operation: Operation, response: Response): HttpAnswer {
+    const result = httpAnswer(response);
     this.lastMilliseconds += response.timings.duration;
-    if (!this.isRetrying) unavailable.add(isUnavailable(answer));
-    if (isWithoutRetryAfter(answer)) failuresWithoutRetryAfter.add(1);
-    if (isUnavailable(answer) && isAckedLogged && answer.error !== GIVEN_UP && this.#refusals++ < REFUSALS_TOLD_MAX)
-      console.log(refusedLine(operation, describe(answer)));
-    return answer;
+    if (!this.isRetrying) unavailable.add(isUnavailable(result));
+    if (isWithoutRetryAfter(result)) failuresWithoutRetryAfter.add(1);
+    if (
+      isUnavailable(result) &&
+      isAckedLogged &&
+      result.error !== CANCELED_ERROR &&
+      this.#rejectionCount++ < MAX_LOGGED_REJECTIONS
+    )
+      console.log(refusedLine(operation, describe(result)));
+    return result;
   }
 }
 
 export function httpAnswer(response: Response): HttpAnswer {
-  // A body that broke off has the status of its head, and an error.
-  const isBroken = response.status < 400 && response.error_code !== 0;
+  // A truncated response has a success status and an error code.
+  const isTruncated = response.status < 400 && response.error_code !== 0;
   return {
-    status: isBroken ? 0 : response.status,
+    status: isTruncated ? 0 : response.status,
     mayHaveArrived: !isUnsent(response.error_code),
-    header: (name) => response.headers[canonical(name)] ?? null,
+    header: (name) => response.headers[toCanonicalHeader(name)] ?? null,
     text: () => {
       const { body } = response;
       return body === null
@@ -259,12 +272,12 @@ export function xmlValues(xml: string, element: string): readonly string[] {
     .map((rest) => rest.slice(0, rest.indexOf(`</${element}>`)));
 }
 
-/** For the starter, which makes of it what `verify` reads. */
+/** Logs an acknowledged write. The runner collects these lines as input for `verify`. */
 export function logAcked(key: string, generation: number, version: string | null): void {
   if (isAckedLogged && version !== null) console.log(ackedLine(key, generation, version));
 }
 
-/** As Go writes header names. */
-function canonical(name: string): string {
+/** Converts to Go's canonical header form, which k6 uses for response headers. */
+function toCanonicalHeader(name: string): string {
   return name.toLowerCase().replace(/(^|-)([a-z])/g, (_, dash: string, letter: string) => dash + letter.toUpperCase());
 }

@@ -1,5 +1,5 @@
-# `steady` from a pod beside the ring. For another scenario: its file in script.localFile. The limits are held by each runner for
-# itself, so parallelism above 1 multiplies the load, and each runner has to keep them.
+# Runs the `steady` scenario from a pod. To run another scenario, change script.localFile.
+# Parallelism above 1 multiplies the load, and each runner evaluates the thresholds independently.
 apiVersion: k6.io/v1alpha1
 kind: TestRun
 metadata:
@@ -23,11 +23,11 @@ spec:
           secretKeyRef: { name: dht-cluster, key: tokens }
       - name: PROFILE
         value: ci
-      # Another one for each run, or it meets what the last one left.
+      # Change the seed for each run to avoid reusing the keys of the previous run.
       - name: SEED
         value: "1"
       - name: ENVIRONMENT
-        value: '{"target":"the Service dht, from inside the cluster","replicas":3}'
+        value: '{"target":"Service dht, in-cluster","replicas":3}'
     resources:
       requests:
         cpu: "1"

@@ -1,17 +1,16 @@
 /**
- * What an answer of the gateway says about the object. A write that failed may have happened: only what the answer
- * calls "not-applied", or what never left this machine, certainly did not. Everything else is unknown, and unknown is
- * never counted as lost.
+ * Classifies gateway responses. A failed write counts as not applied only if it was never sent, got a 4xx, or the
+ * response reports "not-applied". Any other failure has an unknown outcome and is never counted as data loss.
  */
 
-/** An HTTP answer, however it was fetched. */
+/** An HTTP response, independent of the client library. */
 export interface HttpAnswer {
-  /** 0: no answer, or one that broke off. */
+  /** 0 if the response was missing or truncated. */
   readonly status: number;
-  /** Whether the server may have seen the request. */
+  /** Whether the request may have reached the server. */
   readonly mayHaveArrived: boolean;
   readonly header: (name: string) => string | null;
-  /** Of a problem. */
+  /** Returns the body as text. */
   readonly text: () => string;
   readonly error: string;
 }
@@ -33,48 +32,53 @@ export type ReadAnswer =
   | { readonly kind: 'unavailable'; readonly detail: string };
 
 /** The S3 version ID, or the /v1 version. */
-export function versionOf(answer: HttpAnswer): string | null {
-  return answer.header('x-amz-version-id') ?? answer.header('x-dht-version');
+export function versionOf(response: HttpAnswer): string | null {
+  return response.header('x-amz-version-id') ?? response.header('x-dht-version');
 }
 
-export function writeAnswer(answer: HttpAnswer): WriteAnswer {
-  const { status } = answer;
-  if (status >= 200 && status < 300) return { kind: 'acknowledged', version: versionOf(answer) };
-  const detail = describe(answer);
-  if (!answer.mayHaveArrived) return { kind: 'not-applied', detail };
+export function writeAnswer(response: HttpAnswer): WriteAnswer {
+  const { status } = response;
+  if (status >= 200 && status < 300) return { kind: 'acknowledged', version: versionOf(response) };
+  const detail = describe(response);
+  if (!response.mayHaveArrived) return { kind: 'not-applied', detail };
   if (status >= 400 && status < 500) return { kind: 'not-applied', detail };
-  return { kind: status !== 0 && /"outcome":\s*"not-applied"/.test(answer.text()) ? 'not-applied' : 'unknown', detail };
+  return {
+    kind: status !== 0 && /"outcome":\s*"not-applied"/.test(response.text()) ? 'not-applied' : 'unknown',
+    detail,
+  };
 }
 
-/** `sha256`: of the body as it came; asked for only when there is one. */
+/** Classifies a GET response. Calls `body` only for a 200. */
 export function readAnswer(
-  answer: HttpAnswer,
+  response: HttpAnswer,
   body: () => { readonly size: number; readonly sha256: string },
 ): ReadAnswer {
-  if (answer.status === 404) return { kind: 'absent' };
-  if (answer.status !== 200) return { kind: 'unavailable', detail: describe(answer) };
+  if (response.status === 404) return { kind: 'absent' };
+  if (response.status !== 200) return { kind: 'unavailable', detail: describe(response) };
   return {
     kind: 'found',
-    version: versionOf(answer) ?? '',
-    generation: Number(answer.header('x-amz-meta-generation') ?? answer.header('x-dht-meta-generation') ?? NaN),
+    version: versionOf(response) ?? '',
+    generation: Number(response.header('x-amz-meta-generation') ?? response.header('x-dht-meta-generation') ?? NaN),
     ...body(),
   };
 }
 
-/** Whether the service was out of reach, rather than of another opinion. */
-export function isUnavailable(answer: HttpAnswer): boolean {
-  return answer.status === 0 || answer.status === 503;
+/** Returns whether the request got a 503 or no response. */
+export function isUnavailable(response: HttpAnswer): boolean {
+  return response.status === 0 || response.status === 503;
 }
 
-/** Whether a failed request left the client without a word on when to come again. */
-export function isWithoutRetryAfter(answer: HttpAnswer): boolean {
-  const isFailure = answer.status === 0 || answer.status === 429 || answer.status >= 500;
-  return isFailure && !((answer.status === 429 || answer.status === 503) && answer.header('retry-after') !== null);
+/** Returns whether the request failed with anything other than a 429 or 503 that carries Retry-After. */
+export function isWithoutRetryAfter(response: HttpAnswer): boolean {
+  const isFailure = response.status === 0 || response.status === 429 || response.status >= 500;
+  return (
+    isFailure && !((response.status === 429 || response.status === 503) && response.header('retry-after') !== null)
+  );
 }
 
-export function describe(answer: HttpAnswer): string {
-  if (answer.status === 0) return answer.error === '' ? 'no answer' : answer.error;
-  return `${answer.status} ${answer.status >= 400 ? answer.text().slice(0, 300) : answer.error}`.trim();
+export function describe(response: HttpAnswer): string {
+  if (response.status === 0) return response.error === '' ? 'no response' : response.error;
+  return `${response.status} ${response.status >= 400 ? response.text().slice(0, 300) : response.error}`.trim();
 }
 
 /**
@@ -84,6 +88,6 @@ export function describe(answer: HttpAnswer): string {
 export function compareVersions(a: string, b: string): number {
   const [aEpoch = '', aClock = '0', aNode = ''] = a.split('-');
   const [bEpoch = '', bClock = '0', bNode = ''] = b.split('-');
-  const byNumber = parseInt(aEpoch, 16) - parseInt(bEpoch, 16) || parseInt(aClock, 16) - parseInt(bClock, 16);
-  return byNumber !== 0 ? byNumber : aNode < bNode ? -1 : aNode > bNode ? 1 : 0;
+  const order = parseInt(aEpoch, 16) - parseInt(bEpoch, 16) || parseInt(aClock, 16) - parseInt(bClock, 16);
+  return order !== 0 ? order : aNode < bNode ? -1 : aNode > bNode ? 1 : 0;
 }

@@ -11,51 +11,51 @@ export interface StoreClient {
   retireNoncurrent(name: string): void;
 }
 
-/** Where verdicts go. */
+/** Receives read check results and timings. */
 export interface Findings {
-  verdict(verdict: Verdict): void;
-  /** From the answer to a write to the answer of the read that saw it. */
+  verdict(result: Verdict): void;
+  /** Records the latency of a read that immediately follows a write. */
   readYourWrite(milliseconds: number): void;
   now(): number;
 }
 
-/** Put, get, delete, get of one new key. */
+/** Runs PUT, GET, DELETE, GET on a new key. */
 export async function smokeJourney(
   client: StoreClient,
-  findings: Findings,
+  recorder: Findings,
   digest: ExpectedDigest,
   key: string,
   size: number,
 ): Promise<void> {
-  const watch = new KeyWatch(key, digest, { isOwn: true, initial: null });
-  watch.wrote(1, await client.put(key, 1, payload(key, 1, size)));
-  findings.verdict(watch.judge(await client.get(key)));
-  watch.wrote('absent', await client.remove(key));
-  findings.verdict(watch.judge(await client.get(key)));
+  const checker = new KeyWatch(key, digest, { isOwn: true, initial: null });
+  checker.wrote(1, await client.put(key, 1, payload(key, 1, size)));
+  recorder.verdict(checker.judge(await client.get(key)));
+  checker.wrote('absent', await client.remove(key));
+  recorder.verdict(checker.judge(await client.get(key)));
   client.retireNoncurrent(key);
 }
 
-/** Put, get, overwrite, get, delete, get of a key that is this client's own; `round` is its how manieth time. */
+/** Runs PUT, GET, PUT, GET, DELETE, GET on a key that only this client writes. `round` is the zero-based iteration. */
 export async function readYourWritesJourney(
   client: StoreClient,
-  findings: Findings,
-  watch: KeyWatch,
+  recorder: Findings,
+  checker: KeyWatch,
   round: number,
   size: number,
 ): Promise<void> {
-  const { key } = watch;
+  const { key } = checker;
   for (const generation of [2 * round + 1, 2 * round + 2]) {
-    watch.wrote(generation, await client.put(key, generation, payload(key, generation, size)));
-    await readBack(client, findings, watch);
+    checker.wrote(generation, await client.put(key, generation, payload(key, generation, size)));
+    await readBack(client, recorder, checker);
   }
-  watch.wrote('absent', await client.remove(key));
-  await readBack(client, findings, watch);
+  checker.wrote('absent', await client.remove(key));
+  await readBack(client, recorder, checker);
   client.retireNoncurrent(key);
 }
 
-async function readBack(client: StoreClient, findings: Findings, watch: KeyWatch): Promise<void> {
-  const begin = findings.now();
-  const answer = await client.get(watch.key);
-  findings.readYourWrite(findings.now() - begin);
-  findings.verdict(watch.judge(answer));
+async function readBack(client: StoreClient, recorder: Findings, checker: KeyWatch): Promise<void> {
+  const startMs = recorder.now();
+  const response = await client.get(checker.key);
+  recorder.readYourWrite(recorder.now() - startMs);
+  recorder.verdict(checker.judge(response));
 }

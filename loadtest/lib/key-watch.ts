@@ -1,29 +1,28 @@
 /**
- * What one client may still be shown of a key, given everything it was told before, and the verdict on what it is
- * shown.
+ * Checks one client's reads of a key against its earlier reads and writes.
  *
- * - lost: an acknowledged PUT isn't there.
- * - stale: an older version than one that this client has seen or had acknowledged, or an object that it deleted.
- * - corrupt: other bytes than those that the object's generation stands for.
+ * - lost: an acknowledged PUT is missing.
+ * - stale: the version is older than one the client has read or written, or the client deleted the object.
+ * - corrupt: the body does not match the payload for its generation.
  *
- * A write without a clear answer may take effect at any later time, or never; its generation stays possible for good.
- * A key that others write too can't be held against what this client wrote last, but its version still never goes back.
+ * A write with an unknown outcome may take effect at any later time, so its generation remains valid indefinitely. A
+ * shared key cannot be compared with this client's last write, but its version must never decrease.
  */
 import { compareVersions, type ReadAnswer, type WriteAnswer } from './answers.ts';
 
 export type Verdict =
-  | { readonly kind: 'right' }
-  /** Nothing was shown, so nothing can be said. */
+  | { readonly kind: 'ok' }
+  /** The read failed, so it could not be checked. */
   | { readonly kind: 'unavailable'; readonly detail: string }
   | { readonly kind: 'lost' | 'stale' | 'corrupt'; readonly detail: string };
 
-/** Gives the SHA-256 that a generation of a key has. */
+/** Returns the expected SHA-256 of one generation of a key. */
 export type ExpectedDigest = (key: string, generation: number, size: number) => string;
 
-/** Generations that may be there; 'absent' for a delete. */
-type Possible = number | 'absent';
+/** A generation, or 'absent' after a delete. */
+type KeyState = number | 'absent';
 
-const RIGHT: Verdict = { kind: 'right' };
+const OK: Verdict = { kind: 'ok' };
 
 /** An acknowledged write to a versioned bucket. */
 export interface WrittenVersion {
@@ -32,13 +31,13 @@ export interface WrittenVersion {
   readonly version: string;
 }
 
-/** Judges a read by version ID, which must return exactly what was written, whatever was written since. */
-export function judgeVersion(written: WrittenVersion, answer: ReadAnswer, digest: ExpectedDigest): Verdict {
+/** Checks a read by version ID, which must return exactly what was written, regardless of later writes. */
+export function judgeVersion(written: WrittenVersion, result: ReadAnswer, digest: ExpectedDigest): Verdict {
   const { key, generation, version } = written;
-  if (answer.kind === 'unavailable') return answer;
-  if (answer.kind === 'absent') return { kind: 'lost', detail: `${key}: 404 for acknowledged version ${version}` };
-  return answer.version === version && answer.sha256 === digest(key, generation, answer.size)
-    ? RIGHT
+  if (result.kind === 'unavailable') return result;
+  if (result.kind === 'absent') return { kind: 'lost', detail: `${key}: 404 for acknowledged version ${version}` };
+  return result.version === version && result.sha256 === digest(key, generation, result.size)
+    ? OK
     : { kind: 'corrupt', detail: `${key}: version ${version} is not generation ${generation}` };
 }
 
@@ -47,78 +46,87 @@ export class KeyWatch {
   readonly #isOwn: boolean;
   readonly #digest: ExpectedDigest;
   /** The newest version seen. */
-  #floor: string | null = null;
-  /** What the last clear answer left there; null: not known. */
-  #last: Possible | null;
-  readonly #unclear = new Set<Possible>();
+  #minVersion: string | null = null;
+  /** The state after the last acknowledged write, or null if unknown. */
+  #lastAcknowledged: KeyState | null;
+  readonly #unknownWrites = new Set<KeyState>();
 
   /**
-   * `isOwn`: nobody else writes it. `initial`: the generation that it is known to have, of a shared key: that it
-   * exists.
+   * @param options - `isOwn` is true if only this client writes the key. `initial` is the key's known state, if any;
+   *   for a shared key it only asserts that the key exists.
    */
   constructor(
     key: string,
     digest: ExpectedDigest,
-    options: { readonly isOwn: boolean; readonly initial: Possible | null },
+    options: { readonly isOwn: boolean; readonly initial: KeyState | null },
   ) {
     this.key = key;
     this.#digest = digest;
     this.#isOwn = options.isOwn;
-    this.#last = options.initial;
+    this.#lastAcknowledged = options.initial;
   }
 
-  wrote(generation: Possible, answer: WriteAnswer): void {
-    switch (answer.kind) {
+  wrote(generation: KeyState, result: WriteAnswer): void {
+    switch (result.kind) {
       case 'acknowledged':
-        this.#last = generation;
-        if (answer.version !== null) this.#raise(answer.version);
+        this.#lastAcknowledged = generation;
+        if (result.version !== null) this.#raiseMinVersion(result.version);
         break;
       case 'unknown':
-        this.#unclear.add(generation);
+        this.#unknownWrites.add(generation);
         break;
       case 'not-applied':
         break;
     }
   }
 
-  judge(answer: ReadAnswer): Verdict {
-    switch (answer.kind) {
+  judge(result: ReadAnswer): Verdict {
+    switch (result.kind) {
       case 'unavailable':
-        return { kind: 'unavailable', detail: answer.detail };
+        return { kind: 'unavailable', detail: result.detail };
       case 'absent':
-        if (this.#last === null || this.#last === 'absent' || this.#unclear.has('absent')) return RIGHT;
-        return { kind: 'lost', detail: `${this.key}: 404, but generation ${this.#last} was acknowledged` };
+        if (this.#lastAcknowledged === null || this.#lastAcknowledged === 'absent' || this.#unknownWrites.has('absent'))
+          return OK;
+        return { kind: 'lost', detail: `${this.key}: 404, but generation ${this.#lastAcknowledged} was acknowledged` };
       case 'found':
-        return this.#judgeFound(answer);
+        return this.#checkFound(result);
     }
   }
 
-  /** A version that someone was acknowledged before this client began. */
+  /** Requires reads to return `version` or newer. Used for writes acknowledged in an earlier run. */
   expectAtLeast(version: string): void {
-    this.#raise(version);
+    this.#raiseMinVersion(version);
   }
 
-  #judgeFound({ version, generation, size, sha256 }: Extract<ReadAnswer, { kind: 'found' }>): Verdict {
-    if (!Number.isSafeInteger(generation)) return { kind: 'corrupt', detail: `${this.key}: its generation is gone` };
+  #checkFound({ version, generation, size, sha256 }: Extract<ReadAnswer, { kind: 'found' }>): Verdict {
+    if (!Number.isSafeInteger(generation))
+      return { kind: 'corrupt', detail: `${this.key}: generation metadata is missing` };
     // Without an ordered version, the staleness check below would pass vacuously.
     if (!/^[0-9a-f]/.test(version)) return { kind: 'corrupt', detail: `${this.key}: invalid version "${version}"` };
     if (this.#digest(this.key, generation, size) !== sha256)
-      return { kind: 'corrupt', detail: `${this.key}: ${size} bytes that are not generation ${generation}` };
-    if (this.#floor !== null && compareVersions(version, this.#floor) < 0)
-      return { kind: 'stale', detail: `${this.key}: version ${version} after ${this.#floor}` };
-    if (this.#isOwn && this.#last !== null && this.#last !== generation && !this.#unclear.has(generation)) {
+      return { kind: 'corrupt', detail: `${this.key}: body of ${size} bytes does not match generation ${generation}` };
+    if (this.#minVersion !== null && compareVersions(version, this.#minVersion) < 0)
+      return { kind: 'stale', detail: `${this.key}: version ${version} after ${this.#minVersion}` };
+    if (
+      this.#isOwn &&
+      this.#lastAcknowledged !== null &&
+      this.#lastAcknowledged !== generation &&
+      !this.#unknownWrites.has(generation)
+    ) {
       return {
         kind: 'stale',
         detail:
           `${this.key}: generation ${generation}, ` +
-          `${this.#last === 'absent' ? 'but it was deleted' : `but ${this.#last} was acknowledged`}`,
+          (this.#lastAcknowledged === 'absent'
+            ? 'but it was deleted'
+            : `but ${this.#lastAcknowledged} was acknowledged`),
       };
     }
-    this.#raise(version);
-    return RIGHT;
+    this.#raiseMinVersion(version);
+    return OK;
   }
 
-  #raise(version: string): void {
-    if (this.#floor === null || compareVersions(version, this.#floor) > 0) this.#floor = version;
+  #raiseMinVersion(version: string): void {
+    if (this.#minVersion === null || compareVersions(version, this.#minVersion) > 0) this.#minVersion = version;
   }
 }

@@ -1,9 +1,6 @@
-/**
- * Names of objects, and the seeded choices of a load: which key comes next, how large a body is. The same seed gives
- * the same choices, in k6 and in Node.
- */
+/** Object keys and seeded distributions for key choice and body size. A seed yields the same values in k6 and Node. */
 
-/** Names of one run: `load/<scenario>/<seed>/...`. A run with a new seed never meets what another one left. */
+/** The keys of one run, under `load/<scenario>/<seed>/`, so that runs with different seeds do not collide. */
 export class KeySpace {
   readonly prefix: string;
 
@@ -11,12 +8,12 @@ export class KeySpace {
     this.prefix = `load/${scenario}/${seed}/`;
   }
 
-  /** One of the keys that exist from the start and are never deleted. */
+  /** Returns a preloaded key, which is never deleted. */
   shared(index: number): string {
     return `${this.prefix}k${index}`;
   }
 
-  /** A key that only this virtual user writes. */
+  /** Returns a key that only this virtual user writes. */
   own(user: number, index: number): string {
     return `${this.prefix}u${user}/${index}`;
   }
@@ -42,13 +39,13 @@ export class SeededRandom {
     return Math.floor(this.next() * count);
   }
 
-  /** Mean 0, deviation 1. Source: Box and Muller. */
+  /** Returns a standard normal sample. Source: Box-Muller transform. */
   normal(): number {
     return Math.sqrt(-2 * Math.log(1 - this.next())) * Math.cos(2 * Math.PI * this.next());
   }
 }
 
-/** Ranks with probability proportional to 1 / rank^exponent: a few keys get most of the requests. */
+/** Samples ranks with probability proportional to 1 / rank^exponent, so a few keys get most of the requests. */
 export class ZipfRanks {
   readonly #cumulative: Float64Array;
 
@@ -58,15 +55,15 @@ export class ZipfRanks {
     for (let i = 0; i < count; i++) this.#cumulative[i] = sum += Math.pow(i + 1, -exponent);
   }
 
-  /** 0 is the most popular. */
+  /** Returns a rank, where 0 is the most popular. */
   draw(random: SeededRandom): number {
     const cumulative = this.#cumulative;
-    const wanted = random.next() * (cumulative[cumulative.length - 1] ?? 0);
+    const target = random.next() * (cumulative[cumulative.length - 1] ?? 0);
     let low = 0;
     let high = cumulative.length - 1;
     while (low < high) {
       const middle = (low + high) >>> 1;
-      if ((cumulative[middle] ?? 0) <= wanted) low = middle + 1;
+      if ((cumulative[middle] ?? 0) <= target) low = middle + 1;
       else high = middle;
     }
     return low;
@@ -75,7 +72,7 @@ export class ZipfRanks {
 
 export const SIZE_BYTES_MIN = 1024;
 export const SIZE_BYTES_MAX = 8 * 1024 * 1024;
-/** Of ln(bytes): the middle is 32 KiB, and one body in forty is above 1.6 MiB, as in file systems and object stores. */
+/** Parameters of ln(bytes). The median is 32 KiB and 2.5% of bodies exceed 1.6 MiB, as is typical of object stores. */
 const SIZE_LOG_MEAN = Math.log(32 * 1024);
 const SIZE_LOG_DEVIATION = 2;
 
@@ -84,7 +81,7 @@ export function logNormalSize(random: SeededRandom): number {
   return Math.min(SIZE_BYTES_MAX, Math.max(SIZE_BYTES_MIN, size));
 }
 
-/** The classes that the report tells apart. 128 KiB is where a body no longer travels with its record. */
+/** Size classes in the report. Bodies up to 128 KiB are stored inline with their record. */
 export const SIZE_CLASSES = ['1k-16k', '16k-128k', '128k-1m', '1m-8m'] as const;
 export type SizeClass = (typeof SIZE_CLASSES)[number];
 

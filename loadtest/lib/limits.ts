@@ -1,8 +1,8 @@
 /**
- * What a run has to keep, in the words of k6 (expressions by metric).
+ * Builders for k6 thresholds.
  *
- * The limits on correctness are the same in every profile and count from the first request to the last, warm-up
- * included. Those on speed come from the profile and look at the measured part alone (tag `scenario`).
+ * Correctness thresholds are the same in every profile and cover the whole run, including the warm-up. Performance
+ * thresholds come from the profile and cover only the measured phase, selected by the `scenario` tag.
  */
 export interface Limit {
   readonly threshold: string;
@@ -17,13 +17,13 @@ export const CORRECTNESS: Limits = {
   stale_reads: ['count==0'],
 };
 
-/** k6 makes the numbers of a tag only when a limit asks for them; this one always holds. */
-const SHOWN_TREND = 'max>=0';
-const SHOWN_COUNTER = 'count>=0';
-const SHOWN_RATE = 'rate>=0';
+/** k6 reports a tagged submetric only if a threshold references it. These thresholds always pass. */
+const REPORT_ONLY_TREND = 'max>=0';
+const REPORT_ONLY_COUNTER = 'count>=0';
+const REPORT_ONLY_RATE = 'rate>=0';
 
 export function isShownOnly(expression: string): boolean {
-  return expression === SHOWN_TREND || expression === SHOWN_COUNTER || expression === SHOWN_RATE;
+  return expression === REPORT_ONLY_TREND || expression === REPORT_ONLY_COUNTER || expression === REPORT_ONLY_RATE;
 }
 
 export function failedShare(tags: string, share: number): Limits {
@@ -34,28 +34,29 @@ export function latency(tags: string, ...expressions: readonly string[]): Limits
   return { [`http_req_duration{${tags}}`]: [...expressions] };
 }
 
-/** Only to have requests, failures and latency of these tags in the report. */
+/** Adds request count, failure rate and latency for `tags` to the report, without constraining them. */
 export function shown(tags: string): Limits {
   return {
-    [`http_reqs{${tags}}`]: [SHOWN_COUNTER],
-    [`http_req_failed{${tags}}`]: [SHOWN_RATE],
-    [`http_req_duration{${tags}}`]: [SHOWN_TREND],
+    [`http_reqs{${tags}}`]: [REPORT_ONLY_COUNTER],
+    [`http_req_failed{${tags}}`]: [REPORT_ONLY_RATE],
+    [`http_req_duration{${tags}}`]: [REPORT_ONLY_TREND],
   };
 }
 
 export function shownTrends(...metrics: readonly string[]): Limits {
-  return Object.fromEntries(metrics.map((metric) => [metric, [SHOWN_TREND]]));
+  return Object.fromEntries(metrics.map((metric) => [metric, [REPORT_ONLY_TREND]]));
 }
 
 export function shownOperations(scenario: string, ...operations: readonly string[]): Limits {
   return shownTrends(...operations.map((operation) => `http_req_duration{op:${operation},scenario:${scenario}}`));
 }
 
-/** Every expression of every part; correctness goes without saying. */
+/** Merges thresholds, always including those for correctness. */
 export function allLimits(...parts: readonly Limits[]): Record<string, (string | Limit)[]> {
-  const all: Record<string, (string | Limit)[]> = { checks: ['rate>0.999'] };
+  const merged: Record<string, (string | Limit)[]> = { checks: ['rate>0.999'] };
   for (const part of [CORRECTNESS, ...parts]) {
-    for (const [metric, expressions] of Object.entries(part)) all[metric] = [...(all[metric] ?? []), ...expressions];
+    for (const [metric, expressions] of Object.entries(part))
+      merged[metric] = [...(merged[metric] ?? []), ...expressions];
   }
-  return all;
+  return merged;
 }

@@ -1,7 +1,7 @@
 /**
- * What a run prints for the one who started it: each acknowledged write, so that `verify` can ask for it afterwards.
- * Names of a load have no spaces. Of a key only the newest acknowledged version counts, and nothing once a delete was
- * asked for.
+ * Log lines that k6 scripts emit for the runner, chiefly the acknowledged writes that `verify` reads back. Fields are
+ * space-separated, so keys must not contain spaces. Only the newest version of each key is kept, and a key is dropped
+ * once a delete may have been applied.
  */
 import { compareVersions } from './answers.ts';
 
@@ -17,28 +17,28 @@ export function removedLine(key: string): string {
   return `removed ${key}`;
 }
 
-/** Why a request was not served. */
-export function refusedLine(operation: string, why: string): string {
-  return `refused ${operation} ${why.replace(/\s+/g, ' ')}`;
+/** Formats a request that got a 503 or no response. */
+export function refusedLine(operation: string, reason: string): string {
+  return `refused ${operation} ${reason.replace(/\s+/g, ' ')}`;
 }
 
-/** Counts refusals of a kind: by operation, code and outcome, or by the error where there was no answer. */
+/** Counts rejected requests by operation, error code and outcome, or by transport error if there was no response. */
 export class Refusals {
   readonly #counts = new Map<string, number>();
 
-  /** Whether the line was one. */
+  /** Counts a rejection line. Returns false for any other line. */
   read(line: string): boolean {
     const match = /^refused (\S+) (.*)$/.exec(line);
     if (match === null) return false;
-    const [, operation = '', why = ''] = match;
-    const code = /(?:"code":\s*"|<Code>)(\w+)/.exec(why)?.[1];
-    const outcome = /"outcome":\s*"([\w-]+)"/.exec(why)?.[1];
-    const kind = `${operation}: ${code ?? why}${outcome === undefined ? '' : `, ${outcome}`}`;
+    const [, operation = '', reason = ''] = match;
+    const code = /(?:"code":\s*"|<Code>)(\w+)/.exec(reason)?.[1];
+    const outcome = /"outcome":\s*"([\w-]+)"/.exec(reason)?.[1];
+    const kind = `${operation}: ${code ?? reason}${outcome === undefined ? '' : `, ${outcome}`}`;
     this.#counts.set(kind, (this.#counts.get(kind) ?? 0) + 1);
     return true;
   }
 
-  /** The most frequent first. */
+  /** Returns one summary line per kind, most frequent first. */
   lines(): readonly string[] {
     return [...this.#counts]
       .sort(([, a], [, b]) => b - a)
@@ -50,7 +50,7 @@ export class AcknowledgedWrites {
   readonly #newest = new Map<string, Acknowledged>();
   readonly #removed = new Set<string>();
 
-  /** Whether the line was one of these. */
+  /** Consumes a write, delete or setup line. Returns false for any other line. */
   read(line: string): boolean {
     if (line === PREPARED_LINE || line === '') return true;
     const [word, key = '', generation = '', version = ''] = line.split(' ');
@@ -59,8 +59,8 @@ export class AcknowledgedWrites {
       return true;
     }
     if (word !== 'acked' || version === '') return false;
-    const known = this.#newest.get(key);
-    if (known === undefined || compareVersions(version, known[2]) > 0)
+    const existing = this.#newest.get(key);
+    if (existing === undefined || compareVersions(version, existing[2]) > 0)
       this.#newest.set(key, [key, Number(generation), version]);
     return true;
   }

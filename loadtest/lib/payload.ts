@@ -1,22 +1,20 @@
 /**
- * The bytes of an object follow from its key, its generation and its size, so whoever reads one can tell whether it is
- * whole without asking who wrote it. No list of digests is shared between the machines that make the load.
+ * Object bodies are a function of key, generation and size, so any reader can verify one without shared state.
  *
- * A block of noise is made once; each object is that noise from an offset of its own, and every 4 KiB carry a stamp of
- * key, generation, size and place. So two objects differ, two versions differ, and a body that is cut, that has blocks
- * swapped, or that is glued from two versions has another digest. Making one costs a copy and few steps of the
- * interpreter: k6 runs scripts some fifty times slower than Node does.
+ * A body repeats a 4 KiB block of precomputed noise, and each block is stamped with the key hash, generation, size and
+ * block index. Truncation, reordered blocks and mixed versions therefore all change the digest. Building a body is mostly
+ * memory copies, which matters because k6 runs scripts about 50 times slower than Node.
  */
 const BLOCK_BYTES = 4096;
 const STAMP_BYTES = 20;
 const FNV_PRIME = 16777619;
 const FNV_OFFSET = 2166136261;
-/** Any other start makes a second, independent hash. */
+/** A different offset basis yields a second, independent hash. */
 const SECOND_OFFSET = 0x9e3779b9;
 
 let noise: Uint8Array | null = null;
 
-/** The body of one generation of a key. */
+/** Returns the body for one generation of a key. */
 export function payload(key: string, generation: number, size: number): ArrayBuffer {
   const pattern = (noise ??= makeNoise());
   const bytes = new Uint8Array(size);
@@ -27,22 +25,25 @@ export function payload(key: string, generation: number, size: number): ArrayBuf
   const view = new DataView(bytes.buffer);
   const stamp = [first, second, generation >>> 0, size >>> 0, 0];
   for (let start = 0, index = 0; start < size; start += BLOCK_BYTES, index++) {
-    const room = size - start;
-    bytes.set(room < BLOCK_BYTES ? block.subarray(0, room) : block, start);
+    const remaining = size - start;
+    bytes.set(remaining < BLOCK_BYTES ? block.subarray(0, remaining) : block, start);
     stamp[4] = index;
-    if (room >= STAMP_BYTES) for (let i = 0; i < stamp.length; i++) view.setUint32(start + 4 * i, stamp[i] ?? 0);
+    if (remaining >= STAMP_BYTES) for (let i = 0; i < stamp.length; i++) view.setUint32(start + 4 * i, stamp[i] ?? 0);
   }
   return bytes.buffer;
 }
 
-/** FNV-1a, with the start given. */
+/** Computes FNV-1a with the given offset basis. */
 export function textHash(text: string, start: number = FNV_OFFSET): number {
   let hash = start;
   for (let i = 0; i < text.length; i++) hash = Math.imul(hash ^ text.charCodeAt(i), FNV_PRIME);
   return hash >>> 0;
 }
 
-/** Two blocks, so that one begins at each of 4096 offsets. Source: Marsaglia, "Xorshift RNGs". */
+/**
+ * Generates two blocks of noise, so that a full block starts at each of 4096 offsets. Source: Marsaglia, "Xorshift
+ * RNGs".
+ */
 function makeNoise(): Uint8Array {
   const words = new Uint32Array((2 * BLOCK_BYTES) / 4);
   let state = FNV_OFFSET;

@@ -1,9 +1,8 @@
 /**
- * A profile says how much load each scenario makes and how fast the answers have to be. Nothing about speed stands in
- * the scenarios: on a machine that others use too the limits are loose, and the limits on correctness are the same
- * everywhere (see limits.ts).
+ * A profile sets the load and the performance thresholds of each scenario, so that they can be relaxed on shared
+ * machines. Correctness thresholds are fixed (see limits.ts).
  *
- * Times in milliseconds unless the name says otherwise, shares from 0 to 1.
+ * Times are in milliseconds unless the field name has a unit. Shares range from 0 to 1.
  */
 export const SCENARIOS = [
   'smoke',
@@ -22,7 +21,7 @@ export const SCENARIOS = [
 ] as const;
 export type ScenarioName = (typeof SCENARIOS)[number];
 
-/** Requests a second that arrive whether or not earlier ones were answered. */
+/** An open-model load: `rate` requests per second, regardless of response times. */
 export interface Arrivals {
   readonly rate: number;
   readonly seconds: number;
@@ -91,14 +90,14 @@ export interface ScenarioProfiles {
 }
 
 export interface Profile {
-  /** Objects that exist before the load begins. */
+  /** Number of preloaded objects. */
   readonly keys: number;
   readonly bodyBytes: number;
-  /** Of the requests of a mixed load, how many are reads. */
+  /** Share of reads in a mixed workload. */
   readonly getShare: number;
   readonly warmupSeconds: number;
   readonly timeout: number;
-  /** Virtual users of open loads: made before the load begins, and at most. One carries one request at a time. */
+  /** Preallocated and maximum virtual users for open-model loads. Each has one request in flight at a time. */
   readonly users: number;
   readonly usersMax: number;
   readonly scenarios: ScenarioProfiles;
@@ -109,16 +108,16 @@ export interface Overrides {
   readonly seconds: number | null;
 }
 
-/** With DURATION and RATE in place of the profile's where a scenario has them. */
+/** Returns a scenario's settings with the RATE and DURATION overrides applied where the scenario supports them. */
 export function scenarioProfile<N extends ScenarioName>(
   profile: Profile,
   name: N,
   overrides: Overrides,
 ): ScenarioProfiles[N] {
-  const own = profile.scenarios[name];
+  const settings = profile.scenarios[name];
   return {
-    ...own,
-    ...(overrides.rate !== null && 'rate' in own && { rate: overrides.rate }),
-    ...(overrides.seconds !== null && 'seconds' in own && { seconds: overrides.seconds }),
+    ...settings,
+    ...(overrides.rate !== null && 'rate' in settings && { rate: overrides.rate }),
+    ...(overrides.seconds !== null && 'seconds' in settings && { seconds: overrides.seconds }),
   };
 }

@@ -1,10 +1,10 @@
 /**
- * The report of a run: what k6 measured, reduced to what one compares, with the circumstances beside it. A run passes
- * when every limit holds and every comparison inside the run does.
+ * Builds a run's report from the k6 summary and the environment. A run passes if every threshold and every comparison
+ * between its phases passes.
  */
 import { isShownOnly } from './limits.ts';
 
-/** What k6 hands to handleSummary, as far as it is used. */
+/** The fields that we use from the argument of k6's `handleSummary`. */
 export interface Measured {
   readonly metrics: Readonly<Record<string, MeasuredMetric>>;
   readonly state: { readonly testRunDurationMs: number };
@@ -18,7 +18,7 @@ export interface MeasuredMetric {
   readonly thresholds?: Readonly<Record<string, { readonly ok: boolean }>>;
 }
 
-/** Two runs compare only where these are alike. null: not known from where the load is made. */
+/** Runs are comparable only if these match. A field is null if the load generator could not determine it. */
 export interface Environment {
   readonly target: string;
   readonly version: string | null;
@@ -29,12 +29,13 @@ export interface Environment {
   readonly machine: string | null;
 }
 
+/** The result of one threshold or comparison. The field names are part of the JSON report. */
 export interface Check {
   readonly what: string;
   readonly isKept: boolean;
 }
 
-/** A step of a rising load. */
+/** One step of the `ramp` scenario. */
 export interface Step {
   readonly rate: number;
   readonly reached: number;
@@ -63,16 +64,16 @@ export interface ReportOptions {
   readonly seed: number;
   readonly beganAt: string;
   readonly environment: Environment;
-  /** Of metrics that stop a run and judge nothing: `ramp` is meant to reach them. */
+  /** Matches metrics whose thresholds abort the run without failing it. `ramp` is expected to cross them. */
   readonly isStop?: (metric: string) => boolean;
   readonly comparisons?: readonly Check[];
   readonly notes?: readonly string[];
   readonly steps?: readonly Step[];
 }
 
-export function makeReport(measured: Measured, options: ReportOptions): Report {
+export function makeReport(summary: Measured, options: ReportOptions): Report {
   const limits: Check[] = [];
-  for (const [metric, { thresholds }] of Object.entries(measured.metrics)) {
+  for (const [metric, { thresholds }] of Object.entries(summary.metrics)) {
     if (options.isStop?.(metric) === true) continue;
     for (const [expression, { ok }] of Object.entries(thresholds ?? {}))
       if (!isShownOnly(expression)) limits.push({ what: `${metric} ${expression}`, isKept: ok });
@@ -87,26 +88,24 @@ export function makeReport(measured: Measured, options: ReportOptions): Report {
     environment,
     notes,
     steps,
-    seconds: measured.state.testRunDurationMs / 1000,
+    seconds: summary.state.testRunDurationMs / 1000,
     isPassed: limits.every(({ isKept }) => isKept),
     limits: limits.sort((a, b) => (a.what < b.what ? -1 : 1)),
-    metrics: Object.fromEntries(Object.entries(measured.metrics).map(([name, { values }]) => [name, values])),
+    metrics: Object.fromEntries(Object.entries(summary.metrics).map(([name, { values }]) => [name, values])),
   };
 }
 
-/** A value of a metric; null when nothing was measured under that name. */
-export function valueOf(measured: Measured, metric: string, value: string): number | null {
-  return measured.metrics[metric]?.values[value] ?? null;
+/** Returns one statistic of a metric, or null if the metric has no samples. */
+export function valueOf(summary: Measured, metric: string, value: string): number | null {
+  return summary.metrics[metric]?.values[value] ?? null;
 }
 
-/**
- * Whether `metric` of the second tags is at most `ratio` times that of the first; below `floor` ratios mean nothing.
- */
+/** Checks that the p99 latency of `other` is at most `ratio` times that of `base`, or at most `floor` milliseconds. */
 export function comparison(
-  measured: Measured,
+  summary: Measured,
   options: { readonly base: string; readonly other: string; readonly ratio: number; readonly floor: number },
 ): Check {
-  const p99 = (tags: string): number => valueOf(measured, `http_req_duration{${tags}}`, 'p(99)') ?? NaN;
+  const p99 = (tags: string): number => valueOf(summary, `http_req_duration{${tags}}`, 'p(99)') ?? NaN;
   const base = p99(options.base);
   const other = p99(options.other);
   const limit = Math.max(options.ratio * base, options.floor);
@@ -118,12 +117,12 @@ export function comparison(
   };
 }
 
-/** The part of the arrivals that has to be answered for a step to count: less, and a queue grew. */
-const REACHED_SHARE_MIN = 0.95;
+/** A step passes only if this share of the offered rate was served. Anything less means that a queue was growing. */
+const MIN_SERVED_SHARE = 0.95;
 
-/** The steps of a rising load that took place, first to last. */
+/** Returns the ramp steps that ran, in order. */
 export function rampSteps(
-  measured: Measured,
+  summary: Measured,
   options: {
     readonly rates: readonly number[];
     readonly tag: (rate: number) => string;
@@ -135,23 +134,23 @@ export function rampSteps(
   const steps: Step[] = [];
   for (const rate of options.rates) {
     const tags = `step:${options.tag(rate)}`;
-    const reached = (valueOf(measured, `http_reqs{${tags}}`, 'count') ?? 0) / options.seconds;
+    const reached = (valueOf(summary, `http_reqs{${tags}}`, 'count') ?? 0) / options.seconds;
     if (reached === 0) break;
-    const p99 = valueOf(measured, `http_req_duration{${tags}}`, 'p(99)') ?? NaN;
-    const failedShare = valueOf(measured, `http_req_failed{${tags}}`, 'rate') ?? NaN;
+    const p99 = valueOf(summary, `http_req_duration{${tags}}`, 'p(99)') ?? NaN;
+    const failedShare = valueOf(summary, `http_req_failed{${tags}}`, 'rate') ?? NaN;
     steps.push({
       rate,
       reached,
       p99,
       failedShare,
-      isPassed: reached >= REACHED_SHARE_MIN * rate && p99 <= options.p99Max && failedShare <= options.failedShareMax,
+      isPassed: reached >= MIN_SERVED_SHARE * rate && p99 <= options.p99Max && failedShare <= options.failedShareMax,
     });
   }
   return steps;
 }
 
-/** The last step before the first that failed. */
+/** Returns the last step before the first failure. */
 export function knee(steps: readonly Step[]): Step | null {
-  const failed = steps.findIndex(({ isPassed }) => !isPassed);
-  return (failed === -1 ? steps.at(-1) : steps[failed - 1]) ?? null;
+  const firstFailure = steps.findIndex(({ isPassed }) => !isPassed);
+  return (firstFailure === -1 ? steps.at(-1) : steps[firstFailure - 1]) ?? null;
 }

@@ -1,6 +1,6 @@
 /**
- * A release of the chart, through its Service. Where this machine can't reach the Service's address, through
- * `kubectl port-forward`, which ends at one pod: good enough to see that it works, not for figures or faults.
+ * Targets a Helm release through its Service. If the Service is unreachable from this machine, falls back to `kubectl
+ * port-forward`, which reaches a single pod and is unsuitable for measurements or fault injection.
  */
 import { spawn } from 'node:child_process';
 import { fullname, KubeClient } from '../../test/deploy/kube/kube-client.ts';
@@ -8,31 +8,32 @@ import { freePorts, until } from '../../test/support/real-ring.ts';
 import { buildOf, machine, type Faults, type Target } from './target.ts';
 
 const ADMIN_PORT = 9464;
-const REACHABLE_MS_MAX = 3_000;
-const FORWARDED_MS_MAX = 15_000;
-const READY_MS_MAX = 300_000;
-const ADDED = 2;
+const PROBE_TIMEOUT_MS = 3_000;
+const PORT_FORWARD_TIMEOUT_MS = 15_000;
+const READY_TIMEOUT_MS = 300_000;
+const SCALE_OUT_NODES = 2;
 
-export async function clusterTarget(release: string, namespace: string, mayMakeFaults: boolean): Promise<Target> {
+export async function clusterTarget(release: string, namespace: string, allowFaults: boolean): Promise<Target> {
   const client = new KubeClient(namespace);
-  const set = await client.apps.readNamespacedStatefulSet({ namespace, name: fullname(release) });
-  const replicas = set.spec?.replicas ?? 0;
+  const statefulSet = await client.apps.readNamespacedStatefulSet({ namespace, name: fullname(release) });
+  const replicas = statefulSet.spec?.replicas ?? 0;
   const serviceUrl = await client.serviceUrl(release);
   const pods = await client.pods(release);
-  const isReachable = await answers(serviceUrl);
+  const isReachable = await isResponding(serviceUrl);
   const adminUrls: string[] = [];
   for (const { ip } of isReachable ? pods : [])
-    if (await answers(`http://${ip}:${ADMIN_PORT}`)) adminUrls.push(`http://${ip}:${ADMIN_PORT}`);
+    if (await isResponding(`http://${ip}:${ADMIN_PORT}`)) adminUrls.push(`http://${ip}:${ADMIN_PORT}`);
   const environment = {
     target:
-      `release ${release} in ${namespace}, ` + (isReachable ? 'its Service' : 'one pod through kubectl port-forward'),
+      `release ${release} in ${namespace}, ` +
+      (isReachable ? 'via its Service' : 'one pod through kubectl port-forward'),
     replicas,
-    chartVersion: set.metadata?.labels?.['helm.sh/chart'] ?? null,
+    chartVersion: statefulSet.metadata?.labels?.['helm.sh/chart'] ?? null,
     machine: machine(),
     ...(adminUrls[0] !== undefined && (await buildOf(adminUrls[0]))),
   };
   const token = await client.namedToken(release);
-  const faults = mayMakeFaults ? clusterFaults(client, release, replicas) : null;
+  const faults = allowFaults ? clusterFaults(client, release, replicas) : null;
   if (isReachable)
     return { baseUrls: [serviceUrl], adminUrls, token, environment, faults, stop: () => Promise.resolve() };
   const { url, stop } = await portForward(release, namespace);
@@ -47,19 +48,19 @@ function clusterFaults(client: KubeClient, release: string, replicas: number): F
       return `${victim} was killed`;
     },
     async bringBack() {
-      await client.untilReady(release, replicas, READY_MS_MAX);
+      await client.untilReady(release, replicas, READY_TIMEOUT_MS);
       return 'all pods are ready again';
     },
     async grow() {
-      await client.scale(release, replicas + ADDED);
-      await client.untilReady(release, replicas + ADDED, READY_MS_MAX);
-      return `${ADDED} pods joined`;
+      await client.scale(release, replicas + SCALE_OUT_NODES);
+      await client.untilReady(release, replicas + SCALE_OUT_NODES, READY_TIMEOUT_MS);
+      return `${SCALE_OUT_NODES} pods joined`;
     },
   };
 }
 
-async function answers(url: string): Promise<boolean> {
-  return await fetch(url, { signal: AbortSignal.timeout(REACHABLE_MS_MAX) }).then(
+async function isResponding(url: string): Promise<boolean> {
+  return await fetch(url, { signal: AbortSignal.timeout(PROBE_TIMEOUT_MS) }).then(
     () => true,
     () => false,
   );
@@ -75,7 +76,7 @@ async function portForward(
     ['--namespace', namespace, 'port-forward', `service/${fullname(release)}`, `${port}:http`],
     { stdio: ['ignore', 'ignore', 'inherit'] },
   );
-  const ended = new Promise<void>((resolve) => {
+  const exited = new Promise<void>((resolve) => {
     child.once('close', () => {
       resolve();
     });
@@ -86,10 +87,10 @@ async function portForward(
   const url = `http://127.0.0.1:${port}`;
   const stop = async (): Promise<void> => {
     child.kill('SIGTERM');
-    await ended;
+    await exited;
   };
   try {
-    await until(() => answers(url), FORWARDED_MS_MAX, `kubectl forwards ${url}`);
+    await until(() => isResponding(url), PORT_FORWARD_TIMEOUT_MS, `kubectl is forwarding ${url}`);
   } catch (error) {
     await stop();
     throw error;

@@ -1,4 +1,4 @@
-/** `npm run loadtest -- SCENARIO [options]`, read; or a sentence that says what is wrong. */
+/** Parses the arguments of `npm run loadtest -- SCENARIO [options]`. */
 import { readdirSync } from 'node:fs';
 import path from 'node:path';
 import { parseArgs } from 'node:util';
@@ -12,18 +12,18 @@ export const USAGE = `npm run loadtest -- SCENARIO [options]
                            ${SCENARIOS.slice(6).join(', ')}
   --profile NAME           ${profileNames().join(', ')} (default ci)
   --api s3|v1              signed S3 with multipart upload and versioning (default), or /v1
-  --nodes COUNT            of the ring that is started here (default 3)
-  --url URL                gateways that exist, repeated or comma separated: no ring is started
-  --admin-url URL          their admin ports, for memory and event loop
-  --release NAME           a release of the chart in the cluster of KUBECONFIG
-  --namespace NAME         its namespace (default default)
-  --faults                 let during-chaos kill a pod, and scale-out add two, of that release
-  --rate, --seconds        in place of the profile's
-  --seed NUMBER            of keys and choices (default: the time)
-  --keys-file FILE         for verify: the acknowledged.json of an earlier run's folder
-  --no-verify              don't read every acknowledged object again at the end
+  --nodes COUNT            size of the local cluster (default 3)
+  --url URL                existing gateways to use instead of a local cluster; repeatable or comma-separated
+  --admin-url URL          their admin URLs, to scrape memory usage and event loop delay
+  --release NAME           Helm release to test, in the cluster selected by KUBECONFIG
+  --namespace NAME         namespace of the release (default "default")
+  --faults                 allow during-chaos to kill a pod of the release, and scale-out to add two
+  --rate, --seconds        override the profile's request rate and duration
+  --seed NUMBER            random seed, also part of the key prefix (default: current time)
+  --keys-file FILE         for verify: acknowledged.json from an earlier run
+  --no-verify              skip the final read-back of acknowledged objects
 
-Needs k6 on the PATH or in K6. TOKEN=name:token is the S3 access key and secret key; --release reads it from the
+Requires k6 on the PATH or in K6. TOKEN=name:token is the S3 access key and secret key; --release reads it from the
 cluster Secret. BUCKET names the S3 bucket (default loadtest).
 Reports: loadtest/reports/.`;
 
@@ -43,6 +43,7 @@ export interface CommandLine {
   readonly isVerified: boolean;
 }
 
+/** Returns the parsed options, or an error message. */
 export function parseCommandLine(args: readonly string[], defaultSeed: number): CommandLine | string {
   let parsed;
   try {
@@ -71,28 +72,28 @@ export function parseCommandLine(args: readonly string[], defaultSeed: number): 
   const { values, positionals } = parsed;
   const scenario = SCENARIOS.find((name) => name === positionals[0]);
   if (scenario === undefined || positionals.length !== 1)
-    return positionals[0] === undefined ? 'Which scenario?' : `There is no scenario "${positionals.join(' ')}".`;
-  if (!profileNames().includes(values.profile)) return `There is no profile "${values.profile}".`;
+    return positionals[0] === undefined ? 'Missing scenario.' : `Unknown scenario "${positionals.join(' ')}".`;
+  if (!profileNames().includes(values.profile)) return `Unknown profile "${values.profile}".`;
   if (values.api !== 's3' && values.api !== 'v1') return `Invalid --api "${values.api}": expected s3 or v1.`;
   const numbers = { nodes: values.nodes, rate: values.rate, seconds: values.seconds, seed: values.seed };
   for (const [name, text] of Object.entries(numbers))
-    if (text !== undefined && !(Number(text) > 0)) return `--${name} is "${text}": a number above 0 is needed.`;
-  if (values.release !== undefined && values.url.length > 0) return '--url and --release exclude each other.';
+    if (text !== undefined && !(Number(text) > 0)) return `Invalid --${name} "${text}": expected a positive number.`;
+  if (values.release !== undefined && values.url.length > 0) return '--url and --release are mutually exclusive.';
   const keysFile = values['keys-file'] ?? null;
   if (scenario === 'verify' && (keysFile === null || (values.url.length === 0 && values.release === undefined)))
-    return 'verify needs --keys-file, and --url or --release: a new ring holds nothing yet.';
+    return 'verify requires --keys-file and either --url or --release, because a new local cluster is empty.';
   return {
     scenario,
     profile: values.profile,
     api: values.api,
     nodes: Number(values.nodes),
-    urls: split(values.url),
-    adminUrls: split(values['admin-url']),
+    urls: splitUrls(values.url),
+    adminUrls: splitUrls(values['admin-url']),
     release: values.release ?? null,
     namespace: values.namespace,
     mayMakeFaults: values.faults,
-    overrides: { rate: optional(values.rate), seconds: optional(values.seconds) },
-    seed: optional(values.seed) ?? defaultSeed,
+    overrides: { rate: parseOptionalNumber(values.rate), seconds: parseOptionalNumber(values.seconds) },
+    seed: parseOptionalNumber(values.seed) ?? defaultSeed,
     keysFile: keysFile === null ? null : path.resolve(keysFile),
     isVerified: !values['no-verify'],
   };
@@ -104,10 +105,10 @@ export function profileNames(): readonly string[] {
     .sort();
 }
 
-function split(urls: readonly string[]): readonly string[] {
+function splitUrls(urls: readonly string[]): readonly string[] {
   return urls.flatMap((text) => text.split(',')).filter((url) => url !== '');
 }
 
-function optional(text: string | undefined): number | null {
+function parseOptionalNumber(text: string | undefined): number | null {
   return text === undefined ? null : Number(text);
 }

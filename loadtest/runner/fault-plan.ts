@@ -1,7 +1,7 @@
 /**
- * When the starter does something to the ring: in during-chaos it kills a node when a quarter of the load is over and
- * has it back at the half; in scale-out it adds two when the baseline was taken. It waits for the line by which the
- * script says that the objects are stored, for that takes as long as it takes.
+ * Fault schedules. `during-chaos` kills a node a quarter of the way through the load and restarts it halfway.
+ * `scale-out` adds two nodes after the baseline phase. Times are relative to the end of preloading, whose duration
+ * varies.
  */
 import { readFile } from 'node:fs/promises';
 import { PREPARED_LINE } from '../lib/log-lines.ts';
@@ -34,26 +34,26 @@ export function faultPlan(scenario: ScenarioName, profile: Profile, overrides: O
 
 const POLL_MS = 200;
 
-/** Rejects when a fault could not be made; ends early when `isOver`. */
+/** Executes the plan, returning early once `isFinished` is true. Rejects if a fault cannot be injected. */
 export async function makeFaults(
   plan: readonly PlannedFault[],
   faults: Faults,
   consoleFile: string,
-  isOver: () => boolean,
+  isFinished: () => boolean,
   print: (line: string) => void,
 ): Promise<void> {
   while (!(await isPrepared(consoleFile))) {
-    if (isOver()) return;
-    await pause(POLL_MS);
+    if (isFinished()) return;
+    await sleep(POLL_MS);
   }
-  const begin = performance.now();
+  const startMs = performance.now();
   for (const { afterSeconds, act } of plan) {
-    while (performance.now() - begin < 1000 * afterSeconds) {
-      if (isOver()) return;
-      await pause(POLL_MS);
+    while (performance.now() - startMs < 1000 * afterSeconds) {
+      if (isFinished()) return;
+      await sleep(POLL_MS);
     }
-    const what = await act(faults);
-    print(`${((performance.now() - begin) / 1000).toFixed(1)} s: ${what}`);
+    const description = await act(faults);
+    print(`${((performance.now() - startMs) / 1000).toFixed(1)} s: ${description}`);
   }
 }
 
@@ -61,7 +61,7 @@ async function isPrepared(consoleFile: string): Promise<boolean> {
   return (await readFile(consoleFile, 'utf8').catch(() => '')).split('\n').includes(PREPARED_LINE);
 }
 
-function pause(milliseconds: number): Promise<void> {
+function sleep(milliseconds: number): Promise<void> {
   return new Promise((resolve) => {
     setTimeout(resolve, milliseconds);
   });

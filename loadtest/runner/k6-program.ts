@@ -1,15 +1,15 @@
-/** The program k6: where it is, how it is started, and what its exit codes mean. */
+/** Locates and runs the k6 binary, and interprets its exit codes. */
 import { spawn, spawnSync } from 'node:child_process';
 
-/** Scripts are TypeScript and use modules of this major version. */
-const MAJOR_MIN = 2;
+/** The scripts need this major version for its TypeScript support and built-in modules. */
+const MIN_MAJOR_VERSION = 2;
 
 export const HOW_TO_GET_K6 = [
-  'k6 is not here. It is one program without dependencies; any of these brings it:',
+  'k6 was not found. Install it in one of these ways:',
   '  brew install k6                                              (macOS)',
-  '  a release of https://github.com/grafana/k6/releases          (unpack, and put it on the PATH)',
+  '  download from https://github.com/grafana/k6/releases         (unpack it onto the PATH)',
   '  https://grafana.com/docs/k6/latest/set-up/install-k6/        (Debian, Fedora, Windows, containers)',
-  '  go install go.k6.io/k6/v2@v2.2.0                             (with Go; in ~/go/bin then)',
+  '  go install go.k6.io/k6/v2@v2.2.0                             (installs to ~/go/bin)',
   'Set K6=/path/to/k6 if it is not on the PATH.',
 ].join('\n');
 
@@ -22,10 +22,10 @@ export function findK6(environment: Readonly<Record<string, string | undefined>>
   const { status, stdout } = spawnSync(program, ['version'], { encoding: 'utf8' });
   if (status !== 0) return { kind: 'missing', why: HOW_TO_GET_K6 };
   const version = /v(\d+)\.\d+\.\d+/.exec(stdout);
-  if (Number(version?.[1] ?? 0) < MAJOR_MIN)
+  if (Number(version?.[1] ?? 0) < MIN_MAJOR_VERSION)
     return {
       kind: 'missing',
-      why: `${program} is ${stdout.trim()}; version ${MAJOR_MIN} or later is needed.\n${HOW_TO_GET_K6}`,
+      why: `${program} is ${stdout.trim()}; version ${MIN_MAJOR_VERSION} or later is required.\n${HOW_TO_GET_K6}`,
     };
   return { kind: 'found', program, version: version?.[0] ?? '' };
 }
@@ -34,13 +34,13 @@ export interface K6Options {
   readonly program: string;
   readonly script: string;
   readonly environment: Readonly<Record<string, string>>;
-  /** Where the script's own lines go. */
+  /** Receives the script's console output. */
   readonly consoleFile: string;
-  /** Of the HTML report; null: none. */
+  /** Path of the HTML report, or null to skip it. */
   readonly htmlFile: string | null;
 }
 
-/** The exit code; null when a signal ended it. */
+/** Runs k6 and returns its exit code, or null if it was killed by a signal. */
 export function runK6(options: K6Options): Promise<number | null> {
   const { program, script, environment, consoleFile, htmlFile } = options;
   const dashboard =
@@ -65,7 +65,7 @@ export function runK6(options: K6Options): Promise<number | null> {
       script,
     ],
     {
-      // Without a terminal k6 says on each failed request that it failed, on standard error; the report counts them.
+      // Pipe stderr to filter out k6's line per failed request. The report already counts them.
       stdio: ['ignore', 'inherit', 'pipe'],
       env: { ...process.env, ...dashboard, ...environment },
     },
@@ -82,8 +82,8 @@ export function runK6(options: K6Options): Promise<number | null> {
 export type Outcome = 'passed' | 'limits-broken' | 'not-run';
 
 /**
- * A limit that doesn't hold is a result; everything else but 0 says that the test itself is broken. `ramp` goes on
- * until a limit stops it, so its report decides.
+ * Exit code 99 (thresholds crossed) is a valid result; any other nonzero code means that the test did not run. The
+ * report decides between pass and fail, because `ramp` is expected to cross a threshold.
  */
 export function outcomeOf(exitCode: number | null, isReportPassed: boolean | null): Outcome {
   if (isReportPassed === null) return 'not-run';
@@ -94,15 +94,15 @@ export function outcomeOf(exitCode: number | null, isReportPassed: boolean | nul
 export function exitCodeText(exitCode: number | null): string {
   switch (exitCode) {
     case null:
-      return 'k6 was ended by a signal';
+      return 'k6 was killed by a signal';
     case 99:
-      return 'k6: limits were crossed (99)';
+      return 'k6: thresholds were crossed (99)';
     case 107:
-      return 'k6: the script failed (107), see above';
+      return 'k6: script error (107); see the output above';
     case 110:
-      return 'k6: the script called the test failed (110)';
+      return 'k6: the script marked the test as failed (110)';
     default:
-      return `k6 ended with ${exitCode}`;
+      return `k6 exited with code ${exitCode}`;
   }
 }
 

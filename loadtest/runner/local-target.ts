@@ -1,47 +1,47 @@
-/** A ring of real processes on this machine, made for one run. */
+/** Starts a temporary cluster of local processes for one run. */
 import { randomBytes } from 'node:crypto';
 import { writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { RealRing, until, type RealNode } from '../../test/support/real-ring.ts';
 import { buildOf, machine, type Target } from './target.ts';
 
-const STABLE_MS_MAX = 60_000;
+const STABLE_TIMEOUT_MS = 60_000;
 /** Nodes that `scale-out` adds. */
-const ADDED = 2;
+const SCALE_OUT_NODES = 2;
 
 export async function localTarget(size: number): Promise<Target> {
-  const ring = await RealRing.create();
+  const cluster = await RealRing.create();
   try {
     // The same kind of credential as the chart generates.
     const secretKey = randomBytes(24).toString('hex');
     const token = `first:${secretKey}`;
-    const tokensFile = path.join(ring.directory, 'tokens');
+    const tokensFile = path.join(cluster.directory, 'tokens');
     await writeFile(tokensFile, token, { mode: 0o600 });
     const start = async (node: RealNode, seed: RealNode | null): Promise<RealNode> => {
       node.authorization = `Bearer ${secretKey}`;
-      ring.start(node, ['--gateway-tokens-file', tokensFile, ...(seed === null ? [] : ['--join', seed.name])]);
-      await ring.untilReady(node);
+      cluster.start(node, ['--gateway-tokens-file', tokensFile, ...(seed === null ? [] : ['--join', seed.name])]);
+      await cluster.untilReady(node);
       return node;
     };
-    const founder = await start(await ring.add(), null);
-    for (let i = 1; i < size; i++) await start(await ring.add(), founder);
+    const bootstrapNode = await start(await cluster.add(), null);
+    for (let i = 1; i < size; i++) await start(await cluster.add(), bootstrapNode);
     await until(
       async () =>
-        (await Promise.all(ring.nodes.map((node) => node.ring()))).every(
+        (await Promise.all(cluster.nodes.map((node) => node.ring()))).every(
           ({ phase, members }) => phase === 'stable' && members.length === size,
         ),
-      STABLE_MS_MAX,
-      'the ring is stable',
+      STABLE_TIMEOUT_MS,
+      'the cluster is stable',
     );
-    // Not the founder: whom the others know must not matter.
-    const victim = ring.nodes.at(-1) ?? founder;
-    const build = await buildOf(founder.adminUrl);
+    // Never kill the bootstrap node, which is the seed for restarts.
+    const victim = cluster.nodes.at(-1) ?? bootstrapNode;
+    const build = await buildOf(bootstrapNode.adminUrl);
     return {
-      baseUrls: ring.nodes.map(({ url }) => url),
-      adminUrls: ring.nodes.map(({ adminUrl }) => adminUrl),
+      baseUrls: cluster.nodes.map(({ url }) => url),
+      adminUrls: cluster.nodes.map(({ adminUrl }) => adminUrl),
       token,
       environment: {
-        target: `a ring of ${size} processes on this machine`,
+        target: `local cluster of ${size} processes`,
         replicas: size,
         machine: machine(),
         ...build,
@@ -53,18 +53,18 @@ export async function localTarget(size: number): Promise<Target> {
           return `${victim.name} was killed`;
         },
         async bringBack() {
-          await start(victim, founder);
-          return `${victim.name} is back`;
+          await start(victim, bootstrapNode);
+          return `${victim.name} was restarted`;
         },
         async grow() {
-          for (let i = 0; i < ADDED; i++) await start(await ring.add(), founder);
-          return `${ADDED} nodes joined`;
+          for (let i = 0; i < SCALE_OUT_NODES; i++) await start(await cluster.add(), bootstrapNode);
+          return `${SCALE_OUT_NODES} nodes joined`;
         },
       },
-      stop: () => ring.stop(),
+      stop: () => cluster.stop(),
     };
   } catch (error) {
-    await ring.stop();
+    await cluster.stop();
     throw error;
   }
 }

@@ -1,8 +1,8 @@
 /**
- * One load test from one command: a target (a new ring of local processes, given URLs, or a release on Kubernetes), k6
- * with a scenario, the report, and at the end every acknowledged object once more.
+ * Runs one k6 scenario against a new local cluster, existing gateways or a Helm release, prints the report, and then
+ * reads back every acknowledged object.
  *
- * Exit code: 0 every limit held, 1 one didn't, 2 the test could not be run.
+ * Exit code: 0 if all thresholds passed, 1 if any failed, 2 if the test could not run.
  */
 import { createReadStream } from 'node:fs';
 import { mkdir, readFile, writeFile } from 'node:fs/promises';
@@ -19,8 +19,8 @@ import { localTarget } from './local-target.ts';
 import { givenTarget, type Target } from './target.ts';
 
 const LOADTEST = path.resolve(import.meta.dirname, '..');
-/** Lines of a script that are shown; all are in its console.log. */
-const COMPLAINTS_MAX = 50;
+/** Limits printed script output. The console log file has all of it. */
+const MAX_LOGGED_ERRORS = 50;
 
 const command = parseCommandLine(process.argv.slice(2), Math.floor(Date.now() / 1000));
 if (typeof command === 'string') {
@@ -41,7 +41,7 @@ async function run(options: CommandLine, program: string): Promise<number> {
     `${new Date().toISOString().slice(0, 19).replace(/[:T]/g, '-')}-${options.scenario}`,
   );
   await mkdir(directory, { recursive: true });
-  const target = await targetOf(options);
+  const target = await createTarget(options);
   try {
     console.log(
       `${options.scenario} against ${target.baseUrls.join(', ')}; seed ${options.seed}; reports in ` +
@@ -51,17 +51,17 @@ async function run(options: CommandLine, program: string): Promise<number> {
     const keysFile =
       outcome === 'not-run' || !options.isVerified || options.scenario === 'verify'
         ? null
-        : await acknowledgedFile(directory, options.scenario);
-    const verified =
+        : await writeAcknowledgedFile(directory, options.scenario);
+    const verifyOutcome =
       keysFile === null ? 'passed' : await runScenario(options, program, target, directory, 'verify', keysFile);
-    const outcomes = [outcome, verified];
+    const outcomes = [outcome, verifyOutcome];
     return outcomes.includes('not-run') ? 2 : outcomes.includes('limits-broken') ? 1 : 0;
   } finally {
     await target.stop();
   }
 }
 
-function targetOf(options: CommandLine): Promise<Target> {
+function createTarget(options: CommandLine): Promise<Target> {
   if (options.release !== null) return clusterTarget(options.release, options.namespace, options.mayMakeFaults);
   return options.urls.length > 0
     ? Promise.resolve(givenTarget(options.urls, options.adminUrls))
@@ -80,10 +80,10 @@ async function runScenario(
   const summaryFile = path.join(directory, `${scenario}.json`);
   const isVerify = scenario === 'verify';
   const { rate, seconds } = isVerify ? { rate: null, seconds: null } : options.overrides;
-  let isOver = false;
+  let isFinished = false;
   const faults =
-    target.faults === null ? Promise.resolve() : plannedFaults(options, target, scenario, consoleFile, () => isOver);
-  const failedFault = faults.then(
+    target.faults === null ? Promise.resolve() : runFaultPlan(options, target, scenario, consoleFile, () => isFinished);
+  const faultError = faults.then(
     () => null,
     (error: unknown) => (error instanceof Error ? error.message : String(error)),
   );
@@ -107,53 +107,53 @@ async function runScenario(
       ...(keysFile !== null && { KEYS_FILE: keysFile }),
     },
   });
-  isOver = true;
+  isFinished = true;
   const report = await readFile(summaryFile, 'utf8').then(
     (text) => JSON.parse(text) as Report,
     () => null,
   );
-  await printComplaints(consoleFile);
-  const why = await failedFault;
-  if (why !== null) console.error(`A fault could not be made: ${why}`);
-  const outcome = why === null ? outcomeOf(exitCode, report?.isPassed ?? null) : 'not-run';
+  await printScriptErrors(consoleFile);
+  const reason = await faultError;
+  if (reason !== null) console.error(`Fault injection failed: ${reason}`);
+  const outcome = reason === null ? outcomeOf(exitCode, report?.isPassed ?? null) : 'not-run';
   if (outcome === 'not-run') console.error(exitCodeText(exitCode));
   return outcome;
 }
 
-async function plannedFaults(
+async function runFaultPlan(
   options: CommandLine,
   target: Target,
   scenario: ScenarioName,
   consoleFile: string,
-  isOver: () => boolean,
+  isFinished: () => boolean,
 ): Promise<void> {
   const profile = JSON.parse(await readFile(path.join(PROFILES, `${options.profile}.json`), 'utf8')) as Profile;
   const plan = faultPlan(scenario, profile, options.overrides);
   if (target.faults !== null && plan.length > 0)
-    await makeFaults(plan, target.faults, consoleFile, isOver, (line) => {
+    await makeFaults(plan, target.faults, consoleFile, isFinished, (line) => {
       console.log(line);
     });
 }
 
-/** What verify reads; null when nothing is left to be read. */
-async function acknowledgedFile(directory: string, scenario: ScenarioName): Promise<string | null> {
+/** Writes the input file for `verify`. Returns its path, or null if there is nothing to verify. */
+async function writeAcknowledgedFile(directory: string, scenario: ScenarioName): Promise<string | null> {
   const writes = new AcknowledgedWrites();
   const file = path.join(directory, 'acknowledged.json');
-  for await (const line of lines(path.join(directory, `${scenario}-console.log`))) writes.read(line);
-  const all = writes.all();
-  await writeFile(file, JSON.stringify(all));
-  return all.length === 0 ? null : file;
+  for await (const line of readLines(path.join(directory, `${scenario}-console.log`))) writes.read(line);
+  const acknowledged = writes.all();
+  await writeFile(file, JSON.stringify(acknowledged));
+  return acknowledged.length === 0 ? null : file;
 }
 
-async function printComplaints(consoleFile: string): Promise<void> {
+async function printScriptErrors(consoleFile: string): Promise<void> {
   const writes = new AcknowledgedWrites();
   let printed = 0;
-  const refusals = new Refusals();
-  for await (const line of lines(consoleFile))
-    if (!writes.read(line) && !refusals.read(line) && printed++ < COMPLAINTS_MAX) console.error(line);
-  for (const line of refusals.lines().slice(0, COMPLAINTS_MAX)) console.log(line);
+  const rejections = new Refusals();
+  for await (const line of readLines(consoleFile))
+    if (!writes.read(line) && !rejections.read(line) && printed++ < MAX_LOGGED_ERRORS) console.error(line);
+  for (const line of rejections.lines().slice(0, MAX_LOGGED_ERRORS)) console.log(line);
 }
 
-function lines(file: string): AsyncIterable<string> {
+function readLines(file: string): AsyncIterable<string> {
   return createInterface({ input: createReadStream(file), crlfDelay: Infinity });
 }

@@ -1,4 +1,4 @@
-/** What the load is sent to: gateways, what can be known about them, and the faults that may be made there. */
+/** The system under test: its gateways, its environment and optional fault injection. */
 import os from 'node:os';
 import type { Environment } from '../lib/report.ts';
 
@@ -8,7 +8,7 @@ export interface Target {
   /** Default for TOKEN: `name:token`, or empty if authentication is disabled. */
   readonly token: string;
   readonly environment: Partial<Environment>;
-  /** null: whoever runs the ring has to make them. Each says in words what it did. */
+  /** Null if the runner cannot inject faults. Each method returns a description for the log. */
   readonly faults: Faults | null;
   stop(): Promise<void>;
 }
@@ -19,7 +19,7 @@ export interface Faults {
   grow(): Promise<string>;
 }
 
-/** Gateways that somebody else runs. */
+/** Targets existing gateways that the runner does not manage. */
 export function givenTarget(baseUrls: readonly string[], adminUrls: readonly string[]): Target {
   return {
     baseUrls,
@@ -31,12 +31,12 @@ export function givenTarget(baseUrls: readonly string[], adminUrls: readonly str
   };
 }
 
-/** Where the load is made. */
+/** Describes the load generator's machine. */
 export function machine(): string {
-  return `${os.availableParallelism()} cores, load average ${(os.loadavg()[0] ?? 0).toFixed(1)} before`;
+  return `${os.availableParallelism()} cores, initial load average ${(os.loadavg()[0] ?? 0).toFixed(1)}`;
 }
 
-/** Versions of the program and of Node, as a node's metrics tell them. */
+/** Reads the dht and Node versions from a node's metrics. */
 export async function buildOf(adminUrl: string): Promise<Partial<Environment>> {
   const text = await fetch(`${adminUrl}/metrics`, { signal: AbortSignal.timeout(5_000) }).then(
     (response) => response.text(),

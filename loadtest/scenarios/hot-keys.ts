@@ -1,27 +1,24 @@
-/**
- * A few keys get most of the requests (Zipf). Writes of one key exclude each other, so this shows what contention
- * costs, against the same load spread evenly in the same run.
- */
+/** Measures write contention by comparing a Zipf key distribution with a uniform one at the same rate. */
 import { ZipfRanks } from '../lib/keys.ts';
 import { shown, shownOperations } from '../lib/limits.ts';
 import { comparison, type Measured } from '../lib/report.ts';
 import { profile, scenarioOf } from '../k6/config.ts';
 import { MixedLoad } from '../k6/mixed-load.ts';
-import { afterWarmup, arrivals, prepare, runOptions, summarize, warmup, type Prepared } from '../k6/run.ts';
+import { afterWarmup, arrivals, prepare, buildOptions, summarize, warmup, type Prepared } from '../k6/run.ts';
 
-const { own, keys } = scenarioOf('hot-keys');
+const { settings, keys } = scenarioOf('hot-keys');
 const load = new MixedLoad(keys);
 let ranks: ZipfRanks | null = null;
-/** Between the two, for queues to drain. */
-const PAUSE_SECONDS = 5;
+/** Lets queues drain between the two phases. */
+const DRAIN_SECONDS = 5;
 
-export const options = runOptions(
+export const options = buildOptions(
   {
-    ...warmup(own.rate, 'even'),
-    uniform: { ...arrivals(own.rate, own.seconds, 'even'), ...afterWarmup() },
+    ...warmup(settings.rate, 'uniformRequest'),
+    uniform: { ...arrivals(settings.rate, settings.seconds, 'uniformRequest'), ...afterWarmup() },
     zipf: {
-      ...arrivals(own.rate, own.seconds, 'skewed'),
-      startTime: `${profile.warmupSeconds + own.seconds + PAUSE_SECONDS}s`,
+      ...arrivals(settings.rate, settings.seconds, 'zipfRequest'),
+      startTime: `${profile.warmupSeconds + settings.seconds + DRAIN_SECONDS}s`,
     },
   },
   shown('scenario:uniform'),
@@ -30,14 +27,14 @@ export const options = runOptions(
   shownOperations('zipf', 'get', 'put'),
 );
 
-export const setup = (): Prepared => prepare(keys, own.keys);
+export const setup = (): Prepared => prepare(keys, settings.keys);
 
-export async function even(): Promise<void> {
-  await load.request(load.random.below(own.keys));
+export async function uniformRequest(): Promise<void> {
+  await load.request(load.random.below(settings.keys));
 }
 
-export async function skewed(): Promise<void> {
-  ranks ??= new ZipfRanks(own.keys, own.exponent);
+export async function zipfRequest(): Promise<void> {
+  ranks ??= new ZipfRanks(settings.keys, settings.exponent);
   await load.request(ranks.draw(load.random));
 }
 
@@ -48,8 +45,8 @@ export const handleSummary = (data: unknown): Record<string, string> =>
       comparison(data as Measured, {
         base: 'scenario:uniform',
         other: 'scenario:zipf',
-        ratio: own.p99RatioMax,
-        floor: own.p99Floor,
+        ratio: settings.p99RatioMax,
+        floor: settings.p99Floor,
       }),
     ],
   });

@@ -1,6 +1,5 @@
 /**
- * Large bodies, put and read back whole by a few users at a time; each compares every byte. k6 holds a body in memory,
- * twice.
+ * A few concurrent users write large objects, read them back and verify every byte. k6 holds each body in memory twice.
  */
 import exec from 'k6/execution';
 import { KeyWatch } from '../lib/key-watch.ts';
@@ -8,59 +7,59 @@ import { failedShare, shown, shownTrends, type Limits } from '../lib/limits.ts';
 import { payload } from '../lib/payload.ts';
 import { adminUrls, scenarioOf } from '../k6/config.ts';
 import { findings, mibPerSecond } from '../k6/measures.ts';
-import { prepare, runOptions, summarize, type Prepared } from '../k6/run.ts';
+import { prepare, buildOptions, summarize, type Prepared } from '../k6/run.ts';
 import { expectedDigest, GatewayStore } from '../k6/store.ts';
 
-const { own, keys } = scenarioOf('large');
-/** A server judges a large body by its progress, and so should its sender: this is only the end of patience. */
+const { settings, keys } = scenarioOf('large');
+/** Generous, because transfer time grows with size. The server detects stalled transfers itself. */
 const TIMEOUT_MS = 600_000;
 const store = new GatewayStore(TIMEOUT_MS);
-/** Names a user goes round: what it replaces has to be given back by the disks. */
-const NAMES_EACH = 2;
-const watches = new Map<string, KeyWatch>();
-const ofNodes: Limits = adminUrls.length === 0 ? {} : { node_rss_mib: [`max<${own.residentMibMax}`] };
+/** Users overwrite a few keys, so the nodes must reclaim disk space. */
+const KEYS_PER_USER = 2;
+const checkers = new Map<string, KeyWatch>();
+const nodeThresholds: Limits = adminUrls.length === 0 ? {} : { node_rss_mib: [`max<${settings.residentMibMax}`] };
 
-export const options = runOptions(
+export const options = buildOptions(
   {
     main: {
       executor: 'constant-vus',
-      vus: own.users,
-      duration: `${own.seconds}s`,
+      vus: settings.users,
+      duration: `${settings.seconds}s`,
       exec: 'transfer',
       gracefulStop: '600s',
     },
   },
   shown('scenario:main'),
   failedShare('scenario:main', 0),
-  { 'http_req_waiting{scenario:main}': [`p(95)<${own.waitingP95Max}`] },
+  { 'http_req_waiting{scenario:main}': [`p(95)<${settings.waitingP95Max}`] },
   shownTrends('mib_per_second{op:put}', 'mib_per_second{op:get}'),
-  ofNodes,
+  nodeThresholds,
 );
 
 export const setup = (): Prepared => prepare(keys, 0);
 
 export async function transfer(): Promise<void> {
   const generation = exec.vu.iterationInScenario + 1;
-  const key = keys.own(exec.vu.idInTest, generation % NAMES_EACH);
-  const watch = watches.get(key) ?? new KeyWatch(key, expectedDigest, { isOwn: true, initial: null });
-  watches.set(key, watch);
-  const body = payload(key, generation, own.mib * 1024 * 1024);
-  await timed('put', async () => {
-    const answer = await store.put(key, generation, body);
-    watch.wrote(generation, answer);
-    return answer.kind === 'acknowledged';
+  const key = keys.own(exec.vu.idInTest, generation % KEYS_PER_USER);
+  const checker = checkers.get(key) ?? new KeyWatch(key, expectedDigest, { isOwn: true, initial: null });
+  checkers.set(key, checker);
+  const body = payload(key, generation, settings.mib * 1024 * 1024);
+  await recordThroughput('put', async () => {
+    const result = await store.put(key, generation, body);
+    checker.wrote(generation, result);
+    return result.kind === 'acknowledged';
   });
-  await timed('get', async () => {
-    const answer = await store.get(key);
-    findings.verdict(watch.judge(answer));
-    return answer.kind === 'found';
+  await recordThroughput('get', async () => {
+    const result = await store.get(key);
+    findings.verdict(checker.judge(result));
+    return result.kind === 'found';
   });
   store.retireNoncurrent(key);
 }
 
-/** From the time on the wire alone: making a body and hashing it is the client's own business. */
-async function timed(operation: string, run: () => Promise<boolean>): Promise<void> {
-  if (await run()) mibPerSecond.add((1000 * own.mib) / store.lastMilliseconds, { op: operation });
+/** Records throughput from request time only, excluding payload generation and hashing. */
+async function recordThroughput(operation: string, run: () => Promise<boolean>): Promise<void> {
+  if (await run()) mibPerSecond.add((1000 * settings.mib) / store.lastMilliseconds, { op: operation });
 }
 
 export { observe } from '../k6/observer.ts';

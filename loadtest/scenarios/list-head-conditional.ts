@@ -1,4 +1,4 @@
-/** What HTTP promises beside put and get: HEAD, ranges, conditions, listings; each user walks through all of it. */
+/** Checks HEAD, range requests, conditional requests and listings under load. Every iteration runs all checks. */
 import { check } from 'k6';
 import exec from 'k6/execution';
 import type { RefinedResponse, ResponseType } from 'k6/http';
@@ -6,20 +6,20 @@ import { shown, shownOperations } from '../lib/limits.ts';
 import { payload } from '../lib/payload.ts';
 import { api, profile, scenarioOf } from '../k6/config.ts';
 import { generationHeader } from '../k6/requests.ts';
-import { prepare, runOptions, summarize, type Prepared } from '../k6/run.ts';
+import { prepare, buildOptions, summarize, type Prepared } from '../k6/run.ts';
 import { expectedDigest, GatewayStore, httpAnswer, sha256, xmlValues } from '../k6/store.ts';
 
-const { own, keys } = scenarioOf('list-head-conditional');
+const { settings, keys } = scenarioOf('list-head-conditional');
 const store = new GatewayStore();
-const FIRST = 100;
-const LAST = 1099;
+const RANGE_START = 100;
+const RANGE_END = 1099;
 
-export const options = runOptions(
+export const options = buildOptions(
   {
     main: {
       executor: 'constant-vus',
-      vus: own.users,
-      duration: `${own.seconds}s`,
+      vus: settings.users,
+      duration: `${settings.seconds}s`,
       exec: 'journey',
       gracefulStop: '60s',
     },
@@ -34,7 +34,7 @@ export const setup = (): Prepared => prepare(keys, 0);
 export function journey(): void {
   const key = keys.own(exec.vu.idInTest, exec.vu.iterationInScenario);
   const size = profile.bodyBytes;
-  const first = payload(key, 1, size);
+  const firstBody = payload(key, 1, size);
   const put = (generation: number, headers: Record<string, string>): RefinedResponse<ResponseType> =>
     store.send('put', 'PUT', key, payload(key, generation, size), {
       ...headers,
@@ -42,58 +42,67 @@ export function journey(): void {
     });
   const get = (headers: Record<string, string> = {}): RefinedResponse<ResponseType> =>
     store.send('get', 'GET', key, null, headers, { responseType: 'binary' });
-  const has = (what: string, isSo: boolean): void => {
-    check(null, { [what]: () => isSo });
+  const verify = (description: string, condition: boolean): void => {
+    check(null, { [description]: () => condition });
   };
 
   const created = put(1, { 'if-none-match': '*' });
   const etag = httpAnswer(created).header('etag') ?? '';
-  has('If-None-Match: * creates', created.status === (api === 's3' ? 200 : 201) && etag !== '');
-  has('If-None-Match: * never replaces', put(2, { 'if-none-match': '*' }).status === 412);
+  verify(
+    'PUT with If-None-Match: * creates a new object',
+    created.status === (api === 's3' ? 200 : 201) && etag !== '',
+  );
+  verify('PUT with If-None-Match: * does not overwrite', put(2, { 'if-none-match': '*' }).status === 412);
 
   const head = store.send('head', 'HEAD', key, null);
-  has(
-    'HEAD tells length and ETag',
+  verify(
+    'HEAD returns Content-Length and ETag',
     head.status === 200 &&
       httpAnswer(head).header('content-length') === String(size) &&
       httpAnswer(head).header('etag') === etag,
   );
-  const whole = get();
-  has(
-    'GET gives every byte',
-    whole.status === 200 && sha256(whole.body as ArrayBuffer) === expectedDigest(key, 1, size),
+  const fullResponse = get();
+  verify(
+    'GET returns the full body',
+    fullResponse.status === 200 && sha256(fullResponse.body as ArrayBuffer) === expectedDigest(key, 1, size),
   );
-  has('If-None-Match of the ETag answers 304', get({ 'if-none-match': etag }).status === 304);
-  has(
-    'If-Match of another ETag answers 412',
+  verify('GET with a matching If-None-Match returns 304', get({ 'if-none-match': etag }).status === 304);
+  verify(
+    'GET with a mismatched If-Match returns 412',
     get({ 'if-match': '"1-1-00000000000000000000000000000000"' }).status === 412,
   );
 
-  const part = get({ range: `bytes=${FIRST}-${LAST}` });
-  has(
-    'a range gives that part',
-    part.status === 206 &&
-      httpAnswer(part).header('content-range') === `bytes ${FIRST}-${LAST}/${size}` &&
-      sha256(part.body as ArrayBuffer) === sha256(first.slice(FIRST, LAST + 1)),
+  const rangeResponse = get({ range: `bytes=${RANGE_START}-${RANGE_END}` });
+  verify(
+    'a range request returns the requested bytes',
+    rangeResponse.status === 206 &&
+      httpAnswer(rangeResponse).header('content-range') === `bytes ${RANGE_START}-${RANGE_END}/${size}` &&
+      sha256(rangeResponse.body as ArrayBuffer) === sha256(firstBody.slice(RANGE_START, RANGE_END + 1)),
   );
-  has('a range beyond the end answers 416', get({ range: `bytes=${size}-` }).status === 416);
+  verify('a range beyond the end returns 416', get({ range: `bytes=${size}-` }).status === 416);
   // If-Range is not part of the S3 API.
   if (api === 'v1')
-    has('If-Range of the ETag gives the part', get({ range: 'bytes=0-9', 'if-range': etag }).status === 206);
+    verify(
+      'GET with a matching If-Range returns the range',
+      get({ range: 'bytes=0-9', 'if-range': etag }).status === 206,
+    );
 
   const replaced = put(3, { 'if-match': etag });
-  has('If-Match of the ETag replaces', replaced.status === 200);
-  has('If-Match of the old ETag does not', put(4, { 'if-match': etag }).status === 412);
+  verify('PUT with a matching If-Match overwrites', replaced.status === 200);
+  verify('PUT with a stale If-Match returns 412', put(4, { 'if-match': etag }).status === 412);
   if (api === 'v1')
-    has('If-Range of the old ETag gives the whole', get({ range: 'bytes=0-9', 'if-range': etag }).status === 200);
+    verify(
+      'GET with a stale If-Range returns the full body',
+      get({ range: 'bytes=0-9', 'if-range': etag }).status === 200,
+    );
 
   const replacedEtag = (httpAnswer(replaced).header('etag') ?? '').replaceAll('"', '');
-  has('the listing shows it, with its ETag', listFirst(key) === `${key} ${replacedEtag}`);
+  verify('the listing includes the key and its ETag', listFirst(key) === `${key} ${replacedEtag}`);
 
-  has('DELETE removes', store.send('delete', 'DELETE', key, null).status === 204);
-  has('then GET answers 404', get().status === 404);
-  has('then HEAD answers 404', store.send('head', 'HEAD', key, null).status === 404);
-  has('then the listing is empty', listFirst(key) === '');
+  verify('DELETE returns 204', store.send('delete', 'DELETE', key, null).status === 204);
+  verify('GET after DELETE returns 404', get().status === 404);
+  verify('HEAD after DELETE returns 404', store.send('head', 'HEAD', key, null).status === 404);
+  verify('the listing after DELETE is empty', listFirst(key) === '');
 }
 
 /** Returns "key etag" of the first object with this prefix, "" if there is none, or null if the request failed. */

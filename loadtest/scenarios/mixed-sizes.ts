@@ -1,4 +1,4 @@
-/** Bodies from 1 KiB to 8 MiB, most of them small, as files are: each class of sizes has its own limit. */
+/** Log-normally distributed body sizes from 1 KiB to 8 MiB, with a latency threshold per size class. */
 import exec from 'k6/execution';
 import { logNormalSize, SeededRandom, SIZE_CLASSES, sizeClass } from '../lib/keys.ts';
 import { KeyWatch } from '../lib/key-watch.ts';
@@ -6,16 +6,16 @@ import { failedShare, latency, shown } from '../lib/limits.ts';
 import { payload } from '../lib/payload.ts';
 import { profile, scenarioOf, seed } from '../k6/config.ts';
 import { findings } from '../k6/measures.ts';
-import { afterWarmup, prepare, runOptions, summarize, type Prepared } from '../k6/run.ts';
+import { afterWarmup, prepare, buildOptions, summarize, type Prepared } from '../k6/run.ts';
 import { expectedDigest, GatewayStore } from '../k6/store.ts';
 
-const { own, keys } = scenarioOf('mixed-sizes');
+const { settings, keys } = scenarioOf('mixed-sizes');
 const store = new GatewayStore();
-const NAMES_EACH = 20;
-const watches = new Map<string, KeyWatch>();
+const KEYS_PER_USER = 20;
+const checkers = new Map<string, KeyWatch>();
 let random: SeededRandom | null = null;
 
-export const options = runOptions(
+export const options = buildOptions(
   {
     warmup: {
       executor: 'constant-vus',
@@ -32,14 +32,14 @@ export const options = runOptions(
       gracefulRampDown: '30s',
       ...afterWarmup(),
       stages: [
-        { target: own.users, duration: `${Math.ceil(own.seconds / 4)}s` },
-        { target: own.users, duration: `${own.seconds - Math.ceil(own.seconds / 4)}s` },
+        { target: settings.users, duration: `${Math.ceil(settings.seconds / 4)}s` },
+        { target: settings.users, duration: `${settings.seconds - Math.ceil(settings.seconds / 4)}s` },
       ],
     },
   },
   shown('scenario:main'),
-  failedShare('scenario:main', own.failedShareMax),
-  ...SIZE_CLASSES.map((size) => latency(`scenario:main,size:${size}`, `p(95)<${own.p95Max[size] ?? Infinity}`)),
+  failedShare('scenario:main', settings.failedShareMax),
+  ...SIZE_CLASSES.map((size) => latency(`scenario:main,size:${size}`, `p(95)<${settings.p95Max[size] ?? Infinity}`)),
 );
 
 export const setup = (): Prepared => prepare(keys, 0);
@@ -48,12 +48,12 @@ export async function journey(): Promise<void> {
   random ??= new SeededRandom(seed * 1_000_003 + exec.vu.idInTest);
   const size = logNormalSize(random);
   const generation = exec.vu.iterationInInstance + 1;
-  const key = keys.own(exec.vu.idInTest, random.below(NAMES_EACH));
-  const watch = watches.get(key) ?? new KeyWatch(key, expectedDigest, { isOwn: true, initial: null });
-  watches.set(key, watch);
+  const key = keys.own(exec.vu.idInTest, random.below(KEYS_PER_USER));
+  const checker = checkers.get(key) ?? new KeyWatch(key, expectedDigest, { isOwn: true, initial: null });
+  checkers.set(key, checker);
   exec.vu.metrics.tags['size'] = sizeClass(size);
-  watch.wrote(generation, await store.put(key, generation, payload(key, generation, size)));
-  findings.verdict(watch.judge(await store.get(key)));
+  checker.wrote(generation, await store.put(key, generation, payload(key, generation, size)));
+  findings.verdict(checker.judge(await store.get(key)));
   store.retireNoncurrent(key);
 }
 

@@ -1,55 +1,55 @@
 /**
- * Where the knee is: the rate rises step by step until requests fail or become slow. Nothing passes or fails by speed;
- * the report names the highest step that was answered in full and in time. The first part of a step, in which queues of
- * the step before may still drain, isn't counted.
+ * Finds the saturation point by raising the rate in steps until requests fail or slow down. Performance does not fail
+ * the run; the report gives the highest step that met its thresholds. The start of each step is excluded so that queues
+ * from the previous step can drain.
  */
 import exec from 'k6/execution';
 import { shown, type Limit, type Limits } from '../lib/limits.ts';
 import { rampSteps, type Measured } from '../lib/report.ts';
 import { profile, scenarioOf } from '../k6/config.ts';
 import { MixedLoad } from '../k6/mixed-load.ts';
-import { afterWarmup, prepare, runOptions, summarize, warmup, type Prepared } from '../k6/run.ts';
+import { afterWarmup, prepare, buildOptions, summarize, warmup, type Prepared } from '../k6/run.ts';
 
-const { own, keys } = scenarioOf('ramp');
+const { settings, keys } = scenarioOf('ramp');
 const load = new MixedLoad(keys);
 const SETTLING_SHARE = 0.2;
-const STOP_AFTER = '10s';
+const ABORT_DELAY = '10s';
 const tag = (rate: number): string => String(rate).padStart(6, '0');
 
-const stops: Limits = Object.fromEntries<(string | Limit)[]>(
-  own.rates.flatMap((rate): [string, (string | Limit)[]][] => [
+const abortThresholds: Limits = Object.fromEntries<(string | Limit)[]>(
+  settings.rates.flatMap((rate): [string, (string | Limit)[]][] => [
     [
       `http_req_failed{step:${tag(rate)}}`,
-      [{ threshold: `rate<=${own.failedShareMax}`, abortOnFail: true, delayAbortEval: STOP_AFTER }],
+      [{ threshold: `rate<=${settings.failedShareMax}`, abortOnFail: true, delayAbortEval: ABORT_DELAY }],
     ],
     [
       `http_req_duration{step:${tag(rate)}}`,
-      [{ threshold: `p(99)<=${own.p99Max}`, abortOnFail: true, delayAbortEval: STOP_AFTER }],
+      [{ threshold: `p(99)<=${settings.p99Max}`, abortOnFail: true, delayAbortEval: ABORT_DELAY }],
     ],
     [`http_reqs{step:${tag(rate)}}`, ['count>=0']],
   ]),
 );
 
-export const options = runOptions(
+export const options = buildOptions(
   {
-    ...warmup(own.rates[0] ?? 1),
+    ...warmup(settings.rates[0] ?? 1),
     main: {
       executor: 'ramping-arrival-rate',
-      startRate: own.rates[0] ?? 1,
+      startRate: settings.rates[0] ?? 1,
       timeUnit: '1s',
       preAllocatedVUs: profile.users,
       maxVUs: profile.usersMax,
       exec: 'stepRequest',
       gracefulStop: '5s',
-      stages: own.rates.flatMap((rate) => [
+      stages: settings.rates.flatMap((rate) => [
         { target: rate, duration: '0s' },
-        { target: rate, duration: `${own.stepSeconds}s` },
+        { target: rate, duration: `${settings.stepSeconds}s` },
       ]),
       ...afterWarmup(),
     },
   },
   shown('scenario:main'),
-  stops,
+  abortThresholds,
 );
 
 export const setup = (): Prepared => prepare(keys, profile.keys);
@@ -60,8 +60,8 @@ export async function request(): Promise<void> {
 
 export async function stepRequest(): Promise<void> {
   const seconds = (Date.now() - exec.scenario.startTime) / 1000;
-  const rate = own.rates[Math.min(own.rates.length - 1, Math.floor(seconds / own.stepSeconds))] ?? 0;
-  const isSettling = seconds % own.stepSeconds < SETTLING_SHARE * own.stepSeconds;
+  const rate = settings.rates[Math.min(settings.rates.length - 1, Math.floor(seconds / settings.stepSeconds))] ?? 0;
+  const isSettling = seconds % settings.stepSeconds < SETTLING_SHARE * settings.stepSeconds;
   exec.vu.metrics.tags['step'] = isSettling ? 'settling' : tag(rate);
   await load.request();
 }
@@ -71,10 +71,10 @@ export const handleSummary = (data: unknown): Record<string, string> =>
   summarize('ramp', data, {
     isStop: (metric) => metric.includes('{step:'),
     steps: rampSteps(data as Measured, {
-      rates: own.rates,
+      rates: settings.rates,
       tag,
-      seconds: (1 - SETTLING_SHARE) * own.stepSeconds,
-      p99Max: own.p99Max,
-      failedShareMax: own.failedShareMax,
+      seconds: (1 - SETTLING_SHARE) * settings.stepSeconds,
+      p99Max: settings.p99Max,
+      failedShareMax: settings.failedShareMax,
     }),
   });

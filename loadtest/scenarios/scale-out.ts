@@ -1,24 +1,24 @@
-/** The ring grows under a steady load (the starter adds two nodes to its local ring when the baseline was taken). */
+/** Constant load while the cluster scales out. The runner adds two nodes after the baseline phase. */
 import { failedShare, shown, shownOperations } from '../lib/limits.ts';
 import { comparison, type Measured } from '../lib/report.ts';
 import { profile, scenarioOf } from '../k6/config.ts';
 import { MixedLoad } from '../k6/mixed-load.ts';
-import { afterWarmup, arrivals, prepare, runOptions, summarize, warmup, type Prepared } from '../k6/run.ts';
+import { afterWarmup, arrivals, prepare, buildOptions, summarize, warmup, type Prepared } from '../k6/run.ts';
 
-const { own, keys } = scenarioOf('scale-out');
+const { settings, keys } = scenarioOf('scale-out');
 const load = new MixedLoad(keys);
 
-export const options = runOptions(
+export const options = buildOptions(
   {
-    ...warmup(own.rate),
-    baseline: { ...arrivals(own.rate, own.baselineSeconds), ...afterWarmup() },
-    growing: { ...arrivals(own.rate, own.seconds), ...afterWarmup(own.baselineSeconds) },
+    ...warmup(settings.rate),
+    baseline: { ...arrivals(settings.rate, settings.baselineSeconds), ...afterWarmup() },
+    growing: { ...arrivals(settings.rate, settings.seconds), ...afterWarmup(settings.baselineSeconds) },
   },
   shown('scenario:baseline'),
   shown('scenario:growing'),
   shownOperations('baseline', 'get', 'put'),
   shownOperations('growing', 'get', 'put'),
-  failedShare('scenario:growing', own.failedShareMax),
+  failedShare('scenario:growing', settings.failedShareMax),
 );
 
 export const setup = (): Prepared => prepare(keys, profile.keys);
@@ -34,8 +34,8 @@ export const handleSummary = (data: unknown): Record<string, string> =>
       comparison(data as Measured, {
         base: 'scenario:baseline',
         other: 'scenario:growing',
-        ratio: own.p99RatioMax,
-        floor: own.p99Floor,
+        ratio: settings.p99RatioMax,
+        floor: settings.p99Floor,
       }),
     ],
   });

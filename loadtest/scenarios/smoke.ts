@@ -1,19 +1,27 @@
-/** Whether it works at all: one user puts, gets and deletes twenty objects. */
+/** Basic functional check: one user writes, reads and deletes a few objects. */
 import exec from 'k6/execution';
 import { smokeJourney } from '../lib/journeys.ts';
 import { failedShare, latency, shownOperations } from '../lib/limits.ts';
 import { profile, scenarioOf } from '../k6/config.ts';
 import { findings } from '../k6/measures.ts';
-import { prepare, runOptions, summarize, type Prepared } from '../k6/run.ts';
+import { prepare, buildOptions, summarize, type Prepared } from '../k6/run.ts';
 import { expectedDigest, GatewayStore } from '../k6/store.ts';
 
-const { own, keys } = scenarioOf('smoke');
+const { settings, keys } = scenarioOf('smoke');
 const store = new GatewayStore();
 
-export const options = runOptions(
-  { main: { executor: 'shared-iterations', vus: 1, iterations: own.iterations, maxDuration: '120s', exec: 'journey' } },
+export const options = buildOptions(
+  {
+    main: {
+      executor: 'shared-iterations',
+      vus: 1,
+      iterations: settings.iterations,
+      maxDuration: '120s',
+      exec: 'journey',
+    },
+  },
   failedShare('scenario:main', 0),
-  latency('scenario:main', `p(95)<${own.p95Max}`),
+  latency('scenario:main', `p(95)<${settings.p95Max}`),
   shownOperations('main', 'put', 'get', 'delete'),
 );
 

@@ -1,28 +1,28 @@
-/** The steady stream for hours: memory that grows, an event loop that slows down, rare failures. */
+/** Runs the `steady` workload for hours to detect memory growth, event loop slowdown and rare failures. */
 import { failedShare, shown, shownOperations, type Limits } from '../lib/limits.ts';
 import { adminUrls, profile, scenarioOf } from '../k6/config.ts';
 import { MixedLoad } from '../k6/mixed-load.ts';
-import { afterWarmup, arrivals, prepare, runOptions, summarize, warmup, type Prepared } from '../k6/run.ts';
+import { afterWarmup, arrivals, prepare, buildOptions, summarize, warmup, type Prepared } from '../k6/run.ts';
 
-const { own, keys } = scenarioOf('soak');
+const { settings, keys } = scenarioOf('soak');
 // Accumulating versions would look like a memory leak.
 const load = new MixedLoad(keys, 'prune');
 
-const ofNodes: Limits =
+const nodeThresholds: Limits =
   adminUrls.length === 0
     ? {}
     : {
-        node_rss_mib: [`max<${own.residentMibMax}`],
-        node_rss_growth_mib_per_hour: [`value<${own.residentMibPerHourMax}`],
-        node_event_loop_p99_ms: [`p(99)<${own.eventLoopP99Max}`],
+        node_rss_mib: [`max<${settings.residentMibMax}`],
+        node_rss_growth_mib_per_hour: [`value<${settings.residentMibPerHourMax}`],
+        node_event_loop_p99_ms: [`p(99)<${settings.eventLoopP99Max}`],
       };
 
-export const options = runOptions(
-  { ...warmup(own.rate), main: { ...arrivals(own.rate, own.seconds), ...afterWarmup() } },
+export const options = buildOptions(
+  { ...warmup(settings.rate), main: { ...arrivals(settings.rate, settings.seconds), ...afterWarmup() } },
   shown('scenario:main'),
   shownOperations('main', 'get', 'put'),
-  failedShare('scenario:main', own.failedShareMax),
-  ofNodes,
+  failedShare('scenario:main', settings.failedShareMax),
+  nodeThresholds,
 );
 
 export const setup = (): Prepared => prepare(keys, profile.keys);
@@ -34,5 +34,6 @@ export async function request(): Promise<void> {
 export { observe } from '../k6/observer.ts';
 export const handleSummary = (data: unknown): Record<string, string> =>
   summarize('soak', data, {
-    notes: adminUrls.length === 0 ? ['Memory and event loop were not looked at: ADMIN_URL is not set.'] : [],
+    notes:
+      adminUrls.length === 0 ? ['Memory and event loop delay were not measured because ADMIN_URL is not set.'] : [],
   });

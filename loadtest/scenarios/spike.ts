@@ -1,35 +1,35 @@
 /**
- * Far more than it can take, for half a minute. Requests that fail have to be told when to come again (429 or 503 with
- * Retry-After), and soon after the spike everything has to be as before.
+ * Briefly overloads the cluster. Every failure must be a 429 or 503 with Retry-After, and latency must return to normal
+ * soon after the spike.
  */
 import exec from 'k6/execution';
 import { latency, shown, shownTrends } from '../lib/limits.ts';
 import { profile, scenarioOf } from '../k6/config.ts';
 import { MixedLoad } from '../k6/mixed-load.ts';
-import { afterWarmup, prepare, runOptions, summarize, warmup, type Prepared } from '../k6/run.ts';
+import { afterWarmup, prepare, buildOptions, summarize, warmup, type Prepared } from '../k6/run.ts';
 
-const { own, keys } = scenarioOf('spike');
+const { settings, keys } = scenarioOf('spike');
 const load = new MixedLoad(keys);
-const SLOPE_SECONDS = 2;
-const PEAK_ENDS = own.calmSeconds + own.peakSeconds + 2 * SLOPE_SECONDS;
+const RAMP_SECONDS = 2;
+const PEAK_END_SECONDS = settings.calmSeconds + settings.peakSeconds + 2 * RAMP_SECONDS;
 
-export const options = runOptions(
+export const options = buildOptions(
   {
-    ...warmup(own.rate),
+    ...warmup(settings.rate),
     main: {
       executor: 'ramping-arrival-rate',
-      startRate: own.rate,
+      startRate: settings.rate,
       timeUnit: '1s',
       preAllocatedVUs: profile.users,
       maxVUs: profile.usersMax,
       exec: 'phasedRequest',
       gracefulStop: '30s',
       stages: [
-        { target: own.rate, duration: `${own.calmSeconds}s` },
-        { target: own.peakRate, duration: `${SLOPE_SECONDS}s` },
-        { target: own.peakRate, duration: `${own.peakSeconds}s` },
-        { target: own.rate, duration: `${SLOPE_SECONDS}s` },
-        { target: own.rate, duration: `${own.recoverySeconds + own.calmSeconds}s` },
+        { target: settings.rate, duration: `${settings.calmSeconds}s` },
+        { target: settings.peakRate, duration: `${RAMP_SECONDS}s` },
+        { target: settings.peakRate, duration: `${settings.peakSeconds}s` },
+        { target: settings.rate, duration: `${RAMP_SECONDS}s` },
+        { target: settings.rate, duration: `${settings.recoverySeconds + settings.calmSeconds}s` },
       ],
       ...afterWarmup(),
     },
@@ -40,7 +40,7 @@ export const options = runOptions(
   shown('part:after'),
   shownTrends('http_req_duration{part:recovery}'),
   { failures_without_retry_after: ['count==0'] },
-  latency('part:after', `p(95)<${own.p95AfterMax}`),
+  latency('part:after', `p(95)<${settings.p95AfterMax}`),
 );
 
 export const setup = (): Prepared => prepare(keys, profile.keys);
@@ -52,11 +52,11 @@ export async function request(): Promise<void> {
 export async function phasedRequest(): Promise<void> {
   const seconds = (Date.now() - exec.scenario.startTime) / 1000;
   exec.vu.metrics.tags['part'] =
-    seconds < own.calmSeconds
+    seconds < settings.calmSeconds
       ? 'before'
-      : seconds < PEAK_ENDS
+      : seconds < PEAK_END_SECONDS
         ? 'spike'
-        : seconds < PEAK_ENDS + own.recoverySeconds
+        : seconds < PEAK_END_SECONDS + settings.recoverySeconds
           ? 'recovery'
           : 'after';
   await load.request();

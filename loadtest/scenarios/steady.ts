@@ -1,19 +1,19 @@
-/** A constant stream of reads and overwrites, whatever became of earlier ones: the figures to compare versions by. */
+/** Reads and overwrites at a constant arrival rate. Use this scenario to compare releases. */
 import { failedShare, latency, shown } from '../lib/limits.ts';
 import { profile, scenarioOf } from '../k6/config.ts';
 import { MixedLoad } from '../k6/mixed-load.ts';
-import { afterWarmup, arrivals, prepare, runOptions, summarize, warmup, type Prepared } from '../k6/run.ts';
+import { afterWarmup, arrivals, prepare, buildOptions, summarize, warmup, type Prepared } from '../k6/run.ts';
 
-const { own, keys } = scenarioOf('steady');
+const { settings, keys } = scenarioOf('steady');
 const load = new MixedLoad(keys);
 
-export const options = runOptions(
-  { ...warmup(own.rate), main: { ...arrivals(own.rate, own.seconds), ...afterWarmup() } },
+export const options = buildOptions(
+  { ...warmup(settings.rate), main: { ...arrivals(settings.rate, settings.seconds), ...afterWarmup() } },
   shown('scenario:main'),
-  failedShare('scenario:main', own.failedShareMax),
-  latency('op:get,scenario:main', `p(95)<${own.getP95Max}`, `p(99)<${own.getP99Max}`),
-  latency('op:put,scenario:main', `p(95)<${own.putP95Max}`, `p(99)<${own.putP99Max}`),
-  { 'dropped_iterations{scenario:main}': [`count<=${own.droppedMax}`] },
+  failedShare('scenario:main', settings.failedShareMax),
+  latency('op:get,scenario:main', `p(95)<${settings.getP95Max}`, `p(99)<${settings.getP99Max}`),
+  latency('op:put,scenario:main', `p(95)<${settings.putP95Max}`, `p(99)<${settings.putP99Max}`),
+  { 'dropped_iterations{scenario:main}': [`count<=${settings.droppedMax}`] },
 );
 
 export const setup = (): Prepared => prepare(keys, profile.keys);

@@ -1,7 +1,6 @@
 /**
- * Afterwards: every write that was acknowledged in an earlier run is read again. It has to be there, in that version or
- * a newer one, byte for byte. KEYS_FILE is a JSON array of [key, generation, version], the newest acknowledged of each
- * key.
+ * Reads back every write acknowledged in an earlier run. Each object must be intact, at that version or a newer one.
+ * KEYS_FILE is a JSON array of [key, generation, version] with the newest acknowledged write of each key.
  */
 import { sleep } from 'k6';
 import { SharedArray } from 'k6/data';
@@ -11,24 +10,24 @@ import { shown } from '../lib/limits.ts';
 import type { Acknowledged } from '../lib/log-lines.ts';
 import { scenarioOf } from '../k6/config.ts';
 import { findings, unreadObjects } from '../k6/measures.ts';
-import { prepare, runOptions, summarize, type Prepared } from '../k6/run.ts';
+import { prepare, buildOptions, summarize, type Prepared } from '../k6/run.ts';
 import { expectedDigest, GatewayStore } from '../k6/store.ts';
 
-const { own, keys } = scenarioOf('verify');
+const { settings, keys } = scenarioOf('verify');
 const file = __ENV['KEYS_FILE'] ?? '';
 const acknowledged = new SharedArray('acknowledged', () =>
   file === '' ? [] : (JSON.parse(open(file)) as Acknowledged[]),
 );
 const store = new GatewayStore();
-const ATTEMPTS_MAX = 30;
+const MAX_ATTEMPTS = 30;
 
-export const options = runOptions(
+export const options = buildOptions(
   {
     main: {
       executor: 'shared-iterations',
-      vus: Math.max(1, Math.min(own.users, acknowledged.length)),
+      vus: Math.max(1, Math.min(settings.users, acknowledged.length)),
       iterations: Math.max(1, acknowledged.length),
-      maxDuration: `${own.secondsMax}s`,
+      maxDuration: `${settings.secondsMax}s`,
       exec: 'verify',
     },
   },
@@ -37,7 +36,7 @@ export const options = runOptions(
 );
 
 export function setup(): Prepared {
-  if (acknowledged.length === 0) throw new Error('KEYS_FILE names no acknowledged writes');
+  if (acknowledged.length === 0) throw new Error('KEYS_FILE contains no acknowledged writes');
   return prepare(keys, 0);
 }
 
@@ -45,16 +44,16 @@ export async function verify(): Promise<void> {
   const entry = acknowledged[exec.scenario.iterationInTest];
   if (entry === undefined) return;
   const [key, generation, version] = entry;
-  const watch = new KeyWatch(key, expectedDigest, { isOwn: false, initial: generation });
-  watch.expectAtLeast(version);
-  let verdict: Verdict = { kind: 'unavailable', detail: '' };
-  for (let attempt = 0; attempt < ATTEMPTS_MAX && verdict.kind === 'unavailable'; attempt++) {
+  const checker = new KeyWatch(key, expectedDigest, { isOwn: false, initial: generation });
+  checker.expectAtLeast(version);
+  let result: Verdict = { kind: 'unavailable', detail: '' };
+  for (let attempt = 0; attempt < MAX_ATTEMPTS && result.kind === 'unavailable'; attempt++) {
     if (attempt > 0) sleep(1);
-    verdict = watch.judge(await store.get(key));
+    result = checker.judge(await store.get(key));
   }
-  // What can't be read isn't lost, but nothing is proved either.
-  unreadObjects.add(verdict.kind === 'unavailable' ? 1 : 0);
-  findings.verdict(verdict);
+  // An unavailable object is not counted as lost, but it still fails verification.
+  unreadObjects.add(result.kind === 'unavailable' ? 1 : 0);
+  findings.verdict(result);
 }
 
 export { observe } from '../k6/observer.ts';

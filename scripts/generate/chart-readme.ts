@@ -1,6 +1,6 @@
 /**
- * The chart's README: its table of values is made of the comments in values.yaml, one line a key.
- * `node scripts/generate/chart-readme.ts` writes it; a test holds it against the values.
+ * `npm run generate -- chart` builds the values table in the chart's README from the comments in values.yaml. A test
+ * checks that the table is up to date.
  */
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
@@ -13,39 +13,40 @@ const END = '<!-- values: end -->';
 export interface DocumentedValue {
   readonly key: string;
   readonly default: string;
-  /** Null: its comment is missing. */
+  /** Null if the key has no comment. */
   readonly help: string | null;
 }
 
-/** Every key whose comment begins with `# --`, or that is no map of further keys. */
+/** Returns every leaf key, and every map whose comment starts with `# --`. */
 export function documentedValues(): readonly DocumentedValue[] {
   const root = parseDocument(readText(path.join(CHART, 'values.yaml'))).contents;
-  return isMap(root) ? valuesOf(root, '') : [];
+  return isMap(root) ? collectValues(root, '') : [];
 }
 
-function valuesOf(map: YAMLMap, prefix: string): DocumentedValue[] {
+function collectValues(map: YAMLMap, prefix: string): DocumentedValue[] {
   return map.items.flatMap((pair, i) => {
     const { key, value } = pair as Pair<Node, Node | null>;
     const name = `${prefix}${isScalar(key) ? String(key.value) : ''}`;
-    // The parser gives the comment before the first key of a map to the map.
+    // The parser attaches the comment above a map's first key to the map itself.
     const comment = key.commentBefore ?? (i === 0 ? map.commentBefore : null) ?? null;
-    const help = helpIn(comment);
-    if (help === null && isMap(value) && value.items.length > 0) return valuesOf(value, `${name}.`);
+    const help = extractHelp(comment);
+    if (help === null && isMap(value) && value.items.length > 0) return collectValues(value, `${name}.`);
     return [{ key: name, default: JSON.stringify(value?.toJSON() ?? null), help }];
   });
 }
 
-function helpIn(comment: string | null): string | null {
+function extractHelp(comment: string | null): string | null {
   const lines = (comment ?? '').split('\n').map((line) => line.trim());
-  const begin = lines.findLastIndex((line) => line.startsWith('-- '));
-  return begin < 0 ? null : lines.slice(begin).join(' ').slice('-- '.length);
+  const startMs = lines.findLastIndex((line) => line.startsWith('-- '));
+  return startMs < 0 ? null : lines.slice(startMs).join(' ').slice('-- '.length);
 }
 
+/** Returns `readme` with its values table regenerated. */
 export function withTable(readme: string): string {
   const rows = documentedValues().map(
     ({ key, default: text, help }) => `| \`${key}\` | \`${text.replaceAll('|', '\\|')}\` | ${help ?? ''} |`,
   );
-  const table = ['| key | default | what it does |', '|---|---|---|', ...rows].join('\n');
+  const table = ['| Key | Default | Description |', '|---|---|---|', ...rows].join('\n');
   return `${readme.slice(0, readme.indexOf(BEGIN) + BEGIN.length)}\n${table}\n${readme.slice(readme.indexOf(END))}`;
 }
 

@@ -1,6 +1,6 @@
 /**
- * `npm run generate -- k8s`: writes the chart's defaults, and the network policy of production, as plain manifests into
- * k8s/. Needs Helm.
+ * `npm run generate -- k8s` renders the chart's defaults and the production NetworkPolicy as plain manifests in k8s/.
+ * Requires Helm.
  */
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
@@ -27,7 +27,7 @@ export const RENDERS: readonly Render[] = [
 ];
 
 if (process.argv[1] === import.meta.filename) {
-  if (HELM === null) throw new Error('there is no helm or helm3 on the PATH');
+  if (HELM === null) throw new Error('Neither helm nor helm3 was found on the PATH');
   for (const { file, args } of RENDERS) {
     const rendered = render('dht', 'dht', args);
     if (rendered.kind === 'failed') throw new Error(rendered.message);

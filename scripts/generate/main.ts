@@ -20,8 +20,8 @@ Runs the given generators, or all except screenshots.
   metrics       docs/reference/metrics.md
   dashboards    the Grafana dashboards in the chart
   chart         the values table in the chart's README
-  k8s           k8s/base; needs Helm
-  screenshots   the console screenshots; needs Chromium and a build`;
+  k8s           k8s/base; requires Helm
+  screenshots   the console screenshots; requires Chromium and a build`;
 
 const { positionals } = toolArguments(USAGE, { allowPositionals: true, options: {} });
 const names = positionals.length > 0 ? positionals : Object.keys(GENERATORS).filter((name) => name !== 'screenshots');

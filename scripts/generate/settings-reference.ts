@@ -1,4 +1,4 @@
-/** `npm run generate -- settings` writes docs/reference/settings.md and docs/reference/errors.md from their catalogues. */
+/** `npm run generate -- settings` writes settings.md and errors.md in docs/reference from their catalogs. */
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { settingsDocument } from '../../src/app/config/settings-help.ts';

@@ -1,6 +1,6 @@
 /**
- * A lean HTTP/1.1 client for large bodies: one socket, one request at a time, one buffer for all it receives, so that
- * little of what is measured is its own. It understands answers with a Content-Length.
+ * Minimal HTTP/1.1 client for large bodies. It uses one socket and one reused receive buffer to keep its own overhead
+ * low. Supports one request at a time, and only responses with a Content-Length.
  */
 import { connect, type Socket } from 'node:net';
 
@@ -12,7 +12,7 @@ export class BulkClient {
   #status = 0;
   #bodyBytesLeft = -1;
   #bodyBytes = 0;
-  #done: { readonly resolve: (answer: BulkAnswer) => void; readonly reject: (error: Error) => void } | null = null;
+  #pending: { readonly resolve: (response: BulkAnswer) => void; readonly reject: (error: Error) => void } | null = null;
 
   private constructor(socket: Socket) {
     this.#socket = socket;
@@ -20,59 +20,59 @@ export class BulkClient {
 
   static open(port: number): Promise<BulkClient> {
     return new Promise((resolve, reject) => {
-      const late: { client: BulkClient | null } = { client: null };
+      const holder: { client: BulkClient | null } = { client: null };
       const onread = {
         buffer: Buffer.allocUnsafe(RECEIVE_BYTES),
         callback: (bytes: number, buffer: Uint8Array): boolean => {
-          late.client?.onBytes(Buffer.from(buffer.buffer, buffer.byteOffset, bytes));
+          holder.client?.onBytes(Buffer.from(buffer.buffer, buffer.byteOffset, bytes));
           return true;
         },
       };
       const socket = connect({ port, host: '127.0.0.1', onread });
-      late.client = new BulkClient(socket);
+      holder.client = new BulkClient(socket);
       socket.setNoDelay(true);
       socket.once('connect', () => {
-        resolve(late.client as BulkClient);
+        resolve(holder.client as BulkClient);
       });
       socket.once('error', reject);
       socket.on('error', (error) => {
-        late.client?.fail(error);
+        holder.client?.fail(error);
       });
       socket.on('close', () => {
-        late.client?.fail(new Error('the connection was closed'));
+        holder.client?.fail(new Error('Connection closed'));
       });
     });
   }
 
-  /** Sends the pieces one behind the other as fast as they are taken. */
-  async put(path: string, pieces: readonly Buffer[]): Promise<BulkAnswer> {
-    const length = pieces.reduce((sum, piece) => sum + piece.length, 0);
-    const answer = this.#answer();
+  /** Sends the chunks as one body, respecting backpressure. */
+  async put(path: string, chunks: readonly Buffer[]): Promise<BulkAnswer> {
+    const length = chunks.reduce((sum, chunk) => sum + chunk.length, 0);
+    const response = this.#expectResponse();
     this.#socket.write(
       `PUT ${path} HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/octet-stream\r\ncontent-length: ` +
         `${length}\r\n\r\n`,
     );
-    for (const piece of pieces) {
-      if (this.#done === null) break;
-      if (!this.#socket.write(piece))
+    for (const chunk of chunks) {
+      if (this.#pending === null) break;
+      if (!this.#socket.write(chunk))
         await Promise.race([
           new Promise<void>((resolve) => {
             this.#socket.once('drain', resolve);
           }),
-          answer,
+          response,
         ]);
     }
-    return await answer;
+    return await response;
   }
 
   async get(path: string): Promise<BulkAnswer> {
-    const answer = this.#answer();
+    const response = this.#expectResponse();
     this.#socket.write(`GET ${path} HTTP/1.1\r\nhost: localhost\r\n\r\n`);
-    return await answer;
+    return await response;
   }
 
   close(): void {
-    this.#done = null;
+    this.#pending = null;
     this.#socket.destroy();
   }
 
@@ -89,28 +89,28 @@ export class BulkClient {
     this.#bodyBytesLeft -= body;
     this.#bodyBytes += body;
     if (this.#bodyBytesLeft > 0) return;
-    const done = this.#done;
-    this.#done = null;
-    done?.resolve({ status: this.#status, bytes: this.#bodyBytes });
+    const pending = this.#pending;
+    this.#pending = null;
+    pending?.resolve({ status: this.#status, bytes: this.#bodyBytes });
   }
 
   fail(error: Error): void {
-    this.#done?.reject(error);
-    this.#done = null;
+    this.#pending?.reject(error);
+    this.#pending = null;
   }
 
-  #answer(): Promise<BulkAnswer> {
+  #expectResponse(): Promise<BulkAnswer> {
     this.#head = '';
     this.#bodyBytesLeft = -1;
     this.#bodyBytes = 0;
     return new Promise((resolve, reject) => {
-      this.#done = { resolve, reject };
+      this.#pending = { resolve, reject };
     });
   }
 }
 
 export interface BulkAnswer {
   readonly status: number;
-  /** Of the body. */
+  /** Body length. */
   readonly bytes: number;
 }

@@ -1,7 +1,7 @@
 /**
- * A ring of three next to other ways of doing the same, in one run and with one client: plain files written three times
- * and fsynced, a node:http server that keeps nothing, and etcd where it is installed. Machines differ, and so do runs:
- * what counts are the ratios.
+ * Compares a three-node cluster with three baselines in a single run: three fsynced local files, a node:http server
+ * that discards its input, and etcd if installed. Absolute numbers vary between machines and runs, so compare the
+ * ratios.
  */
 import { median } from './median.ts';
 import { peakResidentMiB } from '../support/process-memory.ts';
@@ -12,12 +12,12 @@ import { runLoad, type LoadTarget } from './http-load.ts';
 import { putAndGetFiles, writePlainFiles } from './large-files.ts';
 import { getRequest, putRequest, rawServer, type RawServer } from './small-objects.ts';
 
-const SYSTEMS = ['dht', 'plain copies', 'node:http', 'etcd'] as const;
+const SYSTEMS = ['dht', 'local files', 'node:http', 'etcd'] as const;
 type System = (typeof SYSTEMS)[number];
-const PUT_LARGE = 'put 64 MiB, 4 at once, MB/s';
-const GET_LARGE = 'get 64 MiB, 4 at once, MB/s';
+const PUT_LARGE = 'put 64 MiB x4, MB/s';
+const GET_LARGE = 'get 64 MiB x4, MB/s';
 
-/** What takes puts and gets of 4 KiB. */
+/** A system under test for 4 KiB puts and gets. */
 interface Server {
   readonly system: System;
   readonly targets: readonly LoadTarget[];
@@ -34,7 +34,7 @@ export async function runCompareBench(rounds: number, seconds: number): Promise<
     await ring.startStable(3);
     raw = await rawServer();
     etcd = await startEtcd();
-    if (etcd === null) console.log('etcd is left out: there is no program `etcd` on the PATH');
+    if (etcd === null) console.log('Skipping etcd: not found on the PATH');
     const pids = ring.nodes.map((node) => node.process?.pid ?? 0);
     const targets = ring.nodes.map((node) => ({ port: node.httpPort }));
     const servers: Server[] = [
@@ -43,20 +43,20 @@ export async function runCompareBench(rounds: number, seconds: number): Promise<
     ];
     if (etcd !== null) servers.push({ system: 'etcd', ...etcd, put: etcdPutRequest, get: etcdGetRequest });
 
-    // Programs get faster as they run, and servers run for weeks: the first round isn't counted.
+    // Discard the first round, which includes JIT warm-up.
     console.log('warming up');
-    const warmUp = new Figures();
+    const warmUp = new Measurements();
     for (const server of servers) await measureSmall(server, seconds, warmUp);
-    const figures = new Figures();
+    const measurements = new Measurements();
     for (let round = 0; round < rounds; round++) {
       console.log(`round ${round + 1} of ${rounds}`);
-      for (const server of servers) await measureSmall(server, seconds, figures);
-      figures.add(PUT_LARGE, 'plain copies', (await writePlainFiles(seconds)).megabytesPerSecond);
+      for (const server of servers) await measureSmall(server, seconds, measurements);
+      measurements.add(PUT_LARGE, 'local files', (await writePlainFiles(seconds)).megabytesPerSecond);
       const { put, get } = await putAndGetFiles(ring, seconds);
-      figures.add(PUT_LARGE, 'dht', put.megabytesPerSecond, put.failures);
-      figures.add(GET_LARGE, 'dht', get.megabytesPerSecond, get.failures);
+      measurements.add(PUT_LARGE, 'dht', put.megabytesPerSecond, put.failures);
+      measurements.add(GET_LARGE, 'dht', get.megabytesPerSecond, get.failures);
     }
-    figures.print();
+    measurements.print();
   } finally {
     raw?.stop();
     await etcd?.stop();
@@ -64,58 +64,59 @@ export async function runCompareBench(rounds: number, seconds: number): Promise<
   }
 }
 
-async function measureSmall(server: Server, seconds: number, figures: Figures): Promise<void> {
+async function measureSmall(server: Server, seconds: number, measurements: Measurements): Promise<void> {
   const { system, targets, pids } = server;
-  const processorTime = async (): Promise<number> =>
-    (await Promise.all(pids.map(processorSeconds))).reduce((sum, each) => sum + each, 0);
+  const totalCpuSeconds = async (): Promise<number> =>
+    (await Promise.all(pids.map(processorSeconds))).reduce((sum, value) => sum + value, 0);
   const measure = async (kind: string, concurrency: number, request: (i: number) => Buffer): Promise<number> => {
-    const before = await processorTime();
+    const before = await totalCpuSeconds();
     const result = await runLoad(targets, { concurrency, seconds, request, expectStatus: [200, 201] });
-    const spent = (await processorTime()) - before;
-    figures.add(`${kind} 4 KiB, ${concurrency} at once, /s`, system, result.perSecond, result.failures);
-    if (concurrency > 1) figures.add(`CPU seconds for 1,000 ${kind}s`, system, (spent / result.requests) * 1000);
+    const cpuSeconds = (await totalCpuSeconds()) - before;
+    measurements.add(`${kind} 4 KiB x${concurrency}, ops/s`, system, result.perSecond, result.failures);
+    if (concurrency > 1)
+      measurements.add(`CPU seconds per 1,000 ${kind}s`, system, (cpuSeconds / result.requests) * 1000);
     return result.requests;
   };
   const written = await measure('put', 64, server.put);
   await measure('get', 64, server.get(written));
   await measure('put', 1, server.put);
-  figures.add('most memory of a process, MiB', system, Math.max(...(await Promise.all(pids.map(peakResidentMiB)))));
+  measurements.add('peak process memory, MiB', system, Math.max(...(await Promise.all(pids.map(peakResidentMiB)))));
 }
 
-/** What was measured, a value a round. */
-class Figures {
+/** Collects one value per round for each measurement and system. */
+class Measurements {
   readonly #values = new Map<string, Map<System, number[]>>();
 
-  add(what: string, system: System, value: number, failures = 0): void {
-    if (failures > 0) console.log(`${system}: ${what}: ${failures} FAILED`);
-    const row = this.#values.get(what) ?? new Map<System, number[]>();
-    this.#values.set(what, row.set(system, [...(row.get(system) ?? []), value]));
+  add(label: string, system: System, value: number, failures = 0): void {
+    if (failures > 0) console.log(`${system}: ${label}: ${failures} FAILED`);
+    const row = this.#values.get(label) ?? new Map<System, number[]>();
+    this.#values.set(label, row.set(system, [...(row.get(system) ?? []), value]));
   }
 
-  /** Medians, and what the ring's value is of each other one. */
+  /** Prints the medians, and the ratio of dht to each baseline. */
   print(): void {
-    const line = (what: string, cells: readonly string[]): void => {
-      console.log((what.padEnd(32) + cells.map((cell) => cell.padStart(16)).join('')).trimEnd());
+    const line = (label: string, cells: readonly string[]): void => {
+      console.log((label.padEnd(32) + cells.map((cell) => cell.padStart(16)).join('')).trimEnd());
     };
-    console.log('Medians. In brackets: the figure of dht divided by that one. For CPU and memory, less is better.');
-    console.log('plain copies: three files, fsynced. node:http: a server that keeps nothing.');
-    console.log('etcd is asked through its JSON gateway, which is slower than its gRPC.');
+    console.log('Medians, with the ratio dht/baseline in parentheses. Lower is better for CPU and memory.');
+    console.log('local files: three fsynced files. node:http: a server that discards its input.');
+    console.log('etcd is accessed through its JSON gateway, which is slower than gRPC.');
     line('', SYSTEMS);
-    for (const [what, row] of this.#values) {
+    for (const [label, row] of this.#values) {
       const ring = median(row.get('dht') ?? []);
       line(
-        what,
+        label,
         SYSTEMS.map((system) => {
           const values = row.get(system);
           if (values === undefined) return '';
           const value = median(values);
-          return `${short(value)}${system === 'dht' ? '' : ` (${Number((ring / value).toPrecision(2))})`}`;
+          return `${formatNumber(value)}${system === 'dht' ? '' : ` (${Number((ring / value).toPrecision(2))})`}`;
         }),
       );
     }
   }
 }
 
-function short(value: number): string {
+function formatNumber(value: number): string {
   return value >= 10 ? Math.round(value).toLocaleString('en-US') : value.toFixed(2);
 }

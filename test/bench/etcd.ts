@@ -1,6 +1,6 @@
 /**
- * etcd from the PATH: three members on loopback with TLS between them, as the ring has it, asked through the JSON
- * gateway, so that the same client can measure both.
+ * Runs three etcd members on loopback with peer TLS, matching the dht setup. Requests use the JSON gateway so that one
+ * client can measure both systems.
  */
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
@@ -20,7 +20,7 @@ export interface Etcd {
   readonly stop: () => Promise<void>;
 }
 
-/** Null: it isn't installed. */
+/** Returns null if etcd is not on the PATH. */
 export async function startEtcd(): Promise<Etcd | null> {
   if (spawnSync('etcd', ['--version']).status !== 0) return null;
   const directory = await mkdtemp(path.join(os.tmpdir(), 'dht-etcd-'));
@@ -48,9 +48,9 @@ export async function startEtcd(): Promise<Etcd | null> {
     ),
   );
   const stop = async (): Promise<void> => {
-    const ends = children.filter((child) => child.exitCode === null).map((child) => once(child, 'exit'));
+    const exits = children.filter((child) => child.exitCode === null).map((child) => once(child, 'exit'));
     for (const child of children) child.kill('SIGKILL');
-    await Promise.all(ends);
+    await Promise.all(exits);
     await rm(directory, { recursive: true, force: true });
   };
   try {
@@ -71,11 +71,11 @@ const post = (route: string, body: object): Buffer => {
   const text = JSON.stringify(body);
   return Buffer.from(`POST ${route} HTTP/1.1\r\nhost: localhost\r\ncontent-length: ${text.length}\r\n\r\n${text}`);
 };
-const keyOf = (i: number): string => Buffer.from(`bench/${i}`).toString('base64');
+const encodeKey = (i: number): string => Buffer.from(`bench/${i}`).toString('base64');
 
-export const etcdPutRequest = (i: number): Buffer => post('/v3/kv/put', { key: keyOf(i % NAMES), value: VALUE });
+export const etcdPutRequest = (i: number): Buffer => post('/v3/kv/put', { key: encodeKey(i % NAMES), value: VALUE });
 
 export const etcdGetRequest =
   (written: number) =>
   (i: number): Buffer =>
-    post('/v3/kv/range', { key: keyOf(i % Math.min(written, NAMES)) });
+    post('/v3/kv/range', { key: encodeKey(i % Math.min(written, NAMES)) });

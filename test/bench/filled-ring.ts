@@ -1,13 +1,13 @@
-/** A ring with objects of all sizes in it, and how far it is from having all their copies. */
+/** Helpers that load a cluster with objects of mixed sizes and wait for full replication. */
 import { randomBytes } from 'node:crypto';
 import type { RealNode } from '../support/real-ring.ts';
 import { BulkClient } from './bulk-client.ts';
 
 const KIB = 1024;
 const MIB = 2 ** 20;
-const LANES = 8;
+const UPLOAD_CONCURRENCY = 8;
 const POLL_MS = 100;
-/** Sizes, and the part of all bytes that goes to each. */
+/** Object sizes, each with its share of the total bytes. */
 const SIZES: readonly (readonly [bytes: number, part: number])[] = [
   [4 * KIB, 0.005],
   [64 * KIB, 0.045],
@@ -21,47 +21,48 @@ export interface BenchObject {
 }
 
 export function objectsOf(bytes: number): BenchObject[] {
-  return SIZES.flatMap(([size, part]) =>
-    Array.from({ length: Math.max(1, Math.round((bytes * part) / size)) }, (_, i) => ({ name: `${size}-${i}`, size })),
+  return SIZES.flatMap(([size, share]) =>
+    Array.from({ length: Math.max(1, Math.round((bytes * share) / size)) }, (_, i) => ({ name: `${size}-${i}`, size })),
   );
 }
 
-/** Puts all objects, some side by side; resolves with the bytes. */
+/** Uploads the objects concurrently and returns the total bytes written. */
 export async function fill(nodes: readonly RealNode[], objects: readonly BenchObject[]): Promise<number> {
-  const piece = randomBytes(MIB);
+  const chunk = randomBytes(MIB);
   let next = 0;
-  let stored = 0;
+  let storedBytes = 0;
   await Promise.all(
-    Array.from({ length: LANES }, async (_, lane) => {
-      const client = await BulkClient.open(nodes[lane % nodes.length]?.httpPort ?? 0);
+    Array.from({ length: UPLOAD_CONCURRENCY }, async (_, worker) => {
+      const client = await BulkClient.open(nodes[worker % nodes.length]?.httpPort ?? 0);
       for (let i = next++; i < objects.length; i = next++) {
         const { name, size } = objects[i] as BenchObject;
-        const pieces = size <= MIB ? [piece.subarray(0, size)] : Array.from({ length: size / MIB }, () => piece);
-        const { status } = await client.put(`/v1/objects/${name}`, pieces);
-        if (status !== 201) throw new Error(`put of ${name}: ${status}`);
-        stored += size;
+        const chunks = size <= MIB ? [chunk.subarray(0, size)] : Array.from({ length: size / MIB }, () => chunk);
+        const { status } = await client.put(`/v1/objects/${name}`, chunks);
+        if (status !== 201) throw new Error(`PUT ${name} failed with status ${status}`);
+        storedBytes += size;
       }
       client.close();
     }),
   );
-  return stored;
+  return storedBytes;
 }
 
-/** What is missing until these members are a whole ring with all copies; null: nothing. */
+/** Returns why the cluster is not yet stable and fully replicated with `members` nodes, or null if it is. */
 export async function lack(nodes: readonly RealNode[], members: number): Promise<string | null> {
   const rings = await Promise.all(nodes.map((node) => node.ring()));
   const views = await Promise.all(nodes.map((node) => node.view()));
   const ring = rings.find(
-    (each) => each.phase !== 'stable' || each.members.length !== members || !each.isSafe || each.moves.arcs > 0,
+    (status) =>
+      status.phase !== 'stable' || status.members.length !== members || !status.isSafe || status.moves.arcs > 0,
   );
   if (ring !== undefined) return ring.safety;
   return views.find(({ state, progress }) => state !== 'serving' || progress !== null)?.stateDetail ?? null;
 }
 
-export async function untilPolled(condition: () => Promise<boolean>, withinMs: number): Promise<void> {
-  const endAt = performance.now() + withinMs;
+export async function untilPolled(condition: () => Promise<boolean>, timeoutMs: number): Promise<void> {
+  const endAt = performance.now() + timeoutMs;
   while (!(await condition())) {
-    if (performance.now() > endAt) throw new Error('the ring is not whole in time');
+    if (performance.now() > endAt) throw new Error('Timed out waiting for full replication');
     await new Promise((resolve) => {
       setTimeout(resolve, POLL_MS);
     });

@@ -1,7 +1,7 @@
 /**
- * A lean HTTP/1.1 load client: one request at a time on each of `concurrency` keep-alive connections, written straight
- * to the socket, so that the client takes little of the machine it measures on. It understands answers with a
- * Content-Length (what the gateway sends), and chunked ones without line breaks in their body (etcd's).
+ * Minimal HTTP/1.1 load generator. It writes directly to keep-alive sockets, one request at a time each, to minimize
+ * its own CPU use. Supports responses with a Content-Length (dht) and chunked responses without line breaks in the body
+ * (etcd).
  */
 import { connect, type Socket } from 'node:net';
 import { setTimeout } from 'node:timers/promises';
@@ -13,10 +13,10 @@ export interface LoadTarget {
 export interface LoadOptions {
   readonly concurrency: number;
   readonly seconds: number;
-  /** The request's bytes, for the i-th request overall. */
+  /** Returns the raw bytes of the i-th request across all connections. */
   readonly request: (i: number) => Buffer;
   readonly expectStatus: readonly number[];
-  /** Of each connection between an answer and its next request, in milliseconds: none unless given. */
+  /** Think time between a response and the next request on the same connection. Default: none. */
   readonly pauseMs?: number;
 }
 
@@ -30,13 +30,13 @@ export interface LoadResult {
 
 const LAST_CHUNK = '0\r\n\r\n';
 
-/** Runs the load over the targets in turn (each connection stays with one) and measures it. */
+/** Assigns connections to the targets round-robin, runs the load, and returns throughput and latency. */
 export async function runLoad(targets: readonly LoadTarget[], options: LoadOptions): Promise<LoadResult> {
   const latencies: number[] = [];
   let failures = 0;
   let next = 0;
-  const begin = performance.now();
-  const end = begin + options.seconds * 1000;
+  const startMs = performance.now();
+  const end = startMs + options.seconds * 1000;
   await Promise.all(
     Array.from({ length: options.concurrency }, async (_, c) => {
       const target = targets[c % targets.length] as LoadTarget;
@@ -51,14 +51,15 @@ export async function runLoad(targets: readonly LoadTarget[], options: LoadOptio
       connection.close();
     }),
   );
-  const seconds = (performance.now() - begin) / 1000;
+  const seconds = (performance.now() - startMs) / 1000;
   latencies.sort((a, b) => a - b);
-  const at = (q: number): number => latencies[Math.min(latencies.length - 1, Math.floor(latencies.length * q))] ?? 0;
+  const quantile = (q: number): number =>
+    latencies[Math.min(latencies.length - 1, Math.floor(latencies.length * q))] ?? 0;
   return {
     requests: latencies.length,
     perSecond: latencies.length / seconds,
-    p50Ms: at(0.5),
-    p99Ms: at(0.99),
+    p50Ms: quantile(0.5),
+    p99Ms: quantile(0.99),
     failures,
   };
 }
@@ -67,8 +68,8 @@ class LoadConnection {
   readonly #socket: Socket;
   #received: Buffer[] = [];
   #receivedBytes = 0;
-  /** Bytes of the whole answer, once its head was seen; Infinity: it ends with LAST_CHUNK. */
-  #wanted = -1;
+  /** Total response length. -1 until the headers are parsed; Infinity for a chunked response. */
+  #expectedBytes = -1;
   #status = 0;
   #resolve: ((status: number) => void) | null = null;
   #reject: ((error: Error) => void) | null = null;
@@ -83,7 +84,7 @@ class LoadConnection {
       this.#reject?.(error);
     });
     socket.on('close', () => {
-      this.#reject?.(new Error('the connection was closed'));
+      this.#reject?.(new Error('Connection closed'));
     });
   }
 
@@ -113,20 +114,21 @@ class LoadConnection {
   #onData(bytes: Buffer): void {
     this.#received.push(bytes);
     this.#receivedBytes += bytes.length;
-    if (this.#wanted < 0) {
+    if (this.#expectedBytes < 0) {
       const all = this.#received.length === 1 ? bytes : Buffer.concat(this.#received);
       const headEnd = all.indexOf('\r\n\r\n');
       if (headEnd < 0) return;
       const head = all.toString('latin1', 0, headEnd);
       this.#status = Number(head.slice(9, 12));
-      this.#wanted = /\r\ntransfer-encoding: *chunked/i.test(head)
+      this.#expectedBytes = /\r\ntransfer-encoding: *chunked/i.test(head)
         ? Infinity
         : headEnd + 4 + Number(/\r\ncontent-length: *(\d+)/i.exec(head)?.[1] ?? 0);
     }
-    if (this.#receivedBytes < this.#wanted && !(this.#wanted === Infinity && this.#endsWithLastChunk())) return;
+    if (this.#receivedBytes < this.#expectedBytes && !(this.#expectedBytes === Infinity && this.#endsWithLastChunk()))
+      return;
     this.#received = [];
     this.#receivedBytes = 0;
-    this.#wanted = -1;
+    this.#expectedBytes = -1;
     const resolve = this.#resolve;
     this.#resolve = null;
     this.#reject = null;

@@ -1,25 +1,28 @@
-/** What a ring of three costs while nobody uses it. */
+/** Measures the CPU usage of an idle three-node cluster. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { processorSeconds } from '../support/process-time.ts';
 import { RealRing } from '../support/real-ring.ts';
 import type { Report } from './report.ts';
 
-/** A new node writes its ballast file in its second minute. */
+/** Long enough to exclude the ballast file, which a new node writes in its second minute. */
 const SETTLE_MS = 150_000;
 const MINUTES = 2;
 
 export async function runIdleBench(report: Report): Promise<void> {
-  const ring = await RealRing.create({ isBuilt: true });
-  const spent = async (): Promise<number> =>
-    (await Promise.all(ring.nodes.map((node) => processorSeconds(node.process?.pid ?? 0)))).reduce((a, b) => a + b);
+  const cluster = await RealRing.create({ isBuilt: true });
+  const totalCpuSeconds = async (): Promise<number> =>
+    (await Promise.all(cluster.nodes.map((node) => processorSeconds(node.process?.pid ?? 0)))).reduce((a, b) => a + b);
   try {
-    await ring.startStable(3);
+    await cluster.startStable(3);
     console.log(`waiting ${SETTLE_MS / 1000} s for the nodes to settle, then measuring for ${MINUTES} minutes`);
     await sleep(SETTLE_MS);
-    const before = await spent();
+    const before = await totalCpuSeconds();
     await sleep(MINUTES * 60_000);
-    report({ what: 'idle: CPU seconds a minute, three nodes', perSecond: ((await spent()) - before) / MINUTES });
+    report({
+      what: 'idle: CPU seconds per minute, three nodes',
+      perSecond: ((await totalCpuSeconds()) - before) / MINUTES,
+    });
   } finally {
-    await ring.stop();
+    await cluster.stop();
   }
 }

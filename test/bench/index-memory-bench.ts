@@ -1,6 +1,6 @@
 /**
- * Memory that the index really takes, as the system counts it, next to what `storage/index/index-budget.ts` reckons.
- * Alone it is most exact: `npm run bench -- memory`. BENCH_NAMES sets the largest number of names.
+ * Compares the index's resident memory with the estimate in `storage/index/index-budget.ts`. Most accurate when run
+ * alone: `npm run bench -- memory`. BENCH_NAMES sets the largest key count.
  */
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
@@ -16,9 +16,9 @@ import type { Report } from './report.ts';
 const COUNTS = [100_000, Number(process.env['BENCH_NAMES'] ?? 1_000_000)];
 const BALLOT: Ballot = { epoch: 1, hlc: 1_700_000_000_000 * 1024, nodeId: 'a'.repeat(32) as NodeId };
 
-const NAMES: Readonly<Record<string, (n: number) => string>> = {
+const KEY_PATTERNS: Readonly<Record<string, (n: number) => string>> = {
   'photos/2026/12/IMG_000001.jpg': (n) => `photos/2026/12/IMG_${String(n).padStart(6, '0')}.jpg`,
-  'names of 40 random digits': (n) => keyOfName(String(n), 48),
+  'random 40-digit keys': (n) => keyOfName(String(n), 48),
 };
 
 export function runIndexMemoryBench(report: Report): void {
@@ -28,28 +28,28 @@ export function runIndexMemoryBench(report: Report): void {
     collect();
     return process.memoryUsage.rss();
   };
-  // The first fill pays for what a first use takes once. All are kept, or the next would reuse their memory.
-  const kept = [fill(10_000, String)];
-  for (const [what, nameOf] of Object.entries(NAMES)) {
+  // The first fill absorbs one-time costs. Every index is retained so that the next cannot reuse its memory.
+  const retained = [fill(10_000, String)];
+  for (const [pattern, makeName] of Object.entries(KEY_PATTERNS)) {
     for (const count of COUNTS) {
       const before = residentBytes();
-      const filled = fill(count, nameOf);
-      kept.push(filled);
+      const indexes = fill(count, makeName);
+      retained.push(indexes);
       report({
-        what: `${count} ${what}: bytes of memory a name`,
+        what: `${count} ${pattern}: resident bytes per key`,
         perSecond: (residentBytes() - before) / count,
-        budget: indexBytes(filled) / count,
+        budget: indexBytes(indexes) / count,
       });
     }
   }
 }
 
-function fill(count: number, nameOf: (n: number) => string): { readonly index: KeyIndex; readonly names: NameIndex } {
+function fill(count: number, makeName: (n: number) => string): { readonly index: KeyIndex; readonly names: NameIndex } {
   const index = new KeyIndex();
   const names = new NameIndex({ keyOf: (name) => keyOfName(name, 48), isLive: () => true });
   names.seal();
   for (let n = 0; n < count; n++) {
-    const name = nameOf(n);
+    const name = makeName(n);
     const key = keyOfName(name, 48);
     const body = { bodyId: key.slice(0, 32) as BodyId, bodyAt: 1000 * n + 100, size: 1000 };
     index.setAccepted(key, {

@@ -1,10 +1,8 @@
 /**
- * A node joins a ring of three that has data, while clients read and write small objects at a steady pace: how fast it
- * gets its share, against the disk, and what the clients notice. Then another one joins while there are no clients.
+ * Adds a node to a loaded three-node cluster under steady client traffic. Reports streaming throughput relative to the
+ * disk, and the effect on client latency. Then adds another node without client traffic.
  *
- *   npm run bench -- join --gib 2
- *
- * All nodes and the clients share one disk and the cores of one machine here.
+ * Usage: `npm run bench -- join --gib 2`. All nodes and clients share one machine's disk and CPUs.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { RealRing, until, type RealNode } from '../support/real-ring.ts';
@@ -16,79 +14,84 @@ import { getRequest, putRequest } from './small-objects.ts';
 
 const MEMBERS = 3;
 const GIB = 2 ** 30;
-const JOIN_MS_MAX = 3600 * 1000;
+const JOIN_TIMEOUT_MS = 3600 * 1000;
 const CLIENTS = 8;
-const PAUSE_MS = 40;
-const QUIET_SECONDS = 8;
+const THINK_TIME_MS = 40;
+const BASELINE_SECONDS = 8;
 const PLAIN_SECONDS = 3;
 const PLAIN_COPIES = 3;
-/** Nodes give way to clients for 20 s after their last request. */
-const CLIENTS_FORGOTTEN_MS = 30_000;
-const NAMES = 300;
+/** Nodes throttle rebalancing for 20 s after the last client request. */
+const THROTTLE_EXPIRY_MS = 30_000;
+const CLIENT_KEY_COUNT = 300;
 
 export async function runJoinBench(report: Report, { gib }: { readonly gib: number }): Promise<void> {
-  const ring = await RealRing.create({ isBuilt: true });
+  const cluster = await RealRing.create({ isBuilt: true });
   try {
-    const founder = await ring.startNew([]);
-    for (let i = 1; i < MEMBERS; i++) await ring.startNew([founder]);
-    const members = [...ring.nodes];
-    await until(async () => (await lack(members, MEMBERS)) === null, 60_000, 'the ring is whole');
+    const bootstrapNode = await cluster.startNew([]);
+    for (let i = 1; i < MEMBERS; i++) await cluster.startNew([bootstrapNode]);
+    const members = [...cluster.nodes];
+    await until(async () => (await lack(members, MEMBERS)) === null, 60_000, 'the cluster is fully replicated');
     await fill(members, objectsOf(gib * GIB));
     const plain = await writePlainFiles(PLAIN_SECONDS);
     const diskRate = plain.megabytesPerSecond * PLAIN_COPIES;
-    report({ what: 'join: the disk, written and synced, MB/s', perSecond: diskRate });
+    report({ what: 'join: raw disk write + fsync, MB/s', perSecond: diskRate });
 
     const targets = members.map(({ httpPort }) => ({ port: httpPort }));
-    const get = getRequest(NAMES);
-    const clients = (seconds: number): Promise<LoadResult> =>
+    const get = getRequest(CLIENT_KEY_COUNT);
+    const runClients = (seconds: number): Promise<LoadResult> =>
       runLoad(targets, {
         concurrency: CLIENTS,
         seconds,
-        pauseMs: PAUSE_MS,
-        request: (i) => (i % 2 === 0 ? putRequest((i / 2) % NAMES) : get(((i - 1) / 2) % NAMES)),
+        pauseMs: THINK_TIME_MS,
+        request: (i) => (i % 2 === 0 ? putRequest((i / 2) % CLIENT_KEY_COUNT) : get(((i - 1) / 2) % CLIENT_KEY_COUNT)),
         expectStatus: [200, 201],
       });
-    // The first round creates the objects and warms the nodes up.
-    await runLoad(targets, { concurrency: 1, seconds: 3, request: (i) => putRequest(i % NAMES), expectStatus: [201] });
-    await clients(QUIET_SECONDS / 2);
-    const quiet = await clients(QUIET_SECONDS);
-    report({ what: 'join: clients before it, a second', ...quiet });
+    // Create the objects and warm up the nodes.
+    await runLoad(targets, {
+      concurrency: 1,
+      seconds: 3,
+      request: (i) => putRequest(i % CLIENT_KEY_COUNT),
+      expectStatus: [201],
+    });
+    await runClients(BASELINE_SECONDS / 2);
+    const baseline = await runClients(BASELINE_SECONDS);
+    report({ what: 'join: client ops/s before the join', ...baseline });
 
     const rounds: LoadResult[] = [];
-    let isWhole = false;
-    const served = (async () => {
-      while (!isWhole) rounds.push(await clients(1));
+    let isJoined = false;
+    const clientLoop = (async () => {
+      while (!isJoined) rounds.push(await runClients(1));
     })();
-    const rate = await joinRate(ring, founder);
-    isWhole = true;
-    await served;
+    const rate = await measureJoinRate(cluster, bootstrapNode);
+    isJoined = true;
+    await clientLoop;
     report({ what: 'join: MB/s to the new node', perSecond: rate, ratioToRaw: rate / diskRate });
-    const during = slowest(rounds);
-    report({ what: 'join: clients in its slowest second', ...during });
+    const slowestRound = findSlowest(rounds);
+    report({ what: 'join: client ops/s in the slowest second', ...slowestRound });
     const medians = rounds.map(({ p50Ms }) => p50Ms).sort((a, b) => a - b);
     report({
-      what: 'join: median latency of clients, during / before',
-      perSecond: (medians[Math.floor(medians.length / 2)] ?? NaN) / quiet.p50Ms,
+      what: 'join: median client latency, during / before',
+      perSecond: (medians[Math.floor(medians.length / 2)] ?? NaN) / baseline.p50Ms,
     });
-    await sleep(CLIENTS_FORGOTTEN_MS);
-    const alone = await joinRate(ring, founder);
-    report({ what: 'join: MB/s to a new node, without clients', perSecond: alone, ratioToRaw: alone / diskRate });
+    await sleep(THROTTLE_EXPIRY_MS);
+    const idleRate = await measureJoinRate(cluster, bootstrapNode);
+    report({ what: 'join: MB/s to a new node, without clients', perSecond: idleRate, ratioToRaw: idleRate / diskRate });
   } finally {
-    await ring.stop();
+    await cluster.stop();
   }
 }
 
-/** Starts a node: MB/s of what it copies, from its start until the ring has all copies. */
-async function joinRate(ring: RealRing, seed: RealNode): Promise<number> {
-  const begunAt = performance.now();
-  const joined = await ring.startNew([seed]);
-  // Only the new node is asked while it copies: to ask all of them would be more load than the clients are.
-  await untilPolled(async () => (await joined.view()).progress === null, JOIN_MS_MAX);
-  await untilPolled(async () => (await lack(ring.nodes, ring.nodes.length)) === null, JOIN_MS_MAX);
-  const seconds = (performance.now() - begunAt) / 1000;
-  return (await copiedBytes([joined])) / 1e6 / seconds;
+/** Starts a node and returns its streaming throughput in MB/s, measured from startup to full replication. */
+async function measureJoinRate(cluster: RealRing, seed: RealNode): Promise<number> {
+  const startMs = performance.now();
+  const newNode = await cluster.startNew([seed]);
+  // Poll only the new node while it streams. Polling all nodes would generate more load than the clients.
+  await untilPolled(async () => (await newNode.view()).progress === null, JOIN_TIMEOUT_MS);
+  await untilPolled(async () => (await lack(cluster.nodes, cluster.nodes.length)) === null, JOIN_TIMEOUT_MS);
+  const seconds = (performance.now() - startMs) / 1000;
+  return (await copiedBytes([newNode])) / 1e6 / seconds;
 }
 
-function slowest(rounds: readonly LoadResult[]): LoadResult {
+function findSlowest(rounds: readonly LoadResult[]): LoadResult {
   return rounds.reduce((a, b) => (b.p50Ms > a.p50Ms ? b : a));
 }

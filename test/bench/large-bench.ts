@@ -1,6 +1,6 @@
 /**
- * Put and get of 64 MiB, four in flight, against a real ring of three on loopback, next to three plain files written
- * and fsynced, in the same run: what counts is the ratio. With TLS between the nodes, as it is by default, and without.
+ * Measures 64 MiB puts and gets at concurrency 4 on a local three-node cluster, with and without peer TLS. The baseline
+ * is writing and fsyncing three local files in the same run.
  */
 import { peakResidentMiB } from '../support/process-memory.ts';
 import { RealRing } from '../support/real-ring.ts';
@@ -8,32 +8,32 @@ import { IN_FLIGHT, putAndGetFiles, writePlainFiles, type Rate } from './large-f
 import type { Report } from './report.ts';
 
 const SECONDS = Number(process.env['BENCH_SECONDS'] ?? 6);
-/** MB/s, and MiB of memory, that the first version has to reach. */
+/** Performance targets, in MB/s and MiB. */
 const BUDGET = { put: 250, get: 1000 };
 const RESIDENT_BUDGET_MIB = 300;
 
 export async function runLargeBench(report: Report): Promise<void> {
-  const plain = await writePlainFiles(SECONDS);
+  const baseline = await writePlainFiles(SECONDS);
   report({
-    what: 'three plain files of 64 MiB written and fsynced, MB/s',
+    what: 'baseline: write + fsync three 64 MiB files, MB/s',
     concurrency: IN_FLIGHT,
-    perSecond: plain.megabytesPerSecond,
+    perSecond: baseline.megabytesPerSecond,
   });
-  for (const isInsecure of [false, true]) await benchRing(isInsecure, plain, report);
+  for (const isInsecure of [false, true]) await benchCluster(isInsecure, baseline, report);
 }
 
-async function benchRing(isInsecure: boolean, plain: Rate, report: Report): Promise<void> {
-  const label = `ring of 3${isInsecure ? ' without TLS' : ''}`;
-  const ring = await RealRing.create({ isInsecure });
+async function benchCluster(isInsecure: boolean, baseline: Rate, report: Report): Promise<void> {
+  const label = `3 nodes${isInsecure ? ' without TLS' : ''}`;
+  const cluster = await RealRing.create({ isInsecure });
   try {
-    await ring.startStable(3);
-    const { put, get } = await putAndGetFiles(ring, SECONDS);
+    await cluster.startStable(3);
+    const { put, get } = await putAndGetFiles(cluster, SECONDS);
     report({
       what: `${label}: put 64 MiB, MB/s`,
       concurrency: IN_FLIGHT,
       perSecond: put.megabytesPerSecond,
       failures: put.failures,
-      ratioToRaw: put.megabytesPerSecond / plain.megabytesPerSecond,
+      ratioToRaw: put.megabytesPerSecond / baseline.megabytesPerSecond,
       budget: BUDGET.put,
     });
     report({
@@ -43,13 +43,13 @@ async function benchRing(isInsecure: boolean, plain: Rate, report: Report): Prom
       failures: get.failures,
       budget: BUDGET.get,
     });
-    const peaks = await Promise.all(ring.nodes.map((node) => peakResidentMiB(node.process?.pid ?? 0)));
+    const peaks = await Promise.all(cluster.nodes.map((node) => peakResidentMiB(node.process?.pid ?? 0)));
     report({
-      what: `${label}: largest resident memory of a node, MiB`,
+      what: `${label}: peak node RSS, MiB`,
       perSecond: Math.max(...peaks),
       budget: RESIDENT_BUDGET_MIB,
     });
   } finally {
-    await ring.stop();
+    await cluster.stop();
   }
 }

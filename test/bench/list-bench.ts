@@ -1,7 +1,7 @@
 /**
- * Pages of a listing among a million names in a real ring of three on loopback, TLS between the nodes: first pages,
- * pages of common prefixes (a thousand groups of a thousand names), and a walk. The names are written into the nodes'
- * stores while these are stopped: a million puts would take minutes and show nothing more.
+ * Measures listing of a million keys on a local three-node cluster with peer TLS: first pages, common prefixes (1,000
+ * groups of 1,000 keys) and pagination. Keys are written directly into the stopped nodes' stores, because a million
+ * PUTs would take minutes.
  */
 import { hash } from 'node:crypto';
 import path from 'node:path';
@@ -23,12 +23,12 @@ import { RealRing, until, type RealNode } from '../support/real-ring.ts';
 import { silentLog } from '../support/silent-log.ts';
 import type { Report } from './report.ts';
 
-const NAMES = Number(process.env['BENCH_NAMES'] ?? 1_000_000);
+const KEY_COUNT = Number(process.env['BENCH_NAMES'] ?? 1_000_000);
 const GROUPS = 1000;
 const KEY_BITS = 48;
 const PAGES = 50;
-const WALKED_PAGES = 100;
-/** Writes of the fill that wait for the disk together. */
+const PAGINATION_PAGES = 100;
+/** Preload writes per wait for fsync. */
 const BATCH = 20_000;
 
 interface Page {
@@ -38,71 +38,71 @@ interface Page {
 }
 
 export async function runListBench(report: Report): Promise<void> {
-  const ring = await RealRing.create({ flags: ['--key-bits', String(KEY_BITS)] });
+  const cluster = await RealRing.create({ flags: ['--key-bits', String(KEY_BITS)] });
   try {
-    const founder = await ring.startNew([]);
-    for (let i = 1; i < 3; i++) await ring.startNew([founder]);
-    await untilStable(ring);
-    const { epoch } = await founder.ring();
-    for (const node of ring.nodes) await stopped(node);
-    for (const node of ring.nodes) await fill(path.join(ring.directory, 'data'), node, epoch);
-    const begin = performance.now();
-    for (const node of ring.nodes) ring.start(node, ['--join', founder.name]);
-    for (const node of ring.nodes) await ring.untilReady(node, 120_000);
+    const bootstrapNode = await cluster.startNew([]);
+    for (let i = 1; i < 3; i++) await cluster.startNew([bootstrapNode]);
+    await untilStable(cluster);
+    const { epoch } = await bootstrapNode.ring();
+    for (const node of cluster.nodes) await stopNode(node);
+    for (const node of cluster.nodes) await preloadStore(path.join(cluster.directory, 'data'), node, epoch);
+    const startMs = performance.now();
+    for (const node of cluster.nodes) cluster.start(node, ['--join', bootstrapNode.name]);
+    for (const node of cluster.nodes) await cluster.untilReady(node, 120_000);
     report({
-      what: `ring of three starts with ${NAMES} objects each, seconds`,
-      perSecond: (performance.now() - begin) / 1000,
+      what: `startup of 3 nodes with ${KEY_COUNT} objects each, seconds`,
+      perSecond: (performance.now() - startMs) / 1000,
     });
-    // After a start each node compares its registers with the others'.
+    // Wait for the anti-entropy pass that follows startup.
     await until(
       async () =>
-        (await Promise.all(ring.nodes.map((node) => node.ring()))).every(
+        (await Promise.all(cluster.nodes.map((node) => node.ring()))).every(
           (r) => r.phase === 'stable' && r.moves.arcs === 0,
         ),
       120_000,
       'all nodes are caught up',
     );
 
-    await pages(report, ring, 'first page of 1,000 names', () => '');
-    await pages(
+    await benchPages(report, cluster, 'first page of 1,000 keys', () => '');
+    await benchPages(
       report,
-      ring,
-      'page of 1,000 names behind a prefix',
-      (i) => `&prefix=bench/${group(i * 17).slice(0, 2)}`,
+      cluster,
+      'page of 1,000 keys under a prefix',
+      (i) => `&prefix=bench/${formatGroup(i * 17).slice(0, 2)}`,
     );
-    await pages(report, ring, '1,000 common prefixes of 1,000 names each', () => '&prefix=bench/&delimiter=/');
-    await fetch(`${founder.url}/bench`, { method: 'PUT' });
-    await pages(report, ring, 'page of 1,000 objects over S3', () => '', s3Page);
-    await walk(report, founder);
-    const resident = await Promise.all(ring.nodes.map((node) => residentMiB(node.process?.pid ?? 0)));
-    report({ what: 'largest resident memory of a node, MiB', perSecond: Math.max(...resident) });
+    await benchPages(report, cluster, '1,000 common prefixes of 1,000 keys each', () => '&prefix=bench/&delimiter=/');
+    await fetch(`${bootstrapNode.url}/bench`, { method: 'PUT' });
+    await benchPages(report, cluster, 'page of 1,000 objects over S3', () => '', fetchS3Page);
+    await benchPagination(report, bootstrapNode);
+    const resident = await Promise.all(cluster.nodes.map((node) => residentMiB(node.process?.pid ?? 0)));
+    report({ what: 'largest node RSS, MiB', perSecond: Math.max(...resident) });
   } finally {
-    await ring.stop();
+    await cluster.stop();
   }
 }
 
-function group(i: number): string {
+function formatGroup(i: number): string {
   return String(i % GROUPS).padStart(4, '0');
 }
 
-async function untilStable(ring: RealRing): Promise<void> {
+async function untilStable(cluster: RealRing): Promise<void> {
   await until(
     async () =>
-      (await Promise.all(ring.nodes.map((node) => node.ring()))).every(
+      (await Promise.all(cluster.nodes.map((node) => node.ring()))).every(
         (r) => r.phase === 'stable' && r.members.length === 3,
       ),
     30_000,
-    'the ring is stable',
+    'the cluster is stable',
   );
 }
 
-async function stopped(node: RealNode): Promise<void> {
+async function stopNode(node: RealNode): Promise<void> {
   node.kill('SIGTERM');
   await node.exited;
 }
 
-/** With three nodes each holds everything. */
-async function fill(dataDirectory: string, node: RealNode, epoch: number): Promise<void> {
+/** Writes every key to the node's store, since each of three nodes replicates the full ring. */
+async function preloadStore(dataDirectory: string, node: RealNode, epoch: number): Promise<void> {
   const outcome = await ObjectStore.open(
     {
       disk: new NodeDisk(),
@@ -128,8 +128,8 @@ async function fill(dataDirectory: string, node: RealNode, epoch: number): Promi
   if (outcome.kind !== 'opened') throw new Error(outcome.kind);
   const { store } = outcome;
   const sha256 = hash('sha256', '', 'hex');
-  for (let i = 0; i < NAMES; i++) {
-    const name = `bench/${group(i)}/${String(Math.floor(i / GROUPS)).padStart(6, '0')}.jpg`;
+  for (let i = 0; i < KEY_COUNT; i++) {
+    const name = `bench/${formatGroup(i)}/${String(Math.floor(i / GROUPS)).padStart(6, '0')}.jpg`;
     const version: Ballot = { epoch, hlc: 1_700_000_000_000 * 1024 + i, nodeId: 'a'.repeat(32) as NodeId };
     const record: LiveRecord = {
       kind: 'object',
@@ -148,52 +148,52 @@ async function fill(dataDirectory: string, node: RealNode, epoch: number): Promi
   await store.close();
 }
 
-/** With ETags, which are read from the records. */
-async function s3Page(node: RealNode): Promise<Page> {
+/** S3 listings include ETags, which require reading the records. */
+async function fetchS3Page(node: RealNode): Promise<Page> {
   const text = await (await fetch(`${node.url}/bench?list-type=2`)).text();
   return { objects: [...text.matchAll(/<Key>([^<]*)/g)].map(([, name = '']) => ({ name })), commonPrefixes: [] };
 }
 
-async function pages(
+async function benchPages(
   report: Report,
-  ring: RealRing,
-  what: string,
+  cluster: RealRing,
+  label: string,
   query: (i: number) => string,
-  read: (node: RealNode, query: string) => Promise<Page> = page,
+  read: (node: RealNode, query: string) => Promise<Page> = fetchPage,
 ): Promise<void> {
   const times: number[] = [];
   for (let i = 0; i < PAGES; i++) {
-    const node = ring.nodes[i % ring.nodes.length] as RealNode;
-    const begin = performance.now();
+    const node = cluster.nodes[i % cluster.nodes.length] as RealNode;
+    const startMs = performance.now();
     const { objects, commonPrefixes } = await read(node, query(i));
-    times.push(performance.now() - begin);
+    times.push(performance.now() - startMs);
     if (objects.length + commonPrefixes.length !== LIST_PAGE_MAX)
-      throw new Error(`${what}: ${objects.length} names and ${commonPrefixes.length} prefixes`);
+      throw new Error(`${label}: unexpected page of ${objects.length} keys and ${commonPrefixes.length} prefixes`);
   }
   times.sort((a, b) => a - b);
   const p50Ms = times[PAGES >> 1] ?? NaN;
   report({
-    what: `listing: ${what}, pages a second`,
+    what: `listing: ${label}, pages/s`,
     perSecond: (1000 * PAGES) / times.reduce((sum, ms) => sum + ms, 0),
     p50Ms,
     p99Ms: times.at(-1) ?? NaN,
   });
 }
 
-async function walk(report: Report, node: RealNode): Promise<void> {
-  const begin = performance.now();
-  let names = 0;
+async function benchPagination(report: Report, node: RealNode): Promise<void> {
+  const startMs = performance.now();
+  let keyCount = 0;
   let cursor = '';
-  for (let i = 0; i < WALKED_PAGES; i++) {
-    const next = await page(node, cursor === '' ? '' : `&cursor=${cursor}`);
-    names += next.objects.length;
+  for (let i = 0; i < PAGINATION_PAGES; i++) {
+    const next = await fetchPage(node, cursor === '' ? '' : `&cursor=${cursor}`);
+    keyCount += next.objects.length;
     if (next.cursor === undefined) break;
     cursor = next.cursor;
   }
-  report({ what: 'listing: names walked, a second', perSecond: names / ((performance.now() - begin) / 1000) });
+  report({ what: 'listing: pagination, keys/s', perSecond: keyCount / ((performance.now() - startMs) / 1000) });
 }
 
-async function page(node: RealNode, query: string): Promise<Page> {
+async function fetchPage(node: RealNode, query: string): Promise<Page> {
   const response = await fetch(`${node.url}/v1/objects?limit=${LIST_PAGE_MAX}${query}`);
   if (!response.ok) throw new Error(`${response.status} ${await response.text()}`);
   return (await response.json()) as Page;

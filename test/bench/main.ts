@@ -1,7 +1,6 @@
 /**
- * All benchmarks, one after the other, as one table: `npm run bench [-- store memory restart balance peer ring large
- * list s3]`. Machines are noisy: compare rows of one run, and the ratios to the plain way of doing the same. `compare`,
- * `repair`, `join` and `idle` run only when they are named.
+ * Runs the benchmarks sequentially and prints one table. Results are noisy, so compare rows within a run and use the
+ * ratios to the baselines. `compare`, `repair`, `join` and `idle` run only when named.
  */
 import { execSync } from 'node:child_process';
 import { runBalanceBench } from './balance-bench.ts';
@@ -32,18 +31,18 @@ const BENCHES: Readonly<Record<string, (report: Report) => void | Promise<void>>
   s3: runS3Bench,
 };
 
-const ONLY_NAMED = ['compare', 'repair', 'join', 'idle'];
+const OPT_IN_BENCHES = ['compare', 'repair', 'join', 'idle'];
 
 const USAGE = `Usage: npm run bench -- [NAME...] [--rounds 3] [--seconds 5] [--gib 1]
 
-Runs those that are named: ${[...Object.keys(BENCHES), ...ONLY_NAMED].join(', ')};
-without a name all but the last four.
+Benchmarks: ${[...Object.keys(BENCHES), ...OPT_IN_BENCHES].join(', ')}.
+With no names, runs all except the last four.
 
-  --rounds 3        compare: how often everything is measured; medians are printed
-  --seconds 5       compare: for each measurement
-  --gib 1           repair, join: data`;
+  --rounds 3        compare: number of rounds; medians are reported
+  --seconds 5       compare: duration of each measurement
+  --gib 1           repair, join: data set size`;
 
-const { values, positionals: wanted } = toolArguments(USAGE, {
+const { values, positionals: selected } = toolArguments(USAGE, {
   allowPositionals: true,
   options: {
     rounds: { type: 'string', default: '3' },
@@ -51,33 +50,33 @@ const { values, positionals: wanted } = toolArguments(USAGE, {
     gib: { type: 'string', default: '1' },
   },
 });
-const unknown = wanted.filter((name) => !ONLY_NAMED.includes(name) && BENCHES[name] === undefined);
-if (unknown.length > 0) endWithUsage(USAGE, `no such benchmark: ${unknown.join(', ')}`);
-// These measure the program as it is shipped.
-if (wanted.some((name) => ONLY_NAMED.includes(name))) execSync('npm run --silent build', { stdio: 'inherit' });
+const unknown = selected.filter((name) => !OPT_IN_BENCHES.includes(name) && BENCHES[name] === undefined);
+if (unknown.length > 0) endWithUsage(USAGE, `Unknown benchmark: ${unknown.join(', ')}`);
+// These benchmarks measure the compiled build.
+if (selected.some((name) => OPT_IN_BENCHES.includes(name))) execSync('npm run --silent build', { stdio: 'inherit' });
 for (const [name, run] of Object.entries(BENCHES)) {
-  if (wanted.length > 0 && !wanted.includes(name)) continue;
+  if (selected.length > 0 && !selected.includes(name)) continue;
   console.log(`-- ${name}`);
   await run((row) => {
     console.log(rowText(row));
   });
 }
-if (wanted.includes('compare')) {
+if (selected.includes('compare')) {
   console.log('-- compare');
   await runCompareBench(Number(values.rounds), Number(values.seconds));
 }
 const print: Report = (row) => {
   console.log(rowText(row));
 };
-if (wanted.includes('repair')) {
+if (selected.includes('repair')) {
   console.log('-- repair');
   await runRepairBench(print, { gib: Number(values.gib) });
 }
-if (wanted.includes('join')) {
+if (selected.includes('join')) {
   console.log('-- join');
   await runJoinBench(print, { gib: Number(values.gib) });
 }
-if (wanted.includes('idle')) {
+if (selected.includes('idle')) {
   console.log('-- idle');
   await runIdleBench(print);
 }

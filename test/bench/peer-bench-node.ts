@@ -1,4 +1,4 @@
-/** Who the two sides of the peer bench say they are. */
+/** Returns a stub node identity for one side of the peer RPC benchmark. */
 import { PROTOCOL_VERSIONS } from '../../src/common/domain/protocol-versions.ts';
 import type { ClusterId, NodeId } from '../../src/common/domain/ids.ts';
 import type { LocalNode } from '../../src/rpc/peer/local-node.ts';

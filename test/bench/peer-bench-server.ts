@@ -1,7 +1,4 @@
-/**
- * The answering side of the peer bench, in a thread of its own: stores nothing, answers with 4 KiB or the piece that is
- * asked for.
- */
+/** Server side of the peer RPC benchmark, run in a worker thread. Stores nothing and replies with fixed data. */
 import { parentPort, workerData } from 'node:worker_threads';
 import { ZERO_BALLOT } from '../../src/common/domain/ballot.ts';
 import { FRAME_BODY_BYTES_MAX } from '../../src/common/domain/limits.ts';
@@ -21,7 +18,7 @@ const { secret, bodyBytes } = workerData as { secret: string | null; bodyBytes: 
 const body = Buffer.alloc(bodyBytes, 7);
 const largeBody = Buffer.alloc(FRAME_BODY_BYTES_MAX, 8);
 
-function answer(request: PeerRequest): PeerReply {
+function buildReply(request: PeerRequest): PeerReply {
   if (request.kind === 'prepare')
     return {
       kind: 'prepare-reply',
@@ -44,7 +41,7 @@ function answer(request: PeerRequest): PeerReply {
 }
 
 const handler: RequestHandler = {
-  handle: ((_from: unknown, request: PeerRequest) => Promise.resolve(answer(request))) as RequestHandler['handle'],
+  handle: ((_from: unknown, request: PeerRequest) => Promise.resolve(buildReply(request))) as RequestHandler['handle'],
 };
 const network = new NodeNetwork({ secret: secret === null ? null : parseClusterSecret(secret) });
 const server = new PeerServer(

@@ -1,7 +1,7 @@
 /**
- * Peer calls over loopback between two threads, plain and with TLS: READ answered with 4 KiB, PREPARE carrying 4 KiB,
- * and pieces of large bodies both ways, in MB/s. Everything of the real path but the node: codec, frames, pool,
- * deadlines, batching, sockets.
+ * Measures peer RPC over loopback between two threads, with and without TLS: READ and PREPARE with 4 KiB bodies, and
+ * large-body chunks in both directions. Uses the production codec, framing, connection pool, deadlines, batching and
+ * sockets, with a stub handler.
  */
 import { once } from 'node:events';
 import { Worker } from 'node:worker_threads';
@@ -25,7 +25,7 @@ const BODY_BYTES = 4096;
 const SECRET = 'a secret for measuring, long enough for the limit';
 const SECONDS = Number(process.env['BENCH_SECONDS'] ?? 2);
 const CONCURRENCIES = [1, 16, 64];
-/** Pieces of bodies under way: a read-ahead of four, and the 8 MiB that a replica may be behind, in chunks. */
+/** Chunks in flight: the read-ahead window of four, and the 8 MiB by which a replica may lag. */
 const BODY_CONCURRENCIES = [4, 32];
 const BODY_BUDGET_MB = { plain: 800, TLS: 400 } as const;
 
@@ -38,7 +38,9 @@ const PREPARE: PrepareRequest = {
   staged: { bodyId: '1'.repeat(32) as BodyId, sha256: '2'.repeat(64) },
   body: Buffer.alloc(BODY_BYTES, 5),
 };
-const NOBODY: RequestHandler = { handle: () => Promise.reject(new Error('the bench calls no one here')) };
+const REJECTING_HANDLER: RequestHandler = {
+  handle: () => Promise.reject(new Error('The benchmark client serves no requests')),
+};
 
 export async function runPeerBench(report: Report): Promise<void> {
   for (const [transport, secret] of [
@@ -57,22 +59,22 @@ export async function runPeerBench(report: Report): Promise<void> {
         random: new NodeRandom(),
         local: benchNode('1', '127.0.0.1:2'),
         meters: new PeerMeters(SIM_METER),
-        handler: NOBODY,
+        handler: REJECTING_HANDLER,
       },
       PEER_OPTIONS,
     );
     const target = { advertise: `127.0.0.1:${port}`, nodeId: null };
-    for (const [what, call] of [
-      ['READ, answer of 4 KiB', () => client.call(target, READ, 5000)],
+    for (const [label, call] of [
+      ['READ with a 4 KiB reply', () => client.call(target, READ, 5000)],
       ['PREPARE with 4 KiB', () => client.call(target, PREPARE, 5000)],
     ] as const) {
       for (const concurrency of CONCURRENCIES)
-        report({ what: `peer call, ${transport}: ${what}`, concurrency, ...(await measure(call, concurrency)) });
+        report({ what: `peer call, ${transport}: ${label}`, concurrency, ...(await measure(call, concurrency)) });
     }
     for (const bytes of [CHUNK_BYTES, FRAME_BODY_BYTES_MAX]) {
       const body = Buffer.alloc(bytes, 6);
       const bodyId = '1'.repeat(32) as BodyId;
-      for (const [what, call] of [
+      for (const [label, call] of [
         ['stage', () => client.call(target, { kind: 'stage', name: 'bench/12345', bodyId, offset: 0, body }, 5000)],
         [
           'body-fetch',
@@ -83,7 +85,7 @@ export async function runPeerBench(report: Report): Promise<void> {
         for (const concurrency of BODY_CONCURRENCIES) {
           const { perSecond, ...rest } = await measure(call, concurrency);
           report({
-            what: `peer call, ${transport}: ${what} of ${bytes / 1024} KiB, MB/s`,
+            what: `peer call, ${transport}: ${label} of ${bytes / 1024} KiB, MB/s`,
             concurrency,
             perSecond: (perSecond * bytes) / 1e6,
             ...rest,
@@ -119,6 +121,6 @@ async function measure(
   await round(SECONDS);
   const seconds = (performance.now() - startedMs) / 1000;
   durationsMs.sort((a, b) => a - b);
-  const at = (part: number): number => durationsMs[Math.floor(durationsMs.length * part)] ?? 0;
-  return { perSecond: durationsMs.length / seconds, p50Ms: at(0.5), p99Ms: at(0.99), failures };
+  const quantile = (fraction: number): number => durationsMs[Math.floor(durationsMs.length * fraction)] ?? 0;
+  return { perSecond: durationsMs.length / seconds, p50Ms: quantile(0.5), p99Ms: quantile(0.99), failures };
 }

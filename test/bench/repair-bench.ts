@@ -1,12 +1,10 @@
 /**
- * From the loss of a node to full redundancy: a ring of five on loopback is filled, one node is killed for good, its
- * disk too, and the others take it out after OUT_AFTER_SECONDS by themselves. Measured until every arc has all its
- * copies again, which is then checked with a sample of names. What counts in the end is bytes copied a second while
- * copying: the wait before it is a setting.
+ * Measures the time from losing a node to full redundancy. Loads a local five-node cluster, kills one node and deletes
+ * its data, and waits for automatic removal and re-replication. A sample of keys is then verified. The main result is
+ * streaming throughput, since the delay before removal is configurable.
  *
- *   npm run bench -- repair --gib 10
- *
- * All nodes share one disk and the cores of one machine here, and clients are quiet meanwhile.
+ * Usage: `npm run bench -- repair --gib 10`. All nodes share one machine's disk and CPUs, and there is no client
+ * traffic.
  */
 import { rm } from 'node:fs/promises';
 import path from 'node:path';
@@ -17,71 +15,72 @@ import type { Report } from './report.ts';
 const NODES = 5;
 const OUT_AFTER_SECONDS = 5;
 const GIB = 2 ** 30;
-const SAMPLE = 300;
-const REPAIR_MS_MAX = 3 * 3600 * 1000;
+const SAMPLE_SIZE = 300;
+const REPAIR_TIMEOUT_MS = 3 * 3600 * 1000;
 export async function runRepairBench(report: Report, { gib }: { readonly gib: number }): Promise<void> {
-  const ring = await RealRing.create({ isBuilt: true, flags: ['--out-after', String(OUT_AFTER_SECONDS)] });
+  const cluster = await RealRing.create({ isBuilt: true, flags: ['--out-after', String(OUT_AFTER_SECONDS)] });
   try {
-    const founder = await ring.startNew([]);
-    for (let i = 1; i < NODES; i++) await ring.startNew([founder]);
-    await until(async () => (await lack(ring.nodes, NODES)) === null, 60_000, 'the ring is whole');
+    const bootstrapNode = await cluster.startNew([]);
+    for (let i = 1; i < NODES; i++) await cluster.startNew([bootstrapNode]);
+    await until(async () => (await lack(cluster.nodes, NODES)) === null, 60_000, 'the cluster is fully replicated');
 
     const objects = objectsOf(gib * GIB);
     const filledAt = performance.now();
-    const stored = await fill(ring.nodes, objects);
+    const storedBytes = await fill(cluster.nodes, objects);
     report({
-      what: `repair: filled with ${gib} GiB, ${objects.length} objects, MB/s`,
-      perSecond: stored / 1e6 / seconds(filledAt),
+      what: `repair: load ${gib} GiB, ${objects.length} objects, MB/s`,
+      perSecond: storedBytes / 1e6 / secondsSince(filledAt),
     });
 
-    const victim = ring.nodes[NODES - 1] as RealNode;
-    const others = ring.nodes.filter((node) => node !== victim);
-    const movedBefore = await copiedBytes(others);
+    const victim = cluster.nodes[NODES - 1] as RealNode;
+    const survivors = cluster.nodes.filter((node) => node !== victim);
+    const streamedBefore = await copiedBytes(survivors);
     const killedAt = performance.now();
     victim.kill('SIGKILL');
     await victim.exited;
-    await rm(path.join(ring.directory, 'data', `localhost_${victim.port}`), { recursive: true });
+    await rm(path.join(cluster.directory, 'data', `localhost_${victim.port}`), { recursive: true });
     await until(
-      async () => (await founder.ring()).members.length < NODES || (await founder.ring()).phase === 'moving',
-      REPAIR_MS_MAX,
-      'the dead node is taken out',
+      async () =>
+        (await bootstrapNode.ring()).members.length < NODES || (await bootstrapNode.ring()).phase === 'moving',
+      REPAIR_TIMEOUT_MS,
+      'the dead node is removed',
     );
-    const begunAt = performance.now();
-    const noticeSeconds = seconds(killedAt);
-    await untilPolled(async () => (await lack(others, NODES - 1)) === null, REPAIR_MS_MAX);
-    const copySeconds = seconds(begunAt);
-    const moved = (await copiedBytes(others)) - movedBefore;
+    const startMs = performance.now();
+    const detectionSeconds = secondsSince(killedAt);
+    await untilPolled(async () => (await lack(survivors, NODES - 1)) === null, REPAIR_TIMEOUT_MS);
+    const streamingSeconds = secondsSince(startMs);
+    const streamedBytes = (await copiedBytes(survivors)) - streamedBefore;
     report({
-      what: `repair: seconds from the kill until copying begins (out-after ${OUT_AFTER_SECONDS} s)`,
-      perSecond: noticeSeconds,
+      what: `repair: seconds from kill to start of streaming (out-after ${OUT_AFTER_SECONDS} s)`,
+      perSecond: detectionSeconds,
     });
-    report({ what: 'repair: seconds from the kill to full redundancy', perSecond: seconds(killedAt) });
-    report({ what: 'repair: GiB copied', perSecond: moved / GIB });
-    report({ what: 'repair: MB/s while copying', perSecond: moved / 1e6 / copySeconds });
+    report({ what: 'repair: seconds from kill to full redundancy', perSecond: secondsSince(killedAt) });
+    report({ what: 'repair: GiB streamed', perSecond: streamedBytes / GIB });
+    report({ what: 'repair: streaming throughput, MB/s', perSecond: streamedBytes / 1e6 / streamingSeconds });
     report({
-      what: `repair: names of ${SAMPLE} that lack a copy (has to be 0)`,
-      perSecond: await lackingCopies(
-        others,
+      what: `repair: under-replicated keys of ${SAMPLE_SIZE} (must be 0)`,
+      perSecond: await countUnderReplicated(
+        survivors,
         objects.map(({ name }) => name),
       ),
     });
   } finally {
-    await ring.stop();
+    await cluster.stop();
   }
 }
 
-/** How many names of a sample lack a durable copy at one of their replicas. */
-async function lackingCopies(nodes: readonly RealNode[], names: readonly string[]): Promise<number> {
-  let lacking = 0;
-  const step = Math.max(1, Math.floor(names.length / SAMPLE));
+/** Counts the sampled keys that are not durable at the same version on all three replicas. */
+async function countUnderReplicated(nodes: readonly RealNode[], names: readonly string[]): Promise<number> {
+  let count = 0;
+  const step = Math.max(1, Math.floor(names.length / SAMPLE_SIZE));
   for (let i = 0; i < names.length; i += step) {
     const { preferenceList } = await (nodes[i % nodes.length] as RealNode).explain(names[i] ?? '');
     const versions = new Set(
       preferenceList.map(({ holds }) => (holds?.durable === true && holds.sha256 !== null ? holds.version : null)),
     );
-    if (preferenceList.length < 3 || versions.size !== 1 || versions.has(null)) lacking += 1;
+    if (preferenceList.length < 3 || versions.size !== 1 || versions.has(null)) count += 1;
   }
-  return lacking;
+  return count;
 }
 
-const seconds = (since: number): number => (performance.now() - since) / 1000;
+const secondsSince = (since: number): number => (performance.now() - since) / 1000;

@@ -1,21 +1,21 @@
-/** One measured row of a benchmark, and where it goes. */
+/** Benchmark result rows and their formatting. */
 export interface Row {
   readonly what: string;
   readonly concurrency?: number;
-  /** The figure; operations a second unless `what` says otherwise. */
+  /** Operations per second, unless `label` gives another unit. */
   readonly perSecond: number;
   readonly p50Ms?: number;
   readonly p99Ms?: number;
   readonly failures?: number;
-  /** To the plain way of doing it, in the same run. */
+  /** Ratio to the baseline measured in the same run. */
   readonly ratioToRaw?: number;
-  /** What the design wants of it, in the unit of the figure. */
+  /** Design target, in the same unit as the result. */
   readonly budget?: number;
 }
 
 export type Report = (row: Row) => void;
 
-/** A row as a line of a table. */
+/** Formats a row as one line of the results table. */
 export function rowText(row: Row): string {
   const cells = [
     row.what.padEnd(52),

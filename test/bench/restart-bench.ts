@@ -1,7 +1,7 @@
 /**
- * A store of a million small objects on the real disk: how long a start takes by the log alone and by a checkpoint,
- * what memory an object takes, how long a checkpoint holds up the event loop; then overwrites of all keys of a small
- * store, and how much longer than its live data the log is at the end.
+ * Measures a store with a million small objects on a real disk: startup time with and without a checkpoint, memory per
+ * object, and event loop delay during a checkpoint. Then measures the log's space amplification under random
+ * overwrites.
  */
 import { createHash, randomBytes } from 'node:crypto';
 import * as fs from 'node:fs/promises';
@@ -28,12 +28,12 @@ const SIZE = 256;
 const BODY = randomBytes(SIZE);
 const OVERWRITTEN_KEYS = 20_000;
 const OVERWRITTEN_SIZE = 1024;
-const WRITES_AT_ONCE = 500;
-/** About what a ring of three takes at its best, all of which each node of it stores. */
-const RING_WRITES_PER_SECOND = 5_000;
+const WRITE_BATCH_SIZE = 500;
+/** Roughly the peak write rate of a three-node cluster, in which every node stores every write. */
+const CLUSTER_WRITES_PER_SECOND = 5_000;
 const OVERWRITES = 20;
-/** Small beside what is written, as the real sizes are small beside what is written in a day. */
-const SMALL = { segmentBytes: 1024 * 1024, checkpointBytes: 4 * 1024 * 1024 };
+/** Scaled down to match the benchmark's write volume, as the production sizes match a day of writes. */
+const SMALL_TUNING = { segmentBytes: 1024 * 1024, checkpointBytes: 4 * 1024 * 1024 };
 const NODE_ID = 'a'.repeat(32) as NodeId;
 
 const clock = new NodeClock();
@@ -43,16 +43,16 @@ export async function runRestartBench(report: Report): Promise<void> {
   const directory = await fs.mkdtemp(path.join(process.env['BENCH_DIRECTORY'] ?? tmpdir(), 'dht-restart-bench-'));
   try {
     await benchRestart(path.join(directory, 'restart'), report);
-    await benchOverwrites(path.join(directory, 'hurried overwrites'), Infinity, report);
-    await benchOverwrites(path.join(directory, 'overwrites'), RING_WRITES_PER_SECOND, report);
+    await benchOverwrites(path.join(directory, 'unthrottled-overwrites'), Infinity, report);
+    await benchOverwrites(path.join(directory, 'overwrites'), CLUSTER_WRITES_PER_SECOND, report);
   } finally {
     await fs.rm(directory, { recursive: true, force: true });
   }
 }
 
-async function open(
+async function openStore(
   directory: string,
-  upkeep: Partial<LogUpkeepTuning>,
+  maintenance: Partial<LogUpkeepTuning>,
   segmentBytes = NODE_TUNING.store.segmentBytes,
 ): Promise<ObjectStore> {
   const outcome = await ObjectStore.open(
@@ -79,24 +79,25 @@ async function open(
       resolveBeforeSync: false,
       unlinkBeforeSync: false,
       keepsIdWithoutDisk: false,
-      upkeep: { ...NODE_TUNING.store.upkeep, ...upkeep },
+      upkeep: { ...NODE_TUNING.store.upkeep, ...maintenance },
     },
   );
-  if (outcome.kind !== 'opened') throw new Error(`not opened: ${JSON.stringify(outcome)}`);
+  if (outcome.kind !== 'opened') throw new Error(`Failed to open the store: ${JSON.stringify(outcome)}`);
   return outcome.store;
 }
 
-const keyOf = (n: number): ObjectKey => createHash('sha256').update(String(n)).digest('hex').slice(0, 40) as ObjectKey;
-const bodyIdOf = (n: number): BodyId => n.toString(16).padStart(32, '0') as BodyId;
-const ballotOf = (n: number): Ballot => ({ epoch: 1, hlc: 1_700_000_000_000 * 1024 + n, nodeId: NODE_ID });
+const makeKey = (n: number): ObjectKey =>
+  createHash('sha256').update(String(n)).digest('hex').slice(0, 40) as ObjectKey;
+const makeBodyId = (n: number): BodyId => n.toString(16).padStart(32, '0') as BodyId;
+const makeBallot = (n: number): Ballot => ({ epoch: 1, hlc: 1_700_000_000_000 * 1024 + n, nodeId: NODE_ID });
 
-function recordOf(n: number, size: number): LiveRecord {
+function makeRecord(n: number, size: number): LiveRecord {
   return {
     kind: 'object',
-    version: ballotOf(n),
+    version: makeBallot(n),
     historyWatermark: ZERO_BALLOT,
     ops: [],
-    body: { bodyId: bodyIdOf(n), size, sha256: '0'.repeat(64), where: 'inline', chunkCrcs: [] },
+    body: { bodyId: makeBodyId(n), size, sha256: '0'.repeat(64), where: 'inline', chunkCrcs: [] },
     contentType: 'application/octet-stream',
     meta: [],
     createdMs: 1_700_000_000_000,
@@ -105,111 +106,109 @@ function recordOf(n: number, size: number): LiveRecord {
 
 function put(store: ObjectStore, k: number, n: number, body: Buffer): Promise<void> {
   const name = `photos/2026/${k.toString().padStart(7, '0')}/original.x`;
-  void store.promise(keyOf(k), name, ballotOf(n), { bodyId: bodyIdOf(n), bytes: body });
-  return store.accept(keyOf(k), name, ballotOf(n), recordOf(n, body.length));
+  void store.promise(makeKey(k), name, makeBallot(n), { bodyId: makeBodyId(n), bytes: body });
+  return store.accept(makeKey(k), name, makeBallot(n), makeRecord(n, body.length));
 }
 
 async function benchRestart(directory: string, report: Report): Promise<void> {
-  const filled = await open(directory, { checkpointBytes: Infinity });
+  const initialStore = await openStore(directory, { checkpointBytes: Infinity });
   for (let n = 0; n < OBJECTS; n++) {
-    const done = put(filled, n, n, BODY);
-    if (n % 1000 === 999) await done;
+    const durable = put(initialStore, n, n, BODY);
+    if (n % 1000 === 999) await durable;
   }
-  await filled.flushed();
-  await filled.close();
+  await initialStore.flushed();
+  await initialStore.close();
 
-  const byLogMs = await timed(async () => {
-    await (await open(directory, { checkpointBytes: Infinity })).close();
+  const logReplayMs = await measureMs(async () => {
+    await (await openStore(directory, { checkpointBytes: Infinity })).close();
   });
-  report({ what: `restart of ${OBJECTS} objects by the log alone: seconds`, perSecond: byLogMs / 1000 });
+  report({ what: `restart with ${OBJECTS} objects, full log replay, seconds`, perSecond: logReplayMs / 1000 });
 
-  // The checkpoint that a stop writes.
-  const closing = await open(directory, {});
-  const closeMs = await timed(() => closing.close());
-  const { checkpointBytes } = closing.upkeep();
-  report({ what: 'checkpoint at a stop: seconds', perSecond: closeMs / 1000 });
-  report({ what: 'checkpoint: bytes an object', perSecond: checkpointBytes / OBJECTS });
+  // Closing the store writes a checkpoint.
+  const checkpointStore = await openStore(directory, {});
+  const closeMs = await measureMs(() => checkpointStore.close());
+  const { checkpointBytes } = checkpointStore.upkeep();
+  report({ what: 'shutdown checkpoint, seconds', perSecond: closeMs / 1000 });
+  report({ what: 'checkpoint size, bytes per object', perSecond: checkpointBytes / OBJECTS });
 
   globalThis.gc?.();
   const before = process.memoryUsage();
   let store: ObjectStore | null = null;
-  const byCheckpointMs = await timed(async () => {
-    store = await open(directory, {});
+  const checkpointLoadMs = await measureMs(async () => {
+    store = await openStore(directory, {});
   });
   const after = process.memoryUsage();
   report({
-    what: `restart of ${OBJECTS} objects by a checkpoint: seconds`,
-    perSecond: byCheckpointMs / 1000,
+    what: `restart with ${OBJECTS} objects from a checkpoint, seconds`,
+    perSecond: checkpointLoadMs / 1000,
     budget: 5,
-    ratioToRaw: byCheckpointMs / byLogMs,
+    ratioToRaw: checkpointLoadMs / logReplayMs,
   });
-  report({ what: 'resident memory after that: MB more than before', perSecond: (after.rss - before.rss) / 1e6 });
+  report({ what: 'RSS growth during restart, MB', perSecond: (after.rss - before.rss) / 1e6 });
   globalThis.gc?.();
-  const settled = process.memoryUsage();
+  const afterGc = process.memoryUsage();
   report({
-    what: 'memory of index and names: bytes an object',
-    perSecond: (settled.external + settled.heapUsed - before.external - before.heapUsed) / OBJECTS,
+    what: 'key and name index memory, bytes per object',
+    perSecond: (afterGc.external + afterGc.heapUsed - before.external - before.heapUsed) / OBJECTS,
   });
   if (store === null) return;
   await benchWhileWriting(store, report);
 }
 
-/**
- * A third of the interval between two checkpoints behind a checkpoint; and how long a paced checkpoint holds up others.
- */
+/** Writes until a background checkpoint completes, and reports its duration and the event loop delay. */
 async function benchWhileWriting(store: ObjectStore, report: Report): Promise<void> {
   const loop = monitorEventLoopDelay({ resolution: 1 });
-  const quiet = store.upkeep().checkpoints;
+  const initialCheckpoints = store.upkeep().checkpoints;
   loop.enable();
   let n = OBJECTS;
   const end = performance.now() + 60_000;
-  while (store.upkeep().checkpoints === quiet && performance.now() < end) {
-    const done = put(store, n % OBJECTS, n, BODY);
+  while (store.upkeep().checkpoints === initialCheckpoints && performance.now() < end) {
+    const durable = put(store, n % OBJECTS, n, BODY);
     n++;
-    if (n % 50 === 0) await done;
+    if (n % 50 === 0) await durable;
   }
   loop.disable();
-  report({ what: 'a paced checkpoint under writes: seconds', perSecond: store.upkeep().checkpointMs / 1000 });
+  report({ what: 'throttled checkpoint under write load, seconds', perSecond: store.upkeep().checkpointMs / 1000 });
   report({
-    what: 'event loop meanwhile: longest delay, ms (p99 beside)',
+    what: 'max event loop delay during checkpoint, ms',
     perSecond: loop.max / 1e6,
     p99Ms: loop.percentile(99) / 1e6,
   });
   await store.close();
 }
 
-/** `writesPerSecond`: Infinity for as fast as the store takes them, which no ring does. */
+/** Pass Infinity as `writesPerSecond` for an unthrottled run, which exceeds any real cluster's write rate. */
 async function benchOverwrites(directory: string, writesPerSecond: number, report: Report): Promise<void> {
-  const store = await open(
+  const store = await openStore(
     directory,
-    { checkpointBytes: SMALL.checkpointBytes, bytesPerSecond: 1024 * 1024 * 1024 },
-    SMALL.segmentBytes,
+    { checkpointBytes: SMALL_TUNING.checkpointBytes, bytesPerSecond: 1024 * 1024 * 1024 },
+    SMALL_TUNING.segmentBytes,
   );
   const body = randomBytes(OVERWRITTEN_SIZE);
   const start = performance.now();
-  let highest = 0;
+  let peakAmplification = 0;
   for (let n = 0; n < OVERWRITES * OVERWRITTEN_KEYS; n++) {
-    const done = put(store, random.below(OVERWRITTEN_KEYS), n, body);
-    if (n % WRITES_AT_ONCE !== WRITES_AT_ONCE - 1) continue;
-    await done;
+    const durable = put(store, random.below(OVERWRITTEN_KEYS), n, body);
+    if (n % WRITE_BATCH_SIZE !== WRITE_BATCH_SIZE - 1) continue;
+    await durable;
     await delay(Math.max(0, start + (n / writesPerSecond) * 1000 - performance.now()));
     if (n > OVERWRITTEN_KEYS)
-      highest = Math.max(highest, store.totals().logBytes / Math.max(1, store.upkeep().liveBytes));
+      peakAmplification = Math.max(peakAmplification, store.totals().logBytes / Math.max(1, store.upkeep().liveBytes));
   }
   const { liveBytes, copiedBytes } = store.upkeep();
   const { logBytes } = store.totals();
-  const pace = Number.isFinite(writesPerSecond) ? `${writesPerSecond} writes/s` : 'as fast as they are taken';
+  const rateLabel = Number.isFinite(writesPerSecond) ? `${writesPerSecond} writes/s` : 'unthrottled';
   report({
-    what: `log to live bytes after ${OVERWRITES} random overwrites of each key, ${pace}`,
+    what: `space amplification after ${OVERWRITES} overwrites per key, ${rateLabel}`,
     perSecond: logBytes / liveBytes,
     budget: 2,
   });
-  report({ what: 'the same, highest on the way', perSecond: highest });
-  report({ what: 'bytes copied by compaction to bytes written', perSecond: copiedBytes / store.durablePosition() });
+  report({ what: 'peak space amplification', perSecond: peakAmplification });
+  report({ what: 'compaction bytes / bytes written', perSecond: copiedBytes / store.durablePosition() });
   await store.close();
 }
 
-async function timed(work: () => Promise<void>): Promise<number> {
+async function measureMs(work: () => Promise<void>): Promise<number> {
   const start = performance.now();
   await work();
   return performance.now() - start;

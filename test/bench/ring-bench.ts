@@ -1,6 +1,6 @@
 /**
- * Put and get of 4 KiB against real rings of three and five nodes on loopback (TLS between them, every put durable on a
- * majority), next to a raw node:http server that keeps nothing, in the same run: what counts is the ratio.
+ * Measures 4 KiB puts and gets on local clusters of three and five nodes, with peer TLS and durable quorum writes. The
+ * baseline is a node:http server that discards its input, measured in the same run.
  */
 import { residentMiB } from '../support/process-memory.ts';
 import { RealRing } from '../support/real-ring.ts';
@@ -32,21 +32,21 @@ export async function runRingBench(report: Report): Promise<void> {
     }
   }
   raw.stop();
-  for (const size of [3, 5]) await benchRing(size, rawRates, report);
+  for (const size of [3, 5]) await benchCluster(size, rawRates, report);
 }
 
-async function benchRing(size: number, rawRates: ReadonlyMap<string, number>, report: Report): Promise<void> {
-  const ring = await RealRing.create();
+async function benchCluster(size: number, rawRates: ReadonlyMap<string, number>, report: Report): Promise<void> {
+  const cluster = await RealRing.create();
   try {
-    await ring.startStable(size);
-    const targets: LoadTarget[] = ring.nodes.map((node) => ({ port: node.httpPort }));
+    await cluster.startStable(size);
+    const targets: LoadTarget[] = cluster.nodes.map((node) => ({ port: node.httpPort }));
     let written = 0;
     for (const kind of ['put', 'get'] as const) {
       for (const concurrency of CONCURRENCIES) {
         const request = kind === 'put' ? () => putRequest(written++) : getRequest(written);
         const result = await runLoad(targets, { concurrency, seconds: SECONDS, request, expectStatus: [200, 201] });
         report({
-          what: `ring of ${size}: ${kind} 4 KiB`,
+          what: `${size} nodes: ${kind} 4 KiB`,
           concurrency,
           perSecond: result.perSecond,
           p50Ms: result.p50Ms,
@@ -56,9 +56,9 @@ async function benchRing(size: number, rawRates: ReadonlyMap<string, number>, re
         });
       }
     }
-    const resident = await Promise.all(ring.nodes.map(async (node) => residentMiB(node.process?.pid ?? 0)));
-    report({ what: `ring of ${size}: largest resident memory of a node, MiB`, perSecond: Math.max(...resident) });
+    const resident = await Promise.all(cluster.nodes.map(async (node) => residentMiB(node.process?.pid ?? 0)));
+    report({ what: `${size} nodes: largest node RSS, MiB`, perSecond: Math.max(...resident) });
   } finally {
-    await ring.stop();
+    await cluster.stop();
   }
 }

@@ -1,6 +1,6 @@
 /**
- * What S3 costs over /v1: the same objects of 4 KiB, put and read with signatures and with a token. The figure that
- * counts is the processor time of the node, in one run.
+ * Measures the overhead of the S3 API relative to /v1, as node CPU time per 4 KiB PUT and GET. S3 requests use SigV4
+ * and /v1 requests use a bearer token.
  */
 import { randomBytes } from 'node:crypto';
 import { processorSeconds } from '../support/process-time.ts';
@@ -11,21 +11,25 @@ import { median } from './median.ts';
 import type { Report } from './report.ts';
 
 const KEY = { id: 'bench', secret: 'secret-of-the-bench' };
-const NAMES = 500;
+const KEY_COUNT = 500;
 const SIZE = 4096;
 const CONCURRENCY = 32;
 const SECONDS = 3;
 const ROUNDS = 5;
 const PART_BYTES = 5 * 2 ** 20;
 const PARTS = 1000;
-const PARTS_AT_ONCE = 4;
+const PART_CONCURRENCY = 4;
 
 export async function runS3Bench(report: Report): Promise<void> {
-  const ring = await RealRing.create();
+  const cluster = await RealRing.create();
   try {
-    const node = await ring.add();
-    ring.start(node, [], null, { DHT_ROOT_ACCESS_KEY: KEY.id, DHT_ROOT_SECRET_KEY: KEY.secret, DHT_BUCKETS: 'bench' });
-    await ring.untilReady(node);
+    const node = await cluster.add();
+    cluster.start(node, [], null, {
+      DHT_ROOT_ACCESS_KEY: KEY.id,
+      DHT_ROOT_SECRET_KEY: KEY.secret,
+      DHT_BUCKETS: 'bench',
+    });
+    await cluster.untilReady(node);
     const host = `localhost:${node.httpPort}`;
     const body = randomBytes(SIZE);
     const request = (method: string, path: string, headers: Readonly<Record<string, string>>): Buffer => {
@@ -34,50 +38,50 @@ export async function runS3Bench(report: Report): Promise<void> {
       const head = Buffer.from(`${method} ${path} HTTP/1.1\r\n${lines.join('')}${length}\r\n`);
       return method === 'PUT' ? Buffer.concat([head, body]) : head;
     };
-    // Signed beforehand, so that the client's work doesn't count.
-    const signed = (method: string): Buffer[] =>
-      Array.from({ length: NAMES }, (_, i) => {
+    // Sign in advance to exclude the client's signing cost.
+    const buildSignedRequests = (method: string): Buffer[] =>
+      Array.from({ length: KEY_COUNT }, (_, i) => {
         const path = `/bench/${i}`;
-        const ofBody = method === 'PUT' ? { body } : {};
-        return request(method, path, signedHeaders(KEY, { method, host, path, ...ofBody }));
+        const bodyOption = method === 'PUT' ? { body } : {};
+        return request(method, path, signedHeaders(KEY, { method, host, path, ...bodyOption }));
       });
-    const plain = (method: string): Buffer[] => {
+    const buildV1Requests = (method: string): Buffer[] => {
       const headers = { host, authorization: `Bearer ${KEY.id}:${KEY.secret}` };
-      return Array.from({ length: NAMES }, (_, i) => request(method, `/v1/objects/bench/${i}`, headers));
+      return Array.from({ length: KEY_COUNT }, (_, i) => request(method, `/v1/objects/bench/${i}`, headers));
     };
     for (const method of ['PUT', 'GET']) {
       const interfaces = [
-        { what: '/v1', requests: plain(method), used: [] as number[] },
-        { what: 'S3', requests: signed(method), used: [] as number[] },
+        { api: '/v1', requests: buildV1Requests(method), cpuSamples: [] as number[] },
+        { api: 'S3', requests: buildSignedRequests(method), cpuSamples: [] as number[] },
       ];
-      // In turn, because a process gets faster as it runs. The first round only warms it up.
+      // Alternate between the APIs so that JIT warm-up favors neither. Round 0 is discarded.
       for (let round = 0; round <= ROUNDS; round++)
-        for (const { what, requests, used } of interfaces) {
+        for (const { api, requests, cpuSamples } of interfaces) {
           const before = await processorSeconds(node.process?.pid ?? 0);
           const load = await runLoad([{ port: node.httpPort }], {
             concurrency: CONCURRENCY,
             seconds: SECONDS,
-            request: (i) => requests[i % NAMES] ?? Buffer.alloc(0),
+            request: (i) => requests[i % KEY_COUNT] ?? Buffer.alloc(0),
             expectStatus: [200, 201],
           });
-          if (load.failures > 0) throw new Error(`${load.failures} of ${load.requests} failed`);
+          if (load.failures > 0) throw new Error(`${load.failures} of ${load.requests} requests failed`);
           if (round === 0) continue;
-          used.push(((await processorSeconds(node.process?.pid ?? 0)) - before) / load.requests);
-          if (round === ROUNDS) report({ what: `${method} of 4 KiB over ${what}, a second`, ...load });
+          cpuSamples.push(((await processorSeconds(node.process?.pid ?? 0)) - before) / load.requests);
+          if (round === ROUNDS) report({ what: `${method} 4 KiB via ${api}, ops/s`, ...load });
         }
-      const [ofV1 = NaN, ofS3 = NaN] = interfaces.map(({ used }) => median(used));
-      report({ what: `${method}: processor time over S3 / over /v1`, perSecond: ofS3 / ofV1 });
+      const [v1Cpu = NaN, s3Cpu = NaN] = interfaces.map(({ cpuSamples }) => median(cpuSamples));
+      report({ what: `${method}: CPU time ratio, S3 to /v1`, perSecond: s3Cpu / v1Cpu });
     }
-    await uploadInParts(report, `http://${host}`);
+    await benchMultipartUpload(report, `http://${host}`);
   } finally {
-    await ring.stop();
+    await cluster.stop();
   }
 }
 
-/** How long it takes to complete an upload doesn't depend on the bytes in its parts. */
-async function uploadInParts(report: Report, url: string): Promise<void> {
+/** Times CompleteMultipartUpload, which should be independent of the part sizes. */
+async function benchMultipartUpload(report: Report, url: string): Promise<void> {
   const headers = { authorization: `Bearer ${KEY.id}:${KEY.secret}` };
-  const ask = async (method: string, query: string, body?: Buffer | string): Promise<Response> => {
+  const send = async (method: string, query: string, body?: Buffer | string): Promise<Response> => {
     const response = await fetch(`${url}/bench/large?${query}`, {
       method,
       headers,
@@ -86,21 +90,21 @@ async function uploadInParts(report: Report, url: string): Promise<void> {
     if (!response.ok) throw new Error(await response.text());
     return response;
   };
-  const id = /<UploadId>(\w+)/.exec(await (await ask('POST', 'uploads')).text())?.[1] ?? '';
+  const id = /<UploadId>(\w+)/.exec(await (await send('POST', 'uploads')).text())?.[1] ?? '';
   const part = randomBytes(PART_BYTES);
   const parts = Array<string>(PARTS);
   const numbers = Array.from({ length: PARTS }, (_, i) => i + 1).values();
   const upload = async (): Promise<void> => {
     for (const number of numbers) {
-      const response = await ask('PUT', `partNumber=${number}&uploadId=${id}`, part);
+      const response = await send('PUT', `partNumber=${number}&uploadId=${id}`, part);
       await response.arrayBuffer();
       const tag = response.headers.get('etag') ?? '';
       parts[number - 1] = `<Part><PartNumber>${number}</PartNumber><ETag>${tag}</ETag></Part>`;
     }
   };
-  await Promise.all(Array.from({ length: PARTS_AT_ONCE }, upload));
-  const begin = performance.now();
+  await Promise.all(Array.from({ length: PART_CONCURRENCY }, upload));
+  const startMs = performance.now();
   const document = `<CompleteMultipartUpload>${parts.join('')}</CompleteMultipartUpload>`;
-  await (await ask('POST', `uploadId=${id}`, document)).text();
-  report({ what: `completing ${PARTS} parts, milliseconds`, perSecond: performance.now() - begin });
+  await (await send('POST', `uploadId=${id}`, document)).text();
+  report({ what: `CompleteMultipartUpload with ${PARTS} parts, ms`, perSecond: performance.now() - startMs });
 }

@@ -1,4 +1,4 @@
-/** Objects of 4 KiB: the requests for them, and a plain node:http server that takes the same and keeps nothing. */
+/** Request builders for 4 KiB objects, and a baseline node:http server that discards its input. */
 import { randomBytes } from 'node:crypto';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -28,7 +28,7 @@ export interface RawServer {
   readonly stop: () => void;
 }
 
-/** A node:http server in a process of its own that collects bodies and answers, and serves 4 KiB from memory. */
+/** Starts the baseline server in a child process. It buffers and discards PUT bodies, and serves 4 KiB from memory. */
 export async function rawServer(): Promise<RawServer> {
   const code = `
     const body = Buffer.alloc(${SIZE});

@@ -1,7 +1,6 @@
 /**
- * The local store on the real disk: 4 KiB appends a second, every one durable when it counts, next to one plain file
- * per writer with a write and an fdatasync for each; then look-ups in the key index and its memory; large bodies next
- * to a plain file of the same size; and names for listings.
+ * Benchmarks the local store on a real disk: durable 4 KiB appends, recovery, large bodies, the name index and the key
+ * index. Write results are compared with plain files using write and fdatasync.
  */
 import { createHash, randomBytes } from 'node:crypto';
 import * as fs from 'node:fs/promises';
@@ -30,7 +29,7 @@ const SIZE = 4096;
 const SECONDS = Number(process.env['BENCH_SECONDS'] ?? 4) / 2;
 const WRITERS = [1, 16, 64];
 const INDEX_ENTRIES = 1_000_000;
-const LOOK_UPS = 1_000_000;
+const LOOKUP_COUNT = 1_000_000;
 const BODY_FILE_BYTES = 64 * 1024 * 1024;
 const READ_BYTES = 1024 * 1024;
 const NAMES_ADDED = 200_000;
@@ -45,11 +44,24 @@ export async function runStoreBench(report: Report): Promise<void> {
   const directory = await fs.mkdtemp(path.join(process.env['BENCH_DIRECTORY'] ?? tmpdir(), 'dht-store-bench-'));
   try {
     for (const writers of WRITERS) {
-      const plain = await plainAppends(path.join(directory, `plain-${writers}`), writers);
-      report({ what: 'plain file a writer, write + fdatasync of 4 KiB', concurrency: writers, perSecond: plain });
+      const baselineRate = await benchPlainAppends(path.join(directory, `plain-${writers}`), writers);
+      report({
+        what: 'baseline: file per writer, 4 KiB write + fdatasync',
+        concurrency: writers,
+        perSecond: baselineRate,
+      });
       for (const kind of ['stage', 'promise, then accept'] as const) {
-        const perSecond = await storeAppends(path.join(directory, `store-${kind.length}-${writers}`), writers, kind);
-        report({ what: `store: ${kind}, 4 KiB`, concurrency: writers, perSecond, ratioToRaw: perSecond / plain });
+        const perSecond = await benchStoreAppends(
+          path.join(directory, `store-${kind.length}-${writers}`),
+          writers,
+          kind,
+        );
+        report({
+          what: `store: ${kind}, 4 KiB`,
+          concurrency: writers,
+          perSecond,
+          ratioToRaw: perSecond / baselineRate,
+        });
       }
     }
     await benchRecovery(path.join(directory, 'recovery'), report);
@@ -61,8 +73,8 @@ export async function runStoreBench(report: Report): Promise<void> {
   benchIndex(report);
 }
 
-/** Runs `writers` loops side by side for a while; steps a second. */
-async function ratePerSecond(
+/** Runs `writers` concurrent loops for a fixed time and returns steps per second. */
+async function measureAsyncRate(
   writers: number,
   step: (writer: number, count: number) => Promise<unknown>,
 ): Promise<number> {
@@ -77,12 +89,12 @@ async function ratePerSecond(
   return steps / ((performance.now() - start) / 1000);
 }
 
-async function plainAppends(directory: string, writers: number): Promise<number> {
+async function benchPlainAppends(directory: string, writers: number): Promise<number> {
   await fs.mkdir(directory);
   const files = await Promise.all(
     Array.from({ length: writers }, (_, i) => fs.open(path.join(directory, String(i)), 'w')),
   );
-  const perSecond = await ratePerSecond(writers, async (writer) => {
+  const perSecond = await measureAsyncRate(writers, async (writer) => {
     await files[writer]?.write(BODY);
     await files[writer]?.datasync();
   });
@@ -121,14 +133,15 @@ async function openStore(directory: string): Promise<ObjectStore> {
       keepsIdWithoutDisk: false,
     },
   );
-  if (outcome.kind !== 'opened') throw new Error(`not opened: ${outcome.kind}`);
+  if (outcome.kind !== 'opened') throw new Error(`Failed to open the store: ${outcome.kind}`);
   return outcome.store;
 }
 
-const keyOf = (n: number): ObjectKey => createHash('sha256').update(String(n)).digest('hex').slice(0, 40) as ObjectKey;
-const bodyIdOf = (n: number): BodyId => n.toString(16).padStart(32, '0') as BodyId;
+const makeKey = (n: number): ObjectKey =>
+  createHash('sha256').update(String(n)).digest('hex').slice(0, 40) as ObjectKey;
+const makeBodyId = (n: number): BodyId => n.toString(16).padStart(32, '0') as BodyId;
 
-function recordOf(bodyId: BodyId): LiveRecord {
+function makeRecord(bodyId: BodyId): LiveRecord {
   return {
     kind: 'object',
     version: BALLOT,
@@ -141,21 +154,21 @@ function recordOf(bodyId: BodyId): LiveRecord {
   };
 }
 
-async function storeAppends(
+async function benchStoreAppends(
   directory: string,
   writers: number,
   kind: 'stage' | 'promise, then accept',
 ): Promise<number> {
   const store = await openStore(directory);
-  const keys = Array.from({ length: 10_000 }, (_, n) => keyOf(n));
+  const keys = Array.from({ length: 10_000 }, (_, n) => makeKey(n));
   let count = 0;
-  const perSecond = await ratePerSecond(writers, async () => {
+  const perSecond = await measureAsyncRate(writers, async () => {
     const n = count++;
-    const key = keys[n % keys.length] ?? keyOf(n);
-    const bodyId = bodyIdOf(n);
+    const key = keys[n % keys.length] ?? makeKey(n);
+    const bodyId = makeBodyId(n);
     if (kind === 'stage') return store.stage(key, bodyId, BODY);
     await store.promise(key, 'bench', BALLOT, { bodyId, bytes: BODY });
-    await store.accept(key, 'bench', BALLOT, recordOf(bodyId));
+    await store.accept(key, 'bench', BALLOT, makeRecord(bodyId));
     return undefined;
   });
   await store.close();
@@ -166,25 +179,25 @@ async function benchRecovery(directory: string, report: Report): Promise<void> {
   const registers = 100_000;
   const store = await openStore(directory);
   for (let n = 0; n < registers; n++) {
-    void store.stage(keyOf(n), bodyIdOf(n), BODY.subarray(0, 256));
-    const done = store.accept(keyOf(n), `bench/${n}`, BALLOT, recordOf(bodyIdOf(n)));
-    if (n % 1000 === 999) await done;
+    void store.stage(makeKey(n), makeBodyId(n), BODY.subarray(0, 256));
+    const durable = store.accept(makeKey(n), `bench/${n}`, BALLOT, makeRecord(makeBodyId(n)));
+    if (n % 1000 === 999) await durable;
   }
   await store.close();
   const start = performance.now();
   const recovered = await openStore(directory);
   report({
-    what: 'recovery: registers a second (256 B bodies)',
+    what: 'recovery: registers/s (256 B bodies)',
     perSecond: registers / ((performance.now() - start) / 1000),
   });
-  const pages = rateOf(200, (n) => {
+  const pages = measureRate(200, (n) => {
     recovered.scanNames('bench/', { name: `bench/${10 + (n % 80)}`, isInclusive: true }, LIST_PAGE_MAX);
   });
-  report({ what: `listing: pages of ${LIST_PAGE_MAX} names a second`, perSecond: pages });
+  report({ what: `listing: pages/s (${LIST_PAGE_MAX} keys each)`, perSecond: pages });
   await recovered.close();
 }
 
-/** MB/s of large bodies, durable when they count, one after the other; reads come from the page cache. */
+/** Measures sequential durable writes and reads of large bodies. Reads are served from the page cache. */
 async function benchBodies(directory: string, report: Report): Promise<void> {
   const chunk = randomBytes(BODY_LIMITS.chunkBytes);
   const chunks = BODY_FILE_BYTES / chunk.length;
@@ -192,80 +205,87 @@ async function benchBodies(directory: string, report: Report): Promise<void> {
   for (let n = 0; n < chunks; n++) sha256.update(chunk);
   const expected = { size: BODY_FILE_BYTES, sha256: sha256.digest('hex') };
   const megabytes = BODY_FILE_BYTES / 1e6;
-  const plain =
+  const baselineRate =
     megabytes *
-    (await ratePerSecond(1, async () => {
+    (await measureAsyncRate(1, async () => {
       const file = await fs.open(path.join(directory, 'plain'), 'w');
       for (let n = 0; n < chunks; n++) await file.write(chunk);
       await file.datasync();
       await file.close();
     }));
-  report({ what: `plain file of ${megabytes.toFixed(0)} MB, written and synced: MB a second`, perSecond: plain });
+  report({ what: `baseline: write + fdatasync a ${megabytes.toFixed(0)} MB file, MB/s`, perSecond: baselineRate });
   const store = await openStore(path.join(directory, 'bodies'));
-  const key = keyOf(1);
+  const key = makeKey(1);
   let count = 0;
-  const written =
+  const writeRate =
     megabytes *
-    (await ratePerSecond(1, async () => {
-      const bodyId = bodyIdOf(++count);
+    (await measureAsyncRate(1, async () => {
+      const bodyId = makeBodyId(++count);
       const writer = await store.openBody(key, bodyId, 'sha256');
       if (typeof writer === 'string') throw new Error(writer);
       for (let n = 0; n < chunks; n++) await writer.append(chunk);
-      if ((await writer.finish(expected)) !== 'held') throw new Error('not held');
+      if ((await writer.finish(expected)) !== 'held') throw new Error('Failed to store the body');
       await store.accept(key, 'bench', BALLOT, {
-        ...recordOf(bodyId),
+        ...makeRecord(bodyId),
         body: { bodyId, ...expected, where: 'file', chunkCrcs: [] },
       });
     }));
-  report({ what: 'store: the same as a body, accepted: MB a second', perSecond: written, ratioToRaw: written / plain });
-  const bodyId = bodyIdOf(count);
-  const read =
+  report({
+    what: 'store: write and accept a large body, MB/s',
+    perSecond: writeRate,
+    ratioToRaw: writeRate / baselineRate,
+  });
+  const bodyId = makeBodyId(count);
+  const readRate =
     megabytes *
-    (await ratePerSecond(1, async () => {
+    (await measureAsyncRate(1, async () => {
       for (let offset = 0; offset < BODY_FILE_BYTES; offset += READ_BYTES) {
-        if ((await store.readBody(key, bodyId, offset, READ_BYTES)) === null) throw new Error('not read');
+        if ((await store.readBody(key, bodyId, offset, READ_BYTES)) === null)
+          throw new Error('Failed to read the body');
       }
     }));
-  report({ what: 'store: the body read and checked, 1 MiB at a time: MB a second', perSecond: read });
+  report({ what: 'store: read and verify in 1 MiB chunks, MB/s', perSecond: readRate });
   await store.close();
 }
 
 function benchNames(report: Report): void {
-  const nameOf = (n: number): string =>
+  const makeName = (n: number): string =>
     `photos/2026/${((n * 7919) % INDEX_ENTRIES).toString().padStart(7, '0')}/original.x`;
   const names = new NameIndex({ keyOf: (name) => keyOfName(name, 48), isLive: () => true });
-  for (let n = 0; n < INDEX_ENTRIES; n++) names.add(nameOf(n), keyOfName(nameOf(n), 48));
+  for (let n = 0; n < INDEX_ENTRIES; n++) names.add(makeName(n), keyOfName(makeName(n), 48));
   const start = performance.now();
   names.seal();
   report({
-    what: `names: ${INDEX_ENTRIES} put in order, a second`,
+    what: `name index: bulk sort of ${INDEX_ENTRIES} names, names/s`,
     perSecond: INDEX_ENTRIES / ((performance.now() - start) / 1000),
   });
   report({
-    what: `names: added one by one to ${INDEX_ENTRIES}, a second`,
-    perSecond: rateOf(NAMES_ADDED, (n) => {
-      names.add(`${nameOf(n * 13)}+`, keyOfName(`${nameOf(n * 13)}+`, 48));
+    what: `name index of ${INDEX_ENTRIES} names: inserts/s`,
+    perSecond: measureRate(NAMES_ADDED, (n) => {
+      names.add(`${makeName(n * 13)}+`, keyOfName(`${makeName(n * 13)}+`, 48));
     }),
   });
   report({
-    what: 'names of 30 bytes: bytes of blocks, a name',
+    what: 'name index: bytes per 30-byte name',
     perSecond: names.bytes / (INDEX_ENTRIES + NAMES_ADDED),
   });
   report({
-    what: `names: pages of ${LIST_PAGE_MAX} a second`,
-    perSecond: rateOf(1000, (n) => {
-      let left = LIST_PAGE_MAX;
-      names.walk('photos/', { name: nameOf(n * 997), isInclusive: true }, () => (--left === 0 ? 'stop' : 'continue'));
+    what: `name index: pages/s (${LIST_PAGE_MAX} names each)`,
+    perSecond: measureRate(1000, (n) => {
+      let remaining = LIST_PAGE_MAX;
+      names.walk('photos/', { name: makeName(n * 997), isInclusive: true }, () =>
+        --remaining === 0 ? 'stop' : 'continue',
+      );
     }),
   });
 }
 
 function benchIndex(report: Report): void {
-  const keys = Array.from({ length: INDEX_ENTRIES }, (_, n) => keyOf(n));
+  const keys = Array.from({ length: INDEX_ENTRIES }, (_, n) => makeKey(n));
   globalThis.gc?.();
   const before = process.memoryUsage();
   const index = new KeyIndex();
-  const filled = rateOf(INDEX_ENTRIES, (n) => {
+  const insertRate = measureRate(INDEX_ENTRIES, (n) => {
     const key = keys[n];
     if (key !== undefined)
       index.setAccepted(key, {
@@ -273,28 +293,28 @@ function benchIndex(report: Report): void {
         accepted: BALLOT,
         kind: 'object',
         recordAt: n,
-        bodyId: bodyIdOf(n),
+        bodyId: makeBodyId(n),
         bodyAt: n,
       });
   });
   globalThis.gc?.();
   const after = process.memoryUsage();
-  report({ what: `index of ${INDEX_ENTRIES} keys: insertions a second`, perSecond: filled });
-  report({ what: 'index: bytes of entries and room, a key', perSecond: index.allocatedBytes / INDEX_ENTRIES });
+  report({ what: `key index of ${INDEX_ENTRIES} keys: inserts/s`, perSecond: insertRate });
+  report({ what: 'key index: allocated bytes per key', perSecond: index.allocatedBytes / INDEX_ENTRIES });
   if (globalThis.gc !== undefined) {
     const total = after.external + after.heapUsed - before.external - before.heapUsed;
-    report({ what: 'index: bytes in all as the runtime counts them, a key', perSecond: total / INDEX_ENTRIES });
+    report({ what: 'key index: heap and external bytes per key', perSecond: total / INDEX_ENTRIES });
   }
   let found = 0;
-  const lookUps = rateOf(LOOK_UPS, (n) => {
+  const lookupRate = measureRate(LOOKUP_COUNT, (n) => {
     const key = keys[(n * 7919) % INDEX_ENTRIES];
     if (key !== undefined && index.find(key) !== null) found++;
   });
-  if (found !== LOOK_UPS) throw new Error('the index lost keys');
-  report({ what: `index of ${INDEX_ENTRIES} keys: look-ups a second`, perSecond: lookUps });
+  if (found !== LOOKUP_COUNT) throw new Error('the index lost keys');
+  report({ what: `key index of ${INDEX_ENTRIES} keys: lookups/s`, perSecond: lookupRate });
 }
 
-function rateOf(count: number, step: (n: number) => void): number {
+function measureRate(count: number, step: (n: number) => void): number {
   const start = performance.now();
   for (let n = 0; n < count; n++) step(n);
   return count / ((performance.now() - start) / 1000);

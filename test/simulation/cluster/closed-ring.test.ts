@@ -1,37 +1,41 @@
-/** A node that was started without the ring's root key: it lets in only who has a key, the root key too. */
+/** A node started without the root key still enforces the cluster's authentication, and accepts the root key. */
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
 import { RealRing, until, type RealNode } from '../../support/real-ring.ts';
 
-const ROOT = { DHT_ROOT_ACCESS_KEY: 'root', DHT_ROOT_SECRET_KEY: 'secret-of-the-root' };
-const KEY = { headers: { authorization: 'Bearer root:secret-of-the-root' } };
-let ring: RealRing;
+const ROOT_ENV = { DHT_ROOT_ACCESS_KEY: 'root', DHT_ROOT_SECRET_KEY: 'secret-of-the-root' };
+const ROOT_AUTH = { headers: { authorization: 'Bearer root:secret-of-the-root' } };
+let cluster: RealRing;
 
 beforeEach(async () => {
-  ring = await RealRing.create();
+  cluster = await RealRing.create();
 });
-afterEach(() => ring.stop());
+afterEach(() => cluster.stop());
 
-async function started(flags: readonly string[], environment: Readonly<Record<string, string>>): Promise<RealNode> {
-  const node = await ring.add();
-  ring.start(node, flags, null, environment);
-  await ring.untilReady(node);
+async function startNode(flags: readonly string[], environment: Readonly<Record<string, string>>): Promise<RealNode> {
+  const node = await cluster.add();
+  cluster.start(node, flags, null, environment);
+  await cluster.untilReady(node);
   return node;
 }
 
-test('a node without the root key does not open a ring that has one, unless it is told to', async () => {
-  const first = await started([], ROOT);
+test('a node started without the root key requires authentication unless --anonymous is set', async () => {
+  const first = await startNode([], ROOT_ENV);
   const url = first.objectUrl('secret');
-  await until(async () => (await fetch(url, { method: 'PUT', body: 'x', ...KEY })).ok, 10_000, 'the first write');
-  await until(async () => (await fetch(url)).status === 401, 10_000, 'the ring is closed');
+  await until(async () => (await fetch(url, { method: 'PUT', body: 'x', ...ROOT_AUTH })).ok, 10_000, 'the first write');
+  await until(async () => (await fetch(url)).status === 401, 10_000, 'authentication is enabled');
 
-  const forgetful = await started(['--join', first.name], {});
+  const nodeWithoutKey = await startNode(['--join', first.name], {});
   for (const method of ['GET', 'PUT', 'DELETE'])
-    expect((await fetch(forgetful.objectUrl('secret'), { method })).status).toBe(401);
-  expect((await fetch(`${forgetful.url}/v1/users`)).status).toBe(401);
-  expect((await fetch(`${forgetful.url}/photos`, { method: 'PUT' })).status).toBe(403);
+    expect((await fetch(nodeWithoutKey.objectUrl('secret'), { method })).status).toBe(401);
+  expect((await fetch(`${nodeWithoutKey.url}/v1/users`)).status).toBe(401);
+  expect((await fetch(`${nodeWithoutKey.url}/photos`, { method: 'PUT' })).status).toBe(403);
 
-  await until(async () => (await fetch(forgetful.objectUrl('secret'), KEY)).ok, 10_000, 'the root key is known');
+  await until(
+    async () => (await fetch(nodeWithoutKey.objectUrl('secret'), ROOT_AUTH)).ok,
+    10_000,
+    'the root key is accepted',
+  );
 
-  const open = await started(['--join', first.name, '--anonymous'], {});
-  expect(await (await fetch(open.objectUrl('secret'))).text()).toBe('x');
+  const anonymousNode = await startNode(['--join', first.name, '--anonymous'], {});
+  expect(await (await fetch(anonymousNode.objectUrl('secret'))).text()).toBe('x');
 }, 60_000);

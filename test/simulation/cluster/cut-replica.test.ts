@@ -1,7 +1,4 @@
-/**
- * A replica that is cut off without a word: until the detector notices, reads that happen to ask it first must not wait
- * for it.
- */
+/** Reads must not block on a partitioned replica in the window before the failure detector suspects it. */
 import { expect, test } from '@jest/globals';
 import { must } from '../../../src/common/domain/assert.ts';
 import { INLINE_BODY_BYTES_MAX } from '../../../src/common/domain/limits.ts';
@@ -9,17 +6,17 @@ import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 import { Scenario } from '../../support/scenario.ts';
 
-const NAMES = ['node:1', 'node:2', 'node:3', 'node:4'];
-/** Two graces of 20 ms and two exchanges of 10 ms, each with something to spare. */
-const READ_MS_MAX = 100;
+const NODE_NAMES = ['node:1', 'node:2', 'node:3', 'node:4'];
+/** Two 20 ms hedging delays and two 10 ms round trips, plus a margin. */
+const MAX_READ_MS = 100;
 
-/** Fails unless it finds the object, with its body when that is small. */
+/** Asserts that the object is found, and that the body is returned if it is stored inline. */
 async function read(scenario: Scenario, reader: SimNode, i: number, bytes: number): Promise<void> {
-  const found = await scenario
+  const result = await scenario
     .program(reader)
     .service.objects.get({ name: `file ${i}`, consistency: 'linearizable', wantBody: true });
-  if (found.kind !== 'found') throw new Error(`file ${i} through ${reader.name}: ${found.kind}`);
-  expect([found.record.body.size, found.body?.length ?? null]).toEqual([
+  if (result.kind !== 'found') throw new Error(`file ${i} through ${reader.name}: ${result.kind}`);
+  expect([result.record.body.size, result.body?.length ?? null]).toEqual([
     bytes,
     bytes > INLINE_BODY_BYTES_MAX ? null : bytes,
   ]);
@@ -28,18 +25,18 @@ async function read(scenario: Scenario, reader: SimNode, i: number, bytes: numbe
 test.each([
   ['small', 100],
   ['large', INLINE_BODY_BYTES_MAX + 1],
-])('a %s body is read in time whichever replica is asked first', async (_size, bytes) => {
+])('a %s object is read within the latency bound whichever replica is queried first', async (_size, bytes) => {
   const scenario = new Scenario(ALL_RULES);
-  const slow: string[] = [];
+  const slowReads: string[] = [];
   const violations = await scenario.run(async () => {
-    const nodes = await scenario.found(NAMES);
+    const nodes = await scenario.found(NODE_NAMES);
     const [first] = nodes;
     for (const node of nodes) await scenario.put(node, `warm up ${node.name}`, 'x');
     for (let i = 0; i < 24; i++) {
-      const pieces: (Buffer | null)[] = [Buffer.alloc(bytes, i), null];
+      const chunks: (Buffer | null)[] = [Buffer.alloc(bytes, i), null];
       const outcome = await scenario.program(must(first, 'a node')).service.objects.putStream({
         name: `file ${i}`,
-        source: { next: () => Promise.resolve(pieces.shift() ?? null) },
+        source: { next: () => Promise.resolve(chunks.shift() ?? null) },
         expectedSize: bytes,
         verify: () => null,
         contentType: '',
@@ -59,11 +56,11 @@ test.each([
     const reads: Promise<void>[] = [];
     for (const reader of [b, c, d]) {
       for (let i = 0; i < 24; i++) {
-        const beginAt = scenario.sim.clock.nowMs();
+        const startMs = scenario.sim.clock.nowMs();
         reads.push(
           read(scenario, reader, i, bytes).then(() => {
-            const tookMs = scenario.sim.clock.nowMs() - beginAt;
-            if (tookMs > READ_MS_MAX) slow.push(`file ${i} through ${reader.name}: ${tookMs} ms`);
+            const elapsedMs = scenario.sim.clock.nowMs() - startMs;
+            if (elapsedMs > MAX_READ_MS) slowReads.push(`file ${i} through ${reader.name}: ${elapsedMs} ms`);
           }),
         );
       }
@@ -71,5 +68,5 @@ test.each([
     await Promise.all(reads);
   });
   expect(violations).toEqual([]);
-  expect(slow).toEqual([]);
+  expect(slowReads).toEqual([]);
 });

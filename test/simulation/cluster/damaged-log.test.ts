@@ -1,46 +1,46 @@
-/** A log that has rotted: the node never votes again under its old id, and never gives up what the ring may need. */
+/** A node with a corrupt log never votes under its old ID again, and never discards data that the cluster may need. */
 import { describe, expect, test } from '@jest/globals';
 import { must } from '../../../src/common/domain/assert.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 import { Scenario } from '../../support/scenario.ts';
 
-const NAMES = ['node:1', 'node:2', 'node:3'];
-const FILES = Array.from({ length: 12 }, (_, i) => `file ${i}`);
+const NODE_NAMES = ['node:1', 'node:2', 'node:3'];
+const OBJECT_KEYS = Array.from({ length: 12 }, (_, i) => `file ${i}`);
 
-async function play(
-  story: (scenario: Scenario, nodes: readonly [SimNode, SimNode, SimNode]) => Promise<void>,
+async function runScenario(
+  steps: (scenario: Scenario, nodes: readonly [SimNode, SimNode, SimNode]) => Promise<void>,
 ): Promise<void> {
   const scenario = new Scenario(ALL_RULES);
   expect(
     await scenario.run(async () => {
-      const nodes = await scenario.found(NAMES);
-      for (const file of FILES) await scenario.put(must(nodes[0], 'a node'), file, `content of ${file}`);
+      const nodes = await scenario.found(NODE_NAMES);
+      for (const file of OBJECT_KEYS) await scenario.put(must(nodes[0], 'a node'), file, `content of ${file}`);
       await scenario.sleep(2_000);
-      await story(scenario, nodes as unknown as readonly [SimNode, SimNode, SimNode]);
+      await steps(scenario, nodes as unknown as readonly [SimNode, SimNode, SimNode]);
     }),
   ).toEqual([]);
 }
 
-async function readAll(scenario: Scenario, through: SimNode): Promise<void> {
-  for (const file of FILES) expect(await scenario.get(through, file)).toBe(`content of ${file}`);
+async function readAll(scenario: Scenario, coordinator: SimNode): Promise<void> {
+  for (const file of OBJECT_KEYS) expect(await scenario.get(coordinator, file)).toBe(`content of ${file}`);
 }
 
-describe('a node whose log has rotted', () => {
-  test('comes back as a new member while the others have a majority of everything, and gets it all again', async () => {
-    await play(async (scenario, [a, b, c]) => {
-      const before = scenario.program(c).service.view().nodeId;
+describe('a node with a corrupt log', () => {
+  test('rejoins as a new member and is repopulated if the other nodes have a quorum for every range', async () => {
+    await runScenario(async (scenario, [a, b, c]) => {
+      const oldNodeId = scenario.program(c).service.view().nodeId;
       c.crash();
       expect(c.rotLog()).toBe(true);
       c.start();
       await scenario.rest();
-      expect(scenario.program(c).service.view().nodeId).not.toBe(before);
+      expect(scenario.program(c).service.view().nodeId).not.toBe(oldNodeId);
       expect(scenario.program(a).service.view().clusterId).toBe(scenario.program(c).service.view().clusterId);
       await scenario.until(
-        () => scenario.program(c).store.totals().objects === FILES.length,
-        () => 'it has every file again',
+        () => scenario.program(c).store.totals().objects === OBJECT_KEYS.length,
+        () => 'all objects are replicated to the node',
       );
-      // Its copies count: without another node everything is still there.
+      // Stop another node so that reads depend on the rebuilt replica.
       b.crash();
       await readAll(scenario, c);
       b.start();
@@ -48,9 +48,9 @@ describe('a node whose log has rotted', () => {
     });
   });
 
-  test('does not come back, and changes nothing, while another member is down: its log may be needed', async () => {
-    await play(async (scenario, [a, b, c]) => {
-      const before = scenario.program(c).service.view().nodeId;
+  test('does not start or modify its disk while another member is down', async () => {
+    await runScenario(async (scenario, [a, b, c]) => {
+      const oldNodeId = scenario.program(c).service.view().nodeId;
       b.crash();
       c.crash();
       c.rotLog();
@@ -63,17 +63,17 @@ describe('a node whose log has rotted', () => {
       b.start();
       await scenario.until(
         () => c.program() !== null,
-        () => 'it starts once the others are there',
+        () => 'the node starts once its peers are up',
       );
       c.expectExits(false);
       await scenario.rest();
-      expect(scenario.program(c).service.view().nodeId).not.toBe(before);
+      expect(scenario.program(c).service.view().nodeId).not.toBe(oldNodeId);
       await readAll(scenario, a);
     });
   });
 
-  test('two of three with corruption: neither gives up its log', async () => {
-    await play(async (scenario, [, b, c]) => {
+  test('keeps its log when two of three nodes are corrupt', async () => {
+    await runScenario(async (scenario, [, b, c]) => {
       for (const node of [b, c]) {
         node.crash();
         node.rotLog();

@@ -1,6 +1,6 @@
 /**
- * Two processes where one should be: the same name on two machines, with two disks or with copies of one. However it
- * comes about, one of both is out of the ring in the end, and no write is lost.
+ * Two processes run under the same node name on different machines, with separate or cloned disks. Exactly one must
+ * remain in the cluster, and no write may be lost.
  */
 import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';
 import { describe, expect, test } from '@jest/globals';
@@ -14,23 +14,23 @@ import { CALM_NETWORK, SimNetwork } from '../harness/sim-network.ts';
 import { Simulation } from '../harness/simulation.ts';
 
 const PORTS = [7400, 7401, 7402, 7403];
-const FILES = Array.from({ length: 12 }, (_, i) => `file ${i}`);
+const OBJECT_KEYS = Array.from({ length: 12 }, (_, i) => `file ${i}`);
 
-/** A machine: its place in the network, and its disk. The node on it is always called `localhost:<port>`. */
+/** A network address and a disk. The node name is always `localhost:<port>`, regardless of `host`. */
 interface Machine {
   readonly host: string;
   readonly port: number;
   readonly disk: SimDisk;
 }
 
-type Four = readonly [DhtNode, DhtNode, DhtNode, DhtNode];
+type FourNodes = readonly [DhtNode, DhtNode, DhtNode, DhtNode];
 
-class World {
+class TestCluster {
   readonly sim = new Simulation({ seed: 3, linesMax: 5000, durationMsMax: 600_000, eventsMax: 5_000_000 });
   readonly network = new SimNetwork({ clock: this.sim.clock, random: this.sim.random.fork('network') }, CALM_NETWORK);
-  #lives = 0;
+  #bootCount = 0;
 
-  machine(host: string, port: number): Machine {
+  createMachine(host: string, port: number): Machine {
     const disk = new SimDisk(
       { clock: this.sim.clock, random: this.sim.random.fork(`disk of ${host}:${port}`) },
       { capacityBytes: 2 ** 30, syncLatency: { minMs: 0.2, maxMs: 1 }, otherLatency: { minMs: 0, maxMs: 0 } },
@@ -39,15 +39,15 @@ class World {
   }
 
   start({ host, port, disk }: Machine, join: readonly string[]): Promise<DhtNode> {
-    const place = `${host}:${port}`;
+    const address = `${host}:${port}`;
     return DhtNode.start(
       {
         clock: this.sim.clock,
-        random: this.sim.random.fork(`${place}, life ${this.#lives++}`),
-        network: this.network.endpoint(place),
+        random: this.sim.random.fork(`${address}, life ${this.#bootCount++}`),
+        network: this.network.endpoint(address),
         disk: disk.boot(),
         log: new SimLog((level, text) => {
-          this.sim.note(place, `${level}: ${text}`);
+          this.sim.note(address, `${level}: ${text}`);
         }, {}),
         meter: SIM_METER,
         loopDelayMs: () => 0,
@@ -56,7 +56,7 @@ class World {
       },
       {
         address: { host: 'localhost', port },
-        advertise: place,
+        advertise: address,
         listenHost: host,
         dataDirectory: '/data',
         join,
@@ -74,27 +74,28 @@ class World {
     );
   }
 
-  async until(what: string, condition: () => boolean): Promise<void> {
-    if (!(await this.sim.waitUntil(condition, 40_000, 20))) throw new Error(`not within 40 s: ${what}`);
+  async until(description: string, condition: () => boolean): Promise<void> {
+    if (!(await this.sim.waitUntil(condition, 40_000, 20)))
+      throw new Error(`Timed out after 40 s waiting until ${description}`);
   }
 
-  async ring(): Promise<{ readonly machines: readonly Machine[]; readonly nodes: Four }> {
-    const machines = PORTS.map((port) => this.machine('localhost', port));
+  async bootstrap(): Promise<{ readonly machines: readonly Machine[]; readonly nodes: FourNodes }> {
+    const machines = PORTS.map((port) => this.createMachine('localhost', port));
     const nodes: DhtNode[] = [];
     for (const machine of machines) {
       nodes.push(await this.start(machine, nodes.length === 0 ? [] : [`localhost:${PORTS[0] ?? 0}`]));
-      await this.until('a member', () =>
+      await this.until('the node has joined', () =>
         nodes.every(
           (node) =>
             node.readiness().isOk && node.ring().phase === 'stable' && node.ring().members.length === nodes.length,
         ),
       );
     }
-    return { machines, nodes: nodes as unknown as Four };
+    return { machines, nodes: nodes as unknown as FourNodes };
   }
 
   async put(node: DhtNode, body: string): Promise<void> {
-    for (const name of FILES) {
+    for (const name of OBJECT_KEYS) {
       const outcome = await node.objects.put({
         name,
         body: Buffer.from(`${body} of ${name}`),
@@ -108,7 +109,7 @@ class World {
   }
 
   async expectAll(node: DhtNode, body: string): Promise<void> {
-    for (const name of FILES) {
+    for (const name of OBJECT_KEYS) {
       const outcome = await node.objects.get({ name, consistency: 'linearizable', wantBody: true });
       expect(outcome.kind === 'found' ? String(outcome.body) : outcome.kind).toBe(`${body} of ${name}`);
     }
@@ -126,103 +127,109 @@ class World {
   }
 }
 
-async function play(story: (world: World) => Promise<void>): Promise<void> {
-  const world = new World();
-  const { violations } = await world.sim.run(() => story(world));
+async function runScenario(steps: (cluster: TestCluster) => Promise<void>): Promise<void> {
+  const cluster = new TestCluster();
+  const { violations } = await cluster.sim.run(() => steps(cluster));
   expect(violations).toEqual([]);
 }
 
-const membersOf = (node: DhtNode): readonly string[] =>
+const listMemberIds = (node: DhtNode): readonly string[] =>
   node
     .ring()
     .members.map((member) => member.nodeId)
     .sort();
 
-describe('a second process under the name of a member', () => {
-  test('with an empty disk replaces the first, which was cut off; when that one is back it is refused', async () => {
-    await play(async (world) => {
+describe('a second process with the name of an existing member', () => {
+  test('replaces a partitioned member, which is rejected when the partition heals', async () => {
+    await runScenario(async (cluster) => {
       const {
         nodes: [a, b, c, zombie],
-      } = await world.ring();
-      await world.put(a, 'first');
-      world.network.partition(['localhost:7403'], ['localhost:7400', 'localhost:7401', 'localhost:7402', 'other:7403']);
-      const heir = await world.start(world.machine('other', 7403), ['localhost:7400']);
-      await world.until(
-        'the heir is a member',
-        () => heir.readiness().isOk && a.ring().phase === 'stable' && membersOf(a).includes(heir.view().nodeId),
+      } = await cluster.bootstrap();
+      await cluster.put(a, 'first');
+      cluster.network.partition(
+        ['localhost:7403'],
+        ['localhost:7400', 'localhost:7401', 'localhost:7402', 'other:7403'],
       );
-      expect(membersOf(a)).not.toContain(zombie.view().nodeId);
-      await world.put(a, 'second');
-      world.network.healAll();
-      await world.until('the zombie has seen it', () =>
+      const replacement = await cluster.start(cluster.createMachine('other', 7403), ['localhost:7400']);
+      await cluster.until(
+        'the replacement has joined',
+        () =>
+          replacement.readiness().isOk &&
+          a.ring().phase === 'stable' &&
+          listMemberIds(a).includes(replacement.view().nodeId),
+      );
+      expect(listMemberIds(a)).not.toContain(zombie.view().nodeId);
+      await cluster.put(a, 'second');
+      cluster.network.healAll();
+      await cluster.until('the old process detects its replacement', () =>
         zombie.view().stateDetail.includes('another node took over this name'),
       );
       expect(zombie.readiness().isOk).toBe(false);
-      await world.sim.clock.sleep(5_000);
-      for (const node of [a, b, c, heir])
-        expect(membersOf(node)).toEqual([a, b, c, heir].map((other) => other.view().nodeId).sort());
-      for (const node of [b, heir]) await world.expectAll(node, 'second');
-      await Promise.all([a, b, c, heir, zombie].map((node) => node.stop()));
+      await cluster.sim.clock.sleep(5_000);
+      for (const node of [a, b, c, replacement])
+        expect(listMemberIds(node)).toEqual([a, b, c, replacement].map((other) => other.view().nodeId).sort());
+      for (const node of [b, replacement]) await cluster.expectAll(node, 'second');
+      await Promise.all([a, b, c, replacement, zombie].map((node) => node.stop()));
     });
   });
 
-  test('with an empty disk replaces the first, which runs on beside it', async () => {
-    await play(async (world) => {
+  test('replaces a member that is still running', async () => {
+    await runScenario(async (cluster) => {
       const {
         nodes: [a, b, c, first],
-      } = await world.ring();
-      await world.put(first, 'first');
-      const second = await world.start(world.machine('other', 7403), ['localhost:7400']);
-      await world.until(
-        'one of both is out',
+      } = await cluster.bootstrap();
+      await cluster.put(first, 'first');
+      const second = await cluster.start(cluster.createMachine('other', 7403), ['localhost:7400']);
+      await cluster.until(
+        'only one of the two processes is ready',
         () =>
           [first, second].filter((node) => node.readiness().isOk).length === 1 &&
           a.ring().phase === 'stable' &&
           a.ring().members.length === 4,
       );
-      await world.sim.clock.sleep(5_000);
-      expect(membersOf(a)).toEqual([a, b, c, second].map((node) => node.view().nodeId).sort());
+      await cluster.sim.clock.sleep(5_000);
+      expect(listMemberIds(a)).toEqual([a, b, c, second].map((node) => node.view().nodeId).sort());
       expect(first.view().stateDetail).toContain('another node took over this name');
-      await world.put(b, 'second');
-      await world.expectAll(second, 'second');
+      await cluster.put(b, 'second');
+      await cluster.expectAll(second, 'second');
       await Promise.all([a, b, c, first, second].map((node) => node.stop()));
     });
   });
 });
 
-describe('a copied disk', () => {
+describe('a cloned disk', () => {
   test.each([
-    ['while the first runs on', true],
-    ['of a stopped node, started twice', false],
-  ])('%s: one of both ends with a reason, and the ring is whole', async (_label, runsOn) => {
-    await play(async (world) => {
+    ['original still running', true],
+    ['original and clone started together', false],
+  ])('%s: one process exits with a reason and the cluster stays intact', async (_label, keepsRunning) => {
+    await runScenario(async (cluster) => {
       const {
         machines,
         nodes: [a, b, c, last],
-      } = await world.ring();
-      await world.put(a, 'first');
-      await world.sim.clock.sleep(3_000);
+      } = await cluster.bootstrap();
+      await cluster.put(a, 'first');
+      await cluster.sim.clock.sleep(3_000);
       const machine = machines[3] as Machine;
-      const copy = world.machine('other', 7403);
-      if (!runsOn) await last.stop();
-      await world.copyDisk(machine.disk, copy.disk);
-      const first = runsOn ? last : await world.start(machine, ['localhost:7400']);
-      const second = await world.start(copy, ['localhost:7400']);
-      const ends: string[] = [];
+      const clone = cluster.createMachine('other', 7403);
+      if (!keepsRunning) await last.stop();
+      await cluster.copyDisk(machine.disk, clone.disk);
+      const first = keepsRunning ? last : await cluster.start(machine, ['localhost:7400']);
+      const second = await cluster.start(clone, ['localhost:7400']);
+      const exitReasons: string[] = [];
       for (const node of [first, second])
         void node.ended.then((end) => {
-          ends.push(end.kind === 'identity-lost' ? end.detail : end.kind);
+          exitReasons.push(end.kind === 'identity-lost' ? end.detail : end.kind);
         });
-      await world.until('one of both has ended', () => ends.length > 0);
-      expect(ends).toHaveLength(1);
-      expect(ends[0]).toMatch(/another process runs with the identity of this node|acknowledged state is gone/);
+      await cluster.until('one of the two processes has exited', () => exitReasons.length > 0);
+      expect(exitReasons).toHaveLength(1);
+      expect(exitReasons[0]).toMatch(/another process runs with the identity of this node|acknowledged state is gone/);
       const loser = first.readiness().isOk ? second : first;
       const winner = loser === first ? second : first;
       await loser.stop();
-      await world.until('the other goes on', () => winner.readiness().isOk);
-      await world.put(b, 'second');
-      await world.expectAll(winner, 'second');
-      expect(membersOf(a)).toHaveLength(4);
+      await cluster.until('the remaining process is ready', () => winner.readiness().isOk);
+      await cluster.put(b, 'second');
+      await cluster.expectAll(winner, 'second');
+      expect(listMemberIds(a)).toHaveLength(4);
       await Promise.all([a, b, c, winner].map((node) => node.stop()));
     });
   });

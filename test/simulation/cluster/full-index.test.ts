@@ -1,6 +1,4 @@
-/**
- * Nodes whose index has little memory left: clients learn why, what is there can be changed, and copies still come in.
- */
+/** When the index nears its memory limit, new keys are rejected, while overwrites, deletes and repair still succeed. */
 import { describe, expect, test } from '@jest/globals';
 import { must } from '../../../src/common/domain/assert.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
@@ -8,38 +6,38 @@ import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 import { Scenario } from '../../support/scenario.ts';
 
-const NAMES = ['node:1', 'node:2', 'node:3'];
+const NODE_NAMES = ['node:1', 'node:2', 'node:3'];
 const store = {
   ...NODE_TUNING.store,
   segmentBytes: 2 ** 20,
   indexBytesMax: 100_000,
   space: { ...NODE_TUNING.store.space, ballastBytes: 0 },
 };
-const erasure = { ...NODE_TUNING.erasure, ageMs: 5_000, settledMs: 500, turnMs: 1_000, passMs: 1_000, stepMs: 5 };
-const longName = (n: number): string => `${n}`.padEnd(1000, 'x');
+const tombstoneGc = { ...NODE_TUNING.erasure, ageMs: 5_000, settledMs: 500, turnMs: 1_000, passMs: 1_000, stepMs: 5 };
+const makeLongKey = (n: number): string => `${n}`.padEnd(1000, 'x');
 
-async function play(
-  story: (scenario: Scenario, nodes: readonly [SimNode, SimNode, SimNode]) => Promise<void>,
+async function runScenario(
+  steps: (scenario: Scenario, nodes: readonly [SimNode, SimNode, SimNode]) => Promise<void>,
 ): Promise<void> {
-  const scenario = new Scenario(ALL_RULES, { store, erasure });
+  const scenario = new Scenario(ALL_RULES, { store, erasure: tombstoneGc });
   expect(
     await scenario.run(async () => {
-      const [a, b, c] = await scenario.found(NAMES);
-      await story(scenario, [must(a, 'a'), must(b, 'b'), must(c, 'c')]);
+      const [a, b, c] = await scenario.found(NODE_NAMES);
+      await steps(scenario, [must(a, 'a'), must(b, 'b'), must(c, 'c')]);
     }),
   ).toEqual([]);
 }
 
-/** Stores new names until one is refused; returns its number. */
-async function fill(scenario: Scenario, through: SimNode, from = 0): Promise<number> {
+/** Writes new keys until one is rejected, and returns its index. */
+async function fill(scenario: Scenario, coordinator: SimNode, from = 0): Promise<number> {
   let n = from;
-  while ((await scenario.put(through, longName(n), '')) === 'stored') n++;
+  while ((await scenario.put(coordinator, makeLongKey(n), '')) === 'stored') n++;
   return n;
 }
 
-describe('a ring whose indexes have little memory left', () => {
-  test('refuses new names with the reason, and takes new ones again once deletes are forgotten', async () => {
-    await play(async (scenario, [a, b, c]) => {
+describe('a cluster near its index memory limit', () => {
+  test('rejects new keys with DHT_ERR_INDEX_FULL until tombstone GC frees memory', async () => {
+    await runScenario(async (scenario, [a, b, c]) => {
       const count = await fill(scenario, a);
       expect(count).toBeGreaterThan(30);
       const { objects } = scenario.program(b).service;
@@ -50,17 +48,17 @@ describe('a ring whose indexes have little memory left', () => {
         detail: expect.stringContaining('--index-memory'),
       });
       expect(scenario.program(c).service.view().storage.detail).toContain('Writes to new keys fail with 507');
-      expect(await scenario.put(b, longName(0), 'replaced')).toBe('stored');
-      expect(await scenario.get(c, longName(0))).toBe('replaced');
-      for (let n = 1; n < 15; n++) expect(await scenario.remove(a, longName(n))).toBe('deleted');
+      expect(await scenario.put(b, makeLongKey(0), 'replaced')).toBe('stored');
+      expect(await scenario.get(c, makeLongKey(0))).toBe('replaced');
+      for (let n = 1; n < 15; n++) expect(await scenario.remove(a, makeLongKey(n))).toBe('deleted');
       await scenario.sleep(20_000);
       expect(await scenario.put(c, 'new', 'content')).toBe('stored');
       expect(await fill(scenario, a, count)).toBeGreaterThan(count + 5);
     });
   });
 
-  test('a node that was away takes what it missed, though it takes no new names of clients', async () => {
-    await play(async (scenario, [a, b, c]) => {
+  test('repairs a previously partitioned node even though client writes to new keys are rejected', async () => {
+    await runScenario(async (scenario, [a, b, c]) => {
       for (const other of [a, b]) scenario.separate(other, c);
       await fill(scenario, a);
       for (const other of [a, b]) scenario.unite(other, c);

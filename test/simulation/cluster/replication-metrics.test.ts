@@ -1,92 +1,88 @@
-/** What whole nodes count of replication: how writes ended, and how long something lacked a replica. */
+/** Replication, rebalance and storage metrics of simulated nodes. */
 import { expect, test } from '@jest/globals';
 import { METERED_NAMES, MeteredRing } from '../../support/metered-ring.ts';
 
 const AT_RISK = 'dht_time_below_replication_factor_seconds_total';
 const WRITES = 'dht_replication_writes_total';
 const OPERATIONS = 'dht_storage_operations_total';
-const ENDINGS = ['full', 'quorum', 'not_applied', 'unknown'];
+const WRITE_RESULTS = ['full', 'quorum', 'not_applied', 'unknown'];
 
-test(
-  'writes are counted by how many replicas confirmed them, and time at risk grows until the missed ones are ' +
-    'repaired',
-  async () => {
-    const ring = new MeteredRing();
-    await ring.run(async ([a, b, c]) => {
-      const { scenario } = ring;
-      const writes = (): readonly number[] => ENDINGS.map((result) => ring.value(a, WRITES, { result }));
-      await scenario.sleep(3_000);
-      const atRest = ring.value(a, AT_RISK);
-      expect(await scenario.put(a, 'one', 'x')).toBe('stored');
-      await scenario.sleep(10_000);
-      expect(writes()).toEqual([1, 0, 0, 0]);
-      for (const op of ['read', 'write']) expect(ring.value(a, 'dht_replication_quorum', { op })).toBe(2);
-      expect(ring.value(a, AT_RISK)).toBe(atRest);
+test('counts writes by acknowledgment level, and under-replicated time until repair completes', async () => {
+  const cluster = new MeteredRing();
+  await cluster.run(async ([a, b, c]) => {
+    const { scenario } = cluster;
+    const writes = (): readonly number[] => WRITE_RESULTS.map((result) => cluster.value(a, WRITES, { result }));
+    await scenario.sleep(3_000);
+    const baseline = cluster.value(a, AT_RISK);
+    expect(await scenario.put(a, 'one', 'x')).toBe('stored');
+    await scenario.sleep(10_000);
+    expect(writes()).toEqual([1, 0, 0, 0]);
+    for (const op of ['read', 'write']) expect(cluster.value(a, 'dht_replication_quorum', { op })).toBe(2);
+    expect(cluster.value(a, AT_RISK)).toBe(baseline);
 
-      c.crash();
-      await scenario.sleep(5_000);
-      expect(await scenario.put(a, 'two', 'x')).toBe('stored');
-      await scenario.sleep(15_000);
-      expect(writes()).toEqual([1, 1, 0, 0]);
-      for (const node of [a, b]) {
-        expect(ring.value(node, AT_RISK) - atRest).toBeGreaterThan(15);
-        expect(ring.value(node, AT_RISK) - atRest).toBeLessThanOrEqual(20);
-      }
+    c.crash();
+    await scenario.sleep(5_000);
+    expect(await scenario.put(a, 'two', 'x')).toBe('stored');
+    await scenario.sleep(15_000);
+    expect(writes()).toEqual([1, 1, 0, 0]);
+    for (const node of [a, b]) {
+      expect(cluster.value(node, AT_RISK) - baseline).toBeGreaterThan(15);
+      expect(cluster.value(node, AT_RISK) - baseline).toBeLessThanOrEqual(20);
+    }
 
-      c.start();
-      await scenario.rest();
-      await scenario.until(
-        () => [a, b, c].every((node) => scenario.program(node).service.ring().isSafe),
-        () => 'everything is repaired',
-      );
-      await scenario.sleep(2_000);
-      const repaired = ring.value(a, AT_RISK);
-      await scenario.sleep(10_000);
-      expect(ring.value(a, AT_RISK)).toBe(repaired);
-
-      b.crash();
-      c.crash();
-      expect(['unknown', 'not-applied']).toContain(await scenario.put(a, 'three', 'x'));
-      expect(writes().slice(0, 2)).toEqual([1, 1]);
-      expect(
-        writes()
-          .slice(2)
-          .reduce((sum, count) => sum + count),
-      ).toBe(1);
-    });
-  },
-);
-
-test('a move counts the arcs that were copied, and bytes on both sides', async () => {
-  const ring = new MeteredRing();
-  await ring.run(async (nodes) => {
-    const { scenario } = ring;
-    for (let i = 0; i < 20; i++) expect(await scenario.put(nodes[0], `object ${i}`, 'x'.repeat(100))).toBe('stored');
-    const d = scenario.add('d:1', METERED_NAMES, 1);
+    c.start();
     await scenario.rest();
-    const received = ring.value(d, 'dht_rebalance_transferred_bytes_total', { direction: 'in' });
-    const given = nodes.reduce(
-      (sum, node) => sum + ring.value(node, 'dht_rebalance_transferred_bytes_total', { direction: 'out' }),
-      0,
+    await scenario.until(
+      () => [a, b, c].every((node) => scenario.program(node).service.ring().isSafe),
+      () => 'repair completes',
     );
-    expect(received).toBeGreaterThan(0);
-    expect(given).toBeGreaterThanOrEqual(received);
-    expect(ring.value(d, 'dht_rebalance_transfers_total', { result: 'ok' })).toBeGreaterThan(0);
+    await scenario.sleep(2_000);
+    const afterRepair = cluster.value(a, AT_RISK);
+    await scenario.sleep(10_000);
+    expect(cluster.value(a, AT_RISK)).toBe(afterRepair);
+
+    b.crash();
+    c.crash();
+    expect(['unknown', 'not-applied']).toContain(await scenario.put(a, 'three', 'x'));
+    expect(writes().slice(0, 2)).toEqual([1, 1]);
+    expect(
+      writes()
+        .slice(2)
+        .reduce((sum, count) => sum + count),
+    ).toBe(1);
   });
 });
 
-test('the store of each replica counts what it was asked, with its time, and what its files take', async () => {
-  const ring = new MeteredRing();
-  await ring.run(async (nodes) => {
-    const { scenario } = ring;
+test('counts range transfers, and bytes on both sender and receiver, during a rebalance', async () => {
+  const cluster = new MeteredRing();
+  await cluster.run(async (nodes) => {
+    const { scenario } = cluster;
+    for (let i = 0; i < 20; i++) expect(await scenario.put(nodes[0], `object ${i}`, 'x'.repeat(100))).toBe('stored');
+    const d = scenario.add('d:1', METERED_NAMES, 1);
+    await scenario.rest();
+    const receivedBytes = cluster.value(d, 'dht_rebalance_transferred_bytes_total', { direction: 'in' });
+    const sentBytes = nodes.reduce(
+      (sum, node) => sum + cluster.value(node, 'dht_rebalance_transferred_bytes_total', { direction: 'out' }),
+      0,
+    );
+    expect(receivedBytes).toBeGreaterThan(0);
+    expect(sentBytes).toBeGreaterThanOrEqual(receivedBytes);
+    expect(cluster.value(d, 'dht_rebalance_transfers_total', { result: 'ok' })).toBeGreaterThan(0);
+  });
+});
+
+test('reports storage operation counts, durations and disk usage on each replica', async () => {
+  const cluster = new MeteredRing();
+  await cluster.run(async (nodes) => {
+    const { scenario } = cluster;
     const [a] = nodes;
     const counts = (op: string): readonly number[] =>
-      nodes.map((node) => ring.value(node, OPERATIONS, { op, result: 'ok' }));
-    const used = ring.value(a, 'dht_storage_disk_used_bytes');
+      nodes.map((node) => cluster.value(node, OPERATIONS, { op, result: 'ok' }));
+    const usedBytes = cluster.value(a, 'dht_storage_disk_used_bytes');
     expect(await scenario.put(a, 'one', 'x'.repeat(1000))).toBe('stored');
     await scenario.sleep(1_000);
     expect(counts('write')).toEqual([1, 1, 1]);
-    expect(ring.value(a, 'dht_storage_disk_used_bytes')).toBeGreaterThanOrEqual(used + 1000);
+    expect(cluster.value(a, 'dht_storage_disk_used_bytes')).toBeGreaterThanOrEqual(usedBytes + 1000);
     expect(counts('read')).toEqual([0, 0, 0]);
     await scenario.program(a).service.objects.get({ name: 'one', consistency: 'linearizable', wantBody: true });
     expect(counts('read').reduce((sum, count) => sum + count)).toBe(1);
@@ -97,11 +93,11 @@ test('the store of each replica counts what it was asked, with its time, and wha
     await scenario.program(a).service.objects.list({ prefix: '', delimiter: null, limit: 10, cursor: null });
     expect(counts('list').reduce((sum, count) => sum + count)).toBeGreaterThanOrEqual(2);
     for (const op of ['read', 'write', 'delete', 'list', 'fsync']) {
-      expect(ring.value(a, 'dht_storage_operation_duration_seconds', { op })).toBe(
-        ring.value(a, OPERATIONS, { op, result: 'ok' }),
+      expect(cluster.value(a, 'dht_storage_operation_duration_seconds', { op })).toBe(
+        cluster.value(a, OPERATIONS, { op, result: 'ok' }),
       );
-      expect(ring.value(a, OPERATIONS, { op, result: 'error' })).toBe(0);
+      expect(cluster.value(a, OPERATIONS, { op, result: 'error' })).toBe(0);
     }
-    expect(ring.value(a, OPERATIONS, { op: 'fsync', result: 'ok' })).toBeGreaterThan(2);
+    expect(cluster.value(a, OPERATIONS, { op: 'fsync', result: 'ok' })).toBeGreaterThan(2);
   });
 });

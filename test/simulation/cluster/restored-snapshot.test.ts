@@ -1,6 +1,6 @@
 /**
- * Rule R16: a node whose disk was set back to an older state (a restored snapshot) is found out by its peers, answers
- * nothing under its old id, and comes back as a new member that gets everything again.
+ * R16: peers detect a node whose disk was restored from an old snapshot. The node serves nothing under its old ID,
+ * rejoins as a new member and is repopulated.
  */
 import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';
 import { expect, test } from '@jest/globals';
@@ -13,15 +13,15 @@ import { SIM_METER } from '../harness/sim-meter.ts';
 import { CALM_NETWORK, SimNetwork } from '../harness/sim-network.ts';
 import { Simulation } from '../harness/simulation.ts';
 
-const NAMES = ['localhost:7400', 'localhost:7401', 'localhost:7402'] as const;
-const FILES = Array.from({ length: 12 }, (_, i) => `file ${i}`);
+const NODE_NAMES = ['localhost:7400', 'localhost:7401', 'localhost:7402'] as const;
+const OBJECT_KEYS = Array.from({ length: 12 }, (_, i) => `file ${i}`);
 
-test('a restored snapshot is found out, and the node rejoins as a new member', async () => {
+test('a node restored from an old snapshot is detected and rejoins as a new member', async () => {
   const sim = new Simulation({ seed: 3, linesMax: 5000, durationMsMax: 600_000, eventsMax: 3_000_000 });
   const result = await sim.run(async () => {
     const network = new SimNetwork({ clock: sim.clock, random: sim.random.fork('network') }, CALM_NETWORK);
     const disks = new Map(
-      NAMES.map((name) => [
+      NODE_NAMES.map((name) => [
         name,
         new SimDisk(
           { clock: sim.clock, random: sim.random.fork(`disk of ${name}`) },
@@ -29,12 +29,12 @@ test('a restored snapshot is found out, and the node rejoins as a new member', a
         ),
       ]),
     );
-    let lives = 0;
-    const start = (name: (typeof NAMES)[number], join: readonly string[]): Promise<DhtNode> =>
+    let bootCount = 0;
+    const start = (name: (typeof NODE_NAMES)[number], join: readonly string[]): Promise<DhtNode> =>
       DhtNode.start(
         {
           clock: sim.clock,
-          random: sim.random.fork(`${name}, life ${lives++}`),
+          random: sim.random.fork(`${name}, life ${bootCount++}`),
           network: network.endpoint(name),
           disk: (disks.get(name) as SimDisk).boot(),
           log: new SimLog((level, text) => {
@@ -63,11 +63,12 @@ test('a restored snapshot is found out, and the node rejoins as a new member', a
           tuning: { ...NODE_TUNING, store: { ...NODE_TUNING.store, segmentBytes: 2 ** 20 } },
         },
       );
-    const until = async (what: string, condition: () => boolean): Promise<void> => {
-      if (!(await sim.waitUntil(condition, 20_000, 20))) throw new Error(`not within 20 s: ${what}`);
+    const until = async (description: string, condition: () => boolean): Promise<void> => {
+      if (!(await sim.waitUntil(condition, 20_000, 20)))
+        throw new Error(`Timed out after 20 s waiting until ${description}`);
     };
     const put = async (node: DhtNode, from: number, to: number): Promise<void> => {
-      for (const name of FILES.slice(from, to)) {
+      for (const name of OBJECT_KEYS.slice(from, to)) {
         const outcome = await node.objects.put({
           name,
           body: Buffer.from(`body of ${name}`),
@@ -79,25 +80,25 @@ test('a restored snapshot is found out, and the node rejoins as a new member', a
         expect(outcome.kind).toBe('stored');
       }
     };
-    const a = await start(NAMES[0], []);
-    const b = await start(NAMES[1], [NAMES[0]]);
-    const c = await start(NAMES[2], [NAMES[0]]);
-    await until('three members', () =>
+    const a = await start(NODE_NAMES[0], []);
+    const b = await start(NODE_NAMES[1], [NODE_NAMES[0]]);
+    const c = await start(NODE_NAMES[2], [NODE_NAMES[0]]);
+    await until('all three nodes have joined', () =>
       [a, b, c].every((node) => node.ring().members.length === 3 && node.ring().phase === 'stable'),
     );
     await put(a, 0, 6);
-    const disk = disks.get(NAMES[2]) as SimDisk;
+    const disk = disks.get(NODE_NAMES[2]) as SimDisk;
     await c.stop();
-    const before = c.view().nodeId;
+    const oldNodeId = c.view().nodeId;
     const snapshot = new Map(disk.snapshot());
 
-    // It goes on for a while, then it is set back to what it was.
-    const later = await start(NAMES[2], [NAMES[0]]);
-    await until('back as itself', () => later.readiness().isOk);
-    expect(later.view().nodeId).toBe(before);
-    await put(later, 6, 12);
+    // Advance the node's state past the snapshot, then roll its disk back.
+    const restartedNode = await start(NODE_NAMES[2], [NODE_NAMES[0]]);
+    await until('the node is ready after a restart', () => restartedNode.readiness().isOk);
+    expect(restartedNode.view().nodeId).toBe(oldNodeId);
+    await put(restartedNode, 6, 12);
     await sim.clock.sleep(2_000);
-    await later.stop();
+    await restartedNode.stop();
     disk.wipe();
     const port = disk.boot();
     for (const [path, bytes] of snapshot) {
@@ -108,27 +109,30 @@ test('a restored snapshot is found out, and the node rejoins as a new member', a
       await port.syncDirectory(path.slice(0, path.lastIndexOf('/')));
     }
 
-    const restored = await start(NAMES[2], [NAMES[0]]);
-    const end = await restored.ended;
+    const restoredNode = await start(NODE_NAMES[2], [NODE_NAMES[0]]);
+    const end = await restoredNode.ended;
     expect(end.kind).toBe('identity-lost');
-    expect(restored.readiness().isOk).toBe(false);
-    await restored.stop();
+    expect(restoredNode.readiness().isOk).toBe(false);
+    await restoredNode.stop();
 
-    // Started without seeds: it must not found a ring of its own.
-    const renewed = await start(NAMES[2], []);
+    // Even without seed nodes, it must not bootstrap a separate cluster.
+    const rejoinedNode = await start(NODE_NAMES[2], []);
     await until(
-      'a member again',
-      () => renewed.readiness().isOk && renewed.ring().phase === 'stable' && renewed.ring().members.length === 3,
+      'the node has rejoined',
+      () =>
+        rejoinedNode.readiness().isOk &&
+        rejoinedNode.ring().phase === 'stable' &&
+        rejoinedNode.ring().members.length === 3,
     );
-    expect(renewed.view().nodeId).not.toBe(before);
-    expect(renewed.view().clusterId).toBe(a.view().clusterId);
+    expect(rejoinedNode.view().nodeId).not.toBe(oldNodeId);
+    expect(rejoinedNode.view().clusterId).toBe(a.view().clusterId);
     const isComplete = async (): Promise<boolean> => {
-      const { files, backUpFiles } = await renewed.files(null, 100);
-      return FILES.every((name) => files.includes(name) || backUpFiles.includes(name));
+      const { files, backUpFiles } = await rejoinedNode.files(null, 100);
+      return OBJECT_KEYS.every((name) => files.includes(name) || backUpFiles.includes(name));
     };
     for (let i = 0; i < 100 && !(await isComplete()); i++) await sim.clock.sleep(100);
     expect(await isComplete()).toBe(true);
-    await Promise.all([a, b, renewed].map((node) => node.stop()));
+    await Promise.all([a, b, rejoinedNode].map((node) => node.stop()));
   });
   expect(result.violations).toEqual([]);
 });

@@ -1,4 +1,4 @@
-/** A replica that was away gets what it missed, and nothing else. */
+/** Hinted handoff and anti-entropy repair the writes that a replica missed while it was unavailable. */
 import { describe, expect, test } from '@jest/globals';
 import { must } from '../../../src/common/domain/assert.ts';
 import { equalBallots, ZERO_BALLOT } from '../../../src/common/domain/ballot.ts';
@@ -7,81 +7,86 @@ import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 import { Scenario } from '../../support/scenario.ts';
 
-const NAMES = ['node:1', 'node:2', 'node:3'];
-const WHOLE_RING: RingArc = { from: 0 as Position, to: 0 as Position };
+const NODE_NAMES = ['node:1', 'node:2', 'node:3'];
+const FULL_RING: RingArc = { from: 0 as Position, to: 0 as Position };
 
-async function play(
-  story: (scenario: Scenario, nodes: readonly [SimNode, SimNode, SimNode]) => Promise<void>,
+async function runScenario(
+  steps: (scenario: Scenario, nodes: readonly [SimNode, SimNode, SimNode]) => Promise<void>,
 ): Promise<void> {
   const scenario = new Scenario(ALL_RULES);
   expect(
     await scenario.run(async () => {
-      const [a, b, c] = await scenario.found(NAMES);
-      await story(scenario, [must(a, 'a'), must(b, 'b'), must(c, 'c')]);
+      const [a, b, c] = await scenario.found(NODE_NAMES);
+      await steps(scenario, [must(a, 'a'), must(b, 'b'), must(c, 'c')]);
     }),
   ).toEqual([]);
 }
 
-/** Keys whose accepted ballots aren't the same on both. */
-function differences(scenario: Scenario, a: SimNode, b: SimNode): number {
-  const [one, other] = [scenario.program(a).store, scenario.program(b).store];
+/** Counts the keys whose accepted ballots differ between two nodes. */
+function countDivergentKeys(scenario: Scenario, a: SimNode, b: SimNode): number {
+  const [storeA, other] = [scenario.program(a).store, scenario.program(b).store];
   const keys = new Set(
-    [one, other].flatMap((store) => store.scan(WHOLE_RING, null, 10_000).entries.map(({ key }) => key)),
+    [storeA, other].flatMap((store) => store.scan(FULL_RING, null, 10_000).entries.map(({ key }) => key)),
   );
   return [...keys].filter(
-    (key) => !equalBallots(one.head(key)?.accepted ?? ZERO_BALLOT, other.head(key)?.accepted ?? ZERO_BALLOT),
+    (key) => !equalBallots(storeA.head(key)?.accepted ?? ZERO_BALLOT, other.head(key)?.accepted ?? ZERO_BALLOT),
   ).length;
 }
 
-function areAlike(scenario: Scenario, ...nodes: readonly SimNode[]): boolean {
-  const [first, ...others] = nodes.map((node) => Buffer.from(scenario.program(node).store.digests([WHOLE_RING], null)));
+function haveSameDigests(scenario: Scenario, ...nodes: readonly SimNode[]): boolean {
+  const [first, ...others] = nodes.map((node) => Buffer.from(scenario.program(node).store.digests([FULL_RING], null)));
   return others.every((other) => first?.equals(other) === true);
 }
 
-async function putAll(scenario: Scenario, through: SimNode, count: number, body: string): Promise<void> {
-  for (let at = 0; at < count; at += 100) {
+async function putAll(scenario: Scenario, coordinator: SimNode, count: number, body: string): Promise<void> {
+  for (let offset = 0; offset < count; offset += 100) {
     await Promise.all(
-      Array.from({ length: Math.min(100, count - at) }, (_, i) =>
-        scenario.put(through, `file ${at + i}`, `${body} ${at + i}`),
+      Array.from({ length: Math.min(100, count - offset) }, (_, i) =>
+        scenario.put(coordinator, `file ${offset + i}`, `${body} ${offset + i}`),
       ),
     );
   }
 }
 
-/** Puts so that `c` never hears of it, and no node notices that a link was cut. */
-async function putWithout(scenario: Scenario, through: SimNode, c: SimNode, names: readonly string[]): Promise<void> {
-  scenario.network.cut(through.name, c.name);
-  for (const name of names) await scenario.put(through, name, `new ${name}`);
+/** Writes so that `c` misses the writes, during a partition too short for the failure detector to notice. */
+async function putWithout(
+  scenario: Scenario,
+  coordinator: SimNode,
+  c: SimNode,
+  names: readonly string[],
+): Promise<void> {
+  scenario.network.cut(coordinator.name, c.name);
+  for (const name of names) await scenario.put(coordinator, name, `new ${name}`);
   scenario.network.resetConnections(c.name);
-  scenario.network.heal(through.name, c.name);
+  scenario.network.heal(coordinator.name, c.name);
 }
 
-describe('a replica that missed single writes', () => {
-  test('is told their keys by who coordinated them, and copies them within seconds', async () => {
-    await play(async (scenario, [a, b, c]) => {
+describe('a replica that missed individual writes', () => {
+  test('is repaired within seconds by hinted handoff', async () => {
+    await runScenario(async (scenario, [a, b, c]) => {
       await putAll(scenario, a, 20, 'before');
       await putWithout(scenario, a, c, ['file 3', 'file 7', 'another']);
-      expect(differences(scenario, a, c)).toBe(3);
+      expect(countDivergentKeys(scenario, a, c)).toBe(3);
       await scenario.until(
-        () => areAlike(scenario, a, b, c),
-        () => `${differences(scenario, a, c)} are equal again`,
+        () => haveSameDigests(scenario, a, b, c),
+        () => `${countDivergentKeys(scenario, a, c)} divergent keys are repaired`,
       );
       const { repair } = scenario.program(a).service.ring();
       expect(repair).toMatchObject({ underReplicatedObjects: 0, hintsQueued: 0, oldestUnrepairedSeconds: null });
     });
   });
 
-  test('counts as lacking copies, in words, until it has them', async () => {
-    await play(async (scenario, [a, , c]) => {
+  test('is reported as under-replicated until it is repaired', async () => {
+    await runScenario(async (scenario, [a, , c]) => {
       await putAll(scenario, a, 20, 'before');
       await scenario.sleep(100);
       c.crash();
       await scenario.sleep(3_000);
       await scenario.put(a, 'file 3', 'meanwhile');
       await scenario.sleep(3_000);
-      const during = scenario.program(a).service.ring();
-      expect(during).toMatchObject({ isSafe: false, repair: { underReplicatedObjects: 20, hintsQueued: 1 } });
-      expect(during.repair.summary).toMatch(
+      const status = scenario.program(a).service.ring();
+      expect(status).toMatchObject({ isSafe: false, repair: { underReplicatedObjects: 20, hintsQueued: 1 } });
+      expect(status.repair.summary).toMatch(
         /20 objects are under-replicated; the oldest repair has been pending for \d+ s/,
       );
       c.start();
@@ -94,29 +99,29 @@ describe('a replica that missed single writes', () => {
   });
 });
 
-describe('a replica that was away', () => {
-  test('is equal again within seconds after it was down during 500 writes', async () => {
-    await play(async (scenario, [a, b, c]) => {
+describe('a replica that was unavailable', () => {
+  test('converges within seconds after missing 500 writes', async () => {
+    await runScenario(async (scenario, [a, b, c]) => {
       await putAll(scenario, a, 300, 'before');
       c.crash();
       await putAll(scenario, a, 500, 'meanwhile');
-      expect(differences(scenario, a, b)).toBe(0);
+      expect(countDivergentKeys(scenario, a, b)).toBe(0);
       c.start();
       await scenario.rest();
-      const missed = differences(scenario, a, c);
-      const beganAt = scenario.sim.clock.nowMs();
+      const missed = countDivergentKeys(scenario, a, c);
+      const startMs = scenario.sim.clock.nowMs();
       await scenario.until(
-        () => areAlike(scenario, a, b, c),
-        () => `${differences(scenario, a, c)} are equal again`,
+        () => haveSameDigests(scenario, a, b, c),
+        () => `${countDivergentKeys(scenario, a, c)} divergent keys are repaired`,
       );
       expect(missed).toBeGreaterThan(0);
-      expect(scenario.sim.clock.nowMs() - beganAt).toBeLessThan(3_000);
+      expect(scenario.sim.clock.nowMs() - startMs).toBeLessThan(3_000);
       await scenario.checkBodies(c);
     });
   }, 120_000);
 
-  test('is equal again by comparing digests alone, when nobody remembers what it missed', async () => {
-    await play(async (scenario, [a, b, c]) => {
+  test('converges through anti-entropy alone when all hints are lost', async () => {
+    await runScenario(async (scenario, [a, b, c]) => {
       await putAll(scenario, a, 50, 'before');
       await scenario.sleep(100);
       c.crash();
@@ -127,8 +132,8 @@ describe('a replica that was away', () => {
       await scenario.rest();
       expect(scenario.program(a).service.ring().repair.hintsQueued).toBe(0);
       await scenario.until(
-        () => areAlike(scenario, a, b, c),
-        () => `${differences(scenario, a, c)} are equal again`,
+        () => haveSameDigests(scenario, a, b, c),
+        () => `${countDivergentKeys(scenario, a, c)} divergent keys are repaired`,
       );
       await scenario.until(
         () => scenario.program(c).service.ring().isSafe,
@@ -137,8 +142,8 @@ describe('a replica that was away', () => {
     });
   });
 
-  test('is equal again after a partition healed', async () => {
-    await play(async (scenario, [a, b, c]) => {
+  test('converges after a partition heals', async () => {
+    await runScenario(async (scenario, [a, b, c]) => {
       await putAll(scenario, a, 40, 'before');
       scenario.separate(a, c);
       scenario.separate(b, c);
@@ -146,10 +151,10 @@ describe('a replica that was away', () => {
       await putAll(scenario, a, 60, 'meanwhile');
       scenario.unite(a, c);
       scenario.unite(b, c);
-      expect(differences(scenario, a, c)).toBe(60);
+      expect(countDivergentKeys(scenario, a, c)).toBe(60);
       await scenario.until(
-        () => areAlike(scenario, a, b, c),
-        () => `${differences(scenario, a, c)} are equal again`,
+        () => haveSameDigests(scenario, a, b, c),
+        () => `${countDivergentKeys(scenario, a, c)} divergent keys are repaired`,
       );
     });
   });

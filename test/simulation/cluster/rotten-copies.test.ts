@@ -1,6 +1,6 @@
 /**
- * Corruption in single copies at run time: never served, never taken for "no value", found by reads and by the scrub,
- * and repaired.
+ * Corruption on one replica is detected by reads or the scrub and repaired. Corrupt data is never served or treated as
+ * a missing value.
  */
 import { describe, expect, test } from '@jest/globals';
 import { must } from '../../../src/common/domain/assert.ts';
@@ -8,118 +8,118 @@ import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 import { Scenario } from '../../support/scenario.ts';
 
-const NAMES = ['node:1', 'node:2', 'node:3'];
-const SMALL = 'small and long enough to be found in the log '.repeat(20);
+const NODE_NAMES = ['node:1', 'node:2', 'node:3'];
+const SMALL_BODY = 'small and long enough to be found in the log '.repeat(20);
 
-async function play(
-  story: (scenario: Scenario, nodes: readonly [SimNode, SimNode, SimNode]) => Promise<void>,
+async function runScenario(
+  steps: (scenario: Scenario, nodes: readonly [SimNode, SimNode, SimNode]) => Promise<void>,
 ): Promise<void> {
   const scenario = new Scenario(ALL_RULES);
   expect(
     await scenario.run(async () => {
-      await story(scenario, (await scenario.found(NAMES)) as unknown as readonly [SimNode, SimNode, SimNode]);
+      await steps(scenario, (await scenario.found(NODE_NAMES)) as unknown as readonly [SimNode, SimNode, SimNode]);
     }),
   ).toEqual([]);
 }
 
-/** Flips a bit wherever these bytes are stored at the node. */
-function corruption(node: SimNode, text: string): number {
-  let found = 0;
+/** Flips a bit in every occurrence of `text` on the node's disk, and returns the number of occurrences. */
+function injectCorruption(node: SimNode, text: string): number {
+  let count = 0;
   for (const [path, bytes] of node.disk.snapshot()) {
-    for (let at = bytes.indexOf(text); at >= 0; at = bytes.indexOf(text, at + text.length)) {
-      node.disk.flipBit(path, at + 3, 2);
-      found++;
+    for (let offset = bytes.indexOf(text); offset >= 0; offset = bytes.indexOf(text, offset + text.length)) {
+      node.disk.flipBit(path, offset + 3, 2);
+      count++;
     }
   }
-  return found;
+  return count;
 }
 
-const storage = (scenario: Scenario, node: SimNode): { unhealed: number; corrupt: number } =>
+const getScrubStats = (scenario: Scenario, node: SimNode): { unhealed: number; corrupt: number } =>
   scenario.program(node).service.view().storage.scrub;
 
-describe('rot in one copy', () => {
-  test('of a small body: the scrub finds it, and a re-accept round brings it back', async () => {
-    await play(async (scenario, [a, b, c]) => {
-      await scenario.put(a, 'file', SMALL);
+describe('corruption on one replica', () => {
+  test('an inline body is detected by the scrub and repaired by write-back', async () => {
+    await runScenario(async (scenario, [a, b, c]) => {
+      await scenario.put(a, 'file', SMALL_BODY);
       await scenario.sleep(1_000);
-      expect(corruption(c, SMALL)).toBeGreaterThan(0);
+      expect(injectCorruption(c, SMALL_BODY)).toBeGreaterThan(0);
       await scenario.until(
-        () => storage(scenario, c).corrupt === 1,
-        () => 'the scrub finds it',
+        () => getScrubStats(scenario, c).corrupt === 1,
+        () => 'the scrub detects the corruption',
       );
       await scenario.until(
-        () => storage(scenario, c).unhealed === 0,
-        () => 'it is intact again',
+        () => getScrubStats(scenario, c).unhealed === 0,
+        () => 'the replica is repaired',
       );
       await scenario.checkBodies(c);
       b.crash();
-      expect(await scenario.get(c, 'file')).toBe(SMALL);
+      expect(await scenario.get(c, 'file')).toBe(SMALL_BODY);
       b.start();
       await scenario.rest();
     });
   });
 
-  test('of a record: the replica answers nothing of it until it has it again', async () => {
-    await play(async (scenario, [a, b, c]) => {
+  test('a corrupt record is not served and is repaired', async () => {
+    await runScenario(async (scenario, [a, b, c]) => {
       const name = 'a name that is easy to find';
-      await scenario.put(a, name, SMALL);
+      await scenario.put(a, name, SMALL_BODY);
       await scenario.sleep(1_000);
-      expect(corruption(c, name)).toBeGreaterThan(0);
+      expect(injectCorruption(c, name)).toBeGreaterThan(0);
       await scenario.until(
-        () => storage(scenario, c).corrupt > 0,
-        () => 'the scrub finds it',
+        () => getScrubStats(scenario, c).corrupt > 0,
+        () => 'the scrub detects the corruption',
       );
-      expect(await scenario.get(c, name)).toBe(SMALL);
+      expect(await scenario.get(c, name)).toBe(SMALL_BODY);
       await scenario.until(
-        () => storage(scenario, c).unhealed === 0,
-        () => 'it is intact again',
+        () => getScrubStats(scenario, c).unhealed === 0,
+        () => 'the replica is repaired',
       );
       a.crash();
-      expect(await scenario.get(c, name)).toBe(SMALL);
+      expect(await scenario.get(c, name)).toBe(SMALL_BODY);
       a.start();
       await scenario.rest();
       void b;
     });
   });
 
-  test('of a record that was repaired: the next start repeats none of the log that is corrupt', async () => {
-    await play(async (scenario, [a, , c]) => {
+  test('a restart after repair does not replay the corrupt part of the log', async () => {
+    await runScenario(async (scenario, [a, , c]) => {
       const name = 'a name that is easy to find';
-      await scenario.put(a, name, SMALL);
+      await scenario.put(a, name, SMALL_BODY);
       await scenario.sleep(1_000);
-      const before = scenario.program(c).service.view().nodeId;
-      expect(corruption(c, name)).toBeGreaterThan(0);
+      const nodeId = scenario.program(c).service.view().nodeId;
+      expect(injectCorruption(c, name)).toBeGreaterThan(0);
       await scenario.until(
-        () => storage(scenario, c).corrupt > 0,
-        () => 'the scrub finds it',
+        () => getScrubStats(scenario, c).corrupt > 0,
+        () => 'the scrub detects the corruption',
       );
       await scenario.until(
-        () => storage(scenario, c).unhealed === 0,
-        () => 'it is intact again',
+        () => getScrubStats(scenario, c).unhealed === 0,
+        () => 'the replica is repaired',
       );
       await scenario.sleep(1_000);
       c.kill();
       c.start();
       await scenario.rest();
-      expect(scenario.program(c).service.view().nodeId).toBe(before);
-      expect(await scenario.get(c, name)).toBe(SMALL);
+      expect(scenario.program(c).service.view().nodeId).toBe(nodeId);
+      expect(await scenario.get(c, name)).toBe(SMALL_BODY);
     });
   });
 
-  test('of a large body: the file is moved aside and downloaded again', async () => {
-    await play(async (scenario, [a, b, c]) => {
+  test('a corrupt body file is quarantined and fetched from another replica', async () => {
+    await runScenario(async (scenario, [a, b, c]) => {
       const marker = 'here is the middle of a large body';
       const body = Buffer.alloc(300 * 1024, 'x');
       body.write(marker, 200 * 1024);
       let isRead = false;
       const source = {
         next: () => {
-          const piece = isRead ? null : body;
+          const chunk = isRead ? null : body;
           isRead = true;
-          return Promise.resolve(piece);
+          return Promise.resolve(chunk);
         },
       };
-      const end = await scenario.program(a).service.objects.putStream({
+      const outcome = await scenario.program(a).service.objects.putStream({
         name: 'large',
         source,
         expectedSize: null,
@@ -129,16 +129,16 @@ describe('rot in one copy', () => {
         condition: { kind: 'none' },
         opId: null,
       });
-      expect(end.kind).toBe('stored');
+      expect(outcome.kind).toBe('stored');
       await scenario.sleep(2_000);
-      expect(corruption(c, marker)).toBe(1);
+      expect(injectCorruption(c, marker)).toBe(1);
       await scenario.until(
-        () => storage(scenario, c).corrupt > 0,
-        () => 'the scrub finds it',
+        () => getScrubStats(scenario, c).corrupt > 0,
+        () => 'the scrub detects the corruption',
       );
       await scenario.until(
-        () => storage(scenario, c).unhealed === 0,
-        () => 'it is intact again',
+        () => getScrubStats(scenario, c).unhealed === 0,
+        () => 'the replica is repaired',
       );
       const paths = [...c.disk.snapshot().keys()];
       expect(paths.filter((path) => path.includes('/quarantine/')).length).toBe(1);

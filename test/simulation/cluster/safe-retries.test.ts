@@ -1,7 +1,7 @@
 /**
- * What an Idempotency-Key promises: a write that is sent again under it is never applied again. It is answered as
- * before, and where the ring has forgotten what became of it, as unknown. That needs a key that says when it was first
- * sent; one that doesn't is recognised as long as the ring remembers it.
+ * Idempotency-Key guarantees. A retried write is not applied twice: it returns its original result, or "unknown" if the
+ * operation history no longer covers it. This requires a key with a timestamp. A key without one is deduplicated only
+ * while it remains in the history.
  */
 import { describe, expect, test } from '@jest/globals';
 import { must } from '../../../src/common/domain/assert.ts';
@@ -12,18 +12,18 @@ import { NODE_TUNING, type NodeTuning } from '../../../src/node/lifecycle/node-t
 import type { SimNode } from '../harness/sim-node.ts';
 import { Scenario } from '../../support/scenario.ts';
 
-const NAMES = ['node:1', 'node:2', 'node:3'];
-const RETRIED = 'a'.repeat(32) as OpId;
-/** Operations that a record keeps; its replicas remember more until they restart. */
-const KEPT_IN_RECORD = 8;
-const ANYHOW: WriteCondition = { kind: 'none' };
-const ONLY_NEW: WriteCondition = { kind: 'absent' };
+const NODE_NAMES = ['node:1', 'node:2', 'node:3'];
+const RETRIED_OP_ID = 'a'.repeat(32) as OpId;
+/** Operations stored in each record. Replicas cache more in memory until they restart. */
+const RECORD_HISTORY_LENGTH = 8;
+const UNCONDITIONAL: WriteCondition = { kind: 'none' };
+const IF_ABSENT: WriteCondition = { kind: 'absent' };
 
-/** The clients of one name. */
+/** Issues operations on a single object key. */
 class Clients {
   readonly scenario: Scenario;
   readonly nodes: readonly SimNode[];
-  #others = 0;
+  #otherWriteCount = 0;
 
   constructor(scenario: Scenario, nodes: readonly SimNode[]) {
     this.scenario = scenario;
@@ -35,13 +35,13 @@ class Clients {
   }
 
   put(
-    through: SimNode,
+    coordinator: SimNode,
     opId: OpId,
     text: string,
-    condition = ANYHOW,
+    condition = UNCONDITIONAL,
     firstSentMs: number | null = null,
   ): Promise<PutOutcome> {
-    const { objects } = this.scenario.program(through).service;
+    const { objects } = this.scenario.program(coordinator).service;
     return objects.put({
       name: 'file',
       body: Buffer.from(text),
@@ -53,14 +53,14 @@ class Clients {
     });
   }
 
-  remove(through: SimNode, opId: OpId): Promise<DeleteOutcome> {
-    return this.scenario.program(through).service.objects.delete({ name: 'file', condition: ANYHOW, opId });
+  remove(coordinator: SimNode, opId: OpId): Promise<DeleteOutcome> {
+    return this.scenario.program(coordinator).service.objects.delete({ name: 'file', condition: UNCONDITIONAL, opId });
   }
 
-  /** `count` writes by others, each through another node. */
+  /** Performs `count` unrelated writes, rotating the coordinator. */
   async others(count: number): Promise<void> {
     for (let i = 0; i < count; i++) {
-      const number = this.#others++;
+      const number = this.#otherWriteCount++;
       expect(
         await this.put(
           this.node(number),
@@ -72,161 +72,166 @@ class Clients {
   }
 
   async text(): Promise<string | null> {
-    const end = await this.scenario
+    const outcome = await this.scenario
       .program(this.node(0))
       .service.objects.get({ name: 'file', consistency: 'linearizable', wantBody: true });
-    if (end.kind === 'found') return String(end.body);
-    expect(end.kind).toBe('absent');
+    if (outcome.kind === 'found') return String(outcome.body);
+    expect(outcome.kind).toBe('absent');
     return null;
   }
 }
 
-async function play(story: (clients: Clients) => Promise<void>, tuning: Partial<NodeTuning> = {}): Promise<void> {
+async function runScenario(
+  steps: (clients: Clients) => Promise<void>,
+  tuning: Partial<NodeTuning> = {},
+): Promise<void> {
   const scenario = new Scenario(ALL_RULES, tuning);
   expect(
     await scenario.run(async () => {
-      await story(new Clients(scenario, await scenario.found(NAMES)));
+      await steps(new Clients(scenario, await scenario.found(NODE_NAMES)));
     }),
   ).toEqual([]);
 }
 
-function versionOf(outcome: PutOutcome): string {
+function getVersion(outcome: PutOutcome): string {
   if (outcome.kind !== 'stored') throw new Error(outcome.kind);
   return outcome.receipt.version;
 }
 
-describe('a write that is sent again under its key', () => {
-  test('is answered as before and not applied again, through any node, after seven other writes', async () => {
-    await play(async (clients) => {
-      const first = await clients.put(clients.node(0), RETRIED, 'mine', ONLY_NEW);
-      await clients.others(KEPT_IN_RECORD - 1);
+describe('a write retried with the same idempotency key', () => {
+  test('returns the original result through any node after seven other writes', async () => {
+    await runScenario(async (clients) => {
+      const first = await clients.put(clients.node(0), RETRIED_OP_ID, 'mine', IF_ABSENT);
+      await clients.others(RECORD_HISTORY_LENGTH - 1);
       for (const node of clients.nodes) {
-        const again = await clients.put(node, RETRIED, 'mine', ONLY_NEW);
-        expect(again).toMatchObject({ kind: 'stored', isCreated: true });
-        expect(versionOf(again)).toBe(versionOf(first));
+        const retry = await clients.put(node, RETRIED_OP_ID, 'mine', IF_ABSENT);
+        expect(retry).toMatchObject({ kind: 'stored', isCreated: true });
+        expect(getVersion(retry)).toBe(getVersion(first));
       }
       expect(await clients.text()).toBe('other 6');
     });
   });
 
-  test('is answered as before after a hundred others, and also by a node that began meanwhile', async () => {
-    await play(async (clients) => {
+  test('returns the original result after 100 other writes, even through a restarted node', async () => {
+    await runScenario(async (clients) => {
       const { scenario, nodes } = clients;
-      const first = await clients.put(clients.node(0), RETRIED, 'mine', ONLY_NEW);
+      const first = await clients.put(clients.node(0), RETRIED_OP_ID, 'mine', IF_ABSENT);
       await clients.others(100);
       clients.node(2).crash();
       clients.node(2).start();
       await scenario.rest();
       for (const node of nodes)
-        expect(versionOf(await clients.put(node, RETRIED, 'mine', ONLY_NEW))).toBe(versionOf(first));
+        expect(getVersion(await clients.put(node, RETRIED_OP_ID, 'mine', IF_ABSENT))).toBe(getVersion(first));
       expect(await clients.text()).toBe('other 99');
     });
   });
 
-  test('ends as unknown once all replicas have forgotten it, and so does a new write of that time', async () => {
-    await play(async (clients) => {
+  test("returns unknown once it has left every replica's history, while a new write succeeds", async () => {
+    await runScenario(async (clients) => {
       const { scenario, nodes } = clients;
       const sentAt = scenario.sim.clock.wallNow();
-      await clients.put(clients.node(0), RETRIED, 'mine', ANYHOW, sentAt);
-      await clients.others(KEPT_IN_RECORD + 1);
+      await clients.put(clients.node(0), RETRIED_OP_ID, 'mine', UNCONDITIONAL, sentAt);
+      await clients.others(RECORD_HISTORY_LENGTH + 1);
       for (const node of nodes) node.crash();
       for (const node of nodes) node.start();
       await scenario.rest();
-      expect(await clients.put(clients.node(1), RETRIED, 'mine', ANYHOW, sentAt)).toMatchObject({ kind: 'unknown' });
+      expect(await clients.put(clients.node(1), RETRIED_OP_ID, 'mine', UNCONDITIONAL, sentAt)).toMatchObject({
+        kind: 'unknown',
+      });
       expect(await clients.text()).toBe('other 8');
       expect(
-        await clients.put(clients.node(1), 'b'.repeat(32) as OpId, 'new', ANYHOW, scenario.sim.clock.wallNow()),
+        await clients.put(clients.node(1), 'b'.repeat(32) as OpId, 'new', UNCONDITIONAL, scenario.sim.clock.wallNow()),
       ).toMatchObject({ kind: 'stored' });
     });
   });
 
-  test('is a write of its own when its key has no time and all replicas have forgotten it', async () => {
-    await play(async (clients) => {
+  test("is applied as a new write if the key has no timestamp and has left every replica's history", async () => {
+    await runScenario(async (clients) => {
       const { scenario, nodes } = clients;
-      const first = await clients.put(clients.node(0), RETRIED, 'mine');
-      await clients.others(KEPT_IN_RECORD);
+      const first = await clients.put(clients.node(0), RETRIED_OP_ID, 'mine');
+      await clients.others(RECORD_HISTORY_LENGTH);
       for (const node of nodes) node.crash();
       for (const node of nodes) node.start();
       await scenario.rest();
-      expect(versionOf(await clients.put(clients.node(1), RETRIED, 'mine'))).not.toBe(versionOf(first));
+      expect(getVersion(await clients.put(clients.node(1), RETRIED_OP_ID, 'mine'))).not.toBe(getVersion(first));
       expect(await clients.text()).toBe('mine');
     });
   });
 
-  test('is refused when it writes something else', async () => {
-    await play(async (clients) => {
-      await clients.put(clients.node(0), RETRIED, 'mine');
-      const refusal = { kind: 'not-applied', code: 'DHT_ERR_KEY_REUSED' };
-      expect(await clients.put(clients.node(1), RETRIED, 'other')).toMatchObject(refusal);
-      expect(await clients.put(clients.node(1), RETRIED, 'mine', ONLY_NEW)).toMatchObject(refusal);
-      expect(await clients.remove(clients.node(2), RETRIED)).toMatchObject(refusal);
+  test('is rejected if the request differs', async () => {
+    await runScenario(async (clients) => {
+      await clients.put(clients.node(0), RETRIED_OP_ID, 'mine');
+      const rejection = { kind: 'not-applied', code: 'DHT_ERR_KEY_REUSED' };
+      expect(await clients.put(clients.node(1), RETRIED_OP_ID, 'other')).toMatchObject(rejection);
+      expect(await clients.put(clients.node(1), RETRIED_OP_ID, 'mine', IF_ABSENT)).toMatchObject(rejection);
+      expect(await clients.remove(clients.node(2), RETRIED_OP_ID)).toMatchObject(rejection);
       expect(await clients.text()).toBe('mine');
     });
   });
 
-  test('deletes nothing that others stored since', async () => {
-    await play(async (clients) => {
+  test('does not delete an object that was written after the original delete', async () => {
+    await runScenario(async (clients) => {
       await clients.others(1);
-      expect(await clients.remove(clients.node(0), RETRIED)).toEqual({ kind: 'deleted', wasPresent: true });
-      await clients.others(KEPT_IN_RECORD - 1);
-      expect(await clients.remove(clients.node(1), RETRIED)).toEqual({ kind: 'deleted', wasPresent: true });
+      expect(await clients.remove(clients.node(0), RETRIED_OP_ID)).toEqual({ kind: 'deleted', wasPresent: true });
+      await clients.others(RECORD_HISTORY_LENGTH - 1);
+      expect(await clients.remove(clients.node(1), RETRIED_OP_ID)).toEqual({ kind: 'deleted', wasPresent: true });
       expect(await clients.text()).toBe('other 7');
     });
   });
 
-  test('brings nothing back that was deleted since, as long as the tombstone is kept', async () => {
-    await play(async (clients) => {
-      const first = await clients.put(clients.node(0), RETRIED, 'mine');
+  test('does not resurrect a deleted object while the tombstone exists', async () => {
+    await runScenario(async (clients) => {
+      const first = await clients.put(clients.node(0), RETRIED_OP_ID, 'mine');
       await clients.remove(clients.node(1), 'b'.repeat(32) as OpId);
-      expect(versionOf(await clients.put(clients.node(2), RETRIED, 'mine'))).toBe(versionOf(first));
+      expect(getVersion(await clients.put(clients.node(2), RETRIED_OP_ID, 'mine'))).toBe(getVersion(first));
       expect(await clients.text()).toBe(null);
     });
   });
 
-  test('ends as unknown once the tombstone was erased', async () => {
-    const erasure = { ...NODE_TUNING.erasure, ageMs: 2_000, settledMs: 500, turnMs: 1_000, passMs: 300, stepMs: 5 };
-    await play(
+  test('returns unknown once the tombstone has been purged', async () => {
+    const tombstoneGc = { ...NODE_TUNING.erasure, ageMs: 2_000, settledMs: 500, turnMs: 1_000, passMs: 300, stepMs: 5 };
+    await runScenario(
       async (clients) => {
         const { scenario, nodes } = clients;
         const sentAt = scenario.sim.clock.wallNow();
-        await clients.put(clients.node(0), RETRIED, 'mine', ONLY_NEW, sentAt);
+        await clients.put(clients.node(0), RETRIED_OP_ID, 'mine', IF_ABSENT, sentAt);
         await clients.remove(clients.node(1), 'b'.repeat(32) as OpId);
         await scenario.until(
           () => nodes.every((node) => scenario.program(node).store.totals().tombstones === 0),
-          () => 'it is erased',
+          () => 'the tombstone is purged',
         );
-        expect(await clients.put(clients.node(2), RETRIED, 'mine', ONLY_NEW, sentAt)).toMatchObject({
+        expect(await clients.put(clients.node(2), RETRIED_OP_ID, 'mine', IF_ABSENT, sentAt)).toMatchObject({
           kind: 'unknown',
         });
         expect(await clients.text()).toBe(null);
       },
-      { erasure },
+      { erasure: tombstoneGc },
     );
   });
 
-  test('is known to the nodes that took the arc over, when none of those that applied it is left', async () => {
-    await play(async (clients) => {
+  test('is deduplicated after all of the original replicas have been replaced', async () => {
+    await runScenario(async (clients) => {
       const { scenario, nodes } = clients;
-      const first = await clients.put(clients.node(0), RETRIED, 'mine', ONLY_NEW);
+      const first = await clients.put(clients.node(0), RETRIED_OP_ID, 'mine', IF_ABSENT);
       await clients.others(2);
-      const added = ['node:4', 'node:5', 'node:6'].map((name) => scenario.add(name, NAMES, 3));
+      const newNodes = ['node:4', 'node:5', 'node:6'].map((name) => scenario.add(name, NODE_NAMES, 3));
       await scenario.until(
-        () => added.every((node) => (node.program()?.layout()?.members.length ?? 0) === 6),
-        () => 'the new ones are members',
+        () => newNodes.every((node) => (node.program()?.layout()?.members.length ?? 0) === 6),
+        () => 'the new nodes have joined',
       );
       await scenario.rest();
       for (const node of nodes) {
         await scenario.program(node).service.leave();
         await scenario.until(
           () => node.isGone() && !node.isUp(),
-          () => 'it left',
+          () => 'the node has left',
         );
         await scenario.rest();
       }
-      const later = new Clients(scenario, added);
-      for (const node of added)
-        expect(versionOf(await later.put(node, RETRIED, 'mine', ONLY_NEW))).toBe(versionOf(first));
-      expect(await later.text()).toBe('other 1');
+      const newClients = new Clients(scenario, newNodes);
+      for (const node of newNodes)
+        expect(getVersion(await newClients.put(node, RETRIED_OP_ID, 'mine', IF_ABSENT))).toBe(getVersion(first));
+      expect(await newClients.text()).toBe('other 1');
     });
   });
 });

@@ -1,6 +1,6 @@
 /**
- * A disk that stops answering while a node starts: whichever operation it hangs at, the start ends in time and names
- * the directory.
+ * If the disk stalls at any operation during startup, startup must time out with an error that names the data
+ * directory.
  */
 import { expect, test } from '@jest/globals';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
@@ -13,17 +13,17 @@ import { SIM_METER } from '../harness/sim-meter.ts';
 import { CALM_NETWORK, SimNetwork } from '../harness/sim-network.ts';
 import { Simulation } from '../harness/simulation.ts';
 
-interface Start {
-  /** Why it ended; null: it didn't. */
+interface StartupResult {
+  /** Null if startup succeeded. */
   readonly error: string | null;
-  readonly tookMs: number;
-  /** What the readiness showed. */
-  readonly heldUp: readonly (string | null)[];
+  readonly elapsedMs: number;
+  /** Status details reported to the readiness probe during startup. */
+  readonly readinessDetails: readonly (string | null)[];
   readonly log: string;
 }
 
-/** Writes a file, ends in order, and starts again on a disk that hangs from its `hangsAt`th operation on. */
-async function startAgain(hangsAt: number): Promise<Start> {
+/** Writes an object, shuts down cleanly, and restarts on a disk that stalls from operation number `stallAt` onward. */
+async function restartOnStalledDisk(stallAt: number): Promise<StartupResult> {
   const sim = new Simulation({ seed: 1, linesMax: 5000, durationMsMax: 600_000, eventsMax: 1_000_000 });
   const latency = { minMs: 0, maxMs: 0 };
   let count = 0;
@@ -32,19 +32,19 @@ async function startAgain(hangsAt: number): Promise<Start> {
       clock: sim.clock,
       random: sim.random.fork('disk'),
       onOperation: () => {
-        if (++count >= hangsAt) Object.assign(latency, { minMs: 10 ** 9, maxMs: 10 ** 9 });
+        if (++count >= stallAt) Object.assign(latency, { minMs: 10 ** 9, maxMs: 10 ** 9 });
       },
     },
     { capacityBytes: 2 ** 30, syncLatency: latency, otherLatency: latency },
   );
   const network = new SimNetwork({ clock: sim.clock, random: sim.random.fork('network') }, CALM_NETWORK);
-  const heldUp: (string | null)[] = [];
+  const readinessDetails: (string | null)[] = [];
   const lines: string[] = [];
-  const start = (life: number): Promise<DhtNode> =>
+  const start = (boot: number): Promise<DhtNode> =>
     DhtNode.start(
       {
         clock: sim.clock,
-        random: sim.random.fork(`life ${life}`),
+        random: sim.random.fork(`life ${boot}`),
         network: network.endpoint('localhost:7400'),
         disk: disk.boot(),
         log: new SimLog((level, text) => {
@@ -73,10 +73,10 @@ async function startAgain(hangsAt: number): Promise<Start> {
         tuning: NODE_TUNING,
       },
       (detail) => {
-        heldUp.push(detail);
+        readinessDetails.push(detail);
       },
     );
-  const outcome: { error: string | null; tookMs: number } = { error: null, tookMs: 0 };
+  const outcome: { error: string | null; elapsedMs: number } = { error: null, elapsedMs: 0 };
   await sim.run(async () => {
     count = -(10 ** 9);
     const first = await start(1);
@@ -91,27 +91,27 @@ async function startAgain(hangsAt: number): Promise<Start> {
     });
     await first.stop();
     count = 0;
-    const beganAt = sim.clock.monotonicNow();
+    const startMs = sim.clock.monotonicNow();
     outcome.error = await start(2)
       .then((node) => node.stop())
       .then(() => null, String);
-    outcome.tookMs = sim.clock.monotonicNow() - beganAt;
+    outcome.elapsedMs = sim.clock.monotonicNow() - startMs;
   });
-  return { ...outcome, heldUp, log: lines.join('\n') };
+  return { ...outcome, readinessDetails, log: lines.join('\n') };
 }
 
-test('a start ends with the directory that does not answer, at whichever operation that begins', async () => {
-  let hangsAt = 1;
-  for (; hangsAt < 200; hangsAt++) {
-    const { error, tookMs, heldUp, log } = await startAgain(hangsAt);
+test('startup fails and names the data directory, whichever disk operation stalls', async () => {
+  let stallAt = 1;
+  for (; stallAt < 200; stallAt++) {
+    const { error, elapsedMs, readinessDetails, log } = await restartOnStalledDisk(stallAt);
     if (error === null) break;
     expect(error).toMatch(/^DhtError: data directory \/data\/localhost_7400 is no longer usable: the disk has/);
-    expect(tookMs).toBeLessThan(70_000);
-    if (tookMs > 30_000) {
-      expect(heldUp.at(-1)).toBe('I/O on data directory /data/localhost_7400 is stalled; check its volume');
+    expect(elapsedMs).toBeLessThan(70_000);
+    if (elapsedMs > 30_000) {
+      expect(readinessDetails.at(-1)).toBe('I/O on data directory /data/localhost_7400 is stalled; check its volume');
       expect(log).toContain('warn: Data directory I/O is stalled; check its volume');
     }
   }
-  expect(hangsAt).toBeGreaterThan(15);
-  expect(hangsAt).toBeLessThan(200);
+  expect(stallAt).toBeGreaterThan(15);
+  expect(stallAt).toBeLessThan(200);
 });

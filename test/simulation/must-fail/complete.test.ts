@@ -1,4 +1,4 @@
-/** The table in README.md names every switch there is, and each where it is really switched off. */
+/** Checks that the table in README.md lists every rule flag, and that each listed test disables that flag. */
 import { readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { expect, test } from '@jest/globals';
@@ -8,7 +8,7 @@ const ROOT = path.resolve(import.meta.dirname, '../..');
 
 interface Row {
   readonly rule: string;
-  readonly switchName: string;
+  readonly flag: string;
   readonly tests: readonly string[];
 }
 
@@ -16,30 +16,30 @@ const ROWS: readonly Row[] = readFileSync(path.join(import.meta.dirname, 'README
   .split('\n')
   .filter((line) => line.startsWith('| ') && !line.startsWith('| rule '))
   .map((line) => {
-    const [rule = '', , switchName = '', , tests = ''] = line
+    const [rule = '', , flag = '', , tests = ''] = line
       .split('|')
       .slice(1)
       .map((cell) => cell.trim());
     return {
       rule,
-      switchName: switchName.replaceAll('`', ''),
+      flag: flag.replaceAll('`', ''),
       tests: tests.split(',').map((name) => name.trim().replaceAll('`', '')),
     };
   });
 
 const FILES = new Map(
-  ['must-fail', 'swarm'].flatMap((folder) =>
-    readdirSync(path.join(ROOT, folder))
+  ['must-fail', 'swarm'].flatMap((directory) =>
+    readdirSync(path.join(ROOT, directory))
       .filter((name) => name.endsWith('.test.ts'))
       .map((name): [string, string] => [
         name.replace('.test.ts', ''),
-        readFileSync(path.join(ROOT, folder, name), 'utf8'),
+        readFileSync(path.join(ROOT, directory, name), 'utf8'),
       ]),
   ),
 );
 
-/** Rules with a number, or the word "directed", in the trials of the design. */
-const NUMBERED = [
+/** Rules that the design prototypes tested, with random runs or a directed scenario. */
+const PROTOTYPED_RULES = [
   'L1',
   'L2',
   'L5',
@@ -64,24 +64,21 @@ const NUMBERED = [
   'R16',
 ];
 
-test("every switch has a row, and no row has a switch that isn't there", () => {
-  const switches = [...Object.keys(ALL_RULES), 'adoptBeforeSlot', 'voteDurable', 'since', 'isEpochInBallot'];
-  expect([...new Set(ROWS.map((row) => row.switchName))].sort()).toEqual([...new Set(switches)].sort());
+test('the table lists exactly the existing rule flags', () => {
+  const flags = [...Object.keys(ALL_RULES), 'adoptBeforeSlot', 'voteDurable', 'since', 'isEpochInBallot'];
+  expect([...new Set(ROWS.map((row) => row.flag))].sort()).toEqual([...new Set(flags)].sort());
 });
 
-test("every rule that was counted in the design's trials has a row", () => {
-  expect(NUMBERED.filter((rule) => !ROWS.some((row) => row.rule.startsWith(`${rule} `)))).toEqual([]);
+test('the table lists every rule that the design prototypes tested', () => {
+  expect(PROTOTYPED_RULES.filter((rule) => !ROWS.some((row) => row.rule.startsWith(`${rule} `)))).toEqual([]);
 });
 
-test.each(
-  ROWS.flatMap(({ rule, switchName, tests }) =>
-    tests.map((name): [string, string, string] => [switchName, name, rule]),
-  ),
-)('%s is switched off in %s: %s', (switchName, name) => {
-  const source = FILES.get(name) ?? '';
-  expect(
-    source.includes(`'${switchName}'`) ||
-      source.includes(`{ ${switchName}: `) ||
-      source.includes(`${switchName}: false`),
-  ).toBe(true);
-});
+test.each(ROWS.flatMap(({ rule, flag, tests }) => tests.map((name): [string, string, string] => [flag, name, rule])))(
+  '%s is disabled in %s: %s',
+  (flag, name) => {
+    const source = FILES.get(name) ?? '';
+    expect(source.includes(`'${flag}'`) || source.includes(`{ ${flag}: `) || source.includes(`${flag}: false`)).toBe(
+      true,
+    );
+  },
+);

@@ -1,4 +1,4 @@
-/** The exhaustive search finds a violation when a rule is dropped, in scopes in which it finds none with all rules. */
+/** With one rule disabled, the model checker must find a violation in a scope that has none with all rules enabled. */
 import { describe, expect, test } from '@jest/globals';
 import { ALL_RULES, type Rules } from '../../../src/common/domain/rules.ts';
 import { ALL_CHAIN_RULES, type ChainRules } from '../harness/explorer/chain-rules.ts';
@@ -12,70 +12,70 @@ import { after, search } from '../harness/explorer/search.ts';
 import { SinceSpace } from '../harness/explorer/since-space.ts';
 import { SINCE_SCOPE } from '../harness/explorer/targets.ts';
 
-const STATES_MAX = 100_000;
+const MAX_STATES = 100_000;
 
-const ERASED: RegisterScope = { ...PLAIN_SCOPE, hasEraser: true, actors: [put('none', 10), remove('none', 11)] };
+const PURGE_SCOPE: RegisterScope = { ...PLAIN_SCOPE, hasEraser: true, actors: [put('none', 10), remove('none', 11)] };
 
-const FORGETFUL: RegisterScope = { ...PLAIN_SCOPE, hasCrashes: true };
+const CRASH_SCOPE: RegisterScope = { ...PLAIN_SCOPE, hasCrashes: true };
 
 const CASES: readonly (readonly [title: string, rule: keyof Rules, scope: RegisterScope])[] = [
   [
-    'R1, a promise that a crash took',
+    'R1, a promise is lost in a crash',
     'refusesToCeiling',
-    { ...FORGETFUL, initial: 'absent', actors: [put('absent', 10), put('absent', 11), get()] },
+    { ...CRASH_SCOPE, initial: 'absent', actors: [put('absent', 10), put('absent', 11), get()] },
   ],
   [
-    'R5, a promise at the same ballot',
+    'R5, the same ballot is promised twice',
     'promiseStrictlyAbove',
     { ...PLAIN_SCOPE, actors: [put('none', 10), put('none', 10), get()] },
   ],
-  ['R6, an ACCEPT below the watermark', 'watermarkStopsAccept', ERASED],
+  ['R6, an ACCEPT below the watermark', 'watermarkStopsAccept', PURGE_SCOPE],
   ['R8, a read without write-back', 'readWriteBack', { ...PLAIN_SCOPE, actors: [put('none', 10), get()] }],
   [
-    'R8, a one-round read by equal versions',
+    'R8, a one-round read compares versions instead of ballots',
     'readEqualBallots',
     { ...PLAIN_SCOPE, actors: [put('none', 10), put('first', 11), get(12), get()] },
   ],
   [
-    'R9, a retry that applies again',
+    'R9, a retry is applied twice',
     'idempotentRetry',
     { ...PLAIN_SCOPE, actors: [put('none', 10, 12), put('none', 11), get()] },
   ],
   [
-    'R9, a retry whose history was erased',
+    'R9, a retry after its history was purged',
     'retryAsksErased',
     { ...PLAIN_SCOPE, initial: 'absent', hasEraser: true, actors: [put('none', 10, 12), remove('none', 11)] },
   ],
   [
-    'R10, anti-entropy against a promise',
+    'R10, anti-entropy ignores a promise',
     'copyObeysPromise',
     { ...PLAIN_SCOPE, copies: 1, actors: [put('none', 10), put('first', 11), get()] },
   ],
-  ['R12, anti-entropy below the watermark', 'watermarkStopsCopy', { ...ERASED, copies: 1 }],
-  ['R13, a tombstone erased by a majority', 'eraseNeedsAll', ERASED],
+  ['R12, anti-entropy below the watermark', 'watermarkStopsCopy', { ...PURGE_SCOPE, copies: 1 }],
+  ['R13, a tombstone is purged with only a majority', 'eraseNeedsAll', PURGE_SCOPE],
   [
-    "R13, an erasure that doesn't check again",
+    'R13, a purge without a recheck',
     'eraseChecksAgain',
     { ...PLAIN_SCOPE, hasEraser: true, actors: [remove('none', 11), put('none', 12)] },
   ],
-  ['R13, an erasure without a watermark', 'eraseRaisesWatermark', ERASED],
-  ['L7, only the new set counts', 'jointQuorum', { ...MOVE_SCOPE, actors: [put('none', 10)] }],
+  ['R13, a purge that does not raise the watermark', 'eraseRaisesWatermark', PURGE_SCOPE],
+  ['L7, a quorum of the new replica set only', 'jointQuorum', { ...MOVE_SCOPE, actors: [put('none', 10)] }],
   ['L7, no epoch fence', 'epochFence', { ...MOVE_SCOPE, actors: [put('none', 10)] }],
   ["L8, retained replicas don't catch up", 'retainedCatchUp', { ...MOVE_SCOPE, actors: [put('none', 10)] }],
-  ['L10, leftovers are kept', 'sinceDiscard', { ...MOVE_SCOPE, initial: 'erased', leftovers: [nodeIdOf('d')] }],
+  ['L10, stale registers are kept', 'sinceDiscard', { ...MOVE_SCOPE, initial: 'erased', leftovers: [nodeIdOf('d')] }],
 ];
 
-describe('the search of registers shows what goes wrong without', () => {
+describe('the register model checker finds a violation with a rule disabled:', () => {
   test.each(CASES)(
     '%s',
     (_title, rule, scope) => {
-      const right = search(new RegisterSpace(scope), STATES_MAX);
-      expect([right.violation, right.isComplete]).toEqual([null, true]);
-      const wrong = search(new RegisterSpace({ ...scope, rules: { ...ALL_RULES, [rule]: false } }), STATES_MAX);
-      expect(wrong.violation).not.toBeNull();
+      const baseline = search(new RegisterSpace(scope), MAX_STATES);
+      expect([baseline.violation, baseline.isComplete]).toEqual([null, true]);
+      const faulty = search(new RegisterSpace({ ...scope, rules: { ...ALL_RULES, [rule]: false } }), MAX_STATES);
+      expect(faulty.violation).not.toBeNull();
       console.log(
-        `${rule} dropped: caught after ${wrong.states} of ${right.states} states, in ` +
-          `${wrong.violation?.trace.length} steps: ${wrong.violation?.what}`,
+        `${rule} disabled: caught after ${faulty.states} of ${baseline.states} states, in ` +
+          `${faulty.violation?.trace.length} steps: ${faulty.violation?.what}`,
       );
     },
     60_000,
@@ -83,53 +83,47 @@ describe('the search of registers shows what goes wrong without', () => {
 });
 
 /**
- * One replica has accepted v0, and the two others have promised to bury it. One of them forgets that and the other one
- * accepts v1, before the replicas of the key change. The whole scope is too large to be searched.
+ * The full scope is too large to search, so the search starts after a fixed prefix. One replica accepts v0 and the
+ * other two promise a higher ballot. One of those two loses its promise in a crash and the other accepts v1. The
+ * replica set then changes.
  */
-describe('the search of registers shows what goes wrong without R1 in catch-up, of a record that', () => {
+describe('the register model checker finds a violation in catch-up with R1 disabled', () => {
   const scope: RegisterScope = { ...MOVE_SCOPE, hasCrashes: true, actors: [put('none', 10), put('first', 11), get()] };
   test.each([
-    ['leaves with its replica', 'A', 'B', 'C'],
-    ['stays with its replica', 'B', 'A', 'C'],
-  ])('%s', (_title, holder, forgetful, other) => {
-    const first = [
-      ...[holder, forgetful].map((letter) => `^PREPARE 1.10c .* reaches ${letter}`),
+    ['when the replica holding the record leaves', 'A', 'B', 'C'],
+    ['when the replica holding the record stays', 'B', 'A', 'C'],
+  ])('%s', (_title, holder, crashed, other) => {
+    const tracePrefix = [
+      ...[holder, crashed].map((letter) => `^PREPARE 1.10c .* reaches ${letter}`),
       `^ACCEPT v0.* reaches ${holder}`,
-      ...[forgetful, other].map((letter) => `^PREPARE 1.11c .* reaches ${letter}`),
-      `^${forgetful} crashes`,
+      ...[crashed, other].map((letter) => `^PREPARE 1.11c .* reaches ${letter}`),
+      `^${crashed} crashes`,
       `^ACCEPT v1.* reaches ${other}`,
       '^layout 2 is decided',
     ].map((text) => new RegExp(text));
-    const right = search(after(new RegisterSpace(scope), first), STATES_MAX);
-    expect([right.violation, right.isComplete]).toEqual([null, true]);
+    const baseline = search(after(new RegisterSpace(scope), tracePrefix), MAX_STATES);
+    expect([baseline.violation, baseline.isComplete]).toEqual([null, true]);
     const rules = { ...ALL_RULES, refusesToCeiling: false };
-    const wrong = search(after(new RegisterSpace({ ...scope, rules }), first), STATES_MAX);
-    expect(wrong.violation?.what).toMatch('would return v1');
+    const faulty = search(after(new RegisterSpace({ ...scope, rules }), tracePrefix), MAX_STATES);
+    expect(faulty.violation?.what).toMatch('would return v1');
   });
 });
 
-/**
- * Together with R11's promises: where catch-up hands those over, this scope is searched to its end without a violation.
- */
-test(
-  'the search of registers shows what goes wrong without R2, the epoch first in every ballot, where catch-up ' +
-    'copies records alone',
-  () => {
-    const rules = { ...ALL_RULES, catchUpKeepsPromises: false };
-    const scope: RegisterScope = {
-      ...MOVE_SCOPE,
-      rules,
-      actors: [put('first', 20), put('none', 10)],
-      isEpochInBallot: false,
-    };
-    const wrong = search(new RegisterSpace(scope), 1_000_000);
-    console.log(`R2 dropped: caught after ${wrong.states} states: ${wrong.violation?.what}`);
-    expect(wrong.violation?.what).toMatch('would return');
-  },
-  60_000,
-);
+/** R11 must be disabled too: when catch-up transfers promises, this scope has no violation even without R2. */
+test('the register model checker finds a violation when ballots omit the epoch (R2) and R11 is disabled', () => {
+  const rules = { ...ALL_RULES, catchUpKeepsPromises: false };
+  const scope: RegisterScope = {
+    ...MOVE_SCOPE,
+    rules,
+    actors: [put('first', 20), put('none', 10)],
+    isEpochInBallot: false,
+  };
+  const faulty = search(new RegisterSpace(scope), 1_000_000);
+  console.log(`R2 disabled: caught after ${faulty.states} states: ${faulty.violation?.what}`);
+  expect(faulty.violation?.what).toMatch('would return');
+}, 60_000);
 
-const [CHANGES, , ENDS, , LEAVES] = SMALL_CHAIN_SCOPES as readonly [
+const [CHANGE_SCOPE, , MOVE_END_SCOPE, , LEAVE_SCOPE] = SMALL_CHAIN_SCOPES as readonly [
   ChainScope,
   ChainScope,
   ChainScope,
@@ -142,32 +136,37 @@ const CHAIN_CASES: readonly (readonly [
   scope: ChainScope,
   violation: RegExp,
 ])[] = [
-  ['L1, the slot is read before the carried layout is adopted', { adoptBeforeSlot: false }, ENDS, /next epoch/],
-  ["L1, a vote isn't durable before its reply", { voteDurable: false }, CHANGES, /fork/],
-  ['L2, an accepted value is taken for decided', { acceptedIsNotDecided: false }, CHANGES, /never chosen/],
-  ['L2, a proposer keeps to its own value', { adoptHighest: false }, CHANGES, /fork/],
-  ['L9, a leaver exits before the next voters know', { leaverWaits: false }, LEAVES, /stuck/],
+  [
+    'L1, the slot is read before the carried layout is adopted',
+    { adoptBeforeSlot: false },
+    MOVE_END_SCOPE,
+    /next epoch/,
+  ],
+  ["L1, a vote isn't durable before its reply", { voteDurable: false }, CHANGE_SCOPE, /fork/],
+  ['L2, an accepted value is treated as decided', { acceptedIsNotDecided: false }, CHANGE_SCOPE, /never chosen/],
+  ['L2, a proposer ignores previously accepted values', { adoptHighest: false }, CHANGE_SCOPE, /fork/],
+  ['L9, a leaving node exits before the next voters have the layout', { leaverWaits: false }, LEAVE_SCOPE, /stuck/],
 ];
 
-describe('the search of the layout chain shows what goes wrong when', () => {
+describe('the layout chain model checker finds a violation with a rule disabled:', () => {
   test.each(CHAIN_CASES)(
     '%s',
     (_title, change, scope, violation) => {
-      const wrong = search(new ChainSpace({ ...scope, rules: { ...ALL_CHAIN_RULES, ...change } }), STATES_MAX);
-      console.log(`${JSON.stringify(change)}: caught after ${wrong.states} states: ${wrong.violation?.what}`);
-      expect(wrong.violation?.what).toMatch(violation);
+      const faulty = search(new ChainSpace({ ...scope, rules: { ...ALL_CHAIN_RULES, ...change } }), MAX_STATES);
+      console.log(`${JSON.stringify(change)}: caught after ${faulty.states} states: ${faulty.violation?.what}`);
+      expect(faulty.violation?.what).toMatch(violation);
     },
     60_000,
   );
 });
 
-describe('the search of since shows what goes wrong when L10 is dropped:', () => {
+describe('the model checker for `since` finds a violation with L10 disabled:', () => {
   test.each([{ since: 'ignored' }, { since: 'stable' }, { since: 'arc' }] as const)(
     '%p',
     (change) => {
-      const wrong = search(new SinceSpace({ ...SINCE_SCOPE, ...change }), STATES_MAX);
-      console.log(`since ${change.since}: caught after ${wrong.states} states: ${wrong.violation?.what}`);
-      expect(wrong.violation?.what).toMatch(/discards what|keeps what/);
+      const faulty = search(new SinceSpace({ ...SINCE_SCOPE, ...change }), MAX_STATES);
+      console.log(`since ${change.since}: caught after ${faulty.states} states: ${faulty.violation?.what}`);
+      expect(faulty.violation?.what).toMatch(/discards what|keeps what/);
     },
     60_000,
   );

@@ -13,42 +13,43 @@ import { DurableReplica } from '../../support/durable-replica.ts';
 import { ballot, live, nodeId, RegisterReplica } from '../../support/register-replica.ts';
 import { layoutOf, ReplicaRing } from '../../support/replica-ring.ts';
 
-const SEEDS_MAX = 1000;
+const MAX_SEEDS = 1000;
 
-describe('the simulation of registers notices when a rule is dropped:', () => {
-  const dropped: readonly (readonly [string, keyof Rules])[] = [
+describe('the register simulation finds a violation with a rule disabled:', () => {
+  const cases: readonly (readonly [string, keyof Rules])[] = [
     ['acknowledge before fsync', 'replyAfterFsync'],
-    ['a retry whose history was erased', 'retryAsksErased'],
-    ['an empty disk keeps its node id', 'emptyDiskIsNew'],
+    ['a retry after its history was purged', 'retryAsksErased'],
+    ['a wiped node keeps its node ID', 'emptyDiskIsNew'],
     ['read without write-back', 'readWriteBack'],
     ['non-idempotent retry', 'idempotentRetry'],
-    ['only joiners catch up', 'retainedCatchUp'],
-    ['since ignored', 'sinceDiscard'],
+    ['only joining nodes catch up', 'retainedCatchUp'],
+    ['stale registers are kept when a range is regained', 'sinceDiscard'],
     ['registers discarded after the layout was adopted', 'discardWithLayout'],
     ['accept without a body', 'acceptNeedsBody'],
     ['no epoch fence', 'epochFence'],
     ['no joint quorum', 'jointQuorum'],
-    ['quorums of the old set alone', 'newSetCounts'],
-    ['tombstones erased by a quorum', 'eraseNeedsAll'],
-    ['tombstones erased without another look', 'eraseChecksAgain'],
-    ['no re-accept round on tombstones that differ', 'eraseReconciles'],
+    ['a quorum of the old replica set only', 'newSetCounts'],
+    ['tombstones are purged with only a quorum', 'eraseNeedsAll'],
+    ['tombstones are purged without a recheck', 'eraseChecksAgain'],
+    ['no write-back of divergent tombstones', 'eraseReconciles'],
   ];
-  test.each(dropped)(
+  test.each(cases)(
     '%s',
     async (_title, rule) => {
-      const found = await firstViolation(runRegisters, { ...ALL_RULES, [rule]: false }, SEEDS_MAX);
-      expect(found).not.toBeNull();
-      console.log(`${rule} dropped: caught by seed ${must(found, 'seed').seed}`);
+      const failure = await firstViolation(runRegisters, { ...ALL_RULES, [rule]: false }, MAX_SEEDS);
+      expect(failure).not.toBeNull();
+      console.log(`${rule} disabled: caught by seed ${must(failure, 'seed').seed}`);
     },
     300_000,
   );
 });
 
 /**
- * One-round reads by equal version: no random search finds this one. v is accepted by A alone (b1), then again by B
- * alone (b3): one version, two ballots, not chosen. In between (b2) x was built on w and accepted by C.
+ * Hand-written trace for one-round reads that compare versions; random search does not find it. Only A accepts v at b1,
+ * and only B accepts v at b3, so two replicas hold the same version although it is not chosen. In between, C accepts x,
+ * which is based on w, at b2.
  */
-function readOfTwoBallots(rules: Rules): {
+function readAtTwoBallots(rules: Rules): {
   readonly decision: ReadDecision;
   readonly history: readonly HistoryEntry<ModelOp, ModelResult>[];
 } {
@@ -69,7 +70,7 @@ function readOfTwoBallots(rules: Rules): {
   const tally = new ReadTally(sets, rules);
   tally.add(nodeId('a'), a.accepted);
   const decision = tally.add(nodeId('b'), b.accepted);
-  // The next round sees A and C: x has the higher ballot and is chosen.
+  // The next round reads A and C. x has the higher ballot and is chosen.
   a.prepare(b4);
   expect(c.prepare(b4).accepted?.record).toBe(x);
   expect([a.accept(b4, x), c.accept(b4, x)]).toEqual(['accepted', 'accepted']);
@@ -89,22 +90,23 @@ function readOfTwoBallots(rules: Rules): {
   return { decision, history };
 }
 
-describe('a one-round read of one version under two ballots', () => {
-  test('returns a value that is lost afterwards, when equal versions are enough', () => {
-    const { decision, history } = readOfTwoBallots({ ...ALL_RULES, readEqualBallots: false });
+describe('a one-round read of one version accepted at two ballots', () => {
+  test('returns a value that is later lost if only versions are compared', () => {
+    const { decision, history } = readAtTwoBallots({ ...ALL_RULES, readEqualBallots: false });
     expect(decision).toBe('settled');
     expect(checkLinearizability(history, OBJECT_MODEL, 1000).kind).toBe('violation');
   });
-  test('needs a re-accept round under the rule', () => {
-    const { decision, history } = readOfTwoBallots(ALL_RULES);
+  test('requires a write-back with the rule enabled', () => {
+    const { decision, history } = readAtTwoBallots(ALL_RULES);
     expect(decision).toBe('split');
     expect(checkLinearizability(history, OBJECT_MODEL, 1000).kind).toBe('linearizable');
   });
 });
 
 /**
- * Catch-up without promises: abc becomes acd. v is accepted by a alone (b1); b and c have promised b2, at which an
- * re-accept round for a read had c alone accept w again. d reads a and b. No random search finds this one either.
+ * Hand-written trace for catch-up that omits promises; random search does not find it. The replica set changes from abc
+ * to acd. Only a accepts v at b1. b and c have promised b2, at which only c accepted a read's write-back of w. d then
+ * catches up from a and b.
  */
 function readAfterMove(rules: Rules): {
   readonly decision: string;
@@ -118,10 +120,10 @@ function readAfterMove(rules: Rules): {
   for (const replica of [b, c]) expect(replica.prepare(b2).accepted?.record).toBe(w);
   expect([a.accept(b1, v), b.accept(b1, v), c.accept(b1, v)]).toEqual(['accepted', 'refused', 'refused']);
   expect(c.accept(b2, w)).toBe('accepted');
-  const shown = { promised: b.promised, accepted: b1 };
+  const sourceState = { promised: b.promised, accepted: b1 };
   const { kind } = decideCatchUp(
     { promised: ZERO_BALLOT, accepted: ZERO_BALLOT, watermark: ZERO_BALLOT },
-    shown,
+    sourceState,
     2,
     rules,
   );
@@ -129,7 +131,7 @@ function readAfterMove(rules: Rules): {
   const tally = new ReadTally({ old: [nodeId('a'), nodeId('c'), nodeId('d')], new: [], isMoving: false }, rules);
   tally.add(nodeId('a'), a.accepted);
   const decision = tally.add(nodeId('d'), d.accepted);
-  // The next round sees a and c: w has the higher ballot and is chosen.
+  // The next round reads a and c. w has the higher ballot and is chosen.
   a.prepare(b3);
   expect(c.prepare(b3).accepted?.record).toBe(w);
   const entry = (
@@ -147,13 +149,13 @@ function readAfterMove(rules: Rules): {
   return { decision: kind === 'copy' ? decision : kind, history };
 }
 
-describe('a record that one replica accepted, below a promise of the others', () => {
-  test('is read from the new set and lost afterwards, when catch-up copies it as it is', () => {
+describe("a record accepted by one replica at a ballot below the other replicas' promise", () => {
+  test('is read from the new replica set and later lost if catch-up ignores promises', () => {
     const { decision, history } = readAfterMove({ ...ALL_RULES, catchUpKeepsPromises: false });
     expect(decision).toBe('settled');
     expect(checkLinearizability(history, OBJECT_MODEL, 1000).kind).toBe('violation');
   });
-  test('is left to a re-accept round under the rule', () => {
+  test('requires a write-back with the rule enabled', () => {
     const { decision, history } = readAfterMove(ALL_RULES);
     expect(decision).toBe('write-back');
     expect(checkLinearizability(history, OBJECT_MODEL, 1000).kind).toBe('linearizable');
@@ -161,8 +163,8 @@ describe('a record that one replica accepted, below a promise of the others', ()
 });
 
 /**
- * Two clients create one name, and b loses power in between. It answered the second PREPARE before that promise was
- * durable. If it then takes the ACCEPT of the first, a and b have created the name, and b and c have too.
+ * Two clients create the same key. Replica b replies to the second PREPARE and loses power before that promise is
+ * durable. If b then accepts the first client's ACCEPT, both creates reach a quorum: {a, b} and {b, c}.
  */
 async function createTwice(rules: Rules): Promise<readonly HistoryEntry<ModelOp, ModelResult>[]> {
   const ring = new ReplicaRing(3, (ids) => layoutOf(1, ids, ids));
@@ -170,14 +172,14 @@ async function createTwice(rules: Rules): Promise<readonly HistoryEntry<ModelOp,
   const [a, b, c] = [must(replicas[0], 'a'), must(replicas[1], 'b'), must(replicas[2], 'c')];
   for (const replica of replicas) await replica.write();
   const now = ring.clock.wallNow() * HLC_STEPS_PER_MS;
-  const prepare = async (b1: Ballot, asked: readonly DurableReplica[]): Promise<void> => {
+  const prepare = async (b1: Ballot, targets: readonly DurableReplica[]): Promise<void> => {
     const request = { kind: 'prepare', epoch: 1, name: 'n', ballot: b1, staged: null, body: null } as const;
-    for (const { replica } of asked)
+    for (const { replica } of targets)
       expect(await replica.prepare(request, 1_000)).toMatchObject({ state: 'promised', accepted: null });
   };
-  const accept = async (b1: Ballot, asked: readonly DurableReplica[]): Promise<boolean> => {
+  const accept = async (b1: Ballot, targets: readonly DurableReplica[]): Promise<boolean> => {
     const request = { kind: 'accept', epoch: 1, name: 'n', ballot: b1, record: live(b1), holders: [] } as const;
-    const replies = await ring.clock.until(Promise.all(asked.map(({ replica }) => replica.accept(request, 1_000))));
+    const replies = await ring.clock.until(Promise.all(targets.map(({ replica }) => replica.accept(request, 1_000))));
     return replies.every((reply) => reply.kind === 'accept-reply' && reply.state === 'accepted');
   };
   const [first, second] = [ballot(now, 1, 'a'), ballot(now + 1, 1, 'c')];
@@ -195,12 +197,12 @@ async function createTwice(rules: Rules): Promise<readonly HistoryEntry<ModelOp,
   }));
 }
 
-describe('a promise that was answered before it was durable, and that a crash took,', () => {
-  test('lets two clients create one name, when the replica forgets it', async () => {
+describe('a promise lost in a crash before it was durable', () => {
+  test('lets two clients create the same key without the promise ceiling', async () => {
     const history = await createTwice({ ...ALL_RULES, refusesToCeiling: false });
     expect(checkLinearizability(history, OBJECT_MODEL, 1000).kind).toBe('violation');
   });
-  test('is kept under the rule', async () => {
+  test('is still honored with the rule enabled', async () => {
     const history = await createTwice(ALL_RULES);
     expect(history.map(({ result }) => result)).toEqual([null, null]);
   });

@@ -1,36 +1,35 @@
 /**
- * Whole nodes with one rule of forgetting dropped: the swarm has to notice. That the watermark rises in the same step
- * shows once in some hundred seeds of whole nodes, so the simulation of registers alone tries that
- * one (register-rules.test.ts).
+ * The full-node swarm must find a violation when a tombstone GC or node identity rule is disabled. The rule that a
+ * purge raises the watermark atomically fails only once in several hundred seeds, so explorer-rules.test.ts covers it.
  */
 import { describe, expect, test } from '@jest/globals';
 import { ALL_RULES, type Rules } from '../../../src/common/domain/rules.ts';
 import { swarmRun } from '../harness/swarm-run.ts';
 
-const SEEDS_MAX = 200;
+const MAX_SEEDS = 200;
 
-describe('whole nodes show when a rule of forgetting is dropped:', () => {
-  const dropped: readonly (readonly [string, keyof Rules, RegExp])[] = [
+describe('the full-node simulation finds a violation with a tombstone GC or identity rule disabled:', () => {
+  const cases: readonly (readonly [string, keyof Rules, RegExp])[] = [
     [
-      'R13, a quorum is enough to erase',
+      'R13, a tombstone is purged with only a quorum',
       'eraseNeedsAll',
       /not linearizable|was not there|never erased|at the end|not repaired/,
     ],
-    ['R13, a replica erases without another look', 'eraseChecksAgain', /went back on/],
-    ['R16, a node has its old id on an empty disk', 'emptyDiskIsNew', /went back on|its disk was copied/],
-    ['R13, tombstones that differ stay so', 'eraseReconciles', /never erased/],
+    ['R13, a replica purges without a recheck', 'eraseChecksAgain', /went back on/],
+    ['R16, a wiped node keeps its node ID', 'emptyDiskIsNew', /went back on|its disk was copied/],
+    ['R13, divergent tombstones are not reconciled', 'eraseReconciles', /never erased/],
   ];
-  test.each(dropped)(
+  test.each(cases)(
     '%s',
     async (_title, rule, message) => {
-      for (let seed = 1; seed <= SEEDS_MAX; seed++) {
+      for (let seed = 1; seed <= MAX_SEEDS; seed++) {
         const { violations } = await swarmRun({ seed, linesMax: 0, rules: { ...ALL_RULES, [rule]: false } }).run();
         if (violations[0] === undefined) continue;
         expect(violations[0]).toMatch(message);
-        console.log(`${rule} dropped: caught by seed ${seed}: ${violations[0].slice(0, 200)}`);
+        console.log(`${rule} disabled: caught by seed ${seed}: ${violations[0].slice(0, 200)}`);
         return;
       }
-      throw new Error(`${SEEDS_MAX} seeds notice nothing`);
+      throw new Error(`No violation found in ${MAX_SEEDS} seeds`);
     },
     240_000,
   );

@@ -1,4 +1,4 @@
-/** Repair with one rule switched off: replicas don't become equal. */
+/** Replicas must fail to converge when the anti-entropy ballot rule (R12) is disabled. */
 import { describe, expect, test } from '@jest/globals';
 import { must } from '../../../src/common/domain/assert.ts';
 import { equalBallots, HLC_STEPS_PER_MS } from '../../../src/common/domain/ballot.ts';
@@ -6,16 +6,16 @@ import { ALL_RULES, type Rules } from '../../../src/common/domain/rules.ts';
 import { objectKey } from '../../../src/common/domain/hasher.ts';
 import { KEY_BITS, Scenario } from '../../support/scenario.ts';
 
-/** Far beyond every clock of the run. */
+/** Far ahead of every clock in the run. */
 const AHEAD_MS = 3_600_000;
 
-/** A replica has promised a ballot of a clock that was an hour ahead, and so refuses what the others accept. */
-async function wildPromise(rules: Rules): Promise<readonly string[]> {
+/** One replica promises a ballot an hour in the future, so it rejects writes that the others accept. */
+async function runWithFuturePromise(rules: Rules): Promise<readonly string[]> {
   const scenario = new Scenario(rules);
   return scenario.run(async () => {
     const [a, , c] = await scenario.found(['node:1', 'node:2', 'node:3']);
-    const [one, third] = [must(a, 'a'), must(c, 'c')];
-    await scenario.put(one, 'file', 'before');
+    const [first, third] = [must(a, 'a'), must(c, 'c')];
+    await scenario.put(first, 'file', 'before');
     await scenario.sleep(100);
     const key = objectKey('file', KEY_BITS);
     const { store } = scenario.program(third);
@@ -26,18 +26,18 @@ async function wildPromise(rules: Rules): Promise<readonly string[]> {
       { ...before.accepted, hlc: before.accepted.hlc + AHEAD_MS * HLC_STEPS_PER_MS },
       null,
     );
-    expect(await scenario.put(one, 'file', 'after')).toBe('stored');
+    expect(await scenario.put(first, 'file', 'after')).toBe('stored');
     await scenario.sleep(20_000);
-    const held = [one, third].map((node) => must(scenario.program(node).store.head(key), 'the record').accepted);
-    if (!equalBallots(must(held[0], 'a ballot'), must(held[1], 'a ballot')))
+    const ballots = [first, third].map((node) => must(scenario.program(node).store.head(key), 'the record').accepted);
+    if (!equalBallots(must(ballots[0], 'a ballot'), must(ballots[1], 'a ballot')))
       scenario.sim.fail('a replica still lacks the record');
   });
 }
 
 describe('repair', () => {
-  test('brings a record to a replica whose promise is far ahead, by a ballot above it, and only so', async () => {
-    expect(await wildPromise(ALL_RULES)).toEqual([]);
-    expect((await wildPromise({ ...ALL_RULES, antiEntropyRaisesBallot: false })).join('\n')).toMatch(
+  test('updates a replica whose promise is far in the future only if anti-entropy raises the ballot', async () => {
+    expect(await runWithFuturePromise(ALL_RULES)).toEqual([]);
+    expect((await runWithFuturePromise({ ...ALL_RULES, antiEntropyRaisesBallot: false })).join('\n')).toMatch(
       /still lacks the record/,
     );
   });

@@ -1,6 +1,6 @@
 /**
- * CASPaxos, one test for each rule of the paper's protocol description ("The protocol", "Optimizations"), on acceptors
- * and proposers of register/.
+ * Tests the register's acceptor and proposer against each rule in the CASPaxos paper ("The protocol", "Optimizations").
+ * Test titles follow the paper's wording.
  */
 import { describe, expect, test } from '@jest/globals';
 import { must } from '../../../src/common/domain/assert.ts';
@@ -22,33 +22,33 @@ const put = (op: string): WriteIntent => ({
   body: { bodyId: op.repeat(32) as never, size: 1, sha256: '', where: 'inline', chunkCrcs: [] },
 });
 
-class Trio {
+class AcceptorSet {
   readonly replicas = IDS.map(() => new RegisterReplica());
 
-  prepare(operation: WriteOperation, b: Ballot, at: readonly number[]): WriteStep {
+  prepare(operation: WriteOperation, b: Ballot, indexes: readonly number[]): WriteStep {
     operation.begin(b, SETS, new Set());
     let step: WriteStep = { kind: 'wait' };
-    for (const i of at) {
+    for (const i of indexes) {
       const next = operation.onPrepareReply(must(IDS[i], 'id'), must(this.replicas[i], 'replica').prepare(b));
       if (next.kind !== 'wait') step = next;
     }
     return step;
   }
 
-  accept(operation: WriteOperation, b: Ballot, step: WriteStep, at: readonly number[]): WriteStep {
+  accept(operation: WriteOperation, b: Ballot, step: WriteStep, indexes: readonly number[]): WriteStep {
     if (step.kind !== 'accept') throw new Error(step.kind);
-    let end: WriteStep = { kind: 'wait' };
-    for (const i of at) {
+    let result: WriteStep = { kind: 'wait' };
+    for (const i of indexes) {
       const replica = must(this.replicas[i], 'replica');
       const next = operation.onAcceptReply(must(IDS[i], 'id'), replica.accept(b, step.record), replica.promised);
-      if (next.kind !== 'wait') end = next;
+      if (next.kind !== 'wait') result = next;
     }
-    return end;
+    return result;
   }
 
-  run(intent: WriteIntent, b: Ballot, at: readonly number[] = [0, 1]): WriteStep {
+  run(intent: WriteIntent, b: Ballot, indexes: readonly number[] = [0, 1]): WriteStep {
     const operation = new WriteOperation(intent, ALL_RULES);
-    return this.accept(operation, b, this.prepare(operation, b, at), at);
+    return this.accept(operation, b, this.prepare(operation, b, indexes), indexes);
   }
 }
 
@@ -59,50 +59,50 @@ describe('an acceptor', () => {
     expect(replica.prepare(ballot(4))).toMatchObject({ state: 'refused', promised: ballot(5) });
   });
   test('persists the ballot number as a promise and confirms with the accepted value', () => {
-    const trio = new Trio();
-    trio.run(put('1'), ballot(5));
-    const report = must(trio.replicas[0], 'replica').prepare(ballot(6));
+    const acceptors = new AcceptorSet();
+    acceptors.run(put('1'), ballot(5));
+    const report = must(acceptors.replicas[0], 'replica').prepare(ballot(6));
     expect(report).toMatchObject({ state: 'promised', accepted: { ballot: ballot(5) } });
   });
-  test('refuses the value of a ballot below its promise', () => {
-    const trio = new Trio();
-    const slow = new WriteOperation(put('1'), ALL_RULES);
-    const step = trio.prepare(slow, ballot(5), [0, 1]);
-    trio.run(put('2'), ballot(6));
-    expect(trio.accept(slow, ballot(5), step, [0, 1])).toEqual({ kind: 'retry', refused: ballot(6) });
+  test('rejects an accept with a ballot below its promise', () => {
+    const acceptors = new AcceptorSet();
+    const slowWrite = new WriteOperation(put('1'), ALL_RULES);
+    const step = acceptors.prepare(slowWrite, ballot(5), [0, 1]);
+    acceptors.run(put('2'), ballot(6));
+    expect(acceptors.accept(slowWrite, ballot(5), step, [0, 1])).toEqual({ kind: 'retry', refused: ballot(6) });
   });
 });
 
 describe('a proposer', () => {
   test('waits for F + 1 confirmations before it applies the change function', () => {
     const operation = new WriteOperation(put('1'), ALL_RULES);
-    expect(new Trio().prepare(operation, ballot(5), [0])).toEqual({ kind: 'wait' });
+    expect(new AcceptorSet().prepare(operation, ballot(5), [0])).toEqual({ kind: 'wait' });
   });
-  test('takes the current state as empty when all confirmations are empty', () => {
-    expect(new Trio().run(put('1'), ballot(5))).toMatchObject({ result: { op: { kind: 'created' } } });
+  test('treats the current state as empty when all confirmations are empty', () => {
+    expect(new AcceptorSet().run(put('1'), ballot(5))).toMatchObject({ result: { op: { kind: 'created' } } });
   });
   test('otherwise applies the change to the value of the tuple with the highest ballot number', () => {
-    const trio = new Trio();
-    trio.run(put('1'), ballot(5), [0, 1]);
-    trio.run(put('2'), ballot(6), [1, 2]);
+    const acceptors = new AcceptorSet();
+    acceptors.run(put('1'), ballot(5), [0, 1]);
+    acceptors.run(put('2'), ballot(6), [1, 2]);
     const third = new WriteOperation(put('3'), ALL_RULES);
-    const step = trio.prepare(third, ballot(7), [0, 2]);
+    const step = acceptors.prepare(third, ballot(7), [0, 2]);
     expect(step.kind === 'accept' && step.record.ops.map((op) => op.opId)).toEqual([opId('1'), opId('2'), opId('3')]);
   });
   test('returns after F + 1 acceptors confirmed the new value', () => {
-    const trio = new Trio();
+    const acceptors = new AcceptorSet();
     const operation = new WriteOperation(put('1'), ALL_RULES);
-    const step = trio.prepare(operation, ballot(5), [0, 1, 2]);
-    expect(trio.accept(operation, ballot(5), step, [0])).toEqual({ kind: 'wait' });
-    expect(trio.accept(operation, ballot(5), step, [2])).toMatchObject({ kind: 'finished' });
+    const step = acceptors.prepare(operation, ballot(5), [0, 1, 2]);
+    expect(acceptors.accept(operation, ballot(5), step, [0])).toEqual({ kind: 'wait' });
+    expect(acceptors.accept(operation, ballot(5), step, [2])).toMatchObject({ kind: 'finished' });
   });
-  test('on a conflict starts again with a ballot above the one it was shown', () => {
-    const trio = new Trio();
-    trio.run(put('1'), ballot(9));
-    const late = new WriteOperation(put('2'), ALL_RULES);
-    expect(trio.prepare(late, ballot(5), [0, 1])).toEqual({ kind: 'retry', refused: ballot(9) });
-    const step = trio.prepare(late, ballot(10), [0, 1]);
-    expect(trio.accept(late, ballot(10), step, [0, 1])).toMatchObject({
+  test('retries after a conflict with a ballot above the conflicting one', () => {
+    const acceptors = new AcceptorSet();
+    acceptors.run(put('1'), ballot(9));
+    const lateWrite = new WriteOperation(put('2'), ALL_RULES);
+    expect(acceptors.prepare(lateWrite, ballot(5), [0, 1])).toEqual({ kind: 'retry', refused: ballot(9) });
+    const step = acceptors.prepare(lateWrite, ballot(10), [0, 1]);
+    expect(acceptors.accept(lateWrite, ballot(10), step, [0, 1])).toMatchObject({
       kind: 'finished',
       result: { kind: 'applied' },
     });
@@ -111,7 +111,7 @@ describe('a proposer', () => {
 
 describe('safety', () => {
   test('every acknowledged change is in the history of every later one', () => {
-    const trio = new Trio();
+    const acceptors = new AcceptorSet();
     const pairs = [
       [0, 1],
       [1, 2],
@@ -119,20 +119,20 @@ describe('safety', () => {
       [0, 1],
       [1, 2],
     ];
-    pairs.forEach((at, i) => {
-      expect(trio.run(put(`${i + 1}`), ballot(i + 1), at)).toMatchObject({ kind: 'finished' });
+    pairs.forEach((indexes, i) => {
+      expect(acceptors.run(put(`${i + 1}`), ballot(i + 1), indexes)).toMatchObject({ kind: 'finished' });
     });
     const reader = new WriteOperation({ kind: 'identity' }, ALL_RULES);
-    const step = trio.prepare(reader, ballot(50), [0, 2]);
+    const step = acceptors.prepare(reader, ballot(50), [0, 2]);
     expect(step.kind === 'accept' && step.record.ops.map((op) => op.version.hlc)).toEqual([1, 2, 3, 4, 5]);
   });
-  test('a re-accept round makes a value on a minority chosen', () => {
-    const trio = new Trio();
-    const ghost = new WriteOperation(put('1'), ALL_RULES);
-    trio.accept(ghost, ballot(5), trio.prepare(ghost, ballot(5), [0, 1]), [0]);
-    expect(trio.run({ kind: 'identity' }, ballot(6), [0, 2])).toMatchObject({
+  test('a write-back makes a value accepted by a minority chosen', () => {
+    const acceptors = new AcceptorSet();
+    const partialWrite = new WriteOperation(put('1'), ALL_RULES);
+    acceptors.accept(partialWrite, ballot(5), acceptors.prepare(partialWrite, ballot(5), [0, 1]), [0]);
+    expect(acceptors.run({ kind: 'identity' }, ballot(6), [0, 2])).toMatchObject({
       result: { kind: 'unchanged', current: { ballot: ballot(6) } },
     });
-    expect(must(trio.replicas[2], 'replica').accepted?.record.version).toEqual(ballot(5));
+    expect(must(acceptors.replicas[2], 'replica').accepted?.record.version).toEqual(ballot(5));
   });
 });

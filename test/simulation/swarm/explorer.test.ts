@@ -1,24 +1,24 @@
-/** Every state of the small scopes of the register core and of the layout chain, searched to the end. */
+/** Exhaustively model checks small scopes of the register protocol and the layout chain. */
 import { describe, expect, test } from '@jest/globals';
 import { must } from '../../../src/common/domain/assert.ts';
 import { search } from '../harness/explorer/search.ts';
 import { SMALL_TARGETS } from '../harness/explorer/targets.ts';
 
-const STATES_MAX = 200_000;
+const MAX_STATES = 200_000;
 
-describe('no reachable state is wrong:', () => {
+describe('no reachable state violates an invariant:', () => {
   test.each(SMALL_TARGETS.map(({ name, open }) => [name, open] as const))(
     '%s',
     (name, open) => {
       const start = performance.now();
-      const { states, transitions, isComplete, violation } = search(open(), STATES_MAX);
+      const { states, transitions, isComplete, violation } = search(open(), MAX_STATES);
       const seconds = (performance.now() - start) / 1000;
       console.log(
         `explorer, ${name}: ${states} states, ${transitions} transitions, ${Math.round(states / seconds)} states/s`,
       );
       expect(violation).toBeNull();
       expect(isComplete).toBe(true);
-      // A search that goes nowhere proves nothing.
+      // Guard against a vacuous search.
       expect(states).toBeGreaterThan(20);
     },
     60_000,
@@ -26,12 +26,12 @@ describe('no reachable state is wrong:', () => {
 });
 
 test.each(['register: two cond', 'layout chain: the only', 'since: two'])(
-  'two searches see the same states: %s',
+  'the search is deterministic: %s',
   (start) => {
     const { open } = must(
       SMALL_TARGETS.find(({ name }) => name.startsWith(start)),
       'the scope',
     );
-    expect(search(open(), STATES_MAX)).toEqual(search(open(), STATES_MAX));
+    expect(search(open(), MAX_STATES)).toEqual(search(open(), MAX_STATES));
   },
 );

@@ -1,6 +1,6 @@
 /**
- * Cases that once failed stay: what happens in them is spelled out, so that they mean the same whatever later seeds
- * draw.
+ * Replays cases that once failed. Each lists its faults explicitly, so it is unaffected by changes to how seeds
+ * generate them.
  */
 import { readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';

@@ -1,30 +1,26 @@
 /**
- * Seeds that once failed stay. A seed keeps its meaning only while the faults and the workload it draws stay the same,
- * so the scenario behind an important one is also written down as a test of its own where that is possible.
+ * Replays seeds that once failed. A seed reproduces its scenario only while fault and workload generation are
+ * unchanged, so important scenarios also have a directed test where possible.
  */
 import { expect, test } from '@jest/globals';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { swarmRun } from '../harness/swarm-run.ts';
 
-const FOUND: readonly (readonly [seed: number, what: string])[] = [
-  [183, 'copies of the newest version were counted by ballot'],
-  [52181, 'a body expired everywhere before its ACCEPT, and the write went on for ever'],
-  [85536, 'the same, with the body on its way from a node that had left the arc'],
-  [12215, 'a leaver whose joiner was cut off took itself for the last member and ended'],
-  [301019, 'a former owner that restarted never released what it still held'],
-  [210105, 'clients of a core came in through a node that was not let in yet, each time they tried'],
-  [511066, 'a name under the watermark of a clock that was far ahead could only be written with unknown outcome'],
-  [515674, 'the plan wiped the one voter of a ring of two that a leave left behind'],
-  [
-    7018248,
-    'by the clock of a coordinator that was hours ahead a tombstone was of age, by that of the replica that ' +
-      'missed its erasure not yet',
-  ],
-  [7015083, 'a record that compaction had found corrupt waited for the scrub to be repaired'],
-  [7004405, 'a record rotted last, and the checker was the first to read it'],
-  [501479, 'a cut-off sender began a replaced body anew, which takes its time to end'],
+const REGRESSION_SEEDS: readonly (readonly [seed: number, description: string])[] = [
+  [183, 'replicas of the newest version were counted by ballot'],
+  [52181, 'a staged body expired on every replica before its ACCEPT, and the write retried forever'],
+  [85536, 'a staged body expired while streaming from a node that no longer replicated the range'],
+  [12215, 'a leaving node exited as the last member while the joining node was partitioned'],
+  [301019, 'a previous replica never cleaned up its data after a restart'],
+  [210105, 'clients of the healthy majority kept retrying through a node that had not been admitted'],
+  [511066, 'writes always returned unknown for a key whose watermark came from a fast clock'],
+  [515674, 'the fault plan wiped the only voter of a two-node cluster after a leave'],
+  [7018248, 'a tombstone had expired on a coordinator with a fast clock, but not on the replica that missed the purge'],
+  [7015083, 'a corrupt record found by compaction was not repaired until the next scrub'],
+  [7004405, 'a record was corrupted at the end of the run and first read by the checker'],
+  [501479, 'a partitioned sender restarted streaming an overwritten body, which was slow to time out'],
 ];
 
-test.each(FOUND)('seed %i: %s', async (seed) => {
+test.each(REGRESSION_SEEDS)('seed %i: %s', async (seed) => {
   expect((await swarmRun({ seed, linesMax: 0, rules: ALL_RULES }).run()).violations).toEqual([]);
 });

@@ -1,15 +1,14 @@
 /**
- * Many seeds of simulated membership: whatever happens, one ring, one layout an epoch, and everything comes to its
- * end.
+ * Randomized membership simulation. There must be one cluster and one layout per epoch, and every change must complete.
  */
 import { expect, test } from '@jest/globals';
 import { runFoundingStorm } from '../harness/membership/founding-storm.ts';
 import { runMembershipStorm } from '../harness/membership/membership-storm.ts';
 
 const SEEDS = 300;
-const FOUNDING_SEEDS = 1000;
+const BOOTSTRAP_SEEDS = 1000;
 
-test(`${SEEDS} seeded storms end in one ring with right pointers, every join and leave done`, () => {
+test(`${SEEDS} randomized runs converge to one ring with correct pointers and no pending join or leave`, () => {
   const totals: Record<string, number> = {};
   for (let seed = 1; seed <= SEEDS; seed++) {
     const { problems, counts } = runMembershipStorm(seed);
@@ -20,14 +19,14 @@ test(`${SEEDS} seeded storms end in one ring with right pointers, every join and
     expect(totals[name]).toBeGreaterThan(50);
 }, 60_000);
 
-test('however three initial nodes are cut off, crash and lose up to two disks, at most one ring is founded', () => {
-  const totals = { founded: 0, wipes: 0 };
-  for (let seed = 1; seed <= FOUNDING_SEEDS; seed++) {
+test('three initial nodes bootstrap at most one cluster despite partitions, crashes and up to two wiped disks', () => {
+  const totals = { bootstraps: 0, wipes: 0 };
+  for (let seed = 1; seed <= BOOTSTRAP_SEEDS; seed++) {
     const { rings, wipes } = runFoundingStorm(seed);
-    if (rings > 1) throw new Error(`seed ${seed}: ${rings} rings`);
-    totals.founded += rings;
+    if (rings > 1) throw new Error(`seed ${seed}: ${rings} clusters`);
+    totals.bootstraps += rings;
     totals.wipes += wipes;
   }
-  expect(totals.founded).toBeGreaterThan(FOUNDING_SEEDS / 4);
-  expect(totals.wipes).toBeGreaterThan(FOUNDING_SEEDS);
+  expect(totals.bootstraps).toBeGreaterThan(BOOTSTRAP_SEEDS / 4);
+  expect(totals.wipes).toBeGreaterThan(BOOTSTRAP_SEEDS);
 }, 60_000);

@@ -4,22 +4,22 @@ import { runRegisters } from '../harness/memory/register-run.ts';
 
 const SEEDS = 250;
 
-test('under all rules every history is linearizable and every name readable afterwards', async () => {
+test('with all rules enabled, every history is linearizable and every key is readable afterward', async () => {
   const start = performance.now();
   const totals = new Map<string, number>();
-  const bad: string[] = [];
+  const failures: string[] = [];
   for (let seed = 1; seed <= SEEDS; seed++) {
     const { violation, counts } = await runRegisters(seed, ALL_RULES);
-    if (violation !== null) bad.push(`seed ${seed}: ${violation}`);
+    if (violation !== null) failures.push(`seed ${seed}: ${violation}`);
     for (const [name, count] of Object.entries(counts)) totals.set(name, (totals.get(name) ?? 0) + count);
   }
   console.log(
     `registers: ${SEEDS} seeds, ${Math.round((SEEDS * 1000) / (performance.now() - start))} seeds/s, ` +
       [...totals].map(([name, count]) => `${count} ${name}`).join(', '),
   );
-  expect(bad).toEqual([]);
-  // The faults really happened.
-  for (const [name, least] of [
+  expect(failures).toEqual([]);
+  // Guard against a vacuous run.
+  for (const [name, minPerSeed] of [
     ['operations', 100],
     ['crashes', 2],
     ['wipes', 0.2],
@@ -27,9 +27,9 @@ test('under all rules every history is linearizable and every name readable afte
     ['erasures', 5],
     ['bodyFetches', 5],
   ] as const)
-    expect(totals.get(name)).toBeGreaterThan(least * SEEDS);
+    expect(totals.get(name)).toBeGreaterThan(minPerSeed * SEEDS);
 }, 120_000);
 
-test('the same seed gives the same run', async () => {
+test('a seed is deterministic', async () => {
   expect(await runRegisters(7, ALL_RULES)).toEqual(await runRegisters(7, ALL_RULES));
 });

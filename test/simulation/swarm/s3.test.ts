@@ -4,19 +4,19 @@ import { runS3Ring } from '../harness/s3/s3-ring-run.ts';
 import { runS3 } from '../harness/s3/s3-run.ts';
 
 const SEEDS = 100;
-/** Each takes as long as fifteen of the others. */
-const RING_SEEDS = 5;
+/** A full-node seed takes about 15 times as long as an in-memory seed. */
+const FULL_NODE_SEEDS = 5;
 
-test('under all rules every key is as some order of operations leaves it, and nothing is left behind', async () => {
+test('with all rules enabled, every key matches a serial order of operations and nothing is orphaned', async () => {
   const totals = new Map<string, number>();
-  const bad: string[] = [];
+  const failures: string[] = [];
   for (let seed = 1; seed <= SEEDS; seed++) {
     const { violation, counts } = await runS3(seed, ALL_RULES);
-    if (violation !== null) bad.push(`seed ${seed}: ${violation}`);
+    if (violation !== null) failures.push(`seed ${seed}: ${violation}`);
     for (const [name, count] of Object.entries(counts)) totals.set(name, (totals.get(name) ?? 0) + count);
   }
-  expect(bad).toEqual([]);
-  // It really happened.
+  expect(failures).toEqual([]);
+  // Guard against a vacuous run.
   for (const name of [
     'crashes',
     's3 put stored',
@@ -32,15 +32,15 @@ test('under all rules every key is as some order of operations leaves it, and no
     expect(totals.get(name)).toBeGreaterThan(0);
 }, 120_000);
 
-test('the same holds over whole nodes that crash and are cut off', async () => {
-  const bad: string[] = [];
-  for (let seed = 1; seed <= RING_SEEDS; seed++) {
+test('the S3 invariants hold on full nodes under crashes and partitions', async () => {
+  const failures: string[] = [];
+  for (let seed = 1; seed <= FULL_NODE_SEEDS; seed++) {
     const { violation } = await runS3Ring(seed, ALL_RULES);
-    if (violation !== null) bad.push(`seed ${seed}: ${violation}`);
+    if (violation !== null) failures.push(`seed ${seed}: ${violation}`);
   }
-  expect(bad).toEqual([]);
+  expect(failures).toEqual([]);
 }, 120_000);
 
-test('the same seed gives the same run', async () => {
+test('a seed is deterministic', async () => {
   expect(await runS3(7, ALL_RULES)).toEqual(await runS3(7, ALL_RULES));
 });

@@ -1,6 +1,6 @@
 /**
- * Whole nodes on many seeds, each with several names, several sizes of body, a crash and a change of the layout, in two
- * processes of their own. Prints progress, and in the end what happened how often: what never happened proves nothing.
+ * Runs the full-node swarm in two child processes. Every seed includes several keys and body sizes, a crash and a
+ * layout change. Event counts are printed and checked so that the run cannot pass vacuously.
  */
 import { spawn } from 'node:child_process';
 import path from 'node:path';
@@ -8,20 +8,22 @@ import { describe, expect, test } from '@jest/globals';
 import type { SwarmTotals } from '../harness/swarm-summary.ts';
 import { missing, totalsText } from '../harness/swarm-summary.ts';
 
-const SIM = path.resolve(import.meta.dirname, '../harness');
+const HARNESS_DIRECTORY = path.resolve(import.meta.dirname, '../harness');
 const SEEDS = 500;
 const JOBS = 2;
-/** One seed of so many is run twice and its digests compared. */
-const TWICE = 20;
-const SWARM_MS_MAX = 480_000;
+/** Every Nth seed runs twice, and the two digests are compared. */
+const REPEAT_EVERY = 20;
+const SWARM_TIMEOUT_MS = 480_000;
 
-/** Runs a program of the simulator and gives its exit code and its lines. */
+/** Runs a simulator script and returns its exit code and stdout lines. */
 function runProgram(
   file: string,
   args: readonly string[],
   onLine: (line: string) => void,
 ): Promise<{ readonly exitCode: number | null; readonly lines: readonly string[] }> {
-  const child = spawn(process.execPath, [path.join(SIM, file), ...args], { stdio: ['ignore', 'pipe', 'inherit'] });
+  const child = spawn(process.execPath, [path.join(HARNESS_DIRECTORY, file), ...args], {
+    stdio: ['ignore', 'pipe', 'inherit'],
+  });
   const lines: string[] = [];
   let pending = '';
   child.stdout.setEncoding('utf8');
@@ -39,9 +41,9 @@ function runProgram(
   });
 }
 
-describe('whole nodes', () => {
+describe('the full-node simulation', () => {
   test(
-    `hold every promise on ${SEEDS} seeds`,
+    `satisfies every invariant on ${SEEDS} seeds`,
     async () => {
       const startedMs = Date.now();
       const progress = (line: string): void => {
@@ -49,7 +51,7 @@ describe('whole nodes', () => {
       };
       const { exitCode, lines } = await runProgram(
         'swarm-main.ts',
-        ['--seeds', String(SEEDS), '--jobs', String(JOBS), '--twice', String(TWICE), '--json'],
+        ['--seeds', String(SEEDS), '--jobs', String(JOBS), '--twice', String(REPEAT_EVERY), '--json'],
         progress,
       );
       expect(lines.filter((line) => line.includes('FAILED'))).toEqual([]);
@@ -61,21 +63,21 @@ describe('whole nodes', () => {
       expect(totals.counts['runs with a layout change']).toBe(SEEDS);
       expect(missing(totals)).toEqual([]);
     },
-    SWARM_MS_MAX,
+    SWARM_TIMEOUT_MS,
   );
 
   test(
-    'a seed gives the same digest in another process',
+    'produces the same digest for a seed in separate processes',
     async () => {
-      const digestOf = async (seed: number): Promise<string> => {
+      const computeDigest = async (seed: number): Promise<string> => {
         const { lines } = await runProgram('main.ts', ['--seed', String(seed), '--lines', '0'], () => {});
         return lines.find((line) => line.startsWith('digest ')) ?? '';
       };
-      const [first, second, other] = await Promise.all([digestOf(3), digestOf(3), digestOf(4)]);
+      const [first, second, other] = await Promise.all([computeDigest(3), computeDigest(3), computeDigest(4)]);
       expect(first).toMatch(/^digest [0-9a-f]{64}$/);
       expect(second).toBe(first);
       expect(other).not.toBe(first);
     },
-    SWARM_MS_MAX,
+    SWARM_TIMEOUT_MS,
   );
 });

@@ -41,7 +41,7 @@ test('no limit on speed stands in a scenario, and every scenario keeps the limit
   expect(CORRECTNESS).toEqual({ lost_objects: ['count==0'], corrupt_objects: ['count==0'], stale_reads: ['count==0'] });
   for (const name of SCENARIOS) {
     const script = text(`scenarios/${name}.ts`);
-    expect([name, script.includes('runOptions(')]).toEqual([name, true]);
+    expect([name, script.includes('buildOptions(')]).toEqual([name, true]);
     expect([name, /['`](p\(\d+\)|max|avg|med)<=?\d/.exec(script)]).toEqual([name, null]);
   }
 });
