@@ -1,4 +1,5 @@
-# Runs a load test inside Kubernetes with the k6-operator (https://grafana.com/docs/k6/latest/set-up/set-up-distributed-k6/):
+# Runs a load test inside Kubernetes with the k6-operator:
+# https://grafana.com/docs/k6/latest/set-up/set-up-distributed-k6/
 #   kubectl apply -k loadtest && kubectl -n dht logs -f -l k6_cr=dht-steady,runner=true
 # This file is not in k8s/ because kustomize only loads files below its own directory.
 # A test checks that the file lists are complete.

@@ -19,7 +19,7 @@ export function removedLine(key: string): string {
 
 /** Formats a request that got a 503 or no response. */
 export function refusedLine(operation: string, reason: string): string {
-  return `refused ${operation} ${reason.replace(/\s+/g, ' ')}`;
+  return `rejected ${operation} ${reason.replace(/\s+/g, ' ')}`;
 }
 
 /** Counts rejected requests by operation, error code and outcome, or by transport error if there was no response. */
@@ -28,7 +28,7 @@ export class Refusals {
 
   /** Counts a rejection line. Returns false for any other line. */
   read(line: string): boolean {
-    const match = /^refused (\S+) (.*)$/.exec(line);
+    const match = /^rejected (\S+) (.*)$/.exec(line);
     if (match === null) return false;
     const [, operation = '', reason = ''] = match;
     const code = /(?:"code":\s*"|<Code>)(\w+)/.exec(reason)?.[1];
@@ -42,7 +42,7 @@ export class Refusals {
   lines(): readonly string[] {
     return [...this.#counts]
       .sort(([, a], [, b]) => b - a)
-      .map(([kind, count]) => `${String(count).padStart(6)} refused  ${kind}`);
+      .map(([kind, count]) => `${String(count).padStart(6)} rejected  ${kind}`);
   }
 }
 

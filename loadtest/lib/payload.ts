@@ -2,8 +2,8 @@
  * Object bodies are a function of key, generation and size, so any reader can verify one without shared state.
  *
  * A body repeats a 4 KiB block of precomputed noise, and each block is stamped with the key hash, generation, size and
- * block index. Truncation, reordered blocks and mixed versions therefore all change the digest. Building a body is mostly
- * memory copies, which matters because k6 runs scripts about 50 times slower than Node.
+ * block index. Truncation, reordered blocks and mixed versions therefore all change the digest. Building a body is
+ * mostly memory copies, which matters because k6 runs scripts about 50 times slower than Node.
  */
 const BLOCK_BYTES = 4096;
 const STAMP_BYTES = 20;

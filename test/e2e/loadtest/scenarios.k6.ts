@@ -67,11 +67,11 @@ describe('on a faulty store', () => {
 
   test.each<[Fault, string, string]>([
     ['none', 'read-your-writes', ': passed'],
-    ['loses-objects', 'steady --seconds 1', 'BROKEN  lost_objects'],
-    ['loses-noncurrent', 'read-your-writes', 'BROKEN  lost_objects'],
-    ['loses-multipart', 'smoke', 'BROKEN  lost_objects'],
-    ['corrupts', 'smoke', 'BROKEN  corrupt_objects'],
-    ['stale', 'read-your-writes', 'BROKEN  stale_reads'],
+    ['loses-objects', 'steady --seconds 1', 'FAILED  lost_objects'],
+    ['loses-noncurrent', 'read-your-writes', 'FAILED  lost_objects'],
+    ['loses-multipart', 'smoke', 'FAILED  lost_objects'],
+    ['corrupts', 'smoke', 'FAILED  corrupt_objects'],
+    ['stale', 'read-your-writes', 'FAILED  stale_reads'],
   ])('with fault %s, %s reports "%s"', async (fault, args, line) => {
     expect(await runAgainst(fault, ...args.split(' '))).toEqual({
       status: fault === 'none' ? 0 : 1,
@@ -86,7 +86,7 @@ describe('on a faulty store', () => {
       await writeFile(keysFile, JSON.stringify([['load/steady/1/k0', 1, '00000000000001']]));
       expect(await runAgainst('none', 'verify', '--keys-file', keysFile)).toEqual({
         status: 1,
-        text: expect.stringContaining('BROKEN  lost_objects'),
+        text: expect.stringContaining('FAILED  lost_objects'),
       });
     } finally {
       await rm(directory, { recursive: true });

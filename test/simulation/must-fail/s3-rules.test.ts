@@ -36,7 +36,7 @@ async function overwriteDuringDelete(rules: Rules): Promise<readonly string[]> {
   const registers = new MemoryObjects();
   const [store, otherStore] = [memoryStore(registers, rules), memoryStore(registers, rules, 'other')];
   const authorization = ownersPermit('kept', 'a');
-  await store.buckets.create('kept', { owner: 'somebody', versioning: 'enabled' }, false);
+  await store.buckets.create('kept', { owner: 'alice', versioning: 'enabled' }, false);
   const outcome = await store.objects.put(authorization, { ...WRITE, body: Buffer.from('deleted') });
   const version = outcome.kind === 'stored' ? (outcome.versionId ?? '') : '';
   registers.before = async (operation, name) => {
@@ -64,7 +64,7 @@ async function deleteBoth(rules: Rules): Promise<readonly string[]> {
   const registers = new MemoryObjects();
   const [store, otherStore] = [memoryStore(registers, rules), memoryStore(registers, rules, 'other')];
   const authorization = ownersPermit('kept', 'a');
-  await store.buckets.create('kept', { owner: 'somebody', versioning: 'enabled' }, false);
+  await store.buckets.create('kept', { owner: 'alice', versioning: 'enabled' }, false);
   const ids: string[] = [];
   for (const text of ['first', 'second']) {
     const outcome = await store.objects.put(authorization, { ...WRITE, body: Buffer.from(text) });

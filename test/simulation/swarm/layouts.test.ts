@@ -7,7 +7,7 @@ import { runLayouts } from '../harness/memory/layout-run.ts';
 
 const SEEDS = 250;
 
-test('random membership changes and faults never fork a layout, lose or resurrect data, or block convergence', async () => {
+test('random changes and faults never fork a layout, lose or resurrect data, or block convergence', async () => {
   const start = performance.now();
   const totals = new Map<string, number>();
   const failures: string[] = [];

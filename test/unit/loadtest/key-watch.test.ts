@@ -24,9 +24,9 @@ test('S3 version IDs order reads, and a read without one is corrupt', () => {
   const watch = shared();
   const read = (id: string): string => watch.judge({ ...found(1, 0), version: id } as ReadAnswer).kind;
   expect(['0000000000001f', '00000000000020', '00000000000020', '0000000000001f', 'null', ''].map(read)).toEqual([
-    'right',
-    'right',
-    'right',
+    'ok',
+    'ok',
+    'ok',
     'stale',
     'corrupt',
     'corrupt',
@@ -37,7 +37,7 @@ describe('a key that only this client writes', () => {
   test('an acknowledged put that is not there is lost', () => {
     const watch = own();
     watch.wrote(1, acknowledged(5));
-    expect(watch.judge(found(1, 5)).kind).toBe('right');
+    expect(watch.judge(found(1, 5)).kind).toBe('ok');
     expect(watch.judge(absent).kind).toBe('lost');
   });
 
@@ -50,31 +50,31 @@ describe('a key that only this client writes', () => {
   test('a put with an unknown outcome may be there or not, and is never lost', () => {
     const watch = own();
     watch.wrote(1, unknown);
-    expect(watch.judge(absent).kind).toBe('right');
-    expect(watch.judge(found(1, 5)).kind).toBe('right');
+    expect(watch.judge(absent).kind).toBe('ok');
+    expect(watch.judge(found(1, 5)).kind).toBe('ok');
   });
 
   test('a put with an unknown outcome may also come into force after a later one', () => {
     const watch = own();
     watch.wrote(1, unknown);
     watch.wrote(2, acknowledged(5));
-    expect(watch.judge(found(2, 5)).kind).toBe('right');
-    expect(watch.judge(found(1, 9)).kind).toBe('right');
+    expect(watch.judge(found(2, 5)).kind).toBe('ok');
+    expect(watch.judge(found(1, 9)).kind).toBe('ok');
   });
 
   test('a delete with an unknown outcome allows for both', () => {
     const watch = own();
     watch.wrote(1, acknowledged(5));
     watch.wrote('absent', unknown);
-    expect(watch.judge(found(1, 5)).kind).toBe('right');
-    expect(watch.judge(absent).kind).toBe('right');
+    expect(watch.judge(found(1, 5)).kind).toBe('ok');
+    expect(watch.judge(absent).kind).toBe('ok');
   });
 
   test('a put that was not applied changes nothing', () => {
     const watch = own();
     watch.wrote(1, acknowledged(5));
     watch.wrote(2, notApplied);
-    expect(watch.judge(found(1, 5)).kind).toBe('right');
+    expect(watch.judge(found(1, 5)).kind).toBe('ok');
     expect(watch.judge(found(2, 6)).kind).toBe('stale');
   });
 
@@ -82,7 +82,7 @@ describe('a key that only this client writes', () => {
     const watch = own();
     watch.wrote(1, acknowledged(5));
     watch.wrote('absent', deleted);
-    expect(watch.judge(absent).kind).toBe('right');
+    expect(watch.judge(absent).kind).toBe('ok');
     expect(watch.judge(found(1, 5)).kind).toBe('stale');
   });
 });
@@ -91,22 +91,22 @@ describe('a key that others write too', () => {
   test('another generation is right, a missing object is lost', () => {
     const watch = shared();
     watch.wrote(1, acknowledged(5));
-    expect(watch.judge(found(9, 6)).kind).toBe('right');
+    expect(watch.judge(found(9, 6)).kind).toBe('ok');
     expect(watch.judge(absent).kind).toBe('lost');
   });
 
   test('an older version than one that was seen is stale', () => {
     const watch = shared();
-    expect(watch.judge(found(9, 6)).kind).toBe('right');
+    expect(watch.judge(found(9, 6)).kind).toBe('ok');
     expect(watch.judge(found(3, 5)).kind).toBe('stale');
-    expect(watch.judge(found(3, 0x10)).kind).toBe('right');
+    expect(watch.judge(found(3, 0x10)).kind).toBe('ok');
     expect(watch.judge(found(9, 6)).kind).toBe('stale');
   });
 
   test('a version of a later epoch is newer, whatever its clock says', () => {
     const watch = shared();
     watch.expectAtLeast(version(900, 2));
-    expect(watch.judge({ ...found(1, 0), version: version(1, 0x10) } as ReadAnswer).kind).toBe('right');
+    expect(watch.judge({ ...found(1, 0), version: version(1, 0x10) } as ReadAnswer).kind).toBe('ok');
     expect(watch.judge({ ...found(1, 0), version: version(999, 2) } as ReadAnswer).kind).toBe('stale');
   });
 });

@@ -39,7 +39,7 @@ test('a run passes when every limit holds', () => {
   const broken = measured({ lost_objects: counter(1, { 'count==0': { ok: false } }) });
   expect(makeReport(kept, options).isPassed).toBe(true);
   expect(makeReport(broken, options).isPassed).toBe(false);
-  expect(reportText(makeReport(broken, options))).toContain('BROKEN  lost_objects count==0');
+  expect(reportText(makeReport(broken, options))).toContain('FAILED  lost_objects count==0');
   expect(makeReport(kept, { ...options, comparisons: [{ what: 'x', isKept: false }] }).isPassed).toBe(false);
 });
 

@@ -19,7 +19,7 @@ describe('the command line', () => {
       overrides: { rate: 7, seconds: null },
       seed: 5,
     });
-    expect(parseCommandLine([], 5)).toBe('Which scenario?');
+    expect(parseCommandLine([], 5)).toBe('Missing scenario.');
     expect(parseCommandLine(['stedy'], 5)).toContain('stedy');
     expect(parseCommandLine(['steady', '--profile', 'fast'], 5)).toContain('fast');
     expect(parseCommandLine(['steady', '--rate', '-1'], 5)).toContain('--rate');
@@ -91,8 +91,8 @@ test('refusals are counted by what they say', () => {
     expect(refusals.read(line)).toBe(true);
   expect(refusals.read('lost: a')).toBe(false);
   expect(refusals.lines()).toEqual([
-    '     2 refused  put: B, not-applied',
-    '     1 refused  put: A, not-applied',
-    '     1 refused  get: dial: connection refused',
+    '     2 rejected  put: B, not-applied',
+    '     1 rejected  put: A, not-applied',
+    '     1 rejected  get: dial: connection refused',
   ]);
 });
