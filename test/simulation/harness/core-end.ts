@@ -1,15 +1,10 @@
 /**
- * Liveness mode: when the trouble is over, faults end for a core alone. The core holds a majority of the voters; the
- * nodes outside stay broken, each in its own way, and don't come back. Then progress is required within a bounded
- * virtual time:
+ * Liveness mode: after the fault phase, only a core containing a majority of voters is healed. The other nodes stay
+ * faulty. Within a bounded virtual time, every key with a majority of each active replica set in the core must be
+ * readable and writable. If at most one member is outside the core, a new node must also be able to join.
  *
- * - every name whose replicas have a majority in the core, in each active set, can be written and read through the
- *   core;
- * - the layout goes on, when one member is missing and no more: a new node joins the core and serves.
- *
- * Without it a swarm whose faults all end hides every rule that only matters while somebody is missing: a move that
- * waits for ever for a joiner, a quorum that counts the wrong set, a retry that gives up on the one node that answers.
- * Source: [VOPR] "Liveness"; protocol#tests.
+ * Healing every node would hide bugs that need a permanently missing node, such as a range movement that waits forever
+ * for a joining node or a quorum counted over the wrong set. Source: [VOPR] "Liveness"; protocol#tests.
  */
 import type { NodeId } from '../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../src/common/domain/layout.ts';
@@ -27,7 +22,7 @@ export interface CoreDeps {
   readonly network: SimNetwork;
 }
 
-const isMajority = (have: number, of: number): boolean => 2 * have > of;
+const isMajority = (count: number, total: number): boolean => 2 * count > total;
 
 export class Core {
   readonly #deps: CoreDeps;
@@ -40,7 +35,7 @@ export class Core {
     this.#outside = outside;
   }
 
-  /** Chooses the nodes outside; null: every voter that is left is needed, or nobody knows a layout. */
+  /** Selects the nodes outside the core. Returns null if there is no layout or every remaining voter is needed. */
   static choose(deps: CoreDeps, { first, states }: CoreEnd): Core | null {
     const layout = deps.cluster.newestLayout();
     const nodes = deps.cluster.nodes();
@@ -50,7 +45,7 @@ export class Core {
       const candidate = nodes[(first + i) % nodes.length] as SimNode;
       if (outside.some(([node]) => node === candidate)) break;
       const core = nodes.filter((node) => node !== candidate && !outside.some(([other]) => other === node));
-      if (!hasVoters(layout, core)) break;
+      if (!hasVoterMajority(layout, core)) break;
       outside.push([candidate, state]);
     }
     return outside.length === 0
@@ -62,39 +57,38 @@ export class Core {
         );
   }
 
-  /**
-   * Whether clients come in here: through members. A newcomer that isn't let in before the others are back isn't ready
-   * for them.
-   */
+  /** Whether clients may connect to this node. Only core members qualify; a node that is still joining is not ready. */
   isEntry(name: string): boolean {
     const isMember = this.#deps.cluster.newestLayout()?.members.some((member) => member.name === name) ?? false;
     return isMember && [...this.#nodes].some((node) => node.name === name);
   }
 
-  /** A node that comes later belongs to the core. */
-  add(newcomer: SimNode): void {
-    this.breakOthers(newcomer);
-    this.#nodes.add(newcomer);
+  /** Adds a new node to the core. */
+  add(joiningNode: SimNode): void {
+    this.breakOthers(joiningNode);
+    this.#nodes.add(joiningNode);
   }
 
-  /** Breaks the nodes outside for good, or their links to one that comes later. */
-  breakOthers(newcomer: SimNode | null): void {
+  /**
+   * Applies the permanent faults to the nodes outside the core, or only to their links to a new node if one is given.
+   */
+  breakOthers(joiningNode: SimNode | null): void {
     const { cluster, network, sim } = this.#deps;
     for (const [node, state] of this.#outside) {
-      if (newcomer === null) sim.note('fault', `stays broken: ${node.name} ${state}`);
-      const others = newcomer === null ? cluster.nodes().filter((other) => other !== node) : [newcomer];
+      if (joiningNode === null) sim.note('fault', `permanent fault: ${node.name} ${state}`);
+      const others = joiningNode === null ? cluster.nodes().filter((other) => other !== node) : [joiningNode];
       for (const other of others) {
         if (state === 'cut off' || state === 'mute') network.cut(node.name, other.name);
         if (state === 'cut off' || state === 'deaf') network.cut(other.name, node.name);
       }
-      if (newcomer !== null) continue;
+      if (joiningNode !== null) continue;
       if (state === 'down') node.crash();
       if (state === 'standing still') node.pause();
       if (state === 'without space') node.disk.setCapacity(node.disk.usedBytes());
     }
   }
 
-  /** Whether the name's replicas have a majority in the core, in each set that counts. */
+  /** Whether the core contains a majority of each of the key's active replica sets. */
   holds(name: string): boolean {
     const layout = this.#deps.cluster.newestLayout();
     if (layout === null) return false;
@@ -103,34 +97,38 @@ export class Core {
     return [old, next].every((set) => isMajority(set.filter((id) => live.has(id)).length, set.length));
   }
 
-  /** Whether a new node has to get in: one member is missing, and every arc has a majority without it. */
+  /**
+   * Whether a join must succeed: at most one member is outside the core, and every token range has a majority inside.
+   */
   canGrow(): boolean {
     const layout = this.#deps.cluster.newestLayout();
     if (layout === null) return false;
     const live = this.#liveIds();
-    const isHeld = ({ old, new: next }: ReplicaSets): boolean =>
+    const hasQuorum = ({ old, new: next }: ReplicaSets): boolean =>
       [old, next].every((set) => isMajority(set.filter((id) => live.has(id)).length, set.length));
-    return layout.members.filter(({ nodeId }) => !live.has(nodeId)).length <= 1 && allReplicaSets(layout).every(isHeld);
+    return (
+      layout.members.filter(({ nodeId }) => !live.has(nodeId)).length <= 1 && allReplicaSets(layout).every(hasQuorum)
+    );
   }
 
-  /** Why the core isn't at rest in one stable layout with this member, in words; null: it is. */
-  unrest(newcomer: SimNode): string | null {
+  /** Returns why the core has not reached a stable layout that includes the new node, or null if it has. */
+  unrest(joiningNode: SimNode): string | null {
     const programs = [...this.#nodes].map((node) => [node, node.program()] as const);
     const layout = this.#deps.cluster.newestLayout();
-    if (layout === null) return 'there is no layout';
-    if (layout.phase !== 'stable') return `the layout of epoch ${layout.epoch} is moving`;
+    if (layout === null) return 'no layout';
+    if (layout.phase !== 'stable') return `the layout of epoch ${layout.epoch} is transitional`;
     for (const [node, program] of programs) {
       if (node.isGone()) continue;
       if (program === null) return `${node.name} is not up`;
       const { state } = program.standing();
-      // Out of the layout, it keeps what it had until all owners have it; those outside the core never say so.
+      // A removed node stays in `leaving` until all new replicas acknowledge, which nodes outside the core never do.
       if (state === 'leaving' && !layout.members.some(({ nodeId }) => nodeId === node.knownId())) continue;
       if (state !== 'serving' && state !== 'left')
         return `${node.name} is ${state}: ${program.service.view().stateDetail}`;
       if (state === 'serving' && program.layout()?.epoch !== layout.epoch)
         return `${node.name} is in epoch ${program.layout()?.epoch ?? 0}, another in ${layout.epoch}`;
     }
-    return layout.members.some(({ name }) => name === newcomer.name) ? null : `${newcomer.name} is no member`;
+    return layout.members.some(({ name }) => name === joiningNode.name) ? null : `${joiningNode.name} is not a member`;
   }
 
   #liveIds(): ReadonlySet<NodeId> {
@@ -138,7 +136,7 @@ export class Core {
   }
 }
 
-function hasVoters(layout: Layout, core: readonly SimNode[]): boolean {
+function hasVoterMajority(layout: Layout, core: readonly SimNode[]): boolean {
   const ids = new Set(core.flatMap((node) => node.knownId() ?? []));
   return isMajority(layout.voters.filter((id) => ids.has(id)).length, layout.voters.length);
 }

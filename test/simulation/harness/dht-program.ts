@@ -1,4 +1,4 @@
-/** The real node as a simulated process: the twin of what `main.ts` wires on Node. */
+/** Runs the production node as a simulated process. Mirrors the wiring in `main.ts`. */
 import type { Rules } from '../../../src/common/domain/rules.ts';
 import { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
 import type { RingOptions } from '../../../src/node/lifecycle/node-options.ts';
@@ -10,26 +10,26 @@ import type { StartProgram } from './sim-node.ts';
 export interface DhtProgramOptions {
   readonly ring: RingOptions;
   readonly tuning: NodeTuning;
-  /** Virtual milliseconds that a member is down until it is taken out. */
+  /** Virtual milliseconds before a down member is automatically removed. */
   readonly outAfterMs: number;
-  /** What a process of the node with this name speaks, each time it starts. `random` is its own. */
+  /** Returns the protocol versions for each new process of the named node, using that process's `random`. */
   readonly versionsOf: (name: string, random: Random) => VersionSpan;
-  /** ALL_RULES, but for runs that must fail. */
+  /** ALL_RULES, except in must-fail tests. */
   readonly rules: Rules;
 }
 
 export function dhtProgram(options: DhtProgramOptions): StartProgram {
-  return async (adapters, place) => {
+  return async (adapters, nodeConfig) => {
     const { exit, ...ports } = adapters;
     const node = await DhtNode.start(
       { ...ports, loopDelayMs: () => 0, mayFound: null, rules: options.rules },
       {
-        address: { host: place.host, port: place.port },
+        address: { host: nodeConfig.host, port: nodeConfig.port },
         advertise: null,
-        listenHost: place.host,
+        listenHost: nodeConfig.host,
         dataDirectory: '/data',
-        join: place.seeds,
-        bootstrapExpect: place.bootstrapExpect,
+        join: nodeConfig.seeds,
+        bootstrapExpect: nodeConfig.bootstrapExpect,
         isJoinOff: false,
         ring: options.ring,
         zone: '',
@@ -37,7 +37,7 @@ export function dhtProgram(options: DhtProgramOptions): StartProgram {
         outAfterMs: options.outAfterMs,
         metricsPerPeer: true,
         transport: 'plaintext',
-        versions: options.versionsOf(`${place.host}:${place.port}`, ports.random),
+        versions: options.versionsOf(`${nodeConfig.host}:${nodeConfig.port}`, ports.random),
         tuning: options.tuning,
       },
     );
@@ -52,7 +52,7 @@ export function dhtProgram(options: DhtProgramOptions): StartProgram {
       service: node,
       store: node.store,
       standing: () => node.standing(),
-      // The store holds a newer one before it is durable and current.
+      // The store exposes a newer layout before it is durable and active.
       layout: () => {
         const layout = node.store.layout();
         return layout?.epoch === node.standing().epoch ? layout : null;

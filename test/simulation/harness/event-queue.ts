@@ -1,17 +1,15 @@
 /**
- * What will happen, in order: a binary heap by (time, sequence number), so that two events of one instant run in the
- * order in which they were scheduled and a run never depends on how a heap breaks ties.
+ * Binary heap of events ordered by (time, sequence number), so simultaneous events run in scheduling order.
  *
- * A cancelled event stays in the heap, empty, until its time comes: cancelling costs nothing, and time-outs that are
- * nearly always cancelled are what most timers of a node are.
- * Cost: O(log n) a push and a pop. Source: [VOPR] "one seed replays the whole cluster".
+ * A canceled event stays in the heap until it is due. This makes cancellation O(1), which matters because most timers
+ * are timeouts that never fire. Push and pop are O(log n). Source: [VOPR] "one seed replays the whole cluster".
  */
 import type { Timer } from '../../../src/common/ports/clock.ts';
 
 export class QueuedEvent implements Timer {
   readonly atMs: number;
   readonly sequence: number;
-  /** Null: cancelled, or it ran already. */
+  /** Null once the event has run or been canceled. */
   run: (() => void) | null;
 
   constructor(atMs: number, sequence: number, run: () => void) {
@@ -48,7 +46,7 @@ export class EventQueue {
     return event;
   }
 
-  /** Takes the next event that was not cancelled; null when nothing will ever happen again. */
+  /** Removes and returns the next live event, or null if there is none. */
   pop(): QueuedEvent | null {
     for (;;) {
       const next = this.#popAny();

@@ -1,15 +1,13 @@
 /**
- * `npm run sim:explore [-- --large] [-- --only TEXT] [--states N]`: searches every state of the small scopes (and of
- * the large ones) of the register core and of the layout chain; prints states, rate, and the trace of a violation. Exit
- * code 1: there is one. `--only` takes the scopes whose name has the text in it; `--states` ends a search early, which
- * the output then says.
+ * Entry point of `npm run sim:explore`. Exhaustively searches the register and layout chain scopes, and prints state
+ * counts, throughput and the trace of any violation.
  */
 import { search } from './explorer/search.ts';
 import { toolArguments } from '../../support/tool-arguments.ts';
 import { LARGE_TARGETS, SMALL_TARGETS, type SearchTarget } from './explorer/targets.ts';
 
-/** More than a Set of JavaScript can hold with ease. */
-const STATES_MAX = 12_000_000;
+/** Close to the practical size limit of a JavaScript Set. */
+const MAX_STATES = 12_000_000;
 
 function explore(
   { name, open }: SearchTarget,
@@ -18,7 +16,7 @@ function explore(
   const start = process.hrtime.bigint();
   const { states, transitions, depth, isComplete, violation } = search(open(), statesMax);
   const seconds = Number(process.hrtime.bigint() - start) / 1e9;
-  const extent = isComplete ? 'complete' : violation === null ? 'NOT COMPLETE' : 'stopped';
+  const extent = isComplete ? 'complete' : violation === null ? 'INCOMPLETE' : 'stopped';
   console.log(
     `${name}: ${states} states, ${transitions} transitions, depth ${depth}, ${extent}, ${seconds.toFixed(1)} s, ` +
       `${Math.round(states / seconds)} states/s`,
@@ -32,17 +30,16 @@ function explore(
 
 const USAGE = `Usage: npm run sim:explore -- [OPTION...]
 
-Searches every state of small scopes of the register and of the layout chain. Exit code 1: a violation.
-
-  --large           the large scopes too: minutes
-  --only TEXT       scopes whose name has the text in it
-  --states ${STATES_MAX}  where a search ends early`;
+Exhaustively searches small register and layout chain scopes. Exits with code 1 on a violation.
+  --large            include the large scopes (takes minutes)
+  --only TEXT        search only scopes whose name contains TEXT
+  --states ${MAX_STATES}  maximum states per scope`;
 
 const { values } = toolArguments(USAGE, {
   options: {
     large: { type: 'boolean', default: false },
     only: { type: 'string', default: '' },
-    states: { type: 'string', default: String(STATES_MAX) },
+    states: { type: 'string', default: String(MAX_STATES) },
   },
 });
 const targets = [...SMALL_TARGETS, ...(values.large ? LARGE_TARGETS : [])].filter(({ name }) =>

@@ -1,12 +1,10 @@
 /**
- * What goes wrong in a run, decided from the seed alone before it begins. Each seed switches on a random subset of the
- * faults with random rates (everything at once hides faults: a rule that only matters in a calm ring with one restart
- * is never reached in a storm), but every seed has at least one crash and one change of the layout. On one seed of six
- * joins, leaves and lost disks come in a storm, within a second or two.
+ * Generates a run's fault plan from its seed. Each seed enables a random subset of faults at random rates, because
+ * enabling everything hides bugs that need a mostly healthy cluster. Every seed has at least one crash and one layout
+ * change. One seed in six adds a burst of joins, leaves and disk losses.
  *
- * On some seeds the end is not calm: faults stop for a core majority alone, and the others stay broken in one way or
- * another while the core has to go on (liveness mode).
- * Source: [SwarmTesting] "Swarm testing"; [VOPR] "Liveness"; protocol#tests.
+ * Some seeds end in liveness mode: only a core majority is healed, and it must make progress while the other nodes stay
+ * faulty. Source: [SwarmTesting] "Swarm testing"; [VOPR] "Liveness"; protocol#tests.
  */
 import type { Random } from '../../../src/common/ports/random.ts';
 import type { Fault, FaultKind, FileArea, FileOperation } from './fault.ts';
@@ -16,12 +14,15 @@ import { CALM_NETWORK } from './sim-network.ts';
 import { between, chance, pick, shuffled } from './sim-random.ts';
 
 export interface PlannedFault {
-  /** Milliseconds of virtual time since the ring was up. */
+  /** Virtual milliseconds after cluster startup. */
   readonly atMs: number;
   readonly fault: Fault;
 }
 
-/** How a node outside the core is while the core has to go on. */
+/**
+ * Permanent fault of a node outside the core: crashed, partitioned (both ways, inbound, outbound), paused, or disk
+ * full. These values are stored in case files.
+ */
 export type Brokenness = 'down' | 'cut off' | 'deaf' | 'mute' | 'standing still' | 'without space';
 export const BROKENNESSES: readonly Brokenness[] = [
   'down',
@@ -32,53 +33,53 @@ export const BROKENNESSES: readonly Brokenness[] = [
   'without space',
 ];
 
-/** Who stays broken at the end, in which way: numbers as those of victims. */
+/** Liveness mode: the faults of consecutive nodes, starting at index `first` modulo the node count. */
 export interface CoreEnd {
   readonly first: number;
   readonly states: readonly Brokenness[];
 }
 
-/** So many machines are gone at the very end that only an operator can help (disaster.ts). */
+/** Permanent loss of quorum at the end of a run, which requires operator recovery (disaster.ts). */
 export interface Disaster {
-  /** The first machine that is gone; those behind it follow until the others are helpless. */
+  /** Index of the first lost machine. Subsequent ones are lost until quorum is gone. */
   readonly first: number;
-  /** Virtual milliseconds that the last writes have before. */
+  /** Virtual milliseconds between the last writes and the failure. */
   readonly writesMs: number;
-  /** The survivor whom the operator asks. */
+  /** Index of the survivor that runs the recovery. The field name is stored in case files. */
   readonly asked: number;
-  /** One survivor's power fails too, and it comes back. */
+  /** That survivor also crashes and restarts. */
   readonly isSurvivorRestarted: boolean;
-  /** The first machine turns up again, with its disk, after the recovery. */
+  /** The first lost machine returns with its disk after the recovery. */
   readonly doesOneReturn: boolean;
 }
 
 export interface FaultPlan {
   readonly initialNodes: number;
-  /** Nobody leaves a ring of so few. */
+  /** No node leaves a cluster of this size or smaller. */
   readonly membersMin: number;
   readonly durationMs: number;
-  /** How bad the network is all the time. */
+  /** Background network faults for the whole run. */
   readonly network: NetworkFaults;
   readonly faults: readonly PlannedFault[];
-  /** Null: everything is well in the end. */
+  /** Null if all nodes are healed at the end. */
   readonly coreEnd: CoreEnd | null;
-  /** Null: a majority always survives. */
+  /** Null if a majority always survives. */
   readonly disaster: Disaster | null;
-  /** A crash and a join happen even if nobody was there for those planned. */
+  /** Add a crash and a join if the planned ones were skipped. */
   readonly mayAdd: boolean;
 }
 
 export interface FaultPlanOptions {
-  /** Members that are down are taken out within a run: without that no node may be gone for good. */
+  /** Whether automatic removal happens within a run. Permanent node loss is injected only if it does. */
   readonly takesLostOut: boolean;
   readonly initialNodesMin: number;
   readonly initialNodesMax: number;
   readonly durationMs: number;
-  /** Faults beside the crash and the layout change that every run has. */
+  /** Maximum faults in addition to the mandatory crash and layout change. */
   readonly extraFaultsMax: number;
-  /** Share of the runs that end with a core alone. */
+  /** Fraction of runs that end in liveness mode. */
   readonly coreEndShare: number;
-  /** Share of the runs that end with a disaster. */
+  /** Fraction of runs that end with a disaster. */
   readonly disasterShare: number;
 }
 
@@ -95,9 +96,9 @@ const BODY_FILE_OPERATIONS: readonly FileOperation[] = [
 const LOG_FILE_OPERATIONS: readonly FileOperation[] = ['write', 'write', 'write', 'sync', 'open', 'sync-directory'];
 const FILE_OPERATIONS: readonly FileOperation[] = ['open', 'write', 'write', 'rename', 'sync-directory', 'sync'];
 const AREAS: readonly FileArea[] = ['log', 'staging', 'bodies', 'any'];
-const STORM_SHARE = 1 / 6;
-const STORM_MS = 1500;
-const STORM_KINDS: readonly FaultKind[] = ['join', 'join', 'leave', 'leave', 'wipe', 'wipe-moving', 'crash'];
+const BURST_PROBABILITY = 1 / 6;
+const BURST_MS = 1500;
+const BURST_KINDS: readonly FaultKind[] = ['join', 'join', 'leave', 'leave', 'wipe', 'wipe-moving', 'crash'];
 
 export function faultPlan(random: Random, options: FaultPlanOptions): Omit<FaultPlan, 'disaster'> {
   const { durationMs } = options;
@@ -108,13 +109,16 @@ export function faultPlan(random: Random, options: FaultPlanOptions): Omit<Fault
   const extraCount = random.below(options.extraFaultsMax + 1);
   const kinds: FaultKind[] = ['crash', pick(random, ['join', 'leave'] as const)];
   for (let i = 0; i < extraCount; i++) kinds.push(pick(random, enabled));
-  const faults = kinds.map((kind) => ({ atMs: Math.floor(random.float() * durationMs), fault: draw(kind, random) }));
-  if (chance(random, STORM_SHARE)) faults.push(...storm(random, durationMs));
+  const faults = kinds.map((kind) => ({
+    atMs: Math.floor(random.float() * durationMs),
+    fault: drawFault(kind, random),
+  }));
+  if (chance(random, BURST_PROBABILITY)) faults.push(...drawBurst(random, durationMs));
   return {
     initialNodes,
     membersMin,
     durationMs,
-    network: backgroundNoise(random),
+    network: drawNetworkFaults(random),
     faults: faults.sort((a, b) => a.atMs - b.atMs),
     coreEnd: chance(random, options.coreEndShare)
       ? { first: random.below(1000), states: [0, 1, 2].map(() => pick(random, BROKENNESSES)) }
@@ -123,7 +127,7 @@ export function faultPlan(random: Random, options: FaultPlanOptions): Omit<Fault
   };
 }
 
-/** Drawn from a source of its own: a seed has the same faults before it as without. */
+/** Uses a separate random stream, so it does not affect the seed's other faults. */
 export function disasterOf(random: Random, share: number): Disaster | null {
   if (!chance(random, share)) return null;
   return {
@@ -135,19 +139,19 @@ export function disasterOf(random: Random, share: number): Disaster | null {
   };
 }
 
-function storm(random: Random, durationMs: number): PlannedFault[] {
-  const startMs = random.float() * (durationMs - STORM_MS);
+function drawBurst(random: Random, durationMs: number): PlannedFault[] {
+  const startMs = random.float() * (durationMs - BURST_MS);
   return Array.from({ length: 3 + random.below(5) }, () => ({
-    atMs: Math.floor(startMs + random.float() * STORM_MS),
-    fault: draw(pick(random, STORM_KINDS), random),
+    atMs: Math.floor(startMs + random.float() * BURST_MS),
+    fault: drawFault(pick(random, BURST_KINDS), random),
   }));
 }
 
 /**
- * A third of all runs have a calm network; the others lose, break and split at rates of their own. On a slow one an
- * operation takes half a second, so that faults hit many of them in the middle.
+ * A third of runs have a healthy network; the rest draw their own loss, reset and split rates. On a slow network an
+ * operation takes about half a second, so faults often hit operations in flight.
  */
-function backgroundNoise(random: Random): NetworkFaults {
+function drawNetworkFaults(random: Random): NetworkFaults {
   if (chance(random, 0.33)) return CALM_NETWORK;
   const rate = (high: number): number => (chance(random, 0.5) ? random.float() ** 2 * high : 0);
   return {
@@ -159,40 +163,40 @@ function backgroundNoise(random: Random): NetworkFaults {
   };
 }
 
-/** Long enough to be noticed by the detector, or so short that it isn't. */
-const spell = (random: Random): number =>
+/** A fault duration, either below or above the failure detector's threshold. */
+const drawDuration = (random: Random): number =>
   Math.floor(chance(random, 0.3) ? between(random, 50, 1000) : between(random, 1000, 8000));
 
-/** Of a millisecond's fraction, a message's time, a day: what clocks are wrong by. */
-const wrongness = (random: Random): number =>
+/** A clock error on a scale from 100 ms to one day. */
+const drawClockError = (random: Random): number =>
   Math.floor(between(random, -1, 1) * pick(random, [100, 10_000, 3_600_000, 86_400_000]));
 
-function draw(kind: FaultKind, random: Random): Fault {
+function drawFault(kind: FaultKind, random: Random): Fault {
   const victim = random.below(1000);
   switch (kind) {
     case 'crash':
     case 'kill':
     case 'wipe':
     case 'wipe-moving':
-      return { kind, victim, downMs: spell(random) };
+      return { kind, victim, downMs: drawDuration(random) };
     case 'body-crash':
-      return { kind, victim, operation: pick(random, BODY_FILE_OPERATIONS), downMs: spell(random) };
+      return { kind, victim, operation: pick(random, BODY_FILE_OPERATIONS), downMs: drawDuration(random) };
     case 'log-crash':
-      return { kind, victim, operation: pick(random, LOG_FILE_OPERATIONS), downMs: spell(random) };
+      return { kind, victim, operation: pick(random, LOG_FILE_OPERATIONS), downMs: drawDuration(random) };
     case 'log-kill':
       return {
         kind,
         victim,
         operation: pick(random, LOG_FILE_OPERATIONS),
         upMs: Math.floor(between(random, 50, 3000)),
-        downMs: spell(random),
+        downMs: drawDuration(random),
       };
     case 'crash-all':
-      return { kind, downMs: spell(random) };
+      return { kind, downMs: drawDuration(random) };
     case 'absence':
       return { kind, victim, downMs: Math.floor(between(random, 8_000, 25_000)) };
     case 'old-snapshot':
-      return { kind, victim, ageMs: Math.floor(between(random, 3000, 8000)), downMs: spell(random) };
+      return { kind, victim, ageMs: Math.floor(between(random, 3000, 8000)), downMs: drawDuration(random) };
     case 'join':
       return { kind };
     case 'loss':
@@ -200,21 +204,21 @@ function draw(kind: FaultKind, random: Random): Fault {
     case 'reset':
       return { kind, victim };
     case 'partition':
-      return { kind, sides: 1 + random.below(0xfffe), durationMs: spell(random) };
+      return { kind, sides: 1 + random.below(0xfffe), durationMs: drawDuration(random) };
     case 'partial-partition':
-      return { kind, links: random.below(2 ** 30) & random.below(2 ** 30), durationMs: spell(random) };
+      return { kind, links: random.below(2 ** 30) & random.below(2 ** 30), durationMs: drawDuration(random) };
     case 'one-way-cut':
-      return { kind, from: victim, to: random.below(1000), durationMs: spell(random) };
+      return { kind, from: victim, to: random.below(1000), durationMs: drawDuration(random) };
     case 'repeat':
-      return { kind, victim, lateMs: spell(random) };
+      return { kind, victim, lateMs: drawDuration(random) };
     case 'delay-spike':
-      return { kind, delayMs: Math.floor(between(random, 20, 1500)), durationMs: spell(random) };
+      return { kind, delayMs: Math.floor(between(random, 20, 1500)), durationMs: drawDuration(random) };
     case 'clock-skew':
-      return { kind, victim, skewMs: wrongness(random) };
+      return { kind, victim, skewMs: drawClockError(random) };
     case 'clock-jump':
-      return { kind, victim, jumpMs: wrongness(random), durationMs: spell(random) };
+      return { kind, victim, jumpMs: drawClockError(random), durationMs: drawDuration(random) };
     case 'slow-disk':
-      return { kind, victim, syncMs: Math.floor(between(random, 20, 400)), durationMs: spell(random) };
+      return { kind, victim, syncMs: Math.floor(between(random, 20, 400)), durationMs: drawDuration(random) };
     case 'disk-error':
     case 'read-error':
       return { kind, victim, area: pick(random, AREAS), skip: random.below(6) };
@@ -235,11 +239,11 @@ function draw(kind: FaultKind, random: Random): Fault {
         skip: random.below(6),
       };
     case 'disk-full':
-      return { kind, victim, freeBytes: Math.floor(random.float() ** 2 * 200_000), durationMs: spell(random) };
+      return { kind, victim, freeBytes: Math.floor(random.float() ** 2 * 200_000), durationMs: drawDuration(random) };
     case 'body-rot':
     case 'log-rot':
       return { kind, victim, place: random.below(2 ** 30) };
     case 'pause':
-      return { kind, victim, durationMs: spell(random) };
+      return { kind, victim, durationMs: drawDuration(random) };
   }
 }

@@ -1,8 +1,8 @@
 /**
- * Carries out a fault plan on a cluster. Faults overlap freely, but for what would make the checks mean nothing: disks
- * are lost one at a time (disk-losses.ts), and rings don't get smaller than planned.
+ * Executes a fault plan on a cluster. Faults overlap freely, with two limits that keep the checks valid: disks are lost
+ * one at a time (disk-losses.ts), and the cluster never shrinks below the planned minimum.
  *
- * `finish` ends all faults: heals the network and the disks, wakes and starts every node.
+ * `finish` heals the network and disks, then resumes or restarts every node.
  */
 import { assertNever } from '../../../src/common/domain/assert.ts';
 import { DiskLosses } from './disk-losses.ts';
@@ -16,21 +16,21 @@ import { CALM_NETWORK } from './sim-network.ts';
 import type { SimNode } from './sim-node.ts';
 import type { Simulation } from './simulation.ts';
 
-/** Virtual milliseconds that a crash at a chosen operation waits for it; then it doesn't happen. */
+/** Virtual milliseconds to wait for the triggering disk operation before skipping a crash. */
 const OPERATION_WAIT_MS = 15_000;
-/** Virtual milliseconds that a crash outside the plan lasts. */
-const SPELL_MS = 1000;
+/** Downtime of the fallback crash, in virtual milliseconds. */
+const FALLBACK_DOWNTIME_MS = 1000;
 
 export interface FaultRunnerDeps {
   readonly sim: Simulation;
   readonly cluster: SimCluster;
   readonly network: SimNetwork;
-  /** Starts one more node, which joins. */
+  /** Starts a new node that joins the cluster. */
   readonly addNode: () => void;
 }
 
 export class FaultRunner {
-  /** Faults that happened, by kind. */
+  /** Number of injected faults by kind. */
   readonly counts = new Map<FaultKind, number>();
   readonly #deps: FaultRunnerDeps;
   #membersMin = 1;
@@ -41,13 +41,13 @@ export class FaultRunner {
     this.#deps = deps;
     this.#losses = new DiskLosses({
       ...deps,
-      upNode: (number) => this.#upNode(number),
+      upNode: (index) => this.#pickRunningNode(index),
       isFinished: () => this.#isFinished,
       sleep: (delayMs) => this.#sleep(delayMs),
     });
   }
 
-  /** Resolves when all faults of the plan are over. */
+  /** Resolves when all planned faults have ended. */
   async run(plan: FaultPlan): Promise<void> {
     const { clock } = this.#deps.sim;
     this.#deps.network.setFaults(plan.network);
@@ -56,13 +56,14 @@ export class FaultRunner {
     await Promise.all(
       plan.faults.map(async ({ atMs, fault }) => {
         await clock.sleep(atMs);
-        await this.#try(fault);
+        await this.#injectAndCount(fault);
       }),
     );
     if (!plan.mayAdd) return;
-    // What every run is to have, if it was left out because nobody was there to do it to.
-    if (!this.hasHappened('crash', 'crash-all')) await this.#try({ kind: 'crash-all', downMs: SPELL_MS });
-    if (!this.hasHappened('join', 'leave')) await this.#try({ kind: 'join' });
+    // Every run needs a crash and a layout change, even if the planned ones were skipped.
+    if (!this.hasHappened('crash', 'crash-all'))
+      await this.#injectAndCount({ kind: 'crash-all', downMs: FALLBACK_DOWNTIME_MS });
+    if (!this.hasHappened('join', 'leave')) await this.#injectAndCount({ kind: 'join' });
   }
 
   finish(): void {
@@ -81,24 +82,24 @@ export class FaultRunner {
     return kinds.some((kind) => this.counts.has(kind));
   }
 
-  async #try(fault: Fault): Promise<void> {
-    const happened = await this.#cause(fault);
-    if (happened) this.counts.set(fault.kind, (this.counts.get(fault.kind) ?? 0) + 1);
-    else this.#deps.sim.note('fault', `left out: ${faultText(fault)}`);
+  async #injectAndCount(fault: Fault): Promise<void> {
+    const wasInjected = await this.#inject(fault);
+    if (wasInjected) this.counts.set(fault.kind, (this.counts.get(fault.kind) ?? 0) + 1);
+    else this.#deps.sim.note('fault', `skipped: ${faultText(fault)}`);
   }
 
-  /** False: there was nobody to do it to. */
-  async #cause(fault: Fault): Promise<boolean> {
+  /** Returns false if the fault had no eligible target. */
+  async #inject(fault: Fault): Promise<boolean> {
     switch (fault.kind) {
       case 'crash':
       case 'absence':
-        return await this.#crash(this.#upNode(fault.victim), fault, fault.downMs);
+        return await this.#crash(this.#pickRunningNode(fault.victim), fault, fault.downMs);
       case 'kill':
-        return await this.#kill(this.#upNode(fault.victim), fault);
+        return await this.#kill(this.#pickRunningNode(fault.victim), fault);
       case 'body-crash':
       case 'log-crash':
       case 'log-kill':
-        return await this.#endAtOperation(this.#upNode(fault.victim), fault);
+        return await this.#crashAtOperation(this.#pickRunningNode(fault.victim), fault);
       case 'crash-all':
         return await this.#crashAll(fault, fault.downMs);
       case 'wipe':
@@ -108,10 +109,10 @@ export class FaultRunner {
       case 'log-rot':
       case 'loss':
         return await this.#losses.cause(fault, (node) => {
-          this.#note(fault, node);
+          this.#logFault(fault, node);
         });
       case 'join':
-        this.#note(fault);
+        this.#logFault(fault);
         this.#deps.addNode();
         return true;
       case 'leave':
@@ -122,21 +123,21 @@ export class FaultRunner {
       case 'delay-spike':
       case 'reset':
       case 'repeat':
-        this.#note(fault);
+        this.#logFault(fault);
         return await disturbNetwork({ ...this.#deps, sleep: (delayMs) => this.#sleep(delayMs) }, fault);
       case 'clock-skew': {
-        const node = this.#anyNode(fault.victim);
+        const node = this.#pickNode(fault.victim);
         if (node === null) return false;
-        this.#note(fault, node);
+        this.#logFault(fault, node);
         node.skew.skewMs = fault.skewMs;
         return true;
       }
       case 'slow-disk':
-        return await this.#slowDisk(fault, this.#anyNode(fault.victim), fault.syncMs, fault.durationMs);
+        return await this.#slowDisk(fault, this.#pickNode(fault.victim), fault.syncMs, fault.durationMs);
       case 'clock-jump':
-        return await this.#clockJump(this.#anyNode(fault.victim), fault);
+        return await this.#clockJump(this.#pickNode(fault.victim), fault);
       case 'disk-full':
-        return await this.#diskFull(this.#anyNode(fault.victim), fault);
+        return await this.#diskFull(this.#pickNode(fault.victim), fault);
       case 'disk-error':
         return this.#failDisk(fault, (node) => {
           node.failDisk('sync', fault.area, 'EIO', fault.skip);
@@ -154,7 +155,7 @@ export class FaultRunner {
           node.failDisk(fault.operation, fault.area, 'ENOSPC', fault.skip);
         });
       case 'pause':
-        return await this.#pause(fault, this.#upNode(fault.victim), fault.durationMs);
+        return await this.#pause(fault, this.#pickRunningNode(fault.victim), fault.durationMs);
       default:
         return assertNever(fault);
     }
@@ -162,7 +163,7 @@ export class FaultRunner {
 
   async #crash(node: SimNode | null, fault: Fault, downMs: number): Promise<boolean> {
     if (node === null) return false;
-    this.#note(fault, node);
+    this.#logFault(fault, node);
     node.crash();
     await this.#sleep(downMs);
     node.start();
@@ -171,19 +172,19 @@ export class FaultRunner {
 
   async #kill(node: SimNode | null, fault: FaultOf<'kill'>): Promise<boolean> {
     if (node === null) return false;
-    this.#note(fault, node);
+    this.#logFault(fault, node);
     node.kill();
     await this.#sleep(fault.downMs);
     node.start();
     return true;
   }
 
-  async #endAtOperation(
+  async #crashAtOperation(
     node: SimNode | null,
     fault: FaultOf<'body-crash' | 'log-crash' | 'log-kill'>,
   ): Promise<boolean> {
     if (node === null) return false;
-    this.#note(fault, node);
+    this.#logFault(fault, node);
     const { operation } = fault;
     const bodyArea = operation === 'remove' || operation === 'sync-directory' ? 'bodies' : 'staging';
     node.endAfter(
@@ -191,21 +192,21 @@ export class FaultRunner {
       fault.kind === 'body-crash' ? bodyArea : 'log',
       fault.kind === 'log-kill' ? 'kill' : 'crash',
     );
-    const happened = await this.#deps.sim.waitUntil(() => this.#isFinished || !node.isUp(), OPERATION_WAIT_MS, 20);
+    const wasInjected = await this.#deps.sim.waitUntil(() => this.#isFinished || !node.isUp(), OPERATION_WAIT_MS, 20);
     node.disk.watchNext(null);
-    if (happened && fault.kind === 'log-kill') {
+    if (wasInjected && fault.kind === 'log-kill') {
       node.start();
       await this.#sleep(fault.upMs);
       if (!this.#isFinished) node.crash();
     }
     await this.#sleep(fault.downMs);
     node.start();
-    return happened;
+    return wasInjected;
   }
 
   async #crashAll(fault: Fault, downMs: number): Promise<boolean> {
     const nodes = this.#deps.cluster.nodes();
-    this.#note(fault);
+    this.#logFault(fault);
     for (const node of nodes) node.crash();
     await this.#sleep(downMs);
     for (const node of nodes) node.start();
@@ -213,27 +214,26 @@ export class FaultRunner {
   }
 
   async #leave(fault: Fault, victim: number): Promise<boolean> {
-    const node = this.#upNode(victim);
-    // One that is on its way out is no stayer, though it serves: should all leave, the last would end with the others'
-    // copies.
+    const node = this.#pickRunningNode(victim);
+    // Leaving nodes still serve but must not be counted, or every node could leave.
     const leaving = new Set<string>(
       this.#deps.cluster
         .newestLayout()
         ?.members.flatMap((member) => (member.state === 'leaving' ? [member.nodeId] : [])),
     );
-    const stayers = this.#deps.cluster
+    const remainingCount = this.#deps.cluster
       .views()
       .filter(({ state, nodeId }) => state === 'serving' && !leaving.has(nodeId)).length;
-    // Nobody leaves while a lost disk is being replaced: too few might be left to take its copies over.
-    if (node === null || stayers <= this.#membersMin || this.#losses.isMissing()) return false;
-    this.#note(fault, node);
+    // No node leaves during a disk replacement, because too few might remain to take over its replicas.
+    if (node === null || remainingCount <= this.#membersMin || this.#losses.isMissing()) return false;
+    this.#logFault(fault, node);
     const outcome = await Promise.race([node.program()?.service.leave(), this.#deps.sim.clock.sleep(5000)]);
     return outcome?.kind === 'leaving';
   }
 
   async #slowDisk(fault: Fault, node: SimNode | null, syncMs: number, durationMs: number): Promise<boolean> {
     if (node === null) return false;
-    this.#note(fault, node);
+    this.#logFault(fault, node);
     node.slowDisk(syncMs);
     await this.#sleep(durationMs);
     node.slowDisk(null);
@@ -242,7 +242,7 @@ export class FaultRunner {
 
   async #pause(fault: Fault, node: SimNode | null, durationMs: number): Promise<boolean> {
     if (node === null) return false;
-    this.#note(fault, node);
+    this.#logFault(fault, node);
     node.pause();
     await this.#sleep(durationMs);
     node.resume();
@@ -251,7 +251,7 @@ export class FaultRunner {
 
   async #clockJump(node: SimNode | null, fault: FaultOf<'clock-jump'>): Promise<boolean> {
     if (node === null) return false;
-    this.#note(fault, node);
+    this.#logFault(fault, node);
     node.skew.skewMs += fault.jumpMs;
     await this.#sleep(fault.durationMs);
     node.skew.skewMs -= fault.jumpMs;
@@ -260,7 +260,7 @@ export class FaultRunner {
 
   async #diskFull(node: SimNode | null, fault: FaultOf<'disk-full'>): Promise<boolean> {
     if (node === null) return false;
-    this.#note(fault, node);
+    this.#logFault(fault, node);
     node.disk.setCapacity(node.disk.usedBytes() + fault.freeBytes);
     await this.#sleep(fault.durationMs);
     node.disk.forgiveFaults();
@@ -268,9 +268,9 @@ export class FaultRunner {
   }
 
   #failDisk(fault: Fault & { readonly victim: number }, fail: (node: SimNode) => void): boolean {
-    const node = this.#anyNode(fault.victim);
+    const node = this.#pickNode(fault.victim);
     if (node === null) return false;
-    this.#note(fault, node);
+    this.#logFault(fault, node);
     fail(node);
     return true;
   }
@@ -279,17 +279,17 @@ export class FaultRunner {
     return this.#deps.sim.waitUntil(() => this.#isFinished, delayMs, 100);
   }
 
-  #upNode(number: number): SimNode | null {
+  #pickRunningNode(index: number): SimNode | null {
     const nodes = this.#deps.cluster.nodes().filter((node) => node.program() !== null && !node.isPaused());
-    return nodes[number % nodes.length] ?? null;
+    return nodes[index % nodes.length] ?? null;
   }
 
-  #anyNode(number: number): SimNode | null {
+  #pickNode(index: number): SimNode | null {
     const nodes = this.#deps.cluster.nodes();
-    return nodes[number % nodes.length] ?? null;
+    return nodes[index % nodes.length] ?? null;
   }
 
-  #note(fault: Fault, node: SimNode | null = null): void {
+  #logFault(fault: Fault, node: SimNode | null = null): void {
     this.#deps.sim.note('fault', node === null ? faultText(fault) : `${faultText(fault)}: ${node.name}`);
   }
 }

@@ -1,28 +1,27 @@
 /**
- * The faults there are, as values: a plan of them can be printed, shortened and replayed. A victim is a number that is
- * taken modulo the nodes there are when its time comes, so that a fault means something in any ring.
+ * Fault definitions as plain data, so that a plan can be printed, shrunk and replayed. `victim` is taken modulo the
+ * node count at injection time, so a fault applies to any cluster. Kinds and field names are stored in case files.
  *
- * Not a fault: reordered or lost messages as such. Bytes go through a simulated TCP, where loss is delay; requests are
- * lost when connections break, and `repeat` says them again.
- * Source: protocol#tests.
+ * There is no fault for lost or reordered messages. Traffic uses simulated TCP, where packet loss appears as delay.
+ * Requests are lost when connections break, and `repeat` duplicates them. Source: protocol#tests.
  */
 
-/** What happens to the files of large bodies, and to the files of the log. */
+/** Operations on body files and log files. */
 export type FileOperation = 'open' | 'write' | 'sync' | 'rename' | 'sync-directory' | 'remove';
 
-/** Kinds of files in a node's directory. */
+/** Categories of files in the data directory. */
 export type FileArea = 'log' | 'staging' | 'bodies' | 'any';
 
 export type Fault =
-  /** Power fails at one node; it comes back after a while. */
+  /** Power failure on one node, followed by a restart. */
   | { readonly kind: 'crash'; readonly victim: number; readonly downMs: number }
-  /** Only the process dies, as by SIGKILL: what it wrote and didn't sync is still read after its restart. */
+  /** SIGKILL: unsynced writes stay in the page cache and are visible after the restart. */
   | { readonly kind: 'kill'; readonly victim: number; readonly downMs: number }
-  /** Power fails right after the disk did something to a file of a large body: the moments between file and record. */
+  /** Power failure right after an operation on a body file, between the file and its log record. */
   | { readonly kind: 'body-crash'; readonly victim: number; readonly operation: FileOperation; readonly downMs: number }
-  /** The same for a file of the log: batches half written, segments without a name. */
+  /** Power failure right after an operation on a log file, leaving a torn batch or an unlinked segment. */
   | { readonly kind: 'log-crash'; readonly victim: number; readonly operation: FileOperation; readonly downMs: number }
-  /** The process dies there, and the power fails a moment after its restart: was what it found again made durable? */
+  /** SIGKILL at a log operation, then power failure soon after restart. Tests that recovered data is synced. */
   | {
       readonly kind: 'log-kill';
       readonly victim: number;
@@ -30,40 +29,40 @@ export type Fault =
       readonly upMs: number;
       readonly downMs: number;
     }
-  /** Power fails everywhere. */
+  /** Power failure on all nodes. */
   | { readonly kind: 'crash-all'; readonly downMs: number }
-  /** One node loses its disk and comes back empty. Waits until earlier losses are repaired. */
+  /** One node restarts with an empty disk. Waits until earlier losses are repaired. */
   | { readonly kind: 'wipe'; readonly victim: number; readonly downMs: number }
-  /** The same while arcs are moving. */
+  /** A wipe during a range movement. */
   | { readonly kind: 'wipe-moving'; readonly victim: number; readonly downMs: number }
-  /** One node with its disk is gone for good: the ring has to take it out by itself. Waits like a wipe. */
+  /** Permanent loss of a node and its disk, which requires automatic removal. Waits like a wipe. */
   | { readonly kind: 'loss'; readonly victim: number }
-  /** Power fails at one node for so long that it may be taken out; then it comes back with its disk. */
+  /** An outage long enough for automatic removal, after which the node returns with its disk. */
   | { readonly kind: 'absence'; readonly victim: number; readonly downMs: number }
-  /** One node's disk is set back to what it was `ageMs` ago. */
+  /** One node's disk is restored from a snapshot taken `ageMs` earlier. */
   | { readonly kind: 'old-snapshot'; readonly victim: number; readonly ageMs: number; readonly downMs: number }
   | { readonly kind: 'join' }
   | { readonly kind: 'leave'; readonly victim: number }
-  /** Nodes are on two sides; `sides` has a bit for each. */
+  /** Splits the nodes into two sides. `sides` has one bit per node. */
   | { readonly kind: 'partition'; readonly sides: number; readonly durationMs: number }
-  /** Some pairs of nodes don't hear each other, while others hear both; `links` has a bit for each pair. */
+  /** Disconnects some pairs of nodes while others still reach both. `links` has one bit per pair. */
   | { readonly kind: 'partial-partition'; readonly links: number; readonly durationMs: number }
   | { readonly kind: 'one-way-cut'; readonly from: number; readonly to: number; readonly durationMs: number }
-  /** All connections of one node break. */
+  /** Resets all connections of one node. */
   | { readonly kind: 'reset'; readonly victim: number }
-  /** What the victim was last sent on each of its connections is sent to it again, much later. */
+  /** Replays the most recent requests on each of the victim's connections after a long delay. */
   | { readonly kind: 'repeat'; readonly victim: number; readonly lateMs: number }
   | { readonly kind: 'delay-spike'; readonly delayMs: number; readonly durationMs: number }
-  /** A wall clock is wrong from now on. */
+  /** Permanently skews a wall clock. */
   | { readonly kind: 'clock-skew'; readonly victim: number; readonly skewMs: number }
-  /** A wall clock jumps, and later back. */
+  /** Temporarily shifts a wall clock. */
   | { readonly kind: 'clock-jump'; readonly victim: number; readonly jumpMs: number; readonly durationMs: number }
   | { readonly kind: 'slow-disk'; readonly victim: number; readonly syncMs: number; readonly durationMs: number }
-  /** A sync fails: the process ends by itself. */
+  /** An fsync fails, which makes the process exit. */
   | { readonly kind: 'disk-error'; readonly victim: number; readonly area: FileArea; readonly skip: number }
-  /** Reading a file fails once. */
+  /** One file read fails. */
   | { readonly kind: 'read-error'; readonly victim: number; readonly area: FileArea; readonly skip: number }
-  /** Writing the file of a large body fails: that replica has to do without. */
+  /** Writing a body file fails, so that replica misses the body. */
   | {
       readonly kind: 'staging-error';
       readonly victim: number;
@@ -71,7 +70,7 @@ export type Fault =
       readonly code: 'EIO' | 'ENOSPC';
       readonly skip: number;
     }
-  /** There is no space for one operation, whatever it is. */
+  /** One operation fails with ENOSPC. */
   | {
       readonly kind: 'no-space';
       readonly victim: number;
@@ -79,16 +78,13 @@ export type Fault =
       readonly area: FileArea;
       readonly skip: number;
     }
-  /** The disk has so many bytes left, for a while. */
+  /** Temporarily limits free space to `freeBytes`. */
   | { readonly kind: 'disk-full'; readonly victim: number; readonly freeBytes: number; readonly durationMs: number }
-  /** A bit of a large body's file changes on the medium. Waits until earlier losses are repaired. */
+  /** Flips a bit in a body file. Waits until earlier losses are repaired. */
   | { readonly kind: 'body-rot'; readonly victim: number; readonly place: number }
-  /**
-   * A bit of a log segment changes on the medium, where peers have long heard of. Waits until earlier losses are
-   * repaired.
-   */
+  /** Flips a bit in a log segment, below the position recorded by peers. Waits until earlier losses are repaired. */
   | { readonly kind: 'log-rot'; readonly victim: number; readonly place: number }
-  /** The process stands still: a stopped container, a long collection. */
+  /** Suspends the process, as in a frozen container or a long GC pause. */
   | { readonly kind: 'pause'; readonly victim: number; readonly durationMs: number };
 
 export type FaultKind = Fault['kind'];

@@ -1,38 +1,37 @@
 /**
- * Frames as they pass through the network, for what wants to see messages rather than bytes: the chart of a failing
- * run, and the fault that sends requests a second time. It only looks: bytes are copied, and connections know nothing
- * of it.
- *
- * `Recording` keeps, for each dialled connection, its HELLO and the newest requests, within a bound.
+ * Passively reassembles frames from network traffic, for message charts and the `repeat` fault. Bytes are copied, so
+ * connections are unaffected.
  */
 import { FRAME_HEADER_BYTES } from '../../../src/rpc/protocol/frame.ts';
 
-/** Where the header says how long head and body are. */
-const HEAD_LENGTH_AT = 28;
-const BODY_LENGTH_AT = 32;
-const RECORDED_FRAMES_MAX = 32;
-const RECORDED_BYTES_MAX = 64 * 1024;
+/** Header offsets of the head and body lengths. */
+const HEAD_LENGTH_OFFSET = 28;
+const BODY_LENGTH_OFFSET = 32;
+const MAX_RECORDED_FRAMES = 32;
+const MAX_RECORDED_BYTES = 64 * 1024;
 
-/** Cuts one direction of a connection into whole frames. */
+/** Splits one direction of a connection into frames. */
 export class FrameCutter {
-  #held: Buffer = Buffer.alloc(0);
+  #buffer: Buffer = Buffer.alloc(0);
 
-  /** The frames that these bytes complete, each a copy. */
+  /** Returns copies of the frames completed by these bytes. */
   push(bytes: Buffer): readonly Buffer[] {
-    this.#held = Buffer.concat([this.#held, bytes]);
+    this.#buffer = Buffer.concat([this.#buffer, bytes]);
     const frames: Buffer[] = [];
     for (;;) {
-      if (this.#held.length < FRAME_HEADER_BYTES) return frames;
+      if (this.#buffer.length < FRAME_HEADER_BYTES) return frames;
       const length =
-        FRAME_HEADER_BYTES + this.#held.readUInt32BE(HEAD_LENGTH_AT) + this.#held.readUInt32BE(BODY_LENGTH_AT);
-      if (this.#held.length < length) return frames;
-      frames.push(Buffer.from(this.#held.subarray(0, length)));
-      this.#held = this.#held.subarray(length);
+        FRAME_HEADER_BYTES +
+        this.#buffer.readUInt32BE(HEAD_LENGTH_OFFSET) +
+        this.#buffer.readUInt32BE(BODY_LENGTH_OFFSET);
+      if (this.#buffer.length < length) return frames;
+      frames.push(Buffer.from(this.#buffer.subarray(0, length)));
+      this.#buffer = this.#buffer.subarray(length);
     }
   }
 }
 
-/** What was last sent on one dialled connection. */
+/** The HELLO and a bounded number of recent requests from one outbound connection. */
 export class Recording {
   readonly from: string;
   readonly to: string;
@@ -52,13 +51,12 @@ export class Recording {
     }
     this.#frames.push(frame);
     this.#bytes += frame.length;
-    while (this.#frames.length > RECORDED_FRAMES_MAX || this.#bytes > RECORDED_BYTES_MAX)
+    while (this.#frames.length > MAX_RECORDED_FRAMES || this.#bytes > MAX_RECORDED_BYTES)
       this.#bytes -= this.#frames.shift()?.length ?? 0;
   }
 
   /**
-   * HELLO and requests; empty: there is nothing to repeat. Frames are copies, as whoever receives them writes into
-   * them.
+   * Returns the HELLO and the requests, or nothing if there are no requests. Copied, because receivers mutate frames.
    */
   frames(): readonly Buffer[] {
     return this.#hello === null || this.#frames.length === 0

@@ -1,9 +1,9 @@
 /**
- * What clients did and saw: the input of the checkers. One entry is one *logical* operation, with all its retries under
- * one operation id, from the first call to the last answer.
+ * The history of client operations, which is the input to the checkers. An entry is one logical operation, including
+ * all retries with the same operation ID.
  *
- * A value is named by the operation that wrote it: the last entry of a record's operation history says which one that
- * was, also for writes whose client never got an answer, and for empty bodies, which all have the same digest.
+ * A value is identified by the operation that wrote it, taken from the record's operation history. This also works for
+ * unacknowledged writes and for empty bodies, whose digests are identical.
  */
 import type { HistoryEntry } from './checkers/linearizability.ts';
 import type { ModelOp, ModelResult } from './checkers/object-model.ts';
@@ -12,42 +12,44 @@ export type ObjectEntry = HistoryEntry<ModelOp, ModelResult>;
 
 export class History {
   readonly #entries: (ObjectEntry | null)[] = [];
-  /** Calls and answers so far: what one sees happen after another is later, also within one instant of virtual time. */
-  #moment = 0;
-  readonly #digestOf = new Map<string, string>();
+  /** Logical clock. Orders invocations and responses even within one instant of virtual time. */
+  #logicalTime = 0;
+  readonly #digestByTag = new Map<string, string>();
 
-  /** Operations that may have had an effect or saw something, in the order of their calls. */
+  /** Returns the operations that may have had an effect or observed a value, in invocation order. */
   entries(): readonly ObjectEntry[] {
     return this.#entries.filter((entry) => entry !== null);
   }
 
-  /** A moment of its own, between what was called or answered before and after. */
+  /** Returns a unique logical timestamp. */
   moment(): number {
-    return this.#moment++;
+    return this.#logicalTime++;
   }
 
-  /** Opens an entry: its outcome counts as unknown until one of the calls below. Returns its number. */
+  /** Records an invocation and returns its entry ID. The outcome is unknown until `returned` or `drop` is called. */
   invoke(client: string, name: string, op: ModelOp): number {
-    return this.#entries.push({ client, key: name, op, invokeAt: this.#moment++, returnAt: null, result: null }) - 1;
+    return (
+      this.#entries.push({ client, key: name, op, invokeAt: this.#logicalTime++, returnAt: null, result: null }) - 1
+    );
   }
 
-  returned(number: number, result: ModelResult): void {
-    const entry = this.#entries[number];
-    if (entry) this.#entries[number] = { ...entry, returnAt: this.#moment++, result };
+  returned(entryId: number, result: ModelResult): void {
+    const entry = this.#entries[entryId];
+    if (entry) this.#entries[entryId] = { ...entry, returnAt: this.#logicalTime++, result };
   }
 
-  /** It certainly had no effect and saw nothing. */
-  drop(number: number): void {
-    this.#entries[number] = null;
+  /** Removes an operation that definitely had no effect and observed nothing. */
+  drop(entryId: number): void {
+    this.#entries[entryId] = null;
   }
 
-  /** What the put with this id writes. */
+  /** Records the body digest of the put with this tag. */
   rememberDigest(tag: string, sha256: string): void {
-    this.#digestOf.set(tag, sha256);
+    this.#digestByTag.set(tag, sha256);
   }
 
-  /** SHA-256 of what the put wrote; undefined when no put of this run has this id. */
+  /** Returns the SHA-256 of the put's body, or undefined if no put has this tag. */
   digestOf(tag: string): string | undefined {
-    return this.#digestOf.get(tag);
+    return this.#digestByTag.get(tag);
   }
 }

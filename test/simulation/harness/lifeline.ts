@@ -1,9 +1,9 @@
 /**
- * The thread by which a simulated process hangs. Everything that reaches a process from outside (a timer, bytes, the
- * answer of the disk) comes through its lifeline: while the process is paused it waits, and once the process is dead it
- * is dropped, so that code of a dead process never runs again and can't touch the disk of its successor.
+ * Gates all external events (timers, network data, disk completions) to a simulated process. Events are queued while
+ * the process is paused and dropped once it is dead, so a dead process never runs again or touches its successor's
+ * disk.
  *
- * The lifeline also counts what the process has open. After an orderly stop all counts must be zero.
+ * Also counts open resources, which must all be zero after a graceful shutdown.
  */
 import type { SimClock } from './sim-clock.ts';
 
@@ -12,7 +12,7 @@ export type Resource = 'timer' | 'disk operation' | 'dial' | 'open file' | 'dire
 export class Lifeline {
   readonly #clock: SimClock;
   readonly #open = new Map<Resource, number>();
-  #held: (() => void)[] | null = null;
+  #queued: (() => void)[] | null = null;
   #isDead = false;
 
   constructor(clock: SimClock) {
@@ -23,14 +23,14 @@ export class Lifeline {
     return this.#isDead;
   }
 
-  /** Runs what comes in from outside, later if the process is paused, never if it is dead. */
+  /** Runs an external event. Deferred while the process is paused, dropped if it is dead. */
   deliver(run: () => void): void {
     if (this.#isDead) return;
-    if (this.#held === null) run();
-    else this.#held.push(run);
+    if (this.#queued === null) run();
+    else this.#queued.push(run);
   }
 
-  /** What `operation` gives, delivered through the lifeline: a promise that never settles once the process is dead. */
+  /** Delivers the operation's result through the gate. The promise never settles if the process dies. */
   guard<T>(resource: Resource, operation: () => Promise<T>): Promise<T> {
     if (this.#isDead) return new Promise<T>(() => {});
     this.count(resource, 1);
@@ -56,24 +56,24 @@ export class Lifeline {
     this.#open.set(resource, (this.#open.get(resource) ?? 0) + change);
   }
 
-  /** What is open now, in words; empty when nothing is. */
+  /** Describes the resources that are still open. */
   leftovers(): readonly string[] {
     return [...this.#open].filter(([, count]) => count !== 0).map(([resource, count]) => `${count} x ${resource}`);
   }
 
   pause(): void {
-    this.#held ??= [];
+    this.#queued ??= [];
   }
 
-  /** What was held comes in now, each as an event of its own, in the order in which it arrived. */
+  /** Delivers the queued events in arrival order, each as a separate simulation event. */
   resume(): void {
-    const held = this.#held ?? [];
-    this.#held = null;
-    for (const run of held) this.#clock.after(0, () => this.deliver(run));
+    const queued = this.#queued ?? [];
+    this.#queued = null;
+    for (const run of queued) this.#clock.after(0, () => this.deliver(run));
   }
 
   cut(): void {
     this.#isDead = true;
-    this.#held = null;
+    this.#queued = null;
   }
 }

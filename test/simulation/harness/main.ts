@@ -1,8 +1,6 @@
 /**
- * `npm run sim -- --seed N [--lines N] [--drop rule,...] [--chart ROWS] [--shrink [--out FILE]]`, or `--case FILE`
- * instead of a seed: replays one run of whole nodes and prints its transcript, its counts and its digest. The same seed
- * gives the same digest on every machine. `--shrink` makes a failing run small first, writes it as a case, and prints
- * its chart. Exit code 1: a violation.
+ * Entry point of `npm run sim`. Replays one whole-node run from a seed or case file and prints its transcript, counters
+ * and digest. `--shrink` first minimizes a failing run, saves it as a case file, and prints its message chart.
  */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { ALL_RULES, type Rules } from '../../../src/common/domain/rules.ts';
@@ -16,20 +14,19 @@ import { caseOf, caseRun, swarmRun } from './swarm-run.ts';
 import { addRun, NO_TOTALS, totalsText } from './swarm-summary.ts';
 import type { WholeNodeRun } from './whole-node-run.ts';
 
-const SHRINK = { runsMax: 600, salts: 2 };
+const SHRINK_OPTIONS = { runsMax: 600, salts: 2 };
 const CHART_ROWS = '150';
 
 const USAGE = `Usage: npm run sim -- [--seed 1] [OPTION...]
 
-Replays one run of whole nodes: the same seed gives the same digest on every machine. Exit code 1: a violation.
-
-  --seed 1          the run
-  --case FILE       the run that a file describes, instead of a seed
-  --lines 20000     how much of the transcript is printed
-  --drop RULE,...   without these rules, to see what they are for
-  --chart ROWS      messages as a chart, instead of the transcript
-  --shrink          make a failing run small first, and write it as a case
-  --out FILE        where to`;
+Deterministically replays one whole-node run. Exits with code 1 on a violation.
+  --seed 1          seed to run
+  --case FILE       run a case file instead of a seed
+  --lines 20000     maximum transcript lines to print
+  --drop RULE,...   disable these protocol rules
+  --chart ROWS      print a message sequence chart instead of the transcript
+  --shrink          minimize a failing run and save it as a case file
+  --out FILE        output path for --shrink`;
 
 const { values } = toolArguments(USAGE, {
   options: {
@@ -44,23 +41,21 @@ const { values } = toolArguments(USAGE, {
 });
 
 let current: WholeNodeRun | null = null;
-process.on('unhandledRejection', (error) =>
-  current?.abort(`a promise was rejected and nobody listened: ${describe(error)}`),
-);
+process.on('unhandledRejection', (error) => current?.abort(`unhandled rejection: ${describe(error)}`));
 
 const dropped = values.drop.split(',').filter((rule): rule is keyof Rules & string => rule !== '' && rule in ALL_RULES);
 const linesMax = Number(values.lines);
 
-/** The wanted run as a case, when it is one or has to become one. */
-function givenCase(): RunCase | null {
+/** Returns the case to replay or shrink, or null to run directly from the seed. */
+function loadCase(): RunCase | null {
   if (values.case !== undefined) return parseCase(readFileSync(values.case, 'utf8'));
   const seed = Number(values.seed);
   if (!values.shrink) return null;
   return caseOf(seed, dropped);
 }
 
-/** Runs it, prints it, and gives whether it was good. */
-async function show(run: WholeNodeRun, chart: MessageChart | null): Promise<boolean> {
+/** Executes and prints the run. Returns whether it passed. */
+async function runAndPrint(run: WholeNodeRun, chart: MessageChart | null): Promise<boolean> {
   current = run;
   if (chart !== null) run.drawInto(chart);
   const result = await run.run();
@@ -72,12 +67,12 @@ async function show(run: WholeNodeRun, chart: MessageChart | null): Promise<bool
   return result.violations.length === 0;
 }
 
-const start = givenCase();
-let isGood: boolean;
-if (values.shrink && start !== null) {
-  const small = await shrinkRun(
-    start,
-    SHRINK,
+const initialCase = loadCase();
+let passed: boolean;
+if (values.shrink && initialCase !== null) {
+  const minimized = await shrinkRun(
+    initialCase,
+    SHRINK_OPTIONS,
     (run) => {
       current = run;
     },
@@ -85,27 +80,27 @@ if (values.shrink && start !== null) {
       console.error(text);
     },
   );
-  if (small === null) {
-    console.log('nothing to shrink: the run is good');
-    isGood = true;
+  if (minimized === null) {
+    console.log('nothing to shrink: the run passes');
+    passed = true;
   } else {
-    const file = values.out ?? `sim-case-${small.seed}.json`;
-    writeFileSync(file, caseText(small));
-    isGood = await show(caseRun(small, 0), new MessageChart(Number(values.chart ?? CHART_ROWS)));
+    const file = values.out ?? `sim-case-${minimized.seed}.json`;
+    writeFileSync(file, caseText(minimized));
+    passed = await runAndPrint(caseRun(minimized, 0), new MessageChart(Number(values.chart ?? CHART_ROWS)));
     console.log(
-      `${small.plan.faults.length} faults: ` +
-        `${small.plan.faults.map(({ atMs, fault }) => `${atMs} ms ${faultText(fault)}`).join('; ')}`,
+      `${minimized.plan.faults.length} faults: ` +
+        `${minimized.plan.faults.map(({ atMs, fault }) => `${atMs} ms ${faultText(fault)}`).join('; ')}`,
     );
-    console.log(`operations: ${small.operations?.join(' ') ?? 'all'}`);
+    console.log(`operations: ${minimized.operations?.join(' ') ?? 'all'}`);
     console.log(`replay: npm run sim -- --case ${file}`);
   }
 } else {
   const chart = values.chart === undefined ? null : new MessageChart(Number(values.chart));
-  isGood = await show(
-    start === null
+  passed = await runAndPrint(
+    initialCase === null
       ? swarmRun({ seed: Number(values.seed), linesMax, rules: rulesOf({ dropped }) })
-      : caseRun(start, linesMax),
+      : caseRun(initialCase, linesMax),
     chart,
   );
 }
-process.exitCode = isGood ? 0 : 1;
+process.exitCode = passed ? 0 : 1;

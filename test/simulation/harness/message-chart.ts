@@ -1,7 +1,7 @@
 /**
- * A run as a message-sequence chart in text: one column a node, an arrow for each message as it arrives, and what
- * clients, faults and nodes say between them. Pings and other gossip are left out, and what a node says to itself never
- * is on the network; only the last rows before the first violation are kept.
+ * Renders a run as a text message sequence chart: one column per node and one arrow per delivered message,
+ * interleaved with transcript lines. Gossip and local calls are omitted. Only the last rows before the first violation
+ * are kept.
  *
  *    12.345  |--------->|          |   prepare 7 "file 1" e4 ballot=4+120.3@a1b2
  */
@@ -12,8 +12,8 @@ import { decodeMessage, FRAME_LIMITS } from '../../../src/rpc/protocol/codec.ts'
 import { FrameDecoder } from '../../../src/rpc/protocol/frame.ts';
 import { WALL_START_MS } from './sim-clock.ts';
 
-const COLUMN = 11;
-const QUIET_KINDS: ReadonlySet<string> = new Set([
+const COLUMN_WIDTH = 11;
+const HIDDEN_KINDS: ReadonlySet<string> = new Set([
   'ping',
   'ping-reply',
   'probe',
@@ -26,8 +26,8 @@ const QUIET_KINDS: ReadonlySet<string> = new Set([
   'caught',
   'caught-reply',
 ]);
-/** Fields that say little, or are large. */
-const LEFT_OUT: ReadonlySet<string> = new Set([
+/** Fields omitted as uninformative or too large. */
+const HIDDEN_FIELDS: ReadonlySet<string> = new Set([
   'kind',
   'name',
   'epoch',
@@ -45,7 +45,6 @@ const ID_CHARS = 4;
 
 interface Row {
   readonly atMs: number;
-  /** Null: a line of its own. */
   readonly from: string | null;
   readonly to: string | null;
   readonly text: string;
@@ -61,25 +60,24 @@ export class MessageChart {
     this.#rowsMax = rowsMax;
   }
 
-  /** A whole frame that arrives. */
   frame(atMs: number, from: string, to: string, bytes: Buffer): void {
-    const text = this.#isOver ? null : frameText(bytes);
+    const text = this.#isOver ? null : formatFrame(bytes);
     if (text !== null) this.#add({ atMs, from, to, text });
   }
 
-  /** A line of the transcript. The first violation ends the chart. */
-  line(atMs: number, who: string, text: string): void {
+  /** Adds a transcript line. The first violation ends the chart. */
+  line(atMs: number, source: string, text: string): void {
     if (this.#isOver) return;
-    this.#add({ atMs, from: null, to: null, text: `${who}: ${text}` });
-    if (who === 'VIOLATION') this.#isOver = true;
+    this.#add({ atMs, from: null, to: null, text: `${source}: ${text}` });
+    if (source === 'VIOLATION') this.#isOver = true;
   }
 
   toText(): string {
     const nodes = [...new Set(this.#rows.flatMap(({ from, to }) => [from, to].filter((name) => name !== null)))].sort();
     const pad = ' '.repeat(11);
-    const head = `${pad}${nodes.map((name) => name.padEnd(COLUMN)).join('')}`;
-    const omitted = this.#omitted === 0 ? [] : [`${pad}(${this.#omitted} rows before)`];
-    return [...omitted, head, ...this.#rows.map((row) => rowText(row, nodes))].join('\n');
+    const head = `${pad}${nodes.map((name) => name.padEnd(COLUMN_WIDTH)).join('')}`;
+    const omitted = this.#omitted === 0 ? [] : [`${pad}(${this.#omitted} earlier rows omitted)`];
+    return [...omitted, head, ...this.#rows.map((row) => formatRow(row, nodes))].join('\n');
   }
 
   #add(row: Row): void {
@@ -90,68 +88,70 @@ export class MessageChart {
   }
 }
 
-function rowText({ atMs, from, to, text }: Row, nodes: readonly string[]): string {
+function formatRow({ atMs, from, to, text }: Row, nodes: readonly string[]): string {
   const time = `${(atMs / 1000).toFixed(3).padStart(9)}  `;
-  if (from === null || to === null) return `${time}${nodes.map(() => '|'.padEnd(COLUMN)).join('')}${text}`;
+  if (from === null || to === null) return `${time}${nodes.map(() => '|'.padEnd(COLUMN_WIDTH)).join('')}${text}`;
   const a = nodes.indexOf(from);
   const b = nodes.indexOf(to);
   const low = Math.min(a, b);
   const high = Math.max(a, b);
   const cells = nodes.map((_, i) => {
-    if (i < low || i >= high) return '|'.padEnd(COLUMN);
+    if (i < low || i >= high) return '|'.padEnd(COLUMN_WIDTH);
     const mark = i === low ? (a < b ? '|' : '|<') : '+';
     const isHead = i === high - 1 && a < b;
-    return mark.padEnd(COLUMN - (isHead ? 1 : 0), '-') + (isHead ? '>' : '');
+    return mark.padEnd(COLUMN_WIDTH - (isHead ? 1 : 0), '-') + (isHead ? '>' : '');
   });
   return `${time}${cells.join('')}${text}`;
 }
 
-/** Null: not to be shown. */
-function frameText(bytes: Buffer): string | null {
+/** Returns null for frames that are hidden from the chart. */
+function formatFrame(bytes: Buffer): string | null {
   const decoder = new FrameDecoder(FRAME_LIMITS);
   decoder.push(bytes);
   const frame = decoder.next();
-  if (frame.kind !== 'frame') return 'bytes that are no frame';
+  if (frame.kind !== 'frame') return 'invalid frame';
   if (frame.type === HELLO_TYPE || frame.type === REFUSAL_TYPE) {
     const hello = decodeHello(frame);
-    return hello.kind === 'rejection' ? `refusal: ${hello.rejection.detail}` : null;
+    return hello.kind === 'rejection' ? `rejection: ${hello.rejection.detail}` : null;
   }
   const decoded = decodeMessage(frame);
   if (decoded.kind === 'malformed') return `malformed: ${decoded.detail}`;
   const message = decoded.message as { readonly kind: string; readonly name?: unknown };
-  if (QUIET_KINDS.has(message.kind)) return null;
+  if (HIDDEN_KINDS.has(message.kind)) return null;
   const name = typeof message.name === 'string' ? ` "${message.name}"` : '';
-  return `${message.kind} ${frame.reqId}${name} e${frame.epoch}${fieldsText(message)}`;
+  return `${message.kind} ${frame.reqId}${name} e${frame.epoch}${formatFields(message)}`;
 }
 
-function fieldsText(value: object): string {
+function formatFields(value: object): string {
   return Object.entries(value)
-    .filter(([field]) => !LEFT_OUT.has(field))
+    .filter(([field]) => !HIDDEN_FIELDS.has(field))
     .map(([field, inner]) => {
-      const text = valueText(inner);
+      const text = formatValue(inner);
       return text === '' ? '' : ` ${field}=${text}`;
     })
     .join('');
 }
 
-function valueText(value: unknown): string {
+function formatValue(value: unknown): string {
   if (value === null || value === undefined || Buffer.isBuffer(value)) return '';
   if (typeof value === 'string') return /^[0-9a-f]{32,}$/.test(value) ? value.slice(0, ID_CHARS) : value;
   if (typeof value === 'number' || typeof value === 'boolean') return String(value);
   if (typeof value !== 'object') return typeof value;
   if (Array.isArray(value))
-    return value.length === 0 ? '' : `[${value.slice(0, 4).map(valueText).join(' ')}${value.length > 4 ? ' ...' : ''}]`;
-  if (isBallot(value)) return ballotShort(value);
+    return value.length === 0
+      ? ''
+      : `[${value.slice(0, 4).map(formatValue).join(' ')}${value.length > 4 ? ' ...' : ''}]`;
+  if (isBallot(value)) return formatShortBallot(value);
   if ('clusterId' in value) return `{layout${'epoch' in value ? ` e${String(value.epoch)}` : ''}}`;
-  return `{${'kind' in value ? String(value.kind) : ''}${fieldsText(value)}}`;
+  return `{${'kind' in value ? String(value.kind) : ''}${formatFields(value)}}`;
 }
 
 const isBallot = (value: object): value is Ballot => 'hlc' in value && 'epoch' in value && 'nodeId' in value;
 
-/** Epoch, milliseconds since the run began, steps, node. */
-function ballotShort({ epoch, hlc, nodeId }: Ballot): string {
+/** Formats a ballot as epoch, milliseconds since the start of the run, logical counter and node. */
+function formatShortBallot({ epoch, hlc, nodeId }: Ballot): string {
   if (hlc === 0) return '0';
-  // The layout chain counts its rounds.
+  // Layout chain ballots use round numbers instead of timestamps.
   if (hlc < WALL_START_MS) return `${epoch}#${hlc}@${nodeId.slice(0, ID_CHARS)}`;
   const ms = Math.floor(hlc / HLC_STEPS_PER_MS) - WALL_START_MS;
   return `${epoch}+${ms}.${hlc % HLC_STEPS_PER_MS}@${nodeId.slice(0, ID_CHARS)}`;

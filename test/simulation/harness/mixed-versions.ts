@@ -1,18 +1,15 @@
 /**
- * An upgrade that goes on during a run: on a share of the seeds each process, whenever it starts, is of an earlier
- * build or of today's, so that nodes are upgraded one by one, set back, and upgraded again. Builds differ by the
- * versions of the peer protocol that they speak. In the end all are of today's, for what only those do has to be done
- * then.
+ * Simulates rolling upgrades and rollbacks. On some seeds, each process start randomly picks an older or the current
+ * peer protocol version. All nodes are upgraded at the end, because some final checks need current features.
  *
- * Drawn from streams of its own: a seed has the same faults with it as without.
- * Source: protocol#tests.
+ * Uses separate random streams, so it does not affect the seed's faults. Source: protocol#tests.
  */
 import { PROTOCOL_VERSIONS, type VersionSpan } from '../../../src/common/domain/protocol-versions.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
 import { chance } from './sim-random.ts';
 
-const SEEDS_SHARE = 0.3;
-const OLD_SHARE = 0.5;
+const MIXED_SEED_SHARE = 0.3;
+const OLD_VERSION_SHARE = 0.5;
 const { min, max } = PROTOCOL_VERSIONS;
 
 export class MixedVersions {
@@ -20,18 +17,18 @@ export class MixedVersions {
   #isOver = false;
 
   constructor(random: Random) {
-    this.isMixed = chance(random, SEEDS_SHARE);
+    this.isMixed = chance(random, MIXED_SEED_SHARE);
   }
 
-  /** What a process that starts now speaks; `random` is its own. */
+  /** Returns the protocol versions for a starting process, using that process's `random`. */
   versionsOf(random: Random): VersionSpan {
-    const own = random.fork('versions');
-    return this.isMixed && !this.#isOver && chance(own, OLD_SHARE)
-      ? { min, max: min + own.below(max - min) }
+    const versionRandom = random.fork('versions');
+    return this.isMixed && !this.#isOver && chance(versionRandom, OLD_VERSION_SHARE)
+      ? { min, max: min + versionRandom.below(max - min) }
       : PROTOCOL_VERSIONS;
   }
 
-  /** From here on whatever starts is of today's build. */
+  /** Makes all later processes use the current version. */
   end(): void {
     this.#isOver = true;
   }

@@ -1,4 +1,4 @@
-/** Carries out the faults of a plan that are the network's. */
+/** Injects the network faults of a plan. */
 import { assertNever } from '../../../src/common/domain/assert.ts';
 import type { FaultOf } from './fault.ts';
 import type { SimCluster } from './sim-cluster.ts';
@@ -16,7 +16,7 @@ export interface NetworkFaultsDeps {
   readonly sleep: (delayMs: number) => Promise<unknown>;
 }
 
-/** False: there was nobody to do it to. */
+/** Returns false if the fault had no eligible target. */
 export async function disturbNetwork(
   { sim, cluster, network, sleep }: NetworkFaultsDeps,
   fault: NetworkFault,
@@ -42,20 +42,20 @@ export async function disturbNetwork(
     case 'partition':
     case 'partial-partition':
     case 'one-way-cut': {
-      const cuts = cutsOf(fault, names);
-      for (const [from, to] of cuts) network.cut(from, to);
-      sim.note('fault', `cut: ${cuts.map(([from, to]) => `${from}>${to}`).join(' ') || 'nothing'}`);
+      const links = selectBlockedLinks(fault, names);
+      for (const [from, to] of links) network.cut(from, to);
+      sim.note('fault', `blocked links: ${links.map(([from, to]) => `${from}>${to}`).join(' ') || 'none'}`);
       await sleep(fault.durationMs);
-      for (const [from, to] of cuts) network.heal(from, to);
-      return cuts.length > 0;
+      for (const [from, to] of links) network.heal(from, to);
+      return links.length > 0;
     }
     default:
       return assertNever(fault);
   }
 }
 
-/** Directed links that the fault swallows. */
-function cutsOf(
+/** Returns the directed links that the fault blocks. */
+function selectBlockedLinks(
   fault: FaultOf<'partition' | 'partial-partition' | 'one-way-cut'>,
   names: readonly string[],
 ): readonly (readonly [string, string])[] {
@@ -66,16 +66,17 @@ function cutsOf(
       return from === undefined || to === undefined || from === to ? [] : [[from, to]];
     }
     case 'partition': {
-      const sideOf = (index: number): number => (fault.sides >> (index % 16)) & 1;
+      const getSide = (index: number): number => (fault.sides >> (index % 16)) & 1;
       return names.flatMap((from, i) =>
-        names.flatMap((to, j) => (sideOf(i) === sideOf(j) ? [] : [[from, to] as const])),
+        names.flatMap((to, j) => (getSide(i) === getSide(j) ? [] : [[from, to] as const])),
       );
     }
     case 'partial-partition': {
-      // Pairs in one order, so that both directions are cut or neither.
-      const bitOf = (i: number, j: number): number => (fault.links >> ((Math.min(i, j) * 7 + Math.max(i, j)) % 30)) & 1;
+      // Normalize the pair so that both directions use the same bit.
+      const getBit = (i: number, j: number): number =>
+        (fault.links >> ((Math.min(i, j) * 7 + Math.max(i, j)) % 30)) & 1;
       return names.flatMap((from, i) =>
-        names.flatMap((to, j) => (i === j || bitOf(i, j) === 0 ? [] : [[from, to] as const])),
+        names.flatMap((to, j) => (i === j || getBit(i, j) === 0 ? [] : [[from, to] as const])),
       );
     }
     default:

@@ -1,6 +1,6 @@
 /**
- * Many seeds of a simulation of one part, in this process: registers, layouts, membership or S3, without frames and
- * files, many times as fast as whole nodes.
+ * Runs many seeds of a single-component simulation (registers, layouts, membership or S3) in this process. Most omit
+ * framing and files, so they are much faster than whole-node runs.
  */
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { runMembershipStorm } from './membership/membership-storm.ts';
@@ -13,7 +13,7 @@ export type Part = 'registers' | 'layouts' | 'membership' | 's3' | 's3-ring';
 export const PARTS: readonly Part[] = ['registers', 'layouts', 'membership', 's3', 's3-ring'];
 
 export interface PartRun {
-  /** Null: nothing wrong. */
+  /** Null if the run passed. */
   readonly violation: string | null;
   readonly counts: Readonly<Record<string, number>>;
 }
@@ -49,7 +49,7 @@ export function addPartTotals(a: PartTotals, b: PartTotals): PartTotals {
 
 export const NO_PART_TOTALS: PartTotals = { seeds: 0, failed: 0, counts: {} };
 
-/** Runs the seeds one after the other, up to `failedMax` failing ones. */
+/** Runs the seeds sequentially, stopping after `failedMax` failures. */
 export async function runPartSeeds(
   part: Part,
   from: number,

@@ -1,51 +1,51 @@
 /**
- * The clock of one process: monotonic time counts from its own boot, wall time is off by its machine's skew (which the
- * fault plan may change at any time, forwards and backwards), and its timers die with it.
+ * Per-process clock. Monotonic time starts at boot, wall time includes the machine's skew, and timers never fire after
+ * the process dies.
  */
 import type { MonotonicMs, WallMs } from '../../../src/common/domain/instant.ts';
 import type { Clock, Timer } from '../../../src/common/ports/clock.ts';
 import type { Lifeline } from './lifeline.ts';
 import type { SimClock } from './sim-clock.ts';
 
-/** Milliseconds by which a machine's wall clock is wrong. Shared by all lives of a node, changed by the fault plan. */
+/** A machine's wall clock error. Persists across restarts and may be changed by the fault plan at any time. */
 export interface WallSkew {
   skewMs: number;
 }
 
 export class ProcessClock implements Clock {
-  readonly #world: SimClock;
-  readonly #lifeline: Lifeline;
+  readonly #simClock: SimClock;
+  readonly #gate: Lifeline;
   readonly #skew: WallSkew;
   readonly #bootMs: number;
 
-  constructor(world: SimClock, lifeline: Lifeline, skew: WallSkew) {
-    this.#world = world;
-    this.#lifeline = lifeline;
+  constructor(simClock: SimClock, gate: Lifeline, skew: WallSkew) {
+    this.#simClock = simClock;
+    this.#gate = gate;
     this.#skew = skew;
-    this.#bootMs = world.nowMs();
+    this.#bootMs = simClock.nowMs();
   }
 
   monotonicNow(): MonotonicMs {
-    return (this.#world.nowMs() - this.#bootMs) as MonotonicMs;
+    return (this.#simClock.nowMs() - this.#bootMs) as MonotonicMs;
   }
 
   wallNow(): WallMs {
-    return (this.#world.wallNow() + this.#skew.skewMs) as WallMs;
+    return (this.#simClock.wallNow() + this.#skew.skewMs) as WallMs;
   }
 
   after(delayMs: number, fn: () => void): Timer {
-    const lifeline = this.#lifeline;
-    if (lifeline.isDead()) return { cancel: () => {} };
-    lifeline.count('timer', 1);
+    const gate = this.#gate;
+    if (gate.isDead()) return { cancel: () => {} };
+    gate.count('timer', 1);
     let isLive = true;
     const settle = (): boolean => {
       if (!isLive) return false;
       isLive = false;
-      lifeline.count('timer', -1);
+      gate.count('timer', -1);
       return true;
     };
-    const timer = this.#world.after(delayMs, () => {
-      lifeline.deliver(() => {
+    const timer = this.#simClock.after(delayMs, () => {
+      gate.deliver(() => {
         if (settle()) fn();
       });
     });

@@ -1,14 +1,14 @@
-/** The disk as one process sees it: the same disk, through the process's lifeline. */
+/** Routes disk operations through a process's gate. */
 import type { Disk, DiskFile, DiskLock, DiskSpace } from '../../../src/common/ports/disk.ts';
 import type { Lifeline } from './lifeline.ts';
 
 export class ProcessDisk implements Disk {
   readonly #disk: Disk;
-  readonly #lifeline: Lifeline;
+  readonly #gate: Lifeline;
 
-  constructor(disk: Disk, lifeline: Lifeline) {
+  constructor(disk: Disk, gate: Lifeline) {
     this.#disk = disk;
-    this.#lifeline = lifeline;
+    this.#gate = gate;
   }
 
   makeDirectory(path: string): Promise<void> {
@@ -21,7 +21,7 @@ export class ProcessDisk implements Disk {
 
   async open(path: string, mode: 'create' | 'read' | 'update'): Promise<DiskFile> {
     const file = await this.#guard(() => this.#disk.open(path, mode));
-    return new ProcessFile(file, this.#lifeline);
+    return new ProcessFile(file, this.#gate);
   }
 
   rename(from: string, to: string): Promise<void> {
@@ -42,28 +42,28 @@ export class ProcessDisk implements Disk {
 
   async lock(directory: string): Promise<DiskLock> {
     const lock = await this.#guard(() => this.#disk.lock(directory));
-    this.#lifeline.count('directory lock', 1);
+    this.#gate.count('directory lock', 1);
     return {
       release: async () => {
         await this.#guard(() => lock.release());
-        this.#lifeline.count('directory lock', -1);
+        this.#gate.count('directory lock', -1);
       },
     };
   }
 
   #guard<T>(operation: () => Promise<T>): Promise<T> {
-    return this.#lifeline.guard('disk operation', operation);
+    return this.#gate.guard('disk operation', operation);
   }
 }
 
 class ProcessFile implements DiskFile {
   readonly #file: DiskFile;
-  readonly #lifeline: Lifeline;
+  readonly #gate: Lifeline;
 
-  constructor(file: DiskFile, lifeline: Lifeline) {
+  constructor(file: DiskFile, gate: Lifeline) {
     this.#file = file;
-    this.#lifeline = lifeline;
-    lifeline.count('open file', 1);
+    this.#gate = gate;
+    gate.count('open file', 1);
   }
 
   read(position: number, length: number): Promise<Buffer> {
@@ -92,10 +92,10 @@ class ProcessFile implements DiskFile {
 
   async close(): Promise<void> {
     await this.#guard(() => this.#file.close());
-    this.#lifeline.count('open file', -1);
+    this.#gate.count('open file', -1);
   }
 
   #guard<T>(operation: () => Promise<T>): Promise<T> {
-    return this.#lifeline.guard('disk operation', operation);
+    return this.#gate.guard('disk operation', operation);
   }
 }

@@ -1,36 +1,36 @@
-/** The network as one process sees it: the node's endpoint, through the process's lifeline. */
+/** Routes a node's network endpoint through a process's gate. */
 import type { NodeAddress } from '../../../src/common/domain/node-address.ts';
 import type { ByteNetwork, ByteStream, ByteStreamHandlers, Listener } from '../../../src/common/ports/byte-network.ts';
 import type { Lifeline } from './lifeline.ts';
 
 export class ProcessNetwork implements ByteNetwork {
   readonly #endpoint: ByteNetwork;
-  readonly #lifeline: Lifeline;
+  readonly #gate: Lifeline;
 
-  constructor(endpoint: ByteNetwork, lifeline: Lifeline) {
+  constructor(endpoint: ByteNetwork, gate: Lifeline) {
     this.#endpoint = endpoint;
-    this.#lifeline = lifeline;
+    this.#gate = gate;
   }
 
   async dial(address: NodeAddress, timeoutMs: number): Promise<ByteStream> {
-    const stream = await this.#lifeline.guard('dial', () => this.#endpoint.dial(address, timeoutMs));
-    return new ProcessStream(stream, this.#lifeline);
+    const stream = await this.#gate.guard('dial', () => this.#endpoint.dial(address, timeoutMs));
+    return new ProcessStream(stream, this.#gate);
   }
 
   async listen(host: string, port: number, onStream: (stream: ByteStream) => void): Promise<Listener> {
-    const lifeline = this.#lifeline;
-    const listener = await lifeline.guard('listener', () =>
+    const gate = this.#gate;
+    const listener = await gate.guard('listener', () =>
       this.#endpoint.listen(host, port, (stream) => {
-        if (lifeline.isDead()) stream.destroy();
-        else lifeline.deliver(() => onStream(new ProcessStream(stream, lifeline)));
+        if (gate.isDead()) stream.destroy();
+        else gate.deliver(() => onStream(new ProcessStream(stream, gate)));
       }),
     );
-    lifeline.count('listener', 1);
+    gate.count('listener', 1);
     return {
       port: listener.port,
       close: async () => {
-        await lifeline.guard('listener', () => listener.close());
-        lifeline.count('listener', -1);
+        await gate.guard('listener', () => listener.close());
+        gate.count('listener', -1);
       },
     };
   }
@@ -39,23 +39,23 @@ export class ProcessNetwork implements ByteNetwork {
 class ProcessStream implements ByteStream {
   readonly remote: string;
   readonly #stream: ByteStream;
-  readonly #lifeline: Lifeline;
+  readonly #gate: Lifeline;
 
-  constructor(stream: ByteStream, lifeline: Lifeline) {
+  constructor(stream: ByteStream, gate: Lifeline) {
     this.#stream = stream;
-    this.#lifeline = lifeline;
+    this.#gate = gate;
     this.remote = stream.remote;
-    lifeline.count('stream', 1);
+    gate.count('stream', 1);
   }
 
   start(handlers: ByteStreamHandlers): void {
-    const lifeline = this.#lifeline;
+    const gate = this.#gate;
     this.#stream.start({
-      onBytes: (bytes) => lifeline.deliver(() => handlers.onBytes(bytes)),
-      onDrain: () => lifeline.deliver(() => handlers.onDrain()),
+      onBytes: (bytes) => gate.deliver(() => handlers.onBytes(bytes)),
+      onDrain: () => gate.deliver(() => handlers.onDrain()),
       onClose: (error) => {
-        lifeline.deliver(() => {
-          lifeline.count('stream', -1);
+        gate.deliver(() => {
+          gate.count('stream', -1);
           handlers.onClose(error);
         });
       },
@@ -63,7 +63,7 @@ class ProcessStream implements ByteStream {
   }
 
   write(chunks: readonly Uint8Array[]): boolean {
-    return this.#lifeline.isDead() ? true : this.#stream.write(chunks);
+    return this.#gate.isDead() ? true : this.#stream.write(chunks);
   }
 
   queuedBytes(): number {
@@ -79,10 +79,10 @@ class ProcessStream implements ByteStream {
   }
 
   end(): void {
-    if (!this.#lifeline.isDead()) this.#stream.end();
+    if (!this.#gate.isDead()) this.#stream.end();
   }
 
   destroy(): void {
-    if (!this.#lifeline.isDead()) this.#stream.destroy();
+    if (!this.#gate.isDead()) this.#stream.destroy();
   }
 }

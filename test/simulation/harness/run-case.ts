@@ -1,25 +1,24 @@
 /**
- * A case: one run as a value. A seed alone decides everything, but means something else as soon as the plan draws one
- * number more; a case has its faults spelled out and names the operations that clients do, so that it can be shortened,
- * read by a person, and kept as a regression.
+ * A serializable description of one run. A seed's meaning changes whenever the plan generator changes, whereas a case
+ * lists its faults and client operations explicitly, so it can be shrunk, read, and kept as a regression test.
  *
- * What still follows from the seed: the shape of the ring (sizes, tokens), what each operation is, and times of network
- * and disk. `salt` gives other times to the same case.
+ * The seed still determines the cluster configuration, the content of each operation, and network and disk latencies.
+ * `salt` varies the timing of the same case.
  */
 import type { Rules } from '../../../src/common/domain/rules.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import type { FaultPlan } from './fault-plan.ts';
 
-/** Client number, then the operation's number of that client. */
+/** Client index, then the index of the operation within that client. */
 export type OperationId = `${number}/${number}`;
 
 export interface RunCase {
   readonly seed: number;
   readonly salt: number;
   readonly plan: FaultPlan;
-  /** Null: all of them. */
+  /** Null means all operations. */
   readonly operations: readonly OperationId[] | null;
-  /** Rules that are switched off: only in cases that must fail. */
+  /** Disabled rules, for must-fail cases only. */
   readonly dropped: readonly (keyof Rules)[];
 }
 
@@ -41,13 +40,17 @@ export function caseText(runCase: RunCase): string {
   return `${withoutPlan.replace('"plan": null', () => `"plan": ${indented}`)}\n`;
 }
 
-/** Reads what `caseText` wrote; throws with what is missing. */
+/**
+ * Parses a serialized case.
+ *
+ * @throws Error if a field is missing.
+ */
 export function parseCase(text: string): RunCase {
   const value = JSON.parse(text) as Partial<RunCase>;
   for (const field of ['seed', 'salt', 'plan', 'operations', 'dropped'] as const) {
     if (value[field] === undefined) throw new Error(`the case has no "${field}"`);
   }
   const runCase = value as RunCase;
-  // Cases of before there were disasters don't say that they have none.
+  // Older case files have no `disaster` field.
   return { ...runCase, plan: { ...runCase.plan, disaster: (runCase.plan as Partial<FaultPlan>).disaster ?? null } };
 }

@@ -1,10 +1,14 @@
-/** Shrinks a case of whole nodes: each attempt is a run of its own. */
+/** Shrinks a whole-node case, executing one run per attempt. */
 import type { OperationId, RunCase } from './run-case.ts';
 import { Shrinker, type ShrinkOptions } from './shrink.ts';
 import { caseRun } from './swarm-run.ts';
 import type { WholeNodeRun } from './whole-node-run.ts';
 
-/** Null: the case doesn't fail. `onRun`: hears of each run before it begins. */
+/**
+ * Returns null if the case does not fail.
+ *
+ * @param onRun - Called before each run starts.
+ */
 export async function shrinkRun(
   start: RunCase,
   options: ShrinkOptions,

@@ -1,30 +1,29 @@
 /**
- * Makes a failing case small: takes faults and operations away, in halves first and one by one in the end, as long as
- * the run still fails in the same way (delta debugging). The order is faults, noise, operations, and faults once more.
+ * Minimizes a failing case by delta debugging: removes ever smaller groups of items while the run still fails in the
+ * same way. Shrinks faults, then background faults, then operations, then faults again.
  *
- * The same way: the first violation is the same sentence when names, numbers and ids are left out of it. Taking
- * anything away shifts the times of all that follows, which may hide a race; so each attempt is made with a few salts,
- * which change times alone. The search is bounded in runs, never in wall time, so that it gives the same result again.
- * Source: [DeltaDebugging] "Simplifying and isolating failure-inducing input".
+ * Two failures are the same if their first violations match, ignoring names, numbers and IDs. Removing an item shifts
+ * later timing and may hide a race, so each attempt tries several salts. The search is bounded by run count instead of
+ * wall time, to stay deterministic. Source: [DeltaDebugging] "Simplifying and isolating failure-inducing input".
  */
 import type { OperationId, RunCase } from './run-case.ts';
 import { CALM_NETWORK } from './sim-network.ts';
 
 export interface ShrinkDeps {
-  /** The first violation of the case; null: none. */
+  /** Runs the case and returns its first violation, or null. */
   readonly violationOf: (runCase: RunCase) => Promise<string | null>;
-  /** All operations of the case, as its run counted them. */
+  /** Returns all operations that the case executed. */
   readonly operationsOf: (runCase: RunCase) => readonly OperationId[];
   readonly onProgress: (text: string) => void;
 }
 
 export interface ShrinkOptions {
   readonly runsMax: number;
-  /** Times of network and disk that each attempt is tried with. */
+  /** Number of timing variations per attempt. */
   readonly salts: number;
 }
 
-/** What stays of a violation when names, numbers and ids are left out. */
+/** Normalizes a violation by removing names, numbers and IDs. */
 export function violationKind(violation: string): string {
   const first = violation.split('\n', 1)[0] ?? '';
   return first
@@ -51,27 +50,27 @@ export class Shrinker {
     return this.#runs;
   }
 
-  /** The smallest case found that fails as this one does; null: this one doesn't fail. */
+  /** Returns the smallest case found with the same failure, or null if `start` does not fail. */
   async shrink(start: RunCase): Promise<RunCase | null> {
     const violation = await this.#deps.violationOf(start);
     if (violation === null) return null;
     this.#kind = violationKind(violation);
-    let found = await this.#shrinkFaults(start);
+    let smallest = await this.#shrinkFaults(start);
     for (const change of [{ network: CALM_NETWORK }, { coreEnd: null }, { disaster: null }])
-      found = (await this.#fails({ ...found, plan: { ...found.plan, ...change } })) ?? found;
-    found = await this.#shrinkOperations(found);
-    return await this.#shrinkFaults(found);
+      smallest = (await this.#reproduce({ ...smallest, plan: { ...smallest.plan, ...change } })) ?? smallest;
+    smallest = await this.#shrinkOperations(smallest);
+    return await this.#shrinkFaults(smallest);
   }
 
   async #shrinkFaults(start: RunCase): Promise<RunCase> {
-    const with_ = (runCase: RunCase, faults: RunCase['plan']['faults']): RunCase => ({
+    const withFaults = (runCase: RunCase, faults: RunCase['plan']['faults']): RunCase => ({
       ...runCase,
       plan: { ...runCase.plan, faults, mayAdd: false },
     });
-    // The run itself adds a crash and a join where the plan has none: not in a shrunk case.
-    const bare = (await this.#fails(with_(start, start.plan.faults))) ?? start;
+    // Disable the fallback crash and join, which would otherwise replace the removed faults.
+    const bare = (await this.#reproduce(withFaults(start, start.plan.faults))) ?? start;
     if (bare === start && start.plan.mayAdd) return start;
-    return await this.#reduce(bare, bare.plan.faults, with_, 'faults');
+    return await this.#reduce(bare, bare.plan.faults, withFaults, 'faults');
   }
 
   async #shrinkOperations(start: RunCase): Promise<RunCase> {
@@ -79,38 +78,38 @@ export class Shrinker {
     return await this.#reduce(start, operations, (runCase, kept) => ({ ...runCase, operations: kept }), 'operations');
   }
 
-  /** Takes away ever smaller parts of the items while the case still fails. */
+  /** Removes ever smaller groups of items while the case still fails. */
   async #reduce<T>(
     start: RunCase,
     all: readonly T[],
     build: (runCase: RunCase, kept: readonly T[]) => RunCase,
-    what: string,
+    label: string,
   ): Promise<RunCase> {
-    let found = start;
+    let smallest = start;
     let items = all;
-    let part = Math.ceil(items.length / 2);
+    let groupSize = Math.ceil(items.length / 2);
     while (items.length > 0 && this.#runs < this.#options.runsMax) {
       let hasShrunk = false;
       for (let at = 0; at < items.length && this.#runs < this.#options.runsMax;) {
-        const kept = [...items.slice(0, at), ...items.slice(at + part)];
-        const failing = await this.#fails(build(found, kept));
+        const kept = [...items.slice(0, at), ...items.slice(at + groupSize)];
+        const failing = await this.#reproduce(build(smallest, kept));
         if (failing === null) {
-          at += part;
+          at += groupSize;
           continue;
         }
-        found = failing;
+        smallest = failing;
         items = kept;
         hasShrunk = true;
       }
-      this.#deps.onProgress(`${items.length} ${what} left after ${this.#runs} runs`);
-      if (part === 1 && !hasShrunk) break;
-      part = Math.max(1, Math.min(Math.ceil(part / 2), items.length));
+      this.#deps.onProgress(`${items.length} ${label} left after ${this.#runs} runs`);
+      if (groupSize === 1 && !hasShrunk) break;
+      groupSize = Math.max(1, Math.min(Math.ceil(groupSize / 2), items.length));
     }
-    return found;
+    return smallest;
   }
 
-  /** The case with the salt under which it still fails in the same way; null: under none that were tried. */
-  async #fails(runCase: RunCase): Promise<RunCase | null> {
+  /** Returns the case with a salt that reproduces the failure, or null if none does. */
+  async #reproduce(runCase: RunCase): Promise<RunCase | null> {
     for (let i = 0; i < this.#options.salts && this.#runs < this.#options.runsMax; i++) {
       const attempt = { ...runCase, salt: runCase.salt + i };
       this.#runs++;

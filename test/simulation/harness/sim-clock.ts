@@ -1,18 +1,18 @@
 /**
- * The world's time: stands still while code runs and jumps to the next event when all is quiet. Disks, networks,
- * clients and the fault plan live on it directly; every process has a clock of its own on top (process-clock.ts).
+ * Global virtual clock. Time does not advance while code runs; it jumps to the next event. Disks, the network, clients
+ * and faults use it directly, and each process wraps it (process-clock.ts).
  */
 import type { MonotonicMs, WallMs } from '../../../src/common/domain/instant.ts';
 import type { Clock, Timer } from '../../../src/common/ports/clock.ts';
 import type { EventQueue } from './event-queue.ts';
 
 /**
- * Ticks of a millisecond. Events happen on whole ticks, rounded up, as with a real timer: differences of instants are
- * then exact, and a timer for "what is left until the deadline" is never too early to see that the deadline is over.
+ * Event times are rounded up to whole ticks, as with real timers. This keeps time differences exact, so a timer set for
+ * a deadline never fires just before it.
  */
 const TICKS_PER_MS = 1024;
 
-/** 2026-01-01T00:00Z: where wall time starts in every run. */
+/** 2026-01-01T00:00Z, the wall time at the start of every run. */
 export const WALL_START_MS = 1_767_225_600_000;
 
 export class SimClock implements Clock {
@@ -23,12 +23,12 @@ export class SimClock implements Clock {
     this.#queue = queue;
   }
 
-  /** Virtual milliseconds since the run began. */
+  /** Virtual milliseconds since the start of the run. */
   nowMs(): number {
     return this.#nowMs;
   }
 
-  /** Only the simulation moves time. */
+  /** Called only by the simulation loop. */
   advanceTo(atMs: number): void {
     this.#nowMs = atMs;
   }

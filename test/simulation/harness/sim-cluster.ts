@@ -1,6 +1,6 @@
 /**
- * A whole cluster on one event queue: machines, the network between them, and what everybody may know of it. Ten times
- * a virtual second each node is looked at: its layout goes to the layout checker, a node that has left is ended.
+ * A simulated cluster on one event queue. Every 100 virtual milliseconds, each node's layout and registers are checked,
+ * and nodes that have left are stopped.
  */
 import { hash } from 'node:crypto';
 import { BinaryWriter } from '../../../src/common/encoding/binary-writer.ts';
@@ -21,9 +21,7 @@ import type { Simulation } from './simulation.ts';
 import type { Gateway } from './workload.ts';
 
 const WATCH_INTERVAL_MS = 100;
-/**
- * Connections of a node for each node there is, both ways, and those that the network itself repeats (invariant I21).
- */
+/** Connection limit per peer, counting both directions and replayed connections (I21). */
 const CONNECTIONS_PER_NODE = 30;
 
 export interface SimClusterDeps {
@@ -43,8 +41,8 @@ export class SimCluster {
   readonly #options: SimClusterOptions;
   readonly #nodes: SimNode[] = [];
   #watch: Timer | null = null;
-  /** What the last look at each node saw: nothing that didn't change since is checked again. */
-  readonly #looks = new Map<
+  /** Each node's last sample, used to skip checks when nothing has changed. */
+  readonly #lastSamples = new Map<
     SimNode,
     { readonly program: NodeProgram; readonly layout: Layout; readonly changes: number }
   >();
@@ -54,13 +52,13 @@ export class SimCluster {
     this.#options = options;
     this.layouts = new LayoutChecker((violation) => deps.sim.fail(violation));
     this.#registers = new RegisterChecker((violation) => deps.sim.fail(violation));
-    this.#watchAgain();
+    this.#scheduleCheck();
   }
 
-  /** A new machine; its node starts at once. */
-  add(place: NodePlace): SimNode {
+  /** Adds a machine and starts its node. */
+  add(nodeConfig: NodePlace): SimNode {
     const { sim, network, startProgram } = this.#deps;
-    const name = `${place.host}:${place.port}`;
+    const name = `${nodeConfig.host}:${nodeConfig.port}`;
     const latencies = {
       syncLatency: { ...this.#options.disk.syncLatency },
       otherLatency: { ...this.#options.disk.otherLatency },
@@ -72,14 +70,14 @@ export class SimCluster {
     const plug = { endpoint: network.endpoint(name), unplug: () => network.crash(name) };
     const node = new SimNode(
       { sim, disk, latencies, plug, startProgram, names: () => this.nodes().map((other) => other.name) },
-      place,
+      nodeConfig,
     );
     this.#nodes.push(node);
     node.start();
     return node;
   }
 
-  /** All machines whose node hasn't left. */
+  /** Returns all nodes that have not left or been lost. */
   nodes(): readonly SimNode[] {
     return this.#nodes.filter((node) => !node.isGone());
   }
@@ -96,34 +94,35 @@ export class SimCluster {
     return this.#nodes.flatMap((node) => node.gateway() ?? []);
   }
 
-  /** Every node serves, and all agree on one stable layout whose members they are. */
+  /** Whether every node is serving as a member of the same stable layout. */
   isQuiet(): boolean {
     return this.unrest() === null;
   }
 
-  /** Why the cluster isn't quiet, in words. */
+  /** Returns why the cluster is not quiescent, or null if it is. */
   unrest(): string | null {
     const nodes = this.nodes();
     const down = nodes.find((node) => node.program() === null || node.isPaused());
     if (down !== undefined) return `${down.name} is not up`;
     const programs = this.programs();
     const first = programs[0]?.layout() ?? null;
-    if (first === null) return 'there is no layout';
+    if (first === null) return 'no layout';
     for (const program of programs) {
       const { nodeId, state } = program.standing();
       const layout = program.layout();
-      if (state !== 'serving') return `${nameOf(program)} is ${state}: ${program.service.view().stateDetail}`;
+      if (state !== 'serving') return `${formatAddress(program)} is ${state}: ${program.service.view().stateDetail}`;
       if (layout?.epoch !== first.epoch)
-        return `${nameOf(program)} is in epoch ${layout?.epoch ?? 0}, another in ${first.epoch}`;
-      if (layout.phase !== 'stable') return `the layout of epoch ${layout.epoch} is moving`;
-      if (!layout.members.some((member) => member.nodeId === nodeId)) return `${nameOf(program)} is no member`;
+        return `${formatAddress(program)} is in epoch ${layout?.epoch ?? 0}, another in ${first.epoch}`;
+      if (layout.phase !== 'stable') return `the layout of epoch ${layout.epoch} is transitional`;
+      if (!layout.members.some((member) => member.nodeId === nodeId))
+        return `${formatAddress(program)} is not a member`;
     }
     if (first.members.length !== nodes.length)
       return `the layout has ${first.members.length} members, ${nodes.length} nodes are up`;
     return null;
   }
 
-  /** The newest layout that any node is in. */
+  /** Returns the newest layout on any node. */
   newestLayout(): Layout | null {
     return this.programs()
       .flatMap((program) => program.layout() ?? [])
@@ -135,38 +134,39 @@ export class SimCluster {
     this.#watch = null;
   }
 
-  #watchAgain(): void {
+  #scheduleCheck(): void {
     this.#watch = this.#deps.sim.clock.after(WATCH_INTERVAL_MS, () => {
-      this.#watchAgain();
-      for (const node of this.#nodes) this.#lookAt(node);
+      this.#scheduleCheck();
+      for (const node of this.#nodes) this.#checkNode(node);
     });
   }
 
-  #lookAt(node: SimNode): void {
+  #checkNode(node: SimNode): void {
     const program = node.program();
     if (program === null) return;
     const layout = program.layout();
     const { nodeId, state } = program.standing();
     const changes = program.changes();
-    const before = this.#looks.get(node);
+    const before = this.#lastSamples.get(node);
     const isChanged =
       before === undefined || before.program !== program || before.layout !== layout || before.changes !== changes;
-    // A disk set back to an old snapshot has old epochs and old registers, until its node finds out.
+    // A restored snapshot has regressed epochs and registers until the node detects the rollback.
     if (isChanged && layout !== null && !node.isSetBack()) {
-      this.#looks.set(node, { program, layout, changes });
+      this.#lastSamples.set(node, { program, layout, changes });
       const isNew = this.layouts.observe(nodeId, layout.clusterId, layout.epoch, () => fingerprint(layout));
-      if (isNew) for (const wrong of checkReplicaSets(layout)) this.#deps.sim.fail(wrong);
+      if (isNew) for (const violation of checkReplicaSets(layout)) this.#deps.sim.fail(violation);
       this.#registers.observe(node.name, nodeId as NodeId, layout, program.store);
     }
     const connections = this.#deps.network.connectionCount(node.name);
-    const most = CONNECTIONS_PER_NODE * (this.#nodes.length + 1);
-    if (connections > most) this.#deps.sim.fail(`${node.name} has ${connections} connections, more than ${most}`);
-    // It may have left while a newer layout was still being made durable.
+    const maxConnections = CONNECTIONS_PER_NODE * (this.#nodes.length + 1);
+    if (connections > maxConnections)
+      this.#deps.sim.fail(`${node.name} has ${connections} connections, more than ${maxConnections}`);
+    // The node may have left while a newer layout was still being persisted.
     if (state === 'left') void node.endIfLeft();
   }
 }
 
-function nameOf({ service }: NodeProgram): string {
+function formatAddress({ service }: NodeProgram): string {
   const { host, port } = service.view();
   return `${host}:${port}`;
 }

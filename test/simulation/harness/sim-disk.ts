@@ -1,12 +1,11 @@
 /**
- * The disk of one simulated machine. It outlives the processes on it: `boot` hands each process life its own Disk port,
- * `crash` ends that life and leaves what a power failure leaves. Files lose writes that weren't synced or get them torn
- * (see SimFile); new, renamed and removed names are kept or lost one by one unless their directories were synced; a
- * dead life's calls never settle, as nobody is left to hear of them; its lock is free again. `kill` ends a life alone:
- * what it wrote stays readable and is still not on the medium.
+ * The disk of one simulated machine, which outlives its processes. `boot` returns a Disk port for a new process.
+ * `crash` simulates a power failure: unsynced writes are lost or torn (see SimFile), and each unsynced directory change
+ * is independently kept or lost. A dead process's calls never settle, and its lock is released. `kill` ends only the
+ * process, so its writes stay readable but unsynced.
  *
- * Every operation takes virtual time from the options, then happens at once. With all times 0 no timer is used.
- * Source: [ALICE] "Persistence properties"; protocol#tests.
+ * Each operation takes effect atomically after its configured latency. With zero latency no timer is used. Source:
+ * [ALICE] "Persistence properties"; protocol#tests.
  */
 import { DhtError } from '../../../src/common/domain/error-catalogue.ts';
 import type { Clock, Timer } from '../../../src/common/ports/clock.ts';
@@ -32,7 +31,7 @@ export type SimDiskOperation =
 export interface SimDiskDeps {
   readonly clock: Clock;
   readonly random: Random;
-  /** Called as each operation begins, with the number of operations so far: for faults at chosen points. */
+  /** Called at the start of each operation with the running count, to inject faults at exact points. */
   readonly onOperation?: (operation: SimDiskOperation, count: number) => void;
 }
 
@@ -43,31 +42,31 @@ export interface LatencyRange {
 
 export interface SimDiskOptions {
   readonly capacityBytes: number;
-  /** Virtual milliseconds of a sync (file or directory) and of everything else. */
+  /** Latency of file and directory syncs, in virtual milliseconds. */
   readonly syncLatency: LatencyRange;
   readonly otherLatency: LatencyRange;
 }
 
-/** A change of directory entries that only a sync of its directories makes certain. */
+/** A directory entry change, durable only once all affected directories are synced. */
 interface EntryChange {
   readonly sets: readonly (readonly [path: string, file: SimFile | null])[];
   readonly unsyncedDirectories: Set<string>;
 }
 
-/** What is durable of a disk at one moment. */
+/** The durable contents of a disk at one point in time. */
 export interface DiskSnapshot {
   readonly directories: readonly string[];
   readonly files: readonly (readonly [path: string, content: Buffer])[];
 }
 
-/** One process's time on this machine. */
-interface Life {
+/** Disk state owned by one process. */
+interface ProcessState {
   isOver: boolean;
   readonly timers: Set<Timer>;
   readonly locks: Set<string>;
 }
 
-/** The names of the log's files end so. */
+/** File name suffix of log segments. */
 export const SEGMENT_SUFFIX = '.seg';
 
 export class SimDisk {
@@ -78,14 +77,14 @@ export class SimDisk {
   #durable = new Map<string, SimFile>();
   #entries = new Map<string, SimFile>();
   #unsynced: EntryChange[] = [];
-  #life: Life = { isOver: true, timers: new Set(), locks: new Set() };
+  #process: ProcessState = { isOver: true, timers: new Set(), locks: new Set() };
   #operationCount = 0;
   #capacityBytes: number;
-  /** Files and directories that there may be; 0: any number. */
+  /** Maximum number of files and directories; 0 means unlimited. */
   totalInodes = 0;
-  #faultsMet = 0;
-  readonly #corrupt = new Set<string>();
-  readonly #rottenFiles = new WeakSet<SimFile>();
+  #faultCount = 0;
+  readonly #corruptPaths = new Set<string>();
+  readonly #corruptFiles = new WeakSet<SimFile>();
   #faults: { readonly operation: SimDiskOperation; readonly code: string; skip: number; readonly where: string }[] = [];
 
   constructor(deps: SimDiskDeps, options: SimDiskOptions) {
@@ -94,24 +93,21 @@ export class SimDisk {
     this.#capacityBytes = options.capacityBytes;
   }
 
-  /** The port for the next process; the one before it must be over. */
+  /** Returns the Disk port for a new process. Crashes the previous process if it is still running. */
   boot(): Disk {
-    if (!this.#life.isOver) this.crash();
-    this.#life = { isOver: false, timers: new Set(), locks: new Set() };
-    return new LifeDisk(this, this.#life);
+    if (!this.#process.isOver) this.crash();
+    this.#process = { isOver: false, timers: new Set(), locks: new Set() };
+    return new DiskHandle(this, this.#process);
   }
 
-  /**
-   * The process ends, the machine goes on: what was written stays in the page cache, what was asked and not done isn't
-   * done.
-   */
+  /** Kills the process. Completed writes stay in the page cache; pending operations are dropped. */
   kill(): void {
-    this.#life.isOver = true;
-    for (const timer of this.#life.timers) timer.cancel();
-    this.#life.timers.clear();
+    this.#process.isOver = true;
+    for (const timer of this.#process.timers) timer.cancel();
+    this.#process.timers.clear();
   }
 
-  /** The power fails: the running process ends and unsynced changes are kept, torn or lost by chance. */
+  /** Simulates a power failure. Unsynced changes are randomly kept, torn or lost. */
   crash(): void {
     this.kill();
     const { random } = this.#deps;
@@ -123,7 +119,7 @@ export class SimDisk {
     this.#entries = new Map(this.#durable);
   }
 
-  /** The machine gets an empty disk. */
+  /** Replaces the disk with an empty one. */
   wipe(): void {
     this.crash();
     this.#durable.clear();
@@ -131,36 +127,31 @@ export class SimDisk {
     this.#directories.clear();
   }
 
-  /**
-   * The next `operation` after `skip` more of its kind, on a path with `where` in it, fails with `code` (EIO, ENOSPC).
-   */
+  /** Fails one `operation` on a path containing `where` with `code` (EIO, ENOSPC), after `skip` matching operations. */
   failNext(operation: SimDiskOperation, code: string, skip = 0, where = ''): void {
     this.#faults.push({ operation, code, skip, where });
   }
 
-  /** Failures that processes on this disk have met so far, planted ones and those for want of space. */
+  /** Returns the number of injected and out-of-space errors so far. */
   faultsMet(): number {
-    return this.#faultsMet;
+    return this.#faultCount;
   }
 
-  /** Takes back the faults that weren't met yet, and gives all of its space back. */
+  /** Cancels pending faults and restores the original capacity. */
   forgiveFaults(): void {
     this.#faults = [];
     this.#watched = null;
     this.#capacityBytes = this.#options.capacityBytes;
   }
 
-  /**
-   * A copy of what is on the medium and in the page cache, as a volume snapshot of a running machine holds it after its
-   * replay.
-   */
+  /** Copies the durable contents, like a crash-consistent volume snapshot. */
   takeSnapshot(): DiskSnapshot {
     const directories = [...this.#directories];
     const files = [...this.#durable].map(([path, file]): [string, Buffer] => [path, file.durableContent()]);
     return { directories, files };
   }
 
-  /** The power fails, and the disk comes back as it was then. */
+  /** Simulates a power failure and restores the snapshot. */
   restore({ directories, files }: DiskSnapshot): void {
     this.wipe();
     for (const directory of directories) this.#directories.add(directory);
@@ -168,22 +159,18 @@ export class SimDisk {
     this.#entries = new Map(this.#durable);
   }
 
-  /** Bytes in all files. */
   usedBytes(): number {
     let bytes = 0;
     for (const file of this.#entries.values()) bytes += file.size;
     return bytes;
   }
 
-  /** Files there are, sorted, with their sizes. */
+  /** Returns all files with their sizes, sorted by path. */
   files(): readonly (readonly [path: string, bytes: number])[] {
     return [...this.#entries].map(([path, file]) => [path, file.size] as const).sort(([a], [b]) => (a < b ? -1 : 1));
   }
 
-  /**
-   * Calls once, right after the next such operation on a path with `where` in it; null: no longer. Replaces the one
-   * before.
-   */
+  /** Calls `run` once after the next matching operation on a path containing `where`. Replaces any previous watch. */
   watchNext(
     watched: { readonly operation: SimDiskOperation; readonly where: string; readonly run: () => void } | null,
   ): void {
@@ -194,54 +181,57 @@ export class SimDisk {
     this.#capacityBytes = capacityBytes;
   }
 
-  /**
-   * What is stored now becomes that part of the volume (1: not a byte is free); null: the volume is as large as it was
-   * built.
-   */
-  setUsedPart(part: number | null): void {
-    this.#capacityBytes = part === null ? this.#options.capacityBytes : Math.ceil(this.usedBytes() / part);
+  /** Resizes the volume so that this fraction is used (1 is full). Null restores the original capacity. */
+  setUsedPart(fraction: number | null): void {
+    this.#capacityBytes = fraction === null ? this.#options.capacityBytes : Math.ceil(this.usedBytes() / fraction);
   }
 
-  /** Corruption: one bit of the stored content changes. */
+  /** Corrupts one bit of a file. */
   flipBit(path: string, position: number, bit: number): void {
     const file = this.#entries.get(path);
     if (file === undefined) return;
     file.flipBit(position, bit);
-    this.#corrupt.add(path);
-    this.#rottenFiles.add(file);
+    this.#corruptPaths.add(path);
+    this.#corruptFiles.add(file);
   }
 
-  /** A file is at this path again that has not rotted. */
+  /** Whether an uncorrupted file exists at this path. */
   isMended(path: string): boolean {
     const file = this.#entries.get(path);
-    return file !== undefined && !this.#rottenFiles.has(file);
+    return file !== undefined && !this.#corruptFiles.has(file);
   }
 
-  /** A file whose path ends so holds flipped bits still. */
+  /** Whether a corrupt file with this suffix still exists. */
   holdsCorruption(suffix: string): boolean {
-    return [...this.#entries].some(([path, file]) => path.endsWith(suffix) && this.#rottenFiles.has(file));
+    return [...this.#entries].some(([path, file]) => path.endsWith(suffix) && this.#corruptFiles.has(file));
   }
 
-  /** Whether bits of a file with this in its path have been flipped. */
+  /** Whether a file whose path contains `pathPart` was ever corrupted. */
   isCorrupt(pathPart: string): boolean {
-    return [...this.#corrupt].some((path) => path.includes(pathPart));
+    return [...this.#corruptPaths].some((path) => path.includes(pathPart));
   }
 
-  /** Present content, for tests to look at without waiting. */
+  /** Returns the current contents synchronously, for tests. */
   snapshot(): ReadonlyMap<string, Buffer> {
     const paths = [...this.#entries.keys()].sort();
     return new Map(paths.map((path) => [path, this.#entries.get(path)?.read(0, Infinity) ?? Buffer.alloc(0)]));
   }
 
-  /** Runs `act` after the operation's time, if the life still lasts; a fault injected for it rejects instead. */
-  run<T>(life: Life, operation: SimDiskOperation, path: string, act: () => T, onFault?: () => void): Promise<T> {
-    if (!life.isOver) this.#deps.onOperation?.(operation, ++this.#operationCount);
-    if (life.isOver) return new Promise(neverSettles);
+  /** Runs `act` after the operation's latency if the process is still alive. Rejects instead if a fault is injected. */
+  run<T>(
+    process: ProcessState,
+    operation: SimDiskOperation,
+    path: string,
+    act: () => T,
+    onFault?: () => void,
+  ): Promise<T> {
+    if (!process.isOver) this.#deps.onOperation?.(operation, ++this.#operationCount);
+    if (process.isOver) return new Promise(neverSettles);
     const fault = this.#takeFault(operation, path);
     return new Promise((resolve, reject) => {
       const finish = (): void => {
         if (fault !== null) {
-          this.#faultsMet++;
+          this.#faultCount++;
           onFault?.();
           reject(diskError(fault, operation));
           return;
@@ -251,7 +241,7 @@ export class SimDisk {
         } catch (error) {
           reject(error as Error);
         }
-        this.#tellWatcher(operation, path);
+        this.#notifyWatcher(operation, path);
       };
       const delayMs = this.#delayMs(operation);
       if (delayMs === 0) {
@@ -259,10 +249,10 @@ export class SimDisk {
         return;
       }
       const timer: Timer = this.#deps.clock.after(delayMs, () => {
-        life.timers.delete(timer);
+        process.timers.delete(timer);
         finish();
       });
-      life.timers.add(timer);
+      process.timers.add(timer);
     });
   }
 
@@ -280,13 +270,13 @@ export class SimDisk {
   }
 
   open(path: string, mode: 'create' | 'read' | 'update'): SimFile {
-    const present = this.#entries.get(path);
+    const existing = this.#entries.get(path);
     if (mode !== 'create') {
-      if (present === undefined) throw diskError('ENOENT', path);
-      return present;
+      if (existing === undefined) throw diskError('ENOENT', path);
+      return existing;
     }
-    if (present !== undefined) throw diskError('EEXIST', path);
-    if (!this.#directories.has(directoryOf(path))) throw diskError('ENOENT', path);
+    if (existing !== undefined) throw diskError('EEXIST', path);
+    if (!this.#directories.has(dirname(path))) throw diskError('ENOENT', path);
     if (this.totalInodes > 0 && this.#inodes() >= this.totalInodes) throw diskError('ENOSPC', path);
     const file = new SimFile();
     this.#change([[path, file]]);
@@ -295,7 +285,7 @@ export class SimDisk {
 
   rename(from: string, to: string): void {
     const file = this.#entries.get(from);
-    if (file === undefined || !this.#directories.has(directoryOf(to))) throw diskError('ENOENT', from);
+    if (file === undefined || !this.#directories.has(dirname(to))) throw diskError('ENOENT', from);
     this.#change([
       [from, null],
       [to, file],
@@ -330,19 +320,20 @@ export class SimDisk {
   write(file: SimFile, position: number, bytes: Buffer): void {
     const growthBytes = position + bytes.length - file.size;
     if (growthBytes > 0 && growthBytes > this.space().freeBytes) {
-      this.#faultsMet++;
+      this.#faultCount++;
       throw diskError('ENOSPC', 'write');
     }
     file.write(position, bytes);
   }
 
-  lock(life: Life, directory: string): DiskLock {
+  lock(process: ProcessState, directory: string): DiskLock {
     if (!this.#directories.has(directory)) throw diskError('ENOENT', directory);
-    if (life.locks.has(directory)) throw new DhtError('DHT_ERR_DATA_DIR_IN_USE', `a running process uses ${directory}`);
-    life.locks.add(directory);
+    if (process.locks.has(directory))
+      throw new DhtError('DHT_ERR_DATA_DIR_IN_USE', `${directory} is locked by a running process`);
+    process.locks.add(directory);
     return {
       release: () => {
-        life.locks.delete(directory);
+        process.locks.delete(directory);
         return Promise.resolve();
       },
     };
@@ -353,7 +344,7 @@ export class SimDisk {
   }
 
   #change(sets: EntryChange['sets']): void {
-    const change = { sets, unsyncedDirectories: new Set(sets.map(([path]) => directoryOf(path))) };
+    const change = { sets, unsyncedDirectories: new Set(sets.map(([path]) => dirname(path))) };
     this.#applyTo(this.#entries, change);
     this.#unsynced.push(change);
   }
@@ -365,7 +356,7 @@ export class SimDisk {
     }
   }
 
-  #tellWatcher(operation: SimDiskOperation, path: string): void {
+  #notifyWatcher(operation: SimDiskOperation, path: string): void {
     const watched = this.#watched;
     if (watched === null || watched.operation !== operation || !path.includes(watched.where)) return;
     this.#watched = null;
@@ -394,74 +385,74 @@ export class SimDisk {
 
 const neverSettles = (): void => undefined;
 
-function directoryOf(path: string): string {
+function dirname(path: string): string {
   return path.slice(0, path.lastIndexOf('/'));
 }
 
-function diskError(code: string, what: string): Error {
-  return systemError(code, `simulated disk, ${what}`);
+function diskError(code: string, detail: string): Error {
+  return systemError(code, `simulated disk, ${detail}`);
 }
 
-/** The Disk port of one process life. */
-class LifeDisk implements Disk {
+/** The Disk port of one process. */
+class DiskHandle implements Disk {
   readonly #disk: SimDisk;
-  readonly #life: Life;
+  readonly #process: ProcessState;
 
-  constructor(disk: SimDisk, life: Life) {
+  constructor(disk: SimDisk, process: ProcessState) {
     this.#disk = disk;
-    this.#life = life;
+    this.#process = process;
   }
 
   makeDirectory(path: string): Promise<void> {
-    return this.#disk.run(this.#life, 'make-directory', path, () => {
+    return this.#disk.run(this.#process, 'make-directory', path, () => {
       this.#disk.makeDirectory(path);
     });
   }
   list(path: string): Promise<string[]> {
-    return this.#disk.run(this.#life, 'list', path, () => this.#disk.list(path));
+    return this.#disk.run(this.#process, 'list', path, () => this.#disk.list(path));
   }
   open(path: string, mode: 'create' | 'read' | 'update'): Promise<DiskFile> {
     return this.#disk.run(
-      this.#life,
+      this.#process,
       'open',
       path,
-      () => new LifeFile(this.#disk, this.#life, path, this.#disk.open(path, mode)),
+      () => new FileHandle(this.#disk, this.#process, path, this.#disk.open(path, mode)),
     );
   }
   rename(from: string, to: string): Promise<void> {
-    return this.#disk.run(this.#life, 'rename', from, () => {
+    return this.#disk.run(this.#process, 'rename', from, () => {
       this.#disk.rename(from, to);
     });
   }
   remove(path: string): Promise<void> {
-    return this.#disk.run(this.#life, 'remove', path, () => {
+    return this.#disk.run(this.#process, 'remove', path, () => {
       this.#disk.remove(path);
     });
   }
   syncDirectory(path: string): Promise<void> {
-    return this.#disk.run(this.#life, 'sync-directory', path, () => {
+    return this.#disk.run(this.#process, 'sync-directory', path, () => {
       this.#disk.syncDirectory(path);
     });
   }
   space(): Promise<DiskSpace> {
-    return this.#disk.run(this.#life, 'space', '', () => this.#disk.space());
+    return this.#disk.run(this.#process, 'space', '', () => this.#disk.space());
   }
   lock(directory: string): Promise<DiskLock> {
-    return this.#disk.run(this.#life, 'lock', directory, () => this.#disk.lock(this.#life, directory));
+    return this.#disk.run(this.#process, 'lock', directory, () => this.#disk.lock(this.#process, directory));
   }
 }
 
-class LifeFile implements DiskFile {
+class FileHandle implements DiskFile {
   readonly #disk: SimDisk;
-  readonly #life: Life;
-  /** Under which name it was opened: for faults at chosen files. */
+  readonly #process: ProcessState;
+  /** The path at open time, used to match faults. */
   readonly #path: string;
   readonly #file: SimFile;
   #isClosed = false;
 
-  constructor(disk: SimDisk, life: Life, path: string, file: SimFile) {
+  constructor(disk: SimDisk, process: ProcessState, path: string, file: SimFile) {
     this.#disk = disk;
-    this.#life = life;
+    this.#process = process;
     this.#path = path;
     this.#file = file;
   }
@@ -470,7 +461,7 @@ class LifeFile implements DiskFile {
     return this.#run('read', () => this.#file.read(position, length));
   }
 
-  /** The caller's buffers are read only at the end, as a real disk may: reusing them too early shows. */
+  /** Reads the caller's buffers only on completion, as a real disk may, to expose premature buffer reuse. */
   write(position: number, chunks: readonly Uint8Array[]): Promise<void> {
     return this.#run('write', () => {
       this.#disk.write(this.#file, position, Buffer.concat(chunks));
@@ -482,7 +473,7 @@ class LifeFile implements DiskFile {
     await this.sync();
   }
 
-  /** Covers what was written before the call. */
+  /** Covers only the writes made before the call. */
   sync(): Promise<void> {
     const changeCount = this.#file.changeCount;
     return this.#run(
@@ -513,6 +504,6 @@ class LifeFile implements DiskFile {
 
   #run<T>(operation: SimDiskOperation, act: () => T, onFault?: () => void): Promise<T> {
     if (this.#isClosed) return Promise.reject(diskError('EBADF', operation));
-    return this.#disk.run(this.#life, operation, this.#path, act, onFault);
+    return this.#disk.run(this.#process, operation, this.#path, act, onFault);
   }
 }

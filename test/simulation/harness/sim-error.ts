@@ -1,6 +1,5 @@
 /**
- * Errors as the operating system gives them to a process. They are answers, not accidents, and come by the thousand in
- * a run: without the stack they cost a tenth.
+ * Creates an operating system error. Runs produce thousands of these, and omitting the stack trace is ten times faster.
  */
 export function systemError(code: string, detail: string): Error {
   const { stackTraceLimit } = Error;

@@ -1,23 +1,27 @@
 /**
- * One file of the simulated disk: the content that the process sees, and what of it isn't on the medium yet.
+ * One file on the simulated disk: its visible content and its unsynced changes.
  *
- * Each change keeps what it overwrote. A sync forgets the changes it covers, without copying a byte; a crash takes all
- * remaining ones back and then applies those again that chance let reach the medium, whole or torn at 512 bytes, in any
- * combination: POSIX promises no order between writes of one file.
+ * Each change keeps the bytes it overwrote, and a sync discards the undo data that it covers. A crash undoes all
+ * unsynced changes, then reapplies a random subset, whole or torn at 512-byte sectors, because POSIX does not order
+ * writes within a file.
  *
- * A failed sync leaves its changes in the page cache marked as clean: everybody reads them, no later sync writes them,
- * and a power failure loses them. Only writing the same pages again makes a sync cover them.
- * Source: [ALICE] "Persistence properties"; [S3ShardStore] "Checking crash consistency"; [FsyncFailures] "Can
- * applications recover from fsync failures?".
+ * A failed sync marks its pages clean: they stay readable, later syncs skip them, and a power failure loses them unless
+ * they are written again. Source: [ALICE] "Persistence properties"; [S3ShardStore] "Checking crash consistency";
+ * [FsyncFailures] "Can applications recover from fsync failures?".
  */
 import type { Random } from '../../../src/common/ports/random.ts';
 
-/** What a disk writes in one piece. */
+/** Unit of atomic writes. */
 const SECTOR_BYTES = 512;
-/** What the page cache marks as changed in one piece. */
+/** Granularity of dirty tracking in the page cache. */
 const PAGE_BYTES = 4096;
 
-type Change = { readonly order: number; readonly before: Buffer; readonly sizeBefore: number; isForgotten: boolean } & (
+type Change = {
+  readonly order: number;
+  readonly before: Buffer;
+  readonly sizeBefore: number;
+  isSyncFailed: boolean;
+} & (
   | { readonly kind: 'write'; readonly position: number; readonly bytes: Buffer }
   | { readonly kind: 'truncate'; readonly length: number }
 );
@@ -26,17 +30,17 @@ export class SimFile {
   #content = Buffer.alloc(0);
   #size = 0;
   #unsynced: Change[] = [];
-  /** Changes ever made; a sync covers those made before it began. */
+  /** Total changes so far. A sync covers those made before it started. */
   #changeCount = 0;
 
-  /** A file with this content, all of it durable. */
+  /** Creates a file whose content is fully durable. */
   static of(content: Buffer): SimFile {
     const file = new SimFile();
     file.#put(0, content);
     return file;
   }
 
-  /** What a power failure that keeps nothing unsynced would leave. */
+  /** Returns the content without any unsynced changes. */
   durableContent(): Buffer {
     const copy = SimFile.of(this.read(0, this.#size));
     for (const change of this.#unsynced.toReversed()) copy.#undo(change);
@@ -59,7 +63,7 @@ export class SimFile {
     const sizeBefore = this.#size;
     const before = this.read(position, bytes.length);
     this.#put(position, bytes);
-    this.#dirty(position, position + bytes.length);
+    this.#markDirty(position, position + bytes.length);
     this.#unsynced.push({
       kind: 'write',
       order: this.#changeCount++,
@@ -67,7 +71,7 @@ export class SimFile {
       bytes,
       before,
       sizeBefore,
-      isForgotten: false,
+      isSyncFailed: false,
     });
   }
 
@@ -81,44 +85,44 @@ export class SimFile {
       length,
       before,
       sizeBefore,
-      isForgotten: false,
+      isSyncFailed: false,
     });
   }
 
-  /** The first `changeCount` changes are on the medium, but for those that an earlier sync failed to write. */
+  /** Marks the first `changeCount` changes durable, except those dropped by an earlier failed sync. */
   markSynced(changeCount: number): void {
-    this.#unsynced = this.#unsynced.filter(({ order, isForgotten }) => isForgotten || order >= changeCount);
+    this.#unsynced = this.#unsynced.filter(({ order, isSyncFailed }) => isSyncFailed || order >= changeCount);
   }
 
-  /** A sync of the first `changeCount` changes failed: nothing will write them any more. */
+  /** Records a failed sync of the first `changeCount` changes, which later syncs will skip. */
   markForgotten(changeCount: number): void {
-    for (const change of this.#unsynced) if (change.order < changeCount) change.isForgotten = true;
+    for (const change of this.#unsynced) if (change.order < changeCount) change.isSyncFailed = true;
   }
 
-  /** Leaves what a power failure leaves. */
+  /** Simulates a power failure. */
   crash(random: Random): void {
     const lost = this.#unsynced;
     this.#unsynced = [];
     for (const change of lost.toReversed()) this.#undo(change);
-    for (const change of lost) if (!change.isForgotten) this.#redoByChance(change, random);
+    for (const change of lost) if (!change.isSyncFailed) this.#redoRandomly(change, random);
   }
 
   flipBit(position: number, bit: number): void {
     if (position < this.#size) this.#content[position] = (this.#content[position] ?? 0) ^ (1 << bit);
   }
 
-  /** Whatever else lies in these pages is written with them. */
-  #dirty(from: number, to: number): void {
+  /** Marks pages dirty, so that the next sync also covers earlier failed writes to them. */
+  #markDirty(from: number, to: number): void {
     const first = Math.floor(from / PAGE_BYTES) * PAGE_BYTES;
     const last = Math.ceil(to / PAGE_BYTES) * PAGE_BYTES;
     for (const change of this.#unsynced) {
       if (
-        change.isForgotten &&
+        change.isSyncFailed &&
         change.kind === 'write' &&
         change.position < last &&
         change.position + change.bytes.length > first
       )
-        change.isForgotten = false;
+        change.isSyncFailed = false;
     }
   }
 
@@ -128,26 +132,26 @@ export class SimFile {
     this.#resize(change.sizeBefore);
   }
 
-  #redoByChance(change: Change, random: Random): void {
-    const fate = random.below(4);
-    if (fate === 0) return;
+  #redoRandomly(change: Change, random: Random): void {
+    const outcome = random.below(4);
+    if (outcome === 0) return;
     if (change.kind === 'truncate') {
       this.#resize(change.length);
-    } else if (fate === 1) {
+    } else if (outcome === 1) {
       this.#redoTorn(change.position, change.bytes, random);
     } else {
       this.#put(change.position, change.bytes);
     }
   }
 
-  /** Each sector that the write touched is there or not. */
+  /** Reapplies a random subset of the write's sectors. */
   #redoTorn(position: number, bytes: Buffer, random: Random): void {
     const end = position + bytes.length;
     const keepsPrefix = random.below(2) === 0;
-    const cut = position + random.below(bytes.length + 1);
+    const tearOffset = position + random.below(bytes.length + 1);
     for (let from = position; from < end;) {
       const to = Math.min(end, (Math.floor(from / SECTOR_BYTES) + 1) * SECTOR_BYTES);
-      const isKept = keepsPrefix ? to <= cut : random.below(2) === 0;
+      const isKept = keepsPrefix ? to <= tearOffset : random.below(2) === 0;
       if (isKept) this.#put(from, bytes.subarray(from - position, to - position));
       from = to;
     }
@@ -158,7 +162,7 @@ export class SimFile {
     bytes.copy(this.#content, position);
   }
 
-  /** A gap, and what comes back after a cut, is zeros. */
+  /** Holes and regions exposed after a truncation read as zeros. */
   #resize(length: number): void {
     if (length < this.#size) this.#content.fill(0, length, this.#size);
     if (length > this.#content.length) {

@@ -1,6 +1,4 @@
-/**
- * A node's log, written into the transcript. Debug lines are left out: they may cost a node as little as nothing.
- */
+/** Writes a node's log to the transcript. Debug messages are dropped for speed. */
 import type { Log, LogFields } from '../../../src/common/ports/log.ts';
 
 export type LogSink = (level: 'info' | 'warn' | 'error', text: string) => void;
@@ -17,22 +15,22 @@ export class SimLog implements Log {
   debug(): void {}
 
   info(message: string, fields: LogFields = {}): void {
-    this.#sink('info', this.#text(message, fields));
+    this.#sink('info', this.#format(message, fields));
   }
 
   warn(message: string, fields: LogFields = {}): void {
-    this.#sink('warn', this.#text(message, fields));
+    this.#sink('warn', this.#format(message, fields));
   }
 
   error(message: string, fields: LogFields = {}): void {
-    this.#sink('error', this.#text(message, fields));
+    this.#sink('error', this.#format(message, fields));
   }
 
   child(fields: LogFields): Log {
     return new SimLog(this.#sink, { ...this.#fields, ...fields });
   }
 
-  #text(message: string, fields: LogFields): string {
+  #format(message: string, fields: LogFields): string {
     const all = Object.entries({ ...this.#fields, ...fields });
     if (all.length === 0) return message;
     return `${message} (${all.map(([name, value]) => `${name}=${String(value)}`).join(', ')})`;

@@ -1,4 +1,4 @@
-/** A meter that forgets everything: simulated nodes are judged by checkers, not by their metrics. */
+/** No-op meter. Simulations are verified by checkers instead of metrics. */
 import type { Meter } from '../../../src/common/ports/meter.ts';
 
 const IGNORE = (): void => {};

@@ -1,13 +1,11 @@
 /**
- * The network of a simulated world: every machine has an endpoint, every connection is two SimStreams, and all that
- * goes wrong is decided here, from one random stream. Bytes are carried, not messages, so framing, pooling, time-outs
- * and back-pressure of the real code run in the simulator too.
+ * The simulated network. Each machine has an endpoint named `host:port`, each connection is a pair of SimStreams, and
+ * all faults are drawn from one random stream. It carries bytes instead of messages, so production framing, pooling,
+ * timeouts and backpressure are exercised.
  *
- * A machine is named like its node, `host:port`. Cuts are one-way and swallow bytes; they neither reset connections nor
- * refuse new ones, so only time-outs notice them. Losses only delay, as TCP repeats what was lost. TCP never says
- * anything twice either; `repeat` does what a network can do beyond it, and sends requests of earlier connections
- * again.
- * Source: protocol#tests; [VOPR] "network simulation".
+ * A blocked link silently drops bytes in one direction, so only timeouts detect it. Packet loss appears as
+ * retransmission delay. TCP never duplicates data, so `repeat` models duplication by replaying earlier requests on new
+ * connections. Source: protocol#tests; [VOPR] "network simulation".
  */
 import { addressText, type NodeAddress } from '../../../src/common/domain/node-address.ts';
 import type { ByteNetwork, ByteStream, Listener } from '../../../src/common/ports/byte-network.ts';
@@ -18,16 +16,16 @@ import { systemError } from './sim-error.ts';
 import { SimStream, type Link } from './sim-stream.ts';
 
 export interface NetworkFaults {
-  /** Milliseconds one way: uniform in [min, max). */
+  /** One-way latency in milliseconds, uniform in [min, max). */
   readonly latencyMinMs: number;
   readonly latencyMaxMs: number;
-  /** Added to every transit: a delay spike. */
+  /** Added to every transmission during a delay spike. */
   readonly extraDelayMs: number;
-  /** Probability that a batch is lost on the way and repeated, 0 to below 1. */
+  /** Probability in [0, 1) that a batch is lost and retransmitted. */
   readonly lossProbability: number;
-  /** Probability that a batch breaks its connection, after some of its bytes arrived. */
+  /** Probability that the connection is reset partway through a batch. */
   readonly resetProbability: number;
-  /** Probability that a batch arrives in two pieces, one later than the other. */
+  /** Probability that a batch arrives in two chunks at different times. */
   readonly splitProbability: number;
 }
 
@@ -45,17 +43,17 @@ export interface SimNetworkDeps {
   readonly random: Random;
 }
 
-/** TCP's first retransmission time-out; doubles with each loss in a row. */
+/** Initial TCP retransmission timeout. Doubles with each consecutive loss. */
 const RETRANSMIT_MS = 200;
-const LOSSES_MAX = 5;
-const FREE_PORT_FIRST = 49_152;
-/** Virtual milliseconds that a repeated connection is held open: its answers go nowhere. */
+const MAX_CONSECUTIVE_LOSSES = 5;
+const FIRST_EPHEMERAL_PORT = 49_152;
+/** Virtual milliseconds that a replay connection stays open. Its replies are discarded. */
 const REPEAT_OPEN_MS = 2_000;
 const REPEAT_DIAL_MS = 1_000;
-/** Connections repeated at once, the newest ones: broken ones count too. */
-const REPEATED_MAX = 12;
+/** Number of most recent connections to replay, including closed ones. */
+const MAX_REPLAYED_CONNECTIONS = 12;
 
-/** Sees each whole frame as it arrives. */
+/** Called with each complete frame on arrival. */
 export type FrameWatcher = (from: string, to: string, frame: Buffer) => void;
 
 interface OpenPort {
@@ -68,18 +66,18 @@ export class SimNetwork {
   readonly #link: Link;
   #faults: NetworkFaults;
   readonly #ports = new Map<string, OpenPort>();
-  /** Open streams by the node they end at. */
+  /** Open streams by local node. */
   readonly #streams = new Map<string, Set<SimStream>>();
-  /** `from>to` of links that swallow everything. */
-  readonly #cuts = new Set<string>();
-  /** Grows with each crash of a node: what an earlier life began doesn't reach a later one. */
-  readonly #lives = new Map<string, number>();
-  #nextFreePort = FREE_PORT_FIRST;
+  /** Blocked links, as `from>to`. */
+  readonly #blockedLinks = new Set<string>();
+  /** Incremented on each crash, so that a dial by a dead process does not complete. */
+  readonly #generations = new Map<string, number>();
+  #nextFreePort = FIRST_EPHEMERAL_PORT;
   #watcher: FrameWatcher | null = null;
   #isRecording = false;
-  /** While somebody looks at frames: each sending end, with what is needed to cut and to repeat it. */
+  /** Frame reassembly and recording state per sender, while frames are watched or recorded. */
   readonly #taps = new Map<SimStream, { readonly cutter: FrameCutter; readonly recording: Recording | null }>();
-  readonly #dialled = new WeakSet<SimStream>();
+  readonly #outboundStreams = new WeakSet<SimStream>();
 
   constructor(deps: SimNetworkDeps, faults: NetworkFaults) {
     this.#deps = deps;
@@ -87,44 +85,42 @@ export class SimNetwork {
     this.#link = {
       clock: deps.clock,
       transitMs: () => this.#transitMs(),
-      isCut: (from, to) => this.#cuts.size > 0 && this.#cuts.has(`${from}>${to}`),
-      delivery: (bytes) => this.#delivery(bytes),
+      isCut: (from, to) => this.#blockedLinks.size > 0 && this.#blockedLinks.has(`${from}>${to}`),
+      delivery: (bytes) => this.#drawDelivery(bytes),
       onDelivered: (sender, bytes) => {
         this.#tap(sender, bytes);
       },
     };
   }
 
-  /** From now on every frame of new connections is shown. */
+  /** Reports every frame on new connections to the watcher. */
   watchFrames(watcher: FrameWatcher): void {
     this.#watcher = watcher;
   }
 
-  /** From now on requests on new connections are kept, so that `repeat` has something to say. */
+  /** Starts recording requests on new connections for `repeat`. */
   recordRequests(): void {
     this.#isRecording = true;
   }
 
-  /**
-   * Says again what was last said to the node on each connection, on connections of its own. Gives how many there are.
-   */
+  /** Replays recent requests to the node on new connections. Returns the number of connections replayed. */
   repeat(to: string, lateMs: number): number {
     const { clock } = this.#deps;
     const recordings = [...this.#taps.values()]
       .flatMap(({ recording }) => recording ?? [])
       .filter((recording) => recording.to === to)
-      .slice(-REPEATED_MAX);
-    const said = recordings
+      .slice(-MAX_REPLAYED_CONNECTIONS);
+    const replays = recordings
       .map((recording) => ({ from: recording.from, frames: recording.frames() }))
       .filter(({ frames }) => frames.length > 0);
-    for (const { from, frames } of said)
+    for (const { from, frames } of replays)
       clock.after(lateMs, () => {
-        this.#sayAgain(from, to, frames);
+        this.#replay(from, to, frames);
       });
-    return said.length;
+    return replays.length;
   }
 
-  /** The network as one machine sees it. */
+  /** Returns the network port of one machine. */
   endpoint(node: string): ByteNetwork {
     return {
       dial: (address, timeoutMs) => this.#dial(node, address, timeoutMs),
@@ -132,21 +128,21 @@ export class SimNetwork {
     };
   }
 
-  /** Changes what goes wrong from now on; bytes under way keep their times. */
+  /** Updates the fault rates. Bytes in flight are unaffected. */
   setFaults(change: Partial<NetworkFaults>): void {
     this.#faults = { ...this.#faults, ...change };
   }
 
-  /** From now on nothing that `from` sends reaches `to`. */
+  /** Blocks all traffic from `from` to `to`. */
   cut(from: string, to: string): void {
-    this.#cuts.add(`${from}>${to}`);
+    this.#blockedLinks.add(`${from}>${to}`);
   }
 
   heal(from: string, to: string): void {
-    this.#cuts.delete(`${from}>${to}`);
+    this.#blockedLinks.delete(`${from}>${to}`);
   }
 
-  /** Cuts every link between the two sides, both ways. */
+  /** Blocks every link between the two sides, in both directions. */
   partition(sideA: readonly string[], sideB: readonly string[]): void {
     for (const a of sideA) {
       for (const b of sideB) {
@@ -157,28 +153,28 @@ export class SimNetwork {
   }
 
   healAll(): void {
-    this.#cuts.clear();
+    this.#blockedLinks.clear();
   }
 
-  /** Breaks all connections of the node; both ends are told. */
+  /** Resets all of the node's connections at both ends. */
   resetConnections(node: string): void {
-    const error = systemError('ECONNRESET', 'the network broke the connection');
+    const error = systemError('ECONNRESET', 'connection reset by the network');
     for (const stream of [...(this.#streams.get(node) ?? [])]) stream.reset(error, error);
   }
 
-  /** The machine's process is gone: its ports are closed, its connections broken; nothing is called there any more. */
+  /** Closes a dead process's listeners and connections without invoking its handlers. */
   crash(node: string): void {
-    this.#lives.set(node, this.#lifeOf(node) + 1);
+    this.#generations.set(node, this.#getGeneration(node) + 1);
     for (const [port, { node: owner }] of [...this.#ports]) if (owner === node) this.#ports.delete(port);
     for (const stream of [...(this.#streams.get(node) ?? [])]) stream.vanish();
   }
 
-  /** Connections that have an end at this node. */
+  /** Returns the number of open connections at this node. */
   connectionCount(node: string): number {
     return this.#streams.get(node)?.size ?? 0;
   }
 
-  #sayAgain(from: string, to: string, frames: readonly Buffer[]): void {
+  #replay(from: string, to: string, frames: readonly Buffer[]): void {
     const [host = '', port = ''] = to.split(':');
     const ignore = (): void => {};
     this.#dial(from, { host, port: Number(port) }, REPEAT_DIAL_MS).then((stream) => {
@@ -194,7 +190,7 @@ export class SimNetwork {
     if (this.#watcher === null && !this.#isRecording) return;
     let tap = this.#taps.get(sender);
     if (tap === undefined) {
-      const isRequesting = this.#isRecording && this.#dialled.has(sender);
+      const isRequesting = this.#isRecording && this.#outboundStreams.has(sender);
       tap = { cutter: new FrameCutter(), recording: isRequesting ? new Recording(sender.node, sender.remote) : null };
       this.#taps.set(sender, tap);
     }
@@ -204,14 +200,14 @@ export class SimNetwork {
     }
   }
 
-  #lifeOf(node: string): number {
-    return this.#lives.get(node) ?? 0;
+  #getGeneration(node: string): number {
+    return this.#generations.get(node) ?? 0;
   }
 
   #dial(node: string, address: NodeAddress, timeoutMs: number): Promise<ByteStream> {
     const { clock } = this.#deps;
     const target = addressText(address);
-    const life = this.#lifeOf(node);
+    const generation = this.#getGeneration(node);
     const startedAt = clock.monotonicNow();
     return new Promise((resolve, reject) => {
       const attempt = (): void => {
@@ -219,26 +215,26 @@ export class SimNetwork {
         const owner = port?.node ?? target;
         if (this.#link.isCut(node, owner) || this.#link.isCut(owner, node)) {
           const leftMs = timeoutMs - (clock.monotonicNow() - startedAt);
-          if (leftMs <= 0) reject(systemError('ETIMEDOUT', `no answer from ${target}`));
+          if (leftMs <= 0) reject(systemError('ETIMEDOUT', `connection to ${target} timed out`));
           else clock.after(Math.min(RETRANSMIT_MS, leftMs), attempt);
           return;
         }
-        if (this.#lifeOf(node) !== life) return;
+        if (this.#getGeneration(node) !== generation) return;
         if (port === undefined) {
-          clock.after(this.#transitMs(), () => reject(systemError('ECONNREFUSED', `nothing listens at ${target}`)));
+          clock.after(this.#transitMs(), () => reject(systemError('ECONNREFUSED', `no listener at ${target}`)));
           return;
         }
-        const near = this.#stream(node, owner);
-        const far = this.#stream(owner, node);
-        this.#dialled.add(near);
-        SimStream.connect(near, far);
-        port.onStream(far);
+        const clientStream = this.#createStream(node, owner);
+        const serverStream = this.#createStream(owner, node);
+        this.#outboundStreams.add(clientStream);
+        SimStream.connect(clientStream, serverStream);
+        port.onStream(serverStream);
         clock.after(this.#transitMs(), () => {
           if (clock.monotonicNow() - startedAt > timeoutMs) {
-            near.destroy();
-            reject(systemError('ETIMEDOUT', `no answer from ${target}`));
+            clientStream.destroy();
+            reject(systemError('ETIMEDOUT', `connection to ${target} timed out`));
           } else {
-            resolve(near);
+            resolve(clientStream);
           }
         });
       };
@@ -246,7 +242,7 @@ export class SimNetwork {
     });
   }
 
-  #stream(node: string, remote: string): SimStream {
+  #createStream(node: string, remote: string): SimStream {
     const open = this.#streams.get(node) ?? new Set<SimStream>();
     this.#streams.set(node, open);
     const stream = new SimStream(this.#link, node, remote, (closed) => open.delete(closed));
@@ -274,13 +270,13 @@ export class SimNetwork {
     const { random } = this.#deps;
     let transitMs = extraDelayMs + latencyMinMs + random.float() * (latencyMaxMs - latencyMinMs);
     if (lossProbability > 0) {
-      for (let losses = 0; losses < LOSSES_MAX && random.float() < lossProbability; losses++)
+      for (let losses = 0; losses < MAX_CONSECUTIVE_LOSSES && random.float() < lossProbability; losses++)
         transitMs += RETRANSMIT_MS * 2 ** losses;
     }
     return transitMs;
   }
 
-  #delivery(bytes: number): { bytes: number; isReset: boolean } {
+  #drawDelivery(bytes: number): { bytes: number; isReset: boolean } {
     const { resetProbability, splitProbability } = this.#faults;
     const { random } = this.#deps;
     if (resetProbability > 0 && random.float() < resetProbability)

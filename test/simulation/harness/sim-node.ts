@@ -1,13 +1,13 @@
 /**
- * A simulated machine with one node on it. The machine has a name, a disk and a wall clock that outlive the processes;
- * each process life gets adapters of its own (clock, disk, network, random, log) that hang by one lifeline.
+ * A simulated machine running one node. Its name, disk and wall clock persist across restarts. Each process gets its
+ * own adapters (clock, disk, network, random, log), all tied to one ProcessGate.
  *
  *            start                 opened
  *   down -------------> starting ----------> up <------> paused
  *    ^                      |                 |  |
- *    |    crash, exit       |                 |  | the node says that it left
+ *    |    crash, exit       |                 |  | leave completed
  *    +----------------------+-----------------+  v
- *                                               gone (for good)
+ *                                               gone (permanently)
  */
 import { assert } from '../../../src/common/domain/assert.ts';
 import type { BodyId, NodeId } from '../../../src/common/domain/ids.ts';
@@ -36,7 +36,7 @@ import type { Simulation } from './simulation.ts';
 import { describe } from './simulation.ts';
 import type { Gateway } from './workload.ts';
 
-/** The adapters of one process life. */
+/** The platform adapters of one process. */
 export interface NodeAdapters {
   readonly clock: Clock;
   readonly disk: Disk;
@@ -44,39 +44,39 @@ export interface NodeAdapters {
   readonly random: Random;
   readonly log: Log;
   readonly meter: Meter;
-  /** Ends the process at once, as after a failed fsync. */
+  /** Exits the process immediately, as after a failed fsync. */
   readonly exit: (reason: string) => void;
 }
 
 export interface NodePlace {
   readonly host: string;
   readonly port: number;
-  /** Addresses to join; the first `bootstrapExpect` of them found a ring together. */
+  /** Addresses to join. The first `bootstrapExpect` of them bootstrap the cluster together. */
   readonly seeds: readonly string[];
   readonly bootstrapExpect: number;
 }
 
-/** A running node, as checkers see it. */
+/** A running node, as seen by the checkers. */
 export interface NodeProgram {
   readonly service: NodeService;
   readonly store: RegisterStore;
-  /** What checkers ask all the time, without the rest of the node's view. */
+  /** The frequently polled subset of the node's view, which is cheaper to compute. */
   standing(): Pick<NodeView, 'nodeId' | 'state' | 'epoch'>;
-  /** The layout in which it answers; null while there is none, or it changes. */
+  /** The active layout, or null if there is none or it is changing. */
   layout(): Layout | null;
-  /** Bytes of the log that are durable: grows with each change (rule R16). */
+  /** Durable log position in bytes (R16). */
   logPosition(): number;
-  /** Grows with each change of the store, durable or not. */
+  /** Increases with every store change, durable or not. */
   changes(): number;
   stop(): Promise<void>;
 }
 
-export type StartProgram = (adapters: NodeAdapters, place: NodePlace) => Promise<NodeProgram>;
+export type StartProgram = (adapters: NodeAdapters, nodeConfig: NodePlace) => Promise<NodeProgram>;
 
-/** The machine's plug in the network. */
+/** The machine's network attachment. */
 export interface NetworkPlug {
   readonly endpoint: ByteNetwork;
-  /** Breaks all connections and closes all listeners of the machine. */
+  /** Closes all of the machine's connections and listeners. */
   unplug(): void;
 }
 
@@ -88,18 +88,18 @@ export interface DiskLatencies {
 export interface SimNodeDeps {
   readonly sim: Simulation;
   readonly disk: SimDisk;
-  /** The times that the disk takes: read by it at each operation. */
+  /** Mutable; the disk reads these on every operation. */
   readonly latencies: DiskLatencies;
   readonly plug: NetworkPlug;
   readonly startProgram: StartProgram;
-  /** Names of all nodes there are, as a name service gives them. */
+  /** Returns the names of all current nodes, as DNS would. */
   readonly names: () => readonly string[];
 }
 
-/** A process that ended by itself is started again after so long, as by Kubernetes. */
+/** Delay before restarting a process that exited, as Kubernetes would. */
 const RESTART_MS = 1000;
 
-/** Parts of paths by which files of an area are known. */
+/** Path substrings that identify each file area. */
 const AREA_PATHS: Readonly<Record<FileArea, string>> = {
   log: '/log',
   staging: '/staging/',
@@ -107,17 +107,17 @@ const AREA_PATHS: Readonly<Record<FileArea, string>> = {
   any: '',
 };
 
-/** Inside the first record behind the headers of segment and batch. */
-const LOG_ROT_AT = 64 + 48 + 12;
+/** An offset inside the first record, after the segment and batch headers. */
+const LOG_CORRUPTION_OFFSET = 64 + 48 + 12;
 
-interface Life {
-  /** Failures of the disk before this life: further ones excuse a process that ends by itself. */
+interface NodeProcess {
+  /** Disk fault count at process start. Any later fault makes an exit expected. */
   readonly faultsBefore: number;
   readonly lifeline: Lifeline;
   readonly died: Promise<void>;
   readonly onDeath: () => void;
   program: NodeProgram | null;
-  /** Clients are let in; no longer once the node stops. */
+  /** Whether client requests are accepted. False during shutdown. */
   isOpen: boolean;
 }
 
@@ -126,39 +126,39 @@ export class SimNode {
   readonly disk: SimDisk;
   readonly skew: WallSkew = { skewMs: 0 };
   readonly #deps: SimNodeDeps;
-  #place: NodePlace;
+  #config: NodePlace;
   readonly #healthy: { readonly syncLatency: LatencyRange; readonly otherLatency: LatencyRange };
-  #life: Life | null = null;
-  #lives = 0;
+  #process: NodeProcess | null = null;
+  #startCount = 0;
   #isGone = false;
   #isPaused = false;
   /**
-   * The identity whose disk was set back, to an old snapshot or by corruption: once the node finds out, it gives that
-   * up and its process ends.
+   * The node ID whose disk was rolled back by a snapshot restore or corruption. On detecting this, the node abandons
+   * that identity and exits.
    */
-  #setBackId: string | null = null;
+  #rolledBackId: string | null = null;
   #lastNodeId: string | null = null;
-  /** Of the log, when the last process ended. */
+  /** Durable log position when the last process ended. */
   #durableBefore = 0;
   #mayExit = false;
 
-  constructor(deps: SimNodeDeps, place: NodePlace) {
+  constructor(deps: SimNodeDeps, nodeConfig: NodePlace) {
     this.#deps = deps;
-    this.#place = place;
+    this.#config = nodeConfig;
     this.disk = deps.disk;
     this.#healthy = {
       syncLatency: { ...deps.latencies.syncLatency },
       otherLatency: { ...deps.latencies.otherLatency },
     };
-    this.name = `${place.host}:${place.port}`;
+    this.name = `${nodeConfig.host}:${nodeConfig.port}`;
   }
 
-  /** Has a process, opened or not. */
+  /** Whether a process exists, even if it is still starting. */
   isUp(): boolean {
-    return this.#life !== null;
+    return this.#process !== null;
   }
 
-  /** Left the ring for good. */
+  /** Whether the node has permanently left the cluster. */
   isGone(): boolean {
     return this.#isGone;
   }
@@ -167,105 +167,114 @@ export class SimNode {
     return this.#isPaused;
   }
 
-  /** The identity that it has shown to others and still has; null: none yet, or the disk that had it is lost. */
+  /** Returns the node's current ID, or null if it is not running or its disk was rolled back. */
   knownId(): NodeId | null {
-    const standing = this.program()?.standing();
-    return standing === undefined || this.isSetBack() ? null : (standing.nodeId as NodeId);
+    const status = this.program()?.standing();
+    return status === undefined || this.isSetBack() ? null : (status.nodeId as NodeId);
   }
 
-  /** Its disk is an old one, and the node hasn't found out yet. */
+  /** Whether the disk was rolled back and the node has not detected it yet. */
   isSetBack(): boolean {
-    return this.#setBackId !== null && (this.program()?.standing().nodeId ?? this.#setBackId) === this.#setBackId;
+    return (
+      this.#rolledBackId !== null && (this.program()?.standing().nodeId ?? this.#rolledBackId) === this.#rolledBackId
+    );
   }
 
-  /** Null while it has no process or that is still opening. */
+  /** Returns null while the node is down or starting. */
   program(): NodeProgram | null {
-    return this.#life?.program ?? null;
+    return this.#process?.program ?? null;
   }
 
-  /** The highest version that its process speaks; null while it has none or that is still opening. */
+  /** Returns the highest supported protocol version, or null while the node is down or starting. */
   protocolMax(): number | null {
     return this.program()?.service.view().protocolMax ?? null;
   }
 
   gateway(): Gateway | null {
-    const life = this.#life;
-    if (life === null || life.program === null || !life.isOpen || this.#isPaused) return null;
+    const process = this.#process;
+    if (process === null || process.program === null || !process.isOpen || this.#isPaused) return null;
     return {
       name: this.name,
-      objects: life.program.service.objects,
-      died: life.died,
+      objects: process.program.service.objects,
+      died: process.died,
       date: () => (this.#deps.sim.clock.wallNow() + this.skew.skewMs) as WallMs,
       deliver: (run) => {
-        life.lifeline.deliver(run);
+        process.lifeline.deliver(run);
       },
     };
   }
 
-  /** Starts a process. It opens in the background; nothing happens while one is running or after the node left. */
+  /** Starts a process in the background. Does nothing if one is running or the node has left. */
   start(): void {
-    if (this.#life !== null || this.#isGone) return;
-    const { sim, plug } = this.#deps;
-    const lifeline = new Lifeline(sim.clock);
+    if (this.#process !== null || this.#isGone) return;
+    const { sim, plug: attachment } = this.#deps;
+    const gate = new Lifeline(sim.clock);
     const { promise: died, resolve: onDeath } = Promise.withResolvers<void>();
-    const life: Life = { faultsBefore: this.disk.faultsMet(), lifeline, died, onDeath, program: null, isOpen: true };
-    this.#life = life;
+    const process: NodeProcess = {
+      faultsBefore: this.disk.faultsMet(),
+      lifeline: gate,
+      died,
+      onDeath,
+      program: null,
+      isOpen: true,
+    };
+    this.#process = process;
     const adapters: NodeAdapters = {
-      clock: new ProcessClock(sim.clock, lifeline, this.skew),
-      disk: new ProcessDisk(this.disk.boot(), lifeline),
-      network: new ProcessNetwork(plug.endpoint, lifeline),
-      random: sim.random.fork(`${this.name}, life ${this.#lives++}`),
+      clock: new ProcessClock(sim.clock, gate, this.skew),
+      disk: new ProcessDisk(this.disk.boot(), gate),
+      network: new ProcessNetwork(attachment.endpoint, gate),
+      random: sim.random.fork(`${this.name}, life ${this.#startCount++}`),
       log: new SimLog((level, text) => sim.note(this.name, level === 'info' ? text : `${level}: ${text}`), {}),
       meter: SIM_METER,
       exit: (reason) => {
-        if (this.#life === life) this.#exited(life, reason);
+        if (this.#process === process) this.#handleExit(process, reason);
       },
     };
     sim.note(this.name, 'process starts');
-    this.#deps.startProgram(adapters, this.#presentPlace()).then(
+    this.#deps.startProgram(adapters, this.#resolveConfig()).then(
       (program) => {
-        if (this.#life !== life) return;
-        life.program = program;
-        // A corrupt last batch of a log looks like a torn write: it is cut off, and the others have to tell.
+        if (this.#process !== process) return;
+        process.program = program;
+        // A corrupt final batch is truncated like a torn write, so only peers can detect the rollback.
         const { nodeId } = program.standing();
         const isShorter = nodeId === this.#lastNodeId && program.logPosition() < this.#durableBefore;
-        if (isShorter && this.disk.holdsCorruption(SEGMENT_SUFFIX)) this.#setBackId = nodeId;
+        if (isShorter && this.disk.holdsCorruption(SEGMENT_SUFFIX)) this.#rolledBackId = nodeId;
         this.#lastNodeId = nodeId;
-        void this.#checkBodies(life, program);
+        void this.#checkBodies(process, program);
       },
       (error: unknown) => {
-        if (this.#life !== life) return;
-        if (this.#isExcused(life)) this.#exited(life, String(error));
+        if (this.#process !== process) return;
+        if (this.#isExitExpected(process)) this.#handleExit(process, String(error));
         else sim.abort(`${this.name} can't start: ${describe(error)}`);
       },
     );
   }
 
-  /** A node with seeds finds those that came since too; a founder has none. */
-  #presentPlace(): NodePlace {
-    const { seeds } = this.#place;
-    if (seeds.length === 0) return this.#place;
+  /** Adds newer nodes to the seed list, unless the node bootstraps alone. */
+  #resolveConfig(): NodePlace {
+    const { seeds } = this.#config;
+    if (seeds.length === 0) return this.#config;
     const others = this.#deps.names().filter((name) => name !== this.name && !seeds.includes(name));
-    return { ...this.#place, seeds: [...seeds, ...others] };
+    return { ...this.#config, seeds: [...seeds, ...others] };
   }
 
-  /** The power fails. */
+  /** Simulates a power failure. */
   crash(): void {
-    if (this.#life === null) return;
-    this.#deps.sim.note(this.name, 'power fails');
-    this.#die();
+    if (this.#process === null) return;
+    this.#deps.sim.note(this.name, 'power failure');
+    this.#terminate();
     this.disk.crash();
   }
 
-  /** The process is killed; the machine, and what it holds of files in memory, goes on. */
+  /** Kills the process but keeps the page cache. */
   kill(): void {
-    if (this.#life === null) return;
+    if (this.#process === null) return;
     this.#deps.sim.note(this.name, 'process is killed');
-    this.#die();
+    this.#terminate();
     this.disk.kill();
   }
 
-  /** The process ends in this way at the moment after the disk has done such an operation. */
+  /** Crashes or kills the process right after the next matching disk operation. */
   endAfter(operation: FileOperation, area: FileArea, end: 'crash' | 'kill'): void {
     const { sim } = this.#deps;
     const run = (): void => {
@@ -278,79 +287,78 @@ export class SimNode {
   }
 
   /**
-   * The power fails and the disk is lost. Its next process joins through `seeds`: a founder's own settings would found
-   * again.
+   * Crashes the node and wipes its disk. It rejoins through `seeds`, because its original settings might bootstrap a
+   * second cluster.
    */
   wipe(seeds: readonly string[]): void {
     this.crash();
-    this.#place = { ...this.#place, seeds, bootstrapExpect: 1 };
-    this.#deps.sim.note(this.name, 'disk is lost');
+    this.#config = { ...this.#config, seeds, bootstrapExpect: 1 };
+    this.#deps.sim.note(this.name, 'disk is wiped');
     this.disk.wipe();
   }
 
-  /** The machine is gone for good, with its disk. */
+  /** Permanently removes the machine and its disk. */
   lose(): void {
     this.crash();
     this.#isGone = true;
-    this.#deps.sim.note(this.name, 'is gone for good');
+    this.#deps.sim.note(this.name, 'machine is permanently lost');
     this.disk.wipe();
   }
 
-  /** The power fails and the disk is back as it was then. */
+  /** Crashes the node and restores its disk from the snapshot. */
   restore(snapshot: DiskSnapshot, seeds: readonly string[]): void {
-    this.#setBackId = this.program()?.standing().nodeId ?? null;
+    this.#rolledBackId = this.program()?.standing().nodeId ?? null;
     this.crash();
-    this.#place = { ...this.#place, seeds, bootstrapExpect: 1 };
-    this.#deps.sim.note(this.name, 'disk is set back to an old snapshot');
+    this.#config = { ...this.#config, seeds, bootstrapExpect: 1 };
+    this.#deps.sim.note(this.name, 'disk is restored from an old snapshot');
     this.disk.restore(snapshot);
   }
 
   pause(): void {
-    if (this.#life === null) return;
-    this.#deps.sim.note(this.name, 'stands still');
+    if (this.#process === null) return;
+    this.#deps.sim.note(this.name, 'process is paused');
     this.#isPaused = true;
-    this.#life.lifeline.pause();
+    this.#process.lifeline.pause();
   }
 
   resume(): void {
     if (!this.#isPaused) return;
-    this.#deps.sim.note(this.name, 'goes on');
+    this.#deps.sim.note(this.name, 'process resumes');
     this.#isPaused = false;
-    this.#life?.lifeline.resume();
+    this.#process?.lifeline.resume();
   }
 
-  /** Such an operation on a file of the area fails, after `skip` that succeed. */
+  /** Fails one matching operation in the file area, after `skip` successful ones. */
   failDisk(operation: FileOperation | 'read', area: FileArea, code: 'EIO' | 'ENOSPC', skip: number): void {
     this.disk.failNext(operation, code, skip, AREA_PATHS[area]);
   }
 
-  /**
-   * Corruption in the log of a node that is down: a bit at the beginning of its first segment, which is acknowledged
-   * when anything is. False: there is no log.
-   */
+  /** Flips a bit in the first log record of a stopped node. Returns false if there is no log. */
   rotLog(): boolean {
     const segment = [...this.disk.snapshot().keys()].filter((path) => path.endsWith(SEGMENT_SUFFIX)).sort()[0];
     if (segment === undefined) return false;
-    this.#deps.sim.note(this.name, 'the log rots');
-    this.disk.flipBit(segment, LOG_ROT_AT, 3);
+    this.#deps.sim.note(this.name, 'log is corrupted');
+    this.disk.flipBit(segment, LOG_CORRUPTION_OFFSET, 3);
     return true;
   }
 
-  /** Whether the process may end by itself, or not start. */
+  /** Sets whether the process is allowed to exit or fail to start. */
   expectExits(areExpected: boolean): void {
     this.#mayExit = areExpected;
   }
 
-  /** What is stored now becomes that part of the volume (1: not a byte is free); null: there is room again. */
-  fillVolume(usedPart: number | null): void {
+  /** Resizes the volume so that this fraction is used (1 is full). Null restores the original capacity. */
+  fillVolume(usedFraction: number | null): void {
     this.#deps.sim.note(
       this.name,
-      usedPart === null ? 'the volume has room' : `the volume is ${Math.round(usedPart * 100)} % full`,
+      usedFraction === null
+        ? 'the volume has free space again'
+        : `the volume is ${Math.round(usedFraction * 100)} % full`,
     );
-    this.disk.setUsedPart(usedPart);
+    this.disk.setUsedPart(usedFraction);
   }
 
-  /** Every sync takes so long, everything else a quarter of it; null: as fast as it was built. */
+  /** Sets the sync latency, and a quarter of it for other operations. Null restores the defaults. */
   slowDisk(syncMs: number | null): void {
     const { syncLatency, otherLatency } = this.#deps.latencies;
     Object.assign(syncLatency, syncMs === null ? this.#healthy.syncLatency : { minMs: syncMs, maxMs: syncMs });
@@ -360,23 +368,23 @@ export class SimNode {
     );
   }
 
-  /** Ends the process in order and holds it to leave nothing behind. */
+  /** Shuts the process down gracefully and checks for leaked resources. */
   async stop(): Promise<void> {
-    const life = this.#life;
-    if (life === null) return;
-    assert(life.program !== null && !this.#isPaused, 'only a running node can be stopped');
-    life.isOpen = false;
-    await Promise.race([life.program.stop(), life.died]);
-    // What is due at this very moment may still run.
+    const process = this.#process;
+    if (process === null) return;
+    assert(process.program !== null && !this.#isPaused, 'only a running node can be stopped');
+    process.isOpen = false;
+    await Promise.race([process.program.stop(), process.died]);
+    // Let events due at this instant run.
     await this.#deps.sim.clock.sleep(1);
-    if (this.#life !== life) return;
-    const leftovers = life.lifeline.leftovers();
-    if (leftovers.length > 0) this.#deps.sim.fail(`${this.name} stopped and left open: ${leftovers.join(', ')}`);
-    this.#deps.sim.note(this.name, 'process ends');
-    this.#die();
+    if (this.#process !== process) return;
+    const leaks = process.lifeline.leftovers();
+    if (leaks.length > 0) this.#deps.sim.fail(`${this.name} leaked resources on shutdown: ${leaks.join(', ')}`);
+    this.#deps.sim.note(this.name, 'process exits');
+    this.#terminate();
   }
 
-  /** What `main` does when a leave is complete: ends the process, exit code 0. */
+  /** Stops the process once it has left the cluster, as `main` does. */
   async endIfLeft(): Promise<void> {
     if (this.#isGone || this.#isPaused || this.program()?.standing().state !== 'left') return;
     this.#isGone = true;
@@ -384,40 +392,38 @@ export class SimNode {
     await this.stop();
   }
 
-  /**
-   * The fault plan may have taken this body from the disk: its file rotted, or the log did, which holds the small ones.
-   */
+  /** Whether injected corruption may have destroyed this body, in its own file or inline in the log. */
   mayHaveLost(bodyId: BodyId): boolean {
     return this.disk.isCorrupt(bodyId) || this.disk.holdsCorruption(SEGMENT_SUFFIX);
   }
 
-  async #checkBodies(life: Life, { store }: NodeProgram): Promise<void> {
-    const wrong = await checkBodies(this.name, store, (bodyId) => this.mayHaveLost(bodyId));
-    if (this.#life === life) wrong.forEach((violation) => this.#deps.sim.fail(violation));
+  async #checkBodies(process: NodeProcess, { store }: NodeProgram): Promise<void> {
+    const violations = await checkBodies(this.name, store, (bodyId) => this.mayHaveLost(bodyId));
+    if (this.#process === process) violations.forEach((violation) => this.#deps.sim.fail(violation));
   }
 
-  /** Whether this process may end by itself: its disk failed it, or was set back. */
-  #isExcused(life: Life): boolean {
-    return this.#mayExit || this.isSetBack() || this.disk.faultsMet() > life.faultsBefore;
+  /** Whether an exit is expected: it was explicitly allowed, or the disk failed or was rolled back. */
+  #isExitExpected(process: NodeProcess): boolean {
+    return this.#mayExit || this.isSetBack() || this.disk.faultsMet() > process.faultsBefore;
   }
 
-  /** What is not synced stays in the page cache: only the process is gone. */
-  #exited(life: Life, reason: string): void {
+  /** Handles a process exit. Unsynced writes stay in the page cache. */
+  #handleExit(process: NodeProcess, reason: string): void {
     this.#deps.sim.note(this.name, `process exits: ${reason}`);
-    if (!this.#isExcused(life)) this.#deps.sim.fail(`${this.name} ended by itself: ${reason}`);
-    this.#die();
+    if (!this.#isExitExpected(process)) this.#deps.sim.fail(`${this.name} exited unexpectedly: ${reason}`);
+    this.#terminate();
     this.disk.kill();
     this.#deps.sim.clock.after(RESTART_MS, () => this.start());
   }
 
-  #die(): void {
-    const life = this.#life;
-    if (life === null) return;
-    this.#durableBefore = life.program?.logPosition() ?? this.#durableBefore;
-    this.#life = null;
+  #terminate(): void {
+    const process = this.#process;
+    if (process === null) return;
+    this.#durableBefore = process.program?.logPosition() ?? this.#durableBefore;
+    this.#process = null;
     this.#isPaused = false;
-    life.lifeline.cut();
+    process.lifeline.cut();
     this.#deps.plug.unplug();
-    life.onDeath();
+    process.onDeath();
   }
 }

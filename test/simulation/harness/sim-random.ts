@@ -1,14 +1,13 @@
 /**
- * The seeded source of every choice of a run: sfc32, whose state is four words and whose draw is a dozen integer
- * operations. A fork depends on the seed and its labels alone, never on how much was drawn before, so a new draw in
- * one component leaves the choices of all others as they were, and old seeds stay meaningful.
- * Source: [PractRand] "sfc32".
+ * Seeded PRNG (sfc32) behind every random choice in a run. A fork depends only on the seed and its labels, not on
+ * earlier draws, so adding a draw in one component does not affect the others. Changing a label changes the runs of
+ * pinned seeds. Source: [PractRand] "sfc32".
  */
 import type { Random } from '../../../src/common/ports/random.ts';
 
 const FLOAT_STEP = 2 ** -53;
 
-/** Mixes a text into one word (FNV-1a with a final avalanche). */
+/** Hashes a string to 32 bits (FNV-1a with a final avalanche). */
 function hashText(text: string, start: number): number {
   let hash = start ^ 0x811c9dc5;
   for (let i = 0; i < text.length; i++) hash = Math.imul(hash ^ text.charCodeAt(i), 0x01000193);
@@ -18,7 +17,7 @@ function hashText(text: string, start: number): number {
 }
 
 export class SimRandom implements Random {
-  /** The seed and the labels of all forks on the way here. */
+  /** The seed followed by the labels of all forks leading here. */
   readonly #path: string;
   #a: number;
   #b: number;
@@ -63,7 +62,7 @@ export class SimRandom implements Random {
   }
 }
 
-/** True with this probability. */
+/** Returns true with the given probability. */
 export function chance(random: Random, probability: number): boolean {
   return random.float() < probability;
 }
@@ -73,12 +72,12 @@ export function between(random: Random, low: number, high: number): number {
   return low + random.float() * (high - low);
 }
 
-/** One of the items; the list is not empty. */
+/** Picks a random item from a non-empty list. */
 export function pick<T>(random: Random, items: readonly T[]): T {
   return items[random.below(items.length)] as T;
 }
 
-/** The items in random order. */
+/** Returns a shuffled copy. */
 export function shuffled<T>(random: Random, items: readonly T[]): T[] {
   const result = [...items];
   for (let i = result.length - 1; i > 0; i--) {

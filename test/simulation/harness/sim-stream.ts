@@ -1,41 +1,41 @@
 /**
- * One end of a simulated TCP connection, and the pipe that carries its bytes to the other end.
+ * One end of a simulated TCP connection.
  *
- * A pipe keeps what TCP keeps: bytes arrive in order, each once, and what was delivered is always a prefix of what was
- * written. What one instant writes travels as one batch; batches that are due together arrive together; a batch may
- * arrive in pieces. A batch that a cut swallows is sent again until the link is whole or the connection times out.
+ * As in TCP, the delivered bytes are always a prefix of the written bytes. Writes made at the same instant travel as
+ * one batch, which may be split on arrival. A batch dropped by a blocked link is retransmitted until the link heals or
+ * the connection times out.
  *
- * Back-pressure: a window of bytes may be under way or unread; the rest waits at the sender, where `queuedBytes` counts
- * it and `write` answers false.
+ * Backpressure: at most one window of bytes is in flight or unread. The rest is queued at the sender, where
+ * `queuedBytes` reports it and `write` returns false.
  *
  *   open --end()--> ending --both sides' last byte out--> closed
- *     \________ destroy(), reset, time-out, crash __________/
+ *     \________ destroy(), reset, timeout, crash ___________/
  */
 import type { Clock, Timer } from '../../../src/common/ports/clock.ts';
 import type { ByteStream, ByteStreamHandlers } from '../../../src/common/ports/byte-network.ts';
 import { systemError } from './sim-error.ts';
 
-/** What the network decides for a pipe. */
+/** Network behavior that a stream depends on. */
 export interface Link {
   readonly clock: Clock;
-  /** Milliseconds from one end to the other for what is sent now, retransmissions included. */
+  /** Draws the one-way latency in milliseconds, including retransmissions. */
   transitMs(): number;
-  /** The link swallows everything now. */
+  /** Whether the link currently drops all traffic. */
   isCut(from: string, to: string): boolean;
-  /** Bytes of this batch that arrive now: all of them, fewer (the rest follows later), or fewer and then a reset. */
+  /** Draws how many bytes of a batch arrive now, and whether a reset follows. Otherwise the rest arrives later. */
   delivery(bytes: number): { readonly bytes: number; readonly isReset: boolean };
-  /** These bytes arrive now; they belong to the receiver. */
+  /** Called on delivery. The receiver owns the buffer. */
   onDelivered(sender: SimStream, bytes: Buffer): void;
 }
 
-/** Bytes under way or unread at most; a batch may go above by one chunk. */
+/** Maximum in-flight or unread bytes. May be exceeded by one chunk. */
 const WINDOW_BYTES = 256 * 1024;
-/** Queued bytes above which `write` answers false. */
+/** Queued bytes above which `write` returns false. */
 const HIGH_WATER_BYTES = 64 * 1024;
-/** First wait before a swallowed batch is sent again, and the longest. */
+/** Retransmission backoff bounds for a blocked link. */
 const RETRANSMIT_MIN_MS = 200;
 const RETRANSMIT_MAX_MS = 1600;
-/** A batch that nobody acknowledges for so long breaks the connection. */
+/** The connection times out if a batch stays unacknowledged this long. */
 const TIMEOUT_MS = 15_000;
 
 interface Batch {
@@ -58,15 +58,15 @@ export class SimStream implements ByteStream {
   #isEnding = false;
   #isFinSent = false;
   #isFinReceived = false;
-  /** Written, not yet under way. */
+  /** Written but not yet sent. */
   #outbox: Buffer[] = [];
   #outboxBytes = 0;
   #isBlocked = false;
-  /** Under way, oldest first; the first one's timer runs. */
+  /** In flight, oldest first. The timer tracks the first batch. */
   readonly #batches: Batch[] = [];
   #timer: Timer | null = null;
-  #underwayBytes = 0;
-  /** Arrived and not yet taken, because the receiver has paused or not started. */
+  #inFlightBytes = 0;
+  /** Received but undelivered, because the receiver is paused or not started. */
   #inbox: Buffer[] = [];
   readonly #onClosed: (stream: SimStream) => void;
 
@@ -84,8 +84,8 @@ export class SimStream implements ByteStream {
 
   start(handlers: ByteStreamHandlers): void {
     this.#handlers = handlers;
-    if (this.#isClosed) this.#tellClose();
-    else this.#soon(() => this.#takeInbox());
+    if (this.#isClosed) this.#notifyClose();
+    else this.#defer(() => this.#drainInbox());
   }
 
   write(chunks: readonly Uint8Array[]): boolean {
@@ -112,7 +112,7 @@ export class SimStream implements ByteStream {
   resume(): void {
     if (!this.#isPaused) return;
     this.#isPaused = false;
-    this.#soon(() => this.#takeInbox());
+    this.#defer(() => this.#drainInbox());
   }
 
   end(): void {
@@ -125,24 +125,24 @@ export class SimStream implements ByteStream {
     this.reset(null, systemError('ECONNRESET', `${this.node} closed the connection`));
   }
 
-  /** Breaks the connection here now and at the other end as soon as it hears of it. */
+  /** Resets this end immediately and the remote end after the network latency. */
   reset(ownError: Error | null, peerError: Error): void {
     if (this.#isClosed) return;
     this.#close(ownError);
-    this.#tellPeer(peerError);
+    this.#sendReset(peerError);
   }
 
-  /** The machine is gone: nothing is called here any more, the other end hears of it. */
+  /** Resets the connection after a crash, without invoking local handlers. */
   vanish(): void {
     this.#handlers = null;
-    this.reset(null, systemError('ECONNRESET', `${this.node} is gone`));
+    this.reset(null, systemError('ECONNRESET', `${this.node} crashed`));
   }
 
-  #tellPeer(error: Error): void {
+  #sendReset(error: Error): void {
     const peer = this.#peer;
     if (peer === null || peer.#isClosed) return;
     this.#link.clock.after(this.#link.transitMs(), () => {
-      // A swallowed reset is told again when the peer next sends something.
+      // If the reset is dropped, the peer gets another on its next send.
       if (!this.#link.isCut(this.node, peer.node)) peer.#close(error);
     });
   }
@@ -154,40 +154,40 @@ export class SimStream implements ByteStream {
     this.#outbox = [];
     this.#outboxBytes = 0;
     this.#inbox = [];
-    // After an orderly end the last batches are still on their way.
+    // After a graceful close, the last batches are still in flight.
     if (!this.#isFinSent || error !== null) {
       this.#timer?.cancel();
       this.#batches.length = 0;
     }
     this.#onClosed(this);
-    this.#tellClose();
+    this.#notifyClose();
   }
 
-  #tellClose(): void {
+  #notifyClose(): void {
     const handlers = this.#handlers;
-    if (handlers !== null) this.#soon(() => handlers.onClose(this.#closeError));
+    if (handlers !== null) this.#defer(() => handlers.onClose(this.#closeError));
   }
 
-  /** The other end's last byte was taken: this end closes its side too. */
+  /** Closes this end once the peer's FIN and all its data have been consumed. */
   #closeIfDone(): void {
     if (this.#isClosed || !this.#isFinReceived || this.#inbox.length > 0) return;
     this.end();
     if (this.#isFinSent) this.#close(null);
   }
 
-  // ------------------------------------------------------------------------------------------------- the way out
+  // ----------------------------------------------------------------------------------------------------- sending
 
   #pump(): void {
     if (this.#isFinSent) return;
     const now = this.#link.clock.monotonicNow();
     let batch = this.#batches.at(-1);
     let taken = 0;
-    while (taken < this.#outbox.length && this.#underwayBytes < WINDOW_BYTES) {
+    while (taken < this.#outbox.length && this.#inFlightBytes < WINDOW_BYTES) {
       const chunk = this.#outbox[taken++] as Buffer;
       if (batch === undefined || batch.sentAtMs !== now || batch.arriveAtMs <= now) batch = this.#send(now, false);
       batch.bytes.push(chunk);
       this.#outboxBytes -= chunk.length;
-      this.#underwayBytes += chunk.length;
+      this.#inFlightBytes += chunk.length;
     }
     if (taken > 0) this.#outbox = this.#outbox.slice(taken);
     if (this.#isEnding && this.#outbox.length === 0) {
@@ -197,7 +197,7 @@ export class SimStream implements ByteStream {
     }
     if (this.#isBlocked && this.#outboxBytes <= HIGH_WATER_BYTES / 2) {
       this.#isBlocked = false;
-      this.#soon(() => {
+      this.#defer(() => {
         if (!this.#isClosed) this.#handlers?.onDrain();
       });
     }
@@ -226,34 +226,34 @@ export class SimStream implements ByteStream {
       const batch = this.#batches[0];
       if (batch === undefined || batch.arriveAtMs > now) break;
       if (this.#link.isCut(this.node, peer.node)) {
-        if (!this.#sendAgain(batch, now)) return;
+        if (!this.#retransmit(batch, now)) return;
         break;
       }
       if (peer.#isClosed) {
-        // Its machine answers with a reset, if that gets through.
+        // The remote host replies with a reset, unless the link is blocked.
         if (this.#link.isCut(peer.node, this.node)) {
-          if (this.#sendAgain(batch, now)) break;
+          if (this.#retransmit(batch, now)) break;
         } else {
           this.#close(systemError('ECONNRESET', `${peer.node} has no such connection`));
         }
         return;
       }
-      const whole = batch.bytes.length === 1 ? (batch.bytes[0] as Buffer) : Buffer.concat(batch.bytes);
-      const { bytes, isReset } = this.#link.delivery(whole.length);
-      if (bytes < whole.length) {
-        batch.bytes = [whole.subarray(bytes)];
+      const payload = batch.bytes.length === 1 ? (batch.bytes[0] as Buffer) : Buffer.concat(batch.bytes);
+      const { bytes, isReset } = this.#link.delivery(payload.length);
+      if (bytes < payload.length) {
+        batch.bytes = [payload.subarray(bytes)];
         batch.arriveAtMs = now + this.#link.transitMs();
       } else {
         this.#batches.shift();
       }
       if (bytes > 0) {
-        this.#link.onDelivered(this, whole.subarray(0, bytes));
-        peer.#receive(whole.subarray(0, bytes));
+        this.#link.onDelivered(this, payload.subarray(0, bytes));
+        peer.#receive(payload.subarray(0, bytes));
       }
       if (isReset) {
         this.reset(
-          systemError('ECONNRESET', 'the network broke the connection'),
-          systemError('ECONNRESET', 'the network broke the connection'),
+          systemError('ECONNRESET', 'connection reset by the network'),
+          systemError('ECONNRESET', 'connection reset by the network'),
         );
         return;
       }
@@ -262,10 +262,10 @@ export class SimStream implements ByteStream {
     this.#arm(now);
   }
 
-  /** False: it was tried for too long, the connection is broken. */
-  #sendAgain(batch: Batch, now: number): boolean {
+  /** Schedules a retransmission. Returns false if the connection timed out instead. */
+  #retransmit(batch: Batch, now: number): boolean {
     if (now - batch.sentAtMs >= TIMEOUT_MS) {
-      const error = systemError('ETIMEDOUT', `no answer from ${this.remote}`);
+      const error = systemError('ETIMEDOUT', `connection to ${this.remote} timed out`);
       if (this.#isClosed) this.#batches.length = 0;
       else this.reset(error, error);
       return false;
@@ -274,33 +274,33 @@ export class SimStream implements ByteStream {
     return true;
   }
 
-  // -------------------------------------------------------------------------------------------------- the way in
+  // --------------------------------------------------------------------------------------------------- receiving
 
   #receive(bytes: Buffer): void {
     if (this.#handlers === null || this.#isPaused || this.#inbox.length > 0) {
       this.#inbox.push(bytes);
       return;
     }
-    this.#handOver(this.#handlers, bytes);
+    this.#deliver(this.#handlers, bytes);
   }
 
-  #takeInbox(): void {
+  #drainInbox(): void {
     while (!this.#isPaused && !this.#isClosed && this.#handlers !== null) {
       const bytes = this.#inbox.shift();
       if (bytes === undefined) break;
-      this.#handOver(this.#handlers, bytes);
+      this.#deliver(this.#handlers, bytes);
     }
     this.#closeIfDone();
   }
 
-  #handOver(handlers: ByteStreamHandlers, bytes: Buffer): void {
+  #deliver(handlers: ByteStreamHandlers, bytes: Buffer): void {
     const { length } = bytes;
     handlers.onBytes(bytes);
-    // As a socket does with its buffer, so that a receiver that keeps it is found.
+    // Poison the buffer, which a real socket would reuse, to catch receivers that retain it.
     bytes.fill(0xdb);
     const peer = this.#peer;
     if (peer === null || peer.#isClosed) return;
-    peer.#underwayBytes -= length;
+    peer.#inFlightBytes -= length;
     if (peer.#outbox.length > 0 || peer.#isBlocked) peer.#pump();
   }
 
@@ -309,7 +309,7 @@ export class SimStream implements ByteStream {
     this.#closeIfDone();
   }
 
-  #soon(run: () => void): void {
+  #defer(run: () => void): void {
     this.#link.clock.after(0, run);
   }
 }

@@ -1,13 +1,12 @@
 /**
- * Runs a world on a seed: takes one event at a time from the queue, moves the clock to it, runs it, and lets every
- * microtask that follows run out before the next. So ordinary async code is deterministic, as long as nothing waits
- * for real work.
+ * Deterministic event loop. Pops one event at a time, advances the clock, runs the event, and drains all microtasks
+ * before the next. Ordinary async code is therefore deterministic as long as it does no real I/O.
  *
- * Microtasks are drained by Node itself between two immediates. Immediates are queued in batches: one turn of the event
- * loop per event costs 0.9 us, a batch of 64 0.18 us an event, with the same drain after each.
+ * Node drains microtasks between immediates. Queuing immediates in batches of 64 reduces the cost from 0.9 us to 0.18
+ * us per event.
  *
- * A run ends when its main routine ends. It fails with the first violation: one that a checker reports, an exception
- * out of an event, a main routine that waits for something that never comes, or one that lasts longer than it may.
+ * A run ends when its main routine returns. It fails on a checker violation, an exception in an event, a deadlock, or
+ * an exceeded time or event limit.
  */
 import { EventQueue } from './event-queue.ts';
 import { SimClock } from './sim-clock.ts';
@@ -15,20 +14,20 @@ import { SimRandom } from './sim-random.ts';
 import type { TranscriptOptions } from './transcript.ts';
 import { Transcript } from './transcript.ts';
 
-/** Events run per turn of Node's event loop. */
-const EVENT_BATCH = 64;
+/** Events per tick of Node's event loop. */
+const EVENT_BATCH_SIZE = 64;
 
 export interface SimulationOptions extends TranscriptOptions {
   readonly seed: number;
   /** Virtual milliseconds after which the run fails. */
   readonly durationMsMax: number;
-  /** Events after which the run fails: something runs in circles without time passing. */
+  /** Event limit, which detects livelocks that do not advance time. */
   readonly eventsMax: number;
 }
 
 export interface SimulationResult {
   readonly seed: number;
-  /** In words; empty: the run is good. */
+  /** Empty if the run passed. */
   readonly violations: readonly string[];
   readonly digest: string;
   readonly events: number;
@@ -36,8 +35,8 @@ export interface SimulationResult {
   readonly lines: readonly string[];
 }
 
-/** Violations kept of one run: the first one counts, the next few help to understand it. */
-const VIOLATIONS_MAX = 10;
+/** Violations kept per run. Those after the first are only for diagnosis. */
+const MAX_VIOLATIONS = 10;
 
 export class Simulation {
   readonly clock: SimClock;
@@ -56,22 +55,22 @@ export class Simulation {
     this.transcript = new Transcript(options);
   }
 
-  /** Writes a line into the transcript. */
-  note(who: string, text: string): void {
-    this.transcript.line(this.clock.nowMs(), who, text);
+  /** Appends a line to the transcript. */
+  note(source: string, text: string): void {
+    this.transcript.line(this.clock.nowMs(), source, text);
   }
 
-  /** Reports a violation. The run goes on to its end unless `isOver` is asked. */
+  /** Records a violation without stopping the run. */
   fail(text: string): void {
     this.note('VIOLATION', text);
-    if (this.#violations.length < VIOLATIONS_MAX) this.#violations.push(text);
+    if (this.#violations.length < MAX_VIOLATIONS) this.#violations.push(text);
   }
 
   hasFailed(): boolean {
     return this.#violations.length > 0;
   }
 
-  /** Polls, in virtual time; false when the deadline passes first. */
+  /** Polls in virtual time. Returns false on timeout. */
   async waitUntil(condition: () => boolean, deadlineMs: number, pollMs: number): Promise<boolean> {
     const endMs = this.clock.nowMs() + deadlineMs;
     for (;;) {
@@ -81,7 +80,7 @@ export class Simulation {
     }
   }
 
-  /** Runs the world until `main` ends. Called once. */
+  /** Runs the simulation until `main` returns. May be called only once. */
   async run(main: () => Promise<void>): Promise<SimulationResult> {
     const ended = new Promise<void>((resolve) => {
       this.#end = resolve;
@@ -104,13 +103,13 @@ export class Simulation {
     };
   }
 
-  /** Ends the run at once, with this violation: for errors after which going on means nothing. */
+  /** Records a violation and stops the run immediately. */
   abort(text: string): void {
     this.#abort(text);
   }
 
   #startBatch(): void {
-    for (let i = 1; i < EVENT_BATCH; i++) setImmediate(this.#step);
+    for (let i = 1; i < EVENT_BATCH_SIZE; i++) setImmediate(this.#step);
     setImmediate(() => {
       this.#step();
       if (!this.#isOver) this.#startBatch();
@@ -121,15 +120,15 @@ export class Simulation {
     if (this.#isOver) return;
     const event = this.#queue.pop();
     if (event === null) {
-      this.#abort('the run waits for something that will never happen: no event is left');
+      this.#abort('deadlock: no event is left');
       return;
     }
     this.clock.advanceTo(event.atMs);
     this.transcript.event(event.atMs);
     if (event.atMs > this.#options.durationMsMax)
-      this.#abort(`the run lasts longer than ${this.#options.durationMsMax / 1000} virtual seconds`);
+      this.#abort(`the run exceeded ${this.#options.durationMsMax / 1000} virtual seconds`);
     else if (this.transcript.events() > this.#options.eventsMax)
-      this.#abort(`the run takes more than ${this.#options.eventsMax} events`);
+      this.#abort(`the run exceeded ${this.#options.eventsMax} events`);
     if (this.#isOver) return;
     const run = event.run as () => void;
     event.run = null;

@@ -1,9 +1,7 @@
 /**
- * `npm run sim:swarm -- --seeds N --from S --jobs J [--part registers|layouts|membership] [--twice K] [--json]`: runs
- * seeds S to S+N-1, each with its own mix of faults, in J processes; of whole nodes, or of one part alone. Prints
- * progress, every failing seed with its violations and how to replay it, and what happened how often. `--twice K` runs
- * every Kth seed of whole nodes again and compares the digests: a difference is a choice that isn't the seed's. Exit
- * code 1: a seed failed. With `--json` the last line is the totals for a program to read.
+ * Entry point of `npm run sim:swarm`. Runs a range of seeds, each with its own fault mix, on whole nodes or a single
+ * component. Prints progress, failing seeds with replay commands, and counters. `--twice K` reruns every Kth whole-node
+ * seed and compares digests to detect nondeterminism.
  */
 import { spawn } from 'node:child_process';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
@@ -16,61 +14,59 @@ import { addRun, addTotals, NO_TOTALS, totalsText } from './swarm-summary.ts';
 import type { WholeNodeRun } from './whole-node-run.ts';
 
 const PROGRESS_SEEDS = 25;
-/** Failing seeds after which a process gives up: more of them tell nothing new. */
-const FAILED_MAX = 10;
-/** Seeds of a part between two lines of progress. */
+/** A process stops after this many failing seeds. */
+const MAX_FAILED_SEEDS = 10;
+/** Component seeds between progress lines. */
 const PART_CHUNK = 1_000;
 
-/** What a share of the seeds gave. */
-interface Share {
+/** Results for a range of seeds. */
+interface BatchResult {
   readonly failed: number;
   readonly totals: SwarmTotals;
   readonly part: PartTotals;
 }
 
-const NO_SHARE: Share = { failed: 0, totals: NO_TOTALS, part: NO_PART_TOTALS };
+const EMPTY_RESULT: BatchResult = { failed: 0, totals: NO_TOTALS, part: NO_PART_TOTALS };
 
-/** Runs the seeds in this process; gives the totals and how many failed. */
-async function runSeeds(from: number, seeds: number, twice: number): Promise<Share> {
+/** Runs whole-node seeds in this process. */
+async function runSeeds(from: number, seeds: number, twice: number): Promise<BatchResult> {
   let totals = NO_TOTALS;
   let failed = 0;
   let current: WholeNodeRun | null = null;
-  process.on('unhandledRejection', (error) =>
-    current?.abort(`a promise was rejected and nobody listened: ${describe(error)}`),
-  );
-  for (let seed = from; seed < from + seeds && failed < FAILED_MAX; seed++) {
+  process.on('unhandledRejection', (error) => current?.abort(`unhandled rejection: ${describe(error)}`));
+  for (let seed = from; seed < from + seeds && failed < MAX_FAILED_SEEDS; seed++) {
     current = swarmRun({ seed, linesMax: 0, rules: ALL_RULES });
     const result = await current.run();
     const violations = [...result.violations];
     if (twice > 0 && seed % twice === 0) {
       current = swarmRun({ seed, linesMax: 0, rules: ALL_RULES });
-      const again = await current.run();
-      if (again.digest !== result.digest)
-        violations.push(`it is not deterministic: its digests are ${result.digest} and ${again.digest}`);
+      const rerun = await current.run();
+      if (rerun.digest !== result.digest)
+        violations.push(`nondeterministic run: digests ${result.digest} and ${rerun.digest} differ`);
     }
     totals = addRun(totals, result);
     if (violations.length > 0) {
       failed++;
       console.log(
-        `seed ${seed} FAILED (replay: npm run sim -- --seed ${seed}; make it small: npm run sim -- --seed ` +
-          `${seed} --shrink)`,
+        `seed ${seed} FAILED (replay: npm run sim -- --seed ${seed}; minimize: npm run sim -- --seed ${seed} ` +
+          '--shrink)',
       );
       for (const violation of violations) console.log(`  ${violation}`);
     }
     if (totals.seeds % PROGRESS_SEEDS === 0)
       console.log(`${totals.seeds} of ${seeds} seeds from ${from} done, ${failed} failed`);
   }
-  return { ...NO_SHARE, totals, failed };
+  return { ...EMPTY_RESULT, totals, failed };
 }
 
-async function runPartOnly(part: Part, from: number, seeds: number): Promise<Share> {
+async function runPartOnly(part: Part, from: number, seeds: number): Promise<BatchResult> {
   let totals = NO_PART_TOTALS;
-  for (let done = 0; done < seeds && totals.failed < FAILED_MAX; done += PART_CHUNK) {
+  for (let done = 0; done < seeds && totals.failed < MAX_FAILED_SEEDS; done += PART_CHUNK) {
     const chunk = await runPartSeeds(
       part,
       from + done,
       Math.min(PART_CHUNK, seeds - done),
-      FAILED_MAX,
+      MAX_FAILED_SEEDS,
       (seed, violation) => {
         console.log(`seed ${seed} of ${part} FAILED\n  ${violation}`);
       },
@@ -78,32 +74,32 @@ async function runPartOnly(part: Part, from: number, seeds: number): Promise<Sha
     totals = addPartTotals(totals, chunk);
     console.log(`${totals.seeds} of ${seeds} seeds of ${part} from ${from} done, ${totals.failed} failed`);
   }
-  return { ...NO_SHARE, failed: totals.failed, part: totals };
+  return { ...EMPTY_RESULT, failed: totals.failed, part: totals };
 }
 
-/** Runs the seeds in processes of their own. */
-async function runJobs(from: number, seeds: number, jobs: number, passedOn: readonly string[]): Promise<Share> {
+/** Splits the seeds across child processes. */
+async function runJobs(from: number, seeds: number, jobs: number, extraArgs: readonly string[]): Promise<BatchResult> {
   const part = Math.ceil(seeds / jobs);
   const parts = Array.from({ length: jobs }, (_, job) => ({
     from: from + job * part,
     seeds: Math.min(part, seeds - job * part),
   }));
-  const shares = await Promise.all(
+  const results = await Promise.all(
     parts
-      .filter((share) => share.seeds > 0)
+      .filter((batch) => batch.seeds > 0)
       .map(
-        (share) =>
-          new Promise<Share>((resolve, reject) => {
+        (batch) =>
+          new Promise<BatchResult>((resolve, reject) => {
             const args = [
               import.meta.filename,
               '--from',
-              String(share.from),
+              String(batch.from),
               '--seeds',
-              String(share.seeds),
+              String(batch.seeds),
               '--jobs',
               '1',
               '--json',
-              ...passedOn,
+              ...extraArgs,
             ];
             const child = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'inherit'] });
             let pending = '';
@@ -112,37 +108,36 @@ async function runJobs(from: number, seeds: number, jobs: number, passedOn: read
               const lines = (pending + text).split('\n');
               pending = lines.pop() ?? '';
               for (const line of lines) {
-                if (line.startsWith('{')) resolve(JSON.parse(line) as Share);
+                if (line.startsWith('{')) resolve(JSON.parse(line) as BatchResult);
                 else console.log(line);
               }
             });
             child.on('error', reject);
             child.on('close', (code) =>
-              reject(new Error(`the process of seeds from ${share.from} ended with ${String(code)}`)),
+              reject(new Error(`the process for seeds from ${batch.from} exited with code ${String(code)}`)),
             );
           }),
       ),
   );
-  return shares.reduce(
+  return results.reduce(
     (a, b) => ({
       failed: a.failed + b.failed,
       totals: addTotals(a.totals, b.totals),
       part: addPartTotals(a.part, b.part),
     }),
-    NO_SHARE,
+    EMPTY_RESULT,
   );
 }
 
 const USAGE = `Usage: npm run sim:swarm -- [--seeds 100] [OPTION...]
 
-Runs many seeds, each with its own mix of faults, and prints those that fail. Exit code 1: a seed failed.
-
-  --seeds 100       how many
-  --from 1          the first
-  --jobs 1          processes side by side
-  --part NAME       of one part alone: ${PARTS.join(', ')}
-  --twice 0         run every so many-th seed again and compare the digests; 0: none
-  --json            the last line is the totals as JSON`;
+Runs many seeds, each with its own fault mix, and prints the failures. Exits with code 1 if a seed fails.
+  --seeds 100       number of seeds
+  --from 1          first seed
+  --jobs 1          number of parallel processes
+  --part NAME       simulate one component: ${PARTS.join(', ')}
+  --twice 0         rerun every Nth seed and compare digests (0 disables)
+  --json            print the totals as JSON on the last line`;
 
 const { values } = toolArguments(USAGE, {
   options: {
@@ -155,7 +150,8 @@ const { values } = toolArguments(USAGE, {
   },
 });
 const part = values.part === undefined ? null : PARTS.find((name) => name === values.part);
-if (part === undefined) endWithUsage(USAGE, `there is no part "${String(values.part)}"; there are ${PARTS.join(', ')}`);
+if (part === undefined)
+  endWithUsage(USAGE, `unknown part "${String(values.part)}"; expected one of: ${PARTS.join(', ')}`);
 const [from, seeds, jobs, twice] = [
   Number(values.from),
   Number(values.seeds),
@@ -164,7 +160,7 @@ const [from, seeds, jobs, twice] = [
 ];
 const startedSeconds = process.uptime();
 
-async function runAll(): Promise<Share> {
+async function runAll(): Promise<BatchResult> {
   if (jobs > 1)
     return await runJobs(from, seeds, jobs, [
       ...(part === null ? [] : ['--part', part as string]),
@@ -179,14 +175,14 @@ if (values.json) {
   console.log(JSON.stringify(result));
 } else {
   const { totals } = result;
-  const ran = part === null ? totals.seeds : result.part.seeds;
+  const seedCount = part === null ? totals.seeds : result.part.seeds;
   console.log(
     part === null
       ? totalsText(totals)
-      : `${ran} seeds of ${part}: ${Object.entries(result.part.counts)
+      : `${seedCount} seeds of ${part}: ${Object.entries(result.part.counts)
           .map(([name, count]) => `${count} ${name}`)
           .join(', ')}`,
   );
-  console.log(`${result.failed} seeds failed; ${(ran / (process.uptime() - startedSeconds)).toFixed(1)} seeds/s`);
+  console.log(`${result.failed} seeds failed; ${(seedCount / (process.uptime() - startedSeconds)).toFixed(1)} seeds/s`);
 }
 process.exitCode = result.failed === 0 ? 0 : 1;

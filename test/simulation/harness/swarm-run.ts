@@ -1,8 +1,7 @@
 /**
- * The size of a swarm's runs: small enough that hundreds of seeds run within two minutes, large enough that each has
- * several names, sizes of body, a crash and a change of the layout. A node's own sizes are small too, so that segments,
- * pages and chunks turn over in a short run. On one seed of four a staged body expires so soon that it may be gone when
- * its record is accepted.
+ * Configures swarm runs: small enough for hundreds of seeds in two minutes, yet each has several keys and body sizes, a
+ * crash and a layout change. Node limits are scaled down so that segments, pages and chunks roll over quickly. On one
+ * seed in four, a staged body may expire before its record is accepted.
  */
 import type { BodyLimits } from '../../../src/common/domain/body-limits.ts';
 import { STAGING_TTL_MS } from '../../../src/common/domain/limits.ts';
@@ -16,7 +15,7 @@ import { MixedVersions } from './mixed-versions.ts';
 import { SimRandom, pick } from './sim-random.ts';
 import { WholeNodeRun } from './whole-node-run.ts';
 
-/** A body of a few kilobytes is large here, and a replica is cut when it is two chunks behind. */
+/** Bodies of a few kilobytes count as large, and a replica is dropped from an upload when it lags by a few chunks. */
 const SIM_BODIES: BodyLimits = {
   inlineBytesMax: 8192,
   chunkBytes: 16_384,
@@ -25,15 +24,15 @@ const SIM_BODIES: BodyLimits = {
   lingerMs: 1_000,
   stagingTtlMs: STAGING_TTL_MS,
 };
-/** Virtual milliseconds: less than PREPARE and ACCEPT take when the network is at its worst. */
+/** Shorter than PREPARE plus ACCEPT on the slowest network. */
 const SHORT_STAGING_TTL_MS = 400;
 
-/** Virtual milliseconds that a member is down until it is taken out: on half of the seeds it happens within a run. */
+/** Automatic removal delays. On half of the seeds, removal happens within the run. */
 const OUT_AFTER_SHORT_MS = 5_000;
 const OUT_AFTER_MS: readonly number[] = [500, OUT_AFTER_SHORT_MS, 600_000, 600_000];
-/** Virtual milliseconds that a tombstone is kept: hardly, for a while, or beyond the end of the run. */
+/** Tombstone retention: minimal, moderate, or longer than the run. */
 const TOMBSTONE_AGES_MS = [100, 3_000, NODE_TUNING.erasure.ageMs];
-const QUICK_ERASURE = { settledMs: 100, turnMs: 500, passMs: 250, stepMs: 5, looksPerStep: 3 };
+const FAST_TOMBSTONE_GC = { settledMs: 100, turnMs: 500, passMs: 250, stepMs: 5, looksPerStep: 3 };
 
 /** A ballast of a few blocks. */
 const SIM_SPACE: SpaceTuning = {
@@ -47,26 +46,26 @@ const SIM_SPACE: SpaceTuning = {
 
 export interface SwarmRunOptions {
   readonly seed: number;
-  /** Readable lines of the transcript kept. */
+  /** Maximum transcript lines to keep. */
   readonly linesMax: number;
   readonly rules: Rules;
 }
 
-/** What a seed's run is, spelled out. */
+/** Expands a seed into an explicit case. */
 export function caseOf(seed: number, dropped: RunCase['dropped']): RunCase {
   return { seed, salt: 0, operations: null, dropped, plan: swarmRun({ seed, linesMax: 0, rules: ALL_RULES }).plan };
 }
 
-/** The run of a case that was spelled out. */
+/** Creates the run for an explicit case. */
 export function caseRun(runCase: RunCase, linesMax: number): WholeNodeRun {
-  return shapedRun({ seed: runCase.seed, linesMax, rules: rulesOf(runCase) }, runCase);
+  return buildRun({ seed: runCase.seed, linesMax, rules: rulesOf(runCase) }, runCase);
 }
 
 export function swarmRun(options: SwarmRunOptions): WholeNodeRun {
-  return shapedRun(options, null);
+  return buildRun(options, null);
 }
 
-function shapedRun({ seed, linesMax, rules }: SwarmRunOptions, runCase: RunCase | null): WholeNodeRun {
+function buildRun({ seed, linesMax, rules }: SwarmRunOptions, runCase: RunCase | null): WholeNodeRun {
   const random = new SimRandom(`seed ${seed}`).fork('shape of the ring');
   const tokensPerNode = pick(random, [1, 2, 4]);
   const bodies: BodyLimits = {
@@ -97,10 +96,10 @@ function shapedRun({ seed, linesMax, rules }: SwarmRunOptions, runCase: RunCase 
       antiEntropy: { intervalMs: 5_000, retryMs: 500, retryMaxMs: 5_000 },
       keyRepair: { ...NODE_TUNING.keyRepair, delayMaxMs: 5_000, scanEntries: 3 },
       hints: { entriesMax: 8, ageMaxMs: 20_000, lookMs: 500 },
-      erasure: { ...NODE_TUNING.erasure, ...QUICK_ERASURE, ageMs: tombstoneAgeMs },
+      erasure: { ...NODE_TUNING.erasure, ...FAST_TOMBSTONE_GC, ageMs: tombstoneAgeMs },
     },
     outAfterMs,
-    versionsOf: (_name, own) => versions.versionsOf(own),
+    versionsOf: (_name, processRandom) => versions.versionsOf(processRandom),
     rules,
   });
   return new WholeNodeRun(program, {

@@ -1,12 +1,11 @@
 /**
- * What a swarm did, summed up: how many runs, how often each fault happened and each operation ended how. A count of
- * zero where something should have happened means that the swarm proves less than it says.
+ * Aggregates swarm results: runs, faults and operation outcomes. A zero count for an expected event is a coverage gap.
  */
 import { FAULT_KINDS } from './fault.ts';
 import type { WholeNodeRunResult } from './whole-node-run.ts';
 
-/** Ends of operations that every swarm of some size must have seen. */
-const EXPECTED_ENDS: readonly string[] = [
+/** Operation outcomes that any sizable swarm must produce. */
+const EXPECTED_OUTCOMES: readonly string[] = [
   'get value',
   'put stored',
   'put large stored',
@@ -16,9 +15,9 @@ const EXPECTED_ENDS: readonly string[] = [
   'delete precondition-failed',
   'read whole complete',
   'read range complete',
-  'upload breaks off',
-  'upload refused at the end',
-  'upload too short',
+  'upload aborted',
+  'upload rejected',
+  'upload truncated',
   'list complete',
 ];
 
@@ -46,9 +45,9 @@ export function addTotals(a: SwarmTotals, b: SwarmTotals): SwarmTotals {
   return { seeds: a.seeds + b.seeds, events: a.events + b.events, virtualMs: a.virtualMs + b.virtualMs, counts };
 }
 
-/** Faults and ends of operations that never happened. */
+/** Returns the faults and expected outcomes that never occurred. */
 export function missing(totals: SwarmTotals): readonly string[] {
-  return [...FAULT_KINDS, ...EXPECTED_ENDS].filter((name) => (totals.counts[name] ?? 0) === 0);
+  return [...FAULT_KINDS, ...EXPECTED_OUTCOMES].filter((name) => (totals.counts[name] ?? 0) === 0);
 }
 
 export function totalsText(totals: SwarmTotals): string {

@@ -1,21 +1,20 @@
 /**
- * What happened, twice: as lines to read, and as a digest of everything (the time of each event, each line, readable
- * or not). Two runs of one seed have to give the same digest, also in two processes; where they don't, some code looked
- * at something that isn't the seed's.
+ * Records a run as readable lines and as a digest of every event time and line. Two runs of the same seed must produce
+ * the same digest, even in different processes; a mismatch indicates nondeterminism.
  *
- * Lines beyond the bound are counted in the digest and no longer kept, so a long run stays small.
+ * Lines beyond the limit are hashed but not stored.
  */
 import { createHash } from 'node:crypto';
 
 export interface TranscriptOptions {
-  /** Readable lines kept; 0 keeps none (a swarm keeps lines only when it repeats a failing seed). */
+  /** Maximum lines to keep. Swarms use 0. */
   readonly linesMax: number;
 }
 
-/** What is hashed at once. */
+/** Size of the buffer that batches hash updates. */
 const BATCH_BYTES = 64 * 1024;
 const TIME_BYTES = 8;
-const UTF8_BYTES_MAX = 3;
+const MAX_UTF8_BYTES_PER_CHAR = 3;
 
 export class Transcript {
   readonly #linesMax: number;
@@ -24,7 +23,7 @@ export class Transcript {
   readonly #view = new DataView(this.#batch.buffer, this.#batch.byteOffset);
   #batchBytes = 0;
   readonly #lines: string[] = [];
-  #watcher: ((atMs: number, who: string, text: string) => void) | null = null;
+  #watcher: ((atMs: number, source: string, text: string) => void) | null = null;
   #omitted = 0;
   #events = 0;
 
@@ -32,7 +31,7 @@ export class Transcript {
     this.#linesMax = options.linesMax;
   }
 
-  /** Counts one event into the digest. */
+  /** Adds an event time to the digest. */
   event(atMs: number): void {
     if (this.#batchBytes + TIME_BYTES > BATCH_BYTES) this.#flush();
     this.#view.setFloat64(this.#batchBytes, atMs, true);
@@ -40,16 +39,16 @@ export class Transcript {
     this.#events++;
   }
 
-  /** Tells of every line as it is written. */
-  watch(watcher: (atMs: number, who: string, text: string) => void): void {
+  /** Calls the watcher for every new line. */
+  watch(watcher: (atMs: number, source: string, text: string) => void): void {
     this.#watcher = watcher;
   }
 
-  line(atMs: number, who: string, text: string): void {
-    this.#watcher?.(atMs, who, text);
-    this.#add(`${who}\t${text}\n`);
+  line(atMs: number, source: string, text: string): void {
+    this.#watcher?.(atMs, source, text);
+    this.#add(`${source}\t${text}\n`);
     if (this.#lines.length < this.#linesMax)
-      this.#lines.push(`${(atMs / 1000).toFixed(3).padStart(9)}  ${who.padEnd(10)}  ${text}`);
+      this.#lines.push(`${(atMs / 1000).toFixed(3).padStart(9)}  ${source.padEnd(10)}  ${text}`);
     else this.#omitted++;
   }
 
@@ -63,15 +62,15 @@ export class Transcript {
       : [...this.#lines, `... ${this.#omitted} more lines`];
   }
 
-  /** Hex; the transcript goes on afterwards. */
+  /** Returns the hex digest so far, without ending the transcript. */
   digest(): string {
     this.#flush();
     return this.#hash.copy().digest('hex');
   }
 
   #add(line: string): void {
-    if (this.#batchBytes + UTF8_BYTES_MAX * line.length > BATCH_BYTES) this.#flush();
-    if (UTF8_BYTES_MAX * line.length > BATCH_BYTES) this.#hash.update(line);
+    if (this.#batchBytes + MAX_UTF8_BYTES_PER_CHAR * line.length > BATCH_BYTES) this.#flush();
+    if (MAX_UTF8_BYTES_PER_CHAR * line.length > BATCH_BYTES) this.#hash.update(line);
     else this.#batchBytes += this.#batch.write(line, this.#batchBytes);
   }
 

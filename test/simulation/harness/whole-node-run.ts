@@ -1,14 +1,15 @@
 /**
- * One run of whole nodes on a seed: a ring comes up, clients work on a few names while the fault plan is carried out,
- * then all faults end, the ring has to come to rest, and everything is checked.
+ * One whole-node simulation run, in five phases.
  *
- * 1. boot: all initial nodes serve.
- * 2. trouble: workload and faults at the same time; on some seeds the faults then end for a core majority alone, which
- *    has to go on (core-end.ts).
- * 3. rest: within a bounded time every node serves in one stable layout.
- * 4. checks: every name through every node, histories, durability, bodies beside their records, pointers; then one node
- *    loses power and every name is read once more.
- * 5. stop: every node stops in order and leaves nothing open.
+ * 1. Boot: all initial nodes start serving.
+ *
+ * 2. Faults: the workload runs concurrently with the fault plan. Some seeds then enter liveness mode (core-end.ts).
+ *
+ * 3. Quiescence: within a time limit, every node must serve in one stable layout.
+ *
+ * 4. Checks: reads, histories, durability, bodies and pointers. Then one node crashes and every key is read again.
+ *
+ * 5. Shutdown: every node stops gracefully without leaking resources.
  */
 import { DhtError } from '../../../src/common/domain/error-catalogue.ts';
 import { compareNames } from '../../../src/common/domain/name-order.ts';
@@ -50,41 +51,37 @@ export interface WholeNodeRunOptions {
   readonly workload: Omit<WorkloadOptions, 'names'>;
   readonly namesMin: number;
   readonly namesMax: number;
-  /** Virtual milliseconds for the ring to come up, and to come to rest once all faults are over. */
+  /** Virtual milliseconds allowed for startup. */
   readonly bootMsMax: number;
   readonly restMsMax: number;
-  /** Virtual milliseconds after that until all replicas are equal: several comparisons. */
+  /** Virtual milliseconds allowed for replicas to converge, enough for several anti-entropy rounds. */
   readonly convergeMsMax: number;
-  /** What happens, spelled out; null: what follows from the seed. */
+  /** An explicit case, or null to derive everything from the seed. */
   readonly runCase: Pick<RunCase, 'salt' | 'plan' | 'operations'> | null;
-  /** Null: all are of one build. */
+  /** Null if all nodes run the same version. */
   readonly versions: MixedVersions | null;
-  /** Virtual milliseconds after which no tombstone may be left once the ring is at rest; null: they outlive the run. */
+  /** Virtual milliseconds allowed for tombstone GC after quiescence. Null if tombstones outlive the run. */
   readonly tombstonesMsMax: number | null;
 }
 
 export interface WholeNodeRunResult extends SimulationResult {
-  /** How often each fault happened, each operation ended how, and other things worth counting. */
+  /** Counters for faults, operation outcomes and other events. */
   readonly counts: ReadonlyMap<string, number>;
 }
 
-const UPGRADE_PAUSE_MS = 300;
-const SEARCH_STEPS_MAX = 1_000_000;
-/** Staged bodies that live longer aren't waited for. */
-const SHORT_TTL_MS_MAX = 5_000;
-/** A sender that was cut off gives up after 10 s without progress, and what it began anew ends after 5 s of silence. */
-const LEFTOVERS_GRACE_MS = 25_000;
-/**
- * Looks at the bodies of a node that finds corruption meanwhile, and milliseconds between two of them: corruptions
- * begins a second after it was found.
- */
-const LOOKS_AT_ROT_MAX = 5;
-const HEALING_MS = 5_000;
-/** Where the names are; the last two come in different orders by UTF-8 and by UTF-16. */
-const DIRECTORIES: readonly string[] = ['', 'a/', '', '\u{ff5e}/b/', '\u{10400}/'];
+const UPGRADE_DOWNTIME_MS = 300;
+const MAX_SEARCH_STEPS = 1_000_000;
+/** The orphaned file check is skipped if the staging TTL exceeds this. */
+const MAX_SHORT_TTL_MS = 5_000;
+/** A partitioned sender aborts after 10 s without progress, and its retry times out after another 5 s. */
+const ORPHAN_GRACE_MS = 25_000;
+/** Attempts at checking bodies when the check itself uncovers corruption. Repair starts a second after detection. */
+const MAX_BODY_CHECK_ATTEMPTS = 5;
+const REPAIR_WAIT_MS = 5_000;
+/** Key prefixes. The last two sort differently in UTF-8 and UTF-16. */
+const KEY_PREFIXES: readonly string[] = ['', 'a/', '', '\u{ff5e}/b/', '\u{10400}/'];
 
 export class WholeNodeRun {
-  /** What goes wrong in it. */
   readonly plan: FaultPlan;
   readonly #options: WholeNodeRunOptions;
   readonly #sim: Simulation;
@@ -96,10 +93,10 @@ export class WholeNodeRun {
   readonly #workload: Workload;
   readonly #names: readonly string[];
   #nextPort = 1;
-  /** While faults have ended for these nodes alone. */
+  /** The healed nodes during liveness mode. */
   #core: Core | null = null;
   #upgrades = 0;
-  #coreEnds = 0;
+  #livenessRuns = 0;
   #disasters = 0;
 
   constructor(startProgram: StartProgram, options: WholeNodeRunOptions) {
@@ -126,7 +123,10 @@ export class WholeNodeRun {
       },
     });
     const nameCount = options.namesMin + this.#random.below(options.namesMax - options.namesMin + 1);
-    this.#names = Array.from({ length: nameCount }, (_, i) => `${DIRECTORIES[i % DIRECTORIES.length] ?? ''}file ${i}`);
+    this.#names = Array.from(
+      { length: nameCount },
+      (_, i) => `${KEY_PREFIXES[i % KEY_PREFIXES.length] ?? ''}file ${i}`,
+    );
     this.#workload = new Workload(
       {
         clock: sim.clock,
@@ -137,29 +137,29 @@ export class WholeNodeRun {
         onStored: (name, version) => {
           this.#checkAcknowledged(name, version);
         },
-        note: (who, text) => sim.note(who, text),
+        note: (source, text) => sim.note(source, text),
         fail: (violation) => sim.fail(violation),
       },
       { ...options.workload, names: this.#names },
     );
   }
 
-  /** Operations that clients began. */
+  /** Returns the operations that clients started. */
   operations(): readonly OperationId[] {
     return this.#workload.operations;
   }
 
-  /** Draws every message and every line into the chart. */
+  /** Records every message and transcript line in the chart. */
   drawInto(chart: MessageChart): void {
     this.#network.watchFrames((from, to, frame) => {
       chart.frame(this.#sim.clock.nowMs(), from, to, frame);
     });
-    this.#sim.transcript.watch((atMs, who, text) => {
-      chart.line(atMs, who, text);
+    this.#sim.transcript.watch((atMs, source, text) => {
+      chart.line(atMs, source, text);
     });
   }
 
-  /** Violations and rejections that the host process catches count too. */
+  /** Fails the run with an error caught by the host process, such as an unhandled rejection. */
   abort(text: string): void {
     this.#sim.abort(text);
   }
@@ -171,7 +171,7 @@ export class WholeNodeRun {
       ...faults,
       ...this.#workload.counts,
       ['layouts', this.#cluster.layouts.count()],
-      ['core ends', this.#coreEnds],
+      ['liveness mode runs', this.#livenessRuns],
       ['disasters', this.#disasters],
       ['upgrades at the end', this.#upgrades],
     ]);
@@ -183,26 +183,26 @@ export class WholeNodeRun {
   async #main(): Promise<void> {
     const { plan } = this;
     this.#boot(plan.initialNodes);
-    if (!(await this.#rest(this.#options.bootMsMax, 'came up'))) return;
+    if (!(await this.#waitForQuiescence(this.#options.bootMsMax, 'started'))) return;
     await Promise.all([this.#workload.run(), this.#faults.run(plan)]);
     this.#faults.finish();
-    if (plan.coreEnd !== null) await this.#endWithCore(plan.coreEnd);
+    if (plan.coreEnd !== null) await this.#runLivenessMode(plan.coreEnd);
     if (this.#sim.hasFailed()) return;
     await this.#upgrade();
-    this.#sim.note('run', 'all faults are over');
-    if (!(await this.#rest(this.#options.restMsMax, 'came to rest'))) return;
+    this.#sim.note('run', 'all faults have ended');
+    if (!(await this.#waitForQuiescence(this.#options.restMsMax, 'quiesced'))) return;
     if (!(await this.#converge())) return;
     await this.#check();
     if (this.#sim.hasFailed()) return;
-    await this.#readWithoutOne();
+    await this.#readWithOneNodeDown();
     this.#checkHistory();
-    if (plan.disaster !== null && !this.#sim.hasFailed()) await this.#endWithDisaster(plan.disaster);
+    if (plan.disaster !== null && !this.#sim.hasFailed()) await this.#runDisaster(plan.disaster);
     if (this.#sim.hasFailed()) return;
     this.#cluster.stopWatching();
     await Promise.all(this.#cluster.nodes().map((node) => node.stop()));
   }
 
-  /** The nodes that are still of the build before, one after the other. */
+  /** Restarts the nodes that still run an older version, one at a time. */
   async #upgrade(): Promise<void> {
     const { versions } = this.#options;
     if (versions === null || !versions.isMixed) return;
@@ -211,12 +211,12 @@ export class WholeNodeRun {
       if (!node.isUp() || node.protocolMax() === PROTOCOL_VERSIONS.max) continue;
       this.#upgrades++;
       node.kill();
-      await this.#sim.clock.sleep(UPGRADE_PAUSE_MS);
+      await this.#sim.clock.sleep(UPGRADE_DOWNTIME_MS);
       node.start();
     }
   }
 
-  /** All at once, as first names of one ring, or one after the other through a node that is there. */
+  /** Starts the initial nodes, which either bootstrap together or join through an earlier node. */
   #boot(count: number): void {
     const names = Array.from({ length: count }, () => `node:${this.#nextPort++}`);
     const isTogether = chance(this.#random, 0.5);
@@ -232,38 +232,38 @@ export class WholeNodeRun {
     return this.#cluster.add({ host: 'node', port: this.#nextPort++, seeds, bootstrapExpect: 1 });
   }
 
-  /** The others stay broken: what can go on without them has to. */
-  async #endWithCore(end: CoreEnd): Promise<void> {
-    const { bootMsMax, restMsMax } = this.#options;
+  /** Runs liveness mode: the core must make progress while the other nodes stay faulty. */
+  async #runLivenessMode(end: CoreEnd): Promise<void> {
+    const { bootMsMax, restMsMax: quiesceMsMax } = this.#options;
     const isUp = (): boolean => this.#cluster.nodes().every((node) => node.program() !== null);
     if (!(await this.#sim.waitUntil(isUp, bootMsMax, 50))) return;
     const core = Core.choose({ sim: this.#sim, cluster: this.#cluster, network: this.#network }, end);
     if (core === null) return;
     core.breakOthers(null);
     this.#core = core;
-    this.#coreEnds++;
+    this.#livenessRuns++;
     const mayGrow = core.canGrow();
-    const newcomer = this.#join();
-    core.add(newcomer);
+    const joiningNode = this.#join();
+    core.add(joiningNode);
     const hasGrown = await this.#sim.waitUntil(
-      () => this.#sim.hasFailed() || core.unrest(newcomer) === null,
-      restMsMax,
+      () => this.#sim.hasFailed() || core.unrest(joiningNode) === null,
+      quiesceMsMax,
       50,
     );
     if (mayGrow && !hasGrown && core.canGrow())
-      this.#sim.fail(`the core has not gone on within ${restMsMax} ms: ${core.unrest(newcomer) ?? ''}`);
+      this.#sim.fail(`the core made no progress within ${quiesceMsMax} ms: ${core.unrest(joiningNode) ?? ''}`);
     for (const name of this.#names) {
       if (!core.holds(name)) continue;
       const isRead = (await this.#workload.get('core', name, this.#random, 'whole')) !== undefined;
       const isWritten = await this.#workload.putSome('core', name, this.#random);
       if (core.holds(name) && !(isRead && isWritten))
-        this.#sim.fail(`"${name}" can't be ${isRead ? 'written' : 'read'} through a core that holds it`);
+        this.#sim.fail(`"${name}" can't be ${isRead ? 'written' : 'read'} although the core has a quorum`);
     }
     this.#core = null;
     this.#faults.finish();
   }
 
-  async #endWithDisaster(disaster: Disaster): Promise<void> {
+  async #runDisaster(disaster: Disaster): Promise<void> {
     const run = new DisasterRun({
       sim: this.#sim,
       random: this.#sim.random.fork('disaster run'),
@@ -278,23 +278,24 @@ export class WholeNodeRun {
     if (await run.run(disaster)) this.#disasters++;
   }
 
-  async #rest(msMax: number, what: string): Promise<boolean> {
+  async #waitForQuiescence(timeoutMs: number, milestone: string): Promise<boolean> {
     const startMs = this.#sim.clock.nowMs();
-    const isQuiet = await this.#sim.waitUntil(() => this.#sim.hasFailed() || this.#cluster.isQuiet(), msMax, 50);
+    const isQuiescent = await this.#sim.waitUntil(
+      () => this.#sim.hasFailed() || this.#cluster.isQuiet(),
+      timeoutMs,
+      50,
+    );
     if (this.#sim.hasFailed()) return false;
-    if (isQuiet) this.#sim.note('run', `the ring ${what} within ${Math.round(this.#sim.clock.nowMs() - startMs)} ms`);
-    else
-      this.#sim.fail(
-        `the ring has not ${what === 'came up' ? 'come up' : 'come to rest'} within ${msMax} ms: ` +
-          `${this.#cluster.unrest() ?? ''}`,
-      );
-    return isQuiet;
+    if (isQuiescent)
+      this.#sim.note('run', `the cluster ${milestone} within ${Math.round(this.#sim.clock.nowMs() - startMs)} ms`);
+    else this.#sim.fail(`the cluster has not ${milestone} within ${timeoutMs} ms: ${this.#cluster.unrest() ?? ''}`);
+    return isQuiescent;
   }
 
-  /** Replicas become equal by themselves, before anybody reads. */
+  /** Waits for replicas to converge without read repair. */
   async #converge(): Promise<boolean> {
     const difference = (): string | null =>
-      checkConvergence(this.#names, this.#cluster.programs(), this.#wasClockWrong());
+      checkConvergence(this.#names, this.#cluster.programs(), this.#hadClockFault());
     if (
       await this.#sim.waitUntil(() => this.#sim.hasFailed() || difference() === null, this.#options.convergeMsMax, 200)
     )
@@ -303,58 +304,62 @@ export class WholeNodeRun {
     return false;
   }
 
-  #wasClockWrong(): boolean {
+  #hadClockFault(): boolean {
     return this.#faults.counts.has('clock-skew') || this.#faults.counts.has('clock-jump');
   }
 
-  /** Deleted names are forgotten at last. A clock that went wrong made tombstones of a time that isn't here yet. */
-  async #checkErasure(): Promise<void> {
+  /** Checks that all tombstones are purged. Skipped after clock faults, which can create future-dated tombstones. */
+  async #checkTombstoneGc(): Promise<void> {
     const { tombstonesMsMax } = this.#options;
-    if (tombstonesMsMax === null || this.#wasClockWrong()) return;
-    const left = (): readonly string[] =>
+    if (tombstonesMsMax === null || this.#hadClockFault()) return;
+    const findTombstones = (): readonly string[] =>
       this.#cluster.nodes().flatMap((node) => {
         const tombstones = node.program()?.store.totals().tombstones ?? 0;
         return tombstones === 0 ? [] : [`${node.name} has ${tombstones}`];
       });
-    if (!(await this.#sim.waitUntil(() => left().length === 0, tombstonesMsMax, 50)))
-      this.#sim.fail(`tombstones are never erased: ${left().join(', ')}`);
+    if (!(await this.#sim.waitUntil(() => findTombstones().length === 0, tombstonesMsMax, 50)))
+      this.#sim.fail(`tombstones are never purged: ${findTombstones().join(', ')}`);
   }
 
-  /** A record that rotted last may be found corrupt by this very look: from then on it has to be repaired. */
-  async #wrongBodies(node: SimNode, program: NodeProgram): Promise<readonly string[]> {
+  /** Retries because this check may be the first to detect a corrupt record, which must then be repaired. */
+  async #findBodyViolations(node: SimNode, program: NodeProgram): Promise<readonly string[]> {
     for (let attempt = 1; ; attempt++) {
       try {
         return await checkBodies(node.name, program.store, (bodyId) => node.mayHaveLost(bodyId));
       } catch (error) {
-        if (!(error instanceof DhtError) || error.code !== 'DHT_ERR_DATA_DAMAGED' || attempt === LOOKS_AT_ROT_MAX)
+        if (
+          !(error instanceof DhtError) ||
+          error.code !== 'DHT_ERR_DATA_DAMAGED' ||
+          attempt === MAX_BODY_CHECK_ATTEMPTS
+        )
           throw error;
-        await this.#sim.waitUntil(() => this.#sim.hasFailed(), HEALING_MS, 50);
+        await this.#sim.waitUntil(() => this.#sim.hasFailed(), REPAIR_WAIT_MS, 50);
       }
     }
   }
 
-  /** Everything that must hold once the ring is at rest. */
+  /** Checks the steady-state invariants. */
   async #check(): Promise<void> {
-    const isRight = (): boolean => checkPointers(this.#cluster.views()).length === 0;
-    if (!(await this.#sim.waitUntil(isRight, 5000, 50)))
-      checkPointers(this.#cluster.views()).forEach((wrong) => this.#sim.fail(wrong));
+    const arePointersCorrect = (): boolean => checkPointers(this.#cluster.views()).length === 0;
+    if (!(await this.#sim.waitUntil(arePointersCorrect, 5000, 50)))
+      checkPointers(this.#cluster.views()).forEach((violation) => this.#sim.fail(violation));
     for (const node of this.#cluster.nodes()) {
       const program = node.program();
       if (program === null) continue;
-      for (const wrong of await this.#wrongBodies(node, program)) this.#sim.fail(wrong);
+      for (const violation of await this.#findBodyViolations(node, program)) this.#sim.fail(violation);
     }
-    await this.#checkErasure();
+    await this.#checkTombstoneGc();
     const present: string[] = [];
     for (const name of this.#names) {
       const tag = await this.#workload.get('checker', name, this.#random, 'whole');
-      if (tag === undefined) this.#sim.fail(`"${name}" can't be read at rest`);
+      if (tag === undefined) this.#sim.fail(`"${name}" can't be read in steady state`);
       else this.#expectDurable(name, tag);
       if (typeof tag === 'string') present.push(name);
-      const wrong = await checkCopies(name, this.#cluster.programs());
-      if (wrong !== null) this.#sim.fail(wrong);
+      const violation = await checkCopies(name, this.#cluster.programs());
+      if (violation !== null) this.#sim.fail(violation);
     }
     await this.#checkListing(present);
-    await this.#checkLeftovers();
+    await this.#checkOrphanedFiles();
   }
 
   #checkAcknowledged(name: string, version: string): void {
@@ -375,15 +380,15 @@ export class WholeNodeRun {
         } satisfies HoldingNode,
       ];
     });
-    const wrong = layout === null ? null : checkAcknowledged(name, version, layout, nodes);
-    if (wrong !== null) this.#sim.fail(wrong);
+    const violation = layout === null ? null : checkAcknowledged(name, version, layout, nodes);
+    if (violation !== null) this.#sim.fail(violation);
   }
 
-  /** What nothing names goes from the disks (invariant I20). */
-  async #checkLeftovers(): Promise<void> {
+  /** Checks that unreferenced files are deleted (I20). */
+  async #checkOrphanedFiles(): Promise<void> {
     const { stagingTtlMs, lingerMs } = this.#options.workload.bodies;
-    if (stagingTtlMs > SHORT_TTL_MS_MAX) return;
-    const leftovers = (): readonly string[] =>
+    if (stagingTtlMs > MAX_SHORT_TTL_MS) return;
+    const findOrphans = (): readonly string[] =>
       this.#cluster.nodes().flatMap((node) => {
         const program = node.program();
         return program === null
@@ -394,24 +399,21 @@ export class WholeNodeRun {
               program.store,
             );
       });
-    await this.#sim.waitUntil(
-      () => leftovers().length === 0,
-      4 * stagingTtlMs + 2 * lingerMs + LEFTOVERS_GRACE_MS,
-      100,
-    );
-    for (const wrong of leftovers()) this.#sim.fail(wrong);
+    await this.#sim.waitUntil(() => findOrphans().length === 0, 4 * stagingTtlMs + 2 * lingerMs + ORPHAN_GRACE_MS, 100);
+    for (const violation of findOrphans()) this.#sim.fail(violation);
   }
 
-  /** At rest a listing shows exactly what can be read. */
+  /** Checks that a listing returns exactly the readable keys. */
   async #checkListing(present: readonly string[]): Promise<void> {
     const listing = await this.#workload.listAll('checker', this.#random, '', null, 3);
     const expected = present.toSorted(compareNames).join(', ');
-    const shown = listing?.names.join(', ') ?? 'nothing, it failed';
-    if (shown !== expected) this.#sim.fail(`at rest there are ${expected}; a listing shows ${shown}`);
+    const listed = listing?.names.join(', ') ?? 'an error';
+    if (listed !== expected)
+      this.#sim.fail(`expected keys ${expected} in steady state, but the listing returned ${listed}`);
   }
 
-  /** Any one node may fail: every name is still there. */
-  async #readWithoutOne(): Promise<void> {
+  /** Checks that every key stays readable with one node down. */
+  async #readWithOneNodeDown(): Promise<void> {
     const nodes = this.#cluster.nodes();
     if (nodes.length < 3) return;
     const victim = pick(this.#random, nodes);
@@ -422,29 +424,29 @@ export class WholeNodeRun {
       else this.#expectDurable(name, tag);
     }
     victim.start();
-    await this.#rest(this.#options.restMsMax, 'came to rest');
+    await this.#waitForQuiescence(this.#options.restMsMax, 'quiesced');
   }
 
   #expectDurable(name: string, tag: string | null): void {
-    const wrong = checkDurability(name, this.#history.entries(), tag);
-    if (wrong !== null) this.#sim.fail(wrong);
+    const violation = checkDurability(name, this.#history.entries(), tag);
+    if (violation !== null) this.#sim.fail(violation);
   }
 
   #checkHistory(): void {
     for (const listing of this.#workload.listings) {
-      checkListing(listing, this.#history.entries(), this.#names).forEach((wrong) => this.#sim.fail(wrong));
+      checkListing(listing, this.#history.entries(), this.#names).forEach((violation) => this.#sim.fail(violation));
     }
-    const verdict = checkLinearizability(this.#history.entries(), OBJECT_MODEL, SEARCH_STEPS_MAX);
-    if (verdict.kind === 'undecided')
+    const check = checkLinearizability(this.#history.entries(), OBJECT_MODEL, MAX_SEARCH_STEPS);
+    if (check.kind === 'undecided')
       this.#sim.fail(
-        `the history of "${verdict.key}" is too tangled to decide in ${SEARCH_STEPS_MAX} steps: nothing is proved`,
+        `the linearizability check of "${check.key}" exceeded ${MAX_SEARCH_STEPS} steps and is inconclusive`,
       );
-    if (verdict.kind !== 'violation') return;
-    const stuck = verdict.stuck.map(
+    if (check.kind !== 'violation') return;
+    const stuck = check.stuck.map(
       ({ client, op, result }) => `${client}: ${JSON.stringify(op)} -> ${JSON.stringify(result)}`,
     );
     this.#sim.fail(
-      `"${verdict.key}" is not linearizable: after ${verdict.prefix.length} operations none of these can follow: ` +
+      `"${check.key}" is not linearizable: after ${check.prefix.length} operations none of these can follow: ` +
         `${stuck.join('; ')}`,
     );
   }

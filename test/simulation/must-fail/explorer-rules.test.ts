@@ -166,7 +166,7 @@ describe('the model checker for `since` finds a violation with L10 disabled:', (
     (change) => {
       const faulty = search(new SinceSpace({ ...SINCE_SCOPE, ...change }), MAX_STATES);
       console.log(`since ${change.since}: caught after ${faulty.states} states: ${faulty.violation?.what}`);
-      expect(faulty.violation?.what).toMatch(/discards what|keeps what/);
+      expect(faulty.violation?.what).toMatch(/discards valid data|keeps stale data/);
     },
     60_000,
   );

@@ -21,17 +21,17 @@ describe('the full-node simulation finds a violation with a body rule disabled:'
     [
       'R6, a record is accepted without its body',
       'acceptNeedsBody',
-      /without holding its body|can't be read|other bytes|don't hold/,
+      /without holding its body|can't be read|different bytes|don't hold/,
     ],
     [
       'R7, an overwritten body is deleted before the new record is durable',
       'unlinkAfterAccept',
-      /without holding its body|can't be read|other bytes/,
+      /without holding its body|can't be read|different bytes/,
     ],
     [
       'R10, a replicated record is accepted without its body or despite a promise',
       'copyObeysPromise',
-      /without holding its body|can't be read|linearizable|at the end|went back on/,
+      /without holding its body|can't be read|linearizable|at the end|regressed on/,
     ],
   ];
   test.each(cases)(

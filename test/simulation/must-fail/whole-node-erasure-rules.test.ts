@@ -13,11 +13,11 @@ describe('the full-node simulation finds a violation with a tombstone GC or iden
     [
       'R13, a tombstone is purged with only a quorum',
       'eraseNeedsAll',
-      /not linearizable|was not there|never erased|at the end|not repaired/,
+      /not linearizable|was absent|never purged|at the end|not repaired/,
     ],
-    ['R13, a replica purges without a recheck', 'eraseChecksAgain', /went back on/],
-    ['R16, a wiped node keeps its node ID', 'emptyDiskIsNew', /went back on|its disk was copied/],
-    ['R13, divergent tombstones are not reconciled', 'eraseReconciles', /never erased/],
+    ['R13, a replica purges without a recheck', 'eraseChecksAgain', /regressed on/],
+    ['R16, a wiped node keeps its node ID', 'emptyDiskIsNew', /regressed on|its disk was copied/],
+    ['R13, divergent tombstones are not reconciled', 'eraseReconciles', /never purged/],
   ];
   test.each(cases)(
     '%s',

@@ -35,38 +35,38 @@ function shrink(violationOf: (runCase: RunCase) => string | null, runsMax = 500)
   ).shrink(START);
 }
 
-const hasFaults = (runCase: RunCase, ...wanted: number[]): boolean =>
-  wanted.every((atMs) => runCase.plan.faults.some((fault) => fault.atMs === atMs));
-const hasOperations = (runCase: RunCase, ...wanted: OperationId[]): boolean =>
-  wanted.every((operation) => runCase.operations?.includes(operation) ?? true);
+const hasFaults = (runCase: RunCase, ...required: number[]): boolean =>
+  required.every((atMs) => runCase.plan.faults.some((fault) => fault.atMs === atMs));
+const hasOperations = (runCase: RunCase, ...required: OperationId[]): boolean =>
+  required.every((operation) => runCase.operations?.includes(operation) ?? true);
 
 describe('shrinking', () => {
-  test('leaves the faults and operations that the failure needs, and a calm network where that is enough', async () => {
-    const found = await shrink((runCase) =>
+  test('keeps only the required faults and operations, and removes unneeded network faults', async () => {
+    const minimized = await shrink((runCase) =>
       hasFaults(runCase, 3, 8) && hasOperations(runCase, '1/5', '3/39') ? '"a" was lost at 17' : null,
     );
-    expect(found?.plan.faults.map(({ atMs }) => atMs)).toEqual([3, 8]);
-    expect(found?.operations).toEqual(['1/5', '3/39']);
-    expect(found?.plan.network).toEqual(CALM_NETWORK);
-    expect(found?.plan.mayAdd).toBe(false);
+    expect(minimized?.plan.faults.map(({ atMs }) => atMs)).toEqual([3, 8]);
+    expect(minimized?.operations).toEqual(['1/5', '3/39']);
+    expect(minimized?.plan.network).toEqual(CALM_NETWORK);
+    expect(minimized?.plan.mayAdd).toBe(false);
   });
 
-  test('does not take another failure for the same', async () => {
-    const found = await shrink((runCase) =>
-      hasFaults(runCase, 3) ? 'node:1 lost "a"' : runCase.plan.faults.length < 5 ? 'node:2 ended by itself' : null,
+  test('does not accept a different failure as a reproduction', async () => {
+    const minimized = await shrink((runCase) =>
+      hasFaults(runCase, 3) ? 'node:1 lost "a"' : runCase.plan.faults.length < 5 ? 'node:2 exited unexpectedly' : null,
     );
-    expect(hasFaults(must(found), 3)).toBe(true);
+    expect(hasFaults(must(minimized), 3)).toBe(true);
   });
 
-  test('tries other times before it gives an attempt up', async () => {
-    const found = await shrink((runCase) =>
+  test('tries other salts before rejecting a candidate', async () => {
+    const minimized = await shrink((runCase) =>
       hasFaults(runCase, 3) && (runCase.plan.faults.length === 12 || runCase.salt % 2 === 1) ? 'lost' : null,
     );
-    expect(found?.plan.faults).toHaveLength(1);
-    expect(found?.salt).toBe(1);
+    expect(minimized?.plan.faults).toHaveLength(1);
+    expect(minimized?.salt).toBe(1);
   });
 
-  test('gives nothing for a case that does not fail, and ends within its bound of runs', async () => {
+  test('returns null for a passing case and respects the run limit', async () => {
     expect(await shrink(() => null)).toBeNull();
     let runs = 0;
     await shrink((runCase) => {
@@ -76,14 +76,14 @@ describe('shrinking', () => {
     expect(runs).toBeLessThanOrEqual(21);
   });
 
-  test('knows a violation again by its words, not by its names and numbers', () => {
+  test('compares violations ignoring names and numbers', () => {
     expect(violationKind('node:3 accepted "file 2" without holding its body c4735d09 (49159 bytes)')).toBe(
       violationKind('node:12 accepted "x" without holding its body 00735d0f (16 bytes)'),
     );
-    expect(violationKind('node:3 ended by itself: EIO')).not.toBe(violationKind('"a" is not linearizable'));
+    expect(violationKind('node:3 exited unexpectedly: EIO')).not.toBe(violationKind('"a" is not linearizable'));
   });
 
-  test('a case is read back as it was written', () => {
+  test('round-trips a case through serialization', () => {
     expect(parseCase(caseText({ ...START, operations: OPERATIONS, dropped: ['readWriteBack'] }))).toEqual({
       ...START,
       operations: OPERATIONS,
@@ -94,6 +94,6 @@ describe('shrinking', () => {
 });
 
 function must<T>(value: T | null): T {
-  if (value === null) throw new Error('nothing was found');
+  if (value === null) throw new Error('expected a failing case');
   return value;
 }

@@ -4,12 +4,12 @@ import { SimRandom } from '../harness/sim-random.ts';
 const draws = (random: SimRandom, count: number): number[] => Array.from({ length: count }, () => random.word());
 
 describe('SimRandom', () => {
-  test('gives the same draws for the same seed and other draws for another', () => {
+  test('produces the same sequence for the same seed and a different one for another', () => {
     expect(draws(new SimRandom('seed 1'), 100)).toEqual(draws(new SimRandom('seed 1'), 100));
     expect(draws(new SimRandom('seed 1'), 4)).not.toEqual(draws(new SimRandom('seed 2'), 4));
   });
 
-  test('forks by label alone: draws made before the fork change nothing', () => {
+  test('forks depend only on the label, not on earlier draws', () => {
     const fresh = new SimRandom('seed 7');
     const used = new SimRandom('seed 7');
     draws(used, 1000);
@@ -17,7 +17,7 @@ describe('SimRandom', () => {
     expect(draws(fresh.fork('disk'), 10)).not.toEqual(draws(fresh.fork('network'), 10));
   });
 
-  test('draws uniformly below a bound, also above 32 bits', () => {
+  test('draws uniformly below a bound, including bounds above 32 bits', () => {
     const random = new SimRandom('seed 3');
     const counts = new Array<number>(8).fill(0);
     for (let i = 0; i < 80_000; i++) counts[random.below(8)]! += 1;
@@ -27,7 +27,7 @@ describe('SimRandom', () => {
     expect(Math.max(...wide)).toBeGreaterThan(2 ** 47);
   });
 
-  test('gives as many hex digits as asked for', () => {
+  test('returns the requested number of bytes as hex', () => {
     const random = new SimRandom('seed 4');
     for (const bytes of [1, 3, 4, 16, 33]) expect(random.hex(bytes)).toMatch(new RegExp(`^[0-9a-f]{${2 * bytes}}$`));
   });

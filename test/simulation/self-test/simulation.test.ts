@@ -11,29 +11,29 @@ function run(seed: number, main: (sim: Simulation) => Promise<void>): Promise<Si
   return sim.run(() => main(sim));
 }
 
-/** Two routines that draw, sleep and write lines: a stand-in for nodes. */
-async function chatter(sim: Simulation): Promise<void> {
-  const talk = async (who: string): Promise<void> => {
-    const random = sim.random.fork(who);
+/** Stub workload: two routines that sleep randomly and write transcript lines. */
+async function runStubWorkload(sim: Simulation): Promise<void> {
+  const runRoutine = async (source: string): Promise<void> => {
+    const random = sim.random.fork(source);
     for (let i = 0; i < 50; i++) {
       await sim.clock.sleep(random.below(20));
       await Promise.resolve();
-      sim.note(who, `says ${random.below(100)}`);
+      sim.note(source, `drew ${random.below(100)}`);
     }
   };
-  await Promise.all([talk('a'), talk('b')]);
+  await Promise.all([runRoutine('a'), runRoutine('b')]);
 }
 
 describe('Simulation', () => {
-  test('gives the same digest and transcript for the same seed', async () => {
-    const first = await run(5, chatter);
-    const second = await run(5, chatter);
+  test('produces the same digest and transcript for the same seed', async () => {
+    const first = await run(5, runStubWorkload);
+    const second = await run(5, runStubWorkload);
     expect(first.violations).toEqual([]);
     expect(second).toEqual(first);
-    expect((await run(6, chatter)).digest).not.toBe(first.digest);
+    expect((await run(6, runStubWorkload)).digest).not.toBe(first.digest);
   });
 
-  test('runs events of one instant in the order in which they were scheduled', async () => {
+  test('runs simultaneous events in scheduling order', async () => {
     const seen: number[] = [];
     await run(1, async (sim) => {
       for (let i = 0; i < 100; i++) sim.clock.after(10, () => seen.push(i));
@@ -57,12 +57,12 @@ describe('Simulation', () => {
     expect(order).toEqual(['end of the first chain', 'second event']);
   });
 
-  test('fails a run whose main routine waits for something that never comes', async () => {
+  test('fails a run that deadlocks', async () => {
     const result = await run(1, () => new Promise(() => {}));
     expect(result.violations).toEqual([expect.stringContaining('no event is left')]);
   });
 
-  test('fails a run that throws in an event, that lasts too long, or that runs in circles', async () => {
+  test('fails a run that throws in an event, exceeds its time limit, or livelocks', async () => {
     const thrown = await run(1, async (sim) => {
       sim.clock.after(1, () => {
         throw new Error('boom');
@@ -72,13 +72,13 @@ describe('Simulation', () => {
     expect(thrown.violations).toEqual([expect.stringContaining('boom')]);
     const long = await run(1, (sim) => sim.clock.sleep(60_001));
     expect(long.violations).toEqual([expect.stringContaining('60 virtual seconds')]);
-    const circles = await run(1, async (sim) => {
+    const livelock = await run(1, async (sim) => {
       for (;;) await sim.clock.sleep(0);
     });
-    expect(circles.violations).toEqual([expect.stringContaining('100000 events')]);
+    expect(livelock.violations).toEqual([expect.stringContaining('100000 events')]);
   });
 
-  test('waits for a condition in virtual time and gives up at the deadline', async () => {
+  test('waitUntil polls in virtual time and times out at the deadline', async () => {
     await run(1, async (sim) => {
       let isReady = false;
       sim.clock.after(300, () => {
@@ -91,33 +91,33 @@ describe('Simulation', () => {
   });
 });
 
-describe('Lifeline', () => {
-  test('a timer of a dead process never fires, and none can be set', async () => {
+describe('ProcessGate', () => {
+  test('timers of a dead process never fire', async () => {
     const fired: string[] = [];
     await run(1, async (sim) => {
-      const lifeline = new Lifeline(sim.clock);
-      const clock = new ProcessClock(sim.clock, lifeline, { skewMs: 0 });
+      const gate = new Lifeline(sim.clock);
+      const clock = new ProcessClock(sim.clock, gate, { skewMs: 0 });
       clock.after(10, () => fired.push('alive'));
       clock.after(30, () => fired.push('dead'));
       await sim.clock.sleep(20);
-      lifeline.cut();
+      gate.cut();
       clock.after(1, () => fired.push('set when dead'));
       await sim.clock.sleep(100);
     });
     expect(fired).toEqual(['alive']);
   });
 
-  test('a paused process gets everything late and in order', async () => {
+  test('a paused process receives its events in order after resuming', async () => {
     const fired: [string, number][] = [];
     await run(1, async (sim) => {
-      const lifeline = new Lifeline(sim.clock);
-      const clock = new ProcessClock(sim.clock, lifeline, { skewMs: 0 });
+      const gate = new Lifeline(sim.clock);
+      const clock = new ProcessClock(sim.clock, gate, { skewMs: 0 });
       clock.after(10, () => fired.push(['first', clock.monotonicNow()]));
       clock.after(20, () => fired.push(['second', clock.monotonicNow()]));
-      lifeline.pause();
+      gate.pause();
       await sim.clock.sleep(500);
       expect(fired).toEqual([]);
-      lifeline.resume();
+      gate.resume();
       await sim.clock.sleep(1);
     });
     expect(fired).toEqual([
@@ -126,30 +126,30 @@ describe('Lifeline', () => {
     ]);
   });
 
-  test('an answer that arrives after death is never delivered', async () => {
+  test('a result that arrives after the process dies is never delivered', async () => {
     const events: string[] = [];
     await run(1, async (sim) => {
-      const lifeline = new Lifeline(sim.clock);
-      void lifeline.guard('disk operation', () => sim.clock.sleep(10)).then(() => events.push('answered'));
+      const gate = new Lifeline(sim.clock);
+      void gate.guard('disk operation', () => sim.clock.sleep(10)).then(() => events.push('delivered'));
       await sim.clock.sleep(5);
-      expect(lifeline.leftovers()).toEqual(['1 x disk operation']);
-      lifeline.cut();
+      expect(gate.leftovers()).toEqual(['1 x disk operation']);
+      gate.cut();
       await sim.clock.sleep(100);
     });
     expect(events).toEqual([]);
   });
 
-  test('counts what is open, and nothing once it was cancelled or ran', async () => {
+  test('counts a timer as open until it fires or is canceled', async () => {
     await run(1, async (sim) => {
-      const lifeline = new Lifeline(sim.clock);
-      const clock = new ProcessClock(sim.clock, lifeline, { skewMs: 0 });
+      const gate = new Lifeline(sim.clock);
+      const clock = new ProcessClock(sim.clock, gate, { skewMs: 0 });
       const timer = clock.after(10, () => {});
       clock.after(5, () => {});
-      expect(lifeline.leftovers()).toEqual(['2 x timer']);
+      expect(gate.leftovers()).toEqual(['2 x timer']);
       await sim.clock.sleep(6);
       timer.cancel();
       timer.cancel();
-      expect(lifeline.leftovers()).toEqual([]);
+      expect(gate.leftovers()).toEqual([]);
     });
   });
 });

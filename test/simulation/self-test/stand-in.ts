@@ -1,6 +1,6 @@
 /**
- * A stand-in for the node, to try the simulator itself: all nodes of a run share one perfect memory, so every run must
- * be good, and each planted fault must be found. It has none of the node's protocol.
+ * Fake node for testing the simulator itself. All nodes share one in-memory store and run no protocol, so every run
+ * must pass unless a bug is injected, and every injected bug must be detected.
  */
 import { hash } from 'node:crypto';
 import type { Ballot } from '../../../src/common/domain/ballot.ts';
@@ -29,21 +29,21 @@ export type PlantedFault =
   | 'none'
   | 'stale read'
   | 'lost write'
-  | 'timer left'
+  | 'leaked timer'
   | 'wrong pointer'
   | 'two layouts'
   | 'mixed versions'
-  | 'stored half'
+  | 'partial upload stored'
   | 'unlisted name'
   | 'listed twice'
   | 'listed by UTF-16'
   | 'stuck layout';
 
 const KEY_BITS = 16;
-/** Bodies above it are read piece by piece. */
+/** Larger bodies are streamed in chunks. */
 export const INLINE_BYTES_MAX = 4096;
-const PIECE_BYTES = 1000;
-/** Writes after which a stuck layout lets nobody in. */
+const CHUNK_BYTES = 1000;
+/** Number of writes after which the `stuck layout` bug blocks joins. */
 const STUCK_WRITES = 30;
 const id = (text: string): string => hash('sha256', text).slice(0, 32);
 
@@ -53,43 +53,43 @@ interface Cell {
   readonly ops: readonly OpResult[];
 }
 
-/** What all stand-ins of a run share. */
+/** State shared by all fake nodes in a run. */
 export class StandInWorld {
   readonly cells = new Map<string, Cell>();
-  /** What each cell held before the last put. */
+  /** The value of each cell before its last put. */
   readonly #before = new Map<string, Cell>();
   readonly #members = new Map<string, LayoutMember>();
-  readonly #fault: PlantedFault;
+  readonly #bug: PlantedFault;
   #epoch = 0;
   #writes = 0;
 
-  constructor(fault: PlantedFault) {
-    this.#fault = fault;
+  constructor(bug: PlantedFault) {
+    this.#bug = bug;
   }
 
-  readonly startProgram: StartProgram = async (adapters, place) => {
+  readonly startProgram: StartProgram = async (adapters, nodeConfig) => {
     await adapters.disk.makeDirectory('/data');
     await sleep(adapters, 20);
     if (!(await adapters.disk.list('/data')).includes('identity')) {
       const file = await adapters.disk.open('/data/identity', 'create');
-      await file.write(0, [Buffer.from('I am')]);
+      await file.write(0, [Buffer.from('fake identity')]);
       await file.sync();
       await file.close();
       await adapters.disk.syncDirectory('/data');
     }
-    this.#join(place);
-    return this.#program(adapters, place);
+    this.#join(nodeConfig);
+    return this.#program(adapters, nodeConfig);
   };
 
-  #join(place: NodePlace): void {
-    const name = `${place.host}:${place.port}`;
-    if (this.#members.has(name) || (this.#fault === 'stuck layout' && this.#writes > STUCK_WRITES)) return;
+  #join(nodeConfig: NodePlace): void {
+    const name = `${nodeConfig.host}:${nodeConfig.port}`;
+    if (this.#members.has(name) || (this.#bug === 'stuck layout' && this.#writes > STUCK_WRITES)) return;
     const nodeId = id(name) as NodeId;
     this.#members.set(name, {
       nodeId,
       name,
       advertise: name,
-      tokens: [nodeKey(place, KEY_BITS)],
+      tokens: [nodeKey(nodeConfig, KEY_BITS)],
       zone: '',
       weight: 1,
       state: 'member',
@@ -100,27 +100,27 @@ export class StandInWorld {
   #layout(name: string): Layout {
     const members = [...this.#members.values()].sort((a, b) => (a.nodeId < b.nodeId ? -1 : 1));
     const owners = members.slice(0, 3).map(({ nodeId }) => nodeId);
-    const arcs = [{ end: 0 as Position, old: owners, new: owners, since: new Map() }];
-    const isLie = this.#fault === 'two layouts' && this.#epoch > 3 && name.endsWith('2');
+    const ranges = [{ end: 0 as Position, old: owners, new: owners, since: new Map() }];
+    const isDivergent = this.#bug === 'two layouts' && this.#epoch > 3 && name.endsWith('2');
     return {
       clusterId: id('cluster') as ClusterId,
       epoch: this.#epoch,
       keyBits: KEY_BITS,
-      replicas: isLie ? 2 : 3,
+      replicas: isDivergent ? 2 : 3,
       tokensPerNode: 1,
       candidatesPerToken: 1,
       members,
       voters: owners,
       phase: 'stable',
-      arcs,
+      arcs: ranges,
       recoveries: [],
     };
   }
 
-  #program(adapters: NodeAdapters, place: NodePlace): NodeProgram {
-    const name = `${place.host}:${place.port}`;
+  #program(adapters: NodeAdapters, nodeConfig: NodePlace): NodeProgram {
+    const name = `${nodeConfig.host}:${nodeConfig.port}`;
     let hasLeft = false;
-    const watermark = { epoch: 2 ** 30, hlc: 0, nodeId: id('nobody') };
+    const watermark = { epoch: 2 ** 30, hlc: 0, nodeId: id('watermark') };
     const store = {
       scan: () => ({ entries: [], isLast: true }),
       head: () => null,
@@ -139,7 +139,7 @@ export class StandInWorld {
         },
         get: async (request) => {
           await sleep(adapters, adapters.random.below(20));
-          const isStale = this.#fault === 'stale read' && adapters.random.below(20) === 0;
+          const isStale = this.#bug === 'stale read' && adapters.random.below(20) === 0;
           const cell = (isStale ? this.#before : this.cells).get(request.name);
           if (cell === undefined || cell.record === null) return { kind: 'absent' };
           const isLarge = cell.body.length > INLINE_BYTES_MAX;
@@ -156,12 +156,12 @@ export class StandInWorld {
           await sleep(adapters, adapters.random.below(20));
           return this.#list(request);
         },
-        amend: () => Promise.reject(new Error('no simulated client amends an object')),
+        amend: () => Promise.reject(new Error('simulated clients never update metadata')),
         delete: async (request) => {
           await sleep(adapters, adapters.random.below(20));
           const cell = this.cells.get(request.name);
-          const done = cell?.ops.find(({ opId }) => opId === request.opId);
-          if (done !== undefined) return { kind: 'deleted', wasPresent: true };
+          const previousResult = cell?.ops.find(({ opId }) => opId === request.opId);
+          if (previousResult !== undefined) return { kind: 'deleted', wasPresent: true };
           if (!isConditionMet(request.condition, cell?.record ?? null))
             return { kind: 'precondition-failed', current: cell?.record?.version ?? null };
           const version = this.#nextVersion();
@@ -170,7 +170,7 @@ export class StandInWorld {
           return { kind: 'deleted', wasPresent: (cell?.record ?? null) !== null };
         },
       },
-      view: () => this.#view(place, hasLeft ? 'left' : 'serving'),
+      view: () => this.#view(nodeConfig, hasLeft ? 'left' : 'serving'),
       leave: async () => {
         this.#members.delete(name);
         this.#epoch++;
@@ -178,7 +178,7 @@ export class StandInWorld {
         return { kind: 'leaving' };
       },
     };
-    if (this.#fault === 'timer left') adapters.clock.after(1e9, () => {});
+    if (this.#bug === 'leaked timer') adapters.clock.after(1e9, () => {});
     return {
       service: service as NodeService,
       store,
@@ -195,10 +195,10 @@ export class StandInWorld {
     return {
       next: async () => {
         await sleep(adapters, adapters.random.below(20));
-        const now = this.#fault === 'mixed versions' ? (this.cells.get(name)?.body ?? body) : body;
-        const piece = now.subarray(at, Math.min(offset + length, at + PIECE_BYTES));
-        at += PIECE_BYTES;
-        return piece.length === 0 ? null : piece;
+        const now = this.#bug === 'mixed versions' ? (this.cells.get(name)?.body ?? body) : body;
+        const chunk = now.subarray(at, Math.min(offset + length, at + CHUNK_BYTES));
+        at += CHUNK_BYTES;
+        return chunk.length === 0 ? null : chunk;
       },
       cancel: () => {},
     };
@@ -208,16 +208,16 @@ export class StandInWorld {
     adapters: NodeAdapters,
     { source, expectedSize, verify, ...request }: PutStreamRequest,
   ): Promise<PutOutcome> {
-    const pieces: Buffer[] = [];
+    const chunks: Buffer[] = [];
     try {
-      for (let piece = await source.next(); piece !== null; piece = await source.next()) pieces.push(piece);
+      for (let chunk = await source.next(); chunk !== null; chunk = await source.next()) chunks.push(chunk);
     } catch (error) {
-      if (this.#fault !== 'stored half')
+      if (this.#bug !== 'partial upload stored')
         return { kind: 'not-applied', code: 'DHT_ERR_REQUEST_INVALID', detail: String(error) };
     }
-    const body = Buffer.concat(pieces);
-    const wrong = verify(() => hash('sha256', body));
-    if (wrong !== null) return { kind: 'not-applied', ...wrong };
+    const body = Buffer.concat(chunks);
+    const rejection = verify(() => hash('sha256', body));
+    if (rejection !== null) return { kind: 'not-applied', ...rejection };
     if (expectedSize !== null && expectedSize !== body.length)
       return { kind: 'not-applied', code: 'DHT_ERR_REQUEST_INVALID', detail: '' };
     await sleep(adapters, adapters.random.below(20));
@@ -226,24 +226,24 @@ export class StandInWorld {
 
   #list({ prefix, delimiter, limit, cursor }: ListRequest): ListOutcome {
     const order =
-      this.#fault === 'listed by UTF-16'
+      this.#bug === 'listed by UTF-16'
         ? (a: string, b: string): number => (a < b ? -1 : a === b ? 0 : 1)
         : compareNames;
-    const there = [...this.cells]
+    const existingKeys = [...this.cells]
       .filter(([name, { record }]) => record !== null && name.startsWith(prefix))
       .map(([name]) => name);
-    const shown = new Set(
-      there.map((name) => {
-        const cut = delimiter === null ? -1 : name.indexOf(delimiter, prefix.length);
-        return cut < 0 ? name : name.slice(0, cut + 1);
+    const entries = new Set(
+      existingKeys.map((name) => {
+        const delimiterIndex = delimiter === null ? -1 : name.indexOf(delimiter, prefix.length);
+        return delimiterIndex < 0 ? name : name.slice(0, delimiterIndex + 1);
       }),
     );
-    // Not with the page size that the run itself uses at rest: the history has to show it.
-    if (this.#fault === 'unlisted name' && limit !== 3) shown.delete('a/file 1');
-    const all = [...shown].sort(order);
-    const isBehind = (name: string): boolean =>
-      this.#fault === 'listed twice' ? order(name, cursor ?? '') >= 0 : cursor === null || order(name, cursor) > 0;
-    const page = all.filter(isBehind).slice(0, limit);
+    // Skip the page size of the final listing, so that only the history check can detect this bug.
+    if (this.#bug === 'unlisted name' && limit !== 3) entries.delete('a/file 1');
+    const all = [...entries].sort(order);
+    const isAfterCursor = (name: string): boolean =>
+      this.#bug === 'listed twice' ? order(name, cursor ?? '') >= 0 : cursor === null || order(name, cursor) > 0;
+    const page = all.filter(isAfterCursor).slice(0, limit);
     const isPrefix = (name: string): boolean => delimiter !== null && name.endsWith(delimiter);
     const last = page.at(-1);
     return {
@@ -260,11 +260,12 @@ export class StandInWorld {
 
   #put(name: string, body: Buffer, condition: WriteCondition, opId: OpId): PutOutcome {
     const cell = this.cells.get(name);
-    const done = cell?.ops.find((op) => op.opId === opId);
-    const isCreated = done === undefined ? (cell?.record ?? null) === null : done.kind === 'created';
-    if (done === undefined && !isConditionMet(condition, cell?.record ?? null))
+    const previousResult = cell?.ops.find((op) => op.opId === opId);
+    const isCreated =
+      previousResult === undefined ? (cell?.record ?? null) === null : previousResult.kind === 'created';
+    if (previousResult === undefined && !isConditionMet(condition, cell?.record ?? null))
       return { kind: 'precondition-failed', current: cell?.record?.version ?? null };
-    const version = done?.version ?? this.#nextVersion();
+    const version = previousResult?.version ?? this.#nextVersion();
     const ops = [
       ...(cell?.ops ?? []),
       { opId, version, kind: isCreated ? ('created' as const) : ('replaced' as const) },
@@ -280,8 +281,8 @@ export class StandInWorld {
       createdMs: 0,
       body: { bodyId: opId as string as BodyId, size: body.length, sha256, where: 'inline', chunkCrcs: [] },
     };
-    const isLost = this.#fault === 'lost write' && this.#writes % 10 === 0;
-    if (done === undefined && !isLost) {
+    const isLost = this.#bug === 'lost write' && this.#writes % 10 === 0;
+    if (previousResult === undefined && !isLost) {
       if (cell !== undefined) this.#before.set(name, cell);
       this.cells.set(name, { record, body, ops });
     }
@@ -304,24 +305,24 @@ export class StandInWorld {
     };
   }
 
-  #view(place: NodePlace, state: NodeState): NodeView {
+  #view(nodeConfig: NodePlace, state: NodeState): NodeView {
     const ring = [...this.#members.values()].sort((a, b) => (a.tokens[0] as Position) - (b.tokens[0] as Position));
-    const own = `${place.host}:${place.port}`;
-    const index = ring.findIndex(({ name }) => name === own);
+    const selfName = `${nodeConfig.host}:${nodeConfig.port}`;
+    const index = ring.findIndex(({ name }) => name === selfName);
     const at = (offset: number): { host: string; port: number; key: number } => {
       const member = ring[(((index + offset) % ring.length) + ring.length) % ring.length] as LayoutMember;
       const [host, port] = member.name.split(':');
       return { host: host ?? '', port: Number(port), key: member.tokens[0] ?? 0 };
     };
     return {
-      host: place.host,
-      port: place.port,
+      host: nodeConfig.host,
+      port: nodeConfig.port,
       httpPort: null,
       adminPort: null,
       M: KEY_BITS,
       N: 2 ** KEY_BITS,
-      key: nodeKey(place, KEY_BITS),
-      nodeId: id(own),
+      key: nodeKey(nodeConfig, KEY_BITS),
+      nodeId: id(selfName),
       protocolMin: 3,
       protocolMax: 6,
       clusterId: id('cluster'),
@@ -330,7 +331,7 @@ export class StandInWorld {
       stateDetail: '',
       epoch: this.#epoch,
       successor: at(1),
-      predecessor: at(this.#fault === 'wrong pointer' ? -2 : -1),
+      predecessor: at(this.#bug === 'wrong pointer' ? -2 : -1),
       successors: [1, 2, 3, 4].filter((offset) => offset < Math.max(2, ring.length)).map(at),
       replicationFactor: 3,
       storage: {

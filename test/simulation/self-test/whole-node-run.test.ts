@@ -6,9 +6,9 @@ import { WholeNodeRun } from '../harness/whole-node-run.ts';
 import type { PlantedFault } from './stand-in.ts';
 import { INLINE_BYTES_MAX, StandInWorld } from './stand-in.ts';
 
-function run(seed: number, fault: PlantedFault): Promise<WholeNodeRunResult> {
-  const world = new StandInWorld(fault);
-  return new WholeNodeRun(world.startProgram, {
+function run(seed: number, bug: PlantedFault): Promise<WholeNodeRunResult> {
+  const cluster = new StandInWorld(bug);
+  return new WholeNodeRun(cluster.startProgram, {
     simulation: { seed, linesMax: 0, durationMsMax: 600_000, eventsMax: 1_000_000 },
     disk: { capacityBytes: 2 ** 30, syncLatency: { minMs: 0.2, maxMs: 3 }, otherLatency: { minMs: 0, maxMs: 0 } },
     faults: {
@@ -17,7 +17,7 @@ function run(seed: number, fault: PlantedFault): Promise<WholeNodeRunResult> {
       initialNodesMax: 5,
       durationMs: 20_000,
       extraFaultsMax: 8,
-      coreEndShare: fault === 'stuck layout' ? 1 : 0.2,
+      coreEndShare: bug === 'stuck layout' ? 1 : 0.2,
       disasterShare: 0,
     },
     workload: {
@@ -39,23 +39,23 @@ function run(seed: number, fault: PlantedFault): Promise<WholeNodeRunResult> {
   }).run();
 }
 
-async function firstViolation(fault: PlantedFault, seedsMax: number): Promise<string> {
+async function findFirstViolation(bug: PlantedFault, seedsMax: number): Promise<string> {
   for (let seed = 1; seed <= seedsMax; seed++) {
-    const { violations } = await run(seed, fault);
+    const { violations } = await run(seed, bug);
     if (violations[0] !== undefined) return violations[0];
   }
   return `none in ${seedsMax} seeds`;
 }
 
-describe('a run of whole nodes, tried on a stand-in', () => {
-  test('finds nothing wrong with a perfect memory, and causes every fault', async () => {
+describe('WholeNodeRun with fake nodes', () => {
+  test('reports no violations for a correct store and injects every fault kind', async () => {
     let totals = NO_TOTALS;
     for (let seed = 1; seed <= 80; seed++) {
       const result = await run(seed, 'none');
       expect({ seed, violations: result.violations }).toEqual({ seed, violations: [] });
       totals = addRun(totals, result);
     }
-    // A stand-in has no frames and no files, its layout never moves, and takes nobody out.
+    // Fake nodes have no frames, data files, range movements or automatic removal.
     expect(
       missing(totals).filter(
         (name) => !['repeat', 'body-rot', 'log-rot', 'log-crash', 'log-kill', 'wipe-moving', 'loss'].includes(name),
@@ -63,7 +63,7 @@ describe('a run of whole nodes, tried on a stand-in', () => {
     ).toEqual([]);
   });
 
-  test('gives the same digest for the same seed', async () => {
+  test('produces the same digest for the same seed', async () => {
     const first = await run(3, 'none');
     expect(await run(3, 'none')).toEqual(first);
     expect((await run(4, 'none')).digest).not.toBe(first.digest);
@@ -72,16 +72,16 @@ describe('a run of whole nodes, tried on a stand-in', () => {
   test.each([
     ['stale read', /not linearizable|holds/],
     ['lost write', /at the end|not linearizable|did not list/],
-    ['timer left', /left open: 1 x timer/],
-    ['wrong pointer', /shows predecessor/],
+    ['leaked timer', /leaked resources on shutdown: 1 x timer/],
+    ['wrong pointer', /reports predecessor/],
     ['two layouts', /two layouts of epoch/],
-    ['mixed versions', /were read with other bytes/],
-    ['stored half', /breaks off ended as stored|that nobody wrote/],
+    ['mixed versions', /reading \d+ bytes .* returned different bytes/],
+    ['partial upload stored', /aborted upload .* ended as stored|that was never written/],
     ['unlisted name', /did not list "a\/file 1"/],
-    ['listed twice', /behind|finds no end/],
-    ['listed by UTF-16', /behind/],
-    ['stuck layout', /the core has not gone on within 60000 ms: node:\d+ is no member/],
-  ] as const)('finds a planted fault: %s', async (fault, message) => {
-    expect(await firstViolation(fault, 30)).toMatch(message);
+    ['listed twice', /out of order|does not terminate/],
+    ['listed by UTF-16', /out of order/],
+    ['stuck layout', /the core made no progress within 60000 ms: node:\d+ is not a member/],
+  ] as const)('detects an injected bug: %s', async (bug, message) => {
+    expect(await findFirstViolation(bug, 30)).toMatch(message);
   });
 });

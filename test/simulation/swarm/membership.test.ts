@@ -15,7 +15,7 @@ test(`${SEEDS} randomized runs converge to one ring with correct pointers and no
     if (problems.length > 0) throw new Error(`seed ${seed}: ${problems.join('; ')}`);
     for (const [name, count] of Object.entries(counts)) totals[name] = (totals[name] ?? 0) + count;
   }
-  for (const name of ['crashes', 'wipes', 'losses', 'joins', 'leaves', 'cuts', 'epochs'])
+  for (const name of ['crashes', 'wipes', 'losses', 'joins', 'leaves', 'partitions', 'epochs'])
     expect(totals[name]).toBeGreaterThan(50);
 }, 60_000);
 

@@ -24,7 +24,7 @@ test('with all rules enabled, every history is linearizable and every key is rea
     ['crashes', 2],
     ['wipes', 0.2],
     ['moves', 2],
-    ['erasures', 5],
+    ['purges', 5],
     ['bodyFetches', 5],
   ] as const)
     expect(totals.get(name)).toBeGreaterThan(minPerSeed * SEEDS);

@@ -21,12 +21,12 @@ test('with all rules enabled, every key matches a serial order of operations and
     'crashes',
     's3 put stored',
     's3 put precondition-failed',
-    's3 complete answer',
-    's3 abort answer',
+    's3 complete response',
+    's3 abort response',
     's3 delete version deleted',
-    's3 label answer',
-    's3 create-bucket answer',
-    's3 delete-bucket answer',
+    's3 label response',
+    's3 create-bucket response',
+    's3 delete-bucket response',
     's3 delete-bucket BucketNotEmpty',
   ])
     expect(totals.get(name)).toBeGreaterThan(0);

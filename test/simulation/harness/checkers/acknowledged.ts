@@ -1,8 +1,7 @@
 /**
- * I14, at the moment of the acknowledgement: a majority of the name's replicas hold the value, or a newer one, with its
- * body on the same disk. A node that is down, or has no process to ask, counts as holding it: what it has is looked at
- * after its start. So does, for the caller to say, one whose body rotted while the write was under way: it was durable
- * when it was counted.
+ * Checks I14 when a write is acknowledged: a majority of the key's replicas hold that version (or a newer one) and its
+ * body. A node that is down counts as holding it, because its data is checked after restart. The caller may also count
+ * a body that was corrupted during the write, since it was durable when the replica acknowledged.
  */
 import { compareBallots, parseBallot } from '../../../../src/common/domain/ballot.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
@@ -16,7 +15,11 @@ export interface HoldingNode {
   readonly store: Pick<RegisterStore, 'head' | 'holdsBody' | 'watermark'>;
 }
 
-/** What is wrong, in words, or null. `layout`: the newest; `nodes`: those that can be asked. */
+/**
+ * @param layout - The newest layout.
+ * @param nodes - The running nodes.
+ * @returns The violation, or null.
+ */
 export function checkAcknowledged(
   name: string,
   versionText: string,
@@ -24,7 +27,7 @@ export function checkAcknowledged(
   nodes: readonly HoldingNode[],
 ): string | null {
   const version = parseBallot(versionText);
-  if (version === null) return `"${name}" was acknowledged with the version ${versionText}`;
+  if (version === null) return `"${name}" was acknowledged with invalid version ${versionText}`;
   const key = objectKey(name, layout.keyBits);
   const sets = replicaSets(layout, hasher(name, layout.keyBits));
   const replicas = sets.isMoving ? sets.old : sets.new;
@@ -38,7 +41,7 @@ export function checkAcknowledged(
   });
   if (2 * (replicas.length - lacking.length) > replicas.length) return null;
   return (
-    `"${name}" was acknowledged with the version ${versionText}, which ${lacking.length} of its ${replicas.length} ` +
-    `replicas don't hold`
+    `"${name}" was acknowledged at version ${versionText}, which ${lacking.length} of its ${replicas.length} ` +
+    "replicas don't hold"
   );
 }

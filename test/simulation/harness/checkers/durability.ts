@@ -1,17 +1,21 @@
 /**
- * Acknowledged writes survive: what a name holds once all is quiet was written by an operation that no acknowledged
- * operation came strictly after. Weaker than linearizability, but independent of its search, and its message says
- * which write is missing. Source: invariants I14, I17.
+ * Checks that acknowledged writes survive: a key's final value must come from a write that no acknowledged write
+ * strictly follows. Weaker than linearizability, but independent of that search, and it identifies the lost write.
+ * Source: invariants I14, I17.
  */
 import type { ObjectEntry } from '../history.ts';
 
-/** Whether the operation changed the register, as far as its client knows. */
+/** Whether the operation may have changed the register, based on what its client observed. */
 function isWrite({ op, result }: ObjectEntry): boolean {
   if (op.kind === 'get' || result?.kind === 'precondition-failed') return false;
   return !(result?.kind === 'deleted' && !result.wasPresent);
 }
 
-/** What is wrong, in words, or null. `entries`: all operations on the name; `finalTag`: of what it holds at the end. */
+/**
+ * @param entries - All operations on the key.
+ * @param finalTag - Tag of the key's final value, or null if absent.
+ * @returns The violation, or null.
+ */
 export function checkDurability(name: string, entries: readonly ObjectEntry[], finalTag: string | null): string | null {
   const writes = entries.filter((entry) => entry.key === name && isWrite(entry));
   const acknowledged = writes.filter(({ returnAt }) => returnAt !== null);

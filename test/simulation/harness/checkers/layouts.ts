@@ -1,12 +1,12 @@
 /**
- * One decided layout per epoch; epochs never go back on a node, restarts included (I1); one cluster is founded (I2).
- * Fed with what every node shows, again and again during the run.
+ * Checks that each epoch has one layout, that a node's epoch never regresses even across restarts (I1), and that only
+ * one cluster is bootstrapped (I2). Nodes are sampled periodically during the run.
  */
 import type { Epoch } from '../../../../src/common/domain/ids.ts';
 
 export class LayoutChecker {
-  readonly #fingerprintOf = new Map<Epoch, { readonly fingerprint: string; readonly nodeId: string }>();
-  readonly #epochOf = new Map<string, Epoch>();
+  readonly #fingerprintByEpoch = new Map<Epoch, { readonly fingerprint: string; readonly nodeId: string }>();
+  readonly #epochByNode = new Map<string, Epoch>();
   readonly #clusterIds = new Set<string>();
   readonly #report: (violation: string) => void;
 
@@ -14,26 +14,32 @@ export class LayoutChecker {
     this.#report = report;
   }
 
-  /** `fingerprint`: equal for equal layouts and only for them. True: this epoch was never seen before. */
+  /**
+   * @param fingerprint - Returns a string that uniquely identifies the layout.
+   * @returns True if this is the first observation of the epoch.
+   */
   observe(nodeId: string, clusterId: string, epoch: Epoch, fingerprint: () => string): boolean {
-    const before = this.#epochOf.get(nodeId) ?? 0;
+    const before = this.#epochByNode.get(nodeId) ?? 0;
     if (epoch === before) return false;
-    this.#epochOf.set(nodeId, epoch);
-    if (epoch < before) this.#report(`node ${nodeId.slice(0, 8)} went back from epoch ${before} to ${epoch}`);
+    this.#epochByNode.set(nodeId, epoch);
+    if (epoch < before) this.#report(`node ${nodeId.slice(0, 8)} regressed from epoch ${before} to ${epoch}`);
     if (!this.#clusterIds.has(clusterId)) {
       this.#clusterIds.add(clusterId);
-      if (this.#clusterIds.size > 1) this.#report(`two clusters were founded: ${[...this.#clusterIds].join(', ')}`);
+      if (this.#clusterIds.size > 1)
+        this.#report(`two clusters were bootstrapped: ${[...this.#clusterIds].join(', ')}`);
     }
-    const known = this.#fingerprintOf.get(epoch);
+    const existing = this.#fingerprintByEpoch.get(epoch);
     const text = fingerprint();
-    if (known === undefined) this.#fingerprintOf.set(epoch, { fingerprint: text, nodeId });
-    else if (known.fingerprint !== text)
-      this.#report(`two layouts of epoch ${epoch}: one at ${known.nodeId.slice(0, 8)}, one at ${nodeId.slice(0, 8)}`);
-    return known === undefined;
+    if (existing === undefined) this.#fingerprintByEpoch.set(epoch, { fingerprint: text, nodeId });
+    else if (existing.fingerprint !== text)
+      this.#report(
+        `two layouts of epoch ${epoch}: one at ${existing.nodeId.slice(0, 8)}, one at ${nodeId.slice(0, 8)}`,
+      );
+    return existing === undefined;
   }
 
-  /** Layouts seen, the founding one included. */
+  /** Number of layouts observed, including the initial one. */
   count(): number {
-    return this.#fingerprintOf.size;
+    return this.#fingerprintByEpoch.size;
   }
 }

@@ -1,38 +1,37 @@
 /**
- * Linearizability checker: whether a concurrent history of one object can be put in an order that a sequential model
- * allows and that respects real time. Wing and Gong's search with Lowe's memory of (linearized set, state) pairs, key
- * by key, because operations on different keys commute.
+ * Linearizability checker: searches for an ordering of a concurrent history that respects real time and is valid in a
+ * sequential model. Uses Wing and Gong's search with Lowe's memoization of (linearized set, state) pairs. Keys are
+ * checked independently, because operations on different keys commute.
  *
- * An operation without a return (outcome unknown) may take effect at any time after its call or never: it is placed
- * only where no operation with an answer fits, and need not be placed at all. Operations that certainly had no effect
- * and told nothing are left out by the caller. The search is bounded: beyond `stepsMax` the answer is `undecided`,
- * never a guess.
+ * An operation with an unknown outcome may take effect at any time after its invocation, or never. It is tried only
+ * when no completed operation fits. The caller omits operations that definitely had no effect and observed nothing.
+ * After `stepsMax` steps the result is `undecided`.
  *
- * Cost: exponential in the number of operations that overlap, linear in the length of the history in practice.
- * Source: [Porcupine] "Linearizability checking"; [Lowe] "Testing for linearizability".
+ * Cost: exponential in the number of concurrent operations, linear in the history length in practice. Source:
+ * [Porcupine] "Linearizability checking"; [Lowe] "Testing for linearizability".
  */
 export interface HistoryEntry<Op, Result> {
   readonly client: string;
   readonly key: string;
   readonly op: Op;
   readonly invokeAt: number;
-  /** Null: no answer, or one that says that the outcome is unknown. */
+  /** Null if there was no response or the outcome is unknown. */
   readonly returnAt: number | null;
-  /** Null exactly when `returnAt` is. */
+  /** Null if and only if `returnAt` is null. */
   readonly result: Result | null;
 }
 
 export interface SequentialModel<State, Op, Result> {
   readonly initial: State;
-  /** The state after the operation, or null when it can't have this result in this state. Result null: unknown. */
+  /** Returns the next state, or null if `result` is impossible in this state. A null `result` means unknown. */
   step(state: State, op: Op, result: Result | null): State | null;
-  /** Equal texts, equal states. */
+  /** Returns a string that uniquely identifies the state. */
   text(state: State): string;
 }
 
 export type LinearizabilityVerdict<Op, Result> =
   | { readonly kind: 'linearizable' }
-  /** `prefix`: the longest order found; `stuck`: what could not be placed next. */
+  /** `prefix` is the longest valid ordering found; `stuck` lists the operations that could not follow it. */
   | {
       readonly kind: 'violation';
       readonly key: string;
@@ -47,15 +46,15 @@ export function checkLinearizability<State, Op, Result>(
   stepsMax: number,
 ): LinearizabilityVerdict<Op, Result> {
   for (const [key, entries] of Map.groupBy(history, (entry) => entry.key)) {
-    const verdict = checkKey(key, entries, model, stepsMax);
-    if (verdict.kind !== 'linearizable') return verdict;
+    const result = checkKey(key, entries, model, stepsMax);
+    if (result.kind !== 'linearizable') return result;
   }
   return { kind: 'linearizable' };
 }
 
 interface Frame<State> {
   readonly index: number;
-  /** Its place among what could come next: first the operations with an answer, then those without. */
+  /** Position among the candidates: completed operations first, then pending ones. */
   readonly at: number;
   readonly state: State;
 }
@@ -77,8 +76,8 @@ function checkKey<State, Op, Result>(
   let from = 0;
   let steps = 0;
 
-  /** Text of which entries are linearized: all before `first` are. */
-  const memoText = (next: State): string => {
+  /** Memoization key for the linearized set. All entries before `first` are linearized. */
+  const toMemoKey = (next: State): string => {
     let text = `${first}:`;
     for (let i = first; i < entries.length; i++) if (done[i] === 1) text += `${i},`;
     return text + model.text(next);
@@ -86,7 +85,7 @@ function checkKey<State, Op, Result>(
 
   while (completedLeft > 0) {
     if (++steps > stepsMax) return { kind: 'undecided', key };
-    // An entry may come next when it was called before every other open entry returned.
+    // An entry is a candidate if it was invoked before any remaining entry returned.
     let earliestReturn = Infinity;
     for (let i = first; i < entries.length; i++) {
       const entry = entries[i];
@@ -95,19 +94,19 @@ function checkKey<State, Op, Result>(
     }
     let placed = false;
     for (let at = from; at < 2 * entries.length; at++) {
-      const isPendingsTurn = at >= entries.length;
-      const i = isPendingsTurn ? at - entries.length : at;
+      const isPendingPass = at >= entries.length;
+      const i = isPendingPass ? at - entries.length : at;
       const entry = entries[i];
       if (entry === undefined || entry.invokeAt > earliestReturn) {
-        if (isPendingsTurn) break;
+        if (isPendingPass) break;
         at = entries.length - 1;
         continue;
       }
-      if (done[i] === 1 || (entry.returnAt === null) !== isPendingsTurn) continue;
+      if (done[i] === 1 || (entry.returnAt === null) !== isPendingPass) continue;
       const next = model.step(state, entry.op, entry.result);
       if (next === null || (entry.returnAt === null && model.text(next) === model.text(state))) continue;
       done[i] = 1;
-      const memo = memoText(next);
+      const memo = toMemoKey(next);
       if (seen.has(memo)) {
         done[i] = 0;
         continue;

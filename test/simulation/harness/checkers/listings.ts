@@ -1,7 +1,7 @@
 /**
- * Listings against what clients did: order and repetition at once, completeness when the history is known. A name that
- * certainly existed from the first page's call to the last page's answer is listed, one that certainly didn't is not;
- * what was written meanwhile, or by an operation of unknown outcome, may be there or not.
+ * Checks listings: order and duplicates immediately, completeness once the full history is available. A key that
+ * definitely existed for the whole listing must appear, and one that was definitely absent must not. Keys written
+ * concurrently, or by an operation with an unknown outcome, may go either way.
  */
 import { compareNames } from '../../../../src/common/domain/name-order.ts';
 import type { ObjectEntry } from '../history.ts';
@@ -10,15 +10,15 @@ export interface Listing {
   readonly client: string;
   readonly prefix: string;
   readonly delimiter: string | null;
-  /** Moments of the history, before the first page's call and after the last page's answer. */
+  /** Logical timestamps taken before the first page request and after the last page response. */
   readonly startAt: number;
   readonly endAt: number;
-  /** Objects and common prefixes in the order in which the pages gave them. */
+  /** Object keys and common prefixes, in the order returned. */
   readonly names: readonly string[];
   readonly commonPrefixes: readonly string[];
 }
 
-/** What of a listing is wrong by itself. */
+/** Returns violations of prefix, ordering and uniqueness. */
 export function checkOrder({ client, prefix, names, commonPrefixes }: Listing): readonly string[] {
   return [names, commonPrefixes].flatMap((list) =>
     list.flatMap((name, i) => {
@@ -26,44 +26,43 @@ export function checkOrder({ client, prefix, names, commonPrefixes }: Listing): 
       if (!name.startsWith(prefix)) return [`${client} listed "${name}" under the prefix "${prefix}"`];
       return before === undefined || compareNames(before, name) < 0
         ? []
-        : [`${client} listed "${name}" behind "${before}"`];
+        : [`${client} listed "${name}" out of order after "${before}"`];
     }),
   );
 }
 
-/** What a listing lacks or shows wrongly, by the whole history. */
+/** Returns violations for keys that the listing omits or wrongly includes, given the full history. */
 export function checkListing(
   listing: Listing,
   entries: readonly ObjectEntry[],
   names: readonly string[],
 ): readonly string[] {
   const { client, prefix, delimiter, startAt, endAt } = listing;
-  const when = `between the moments ${startAt} and ${endAt}`;
+  const interval = `from logical time ${startAt} to ${endAt}`;
   const certainPrefixes = new Set<string>();
-  const wrong: string[] = [];
+  const violations: string[] = [];
   for (const name of names.filter((candidate) => candidate.startsWith(prefix))) {
-    const existence = certainty(name, entries, startAt, endAt);
-    const cut = delimiter === null ? -1 : name.indexOf(delimiter, prefix.length);
-    if (cut >= 0) {
-      if (existence === 'present') certainPrefixes.add(name.slice(0, cut + (delimiter ?? '').length));
-      if (listing.names.includes(name)) wrong.push(`${client} listed "${name}" instead of its common prefix`);
+    const existence = inferExistence(name, entries, startAt, endAt);
+    const delimiterIndex = delimiter === null ? -1 : name.indexOf(delimiter, prefix.length);
+    if (delimiterIndex >= 0) {
+      if (existence === 'present') certainPrefixes.add(name.slice(0, delimiterIndex + (delimiter ?? '').length));
+      if (listing.names.includes(name)) violations.push(`${client} listed "${name}" instead of its common prefix`);
       continue;
     }
     const isListed = listing.names.includes(name);
     if (existence === 'present' && !isListed)
-      wrong.push(`${client} did not list "${name}", which was there all the time ${when}`);
-    if (existence === 'absent' && isListed)
-      wrong.push(`${client} listed "${name}", which was not there at any time ${when}`);
+      violations.push(`${client} did not list "${name}", which existed ${interval}`);
+    if (existence === 'absent' && isListed) violations.push(`${client} listed "${name}", which was absent ${interval}`);
   }
-  for (const shown of certainPrefixes) {
-    if (!listing.commonPrefixes.includes(shown))
-      wrong.push(`${client} did not list the common prefix "${shown}", under which something was all the time ${when}`);
+  for (const commonPrefix of certainPrefixes) {
+    if (!listing.commonPrefixes.includes(commonPrefix))
+      violations.push(`${client} did not list the common prefix "${commonPrefix}", which was non-empty ${interval}`);
   }
-  return wrong;
+  return violations;
 }
 
-/** Whether the name had a value during the whole time, as far as that follows from the history. */
-function certainty(
+/** Infers from the history whether the key was present or absent for the entire interval. */
+function inferExistence(
   name: string,
   entries: readonly ObjectEntry[],
   startAt: number,
@@ -72,17 +71,17 @@ function certainty(
   const writes = entries.filter(
     ({ key, op, result }) => key === name && op.kind !== 'get' && result?.kind !== 'precondition-failed',
   );
-  const begun = writes.filter(({ invokeAt }) => invokeAt <= endAt);
-  if (begun.length === 0) return 'absent';
-  const last = begun
+  const startedWrites = writes.filter(({ invokeAt }) => invokeAt <= endAt);
+  if (startedWrites.length === 0) return 'absent';
+  const last = startedWrites
     .filter(({ returnAt }) => returnAt !== null && returnAt < startAt)
     .reduce<ObjectEntry | null>(
       (latest, entry) => (latest === null || entry.invokeAt > latest.invokeAt ? entry : latest),
       null,
     );
   if (last === null) return 'unknown';
-  // Everything that may have come after it, or at the same time, has to be of its kind.
-  const rivals = begun.filter(({ returnAt }) => (returnAt ?? Infinity) >= last.invokeAt);
-  if (!rivals.every(({ op }) => op.kind === last.op.kind)) return 'unknown';
+  // Every concurrent or later write must be of the same kind.
+  const competingWrites = startedWrites.filter(({ returnAt }) => (returnAt ?? Infinity) >= last.invokeAt);
+  if (!competingWrites.every(({ op }) => op.kind === last.op.kind)) return 'unknown';
   return last.op.kind === 'put' ? 'present' : 'absent';
 }

@@ -1,18 +1,18 @@
 /**
- * Sequential model of one object for the linearizability checker: what put, get and delete with conditions may answer
- * when they happen one after the other. A value is known by the tag of the put that wrote it (unique in a history), so
- * the versions of puts whose answers were lost needn't be known.
+ * Sequential model of one object for the linearizability checker, with conditional put, get and delete. Values are
+ * identified by the unique tag of the put that wrote them, so the model does not need the version of a put whose
+ * response was lost.
  */
 import type { SequentialModel } from './linearizability.ts';
 
-/** Tag of the live value; null: absent. */
+/** Tag of the current value, or null if absent. */
 export type ObjectState = string | null;
 
 export type ModelCondition =
   | { readonly kind: 'none' }
   | { readonly kind: 'absent' }
   | { readonly kind: 'present' }
-  /** The value with this tag. */
+  /** The current value must have this tag. */
   | { readonly kind: 'tag'; readonly tag: string };
 
 export type ModelOp =
@@ -39,7 +39,7 @@ function isMet(condition: ModelCondition, state: ObjectState): boolean {
   }
 }
 
-/** Wraps the state so that null can mean "not possible". */
+/** Wraps the state so that `step` can return null for "impossible". */
 export interface ObjectCell {
   readonly tag: ObjectState;
 }

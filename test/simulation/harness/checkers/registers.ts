@@ -1,14 +1,15 @@
 /**
- * What each node's registers may not do between two looks, whatever happens in between:
+ * Checks register invariants between consecutive samples of each node.
  *
- * - I8: promised and accepted of a key never go back on a node, restarts included. Exceptions are the protocol's own:
- *   the arc was discarded with a newer layout (L10), the node is no replica any more and let go (R15), or a tombstone
- *   was erased and the bucket's watermark says so (R13).
- * - I9: one value for each ballot: whoever accepted under a ballot accepted the same.
- * - I11: nobody holds a ballot of an epoch that it hasn't reached.
+ * I8: a key's promised and accepted ballots never regress, even across restarts. The protocol's exceptions are a token
+ * range discarded on layout adoption (L10), cleanup on a previous replica (R15), and a purged tombstone covered by the
+ * watermark (R13).
  *
- * Only what was durable at the time of a look is remembered of it, as a crash may take the rest back.
- * Cost: one scan of a handful of keys for each look.
+ * I9: all replicas accept the same value under a given ballot.
+ *
+ * I11: no node holds a ballot from an epoch that it has not reached.
+ *
+ * A sample becomes the baseline only once it is durable, because a crash may roll it back.
  */
 import { ballotText, compareBallots, type Ballot } from '../../../../src/common/domain/ballot.ts';
 import type { Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
@@ -22,11 +23,11 @@ import {
 import { replicaSets } from '../../../../src/cluster/ring/placement.ts';
 import type { RegisterStore } from '../../../../src/storage/register-store.ts';
 
-const WHOLE_RING: RingArc = { from: 0 as Position, to: 0 as Position };
-/** Keys looked at: more than any run has. */
-const KEYS_MAX = 1000;
+const FULL_RING: RingArc = { from: 0 as Position, to: 0 as Position };
+/** More than any run creates. */
+const MAX_KEYS = 1000;
 
-interface Seen {
+interface Sample {
   readonly promised: Ballot;
   readonly accepted: Ballot;
   readonly epoch: Epoch;
@@ -35,35 +36,38 @@ interface Seen {
 export type CheckedStore = Pick<RegisterStore, 'scan' | 'watermark' | 'flushed' | 'head'>;
 
 export class RegisterChecker {
-  readonly #durable = new Map<NodeId, Map<ObjectKey, Seen>>();
-  readonly #valueOf = new Map<string, string>();
+  readonly #durable = new Map<NodeId, Map<ObjectKey, Sample>>();
+  readonly #valueByBallot = new Map<string, string>();
   readonly #report: (violation: string) => void;
 
   constructor(report: (violation: string) => void) {
     this.#report = report;
   }
 
-  /** `layout`: the one in which the node answers now. */
+  /** @param layout - The node's current layout. */
   observe(name: string, nodeId: NodeId, layout: Layout, store: CheckedStore): void {
     const { epoch } = layout;
-    const { entries } = store.scan(WHOLE_RING, null, KEYS_MAX);
-    const seen = new Map<ObjectKey, Seen>();
+    const { entries } = store.scan(FULL_RING, null, MAX_KEYS);
+    const samples = new Map<ObjectKey, Sample>();
     for (const { key, promised, accepted, kind, bodyId } of entries) {
-      seen.set(key, { promised, accepted, epoch });
+      samples.set(key, { promised, accepted, epoch });
       if (promised.epoch > epoch || accepted.epoch > epoch)
         this.#report(`${name} in epoch ${epoch} holds the ballot ${ballotText(promised)} of ${key}`);
       if (kind === 'none') continue;
-      const place = `${key} ${ballotText(accepted)}`;
+      const ballotKey = `${key} ${ballotText(accepted)}`;
       const value = `${kind} ${bodyId ?? ''}`;
-      const known = this.#valueOf.get(place);
-      if (known === undefined) this.#valueOf.set(place, value);
-      else if (known !== value) this.#report(`under one ballot, ${place}, ${name} accepted ${value}, another ${known}`);
+      const existing = this.#valueByBallot.get(ballotKey);
+      if (existing === undefined) this.#valueByBallot.set(ballotKey, value);
+      else if (existing !== value)
+        this.#report(
+          `two values under one ballot (${ballotKey}): ${name} accepted ${value}, another replica ${existing}`,
+        );
     }
     for (const [key, before] of this.#durable.get(nodeId) ?? [])
-      this.#compare(name, nodeId, layout, store, key, before, seen.get(key) ?? null);
+      this.#compare(name, nodeId, layout, store, key, before, samples.get(key) ?? null);
     store.flushed().then(
       () => {
-        this.#remember(nodeId, seen);
+        this.#saveBaseline(nodeId, samples);
       },
       () => undefined,
     );
@@ -75,34 +79,35 @@ export class RegisterChecker {
     layout: Layout,
     store: CheckedStore,
     key: ObjectKey,
-    before: Seen,
-    now: Seen | null,
+    before: Sample,
+    now: Sample | null,
   ): void {
-    const isBack =
+    const hasRegressed =
       now === null ||
       compareBallots(now.promised, before.promised) < 0 ||
       compareBallots(now.accepted, before.accepted) < 0;
-    if (!isBack || layout.epoch > before.epoch) return;
+    if (!hasRegressed || layout.epoch > before.epoch) return;
     const isReplica = replicaSets(layout, positionOfKey(key, layout.keyBits)).all.includes(nodeId);
-    const isErased = compareBallots(store.watermark(key), before.accepted) >= 0;
-    if (!isReplica || isErased) return;
-    const text = ({ promised, accepted }: Seen): string => `${ballotText(promised)}, ${ballotText(accepted)}`;
+    const isPurged = compareBallots(store.watermark(key), before.accepted) >= 0;
+    if (!isReplica || isPurged) return;
+    const formatBallots = ({ promised, accepted }: Sample): string =>
+      `${ballotText(promised)}, ${ballotText(accepted)}`;
     this.#report(
-      `${name} went back on ${key} from promised and accepted ${text(before)} to ` +
-        `${now === null ? 'nothing' : text(now)}`,
+      `${name} regressed on ${key} from promised and accepted ${formatBallots(before)} to ` +
+        `${now === null ? 'nothing' : formatBallots(now)}`,
     );
     this.#durable.get(nodeId)?.delete(key);
   }
 
-  #remember(nodeId: NodeId, seen: ReadonlyMap<ObjectKey, Seen>): void {
-    const known = this.#durable.get(nodeId) ?? new Map<ObjectKey, Seen>();
-    for (const key of known.keys()) if (!seen.has(key)) known.delete(key);
-    for (const [key, value] of seen) {
-      const before = known.get(key);
-      // Two looks may become durable in one batch, in any order of their promises.
+  #saveBaseline(nodeId: NodeId, samples: ReadonlyMap<ObjectKey, Sample>): void {
+    const existing = this.#durable.get(nodeId) ?? new Map<ObjectKey, Sample>();
+    for (const key of existing.keys()) if (!samples.has(key)) existing.delete(key);
+    for (const [key, value] of samples) {
+      const before = existing.get(key);
+      // Two samples may become durable in the same batch and resolve in either order.
       if (before === undefined || value.epoch > before.epoch || compareBallots(value.promised, before.promised) >= 0)
-        known.set(key, value);
+        existing.set(key, value);
     }
-    this.#durable.set(nodeId, known);
+    this.#durable.set(nodeId, existing);
   }
 }

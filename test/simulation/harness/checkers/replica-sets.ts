@@ -1,18 +1,19 @@
-/** I3: in every layout each arc is held by distinct members, and in a stable one by exactly min(n, members) of them. */
+/** Checks I3: every token range has distinct replicas. In a stable layout they are exactly min(n, members) members. */
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 
-/** One sentence an arc. */
+/** Returns one violation per invalid token range. */
 export function checkReplicaSets({ epoch, phase, replicas, members, arcs }: Layout): readonly string[] {
   const ids = new Set(members.map(({ nodeId }) => nodeId));
   return arcs.flatMap(({ end, old, new: next }) => {
     for (const set of [old, next]) {
-      if (new Set(set).size !== set.length) return [`in epoch ${epoch} the arc up to ${end} has one node twice`];
+      if (new Set(set).size !== set.length)
+        return [`epoch ${epoch}: the range ending at ${end} has a duplicate replica`];
       if (phase === 'stable' && !set.every((id) => ids.has(id)))
-        return [`in epoch ${epoch} the arc up to ${end} is held by a node that is no member`];
+        return [`epoch ${epoch}: the range ending at ${end} has a non-member replica`];
     }
-    const wanted = Math.min(replicas, members.length);
-    return phase === 'stable' && next.length !== wanted
-      ? [`in epoch ${epoch} the arc up to ${end} has ${next.length} replicas instead of ${wanted}`]
+    const expected = Math.min(replicas, members.length);
+    return phase === 'stable' && next.length !== expected
+      ? [`epoch ${epoch}: the range ending at ${end} has ${next.length} replicas instead of ${expected}`]
       : [];
   });
 }

@@ -1,10 +1,10 @@
 /**
- * Replicas of a register search: the state of one key at one replica as an interned cell, and its steps, decided by
- * register/acceptor.ts and register/copy-decision.ts. Every step but a promise is durable at once (what a crash does to
- * other unsynced state is for the simulation of registers), and bodies are always at hand.
+ * Acceptor model for the register search. A cell is the interned state of one key on one replica; transitions use
+ * register/acceptor.ts and register/copy-decision.ts. Everything except a promise is durable immediately (the register
+ * simulation covers other unsynced state), and bodies are always available.
  *
- * Asserted at each step: promised and accepted never decrease, but by an erasure, which raises the watermark to the
- * erased ballot, and by a discard at the adoption of a layout (I8).
+ * Each transition asserts I8: promised and accepted never decrease, except on a purge, which raises the watermark, or
+ * on a discard during layout adoption.
  */
 import { assert } from '../../../../src/common/domain/assert.ts';
 import { compareBallots, maxBallot, ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/ballot.ts';
@@ -18,12 +18,12 @@ import { Interner } from './interner.ts';
 import type { MergedPages } from './upkeep-cells.ts';
 
 export interface AcceptorCell {
-  /** Index of the layout that the replica is in. */
+  /** Index of the replica's current layout. */
   readonly layout: number;
   readonly promised: Ballot;
   readonly accepted: AcceptedValue | null;
   readonly watermark: Ballot;
-  /** Promises up to here may be forgotten (R1). */
+  /** Promises up to this ballot may have been lost in a crash (R1). */
   readonly floor: Ballot;
 }
 
@@ -35,23 +35,23 @@ export class AcceptorCells {
     this.#rules = rules;
   }
 
-  /** The number of the cell; -1 for none. */
+  /** Returns the cell's ID, or -1 for null. */
   idOrNone(cell: AcceptorCell | null): number {
     return cell === null ? -1 : this.cells.id(cell);
   }
 
-  /** The cell after the promise; null: refused. */
+  /** Returns the cell after the promise, or null if rejected. */
   prepare(cell: AcceptorCell, ballot: Ballot): AcceptorCell | null {
-    return decidePrepare(keptBy(cell), ballot, this.#rules) === 'promise'
-      ? grown(cell, { ...cell, promised: ballot })
+    return decidePrepare(toEffectiveState(cell), ballot, this.#rules) === 'promise'
+      ? assertMonotonic(cell, { ...cell, promised: ballot })
       : null;
   }
 
-  /** The cell after the acceptance, the same cell when it was accepted before; null: refused. */
+  /** Returns the cell after the accept (unchanged for a duplicate), or null if rejected. */
   accept(cell: AcceptorCell, value: AcceptedValue): AcceptorCell | null {
-    switch (decideAccept(keptBy(cell), value.ballot, true, this.#rules)) {
+    switch (decideAccept(toEffectiveState(cell), value.ballot, true, this.#rules)) {
       case 'accept':
-        return grown(cell, { ...cell, promised: value.ballot, accepted: value });
+        return assertMonotonic(cell, { ...cell, promised: value.ballot, accepted: value });
       case 'repeat':
         return cell;
       case 'reject':
@@ -61,20 +61,19 @@ export class AcceptorCells {
     }
   }
 
-  /** A record copied from one other replica: below the watermark of an absent key it stays away (rule R12). */
+  /** Applies a record from anti-entropy. For an absent key, a record below the watermark is rejected (R12). */
   takeCopy(cell: AcceptorCell, value: AcceptedValue): AcceptorCell | null {
-    return decideRepair(keptBy(cell), value.ballot, value.record.kind, this.#rules).kind === 'copy'
-      ? taken(cell, value)
+    return decideRepair(toEffectiveState(cell), value.ballot, value.record.kind, this.#rules).kind === 'copy'
+      ? withAccepted(cell, value)
       : null;
   }
 
   /**
-   * After catch-up of this key in a moving layout of that epoch, whatever the watermark (rule R11); null: a re-accept
-   * round has to come first.
+   * Applies catch-up in the given epoch, ignoring the watermark (R11). Returns null if a write-back is needed first.
    */
   merge(cell: AcceptorCell, { value, isChosen, promised, watermark }: MergedPages, epoch: Epoch): AcceptorCell | null {
     const decision = decideCatchUp(
-      isChosen ? stateOf(cell) : keptBy(cell),
+      isChosen ? stateOf(cell) : toEffectiveState(cell),
       { promised, accepted: value?.ballot ?? ZERO_BALLOT },
       epoch,
       this.#rules,
@@ -82,14 +81,14 @@ export class AcceptorCells {
     if (decision.kind === 'write-back') return null;
     const merged =
       decision.kind === 'copy' && value !== null
-        ? taken(cell, value)
+        ? withAccepted(cell, value)
         : decision.kind === 'promise'
-          ? grown(cell, { ...cell, promised: decision.ballot })
+          ? assertMonotonic(cell, { ...cell, promised: decision.ballot })
           : cell;
     return { ...merged, watermark: maxBallot(merged.watermark, watermark) };
   }
 
-  /** The cell after it was told to erase the tombstone at this ballot; null: it keeps what it has (rule R13). */
+  /** Purges the tombstone at this ballot. Returns null if the replica keeps its state (R13). */
   erase(cell: AcceptorCell, ballot: Ballot): AcceptorCell | null {
     if (cell.accepted === null || (this.#rules.eraseChecksAgain && decideErase(stateOf(cell), ballot) === 'keep'))
       return null;
@@ -101,7 +100,7 @@ export class AcceptorCells {
     };
   }
 
-  /** A crash before the promise was durable; null: it was. What was promised in earlier layouts is. */
+  /** Drops an unsynced promise. Returns null if there is none; promises from earlier layouts are durable. */
   crash(cell: AcceptorCell): AcceptorCell | null {
     const accepted = cell.accepted?.ballot ?? ZERO_BALLOT;
     if (cell.promised.epoch !== cell.layout + 1 || compareBallots(cell.promised, accepted) <= 0) return null;
@@ -115,20 +114,20 @@ export class AcceptorCells {
   }
 }
 
-function taken(cell: AcceptorCell, value: AcceptedValue): AcceptorCell {
-  return grown(cell, { ...cell, promised: maxBallot(cell.promised, value.ballot), accepted: value });
+function withAccepted(cell: AcceptorCell, value: AcceptedValue): AcceptorCell {
+  return assertMonotonic(cell, { ...cell, promised: maxBallot(cell.promised, value.ballot), accepted: value });
 }
 
 export function stateOf(cell: AcceptorCell): AcceptorState {
   return { promised: cell.promised, accepted: cell.accepted?.ballot ?? ZERO_BALLOT, watermark: cell.watermark };
 }
 
-/** With all that the replica may have promised. */
-function keptBy(cell: AcceptorCell): AcceptorState {
+/** Acceptor state including promises that may have been lost. */
+function toEffectiveState(cell: AcceptorCell): AcceptorState {
   return { ...stateOf(cell), promised: maxBallot(cell.promised, cell.floor) };
 }
 
-function grown(before: AcceptorCell, after: AcceptorCell): AcceptorCell {
+function assertMonotonic(before: AcceptorCell, after: AcceptorCell): AcceptorCell {
   assert(compareBallots(after.promised, before.promised) >= 0, 'I8: a promise never decreases');
   assert(
     compareBallots(after.accepted?.ballot ?? ZERO_BALLOT, before.accepted?.ballot ?? ZERO_BALLOT) >= 0,
@@ -137,22 +136,22 @@ function grown(before: AcceptorCell, after: AcceptorCell): AcceptorCell {
   return after;
 }
 
-/** Short and unique within a scope, where all records of one ballot are equal but for re-acceptance. */
+/** Formats a ballot compactly. The result is unique within a scope. */
 export function ballotLabel(ballot: Ballot): string {
   return compareBallots(ballot, ZERO_BALLOT) === 0 ? '-' : `${ballot.epoch}.${ballot.hlc}${ballot.nodeId.charAt(0)}`;
 }
 
-/** All that distinguishes records within a scope. */
+/** Formats every field that distinguishes records within a scope. */
 export function valueText(value: AcceptedValue | null): string {
   if (value === null) return '-';
   const { record } = value;
-  const what = record.kind === 'object' ? record.body.sha256 : 'tombstone';
+  const description = record.kind === 'object' ? record.body.sha256 : 'tombstone';
   const ops = record.ops.map((op) => `${op.opId}${op.kind.charAt(0)}${ballotLabel(op.version)}`).join(',');
   const [version, ballot, watermark] = [record.version, value.ballot, record.historyWatermark].map(ballotLabel);
-  return `${what}=${version}@${ballot}[${ops}]${watermark}`;
+  return `${description}=${version}@${ballot}[${ops}]${watermark}`;
 }
 
-/** What a reply shows: everything but the promise. */
+/** Formats the state visible in a reply: everything except the promise. */
 export function shownText({ accepted, watermark, floor }: AcceptorCell): string {
   return `${valueText(accepted)}^${ballotLabel(watermark)}_${ballotLabel(floor)}`;
 }

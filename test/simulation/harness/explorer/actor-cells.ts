@@ -1,11 +1,11 @@
 /**
- * Actors of a register search: clients' operations, carried by the product's own machines (WriteOperation, ReadTally).
- * Such a machine can't be copied, so a cell keeps what it was told, and every step rebuilds the machine and tells it
- * one thing more; the caller remembers the outcome of each (cell, event) pair.
+ * Client operations in the register search, driven by the production state machines (WriteOperation, ReadTally). These
+ * cannot be cloned, so a cell stores its inputs and each step replays them plus one more. The caller memoizes each
+ * (cell, event) pair.
  *
- * Two cells are the same when their future is: what a decided round was told is forgotten, except that an operation
- * with rounds left keeps it, because a retry may ask what it proposed before. What is decided shows in the record that
- * left and in the result that the operation will have, both read off the machine.
+ * Cells are equal if their future behavior is equal. The inputs of a decided round are therefore excluded from a cell's
+ * identity unless the operation can retry, since a retry depends on earlier proposals. The decision itself is captured
+ * by the record sent and the expected result.
  */
 import { assert, must } from '../../../../src/common/domain/assert.ts';
 import { ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/ballot.ts';
@@ -30,9 +30,9 @@ import {
 } from './register-scope.ts';
 import { renamedBits } from './upkeep-cells.ts';
 
-const NOBODY: ReadonlySet<NodeId> = new Set();
+const NO_NODES: ReadonlySet<NodeId> = new Set();
 
-/** ACCEPT messages under way: they may reach any replica at any later time. */
+/** An in-flight ACCEPT, which may reach any replica at any later time. */
 export interface SentAccept {
   readonly layout: number;
   readonly value: AcceptedValue;
@@ -46,23 +46,23 @@ type Input =
 export interface ActorCell {
   readonly actor: number;
   readonly phase: 'idle' | 'reading' | 'preparing' | 'accepting' | 'done';
-  /** Rounds with a ballot begun. */
+  /** Number of rounds started. */
   readonly round: number;
   readonly layout: number;
-  /** Replicas that answered in this phase, as bits, and what they showed. */
+  /** Bitmask of the replicas that replied in this phase. */
   readonly answered: number;
   readonly answers: readonly { readonly replica: number; readonly text: string }[];
   readonly sent: readonly SentAccept[];
-  /** A read whose quorum disagrees: it may begin a re-accept round. */
+  /** The read quorum disagreed, so the read may start a write-back round. */
   readonly isSplit: boolean;
-  /** What the operation returns when its ACCEPT has a quorum. */
+  /** The operation's result if its ACCEPT reaches a quorum. */
   readonly expected: string;
-  /** What earlier rounds were told; empty when nobody asks any more. */
+  /** Replies from earlier rounds; empty once no retry can depend on them. */
   readonly past: string;
   readonly inputs: readonly Input[];
 }
 
-/** `result`: the operation returns now; `end` without one: it never will (outcome unknown). */
+/** A non-null `result` means the operation returns now. A `done` cell without one has an unknown outcome. */
 export interface ActorStep {
   readonly cell: ActorCell;
   readonly result: ModelResult | null;
@@ -70,7 +70,7 @@ export interface ActorStep {
 
 export class ActorCells {
   readonly #scope: RegisterScope;
-  readonly cells = new Interner<ActorCell>(actorText);
+  readonly cells = new Interner<ActorCell>(formatActor);
 
   constructor(scope: RegisterScope) {
     this.#scope = scope;
@@ -96,7 +96,7 @@ export class ActorCells {
     };
   }
 
-  /** May begin a round with a ballot now: the first, a retry after a time-out, or a split read's re-accept round. */
+  /** Whether a round can start now: the first attempt, a retry after a timeout, or a read's write-back. */
   mayBegin(cell: ActorCell): boolean {
     const plan = this.plan(cell);
     if (cell.phase === 'done' || cell.round >= plan.rounds.length) return false;
@@ -130,101 +130,113 @@ export class ActorCells {
     return { ...cell, phase: 'reading', layout };
   }
 
-  /** A replica promised, and showed its state. */
-  promised(cell: ActorCell, replica: number, shown: AcceptorCell): ActorStep {
-    const told = this.#told(cell, { kind: 'promise', replica, shown });
-    const step = this.#replay(told).last;
-    if (step.kind === 'wait') return { cell: told, result: null };
-    if (step.kind === 'finished') return this.#ended(told, step.result);
-    // A watermark is in the way: in a search, whose ballots are fixed, the actor goes no further.
+  /** Handles a promise reply. */
+  promised(cell: ActorCell, replica: number, observed: AcceptorCell): ActorStep {
+    const updated = this.#withInput(cell, { kind: 'promise', replica, shown: observed });
+    const step = this.#replay(updated).last;
+    if (step.kind === 'wait') return { cell: updated, result: null };
+    if (step.kind === 'finished') return this.#finish(updated, step.result);
+    // Blocked by a watermark. Ballots are fixed in a search, so the actor stops.
     if (step.kind === 'retry')
       return { cell: { ...this.first(cell.actor), phase: 'done', sent: cell.sent }, result: null };
-    assert(step.kind === 'accept', 'nothing is refused in a search');
+    assert(step.kind === 'accept', 'rejections are never delivered in a search');
     const { record } = step;
     const ballot = this.ballotAt(cell.actor, cell.round - 1, cell.layout);
     const sent = [...cell.sent, { layout: cell.layout, value: { ballot, record } }];
-    const accepting = { ...told, phase: 'accepting', sent } as const;
-    // The replies that decided the round count in a retry alone.
-    const kept =
+    const accepting = { ...updated, phase: 'accepting', sent } as const;
+    // The deciding replies matter only if the operation can retry.
+    const decidingReplies =
       cell.round < this.plan(cell).rounds.length
-        ? told.answers
+        ? updated.answers
             .map(({ text }) => text)
             .sort()
             .join(',')
         : '';
-    const past = kept === '' ? '' : `${cell.past}/${kept}`;
-    return { cell: { ...accepting, answered: 0, answers: [], past, expected: this.#expected(told) }, result: null };
+    const past = decidingReplies === '' ? '' : `${cell.past}/${decidingReplies}`;
+    return {
+      cell: { ...accepting, answered: 0, answers: [], past, expected: this.#predictResult(updated) },
+      result: null,
+    };
   }
 
   accepted(cell: ActorCell, replica: number): ActorStep {
-    const told = this.#told(cell, { kind: 'accepted', replica });
-    const step = this.#replay(told).last;
-    return step.kind === 'finished' ? this.#ended(told, step.result) : { cell: told, result: null };
+    const updated = this.#withInput(cell, { kind: 'accepted', replica });
+    const step = this.#replay(updated).last;
+    return step.kind === 'finished' ? this.#finish(updated, step.result) : { cell: updated, result: null };
   }
 
-  /** A replica answered a one-round read. */
-  read(cell: ActorCell, replica: number, shown: AcceptorCell): ActorStep {
-    const told = this.#told(cell, { kind: 'read', replica, shown });
-    const tally = new ReadTally(this.#sets(cell.layout), this.#scope.rules);
-    for (const input of told.inputs)
+  /** Handles a reply to a single-round read. */
+  read(cell: ActorCell, replica: number, observed: AcceptorCell): ActorStep {
+    const updated = this.#withInput(cell, { kind: 'read', replica, shown: observed });
+    const tally = new ReadTally(this.#getReplicaSets(cell.layout), this.#scope.rules);
+    for (const input of updated.inputs)
       if (input.kind === 'read') tally.add(replicaId(input.replica), input.shown.accepted);
     switch (tally.decision) {
       case 'settled':
-        return { cell: this.#done(told), result: { kind: 'value', tag: tagShown(tally.highest) } };
+        return { cell: this.#toDone(updated), result: { kind: 'value', tag: tagShown(tally.highest) } };
       case 'split':
-        return { cell: { ...told, isSplit: true }, result: null };
+        return { cell: { ...updated, isSplit: true }, result: null };
       case 'wait':
-        return { cell: told, result: null };
+        return { cell: updated, result: null };
       case 'impossible':
-        return { cell: told, result: null };
+        return { cell: updated, result: null };
     }
   }
 
-  /** The cell with the replicas renamed: `to[i]` is the new index of replica i. */
+  /** Returns the cell with replica i renumbered to `to[i]`. */
   renamed(cell: ActorCell, to: readonly number[]): ActorCell {
-    const answers = cell.answers
+    const replies = cell.answers
       .map(({ replica, text }) => ({ replica: must(to[replica], 'a replica'), text }))
       .sort((a, b) => a.replica - b.replica);
     const inputs = cell.inputs.map((input) =>
       input.kind === 'begin' ? input : { ...input, replica: must(to[input.replica], 'a replica') },
     );
-    return { ...cell, answered: renamedBits(cell.answered, to), answers, inputs };
+    return { ...cell, answered: renamedBits(cell.answered, to), answers: replies, inputs };
   }
 
-  #told(cell: ActorCell, input: Exclude<Input, { readonly kind: 'begin' }>): ActorCell {
-    const answer = { replica: input.replica, text: input.kind === 'accepted' ? '' : shownText(input.shown) };
-    const answers = [...cell.answers, answer].sort((a, b) => a.replica - b.replica);
-    return { ...cell, answered: cell.answered | (1 << input.replica), answers, inputs: [...cell.inputs, input] };
+  #withInput(cell: ActorCell, input: Exclude<Input, { readonly kind: 'begin' }>): ActorCell {
+    const reply = { replica: input.replica, text: input.kind === 'accepted' ? '' : shownText(input.shown) };
+    const replies = [...cell.answers, reply].sort((a, b) => a.replica - b.replica);
+    return {
+      ...cell,
+      answered: cell.answered | (1 << input.replica),
+      answers: replies,
+      inputs: [...cell.inputs, input],
+    };
   }
 
-  /** Nothing is left of it but the messages under way. */
-  #done(cell: ActorCell): ActorCell {
+  /** Keeps only the in-flight messages. */
+  #toDone(cell: ActorCell): ActorCell {
     return { ...this.first(cell.actor), phase: 'done', sent: cell.sent };
   }
 
-  #ended(cell: ActorCell, result: WriteResult): ActorStep {
-    return { cell: this.#done(cell), result: this.#modelResult(cell, result) };
+  #finish(cell: ActorCell, result: WriteResult): ActorStep {
+    return { cell: this.#toDone(cell), result: this.#toModelResult(cell, result) };
   }
 
-  /** What the operation will answer once its ACCEPT is chosen: tried on a machine that is thrown away. */
-  #expected(cell: ActorCell): string {
+  /** Computes the result if the ACCEPT is chosen, using a throwaway state machine. */
+  #predictResult(cell: ActorCell): string {
     const { machine } = this.#replay(cell);
-    for (const id of replicasOf(this.#sets(cell.layout))) {
+    for (const id of replicasOf(this.#getReplicaSets(cell.layout))) {
       const step = machine.onAcceptReply(id, 'accepted', ZERO_BALLOT);
       if (step.kind !== 'finished') continue;
-      const result = this.#modelResult(cell, step.result);
+      const result = this.#toModelResult(cell, step.result);
       return result === null ? 'unknown' : resultText(result);
     }
     return 'unknown';
   }
 
   #replay(cell: ActorCell): { readonly machine: WriteOperation; readonly last: WriteStep } {
-    const machine = new WriteOperation(this.#intent(cell), this.#scope.rules);
+    const machine = new WriteOperation(this.#buildIntent(cell), this.#scope.rules);
     let last: WriteStep = { kind: 'wait' };
     for (const input of cell.inputs) {
       switch (input.kind) {
         case 'begin':
-          machine.begin(this.ballotAt(cell.actor, input.round, input.layout), this.#sets(input.layout), NOBODY);
+          machine.begin(
+            this.ballotAt(cell.actor, input.round, input.layout),
+            this.#getReplicaSets(input.layout),
+            NO_NODES,
+          );
           break;
         case 'promise': {
           const { promised, accepted, watermark } = input.shown;
@@ -251,11 +263,11 @@ export class ActorCells {
     return ballotOf(this.#scope, must(this.#scope.actors[actor]?.rounds[round], 'the round'), layout);
   }
 
-  #sets(layout: number): ReplicaSets {
+  #getReplicaSets(layout: number): ReplicaSets {
     return must(this.#scope.layouts[layout], 'the layout');
   }
 
-  #intent({ actor }: ActorCell): WriteIntent {
+  #buildIntent({ actor }: ActorCell): WriteIntent {
     const { kind, condition: planned } = must(this.#scope.actors[actor], 'the plan');
     if (kind === 'get') return { kind: 'identity' };
     const condition: WriteCondition =
@@ -274,8 +286,8 @@ export class ActorCells {
     return { kind: 'put', opId, condition, body, contentType: '', meta: [] };
   }
 
-  /** Null: unknown. */
-  #modelResult({ actor }: ActorCell, result: WriteResult): ModelResult | null {
+  /** Returns null for an unknown outcome. */
+  #toModelResult({ actor }: ActorCell, result: WriteResult): ModelResult | null {
     const isGet = this.#scope.actors[actor]?.kind === 'get';
     switch (result.kind) {
       case 'applied':
@@ -294,14 +306,14 @@ export class ActorCells {
   }
 }
 
-/** What a client sees of it. */
+/** Returns the tag that a client would read. */
 export function tagShown(value: AcceptedValue | null): string | null {
   return value?.record.kind === 'object' ? value.record.body.sha256 : null;
 }
 
-function actorText(cell: ActorCell): string {
-  const answers = cell.answers.map(({ replica, text }) => `${replica}${text}`).join(' ');
+function formatActor(cell: ActorCell): string {
+  const replies = cell.answers.map(({ replica, text }) => `${replica}${text}`).join(' ');
   const sent = cell.sent.map(({ layout, value }) => `${layout}${valueText(value)}`).join(' ');
   const state = `${cell.actor}${cell.phase}${cell.round}.${cell.layout}`;
-  return [state, answers, sent, `${cell.isSplit ? 'split' : ''}${cell.expected}`, cell.past].join('|');
+  return [state, replies, sent, `${cell.isSplit ? 'split' : ''}${cell.expected}`, cell.past].join('|');
 }

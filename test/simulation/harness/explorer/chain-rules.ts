@@ -1,13 +1,13 @@
 /**
- * The rules of the layout chain as switches of the search. Two of them only the search can drop: a storm crashes too
- * seldom at the right moment, and a node of the product refuses a value that doesn't follow its layout.
+ * Rule flags for the layout chain search. The two added here can be disabled only in the search: randomized runs rarely
+ * crash at the right moment, and a production node rejects a value that does not follow its layout.
  */
 import { ALL_RULES, type Rules } from '../../../../src/common/domain/rules.ts';
 
 export interface ChainRules extends Pick<Rules, 'acceptedIsNotDecided' | 'adoptHighest' | 'leaverWaits'> {
-  /** L1: the carried layout is adopted before the slot is read. */
+  /** L1: the layout in a request is adopted before the slot is read. */
   readonly adoptBeforeSlot: boolean;
-  /** L1: a vote is durable before its reply; without, one crash forgets it. */
+  /** L1: a vote is durable before the reply is sent. If disabled, one crash loses a vote. */
   readonly voteDurable: boolean;
 }
 

@@ -1,6 +1,6 @@
 /**
- * Scopes of the search of the layout chain: who is there, what is proposed, and which rules hold. What a proposal
- * wishes is worked out by the product's `nextLayout` at the moment it begins, from the layout its node has then.
+ * Defines a layout chain search: its nodes, proposals and rules. Each proposed layout is computed by the production
+ * `nextLayout` from the proposer's layout when the proposal starts.
  */
 import { must } from '../../../../src/common/domain/assert.ts';
 import type { ClusterId, Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
@@ -11,14 +11,14 @@ import type { ChainRules } from './chain-rules.ts';
 import { replicaId } from './register-scope.ts';
 
 /**
- * In a stable layout the node of that number joins or leaves, or nothing; in a moving one it ends in the new or in the
- * old layout.
+ * A requested change: a join or leave by node index in a stable layout, completing (`end`) or aborting a transitional
+ * layout, or a probe that proposes nothing.
  */
 export type Wish = { readonly join: number } | { readonly leave: number } | 'end' | 'abort' | 'probe';
 
 export interface PlannedProposal {
   readonly node: number;
-  /** Clock value of its ballots: fixed, so that every order of ballots occurs in some order of events. */
+  /** Fixed ballot timestamp. The search covers ballot orders by varying the order of events. */
   readonly hlc: number;
   readonly wish: Wish;
 }
@@ -28,17 +28,17 @@ export interface ChainScope {
   readonly rules: ChainRules;
   readonly nodes: readonly NodeId[];
   readonly first: Layout;
-  /** Indexes of the nodes that have the first layout at the beginning. */
+  /** Indexes of the nodes that start with the first layout. */
   readonly holders: readonly number[];
   readonly proposals: readonly PlannedProposal[];
-  /** Nothing is proposed after a layout of this epoch. */
+  /** No proposal follows a layout of this epoch. */
   readonly epochMax: Epoch;
-  /** Nodes that exit once they are no members any more. */
+  /** Nodes that exit once they are no longer members. */
   readonly leavers: readonly number[];
 }
 
 const OPTIONS = { abortAfterMs: 1, settleMs: 0 };
-/** Where on a ring of 256 positions each node's token is, by its name. */
+/** Node names, which determine token positions on the 256-position ring. */
 const NAMES = ['n0:1', 'n1:1', 'n2:1', 'n3:1', 'n4:1'];
 
 export function joinerOf(index: number): Joiner {
@@ -59,26 +59,27 @@ export function foundedBy(count: number, replicas: number): Layout {
 }
 
 /**
- * What a node would propose after `layout`; null: nothing of that kind. `seen`: the epochs that nodes are known to
- * have.
+ * Returns the layout that a node would propose next, or null if the change does not apply.
+ *
+ * @param seen - The last epoch reported by each node.
  */
 export function wishOf(
   scope: Pick<ChainScope, 'nodes'>,
   layout: Layout,
-  wish: Wish,
+  change: Wish,
   seen: ReadonlyMap<NodeId, Epoch>,
 ): Layout | null {
-  if (wish === 'probe' || (layout.phase === 'moving') !== (wish === 'end' || wish === 'abort')) return null;
+  if (change === 'probe' || (layout.phase === 'moving') !== (change === 'end' || change === 'abort')) return null;
   const all = new Set(scope.nodes);
   const joining = new Set(layout.members.filter((member) => member.state === 'joining').map((member) => member.nodeId));
-  const ends = new Set(layout.arcs.map((arc) => arc.end));
+  const ends = new Set(layout.arcs.map((range) => range.end));
   const situation = {
-    joins: typeof wish === 'object' && 'join' in wish ? [joinerOf(wish.join)] : [],
-    leaves: new Set(typeof wish === 'object' && 'leave' in wish ? [replicaId(wish.leave)] : []),
+    joins: typeof change === 'object' && 'join' in change ? [joinerOf(change.join)] : [],
+    leaves: new Set(typeof change === 'object' && 'leave' in change ? [replicaId(change.leave)] : []),
     outs: new Set<NodeId>(),
-    live: wish === 'abort' ? all.difference(joining) : all,
+    live: change === 'abort' ? all.difference(joining) : all,
     seen,
-    caught: new Map(wish === 'end' ? scope.nodes.map((nodeId) => [nodeId, ends]) : []),
+    caught: new Map(change === 'end' ? scope.nodes.map((nodeId) => [nodeId, ends]) : []),
     layoutAgeMs: 10,
     caughtForMs: 10,
   };

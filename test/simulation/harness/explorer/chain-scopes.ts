@@ -1,24 +1,21 @@
-/**
- * The scopes of the search of the layout chain; small ones for the tests, large ones for `npm run sim:explore --
- * --large`.
- */
+/** Layout chain search scopes. Tests run the small ones; `npm run sim:explore -- --large` adds the large ones. */
 import { must } from '../../../../src/common/domain/assert.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 import { ALL_CHAIN_RULES } from './chain-rules.ts';
 import { foundedBy, wishOf, type ChainScope, type PlannedProposal, type Wish } from './chain-scope.ts';
 import { replicaId } from './register-scope.ts';
 
-const FOUR = [0, 1, 2, 3].map(replicaId);
+const NODE_IDS = [0, 1, 2, 3].map(replicaId);
 
-export function proposal(node: number, hlc: number, wish: Wish): PlannedProposal {
-  return { node, hlc, wish };
+export function proposal(node: number, hlc: number, change: Wish): PlannedProposal {
+  return { node, hlc, wish: change };
 }
 
-/** Three members, all voters; D would like to join. */
+/** Three members, all voters, and a non-member D. */
 export const STABLE_CHAIN: ChainScope = {
   name: '',
   rules: ALL_CHAIN_RULES,
-  nodes: FOUR,
+  nodes: NODE_IDS,
   first: foundedBy(3, 3),
   holders: [0, 1, 2],
   proposals: [],
@@ -26,25 +23,25 @@ export const STABLE_CHAIN: ChainScope = {
   leavers: [],
 };
 
-/** B and C join A, who is the only voter: the next layout has three. */
+/** A is the only voter; completing the join makes three voters. */
 export const GROWING_CHAIN: ChainScope = {
   ...STABLE_CHAIN,
-  nodes: FOUR.slice(0, 3),
-  first: movingFrom(2, { join: 2 }),
+  nodes: NODE_IDS.slice(0, 3),
+  first: createTransitionalLayout(2, { join: 2 }),
   holders: [0, 1, 2],
   epochMax: 4,
 };
 
-function movingFrom(count: number, wish: Wish): Layout {
+function createTransitionalLayout(count: number, change: Wish): Layout {
   const first = foundedBy(count, 3);
-  return must(wishOf(STABLE_CHAIN, first, wish, new Map(FOUR.map((id) => [id, 1]))), 'a move');
+  return must(wishOf(STABLE_CHAIN, first, change, new Map(NODE_IDS.map((id) => [id, 1]))), 'a transitional layout');
 }
 
-/** A leaves B, who hasn't heard of it yet; A is the only voter. */
+/** A, the only voter, is leaving a two-node cluster. */
 export const LEAVING_CHAIN: ChainScope = {
   ...STABLE_CHAIN,
-  nodes: FOUR.slice(0, 2),
-  first: movingFrom(2, { leave: 0 }),
+  nodes: NODE_IDS.slice(0, 2),
+  first: createTransitionalLayout(2, { leave: 0 }),
   holders: [0, 1],
   epochMax: 4,
   leavers: [0],
@@ -53,24 +50,24 @@ export const LEAVING_CHAIN: ChainScope = {
 export const SMALL_CHAIN_SCOPES: readonly ChainScope[] = [
   {
     ...STABLE_CHAIN,
-    name: 'a join against a leave',
+    name: 'concurrent join and leave',
     proposals: [proposal(0, 10, { join: 3 }), proposal(1, 11, { leave: 2 })],
     epochMax: 2,
   },
   {
     ...STABLE_CHAIN,
-    name: 'a join against a leave, and a probe',
+    name: 'concurrent join, leave and probe',
     proposals: [proposal(0, 10, { join: 3 }), proposal(1, 11, { leave: 2 }), proposal(2, 12, 'probe')],
     epochMax: 2,
   },
   {
     ...STABLE_CHAIN,
-    name: 'a leave, then its end against its abort',
+    name: 'leave, then concurrent completion and abort',
     proposals: [proposal(0, 10, { leave: 2 }), proposal(1, 11, 'end'), proposal(2, 12, 'abort')],
   },
   {
     ...GROWING_CHAIN,
-    name: 'one voter becomes three: end against abort, then a leave',
+    name: 'one voter becomes three: concurrent completion and abort, then leave',
     proposals: [proposal(0, 10, 'end'), proposal(1, 11, 'abort'), proposal(2, 12, { leave: 1 })],
   },
   {
@@ -83,7 +80,7 @@ export const SMALL_CHAIN_SCOPES: readonly ChainScope[] = [
 export const LARGE_CHAIN_SCOPES: readonly ChainScope[] = [
   {
     ...STABLE_CHAIN,
-    name: 'a join against a leave, then end against abort',
+    name: 'concurrent join and leave, then concurrent completion and abort',
     proposals: [
       proposal(0, 10, { join: 3 }),
       proposal(1, 11, { leave: 2 }),
@@ -93,7 +90,7 @@ export const LARGE_CHAIN_SCOPES: readonly ChainScope[] = [
   },
   {
     ...STABLE_CHAIN,
-    name: 'three changes at once, and a probe',
+    name: 'three concurrent changes and a probe',
     proposals: [
       proposal(0, 10, { join: 3 }),
       proposal(1, 11, { leave: 2 }),

@@ -1,12 +1,12 @@
 /**
- * State space of the layout chain: a few nodes that vote, a few proposals that may be under way at once, over two or
- * more instances, in every order of messages, with the product's own acceptor, proposer and rules of the next layout.
+ * State space of the layout chain: a few voters and concurrent proposals over two or more consensus instances, in every
+ * message order. Uses the production acceptor, proposer and layout transition rules.
  *
- * As in register-space.ts a request and its answer are one action; ACCEPT may also lose its answer. A proposer that
- * crashes does nothing any more. Nodes also learn layouts from each other at any time, in any order.
+ * As in register-space.ts, a request and its reply form one action, and an ACCEPT reply may also be lost. A crashed
+ * proposer takes no further steps. Nodes may learn layouts from each other at any time.
  *
- * Checked: at most one layout is chosen for an epoch, no other is ever taken for decided or adopted (I1), and the nodes
- * that are left can always go on: a majority of the voters of their newest layout is still there.
+ * Checks that at most one layout is chosen per epoch, that no other is ever adopted (I1), and that a majority of the
+ * newest layout's voters remains.
  */
 import { AssertionFailure, must } from '../../../../src/common/domain/assert.ts';
 import { equalBallots } from '../../../../src/common/domain/ballot.ts';
@@ -39,22 +39,22 @@ type Visit = (next: string, action: () => string) => void;
 interface NodeCell {
   readonly layout: Layout | null;
   readonly slot: LayoutSlot;
-  /** It has left, with all it knew. */
+  /** The node has left and its state is gone. */
   readonly isGone: boolean;
 }
 
-/** What was decided, epoch by epoch, and how often votes were lost. */
-interface Verdict {
+/** The layout chosen in each epoch, the number of lost votes, and the first violation. */
+interface Outcome {
   readonly chosen: readonly Layout[];
   readonly votesLost: number;
   readonly wrong: string | null;
 }
 
-/** A state while an action is worked out. */
+/** Mutable state while an action is applied. */
 interface Draft {
   readonly nodes: NodeCell[];
   readonly proposals: (ProposerState | null)[];
-  verdict: Verdict;
+  verdict: Outcome;
 }
 
 export class ChainSpace implements StateSpace {
@@ -63,26 +63,26 @@ export class ChainSpace implements StateSpace {
   readonly #layoutIds = new WeakMap<Layout, number>();
   readonly #nodes: Interner<NodeCell>;
   readonly #proposals: Interner<ProposerState | null>;
-  readonly #verdicts: Interner<Verdict>;
+  readonly #outcomes: Interner<Outcome>;
   readonly initial: string;
 
   constructor(scope: ChainScope) {
     this.#scope = scope;
     const layoutId = (layout: Layout | null): string => (layout === null ? '-' : String(this.#layoutId(layout)));
-    const voteText = (
+    const formatVote = (
       vote: { readonly ballot: Parameters<typeof ballotLabel>[0]; readonly value: Layout } | null,
     ): string => (vote === null ? '-' : `${ballotLabel(vote.ballot)}=${layoutId(vote.value)}`);
     this.#nodes = new Interner(
       ({ layout, slot, isGone }) =>
-        `${layoutId(layout)} ${ballotLabel(slot.promised)} ${voteText(slot.accepted)} ${String(isGone)}`,
+        `${layoutId(layout)} ${ballotLabel(slot.promised)} ${formatVote(slot.accepted)} ${String(isGone)}`,
     );
     this.#proposals = new Interner((state) => {
       if (state === null) return '';
-      const { layout, ballot, wish, phase, promises, value, accepts } = state;
-      const heard =
+      const { layout, ballot, wish: change, phase, promises, value, accepts } = state;
+      const received =
         phase === 'preparing'
           ? [...promises]
-              .map(([nodeId, vote]) => `${nodeId.charAt(0)}${voteText(vote)}`)
+              .map(([nodeId, vote]) => `${nodeId.charAt(0)}${formatVote(vote)}`)
               .sort()
               .join(' ')
           : '';
@@ -94,12 +94,12 @@ export class ChainSpace implements StateSpace {
               .join('')
           : '';
       return (
-        `${phase} ${layoutId(layout)} ${ballotLabel(ballot)} ${phase === 'preparing' ? layoutId(wish) : ''} ` +
-        `${layoutId(value)} ${heard} ${votes}`
+        `${phase} ${layoutId(layout)} ${ballotLabel(ballot)} ${phase === 'preparing' ? layoutId(change) : ''} ` +
+        `${layoutId(value)} ${received} ${votes}`
       );
     });
-    this.#verdicts = new Interner(
-      ({ chosen, votesLost, wrong }) => `${chosen.map(layoutId).join(' ')} ${votesLost} ${wrong ?? ''}`,
+    this.#outcomes = new Interner(
+      ({ chosen, votesLost, wrong: violation }) => `${chosen.map(layoutId).join(' ')} ${votesLost} ${violation ?? ''}`,
     );
     this.initial = this.#pack({
       nodes: scope.nodes.map((_, i) => ({
@@ -124,41 +124,41 @@ export class ChainSpace implements StateSpace {
       if (cell.isGone) return;
       state.nodes.forEach(({ layout, isGone }, other) => {
         if (isGone || layout === null || !isNewer(layout, cell.layout)) return;
-        this.#act(
+        this.#applyAction(
           packed,
           visit,
           (draft) => {
             this.#adopt(draft, node, layout);
           },
-          () => `${this.#letter(node)} learns ${layoutLabel(layout)} from ${this.#letter(other)}`,
+          () => `${this.#formatNode(node)} learns ${layoutLabel(layout)} from ${this.#formatNode(other)}`,
         );
       });
       if (!this.#scope.rules.voteDurable && state.verdict.votesLost < 1 && cell.slot !== EMPTY_SLOT) {
-        this.#act(
+        this.#applyAction(
           packed,
           visit,
           (draft) => {
             draft.nodes[node] = { ...cell, slot: EMPTY_SLOT };
             draft.verdict = { ...draft.verdict, votesLost: 1 };
           },
-          () => `${this.#letter(node)} crashes, and its vote wasn't durable`,
+          () => `${this.#formatNode(node)} crashes and loses its unsynced vote`,
         );
       }
       if (this.#mayLeave(state, node)) {
-        this.#act(
+        this.#applyAction(
           packed,
           visit,
           (draft) => {
             draft.nodes[node] = { layout: null, slot: EMPTY_SLOT, isGone: true };
             this.#endProposals(draft, node);
           },
-          () => `${this.#letter(node)} leaves`,
+          () => `${this.#formatNode(node)} leaves`,
         );
       }
     });
   }
 
-  /** L9: not a member any more, and the newest layout it knows has a majority of its voters. */
+  /** L9: the node is no longer a member, and a majority of voters have adopted its layout. */
   #mayLeave(state: Draft, node: number): boolean {
     const layout = state.nodes[node]?.layout ?? null;
     const { nodes, rules } = this.#scope;
@@ -175,7 +175,7 @@ export class ChainSpace implements StateSpace {
   }
 
   #start(packed: string, state: Draft, p: number, visit: Visit): void {
-    const { node, hlc, wish: wanted } = must(this.#scope.proposals[p], 'a proposal');
+    const { node, hlc, wish: plannedChange } = must(this.#scope.proposals[p], 'a proposal');
     const self = must(this.#scope.nodes[node], 'a node');
     const { layout } = must(state.nodes[node], 'a node');
     if (
@@ -185,20 +185,20 @@ export class ChainSpace implements StateSpace {
       layout.epoch >= this.#scope.epochMax
     )
       return;
-    const known = new Map(
+    const epochs = new Map(
       state.nodes.map((cell, i) => [must(this.#scope.nodes[i], 'a node'), cell.layout?.epoch ?? 0]),
     );
-    const wish = wishOf(this.#scope, layout, wanted, known);
-    if (wish === null && wanted !== 'probe') return;
-    this.#act(
+    const change = wishOf(this.#scope, layout, plannedChange, epochs);
+    if (change === null && plannedChange !== 'probe') return;
+    this.#applyAction(
       packed,
       visit,
       (draft) => {
-        draft.proposals[p] = startProposal(layout, chainBallot(layout, hlc, self), wish).state;
+        draft.proposals[p] = startProposal(layout, chainBallot(layout, hlc, self), change).state;
       },
       () =>
-        `${this.#letter(node)} begins proposal ${p} after ${layoutLabel(layout)}: ` +
-        `${wish === null ? 'a probe' : layoutLabel(wish)}`,
+        `${this.#formatNode(node)} begins proposal ${p} after ${layoutLabel(layout)}: ` +
+        `${change === null ? 'a probe' : layoutLabel(change)}`,
     );
   }
 
@@ -210,17 +210,17 @@ export class ChainSpace implements StateSpace {
       const node = this.#scope.nodes.indexOf(voter);
       if (state.nodes[node]?.isGone !== false) continue;
       if (phase === 'preparing' && !proposal.promises.has(voter)) {
-        this.#ask(packed, visit, { p, node, request: { kind: 'prepare', layout, ballot }, isLost: false });
+        this.#sendRequest(packed, visit, { p, node, request: { kind: 'prepare', layout, ballot }, isLost: false });
       }
       if (value === null) continue;
       const request: ChainRequest = { kind: 'accept', layout, ballot, value };
       if (phase === 'accepting' && !proposal.accepts.has(voter))
-        this.#ask(packed, visit, { p, node, request, isLost: false });
-      this.#ask(packed, visit, { p, node, request, isLost: true });
+        this.#sendRequest(packed, visit, { p, node, request, isLost: false });
+      this.#sendRequest(packed, visit, { p, node, request, isLost: true });
     }
   }
 
-  #ask(
+  #sendRequest(
     packed: string,
     visit: Visit,
     {
@@ -230,27 +230,27 @@ export class ChainSpace implements StateSpace {
       isLost,
     }: { readonly p: number; readonly node: number; readonly request: ChainRequest; readonly isLost: boolean },
   ): void {
-    this.#act(
+    this.#applyAction(
       packed,
       visit,
       (draft) => {
         const reply = this.#vote(draft, node, request);
-        // A refusal changes nothing but the proposer, who may as well have lost interest.
+        // A rejection affects only the proposer and is equivalent to a lost reply.
         if (reply.kind === 'refused' || isLost) return;
-        this.#hear(draft, p, node, reply);
+        this.#handleReply(draft, p, node, reply);
       },
       () =>
         `${request.kind.toUpperCase()} ${ballotLabel(request.ballot)} of proposal ${p} reaches ` +
-        `${this.#letter(node)}${isLost ? ', the answer is lost' : ''}`,
+        `${this.#formatNode(node)}${isLost ? ', the reply is lost' : ''}`,
     );
   }
 
   #vote(draft: Draft, node: number, request: ChainRequest): ChainReply {
     const self = must(this.#scope.nodes[node], 'a node');
     const { rules } = this.#scope;
-    const own = must(draft.nodes[node], 'a node');
-    if (!rules.adoptBeforeSlot && request.layout.epoch > (own.layout?.epoch ?? 0)) {
-      const step = acceptorStep({ self, layout: request.layout, slot: own.slot }, request);
+    const current = must(draft.nodes[node], 'a node');
+    if (!rules.adoptBeforeSlot && request.layout.epoch > (current.layout?.epoch ?? 0)) {
+      const step = acceptorStep({ self, layout: request.layout, slot: current.slot }, request);
       this.#adopt(draft, node, request.layout);
       if (step.kind !== 'adopt') return step.reply;
     }
@@ -263,7 +263,7 @@ export class ChainSpace implements StateSpace {
       }
       if (step.kind === 'vote') {
         draft.nodes[node] = { ...cell, slot: step.slot };
-        if (request.kind === 'accept') this.#noteChosen(draft, request);
+        if (request.kind === 'accept') this.#chooseIfMajority(draft, request);
       }
       if (!rules.acceptedIsNotDecided && step.reply.kind === 'accepted' && request.kind === 'accept')
         this.#adopt(draft, node, request.value);
@@ -271,11 +271,12 @@ export class ChainSpace implements StateSpace {
     }
   }
 
-  #hear(draft: Draft, p: number, node: number, reply: ChainReply): void {
-    const heard = reply.kind === 'promised' && !this.#scope.rules.adoptHighest ? { ...reply, accepted: null } : reply;
+  #handleReply(draft: Draft, p: number, node: number, reply: ChainReply): void {
+    const received =
+      reply.kind === 'promised' && !this.#scope.rules.adoptHighest ? { ...reply, accepted: null } : reply;
     const proposal = draft.proposals[p] ?? null;
     if (proposal === null) return;
-    const { state, effects } = proposerStep(proposal, must(this.#scope.nodes[node], 'a node'), heard);
+    const { state, effects } = proposerStep(proposal, must(this.#scope.nodes[node], 'a node'), received);
     draft.proposals[p] = state;
     const proposer = must(this.#scope.proposals[p], 'a proposal').node;
     for (const effect of effects) {
@@ -284,7 +285,7 @@ export class ChainSpace implements StateSpace {
     }
   }
 
-  /** A newer layout clears the slot, and ends what the node proposed. */
+  /** Adopting a newer layout clears the slot and ends the node's proposals. */
   #adopt(draft: Draft, node: number, layout: Layout): void {
     const cell = must(draft.nodes[node], 'a node');
     if (cell.isGone || !isNewer(layout, cell.layout)) return;
@@ -292,11 +293,11 @@ export class ChainSpace implements StateSpace {
     this.#endProposals(draft, node);
     const chosen = draft.verdict.chosen.find(({ epoch }) => epoch === layout.epoch);
     if (chosen === undefined)
-      this.#wrong(draft, `${this.#letter(node)} adopts ${layoutLabel(layout)}, which was never chosen`);
+      this.#recordViolation(draft, `${this.#formatNode(node)} adopts ${layoutLabel(layout)}, which was never chosen`);
     else if (this.#layoutId(chosen) !== this.#layoutId(layout))
-      this.#wrong(
+      this.#recordViolation(
         draft,
-        `I1: ${this.#letter(node)} adopts ${layoutLabel(layout)}, but ${layoutLabel(chosen)} was chosen`,
+        `I1: ${this.#formatNode(node)} adopts ${layoutLabel(layout)}, but ${layoutLabel(chosen)} was chosen`,
       );
   }
 
@@ -307,7 +308,7 @@ export class ChainSpace implements StateSpace {
     });
   }
 
-  #noteChosen(draft: Draft, { layout, ballot, value }: ChainRequest & { readonly kind: 'accept' }): void {
+  #chooseIfMajority(draft: Draft, { layout, ballot, value }: ChainRequest & { readonly kind: 'accept' }): void {
     const isAccepted = (voter: NodeId): boolean => {
       const cell = must(draft.nodes[this.#scope.nodes.indexOf(voter)], 'a voter');
       return (
@@ -320,25 +321,25 @@ export class ChainSpace implements StateSpace {
   }
 
   #choose(draft: Draft, layout: Layout): void {
-    const { verdict } = draft;
-    const before = verdict.chosen.find(({ epoch }) => epoch === layout.epoch);
+    const { verdict: outcome } = draft;
+    const before = outcome.chosen.find(({ epoch }) => epoch === layout.epoch);
     if (before === undefined)
-      draft.verdict = { ...verdict, chosen: [...verdict.chosen, layout].sort((a, b) => a.epoch - b.epoch) };
+      draft.verdict = { ...outcome, chosen: [...outcome.chosen, layout].sort((a, b) => a.epoch - b.epoch) };
     else if (this.#layoutId(before) !== this.#layoutId(layout))
-      this.#wrong(draft, `I1: a fork, ${layoutLabel(before)} and ${layoutLabel(layout)} are chosen`);
+      this.#recordViolation(draft, `I1: fork, both ${layoutLabel(before)} and ${layoutLabel(layout)} are chosen`);
   }
 
-  #wrong(draft: Draft, what: string): void {
-    draft.verdict = { ...draft.verdict, wrong: draft.verdict.wrong ?? what };
+  #recordViolation(draft: Draft, description: string): void {
+    draft.verdict = { ...draft.verdict, wrong: draft.verdict.wrong ?? description };
   }
 
-  #act(packed: string, visit: Visit, run: (draft: Draft) => void, action: () => string): void {
+  #applyAction(packed: string, visit: Visit, run: (draft: Draft) => void, action: () => string): void {
     const draft = this.#unpack(packed);
     try {
       run(draft);
     } catch (error) {
       if (!(error instanceof AssertionFailure)) throw error;
-      this.#wrong(draft, `an assertion fails: ${error.message}`);
+      this.#recordViolation(draft, `assertion failed: ${error.message}`);
     }
     const next = this.#repack(packed, draft);
     if (next !== packed) visit(next, action);
@@ -347,30 +348,30 @@ export class ChainSpace implements StateSpace {
   // -------------------------------------------------------------------------------------------------------- checks
 
   violation(packed: string): string | null {
-    const { nodes, verdict } = this.#unpack(packed);
-    if (verdict.wrong !== null) return verdict.wrong;
+    const { nodes, verdict: outcome } = this.#unpack(packed);
+    if (outcome.wrong !== null) return outcome.wrong;
     let newest: Layout | null = null;
     for (const { layout } of nodes) if (layout !== null && layout.epoch > (newest?.epoch ?? 0)) newest = layout;
     if (newest === null) return null;
-    const isLeft = (voter: NodeId): boolean => nodes[this.#scope.nodes.indexOf(voter)]?.isGone === false;
-    return isMajority(newest.voters, isLeft) ? null : `stuck: too few voters of ${layoutLabel(newest)} are left`;
+    const isPresent = (voter: NodeId): boolean => nodes[this.#scope.nodes.indexOf(voter)]?.isGone === false;
+    return isMajority(newest.voters, isPresent) ? null : `stuck: too few voters of ${layoutLabel(newest)} are left`;
   }
 
-  /** Nodes have roles here: no two are equal. */
+  /** Nodes have distinct roles, so there is no symmetry to reduce. */
   canonical(packed: string): string {
     return packed;
   }
 
-  #pack({ nodes, proposals, verdict }: Draft): string {
+  #pack({ nodes, proposals, verdict: outcome }: Draft): string {
     return String.fromCharCode(
       ...nodes.map((cell) => this.#nodes.id(cell)),
       ...proposals.map((state) => this.#proposals.id(state)),
-      this.#verdicts.id(verdict),
+      this.#outcomes.id(outcome),
     );
   }
 
-  /** Only what the action replaced is looked up by its text. */
-  #repack(before: string, { nodes, proposals, verdict }: Draft): string {
+  /** Interns only the components that the action replaced. */
+  #repack(before: string, { nodes, proposals, verdict: outcome }: Draft): string {
     const codes: number[] = [];
     nodes.forEach((cell, i) => {
       const code = before.charCodeAt(i);
@@ -381,7 +382,7 @@ export class ChainSpace implements StateSpace {
       codes.push(this.#proposals.value(code) === state ? code : this.#proposals.id(state));
     });
     const code = before.charCodeAt(before.length - 1);
-    codes.push(this.#verdicts.value(code) === verdict ? code : this.#verdicts.id(verdict));
+    codes.push(this.#outcomes.value(code) === outcome ? code : this.#outcomes.id(outcome));
     return String.fromCharCode(...codes);
   }
 
@@ -389,19 +390,19 @@ export class ChainSpace implements StateSpace {
     const count = this.#scope.nodes.length;
     const nodes = Array.from({ length: count }, (_, i) => this.#nodes.value(packed.charCodeAt(i)));
     const proposals = this.#scope.proposals.map((_, p) => this.#proposals.value(packed.charCodeAt(count + p)));
-    return { nodes, proposals, verdict: this.#verdicts.value(packed.charCodeAt(packed.length - 1)) };
+    return { nodes, proposals, verdict: this.#outcomes.value(packed.charCodeAt(packed.length - 1)) };
   }
 
-  /** The text of a layout is long: once for each object is enough. */
+  /** Cached per object, because serializing a layout is expensive. */
   #layoutId(layout: Layout): number {
-    const known = this.#layoutIds.get(layout);
-    if (known !== undefined) return known;
+    const epochs = this.#layoutIds.get(layout);
+    if (epochs !== undefined) return epochs;
     const id = this.#layouts.id(layout);
     this.#layoutIds.set(layout, id);
     return id;
   }
 
-  #letter(node: number): string {
+  #formatNode(node: number): string {
     return 'ABCDEF'.charAt(node);
   }
 }

@@ -1,21 +1,20 @@
 /**
- * Interner: a small number for each distinct value, so that a whole state of a search is a few numbers. A component's
- * state is interned once; what it does on an event is asked of the product's code once for each pair of numbers and
- * then looked up, which is what makes a search of millions of states affordable.
+ * Maps each distinct value to a small integer, so that a search state is a few integers. Transitions are computed by
+ * production code once per (state, event) pair and then memoized, which makes millions of states affordable.
  */
 import { assert } from '../../../../src/common/domain/assert.ts';
 
-/** What fits into one character of a packed state. */
+/** Largest ID that fits in one character of a packed state. */
 export const INTERNED_MAX = 0xffff;
 
 export class Interner<T> {
-  readonly #text: (value: T) => string;
+  readonly #serialize: (value: T) => string;
   readonly #ids = new Map<string, number>();
   readonly #values: T[] = [];
 
-  /** Equal texts, equal values. */
+  /** @param text - Returns a string that uniquely identifies a value. */
   constructor(text: (value: T) => string) {
-    this.#text = text;
+    this.#serialize = text;
   }
 
   get size(): number {
@@ -23,9 +22,9 @@ export class Interner<T> {
   }
 
   id(value: T): number {
-    const text = this.#text(value);
-    const known = this.#ids.get(text);
-    if (known !== undefined) return known;
+    const text = this.#serialize(value);
+    const cached = this.#ids.get(text);
+    if (cached !== undefined) return cached;
     const id = this.#values.length;
     assert(id <= INTERNED_MAX, 'a component of the search has at most 65536 states');
     this.#ids.set(text, id);
@@ -38,16 +37,16 @@ export class Interner<T> {
   }
 }
 
-/** Remembers a function of whole numbers; each argument but the first below 2^16, the first below 2^20. */
+/** Memoizes a function of two integers, the first below 2^20 and the second below 2^16. */
 export class Memo<R> {
-  readonly #known = new Map<number, R>();
+  readonly #cache = new Map<number, R>();
 
   get(a: number, b: number, compute: () => R): R {
     const key = a * 65_536 + b;
-    const known = this.#known.get(key);
-    if (known !== undefined) return known;
+    const cached = this.#cache.get(key);
+    if (cached !== undefined) return cached;
     const result = compute();
-    this.#known.set(key, result);
+    this.#cache.set(key, result);
     return result;
   }
 }

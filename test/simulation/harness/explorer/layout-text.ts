@@ -1,19 +1,18 @@
-/** Layouts as text in searches: complete, to tell them apart, and short, for traces. */
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 
-/** Equal texts, equal layouts. */
+/** Returns a string that uniquely identifies the layout. */
 export function layoutText(layout: Layout): string {
-  const arcs = layout.arcs.map((arc) => ({
-    ...arc,
-    since: [...arc.since].map(([nodeId, epoch]) => `${nodeId} ${epoch}`).sort(),
+  const ranges = layout.arcs.map((range) => ({
+    ...range,
+    since: [...range.since].map(([nodeId, epoch]) => `${nodeId} ${epoch}`).sort(),
   }));
-  return JSON.stringify({ ...layout, arcs });
+  return JSON.stringify({ ...layout, arcs: ranges });
 }
 
-/** Such as `2 moving A B C D* voters A B C`: a joiner with a star, a leaver with a minus. */
+/** Formats a layout for traces, e.g. `layout 2 moving (A B C D*; voters A B C)`. `*` is joining and `-` is leaving. */
 export function layoutLabel({ epoch, phase, members, voters }: Layout): string {
-  const letter = (id: string): string => id.charAt(0).toUpperCase();
+  const toLetter = (id: string): string => id.charAt(0).toUpperCase();
   const mark = { joining: '*', leaving: '-', member: '', lost: '' };
-  const all = members.map(({ nodeId, state }) => `${letter(nodeId)}${mark[state]}`);
-  return `layout ${epoch} ${phase} (${all.join(' ')}; voters ${voters.map(letter).join(' ')})`;
+  const all = members.map(({ nodeId, state }) => `${toLetter(nodeId)}${mark[state]}`);
+  return `layout ${epoch} ${phase} (${all.join(' ')}; voters ${voters.map(toLetter).join(' ')})`;
 }

@@ -1,12 +1,11 @@
 /**
- * Linearizability as a part of the state: instead of a history, the set of all configurations that could explain it so
- * far (a value, and which open operations have taken effect already, with what result). An operation that returns keeps
- * the configurations that can give its result; when none is left, no order of the operations explains what was seen. An
- * operation whose outcome nobody learned stays open, may take effect at any time, and never has to.
+ * Tracks linearizability as part of the search state. Instead of a history, it stores every configuration consistent
+ * with the history so far: a value, plus the results of the pending operations that have already taken effect. When an
+ * operation returns, configurations that cannot produce its result are removed; an empty set is a violation. An
+ * operation with an unknown outcome stays pending and may take effect at any time, or never.
  *
- * Equal sets are one number, and steps are remembered, so a search pays for each only once.
- * Source: [WGL] "Testing for Linearizability" (just-in-time linearization); the sequential model is that of the
- * simulator's checker.
+ * Sets are interned and transitions are memoized. Source: [WGL] "Testing for Linearizability" (just-in-time
+ * linearization). The sequential model is shared with the simulator's checker.
  */
 import { must } from '../../../../src/common/domain/assert.ts';
 import { OBJECT_MODEL, type ModelOp, type ModelResult, type ObjectCell } from '../checkers/object-model.ts';
@@ -14,17 +13,17 @@ import { Memo } from './interner.ts';
 
 interface Configuration {
   readonly cell: ObjectCell;
-  /** Result of each open operation that has taken effect, by index; null: it hasn't. */
+  /** Result of each pending operation by index, or null if it has not taken effect. */
   readonly effects: readonly (string | null)[];
 }
 
 interface MonitorState {
-  /** Indexes of the operations called and not returned. */
+  /** Indexes of the pending operations. */
   readonly open: readonly number[];
   readonly configurations: readonly Configuration[];
 }
 
-/** No configuration is left. */
+/** The state with no remaining configuration. */
 export const VIOLATED = 0;
 
 const RESULTS: readonly ModelResult[] = [
@@ -44,10 +43,13 @@ export class LinearizabilityMonitor {
   readonly #readable = new Map<number, ReadonlySet<string | null>>();
   readonly initial: number;
 
-  /** `initial`: tag of the value that is there at the beginning. */
+  /** @param initial - Tag of the initial value. */
   constructor(ops: readonly ModelOp[], initial: string | null) {
     this.#ops = ops;
-    this.initial = this.#id({ open: [], configurations: [{ cell: { tag: initial }, effects: ops.map(() => null) }] });
+    this.initial = this.#intern({
+      open: [],
+      configurations: [{ cell: { tag: initial }, effects: ops.map(() => null) }],
+    });
   }
 
   get size(): number {
@@ -56,52 +58,52 @@ export class LinearizabilityMonitor {
 
   invoke(state: number, op: number): number {
     return this.#invoked.get(state, op, () => {
-      const { open, configurations } = this.#state(state);
-      return this.#id({ open: [...open, op].sort((a, b) => a - b), configurations });
+      const { open, configurations } = this.#getState(state);
+      return this.#intern({ open: [...open, op].sort((a, b) => a - b), configurations });
     });
   }
 
   return(state: number, op: number, result: ModelResult): number {
     const text = resultText(result);
     const key = `${state} ${op} ${text}`;
-    const known = this.#returned.get(key);
-    if (known !== undefined) return known;
-    const { open } = this.#state(state);
-    const kept = this.#reachable(state)
+    const cached = this.#returned.get(key);
+    if (cached !== undefined) return cached;
+    const { open } = this.#getState(state);
+    const kept = this.#findReachable(state)
       .filter(({ effects }) => effects[op] === text)
       .map(({ cell, effects }) => ({ cell, effects: effects.with(op, null) }));
     const next =
-      kept.length === 0 ? VIOLATED : this.#id({ open: open.filter((other) => other !== op), configurations: kept });
+      kept.length === 0 ? VIOLATED : this.#intern({ open: open.filter((other) => other !== op), configurations: kept });
     this.#returned.set(key, next);
     return next;
   }
 
-  /** Whether a get that began and ended here might return this value. */
+  /** Whether an instantaneous read in this state may return the value. */
   mayRead(state: number, tag: string | null): boolean {
     let tags = this.#readable.get(state);
     if (tags === undefined) {
-      tags = new Set(this.#reachable(state).map(({ cell }) => cell.tag));
+      tags = new Set(this.#findReachable(state).map(({ cell }) => cell.tag));
       this.#readable.set(state, tags);
     }
     return tags.has(tag);
   }
 
-  /** All configurations after any of the open operations has taken effect, in any order. */
-  #reachable(state: number): readonly Configuration[] {
-    const { open, configurations } = this.#state(state);
-    const found = new Map(configurations.map((configuration) => [configurationText(configuration), configuration]));
+  /** Returns all configurations reachable by applying pending operations in any order. */
+  #findReachable(state: number): readonly Configuration[] {
+    const { open, configurations } = this.#getState(state);
+    const found = new Map(configurations.map((configuration) => [formatConfiguration(configuration), configuration]));
     for (const { cell, effects } of found.values()) {
       for (const op of open) {
         if (effects[op] !== null) continue;
-        const after = this.#effect(cell, op);
+        const after = this.#applyOperation(cell, op);
         const next = { cell: after.cell, effects: effects.with(op, resultText(after.result)) };
-        found.set(configurationText(next), found.get(configurationText(next)) ?? next);
+        found.set(formatConfiguration(next), found.get(formatConfiguration(next)) ?? next);
       }
     }
     return [...found.values()];
   }
 
-  #effect(cell: ObjectCell, index: number): { readonly cell: ObjectCell; readonly result: ModelResult } {
+  #applyOperation(cell: ObjectCell, index: number): { readonly cell: ObjectCell; readonly result: ModelResult } {
     const op = must(this.#ops[index], 'the operation');
     if (op.kind === 'get') return { cell, result: { kind: 'value', tag: cell.tag } };
     for (const result of RESULTS) {
@@ -111,17 +113,17 @@ export class LinearizabilityMonitor {
     throw new Error('every operation has a result in every state');
   }
 
-  #state(id: number): MonitorState {
+  #getState(id: number): MonitorState {
     return must(this.#states[id], 'the monitor state');
   }
 
-  #id(state: MonitorState): number {
+  #intern(state: MonitorState): number {
     const unique = new Map(
-      state.configurations.map((configuration) => [configurationText(configuration), configuration]),
+      state.configurations.map((configuration) => [formatConfiguration(configuration), configuration]),
     );
     const text = `${state.open.join(',')}:${[...unique.keys()].sort().join(';')}`;
-    const known = this.#ids.get(text);
-    if (known !== undefined) return known;
+    const cached = this.#ids.get(text);
+    if (cached !== undefined) return cached;
     const id = this.#states.length;
     this.#ids.set(text, id);
     this.#states.push({ open: state.open, configurations: [...unique.values()] });
@@ -129,7 +131,7 @@ export class LinearizabilityMonitor {
   }
 }
 
-function configurationText({ cell, effects }: Configuration): string {
+function formatConfiguration({ cell, effects }: Configuration): string {
   return `${OBJECT_MODEL.text(cell)} ${effects.map((effect) => effect ?? '.').join(' ')}`;
 }
 

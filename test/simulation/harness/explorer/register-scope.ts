@@ -1,10 +1,8 @@
 /**
- * Scope of a register search: who acts on the key, in which layouts, and which rules hold. The scopes that the tests
- * and `npm run sim:explore` walk through are in register-scopes.ts.
+ * Defines a register search: its actors, layouts and rules. Concrete scopes are in register-scopes.ts.
  *
- * Ballots are fixed by the scope: each actor's rounds have clock values of their own, and the search tries every order
- * in which the actors act, so every order of clocks and of messages occurs. Two rounds with one clock value and one
- * node are a node that restarted with its clock set back.
+ * Each round has a fixed ballot timestamp. The search tries every interleaving of actors, which covers every order of
+ * ballots and messages. Two rounds with the same timestamp and node model a restart with the clock set back.
  */
 import type { Ballot } from '../../../../src/common/domain/ballot.ts';
 import type { NodeId, OpId } from '../../../../src/common/domain/ids.ts';
@@ -15,47 +13,44 @@ import type { ReplicaSets } from '../../../../src/kv/register/joint-quorum.ts';
 
 export interface PlannedRound {
   readonly hlc: number;
-  /** Whose ballots: one letter. */
+  /** One-letter ID of the coordinator. */
   readonly node: string;
 }
 
-/** `first`: the version that the key had at the beginning; a number: a version made by that actor. */
+/** `first` matches the initial version; a number matches any version written by that actor. */
 export type PlannedCondition = 'none' | 'absent' | 'first' | number;
 
 export interface ActorPlan {
   readonly kind: 'put' | 'delete' | 'get';
   readonly condition: PlannedCondition;
-  /** Of a get: of its re-accept round, if it may have one. */
+  /** For a get, its write-back round, if any. */
   readonly rounds: readonly PlannedRound[];
 }
 
-/** Layout number i has epoch i + 1. All replicas begin in the first. */
+/** Layout i has epoch i + 1. All replicas start in the first layout. */
 export interface PlannedLayout extends ReplicaSets {
-  /** Replicas that were not in the layout before: what they hold of an earlier time is discarded (`since`). */
-  readonly joiners: readonly NodeId[];
+  /** Replicas added by this layout, which must discard their older data (`since`). */
+  readonly joiningNodes: readonly NodeId[];
 }
 
-/**
- * What every replica of the first layout holds at the beginning. erased: nothing, under the watermark of an erased
- * tombstone.
- */
+/** Initial state of the first layout's replicas. `erased` means absent, with the watermark of a purged tombstone. */
 export type InitialValue = 'absent' | 'value' | 'tombstone' | 'erased';
 
 export interface RegisterScope {
   readonly name: string;
   readonly rules: Rules;
-  /** R2: the epoch stands first in every ballot; false: only the clock counts. */
+  /** R2: ballots compare by epoch first. If false, only the timestamp counts. */
   readonly isEpochInBallot: boolean;
   readonly replicas: number;
   readonly layouts: readonly PlannedLayout[];
   readonly initial: InitialValue;
-  /** Hold this old value at the beginning, from a time when they were replicas before. */
+  /** Nodes that start with a stale value from an earlier time as a replica. */
   readonly leftovers: readonly NodeId[];
   readonly actors: readonly ActorPlan[];
-  /** Anti-entropy copies, at most. */
+  /** Maximum number of anti-entropy transfers. */
   readonly copies: number;
   readonly hasEraser: boolean;
-  /** Each replica may crash and forget a promise. */
+  /** Each replica may crash and lose a promise. */
   readonly hasCrashes: boolean;
 }
 
@@ -68,7 +63,7 @@ export function nodeIdOf(digit: string): NodeId {
   return digit.repeat(32) as NodeId;
 }
 
-/** Replica number i: 'a', 'b', ... */
+/** Returns the ID of replica i: 'a', 'b', ... */
 export function replicaId(index: number): NodeId {
   return nodeIdOf('abcdef'.charAt(index));
 }
@@ -89,14 +84,14 @@ export function ballotOf(scope: RegisterScope, round: PlannedRound, layout: numb
   return { epoch: scope.isEpochInBallot ? layout + 1 : 1, hlc: round.hlc, nodeId: nodeIdOf(round.node) };
 }
 
-/** The versions that a condition of this plan is met by: every ballot with which that actor may write. */
+/** Returns the versions that satisfy the condition: every ballot that the referenced actor may write with. */
 export function versionsOf(scope: RegisterScope, condition: 'first' | number): readonly Ballot[] {
   if (condition === 'first') return [FIRST_BALLOT];
   const rounds = scope.actors[condition]?.rounds ?? [];
   return rounds.flatMap((round) => scope.layouts.map((_, layout) => ballotOf(scope, round, layout)));
 }
 
-/** A record that was there before the search begins. */
+/** Creates a record that exists before the search starts. */
 export function initialRecord(kind: 'object' | 'tombstone', isOld: boolean): ObjectRecord {
   const version = isOld ? OLD_BALLOT : FIRST_BALLOT;
   const base = {
@@ -117,12 +112,12 @@ export function initialRecord(kind: 'object' | 'tombstone', isOld: boolean): Obj
 
 export function stableLayout(letters: string): PlannedLayout {
   const set = [...letters].map(nodeIdOf);
-  return { old: set, new: set, isMoving: false, joiners: [] };
+  return { old: set, new: set, isMoving: false, joiningNodes: [] };
 }
 
-/** From the stable layout of `from` to that of `to`, through the move between them. */
+/** Returns the stable, transitional and stable layouts of a range movement from `from` to `to`. */
 export function moveLayouts(from: string, to: string): readonly PlannedLayout[] {
-  const joiners = [...to].filter((letter) => !from.includes(letter)).map(nodeIdOf);
-  const moving = { old: [...from].map(nodeIdOf), new: [...to].map(nodeIdOf), isMoving: true, joiners };
-  return [stableLayout(from), moving, { ...stableLayout(to), joiners: [] }];
+  const joiningNodes = [...to].filter((letter) => !from.includes(letter)).map(nodeIdOf);
+  const moving = { old: [...from].map(nodeIdOf), new: [...to].map(nodeIdOf), isMoving: true, joiningNodes };
+  return [stableLayout(from), moving, { ...stableLayout(to), joiningNodes: [] }];
 }

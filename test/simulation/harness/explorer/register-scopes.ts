@@ -1,7 +1,7 @@
 /**
- * The scopes of the register search. Small ones are searched by the tests in seconds; the large ones by `npm run
- * sim:explore -- --large`. Each is small enough to be searched to its end, so "no violation" means that none exists in
- * it. Any two rules of protocol#rules that work only together should meet in some scope.
+ * Register search scopes. Tests run the small ones in seconds; `npm run sim:explore -- --large` adds the large ones.
+ * Each is searched exhaustively, so a pass proves that the scope has no violation. Any two interacting rules in
+ * protocol#rules should share a scope.
  */
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import {
@@ -13,7 +13,7 @@ import {
   type RegisterScope,
 } from './register-scope.ts';
 
-/** A scope with three replicas in one layout, a value, and nothing else; to be changed where a scope differs. */
+/** Base scope: three replicas, one layout, an initial value and no actors. */
 export const PLAIN_SCOPE: RegisterScope = {
   name: '',
   rules: ALL_RULES,
@@ -28,20 +28,20 @@ export const PLAIN_SCOPE: RegisterScope = {
   hasCrashes: false,
 };
 
-/** Replica D takes the place of A. */
+/** Replica D replaces A. */
 export const MOVE_SCOPE: RegisterScope = { ...PLAIN_SCOPE, replicas: 4, layouts: moveLayouts('abc', 'bcd') };
 
-export function put(condition: PlannedCondition, ...clocks: readonly number[]): ActorPlan {
-  return { kind: 'put', condition, rounds: clocks.map((hlc) => ({ hlc, node: 'c' })) };
+export function put(condition: PlannedCondition, ...timestamps: readonly number[]): ActorPlan {
+  return { kind: 'put', condition, rounds: timestamps.map((hlc) => ({ hlc, node: 'c' })) };
 }
 
-export function remove(condition: PlannedCondition, ...clocks: readonly number[]): ActorPlan {
-  return { kind: 'delete', condition, rounds: clocks.map((hlc) => ({ hlc, node: 'c' })) };
+export function remove(condition: PlannedCondition, ...timestamps: readonly number[]): ActorPlan {
+  return { kind: 'delete', condition, rounds: timestamps.map((hlc) => ({ hlc, node: 'c' })) };
 }
 
-/** With a clock value it may have a re-accept round; without, it answers only when one round settles it. */
-export function get(...clocks: readonly number[]): ActorPlan {
-  return { kind: 'get', condition: 'none', rounds: clocks.map((hlc) => ({ hlc, node: 'c' })) };
+/** A read. With a timestamp it may run a write-back round; without one it returns only if the quorum agrees. */
+export function get(...timestamps: readonly number[]): ActorPlan {
+  return { kind: 'get', condition: 'none', rounds: timestamps.map((hlc) => ({ hlc, node: 'c' })) };
 }
 
 export const SMALL_SCOPES: readonly RegisterScope[] = [
@@ -52,70 +52,70 @@ export const SMALL_SCOPES: readonly RegisterScope[] = [
   },
   {
     ...PLAIN_SCOPE,
-    name: 'two conditional puts on nothing, fast read',
+    name: 'two conditional puts on an absent key, fast read',
     initial: 'absent',
     actors: [put('absent', 10), put('absent', 11), get()],
   },
   {
     ...PLAIN_SCOPE,
-    name: 'put, put if unchanged, read with re-accept round, fast read',
+    name: 'put, put if unchanged, read with write-back, fast read',
     actors: [put('none', 10), put('first', 11), get(12), get()],
   },
   {
     ...PLAIN_SCOPE,
-    name: 'put, put if unchanged, fast read, anti-entropy copy',
+    name: 'put, put if unchanged, fast read, anti-entropy',
     copies: 1,
     actors: [put('none', 10), put('first', 11), get()],
   },
   { ...PLAIN_SCOPE, name: 'put that retries, put, fast read', actors: [put('none', 10, 12), put('none', 11), get()] },
   {
     ...PLAIN_SCOPE,
-    name: 'conditional put that retries, conditional put on it',
+    name: 'conditional put that retries, dependent conditional put',
     actors: [put('first', 10, 12), put(0, 13), get()],
   },
   {
     ...PLAIN_SCOPE,
-    name: 'put that retries, delete, eraser',
+    name: 'put that retries, delete, tombstone GC',
     hasEraser: true,
     actors: [put('none', 10, 12), remove('none', 11)],
   },
   {
     ...PLAIN_SCOPE,
-    name: 'put, delete, put, eraser',
+    name: 'put, delete, put, tombstone GC',
     hasEraser: true,
     actors: [put('none', 10), remove('none', 11), put('none', 12)],
   },
   {
     ...PLAIN_SCOPE,
-    name: 'put, delete, eraser, anti-entropy copy',
+    name: 'put, delete, tombstone GC, anti-entropy',
     hasEraser: true,
     copies: 1,
     actors: [put('none', 10), remove('none', 11)],
   },
   {
     ...PLAIN_SCOPE,
-    name: 'a node restarts with its clock set back and uses a ballot again',
+    name: 'a node restarts with its clock set back and reuses a ballot',
     actors: [put('none', 10), put('none', 10), get()],
   },
   {
     ...PLAIN_SCOPE,
-    name: 'put, put if unchanged, fast read, anti-entropy copy, replicas forget promises',
+    name: 'put, put if unchanged, fast read, anti-entropy, lost promises',
     hasCrashes: true,
     copies: 1,
     actors: [put('none', 10), put('first', 11), get()],
   },
   {
     ...PLAIN_SCOPE,
-    name: 'put, delete, eraser, anti-entropy copy, replicas forget promises',
+    name: 'put, delete, tombstone GC, anti-entropy, lost promises',
     hasCrashes: true,
     hasEraser: true,
     copies: 1,
     actors: [put('none', 10), remove('none', 11)],
   },
-  { ...MOVE_SCOPE, name: 'put during a move', actors: [put('none', 10)] },
+  { ...MOVE_SCOPE, name: 'put during a range movement', actors: [put('none', 10)] },
   {
     ...MOVE_SCOPE,
-    name: 'a joiner with leftovers of an erased value',
+    name: 'a joining node holds a stale value of a purged key',
     initial: 'erased',
     leftovers: [nodeIdOf('d')],
     actors: [put('absent', 10)],
@@ -130,20 +130,20 @@ export const LARGE_SCOPES: readonly RegisterScope[] = [
   },
   {
     ...PLAIN_SCOPE,
-    name: 'delete that retries, put if absent, eraser, fast read',
+    name: 'delete that retries, put if absent, tombstone GC, fast read',
     hasEraser: true,
     actors: [remove('none', 10, 12), put('absent', 11), get()],
   },
   {
     ...PLAIN_SCOPE,
-    name: 'put that retries late, delete, put, delete, eraser',
+    name: 'put that retries late, delete, put, delete, tombstone GC',
     initial: 'absent',
     hasEraser: true,
     actors: [put('none', 10, 15), remove('none', 11), put('none', 12), remove('none', 13)],
   },
   {
     ...PLAIN_SCOPE,
-    name: 'put if absent that retries, delete, eraser, anti-entropy copy',
+    name: 'put if absent that retries, delete, tombstone GC, anti-entropy',
     initial: 'tombstone',
     hasEraser: true,
     copies: 1,
@@ -151,19 +151,19 @@ export const LARGE_SCOPES: readonly RegisterScope[] = [
   },
   {
     ...MOVE_SCOPE,
-    name: 'a replica goes and comes back: put during two moves',
+    name: 'a replica leaves and returns: put during two range movements',
     layouts: [...moveLayouts('abc', 'bcd'), ...moveLayouts('bcd', 'abd').slice(1)],
     actors: [put('none', 10)],
   },
   {
     ...PLAIN_SCOPE,
-    name: 'two puts, put if unchanged, delete, fast read, anti-entropy copy',
+    name: 'two puts, put if unchanged, delete, fast read, anti-entropy',
     copies: 1,
     actors: [put('none', 10), put('first', 11), put('none', 12), remove('none', 13), get()],
   },
   {
     ...PLAIN_SCOPE,
-    name: 'put that retries, put if unchanged, delete, put, eraser, anti-entropy copy',
+    name: 'put that retries, put if unchanged, delete, put, tombstone GC, anti-entropy',
     hasEraser: true,
     copies: 1,
     actors: [put('none', 10, 14), put('first', 11), remove('none', 12), put('none', 13)],
@@ -175,16 +175,16 @@ export const LARGE_SCOPES: readonly RegisterScope[] = [
     layouts: [stableLayout('abcd')],
     actors: [put('none', 10), put('first', 11), remove('none', 12), get()],
   },
-  { ...MOVE_SCOPE, name: 'two puts during a move', actors: [put('none', 10), put('first', 11)] },
+  { ...MOVE_SCOPE, name: 'two puts during a range movement', actors: [put('none', 10), put('first', 11)] },
   {
     ...MOVE_SCOPE,
-    name: 'put and delete during a move, eraser',
+    name: 'put and delete during a range movement, tombstone GC',
     hasEraser: true,
     actors: [put('none', 10), remove('none', 11)],
   },
   {
     ...MOVE_SCOPE,
-    name: 'put during a move, anti-entropy copy, fast read',
+    name: 'put during a range movement, anti-entropy, fast read',
     copies: 1,
     actors: [put('none', 10), get()],
   },

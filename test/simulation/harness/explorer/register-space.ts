@@ -1,15 +1,14 @@
 /**
- * State space of a register search: one key, its replicas, clients' operations, an anti-entropy copy, an eraser, and
- * the layouts of a move, in every order of events.
+ * State space of one register: replicas, client operations, anti-entropy, tombstone GC and range movement, in every
+ * order of events.
  *
- * The network loses by not delivering, delays and reorders freely. A request and its answer are one action: to receive
- * an answer changes only the asker, so it may as well happen at once; what is slower is covered, because another answer
- * could have come first, and what is lost is covered by never happening. Only ACCEPT also happens with its answer lost,
- * for operations that may retry. A coordinator that crashes is one that does nothing any more; what it sent stays under
- * way.
+ * Messages may be lost, delayed or reordered. A request and its reply form one action, because a reply changes only the
+ * requester: a slow reply is equivalent to another reply arriving first, and a lost one to no action. Only ACCEPT is
+ * also modeled with a lost reply, for operations that can retry. A crashed coordinator takes no further steps, but its
+ * messages stay in flight.
  *
- * In each state it is also asked what a fresh read would return through each possible quorum; so lost and resurrected
- * values (I17) show without a reader in the state. Checked besides: I9 (one value a ballot), I8 (acceptor-cells.ts),
+ * Every state is checked for what a fresh read of each possible quorum would return, which detects lost and resurrected
+ * values (I17) without a reader actor. Also checks I9 (one value per ballot), I8 (acceptor-cells.ts), and
  * linearizability with conditions (I7, I13).
  */
 import { must } from '../../../../src/common/domain/assert.ts';
@@ -49,33 +48,33 @@ import {
 
 type Visit = (next: string, action: () => string) => void;
 
-/** A state unpacked: numbers of interned cells. Replicas, then actors, then catch-ups, then the rest. */
+/** A state as interned cell IDs: replicas, actors, catch-ups, then the remaining components. */
 type Packed = number[];
 
-/** Instead of a cell's number: refused. */
+/** Sentinel cell ID for a rejected request. */
 const NONE = -1;
 
 export class RegisterSpace implements StateSpace {
   readonly #scope: RegisterScope;
   readonly #acceptors: AcceptorCells;
   readonly #actors: ActorCells;
-  readonly #copies = copyCells();
-  readonly #erasers = eraserCells();
-  readonly #catchers = catcherCells();
+  readonly #repairs = copyCells();
+  readonly #gcStates = eraserCells();
+  readonly #catchUpStates = catcherCells();
   readonly #monitor: LinearizabilityMonitor;
-  readonly #renamings: readonly (readonly number[])[];
-  /** The inverse of each: whose cell comes to a place. */
-  readonly #sources: readonly (readonly number[])[];
-  readonly #renamedActors: readonly Memo<number>[];
-  readonly #renamedOthers: readonly Memo<number>[];
+  readonly #permutations: readonly (readonly number[])[];
+  /** The inverse of each permutation. */
+  readonly #inversePermutations: readonly (readonly number[])[];
+  readonly #permutedActors: readonly Memo<number>[];
+  readonly #permutedOthers: readonly Memo<number>[];
   readonly #steps = new Memo<{ readonly cell: number; readonly step: ActorStep }>();
   readonly #begun = new Memo<number>();
   readonly #prepared = new Memo<number>();
   readonly #accepted = new Memo<number>();
-  /** Of each layout, by index. */
+  /** Replica indexes per layout. */
   readonly #members: readonly (readonly number[])[];
   readonly #quorums: readonly (readonly (readonly number[])[])[];
-  readonly #at: {
+  readonly #offsets: {
     readonly actor: number;
     readonly catcher: number;
     readonly copy: number;
@@ -89,21 +88,28 @@ export class RegisterSpace implements StateSpace {
     this.#scope = scope;
     this.#acceptors = new AcceptorCells(scope.rules);
     this.#actors = new ActorCells(scope);
-    this.#monitor = new LinearizabilityMonitor(modelOps(scope), scope.initial === 'value' ? FIRST_TAG : null);
-    this.#renamings = symmetries(scope);
-    this.#sources = this.#renamings.map((to) => to.map((_, place) => to.indexOf(place)));
-    this.#renamedActors = this.#renamings.map(() => new Memo());
-    this.#renamedOthers = this.#renamings.map(() => new Memo());
+    this.#monitor = new LinearizabilityMonitor(toModelOps(scope), scope.initial === 'value' ? FIRST_TAG : null);
+    this.#permutations = symmetries(scope);
+    this.#inversePermutations = this.#permutations.map((to) => to.map((_, place) => to.indexOf(place)));
+    this.#permutedActors = this.#permutations.map(() => new Memo());
+    this.#permutedOthers = this.#permutations.map(() => new Memo());
     this.#members = scope.layouts.map((layout) => replicasOf(layout).map(indexOf));
-    this.#quorums = scope.layouts.map((layout) => quorumsOf(layout, scope));
+    this.#quorums = scope.layouts.map((layout) => findMinimalQuorums(layout, scope));
     const { replicas, actors } = scope;
-    const catcher = replicas + actors.length;
-    const copy = catcher + (scope.layouts.length > 1 ? replicas : 0);
-    this.#at = { actor: replicas, catcher, copy, eraser: copy + 1, layout: copy + 2, monitor: copy + 3 };
-    this.initial = this.#pack(this.#first());
+    const catchUpState = replicas + actors.length;
+    const copy = catchUpState + (scope.layouts.length > 1 ? replicas : 0);
+    this.#offsets = {
+      actor: replicas,
+      catcher: catchUpState,
+      copy,
+      eraser: copy + 1,
+      layout: copy + 2,
+      monitor: copy + 3,
+    };
+    this.initial = this.#pack(this.#createInitialState());
   }
 
-  #first(): Packed {
+  #createInitialState(): Packed {
     const { replicas, layouts, initial, leftovers, actors } = this.#scope;
     const members = must(layouts[0], 'a layout').old;
     const state: Packed = [];
@@ -129,8 +135,8 @@ export class RegisterSpace implements StateSpace {
       );
     }
     actors.forEach((_plan, actor) => state.push(this.#actors.cells.id(this.#actors.first(actor))));
-    if (layouts.length > 1) for (let i = 0; i < replicas; i++) state.push(this.#catchers.id(NOT_CAUGHT));
-    state.push(this.#copies.id({ used: 0, flying: null }), this.#erasers.id(NO_ERASURE), 0, this.#monitor.initial);
+    if (layouts.length > 1) for (let i = 0; i < replicas; i++) state.push(this.#catchUpStates.id(NOT_CAUGHT));
+    state.push(this.#repairs.id({ used: 0, flying: null }), this.#gcStates.id(NO_ERASURE), 0, this.#monitor.initial);
     return state;
   }
 
@@ -139,19 +145,19 @@ export class RegisterSpace implements StateSpace {
   successors(packed: string, visit: Visit): void {
     const state = this.#unpack(packed);
     this.#actorActions(state, visit);
-    if (this.#scope.hasCrashes) this.#crashes(state, visit);
-    if (this.#scope.copies > 0) this.#copyActions(state, visit);
-    if (this.#scope.hasEraser) this.#eraserActions(state, visit);
+    if (this.#scope.hasCrashes) this.#crashActions(state, visit);
+    if (this.#scope.copies > 0) this.#repairActions(state, visit);
+    if (this.#scope.hasEraser) this.#tombstoneGcActions(state, visit);
     if (this.#scope.layouts.length > 1) this.#layoutActions(state, visit);
   }
 
   #actorActions(state: Packed, visit: Visit): void {
-    const decided = state[this.#at.layout] as number;
+    const decided = state[this.#offsets.layout] as number;
     for (let actor = 0; actor < this.#scope.actors.length; actor++) {
-      const id = state[this.#at.actor + actor] as number;
+      const id = state[this.#offsets.actor + actor] as number;
       const cell = this.#actors.cells.value(id);
       const isNew = cell.phase === 'idle';
-      const after = isNew ? this.#invoked(state, actor) : state;
+      const after = isNew ? this.#invoke(state, actor) : state;
       if (this.#actors.mayBegin(cell)) {
         for (let layout = cell.layout; layout <= decided; layout++) {
           this.#prepareEverywhere(
@@ -176,13 +182,13 @@ export class RegisterSpace implements StateSpace {
     }
   }
 
-  #invoked(state: Packed, actor: number): Packed {
-    const { monitor } = this.#at;
+  #invoke(state: Packed, actor: number): Packed {
+    const { monitor } = this.#offsets;
     return state.with(monitor, this.#monitor.invoke(state[monitor] as number, actor));
   }
 
-  /** Replicas of this layout that answer its messages. */
-  #reachable(state: Packed, layout: number, run: (replica: number, id: number) => void): void {
+  /** Calls `run` for each replica that accepts messages of this layout. */
+  #forEachReachable(state: Packed, layout: number, run: (replica: number, id: number) => void): void {
     for (const replica of this.#members[layout] as readonly number[]) {
       const id = state[replica] as number;
       if (!this.#scope.rules.epochFence || this.#acceptors.cells.value(id).layout === layout) run(replica, id);
@@ -191,21 +197,21 @@ export class RegisterSpace implements StateSpace {
 
   #prepareEverywhere(state: Packed, id: number, visit: Visit): void {
     const cell = this.#actors.cells.value(id);
-    this.#reachable(state, cell.layout, (replica, acceptor) => {
+    this.#forEachReachable(state, cell.layout, (replica, acceptor) => {
       if ((cell.answered & (1 << replica)) !== 0) return;
-      const shown = this.#prepared.get(id, acceptor, () => {
+      const observed = this.#prepared.get(id, acceptor, () => {
         const ballot = this.#actors.ballotAt(cell.actor, cell.round - 1, cell.layout);
         return this.#acceptors.idOrNone(this.#acceptors.prepare(this.#acceptors.cells.value(acceptor), ballot));
       });
-      if (shown === NONE) return;
-      const { cell: next, step } = this.#step('promise', id, replica, shown);
+      if (observed === NONE) return;
+      const { cell: next, step } = this.#step('promise', id, replica, observed);
       const after = this.#withActor(state, cell.actor, next, step);
-      after[replica] = shown;
+      after[replica] = observed;
       visit(this.#pack(after), () => {
         const ballot = ballotLabel(this.#actors.ballotAt(cell.actor, cell.round - 1, cell.layout));
         return (
-          `PREPARE ${ballot} of ${this.#name(cell.actor)} reaches ${letter(replica)}, which shows ` +
-          `${this.#shown(shown)}${this.#ends(step)}`
+          `PREPARE ${ballot} of ${this.#formatActor(cell.actor)} reaches ${toLetter(replica)}, which replies ` +
+          `${this.#formatReply(observed)}${this.#formatOutcome(step)}`
         );
       });
     });
@@ -213,13 +219,14 @@ export class RegisterSpace implements StateSpace {
 
   #readEverywhere(state: Packed, id: number, visit: Visit): void {
     const cell = this.#actors.cells.value(id);
-    this.#reachable(state, cell.layout, (replica, acceptor) => {
+    this.#forEachReachable(state, cell.layout, (replica, acceptor) => {
       if ((cell.answered & (1 << replica)) !== 0) return;
       const { cell: next, step } = this.#step('read', id, replica, acceptor);
       visit(
         this.#pack(this.#withActor(state, cell.actor, next, step)),
         () =>
-          `READ of ${this.#name(cell.actor)} at ${letter(replica)} sees ${this.#shown(acceptor)}${this.#ends(step)}`,
+          `READ of ${this.#formatActor(cell.actor)} at ${toLetter(replica)} returns ` +
+          `${this.#formatReply(acceptor)}${this.#formatOutcome(step)}`,
       );
     });
   }
@@ -228,7 +235,7 @@ export class RegisterSpace implements StateSpace {
     const mayRetry = cell.round < this.#actors.plan(cell).rounds.length;
     cell.sent.forEach(({ layout, value }, index) => {
       const isCurrent = cell.phase === 'accepting' && index === cell.sent.length - 1;
-      this.#reachable(state, layout, (replica, acceptor) => {
+      this.#forEachReachable(state, layout, (replica, acceptor) => {
         const isCounted = isCurrent && (cell.answered & (1 << replica)) === 0;
         const accepted = this.#accepted.get(id * 4 + index, acceptor, () =>
           this.#acceptors.idOrNone(this.#acceptors.accept(this.#acceptors.cells.value(acceptor), value)),
@@ -236,13 +243,16 @@ export class RegisterSpace implements StateSpace {
         if (accepted === NONE || (accepted === acceptor && !isCounted)) return;
         const after = state.with(replica, accepted);
         const label = (): string =>
-          `ACCEPT ${valueText(value)} of ${this.#name(cell.actor)} reaches ${letter(replica)}`;
+          `ACCEPT ${valueText(value)} of ${this.#formatActor(cell.actor)} reaches ${toLetter(replica)}`;
         if (isCounted) {
           const { cell: next, step } = this.#step('accepted', id, replica, 0);
-          visit(this.#pack(this.#withActor(after, cell.actor, next, step)), () => `${label()}${this.#ends(step)}`);
+          visit(
+            this.#pack(this.#withActor(after, cell.actor, next, step)),
+            () => `${label()}${this.#formatOutcome(step)}`,
+          );
         }
         if ((!isCounted || mayRetry) && accepted !== acceptor)
-          visit(this.#pack(after), () => `${label()}${isCurrent ? ', the answer is lost' : ''}`);
+          visit(this.#pack(after), () => `${label()}${isCurrent ? ', the reply is lost' : ''}`);
       });
     });
   }
@@ -251,12 +261,12 @@ export class RegisterSpace implements StateSpace {
     kind: 'promise' | 'read' | 'accepted',
     id: number,
     replica: number,
-    shown: number,
+    observed: number,
   ): { readonly cell: number; readonly step: ActorStep } {
     const event = (kind === 'promise' ? 0 : kind === 'read' ? 1 : 2) * 8 + replica;
-    return this.#steps.get(id * 32 + event, shown, () => {
+    return this.#steps.get(id * 32 + event, observed, () => {
       const cell = this.#actors.cells.value(id);
-      const acceptor = this.#acceptors.cells.value(shown);
+      const acceptor = this.#acceptors.cells.value(observed);
       const step =
         kind === 'promise'
           ? this.#actors.promised(cell, replica, acceptor)
@@ -269,77 +279,77 @@ export class RegisterSpace implements StateSpace {
 
   #withActor(state: Packed, actor: number, cell: number, step: ActorStep): Packed {
     const after = [...state];
-    after[this.#at.actor + actor] = cell;
+    after[this.#offsets.actor + actor] = cell;
     if (step.result !== null)
-      after[this.#at.monitor] = this.#monitor.return(after[this.#at.monitor] as number, actor, step.result);
+      after[this.#offsets.monitor] = this.#monitor.return(after[this.#offsets.monitor] as number, actor, step.result);
     return after;
   }
 
-  #copyActions(state: Packed, visit: Visit): void {
-    const { used, flying } = this.#copies.value(state[this.#at.copy] as number);
+  #repairActions(state: Packed, visit: Visit): void {
+    const { used, flying: inFlight } = this.#repairs.value(state[this.#offsets.copy] as number);
     for (let replica = 0; replica < this.#scope.replicas; replica++) {
       const cell = this.#acceptors.cells.value(state[replica] as number);
-      if (flying !== null) {
-        if (cell.layout !== flying.layout && this.#scope.rules.epochFence) continue;
-        const next = this.#acceptors.takeCopy(cell, flying.value);
+      if (inFlight !== null) {
+        if (cell.layout !== inFlight.layout && this.#scope.rules.epochFence) continue;
+        const next = this.#acceptors.takeCopy(cell, inFlight.value);
         if (next === null) continue;
-        const after = state.with(this.#at.copy, this.#copies.id({ used, flying: null }));
+        const after = state.with(this.#offsets.copy, this.#repairs.id({ used, flying: null }));
         after[replica] = this.#acceptors.cells.id(next);
-        visit(this.#pack(after), () => `the copy of ${valueText(flying.value)} is taken by ${letter(replica)}`);
+        visit(this.#pack(after), () => `anti-entropy writes ${valueText(inFlight.value)} to ${toLetter(replica)}`);
       } else if (used < this.#scope.copies && cell.accepted !== null) {
         const value = cell.accepted;
-        const copy = this.#copies.id({ used: used + 1, flying: { layout: cell.layout, value } });
+        const copy = this.#repairs.id({ used: used + 1, flying: { layout: cell.layout, value } });
         visit(
-          this.#pack(state.with(this.#at.copy, copy)),
-          () => `anti-entropy reads ${valueText(value)} at ${letter(replica)}`,
+          this.#pack(state.with(this.#offsets.copy, copy)),
+          () => `anti-entropy reads ${valueText(value)} at ${toLetter(replica)}`,
         );
       }
     }
   }
 
-  /** Each replica once. */
-  #crashes(state: Packed, visit: Visit): void {
+  /** Each replica crashes at most once. */
+  #crashActions(state: Packed, visit: Visit): void {
     for (let replica = 0; replica < this.#scope.replicas; replica++) {
       const cell = this.#acceptors.cells.value(state[replica] as number);
       const after = isZeroBallot(cell.floor) ? this.#acceptors.crash(cell) : null;
       if (after !== null)
         visit(
           this.#pack(state.with(replica, this.#acceptors.cells.id(after))),
-          () => `${letter(replica)} crashes and forgets its promise ${ballotLabel(cell.promised)}`,
+          () => `${toLetter(replica)} crashes and loses its promise ${ballotLabel(cell.promised)}`,
         );
     }
   }
 
-  #eraserActions(state: Packed, visit: Visit): void {
-    const eraser = this.#erasers.value(state[this.#at.eraser] as number);
+  #tombstoneGcActions(state: Packed, visit: Visit): void {
+    const gcState = this.#gcStates.value(state[this.#offsets.eraser] as number);
     const { rules, layouts } = this.#scope;
-    const { ballot } = eraser;
-    if (ballot !== null && eraser.isErasing) {
-      this.#reachable(state, eraser.layout, (replica, id) => {
-        const erased = this.#acceptors.erase(this.#acceptors.cells.value(id), ballot);
-        if (erased !== null)
+    const { ballot } = gcState;
+    if (ballot !== null && gcState.isErasing) {
+      this.#forEachReachable(state, gcState.layout, (replica, id) => {
+        const purgedCell = this.#acceptors.erase(this.#acceptors.cells.value(id), ballot);
+        if (purgedCell !== null)
           visit(
-            this.#pack(state.with(replica, this.#acceptors.cells.id(erased))),
-            () => `ERASE ${ballotLabel(ballot)} reaches ${letter(replica)}`,
+            this.#pack(state.with(replica, this.#acceptors.cells.id(purgedCell))),
+            () => `PURGE ${ballotLabel(ballot)} reaches ${toLetter(replica)}`,
           );
       });
       return;
     }
-    for (let layout = 0; layout <= (state[this.#at.layout] as number); layout++) {
+    for (let layout = 0; layout <= (state[this.#offsets.layout] as number); layout++) {
       const sets = must(layouts[layout], 'the layout');
-      if (sets.isMoving || (ballot !== null && layout !== eraser.layout)) continue;
-      this.#reachable(state, layout, (replica, id) => {
+      if (sets.isMoving || (ballot !== null && layout !== gcState.layout)) continue;
+      this.#forEachReachable(state, layout, (replica, id) => {
         const cell = this.#acceptors.cells.value(id);
-        const sought = ballot ?? (cell.accepted?.record.kind === 'tombstone' ? cell.accepted.ballot : null);
-        if (sought === null || (eraser.equal & (1 << replica)) !== 0) return;
-        const next = eraserHears({ ...eraser, layout, ballot: sought }, { replica, cell }, sets, rules);
+        const tombstoneBallot = ballot ?? (cell.accepted?.record.kind === 'tombstone' ? cell.accepted.ballot : null);
+        if (tombstoneBallot === null || (gcState.equal & (1 << replica)) !== 0) return;
+        const next = eraserHears({ ...gcState, layout, ballot: tombstoneBallot }, { replica, cell }, sets, rules);
         if (next === null) return;
-        const after = state.with(this.#at.eraser, this.#erasers.id(next));
+        const after = state.with(this.#offsets.eraser, this.#gcStates.id(next));
         visit(
           this.#pack(after),
           () =>
-            `the eraser of ${ballotLabel(sought)} sees ${shownText(cell)} at ` +
-            `${letter(replica)}${next.isErasing ? ' and sends ERASE' : ''}`,
+            `tombstone GC of ${ballotLabel(tombstoneBallot)} reads ${shownText(cell)} at ` +
+            `${toLetter(replica)}${next.isErasing ? ' and sends PURGE' : ''}`,
         );
       });
     }
@@ -347,62 +357,65 @@ export class RegisterSpace implements StateSpace {
 
   #layoutActions(state: Packed, visit: Visit): void {
     const { layouts, replicas, rules } = this.#scope;
-    const decided = state[this.#at.layout] as number;
+    const decided = state[this.#offsets.layout] as number;
     const newest = must(layouts[decided], 'the layout');
     if (decided + 1 < layouts.length && (!newest.isMoving || this.#isCaughtUp(state, decided, newest))) {
-      visit(this.#pack(state.with(this.#at.layout, decided + 1)), () => `layout ${decided + 2} is decided`);
+      visit(this.#pack(state.with(this.#offsets.layout, decided + 1)), () => `layout ${decided + 2} is decided`);
     }
     for (let replica = 0; replica < replicas; replica++) {
       const cell = this.#acceptors.cells.value(state[replica] as number);
       for (let layout = cell.layout + 1; layout <= decided; layout++) {
-        const away = layouts
+        const wasAway = layouts
           .slice(cell.layout + 1, layout + 1)
-          .some(({ joiners }) => joiners.includes(replicaId(replica)));
-        const adopted = this.#acceptors.adopt(cell, layout, away && rules.sinceDiscard);
+          .some(({ joiningNodes }) => joiningNodes.includes(replicaId(replica)));
+        const adopted = this.#acceptors.adopt(cell, layout, wasAway && rules.sinceDiscard);
         const after = state.with(replica, this.#acceptors.cells.id(adopted));
-        after[this.#at.catcher + replica] = this.#catchers.id(NOT_CAUGHT);
-        visit(this.#pack(after), () => `${letter(replica)} adopts layout ${layout + 1}`);
+        after[this.#offsets.catcher + replica] = this.#catchUpStates.id(NOT_CAUGHT);
+        visit(this.#pack(after), () => `${toLetter(replica)} adopts layout ${layout + 1}`);
       }
       this.#catchUp(state, replica, cell, visit);
     }
   }
 
   #isCaughtUp(state: Packed, decided: number, sets: PlannedLayout): boolean {
-    const caught = sets.new.filter((id) => {
+    const caughtUpNodes = sets.new.filter((id) => {
       const replica = indexOf(id);
       if (this.#acceptors.cells.value(state[replica] as number).layout !== decided) return false;
       if (!this.#scope.rules.retainedCatchUp && sets.old.includes(id)) return true;
-      return this.#catchers.value(state[this.#at.catcher + replica] as number).isCaught;
+      return this.#catchUpStates.value(state[this.#offsets.catcher + replica] as number).isCaught;
     });
-    return caught.length >= majorityOf(sets.new.length);
+    return caughtUpNodes.length >= majorityOf(sets.new.length);
   }
 
   #catchUp(state: Packed, replica: number, cell: AcceptorCell, visit: Visit): void {
     const sets = must(this.#scope.layouts[cell.layout], 'the layout');
     if (!sets.isMoving || !sets.new.includes(replicaId(replica))) return;
-    const catcher = this.#catchers.value(state[this.#at.catcher + replica] as number);
-    if (catcher.isCaught) return;
-    const own = sets.old.includes(replicaId(replica)) ? [{ replica, cell }] : [];
-    const put = (next: CatcherCell, acceptor: AcceptorCell): string => {
-      const after = state.with(this.#at.catcher + replica, this.#catchers.id(next));
+    const catchUpState = this.#catchUpStates.value(state[this.#offsets.catcher + replica] as number);
+    if (catchUpState.isCaught) return;
+    const localPages = sets.old.includes(replicaId(replica)) ? [{ replica, cell }] : [];
+    const packCatchUp = (next: CatcherCell, acceptor: AcceptorCell): string => {
+      const after = state.with(this.#offsets.catcher + replica, this.#catchUpStates.id(next));
       after[replica] = this.#acceptors.cells.id(acceptor);
       return this.#pack(after);
     };
     for (const id of sets.old) {
       const source = indexOf(id);
-      const shown = this.#acceptors.cells.value(state[source] as number);
-      const isKnown = source === replica || catcher.pages.some((page) => page.replica === source);
-      if (isKnown || (shown.layout !== cell.layout && this.#scope.rules.epochFence)) continue;
-      const pages = byReplica([...catcher.pages, { replica: source, cell: shown }]);
-      const merged = mergedPages([...pages, ...own], sets);
-      const label = `${letter(replica)} copies ${shownText(shown)} from ${letter(source)}`;
+      const observed = this.#acceptors.cells.value(state[source] as number);
+      const isKnown = source === replica || catchUpState.pages.some((page) => page.replica === source);
+      if (isKnown || (observed.layout !== cell.layout && this.#scope.rules.epochFence)) continue;
+      const pages = byReplica([...catchUpState.pages, { replica: source, cell: observed }]);
+      const merged = mergedPages([...pages, ...localPages], sets);
+      const label = `${toLetter(replica)} streams ${shownText(observed)} from ${toLetter(source)}`;
       if (merged === null) {
-        visit(put({ pages, isCaught: false }, cell), () => label);
+        visit(packCatchUp({ pages, isCaught: false }, cell), () => label);
         continue;
       }
       const after = this.#acceptors.merge(cell, merged, cell.layout + 1);
       if (after !== null)
-        visit(put({ pages: [], isCaught: true }, after), () => `${label} and has caught up: ${shownText(after)}`);
+        visit(
+          packCatchUp({ pages: [], isCaught: true }, after),
+          () => `${label} and has caught up: ${shownText(after)}`,
+        );
     }
   }
 
@@ -410,11 +423,11 @@ export class RegisterSpace implements StateSpace {
 
   violation(packed: string): string | null {
     const state = this.#unpack(packed);
-    const monitor = state[this.#at.monitor] as number;
-    if (monitor === VIOLATED) return 'no order of the operations explains what they returned';
+    const monitor = state[this.#offsets.monitor] as number;
+    if (monitor === VIOLATED) return 'the operation results are not linearizable';
     const cells = state.slice(0, this.#scope.replicas).map((id) => this.#acceptors.cells.value(id));
-    const two = this.#twoValues(cells);
-    if (two !== null) return `I9: two values at one ballot, ${two}`;
+    const conflict = this.#findConflict(cells);
+    if (conflict !== null) return `I9: two values at one ballot, ${conflict}`;
     for (let layout = 0; layout < this.#scope.layouts.length; layout++) {
       for (const quorum of this.#quorums[layout] ?? []) {
         let highest: AcceptedValue | null = null;
@@ -427,15 +440,15 @@ export class RegisterSpace implements StateSpace {
         }
         if (!isPresent || this.#monitor.mayRead(monitor, tagShown(highest))) continue;
         return (
-          `a read through ${quorum.map(letter).join(' and ')} would return ${tagShown(highest) ?? 'nothing'}, ` +
-          'which no order of the operations explains'
+          `a read from ${quorum.map(toLetter).join(' and ')} would return ${tagShown(highest) ?? 'nothing'}, ` +
+          'which is not linearizable'
         );
       }
     }
     return null;
   }
 
-  #twoValues(cells: readonly AcceptorCell[]): string | null {
+  #findConflict(cells: readonly AcceptorCell[]): string | null {
     for (let i = 0; i < cells.length; i++) {
       const a = cells[i]?.accepted ?? null;
       for (let j = 0; a !== null && j < i; j++) {
@@ -449,20 +462,20 @@ export class RegisterSpace implements StateSpace {
 
   // ------------------------------------------------------------------------------------------------------- packing
 
-  /** The least of the strings that renaming the replicas gives. */
+  /** Returns the smallest packed state over all replica permutations. */
   canonical(packed: string): string {
     let best = packed;
     let state: Packed | null = null;
-    for (let r = 1; r < this.#renamings.length; r++) {
-      if (!this.#mayBeLess(packed, this.#sources[r] as readonly number[], best)) continue;
+    for (let r = 1; r < this.#permutations.length; r++) {
+      if (!this.#mayBeLess(packed, this.#inversePermutations[r] as readonly number[], best)) continue;
       state ??= this.#unpack(packed);
-      const renamed = this.#renamed(state, this.#renamings[r] as readonly number[], r);
+      const renamed = this.#permute(state, this.#permutations[r] as readonly number[], r);
       if (renamed < best) best = renamed;
     }
     return best;
   }
 
-  /** Whether the renamed replicas' cells, the first characters, aren't above those of `best`. */
+  /** Whether the permuted replica cells, which lead the string, sort at or before those of `best`. */
   #mayBeLess(packed: string, from: readonly number[], best: string): boolean {
     for (let i = 0; i < from.length; i++) {
       const order = packed.charCodeAt(from[i] as number) - best.charCodeAt(i);
@@ -471,50 +484,51 @@ export class RegisterSpace implements StateSpace {
     return true;
   }
 
-  #renamed(state: Packed, to: readonly number[], r: number): string {
+  #permute(state: Packed, to: readonly number[], r: number): string {
     const after = [...state];
     const { replicas } = this.#scope;
     for (let i = 0; i < replicas; i++) after[to[i] as number] = state[i] as number;
-    for (let i = this.#at.actor; i < this.#at.catcher; i++) {
+    for (let i = this.#offsets.actor; i < this.#offsets.catcher; i++) {
       const id = state[i] as number;
-      after[i] = (this.#renamedActors[r] as Memo<number>).get(id, 0, () =>
+      after[i] = (this.#permutedActors[r] as Memo<number>).get(id, 0, () =>
         this.#actors.cells.id(this.#actors.renamed(this.#actors.cells.value(id), to)),
       );
     }
-    const others = this.#renamedOthers[r] as Memo<number>;
-    if (this.#at.copy > this.#at.catcher) {
+    const others = this.#permutedOthers[r] as Memo<number>;
+    if (this.#offsets.copy > this.#offsets.catcher) {
       for (let i = 0; i < replicas; i++) {
-        const id = state[this.#at.catcher + i] as number;
-        after[this.#at.catcher + (to[i] as number)] = others.get(id, 0, () => {
-          const { pages, isCaught } = this.#catchers.value(id);
-          return this.#catchers.id({ pages: renamedShown(pages, to), isCaught });
+        const id = state[this.#offsets.catcher + i] as number;
+        after[this.#offsets.catcher + (to[i] as number)] = others.get(id, 0, () => {
+          const { pages, isCaught } = this.#catchUpStates.value(id);
+          return this.#catchUpStates.id({ pages: renamedShown(pages, to), isCaught });
         });
       }
     }
-    const eraser = state[this.#at.eraser] as number;
-    after[this.#at.eraser] = others.get(eraser, 1, () => {
-      const cell = this.#erasers.value(eraser);
-      return this.#erasers.id({ ...cell, equal: renamedBits(cell.equal, to) });
+    const gcState = state[this.#offsets.eraser] as number;
+    after[this.#offsets.eraser] = others.get(gcState, 1, () => {
+      const cell = this.#gcStates.value(gcState);
+      return this.#gcStates.id({ ...cell, equal: renamedBits(cell.equal, to) });
     });
     return this.#pack(after);
   }
 
   #pack(state: Packed): string {
-    const monitor = state[this.#at.monitor] as number;
-    state[this.#at.monitor] = monitor & 0xffff;
+    const monitor = state[this.#offsets.monitor] as number;
+    state[this.#offsets.monitor] = monitor & 0xffff;
     const packed = String.fromCharCode(...state, monitor >>> 16);
-    state[this.#at.monitor] = monitor;
+    state[this.#offsets.monitor] = monitor;
     return packed;
   }
 
   #unpack(packed: string): Packed {
     const state: Packed = [];
-    for (let i = 0; i <= this.#at.monitor; i++) state.push(packed.charCodeAt(i));
-    state[this.#at.monitor] = (state[this.#at.monitor] as number) + packed.charCodeAt(this.#at.monitor + 1) * 0x1_0000;
+    for (let i = 0; i <= this.#offsets.monitor; i++) state.push(packed.charCodeAt(i));
+    state[this.#offsets.monitor] =
+      (state[this.#offsets.monitor] as number) + packed.charCodeAt(this.#offsets.monitor + 1) * 0x1_0000;
     return state;
   }
 
-  #name(actor: number): string {
+  #formatActor(actor: number): string {
     const plan = must(this.#scope.actors[actor], 'the plan');
     const { condition: on } = plan;
     const condition =
@@ -522,22 +536,22 @@ export class RegisterSpace implements StateSpace {
     return `${plan.kind} ${plan.kind === 'put' ? tagOf(actor) : `#${actor}`}${condition}`;
   }
 
-  #shown(acceptor: number): string {
+  #formatReply(acceptor: number): string {
     return shownText(this.#acceptors.cells.value(acceptor));
   }
 
-  #ends({ cell, result }: ActorStep): string {
+  #formatOutcome({ cell, result }: ActorStep): string {
     if (result !== null) return `; the operation returns ${resultText(result)}`;
     return cell.phase === 'done' ? '; its outcome is unknown' : '';
   }
 }
 
-function letter(replica: number): string {
+function toLetter(replica: number): string {
   return 'ABCDEF'.charAt(replica);
 }
 
-/** Sets of replicas that are a quorum and none of whose parts is. */
-function quorumsOf(layout: PlannedLayout, scope: RegisterScope): readonly (readonly number[])[] {
+/** Returns the minimal quorums of the layout. */
+function findMinimalQuorums(layout: PlannedLayout, scope: RegisterScope): readonly (readonly number[])[] {
   const found: number[][] = [];
   for (let bits = 1; bits < 1 << scope.replicas; bits++) {
     const replicas = Array.from({ length: scope.replicas }, (_, i) => i).filter((i) => (bits & (1 << i)) !== 0);
@@ -551,7 +565,7 @@ function quorumsOf(layout: PlannedLayout, scope: RegisterScope): readonly (reado
   );
 }
 
-function modelOps(scope: RegisterScope): readonly ModelOp[] {
+function toModelOps(scope: RegisterScope): readonly ModelOp[] {
   return scope.actors.map((plan, actor): ModelOp => {
     if (plan.kind === 'get') return { kind: 'get' };
     const condition =

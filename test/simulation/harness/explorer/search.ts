@@ -1,44 +1,41 @@
 /**
- * Exhaustive search: breadth first over all states that can be reached, each visited once. A state is a short string of
- * packed numbers; states that differ only by a symmetry (which replica is called A) are one. The first violation found
- * is one of the shortest, and is told as a trace: from the beginning again, choosing at each step the action that leads
- * to the next state on the way.
+ * Exhaustive breadth-first search. A state is a short string of packed integers, and symmetric states are visited once.
+ * The first violation found has a shortest trace, which is rebuilt by replaying actions from the initial state.
  *
- * Cost: one string and one map entry a state (about 150 bytes). The search is bounded by `statesMax`; a report says
- * whether it saw everything. Source: [Holzmann] "State space search"; protocol#tests.
+ * Cost: about 150 bytes per state, bounded by `statesMax`. Source: [Holzmann] "State space search"; protocol#tests.
  */
 import { must } from '../../../../src/common/domain/assert.ts';
 
 export interface StateSpace {
   readonly initial: string;
-  /** Calls `visit` with each state that one action leads to. The text of the action is made only for a trace. */
+  /** Calls `visit` for each successor state. `action` is evaluated only when building a trace. */
   successors(state: string, visit: (next: string, action: () => string) => void): void;
-  /** The same string for all states that are equal up to symmetry. */
+  /** Returns the same string for all symmetric states. */
   canonical(state: string): string;
-  /** What is wrong in this state; null: nothing. */
+  /** Returns the violation in this state, or null. */
   violation(state: string): string | null;
 }
 
 export interface SearchReport {
   readonly states: number;
   readonly transitions: number;
-  /** Actions on the longest of the shortest ways to a state. */
+  /** Greatest distance from the initial state, in actions. */
   readonly depth: number;
-  /** False: `statesMax` ended the search. */
+  /** False if the search stopped at `statesMax` or at a violation. */
   readonly isComplete: boolean;
-  /** Null: no state is wrong. */
+  /** Null if no state violates an invariant. */
   readonly violation: { readonly what: string; readonly trace: readonly string[] } | null;
 }
 
-/** The space from a later state on: that after the first actions whose texts match, one after the other. */
+/** Returns the space that starts after applying, in order, the first action matching each pattern. */
 export function after(space: StateSpace, actions: readonly RegExp[]): StateSpace {
   let initial = space.initial;
-  for (const wanted of actions) {
+  for (const pattern of actions) {
     const found: string[] = [];
     space.successors(initial, (next, action) => {
-      if (wanted.test(action())) found.push(next);
+      if (pattern.test(action())) found.push(next);
     });
-    initial = must(found[0], `an action like ${wanted.source}`);
+    initial = must(found[0], `an action matching ${pattern.source}`);
   }
   return {
     initial,
@@ -53,10 +50,10 @@ export function after(space: StateSpace, actions: readonly RegExp[]): StateSpace
 export function search(space: StateSpace, statesMax: number): SearchReport {
   const states: string[] = [];
   const parents: number[] = [];
-  const known = new Set<string>();
+  const visited = new Set<string>();
   const add = (state: string, parent: number): boolean => {
-    if (known.has(state)) return false;
-    known.add(state);
+    if (visited.has(state)) return false;
+    visited.add(state);
     states.push(state);
     parents.push(parent);
     return true;
@@ -71,14 +68,14 @@ export function search(space: StateSpace, statesMax: number): SearchReport {
       levelEnd = states.length;
     }
     const state = states[at] as string;
-    const what = space.violation(state);
-    if (what !== null) {
+    const description = space.violation(state);
+    if (description !== null) {
       return {
         states: states.length,
         transitions,
         depth,
         isComplete: false,
-        violation: traced(space, wayTo(states, parents, at)),
+        violation: buildTrace(space, buildPath(states, parents, at)),
       };
     }
     if (states.length >= statesMax)
@@ -91,20 +88,17 @@ export function search(space: StateSpace, statesMax: number): SearchReport {
   return { states: states.length, transitions, depth, isComplete: true, violation: null };
 }
 
-function wayTo(states: readonly string[], parents: readonly number[], end: number): string[] {
-  const way: string[] = [];
-  for (let at = end; at >= 0; at = parents[at] as number) way.push(states[at] as string);
-  return way.reverse();
+function buildPath(states: readonly string[], parents: readonly number[], end: number): string[] {
+  const path: string[] = [];
+  for (let at = end; at >= 0; at = parents[at] as number) path.push(states[at] as string);
+  return path.reverse();
 }
 
-/**
- * The actions along the way, and what is wrong at its end, on one state from the beginning, so that names keep their
- * meaning.
- */
-function traced(space: StateSpace, way: readonly string[]): NonNullable<SearchReport['violation']> {
+/** Replays the path from the non-canonical initial state, so that replica names stay consistent in the trace. */
+function buildTrace(space: StateSpace, path: readonly string[]): NonNullable<SearchReport['violation']> {
   const trace: string[] = [];
   let state = space.initial;
-  for (const goal of way.slice(1)) {
+  for (const goal of path.slice(1)) {
     const steps: { readonly next: string; readonly action: string }[] = [];
     space.successors(state, (next, action) => {
       if (steps.length === 0 && space.canonical(next) === goal) steps.push({ next, action: action() });

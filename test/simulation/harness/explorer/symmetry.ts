@@ -1,10 +1,7 @@
-/**
- * Symmetries of a register scope: the renamings of its replicas that leave the layouts and what is held at the
- * beginning as they are. States that differ by one of these are searched once.
- */
+/** Symmetry reduction: finds the replica permutations that preserve a scope's layouts and initial state. */
 import { replicaId, type RegisterScope } from './register-scope.ts';
 
-/** Each maps the index of a replica to its new index; the first changes nothing. */
+/** Each permutation maps a replica index to its new index. The first is the identity. */
 export function symmetries(scope: RegisterScope): readonly (readonly number[])[] {
   const role = (replica: number): string => {
     const id = replicaId(replica);
@@ -17,7 +14,7 @@ export function symmetries(scope: RegisterScope): readonly (readonly number[])[]
   );
 }
 
-/** In lexical order, so the first is the given one. */
+/** In lexicographic order, so the input order comes first. */
 function permutations(items: readonly number[]): number[][] {
   if (items.length === 0) return [[]];
   return items.flatMap((item) => permutations(items.filter((other) => other !== item)).map((rest) => [item, ...rest]));

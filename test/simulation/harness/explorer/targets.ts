@@ -1,4 +1,4 @@
-/** All that can be searched, under one name each: registers, the layout chain, `since`. */
+/** Named search targets for registers, the layout chain and `since`. */
 import { LARGE_CHAIN_SCOPES, SMALL_CHAIN_SCOPES } from './chain-scopes.ts';
 import type { ChainScope } from './chain-scope.ts';
 import { ChainSpace } from './chain-space.ts';
@@ -13,9 +13,9 @@ export interface SearchTarget {
   readonly open: () => StateSpace;
 }
 
-/** Three members, two copies: a node is a replica of some arcs and not of others, and D comes and goes. */
+/** Three members with two replicas, so each node holds only some token ranges. D joins and leaves. */
 export const SINCE_SCOPE: SinceScope = {
-  name: 'three members and a joiner, two copies, five epochs',
+  name: 'three members and a joining node, two replicas, five epochs',
   since: 'moving',
   nodes: 4,
   members: 3,
@@ -26,7 +26,7 @@ export const SINCE_SCOPE: SinceScope = {
 const SMALL_SINCE_SCOPES: readonly SinceScope[] = [
   SINCE_SCOPE,
   {
-    name: 'two members and a joiner, one copy, six epochs',
+    name: 'two members and a joining node, one replica, six epochs',
     since: 'moving',
     nodes: 3,
     members: 2,
@@ -36,23 +36,31 @@ const SMALL_SINCE_SCOPES: readonly SinceScope[] = [
 ];
 
 const LARGE_SINCE_SCOPES: readonly SinceScope[] = [
-  { ...SINCE_SCOPE, name: 'three members and a joiner, two copies, six epochs', epochMax: 6 },
+  { ...SINCE_SCOPE, name: 'three members and a joining node, two replicas, six epochs', epochMax: 6 },
 ];
 
-function targets(
+function buildTargets(
   registers: readonly RegisterScope[],
   chains: readonly ChainScope[],
-  sinces: readonly SinceScope[],
+  sinceScopes: readonly SinceScope[],
 ): readonly SearchTarget[] {
   return [
     ...registers.map((scope) => ({ name: `register: ${scope.name}`, open: () => new RegisterSpace(scope) })),
     ...chains.map((scope) => ({ name: `layout chain: ${scope.name}`, open: () => new ChainSpace(scope) })),
-    ...sinces.map((scope) => ({ name: `since: ${scope.name}`, open: () => new SinceSpace(scope) })),
+    ...sinceScopes.map((scope) => ({ name: `since: ${scope.name}`, open: () => new SinceSpace(scope) })),
   ];
 }
 
-/** Searched to the end in seconds. */
-export const SMALL_TARGETS: readonly SearchTarget[] = targets(SMALL_SCOPES, SMALL_CHAIN_SCOPES, SMALL_SINCE_SCOPES);
+/** Searched exhaustively in seconds. */
+export const SMALL_TARGETS: readonly SearchTarget[] = buildTargets(
+  SMALL_SCOPES,
+  SMALL_CHAIN_SCOPES,
+  SMALL_SINCE_SCOPES,
+);
 
 /** Up to millions of states. */
-export const LARGE_TARGETS: readonly SearchTarget[] = targets(LARGE_SCOPES, LARGE_CHAIN_SCOPES, LARGE_SINCE_SCOPES);
+export const LARGE_TARGETS: readonly SearchTarget[] = buildTargets(
+  LARGE_SCOPES,
+  LARGE_CHAIN_SCOPES,
+  LARGE_SINCE_SCOPES,
+);

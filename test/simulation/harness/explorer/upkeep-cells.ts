@@ -1,6 +1,6 @@
 /**
- * What maintains the copies in a register search: an anti-entropy copy under way, an eraser of tombstones, and for each
- * replica its catch-up of a moving layout. Each is a small value; the steps are taken in register-space.ts.
+ * Maintenance state in the register search: an in-flight anti-entropy transfer, tombstone GC, and each replica's
+ * catch-up during a range movement. The transitions are in register-space.ts.
  */
 import { equalBallots, maxBallot, ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/ballot.ts';
 import type { Rules } from '../../../../src/common/domain/rules.ts';
@@ -18,11 +18,12 @@ export interface CopyCell {
 
 export function copyCells(): Interner<CopyCell> {
   return new Interner(
-    ({ used, flying }) => `${used} ${flying === null ? '' : `${flying.layout} ${valueText(flying.value)}`}`,
+    ({ used, flying: inFlight }) =>
+      `${used} ${inFlight === null ? '' : `${inFlight.layout} ${valueText(inFlight.value)}`}`,
   );
 }
 
-/** What one replica showed to somebody. */
+/** The state that one replica returned. */
 export interface Shown {
   readonly replica: number;
   readonly cell: AcceptorCell;
@@ -30,11 +31,11 @@ export interface Shown {
 
 export interface EraserCell {
   readonly layout: number;
-  /** Of the tombstone; null: the eraser hasn't found one yet. */
+  /** Ballot of the tombstone, or null if none has been found yet. */
   readonly ballot: Ballot | null;
-  /** Replicas that have the same one, as bits. */
+  /** Bitmask of the replicas that hold the same tombstone. */
   readonly equal: number;
-  /** ERASE is under way to every replica. */
+  /** A purge request is in flight to every replica. */
   readonly isErasing: boolean;
 }
 
@@ -47,21 +48,21 @@ export function eraserCells(): Interner<EraserCell> {
   );
 }
 
-/** The eraser after one more replica's answer; null: it gives up (rule R13). */
+/** Applies one replica's reply. Returns null if the replica differs, which aborts the purge (R13). */
 export function eraserHears(
-  eraser: EraserCell & { readonly ballot: Ballot },
+  gcState: EraserCell & { readonly ballot: Ballot },
   { replica, cell }: Shown,
   sets: ReplicaSets,
   rules: Rules,
 ): EraserCell | null {
-  if (viewTombstone(stateOf(cell), eraser.ballot) === 'differs') return null;
-  const equal = eraser.equal | (1 << replica);
+  if (viewTombstone(stateOf(cell), gcState.ballot) === 'differs') return null;
+  const equal = gcState.equal | (1 << replica);
   const tally = new ErasureTally(sets, rules);
   let decision = tally.decision;
   sets.old.forEach((id) => {
     if ((equal & (1 << indexOf(id))) !== 0) decision = tally.add(id, 'equal');
   });
-  return { ...eraser, equal, isErasing: decision === 'erase' };
+  return { ...gcState, equal, isErasing: decision === 'erase' };
 }
 
 export interface CatcherCell {
@@ -81,14 +82,15 @@ export function catcherCells(): Interner<CatcherCell> {
 
 export interface MergedPages {
   readonly value: AcceptedValue | null;
-  /** A majority has it. */
+  /** A majority holds the value. */
   readonly isChosen: boolean;
   readonly promised: Ballot;
   readonly watermark: Ballot;
 }
 
 /**
- * The highest record, promise and watermark of a majority of the old replicas; null: the pages aren't one (rule R11).
+ * Returns the highest record, promise and watermark, or null unless the pages are from a majority of old replicas
+ * (R11).
  */
 export function mergedPages(pages: readonly Shown[], sets: ReplicaSets): MergedPages | null {
   const quorum = new JointQuorum({ old: sets.old, new: sets.old, isMoving: false });
@@ -112,15 +114,15 @@ export function mergedPages(pages: readonly Shown[], sets: ReplicaSets): MergedP
   return { value, isChosen, promised: isChosen ? promised : maxBallot(promised, watermark), watermark };
 }
 
-export function byReplica(shown: readonly Shown[]): readonly Shown[] {
-  return [...shown].sort((a, b) => a.replica - b.replica);
+export function byReplica(replies: readonly Shown[]): readonly Shown[] {
+  return [...replies].sort((a, b) => a.replica - b.replica);
 }
 
-export function renamedShown(shown: readonly Shown[], to: readonly number[]): readonly Shown[] {
-  return byReplica(shown.map(({ replica, cell }) => ({ replica: to[replica] ?? replica, cell })));
+export function renamedShown(replies: readonly Shown[], to: readonly number[]): readonly Shown[] {
+  return byReplica(replies.map(({ replica, cell }) => ({ replica: to[replica] ?? replica, cell })));
 }
 
-/** A set of replicas as bits. */
+/** Applies a replica permutation to a bitmask. */
 export function renamedBits(bits: number, to: readonly number[]): number {
   return to.reduce(
     (renamed, target, replica) => ((bits & (1 << replica)) === 0 ? renamed : renamed | (1 << target)),

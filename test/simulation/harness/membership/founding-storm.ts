@@ -1,17 +1,16 @@
 /**
- * Founding storm: one seed of the first twenty seconds of three initial nodes that find each other through cuts and
- * losses, while up to two of them lose their disks. However it goes, no two rings may stand on disks at the same time
- * (I2). That a ring which stood on the lost disks alone is founded anew is no harm: no write was ever acknowledged in
- * it.
+ * Bootstrap stress run: three initial nodes discover each other under partitions and message loss for 20 seconds, while
+ * up to two lose their disks. Two clusters must never exist on disk at the same time (I2). Bootstrapping again is safe
+ * if the first cluster existed only on the lost disks, because it never acknowledged a write.
  */
 import { between, chance, pick } from '../sim-random.ts';
 import { MembershipRing } from './membership-ring.ts';
 
-const STORM_MS = 20_000;
+const FAULT_PHASE_MS = 20_000;
 const NAMES = ['localhost:7400', 'localhost:7401', 'localhost:7402'] as const;
 
 export interface FoundingOutcome {
-  /** Rings that stood on disks at the same time, at most. */
+  /** Maximum number of clusters on disk at the same time. */
   readonly rings: number;
   readonly wipes: number;
 }
@@ -30,10 +29,10 @@ export function runFoundingStorm(seed: number): FoundingOutcome {
   ring.faults.lossRate = chance(random, 0.5) ? between(random, 0, 0.4) : 0;
   ring.faults.slowRate = chance(random, 0.5) ? 0.2 : 0;
   let wipes = 0;
-  let rings = 0;
-  const watch = (): boolean => {
-    rings = Math.max(
-      rings,
+  let clusters = 0;
+  const sampleClusters = (): boolean => {
+    clusters = Math.max(
+      clusters,
       new Set(NAMES.map((name) => ring.node(name).disk.layout?.clusterId).filter((id) => id !== undefined)).size,
     );
     return false;
@@ -42,8 +41,8 @@ export function runFoundingStorm(seed: number): FoundingOutcome {
     ring.at(between(random, 0, 6000), () => {
       start(name);
     });
-  while (ring.nowMs < STORM_MS) {
-    ring.run(ring.nowMs + between(random, 20, 2500), watch);
+  while (ring.nowMs < FAULT_PHASE_MS) {
+    ring.run(ring.nowMs + between(random, 20, 2500), sampleClusters);
     const victim = pick(random, NAMES);
     if (chance(random, 0.6)) {
       ring.cuts.clear();
@@ -59,5 +58,5 @@ export function runFoundingStorm(seed: number): FoundingOutcome {
       });
     }
   }
-  return { rings, wipes };
+  return { rings: clusters, wipes };
 }

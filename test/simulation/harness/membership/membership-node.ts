@@ -1,6 +1,6 @@
 /**
- * One node of a MembershipRing: a disk that outlives it, and a Membership machine while it runs. Writes become
- * durable in order after a while; a crash keeps some first part of those under way, as a log does.
+ * One node of a MembershipRing: a persistent disk, plus a Membership state machine while running. Writes become durable
+ * in order after a delay. As in a log, a crash keeps a random prefix of the pending writes.
  */
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import type { MonotonicMs } from '../../../../src/common/domain/instant.ts';
@@ -30,7 +30,7 @@ export interface MembershipOutcome {
   joined: boolean;
   joinFailure: string | null;
   left: boolean;
-  /** 'recovered', or why not; null: not asked. */
+  /** 'recovered', the rejection reason, or null if no recovery was requested. */
   recovery: string | null;
 }
 
@@ -39,11 +39,11 @@ export class MembershipNode {
   readonly #random: SimRandom;
   readonly #ring: TokenAllocationOptions;
   readonly #times: MembershipTimes;
-  readonly #asksToFound: boolean;
+  readonly #needsBootstrapPermission: boolean;
   #wipes = 0;
   disk: MembershipDisk;
   machine: Membership | null = null;
-  /** Grows with each crash, so that what belongs to an older life is dropped. */
+  /** Incremented on each crash, so that events for an earlier process are dropped. */
   life = 0;
   writes: WriteEffect[] = [];
   writeDoneAtMs = 0;
@@ -54,13 +54,13 @@ export class MembershipNode {
     random: SimRandom,
     ring: TokenAllocationOptions,
     times: MembershipTimes,
-    asksToFound: boolean,
+    needsBootstrapPermission: boolean,
   ) {
     this.name = name;
     this.#random = random;
     this.#ring = ring;
     this.#times = times;
-    this.#asksToFound = asksToFound;
+    this.#needsBootstrapPermission = needsBootstrapPermission;
     this.disk = this.#newDisk();
   }
 
@@ -84,7 +84,7 @@ export class MembershipNode {
         zone: '',
         weight: 1,
         ring: this.#ring,
-        asksToFound: this.#asksToFound,
+        asksToFound: this.#needsBootstrapPermission,
         times: this.#times,
         rules: ALL_RULES,
       },

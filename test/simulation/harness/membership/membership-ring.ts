@@ -1,11 +1,10 @@
 /**
- * Membership ring: a whole ring of Membership machines on one seed, without connections, stores or clients: messages
- * with delay, loss, doubling and cuts, disks that forget what was under way, catch-up answered by an oracle after a
- * while.
+ * Simulates a cluster of Membership state machines without connections, stores or clients. Messages may be delayed,
+ * lost, duplicated or partitioned, crashes lose pending writes, and an oracle completes catch-up after a delay.
  *
- * Checked at each adoption: one layout an epoch (I1), one cluster (I2), an epoch never goes back on a disk. What else
- * should hold (pointers, ends of joins and leaves) is asked by `wrongPointers` and the nodes' outcomes, once all is
- * quiet. Cost: 100 to 200 thousand events a second.
+ * Each adoption is checked for one layout per epoch (I1), one cluster (I2), and monotonic epochs per disk. Pointers and
+ * the completion of joins and leaves are checked by the caller once the cluster is quiescent. Runs 100,000 to 200,000
+ * events per second.
  */
 import { assert, assertNever, must } from '../../../../src/common/domain/assert.ts';
 import type { ClusterId, NodeId } from '../../../../src/common/domain/ids.ts';
@@ -24,11 +23,11 @@ import { SimRandom, between, chance } from '../sim-random.ts';
 import { MembershipNode, type WriteEffect } from './membership-node.ts';
 
 export interface RingFaults {
-  /** Chance that one message is lost on its way. */
+  /** Probability that a message is lost. */
   lossRate: number;
-  /** Chance that a request arrives twice. */
-  doubleRate: number;
-  /** Chance that a message takes up to a second. */
+  /** Probability that a request is duplicated. */
+  duplicateRate: number;
+  /** Probability that a message is delayed by up to a second. */
   slowRate: number;
 }
 
@@ -37,9 +36,9 @@ export interface MembershipRingOptions {
   readonly latencyMs: readonly [number, number];
   readonly writeMs: readonly [number, number];
   readonly catchUpMs: readonly [number, number];
-  /** As in MembershipTimes; left out: as nodes have it. */
+  /** See MembershipTimes. Defaults to the production value. */
   readonly outAfterMs?: number | null;
-  /** The installation has a record of its ring, and founders ask it first. */
+  /** Whether an external cluster record exists that a node must claim before bootstrapping. */
   readonly hasRecord?: boolean;
 }
 
@@ -47,7 +46,7 @@ type SendEffect = Extract<MembershipEffect, { kind: 'send' }>;
 
 export class MembershipRing {
   readonly nodes = new Map<string, MembershipNode>();
-  readonly faults: RingFaults = { lossRate: 0, doubleRate: 0, slowRate: 0 };
+  readonly faults: RingFaults = { lossRate: 0, duplicateRate: 0, slowRate: 0 };
   /** Blocked directions, `from>to`. */
   readonly cuts = new Set<string>();
   readonly random: SimRandom;
@@ -59,7 +58,7 @@ export class MembershipRing {
   #nextRequestId = 1;
   #nowMs = 0;
   messages = 0;
-  /** What the installation's record says: the founder that asked first. */
+  /** The first node to claim the external cluster record. */
   recordedFounder: NodeId | null = null;
 
   constructor(seed: number, options: MembershipRingOptions) {
@@ -74,8 +73,8 @@ export class MembershipRing {
   // ------------------------------------------------------------------------------------------------------ control
 
   node(name: string): MembershipNode {
-    const known = this.nodes.get(name);
-    if (known !== undefined) return known;
+    const existing = this.nodes.get(name);
+    if (existing !== undefined) return existing;
     const node = new MembershipNode(
       name,
       this.random.fork(name),
@@ -87,7 +86,7 @@ export class MembershipRing {
     return node;
   }
 
-  /** Starts the process; the command is what its shell would give it at start. */
+  /** Starts the process and dispatches its startup command. */
   start(name: string, command: MembershipEvent | null): void {
     const node = this.node(name);
     if (node.machine !== null) return;
@@ -105,7 +104,7 @@ export class MembershipRing {
     const node = this.node(name);
     if (node.machine === null) return;
     node.crash();
-    if (node.disk.layout !== null) this.#check(node.disk.layout);
+    if (node.disk.layout !== null) this.#checkLayout(node.disk.layout);
   }
 
   wipe(name: string): void {
@@ -117,7 +116,7 @@ export class MembershipRing {
     this.cuts.add(`${a}>${b}`).add(`${b}>${a}`);
   }
 
-  /** Runs until the time has come or the condition holds; returns whether it holds. */
+  /** Runs until the deadline or until the condition holds. Returns whether it holds. */
   run(untilMs: number, condition: () => boolean = () => false): boolean {
     for (;;) {
       if (condition()) return true;
@@ -143,16 +142,16 @@ export class MembershipRing {
     return must(this.node(name).machine, `${name}'s process`);
   }
 
-  /** Differences between what each of these members shows and the ring made of exactly them; none when all is right. */
+  /** Compares each named member's view with a ring of exactly those members, and returns the differences. */
   wrongPointers(names: readonly string[]): readonly string[] {
-    const wrong: string[] = [];
+    const violations: string[] = [];
     const epochs = new Set<number>();
-    const dead = (layout: Layout): ReadonlySet<string> =>
+    const findDeadMembers = (layout: Layout): ReadonlySet<string> =>
       new Set(layout.members.filter((member) => !names.includes(member.name)).map((member) => member.nodeId));
     for (const name of names) {
       const view = this.node(name).machine?.clusterView() ?? null;
       if (view === null) {
-        wrong.push(`${name} has no layout`);
+        violations.push(`${name} has no layout`);
         continue;
       }
       epochs.add(view.layout.epoch);
@@ -162,25 +161,27 @@ export class MembershipRing {
             (member) => member.name === other && member.nodeId === this.node(other).disk.nodeId,
           ),
       );
-      if (missing.length > 0) wrong.push(`${name} misses ${missing.join()}`);
-      const shown = JSON.stringify(pointers(view.layout, view.self, view.unreachable));
-      const right = JSON.stringify(pointers(view.layout, view.self, dead(view.layout) as ReadonlySet<never>));
-      if (shown !== right)
-        wrong.push(
-          `${name} has other pointers, unreachable: ` +
+      if (missing.length > 0) violations.push(`${name} is missing members ${missing.join()}`);
+      const actual = JSON.stringify(pointers(view.layout, view.self, view.unreachable));
+      const expected = JSON.stringify(
+        pointers(view.layout, view.self, findDeadMembers(view.layout) as ReadonlySet<never>),
+      );
+      if (actual !== expected)
+        violations.push(
+          `${name} has incorrect pointers, unreachable: ` +
             `${[...view.unreachable].map((id) => memberById(view.layout, id)?.name).join()}`,
         );
     }
-    if (epochs.size > 1) wrong.push(`epochs differ: ${[...epochs].join()}`);
-    return wrong;
+    if (epochs.size > 1) violations.push(`epochs differ: ${[...epochs].join()}`);
+    return violations;
   }
 
-  #check(layout: Layout): void {
+  #checkLayout(layout: Layout): void {
     this.clusters.add(layout.clusterId);
     const key = `${layout.clusterId}/${layout.epoch}`;
     const text = JSON.stringify(layout, (_key, value: unknown) => (value instanceof Map ? [...value] : value));
-    const known = this.#layouts.get(key);
-    assert(known === undefined || known === text, `I1: two layouts of epoch ${key}`);
+    const existing = this.#layouts.get(key);
+    assert(existing === undefined || existing === text, `I1: two layouts of epoch ${key}`);
     this.#layouts.set(key, text);
   }
 
@@ -190,20 +191,20 @@ export class MembershipRing {
     return this.#nowMs as MonotonicMs;
   }
 
-  #tick(node: MembershipNode, life: number): void {
-    if (node.life !== life || node.machine === null) return;
+  #tick(node: MembershipNode, generation: number): void {
+    if (node.life !== generation || node.machine === null) return;
     this.#step(node, { kind: 'tick', position: 0, lateMs: 0 });
     this.at(MEMBERSHIP_TIMES.tickMs, () => {
-      this.#tick(node, life);
+      this.#tick(node, generation);
     });
   }
 
   #step(node: MembershipNode, event: MembershipEvent): void {
     if (node.machine === null) return;
-    for (const effect of node.machine.step(event, this.#now())) this.#carryOut(node, effect);
+    for (const effect of node.machine.step(event, this.#now())) this.#applyEffect(node, effect);
   }
 
-  #carryOut(node: MembershipNode, effect: MembershipEffect): void {
+  #applyEffect(node: MembershipNode, effect: MembershipEffect): void {
     switch (effect.kind) {
       case 'send':
         return this.#send(node, effect);
@@ -236,11 +237,11 @@ export class MembershipRing {
         return;
       case 'ask-to-found':
         this.recordedFounder ??= node.disk.nodeId;
-        return this.#answer(
+        return this.#deliverLater(
           node,
           this.recordedFounder === node.disk.nodeId
             ? { kind: 'founding-permitted' }
-            : { kind: 'founding-refused', detail: `the ring ${this.recordedFounder} is recorded` },
+            : { kind: 'founding-refused', detail: `cluster ${this.recordedFounder} is already recorded` },
         );
       case 'remember':
       case 'log':
@@ -250,23 +251,23 @@ export class MembershipRing {
     }
   }
 
-  #answer(node: MembershipNode, event: MembershipEvent): void {
-    const { life } = node;
+  #deliverLater(node: MembershipNode, event: MembershipEvent): void {
+    const { life: generation } = node;
     this.at(between(this.random, ...this.#options.latencyMs), () => {
-      if (node.life === life) this.#step(node, event);
+      if (node.life === generation) this.#step(node, event);
     });
   }
 
   #write(node: MembershipNode, write: WriteEffect): void {
-    const { life } = node;
+    const { life: generation } = node;
     node.writes.push(write);
     node.writeDoneAtMs = Math.max(node.writeDoneAtMs, this.#nowMs + between(this.random, ...this.#options.writeMs));
     this.#queue.push(node.writeDoneAtMs, () => {
-      if (node.life !== life) return;
+      if (node.life !== generation) return;
       node.writes.shift();
       if (write.kind === 'adopt') {
-        assert(write.layout.epoch > (node.disk.layout?.epoch ?? 0), 'I1: the epoch of a disk never goes back');
-        this.#check(write.layout);
+        assert(write.layout.epoch > (node.disk.layout?.epoch ?? 0), 'I1: the epoch on a disk never regresses');
+        this.#checkLayout(write.layout);
       }
       node.apply(write);
       this.#step(node, { kind: 'persisted', tag: write.tag });
@@ -274,15 +275,15 @@ export class MembershipRing {
     });
   }
 
-  /** The oracle: each node has caught up its moved arcs after a while. */
+  /** Oracle that completes the node's catch-up after a random delay. */
   #catchUp(node: MembershipNode, layout: Layout): void {
-    const { life } = node;
+    const { life: generation } = node;
     const ends = layout.arcs
-      .filter((arc) => isMovingArc(arc) && arc.new.includes(node.disk.nodeId))
-      .map((arc) => arc.end);
+      .filter((range) => isMovingArc(range) && range.new.includes(node.disk.nodeId))
+      .map((range) => range.end);
     if (ends.length === 0) return;
     this.at(between(this.random, ...this.#options.catchUpMs), () => {
-      if (node.life !== life || node.disk.layout !== layout) return;
+      if (node.life !== generation || node.disk.layout !== layout) return;
       node.disk.caught = new Set(ends);
       this.#step(node, { kind: 'caught', epoch: layout.epoch, arcEnds: ends });
     });
@@ -291,10 +292,10 @@ export class MembershipRing {
   // ------------------------------------------------------------------------------------------------------ messages
 
   #send(sender: MembershipNode, { tag, target, request, timeoutMs }: SendEffect): void {
-    const { life } = sender;
+    const { life: generation } = sender;
     let isSettled = false;
     const settle = (event: MembershipEvent): void => {
-      if (isSettled || sender.life !== life) return;
+      if (isSettled || sender.life !== generation) return;
       isSettled = true;
       this.#step(sender, event);
     };
@@ -307,11 +308,11 @@ export class MembershipRing {
       clusterId: sender.disk.layout?.clusterId ?? null,
       epoch: sender.disk.layout?.epoch ?? 0,
     };
-    const times = chance(this.random, this.faults.doubleRate) ? 2 : 1;
+    const times = chance(this.random, this.faults.duplicateRate) ? 2 : 1;
     for (let i = 0; i < times; i++) {
-      this.#carry(sender.name, target.advertise, () => {
+      this.#transmit(sender.name, target.advertise, () => {
         if (receiver === undefined || receiver.machine === null) {
-          this.#carry(target.advertise, sender.name, () => {
+          this.#transmit(target.advertise, sender.name, () => {
             settle({ kind: 'no-reply', tag, failure: 'not-sent', detail: 'connection refused' });
           });
           return;
@@ -319,23 +320,23 @@ export class MembershipRing {
         const cluster = receiver.disk.layout?.clusterId ?? null;
         const isForeign = cluster !== null && from.clusterId !== null && cluster !== from.clusterId;
         if (isForeign || (target.nodeId !== null && target.nodeId !== receiver.disk.nodeId)) {
-          this.#carry(target.advertise, sender.name, () => {
-            settle({ kind: 'no-reply', tag, failure: 'wrong-node', detail: 'somebody else lives there' });
+          this.#transmit(target.advertise, sender.name, () => {
+            settle({ kind: 'no-reply', tag, failure: 'wrong-node', detail: 'a different node is at this address' });
           });
           return;
         }
         this.#step(receiver, { kind: 'peer-seen', peer: from.identity, clusterId: from.clusterId, epoch: from.epoch });
         const id = this.#nextRequestId++;
         this.#replies.set(id, (reply) => {
-          const seen: MembershipEvent = {
+          const peerSeenEvent: MembershipEvent = {
             kind: 'peer-seen',
             peer: receiver.identity,
             clusterId: receiver.disk.layout?.clusterId ?? null,
             epoch: receiver.disk.layout?.epoch ?? 0,
           };
-          this.#carry(receiver.name, sender.name, () => {
-            if (sender.life === life) this.#step(sender, seen);
-            settle({ kind: 'reply', tag, from: seen.peer.nodeId, reply });
+          this.#transmit(receiver.name, sender.name, () => {
+            if (sender.life === generation) this.#step(sender, peerSeenEvent);
+            settle({ kind: 'reply', tag, from: peerSeenEvent.peer.nodeId, reply });
           });
         });
         this.#step(receiver, { kind: 'request', id, from: from.identity, epoch: from.epoch, request });
@@ -343,7 +344,7 @@ export class MembershipRing {
     }
   }
 
-  #carry(from: string, to: string, arrive: () => void): void {
+  #transmit(from: string, to: string, arrive: () => void): void {
     this.messages += 1;
     if (from !== to && (this.cuts.has(`${from}>${to}`) || chance(this.random, this.faults.lossRate))) return;
     const delayMs = chance(this.random, this.faults.slowRate)

@@ -1,28 +1,25 @@
 /**
- * Membership storm: one seed of a MembershipRing. A ring is founded in one of the ways there are; for half a
- * minute nodes crash, return, lose their disks, join, leave, and are cut off, each kind of fault only in some seeds;
- * then all faults stop and everything has to come to its end: joins and leaves done, pointers right, one epoch
- * everywhere.
+ * Membership stress run for one seed. After bootstrap, nodes crash, restart, lose disks, join, leave and are
+ * partitioned for 30 seconds, with a random subset of fault kinds per seed. Then faults stop and the cluster must
+ * converge: joins and leaves complete, pointers are correct, and all nodes share one epoch.
  *
- * A wiped disk is a node lost for good. As the ring promises to survive one such loss at a time only, the next wipe
- * waits until the last one's successor is a member and the layout is stable. Some disks were only missing: such a one
- * comes back in the place of the newer, which is the next loss.
+ * A wipe permanently loses a node identity. The cluster tolerates one such loss at a time, so the next wipe waits until
+ * the replacement is a member of a stable layout. A wiped node's old disk may later be reattached, which counts as
+ * another loss.
  */
 import type { MembershipEvent } from '../../../../src/cluster/membership/membership-event.ts';
 import { between, chance, pick } from '../sim-random.ts';
 import { MembershipRing } from './membership-ring.ts';
 import type { MembershipDisk } from './membership-node.ts';
 
-const STORM_MS = 30_000;
-const QUIET_MS = 60_000;
-/**
- * Members that are down so long after their suspicion are taken out: some of those that crash, and all that are lost.
- */
+const FAULT_PHASE_MS = 30_000;
+const QUIESCE_TIMEOUT_MS = 60_000;
+/** Delay from suspicion to automatic removal. Short enough that some crashed nodes are removed too. */
 const OUT_AFTER_MS = 1_500;
 const NAMES = Array.from({ length: 8 }, (_, i) => `localhost:${7400 + i}`);
 
 export interface StormOutcome {
-  /** What is still wrong at the end; empty when all is right. */
+  /** Violations remaining at the end. */
   readonly problems: readonly string[];
   readonly counts: {
     readonly crashes: number;
@@ -31,27 +28,27 @@ export interface StormOutcome {
     readonly losses: number;
     readonly joins: number;
     readonly leaves: number;
-    readonly cuts: number;
+    readonly partitions: number;
     readonly epochs: number;
   };
 }
 
 export function runMembershipStorm(seed: number): StormOutcome {
-  return new MembershipStorm(seed).run();
+  return new MembershipStress(seed).run();
 }
 
-class MembershipStorm {
+class MembershipStress {
   readonly #ring: MembershipRing;
-  /** Names that should be members in the end. */
-  readonly #wanted = new Set<string>();
+  /** Nodes that should be members at the end. */
+  readonly #expectedMembers = new Set<string>();
   readonly #leaving = new Set<string>();
   readonly #initialNames: readonly string[];
-  #wiped: string | null = null;
-  /** The disks that members had before they were wiped. */
-  readonly #missing = new Map<string, MembershipDisk>();
-  /** Gone for good; their names aren't used again. */
+  #lastWiped: string | null = null;
+  /** The disks that members had before being wiped. */
+  readonly #detachedDisks = new Map<string, MembershipDisk>();
+  /** Permanently lost nodes. Their names are not reused. */
   readonly #lost = new Set<string>();
-  readonly #counts = { crashes: 0, wipes: 0, returns: 0, losses: 0, joins: 0, leaves: 0, cuts: 0 };
+  readonly #counts = { crashes: 0, wipes: 0, returns: 0, losses: 0, joins: 0, leaves: 0, partitions: 0 };
 
   constructor(seed: number) {
     this.#ring = new MembershipRing(seed, {
@@ -66,9 +63,9 @@ class MembershipStorm {
 
   run(): StormOutcome {
     const { random } = this.#ring;
-    this.#found();
+    this.#bootstrap();
     if (chance(random, 0.5)) this.#ring.faults.lossRate = between(random, 0, 0.2);
-    if (chance(random, 0.5)) this.#ring.faults.doubleRate = 0.1;
+    if (chance(random, 0.5)) this.#ring.faults.duplicateRate = 0.1;
     if (chance(random, 0.3)) this.#ring.faults.slowRate = 0.05;
     const faults = [
       () => {
@@ -78,7 +75,7 @@ class MembershipStorm {
         this.#wipe();
       },
       () => {
-        this.#putBack();
+        this.#reattachDisk();
       },
       () => {
         this.#lose();
@@ -90,40 +87,40 @@ class MembershipStorm {
         this.#leave();
       },
       () => {
-        this.#cut();
+        this.#partition();
       },
     ].filter(() => chance(random, 0.6));
-    while (this.#ring.nowMs < STORM_MS && faults.length > 0) {
+    while (this.#ring.nowMs < FAULT_PHASE_MS && faults.length > 0) {
       this.#ring.run(this.#ring.nowMs + between(random, 50, 3000));
       pick(random, faults)();
     }
-    this.#calm();
-    this.#ring.run(this.#ring.nowMs + QUIET_MS, () => this.#problems().length === 0);
+    this.#stopFaults();
+    this.#ring.run(this.#ring.nowMs + QUIESCE_TIMEOUT_MS, () => this.#findProblems().length === 0);
     const epochs = Math.max(
       0,
       ...this.#members().map((name) => this.#ring.machine(name).clusterView()?.layout.epoch ?? 0),
     );
-    return { problems: this.#problems(), counts: { ...this.#counts, epochs } };
+    return { problems: this.#findProblems(), counts: { ...this.#counts, epochs } };
   }
 
   // ------------------------------------------------------------------------------------------------------- faults
 
-  #found(): void {
+  #bootstrap(): void {
     const { random } = this.#ring;
     for (const name of this.#initialNames) {
-      this.#wanted.add(name);
+      this.#expectedMembers.add(name);
       this.#ring.at(between(random, 0, 3000), () => {
         this.#start(name);
       });
     }
-    // A disk may be lost while the ring is being founded: two rings must not arise (protocol#founding). Of two members
-    // none can be lost.
+    // A disk loss during bootstrap must not create two clusters (protocol#founding). A two-node cluster tolerates no
+    // loss.
     if (this.#initialNames.length > 2 && chance(random, 0.3)) {
       const name = pick(random, this.#initialNames);
       this.#ring.at(between(random, 0, 5000), () => {
-        if (this.#wiped !== null) return;
+        if (this.#lastWiped !== null) return;
         this.#ring.wipe(name);
-        this.#wiped = name;
+        this.#lastWiped = name;
         this.#counts.wipes += 1;
         this.#ring.at(between(random, 0, 1000), () => {
           this.#start(name);
@@ -133,12 +130,12 @@ class MembershipStorm {
     this.#ring.run(chance(random, 0.5) ? 6000 : 2000);
   }
 
-  /** As its shell would start it: each node always has the same settings. */
+  /** Starts a node with the same configuration on every restart. */
   #start(name: string): void {
     const { random } = this.#ring;
-    if (!this.#wanted.has(name) || this.#ring.node(name).machine !== null) return;
+    if (!this.#expectedMembers.has(name) || this.#ring.node(name).machine !== null) return;
     const isInitial = this.#initialNames.includes(name);
-    const alone: MembershipEvent = { kind: 'found' };
+    const bootstrap: MembershipEvent = { kind: 'found' };
     const seeds = isInitial ? this.#initialNames : [...new Set([...this.#initialNames, pick(random, NAMES)])];
     const join: MembershipEvent = {
       kind: 'join',
@@ -149,7 +146,7 @@ class MembershipStorm {
     };
     this.#ring.start(
       name,
-      this.#initialNames.length === 1 && isInitial && this.#ring.clusters.size === 0 ? alone : join,
+      this.#initialNames.length === 1 && isInitial && this.#ring.clusters.size === 0 ? bootstrap : join,
     );
     if (this.#leaving.has(name)) this.#ring.give(name, { kind: 'leave' });
   }
@@ -157,8 +154,8 @@ class MembershipStorm {
   #crash(): void {
     const { random } = this.#ring;
     const all = chance(random, 0.05);
-    const name = pick(random, [...this.#wanted]);
-    for (const victim of all ? [...this.#wanted] : [name]) {
+    const name = pick(random, [...this.#expectedMembers]);
+    for (const victim of all ? [...this.#expectedMembers] : [name]) {
       this.#ring.crash(victim);
       this.#counts.crashes += 1;
       this.#ring.at(between(random, 0, 8000), () => {
@@ -169,57 +166,57 @@ class MembershipStorm {
 
   #wipe(): void {
     const { random } = this.#ring;
-    const name = this.#expendable(3);
+    const name = this.#pickDiskLossVictim(3);
     if (name === null) return;
-    this.#missing.set(name, this.#ring.node(name).disk);
+    this.#detachedDisks.set(name, this.#ring.node(name).disk);
     this.#ring.wipe(name);
-    this.#wiped = name;
+    this.#lastWiped = name;
     this.#counts.wipes += 1;
     this.#ring.at(between(random, 0, 3000), () => {
       this.#start(name);
     });
   }
 
-  /** A disk was only missing at one start. */
-  #putBack(): void {
-    const name = this.#expendable(3, (other) => this.#missing.has(other));
-    const disk = name === null ? undefined : this.#missing.get(name);
+  /** Reattaches a node's previous disk. */
+  #reattachDisk(): void {
+    const name = this.#pickDiskLossVictim(3, (other) => this.#detachedDisks.has(other));
+    const disk = name === null ? undefined : this.#detachedDisks.get(name);
     if (name === null || disk === undefined) return;
     this.#ring.crash(name);
     this.#ring.node(name).disk = disk;
-    this.#missing.delete(name);
-    this.#wiped = name;
+    this.#detachedDisks.delete(name);
+    this.#lastWiped = name;
     this.#counts.returns += 1;
     this.#ring.at(between(this.#ring.random, 0, 3000), () => {
       this.#start(name);
     });
   }
 
-  /** A node and its disk are gone for good: the others have to take it out. */
+  /** Permanently loses a node and its disk, which requires automatic removal. */
   #lose(): void {
-    const name = this.#expendable(4);
-    // A node that lost its disk looks for the ring at the initial names: another of them than itself has to be left.
+    const name = this.#pickDiskLossVictim(4);
+    // A wiped node rejoins through the initial nodes, so at least one other must remain.
     const isSeedLeft = this.#initialNames.filter((other) => other !== name && !this.#lost.has(other)).length >= 2;
     if (name === null || (!isSeedLeft && this.#initialNames.includes(name))) return;
     this.#ring.wipe(name);
-    this.#wanted.delete(name);
+    this.#expectedMembers.delete(name);
     this.#lost.add(name);
     this.#counts.losses += 1;
   }
 
-  /** A member whose disk may be lost now; null: none may. */
-  #expendable(membersMin: number, isWanted: (name: string) => boolean = () => true): string | null {
-    // The only initial name, wiped, would found again: k = 1 doesn't promise more (protocol#founding).
-    const isFounderSafe = this.#initialNames.length > 1;
+  /** Picks a member whose disk can safely be lost now, or returns null. */
+  #pickDiskLossVictim(membersMin: number, isEligible: (name: string) => boolean = () => true): string | null {
+    // A sole initial node would bootstrap again after a wipe; k = 1 does not prevent this (protocol#founding).
+    const canWipeInitialNode = this.#initialNames.length > 1;
     const members = this.#members();
     const candidates = members.filter(
-      (name) => isWanted(name) && !this.#leaving.has(name) && (isFounderSafe || name !== this.#initialNames[0]),
+      (name) => isEligible(name) && !this.#leaving.has(name) && (canWipeInitialNode || name !== this.#initialNames[0]),
     );
     if (
       members.length < membersMin ||
       candidates.length === 0 ||
-      this.#problems().length > 0 ||
-      !this.#isIntact(this.#wiped)
+      this.#findProblems().length > 0 ||
+      !this.#isIntact(this.#lastWiped)
     )
       return null;
     return pick(this.#ring.random, candidates);
@@ -227,16 +224,16 @@ class MembershipStorm {
 
   #join(): void {
     const name = pick(this.#ring.random, NAMES);
-    if (this.#wanted.has(name) || this.#lost.has(name) || this.#ring.node(name).machine !== null) return;
-    this.#wanted.add(name);
+    if (this.#expectedMembers.has(name) || this.#lost.has(name) || this.#ring.node(name).machine !== null) return;
+    this.#expectedMembers.add(name);
     this.#counts.joins += 1;
     this.#start(name);
   }
 
   #leave(): void {
-    // Nobody leaves a ring that has just enough members to replace one that is lost.
-    if (this.#lost.size > 0 && this.#wanted.size - this.#leaving.size <= 3) return;
-    const candidates = [...this.#wanted].filter(
+    // Keep enough members to replace a lost one.
+    if (this.#lost.size > 0 && this.#expectedMembers.size - this.#leaving.size <= 3) return;
+    const candidates = [...this.#expectedMembers].filter(
       (name) => this.#ring.node(name).outcome.joined && !this.#initialNames.includes(name),
     );
     if (candidates.length === 0) return;
@@ -247,7 +244,7 @@ class MembershipStorm {
     this.#awaitLeft(name);
   }
 
-  /** A process that has left ends. */
+  /** Stops the process once it has left. */
   #awaitLeft(name: string): void {
     this.#ring.at(50, () => {
       if (!this.#ring.node(name).outcome.left) {
@@ -255,16 +252,16 @@ class MembershipStorm {
         return;
       }
       this.#leaving.delete(name);
-      this.#wanted.delete(name);
-      this.#missing.delete(name);
+      this.#expectedMembers.delete(name);
+      this.#detachedDisks.delete(name);
       this.#ring.crash(name);
     });
   }
 
-  #cut(): void {
+  #partition(): void {
     const { random } = this.#ring;
     const [a, b] = [pick(random, NAMES), pick(random, NAMES)];
-    this.#counts.cuts += 1;
+    this.#counts.partitions += 1;
     if (chance(random, 0.5)) this.#ring.cuts.add(`${a}>${b}`);
     else for (const other of NAMES) if (other !== a && chance(random, 0.7)) this.#ring.cut(a, other);
     this.#ring.at(between(random, 500, 12_000), () => {
@@ -272,42 +269,42 @@ class MembershipStorm {
     });
   }
 
-  #calm(): void {
+  #stopFaults(): void {
     const { faults, cuts } = this.#ring;
-    faults.lossRate = faults.doubleRate = faults.slowRate = 0;
+    faults.lossRate = faults.duplicateRate = faults.slowRate = 0;
     cuts.clear();
-    for (const name of this.#wanted) this.#start(name);
+    for (const name of this.#expectedMembers) this.#start(name);
   }
 
   // -------------------------------------------------------------------------------------------------------- checks
 
   #members(): readonly string[] {
-    return [...this.#wanted].filter((name) => this.#ring.node(name).machine !== null);
+    return [...this.#expectedMembers].filter((name) => this.#ring.node(name).machine !== null);
   }
 
   #isIntact(name: string | null): boolean {
     return name === null || this.#ring.node(name).outcome.joined;
   }
 
-  #problems(): readonly string[] {
+  #findProblems(): readonly string[] {
     const problems = [...this.#leaving].map(
       (name) => `${name} has not left: ${this.#ring.node(name).machine?.state.detail ?? 'down'}`,
     );
-    const staying = [...this.#wanted].filter((name) => !this.#leaving.has(name));
+    const staying = [...this.#expectedMembers].filter((name) => !this.#leaving.has(name));
     for (const name of staying) {
       const { machine } = this.#ring.node(name);
       if (machine?.state.kind !== 'member')
         problems.push(`${name} is ${machine?.state.kind ?? 'down'}: ${machine?.state.detail ?? ''}`);
-      else if (machine.clusterView()?.layout.phase !== 'stable') problems.push(`${name} sees a move`);
+      else if (machine.clusterView()?.layout.phase !== 'stable') problems.push(`${name} has a transitional layout`);
     }
     for (const name of this.#lost) {
-      const keeper = staying.find((other) =>
+      const staleMember = staying.find((other) =>
         this.#ring
           .node(other)
           .machine?.clusterView()
           ?.layout.members.some((member) => member.name === name),
       );
-      if (keeper !== undefined) problems.push(`${keeper} still has ${name}, which is gone for good, as a member`);
+      if (staleMember !== undefined) problems.push(`${staleMember} still lists lost node ${name} as a member`);
     }
     if (problems.length === 0) problems.push(...this.#ring.wrongPointers(staying));
     if (this.#ring.clusters.size > 1) problems.push(`I2: ${this.#ring.clusters.size} clusters`);

@@ -1,7 +1,6 @@
 /**
- * Layouts for the simulation of registers: decided one after the other by an oracle, so that many moves fit into a few
- * seconds. Replica sets are drawn, not placed; members earn their vote by the product's catch-up, and `since` is
- * counted by the product too. How nodes decide layouts has a simulation of its own.
+ * Oracle that decides layouts for the register simulation, so that many range movements fit into a few seconds. Replica
+ * sets are random; catch-up and `since` use production code. Layout consensus is simulated separately.
  */
 import type { ClusterId, Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout, LayoutArc } from '../../../../src/common/domain/layout.ts';
@@ -15,16 +14,16 @@ import type { MemoryNode } from './memory-node.ts';
 
 export const REPLICAS = 3;
 export const KEY_BITS = 48;
-/** Milliseconds after which a move that can't end is given up. */
+/** Milliseconds after which a stalled range movement is aborted. */
 const ABORT_MS = 1_500;
 
 export class LayoutOracle {
   readonly #random: SimRandom;
   readonly #nodes: readonly MemoryNode[];
-  /** Every name is an arc of its own. */
-  readonly #cuts: readonly Position[];
-  /** The highest epoch that each node had durably. */
-  readonly #seen = new Map<NodeId, Epoch>();
+  /** Each key has its own token range. */
+  readonly #rangeEnds: readonly Position[];
+  /** The highest durable epoch of each node. */
+  readonly #durableEpochs = new Map<NodeId, Epoch>();
   #decidedAtMs = 0;
   newest: Layout;
   moves = 0;
@@ -32,9 +31,9 @@ export class LayoutOracle {
   constructor(random: SimRandom, nodes: readonly MemoryNode[], names: readonly string[]) {
     this.#random = random;
     this.#nodes = nodes;
-    this.#cuts = names.map((name) => hasher(name, KEY_BITS)).sort((a, b) => a - b);
-    const arcs = this.#cuts.map((end): LayoutArc => {
-      const replicas = this.#filled([]);
+    this.#rangeEnds = names.map((name) => hasher(name, KEY_BITS)).sort((a, b) => a - b);
+    const ranges = this.#rangeEnds.map((end): LayoutArc => {
+      const replicas = this.#fillReplicas([]);
       return { end, old: replicas, new: replicas, since: new Map() };
     });
     this.newest = {
@@ -47,38 +46,35 @@ export class LayoutOracle {
       members: this.#members(),
       voters: [],
       phase: 'stable',
-      arcs,
+      arcs: ranges,
       recoveries: [],
     };
   }
 
   adopted(nodeId: NodeId, { epoch }: Layout): void {
-    this.#seen.set(nodeId, epoch);
+    this.#durableEpochs.set(nodeId, epoch);
   }
 
-  /** No set in force names a node that lost its disk: only then may another lose its own. */
+  /** Whether no active replica set contains a wiped node. Only then may another disk be lost. */
   get isIntact(): boolean {
-    return allReplicaSets(this.newest).every((sets) => sets.all.every((nodeId) => this.#isThere(nodeId)));
+    return allReplicaSets(this.newest).every((sets) => sets.all.every((nodeId) => this.#exists(nodeId)));
   }
 
-  /** True: there is a new layout. */
-  tick(nowMs: number, isMoveWanted: boolean): boolean {
+  /** Returns true if a new layout was decided. */
+  tick(nowMs: number, shouldMove: boolean): boolean {
     const { newest } = this;
     if (newest.phase === 'stable') {
-      if (!isMoveWanted && this.isIntact) return false;
+      if (!shouldMove && this.isIntact) return false;
       this.moves++;
-      this.#decide(nowMs, 'moving', (sets) => ({ old: sets.old, new: this.#moved(sets.old) }));
+      this.#decide(nowMs, 'moving', (sets) => ({ old: sets.old, new: this.#drawNextReplicas(sets.old) }));
     } else if (this.#isCaughtUp()) this.#decide(nowMs, 'stable', (sets) => ({ old: sets.new, new: sets.new }));
-    else if (
-      nowMs - this.#decidedAtMs > ABORT_MS &&
-      allReplicaSets(newest).every(({ old }) => old.every(this.#isThere))
-    )
+    else if (nowMs - this.#decidedAtMs > ABORT_MS && allReplicaSets(newest).every(({ old }) => old.every(this.#exists)))
       this.#decide(nowMs, 'stable', (sets) => ({ old: sets.old, new: sets.old }));
     else return false;
     return true;
   }
 
-  readonly #isThere = (nodeId: NodeId): boolean => this.#nodes.some(({ log }) => log.nodeId === nodeId);
+  readonly #exists = (nodeId: NodeId): boolean => this.#nodes.some(({ log }) => log.nodeId === nodeId);
 
   #members(): Layout['members'] {
     return this.#nodes.map(({ name, log: { nodeId } }, i) => ({
@@ -92,14 +88,14 @@ export class LayoutOracle {
     }));
   }
 
-  #moved(old: readonly NodeId[]): readonly NodeId[] {
-    const kept = old.filter(this.#isThere);
-    const leavers = kept.length === REPLICAS && chance(this.#random, 0.6) ? this.#random.below(REPLICAS) : 0;
-    for (let i = 0; i < leavers; i++) kept.splice(this.#random.below(kept.length), 1);
-    return this.#filled(kept);
+  #drawNextReplicas(old: readonly NodeId[]): readonly NodeId[] {
+    const kept = old.filter(this.#exists);
+    const leavingCount = kept.length === REPLICAS && chance(this.#random, 0.6) ? this.#random.below(REPLICAS) : 0;
+    for (let i = 0; i < leavingCount; i++) kept.splice(this.#random.below(kept.length), 1);
+    return this.#fillReplicas(kept);
   }
 
-  #filled(kept: readonly NodeId[]): readonly NodeId[] {
+  #fillReplicas(kept: readonly NodeId[]): readonly NodeId[] {
     const replicas = [...kept];
     while (replicas.length < REPLICAS) {
       const { nodeId } = pick(this.#random, this.#nodes).log;
@@ -110,19 +106,24 @@ export class LayoutOracle {
 
   #isCaughtUp(): boolean {
     const caught = new Map(
-      this.#nodes.flatMap(({ log, life }) =>
-        life !== null && !life.store.isSyncing && life.store.layout()?.epoch === this.newest.epoch
-          ? [[log.nodeId, life.store.caught()]]
+      this.#nodes.flatMap(({ log, life: process }) =>
+        process !== null && !process.store.isSyncing && process.store.layout()?.epoch === this.newest.epoch
+          ? [[log.nodeId, process.store.caught()]]
           : [],
       ),
     );
     return moveProgress(this.newest, { live: new Set(), caught }) !== 'waiting';
   }
 
-  #decide(nowMs: number, phase: Layout['phase'], setsOf: (sets: ReplicaSets) => Pick<LayoutArc, 'old' | 'new'>): void {
+  #decide(nowMs: number, phase: Layout['phase'], getSets: (sets: ReplicaSets) => Pick<LayoutArc, 'old' | 'new'>): void {
     const { newest } = this;
-    const arcs = arcsBetween(newest, this.#cuts, (end) => setsOf(replicaSets(newest, end)), this.#seen);
-    this.newest = { ...newest, epoch: newest.epoch + 1, phase, members: this.#members(), arcs };
+    const ranges = arcsBetween(
+      newest,
+      this.#rangeEnds,
+      (end) => getSets(replicaSets(newest, end)),
+      this.#durableEpochs,
+    );
+    this.newest = { ...newest, epoch: newest.epoch + 1, phase, members: this.#members(), arcs: ranges };
     this.#decidedAtMs = nowMs;
   }
 }

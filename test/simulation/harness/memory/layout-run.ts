@@ -1,13 +1,12 @@
 /**
- * Layouts on random seeds: up to six nodes in memory decide them themselves, under a storm of joins, leaves, crashes,
- * wiped and lost disks, partitions, lost, late and doubled messages, while clients work; then calm. The code is that of
- * the product, from the steward to the state of the store (node-core.ts).
+ * Randomized layout consensus simulation. Up to six in-memory nodes serve clients under joins, leaves, crashes, disk
+ * and node loss, partitions, and lost, delayed or duplicated messages. Uses production code from the layout leader down
+ * to the store state (node-core.ts).
  *
- * Checked: one layout an epoch; linearizable histories; after the storm one stable layout everywhere with exactly those
- * members that want to be, and every name readable. A disk is lost only in a stable layout whose members all have
- * theirs and which a majority of the other voters has: the promises of the design end there. Each seed draws its own
- * mix of faults (swarm testing).
- * Source: protocol#layouts, protocol#tests; [VOPR] "Liveness".
+ * Checks one layout per epoch and linearizability. After faults stop, all nodes must converge on one stable layout with
+ * the expected members, and every key must be readable. To stay within the design's guarantees, a disk is lost only
+ * when the layout is stable, no other disk is missing, and a majority of voters, excluding the victim, has adopted it.
+ * Each seed draws its own fault mix (swarm testing). Source: protocol#layouts, protocol#tests; [VOPR] "Liveness".
  */
 import type { ClusterId, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
@@ -25,15 +24,15 @@ import { MemoryNode, type MemoryNodeOptions } from './memory-node.ts';
 import { MemoryLog } from './memory-store.ts';
 import { tuningOf, type SeedReport } from './register-run.ts';
 
-const PLACES: readonly string[] = Array.from({ length: 6 }, (_, i) => `node:${i + 1}`);
+const ADDRESSES: readonly string[] = Array.from({ length: 6 }, (_, i) => `node:${i + 1}`);
 const NAMES = ['k0', 'k1', 'k2', 'k3'];
 const CLIENTS = 4;
-const THINK_MS_MAX = 120;
-/** Virtual milliseconds of faults, and of quiet afterwards at most. */
-const STORM_MS = 5_000;
-const QUIET_MS = 30_000;
+const MAX_THINK_MS = 120;
+/** Duration of the fault phase, in virtual milliseconds. */
+const FAULT_PHASE_MS = 5_000;
+const QUIESCE_TIMEOUT_MS = 30_000;
 
-/** Of real nodes, divided by ten. */
+/** Production timings divided by ten. */
 const TIMES: typeof MEMBERSHIP_TIMES = {
   ...MEMBERSHIP_TIMES,
   pingPeriodMs: MEMBERSHIP_TIMES.pingPeriodMs / 10,
@@ -58,10 +57,10 @@ const TIMES: typeof MEMBERSHIP_TIMES = {
   settleMs: 300,
 };
 
-/** Where a node may run. */
-interface Place {
+/** An address at which a node may run. */
+interface Host {
   readonly node: MemoryNode;
-  /** There is a disk, and a node that runs or will run again. */
+  /** The host has a disk and a node that is running or will restart. */
   isTaken: boolean;
   isLeaving: boolean;
 }
@@ -70,22 +69,27 @@ class LayoutRun {
   readonly #sim: Simulation;
   readonly #random: SimRandom;
   readonly #network: MemoryNetwork;
-  readonly #places: readonly Place[];
+  readonly #hosts: readonly Host[];
   readonly #clients: MemoryClients;
-  /** A ring that stores nothing changes faster. */
+  /** Zero on some seeds, because layouts change faster in an empty cluster. */
   readonly #clientCount: number;
   readonly #decided = new Map<number, { readonly layout: Layout; readonly text: string }>();
   readonly #counts = { epochs: 0, crashes: 0, wipes: 0, losses: 0, outs: 0, joins: 0, leaves: 0, partitions: 0 };
-  #isStorm = true;
+  #isFaultPhase = true;
 
   constructor(seed: number, rules: Rules) {
-    const sim = new Simulation({ seed, linesMax: 0, durationMsMax: STORM_MS + 2 * QUIET_MS, eventsMax: 2_000_000 });
+    const sim = new Simulation({
+      seed,
+      linesMax: 0,
+      durationMsMax: FAULT_PHASE_MS + 2 * QUIESCE_TIMEOUT_MS,
+      eventsMax: 2_000_000,
+    });
     const random = sim.random.fork('faults');
     this.#sim = sim;
     this.#random = random;
     this.#network = new MemoryNetwork(sim.clock, sim.random.fork('network'), {
       lossRate: chance(random, 0.5) ? between(random, 0, 0.2) : 0,
-      doubleRate: chance(random, 0.5) ? 0.1 : 0,
+      duplicateRate: chance(random, 0.5) ? 0.1 : 0,
       delayMsMax: 2 + random.below(10),
       slowRate: chance(random, 0.5) ? 0.1 : 0,
     });
@@ -98,7 +102,7 @@ class LayoutRun {
       tuning: {
         ...tuningOf(random),
         tickMs: 20,
-        // At 0 every voter proposes at once, and their proposals meet.
+        // With 0, all voters propose at once and conflict.
         membership: { ...TIMES, stepInMs: pick(random, [0, TIMES.stepInMs]) },
         antiEntropy: { intervalMs: 3_000, retryMs: 50, retryMaxMs: 500 },
         confirmRetryMs: 50,
@@ -106,8 +110,8 @@ class LayoutRun {
       },
       syncMsMax: pick(random, [1, 10, 60]),
     };
-    this.#places = PLACES.map((name) => {
-      const place: Place = {
+    this.#hosts = ADDRESSES.map((name) => {
+      const host: Host = {
         isTaken: false,
         isLeaving: false,
         node: new MemoryNode(
@@ -116,51 +120,51 @@ class LayoutRun {
             network: this.#network,
             rules,
             onLayout: (_nodeId, layout) => {
-              this.#remember(layout);
+              this.#recordLayout(layout);
             },
             onStart: ({ member }) => {
               member.start();
-              const seeds = PLACES.filter((other) => other !== name);
+              const seeds = ADDRESSES.filter((other) => other !== name);
               member.driver.dispatch({ kind: 'join', seeds, initialNames: [], whenMember: 'stay', timeoutMs: null });
-              if (place.isLeaving) member.driver.dispatch({ kind: 'leave' });
+              if (host.isLeaving) member.driver.dispatch({ kind: 'leave' });
             },
           },
           options,
           name,
         ),
       };
-      return place;
+      return host;
     });
     this.#clients = new MemoryClients(sim, this.#nodes, NAMES);
     this.#clientCount = chance(random, 0.6) ? CLIENTS : 0;
   }
 
   get #nodes(): readonly MemoryNode[] {
-    return this.#places.map(({ node }) => node);
+    return this.#hosts.map(({ node }) => node);
   }
 
   async run(seed: number): Promise<SeedReport> {
     const { violations } = await this.#sim.run(async () => {
-      this.#found(1 + this.#random.below(4));
+      this.#bootstrap(1 + this.#random.below(4));
       this.#scheduleFaults();
-      this.#awaitLeavers();
-      this.#clients.start(this.#clientCount, THINK_MS_MAX);
-      await this.#sim.clock.sleep(STORM_MS);
-      this.#calm();
+      this.#stopLeftNodes();
+      this.#clients.start(this.#clientCount, MAX_THINK_MS);
+      await this.#sim.clock.sleep(FAULT_PHASE_MS);
+      this.#stopFaults();
       await this.#checkEnd();
     });
     return { seed, violation: violations[0] ?? null, counts: { ...this.#counts, ...this.#clients.counts } };
   }
 
-  #found(count: number): void {
-    const founders = this.#places.slice(0, count);
+  #bootstrap(count: number): void {
+    const initialHosts = this.#hosts.slice(0, count);
     const layout = foundingLayout({
       clusterId: this.#random.hex(16) as ClusterId,
       keyBits: KEY_BITS,
       replicas: REPLICAS,
       tokensPerNode: 1,
       candidatesPerToken: 1,
-      members: founders.map(({ node: { name, log } }) => ({
+      members: initialHosts.map(({ node: { name, log } }) => ({
         nodeId: log.nodeId,
         name,
         advertise: name,
@@ -168,12 +172,12 @@ class LayoutRun {
         weight: 1,
       })),
     });
-    this.#remember(layout);
-    for (const place of founders) {
-      const { log } = place.node;
+    this.#recordLayout(layout);
+    for (const host of initialHosts) {
+      const { log } = host.node;
       log.durable = log.records.push({ record: { kind: 'adopt-layout', layout, discards: [] }, body: null });
-      place.isTaken = true;
-      place.node.start();
+      host.isTaken = true;
+      host.node.start();
     }
   }
 
@@ -204,77 +208,81 @@ class LayoutRun {
     const enabled = kinds.filter((_, i) => i === 0 || chance(random, 0.7));
     const gapMs = between(random, 80, 500);
     const next = (): void => {
-      if (!this.#isStorm) return;
+      if (!this.#isFaultPhase) return;
       pick(random, enabled)();
       this.#sim.clock.after(between(random, 0.3, 1.7) * gapMs, next);
     };
     this.#sim.clock.after(gapMs, next);
   }
 
-  #startLater(place: Place): void {
+  #startLater(host: Host): void {
     const downMsMax = chance(this.#random, 0.3) ? 2_500 : 600;
     this.#sim.clock.after(between(this.#random, 30, downMsMax), () => {
-      if (place.isTaken) place.node.start();
+      if (host.isTaken) host.node.start();
     });
   }
 
   #crash(): void {
-    const running = this.#places.filter(({ node }) => node.life !== null);
+    const running = this.#hosts.filter(({ node }) => node.life !== null);
     if (running.length === 0) return;
-    const place = pick(this.#random, running);
-    place.node.crash();
+    const host = pick(this.#random, running);
+    host.node.crash();
     this.#counts.crashes++;
-    this.#startLater(place);
+    this.#startLater(host);
   }
 
-  /** The disk is empty, the node comes back as somebody else. */
+  /** The node restarts with an empty disk and a new identity. */
   #wipe(): void {
-    const place = this.#expendable(3);
-    if (place === null) return;
-    this.#empty(place);
-    place.isTaken = true;
+    const host = this.#pickDiskLossVictim(3);
+    if (host === null) return;
+    this.#clearHost(host);
+    host.isTaken = true;
     this.#counts.wipes++;
-    this.#startLater(place);
+    this.#startLater(host);
   }
 
-  /** A node and its disk are gone for good: the ring has to take it out by itself. */
+  /** Permanently loses a node and its disk, which requires automatic removal. */
   #lose(): void {
-    const place = this.#expendable(4 + this.#places.filter(({ isLeaving }) => isLeaving).length);
-    if (place === null) return;
-    this.#empty(place);
+    const host = this.#pickDiskLossVictim(4 + this.#hosts.filter(({ isLeaving }) => isLeaving).length);
+    if (host === null) return;
+    this.#clearHost(host);
     this.#counts.losses++;
   }
 
-  #empty(place: Place): void {
-    place.node.crash();
-    place.node.log = new MemoryLog(this.#random.hex(16) as NodeId);
-    place.isTaken = false;
-    place.isLeaving = false;
+  #clearHost(host: Host): void {
+    host.node.crash();
+    host.node.log = new MemoryLog(this.#random.hex(16) as NodeId);
+    host.isTaken = false;
+    host.isLeaving = false;
   }
 
-  /** A member whose disk may be lost now: the ring promises to survive one such loss at a time. */
-  #expendable(membersMin: number): Place | null {
+  /** Picks a member whose disk can safely be lost. The cluster tolerates one such loss at a time. */
+  #pickDiskLossVictim(membersMin: number): Host | null {
     const { phase, members, voters, epoch } = this.#newest();
-    if (phase !== 'stable' || members.length < membersMin || !members.every(({ nodeId }) => this.#at(nodeId) !== null))
+    if (
+      phase !== 'stable' ||
+      members.length < membersMin ||
+      !members.every(({ nodeId }) => this.#findHost(nodeId) !== null)
+    )
       return null;
-    const victim = this.#at(pick(this.#random, members).nodeId);
-    const follows = (nodeId: NodeId): boolean => {
-      const place = this.#at(nodeId);
-      return place !== victim && place?.node.life?.store.layout()?.epoch === epoch;
+    const victim = this.#findHost(pick(this.#random, members).nodeId);
+    const isUpToDate = (nodeId: NodeId): boolean => {
+      const host = this.#findHost(nodeId);
+      return host !== victim && host?.node.life?.store.layout()?.epoch === epoch;
     };
-    return isMajority(voters, follows) ? victim : null;
+    return isMajority(voters, isUpToDate) ? victim : null;
   }
 
-  #at(nodeId: NodeId): Place | null {
-    return this.#places.find(({ isTaken, node }) => isTaken && node.log.nodeId === nodeId) ?? null;
+  #findHost(nodeId: NodeId): Host | null {
+    return this.#hosts.find(({ isTaken, node }) => isTaken && node.log.nodeId === nodeId) ?? null;
   }
 
   #join(): void {
-    const free = this.#places.filter(({ isTaken }) => !isTaken);
+    const free = this.#hosts.filter(({ isTaken }) => !isTaken);
     if (free.length === 0) return;
-    const place = pick(this.#random, free);
-    place.isTaken = true;
-    place.node.start();
+    const host = pick(this.#random, free);
+    host.isTaken = true;
+    host.node.start();
     this.#counts.joins++;
   }
 
@@ -282,55 +290,55 @@ class LayoutRun {
     const { members } = this.#newest();
     const staying = members
       .filter(({ state }) => state === 'member')
-      .flatMap(({ nodeId }) => this.#at(nodeId) ?? [])
+      .flatMap(({ nodeId }) => this.#findHost(nodeId) ?? [])
       .filter(({ isLeaving }) => !isLeaving);
-    // While a lost member waits to be replaced, those who have to take its copies over stay.
-    const isWhole = members.every(({ nodeId }) => this.#at(nodeId) !== null);
-    if (staying.length < 2 || (staying.length <= 3 && !isWhole)) return;
-    const place = pick(this.#random, staying);
-    place.isLeaving = true;
-    place.node.life?.core.member.driver.dispatch({ kind: 'leave' });
+    // Keep enough members to take over the replicas of a lost one.
+    const areAllPresent = members.every(({ nodeId }) => this.#findHost(nodeId) !== null);
+    if (staying.length < 2 || (staying.length <= 3 && !areAllPresent)) return;
+    const host = pick(this.#random, staying);
+    host.isLeaving = true;
+    host.node.life?.core.member.driver.dispatch({ kind: 'leave' });
     this.#counts.leaves++;
-    // A disk that is lost now is still taken for live when the move begins.
+    // A node wiped now is still considered live when the range movement starts.
     if (chance(this.#random, 0.3))
       this.#sim.clock.after(between(this.#random, 0, 100), () => {
         this.#wipe();
       });
   }
 
-  /** A process that has left, and has nothing more that others need, ends. */
-  #awaitLeavers(): void {
+  /** Stops each node that has left and finished cleanup. */
+  #stopLeftNodes(): void {
     this.#sim.clock.after(25, () => {
-      for (const place of this.#places) {
-        const core = place.node.life?.core;
-        if (place.isLeaving && core?.member.membership.hasLeft === true && core.repair.release.isDone)
-          this.#empty(place);
+      for (const host of this.#hosts) {
+        const core = host.node.life?.core;
+        if (host.isLeaving && core?.member.membership.hasLeft === true && core.repair.release.isDone)
+          this.#clearHost(host);
       }
-      this.#awaitLeavers();
+      this.#stopLeftNodes();
     });
   }
 
   #partition(): void {
-    const { cuts } = this.#network;
-    const side = shuffled(this.#random, PLACES).slice(0, 1 + this.#random.below(3));
+    const { cuts: blockedLinks } = this.#network;
+    const side = shuffled(this.#random, ADDRESSES).slice(0, 1 + this.#random.below(3));
     const isOneWay = chance(this.#random, 0.3);
-    const links = PLACES.filter((name) => !side.includes(name)).flatMap((name) =>
+    const links = ADDRESSES.filter((name) => !side.includes(name)).flatMap((name) =>
       side.flatMap((other) => (isOneWay ? [`${other}>${name}`] : [`${other}>${name}`, `${name}>${other}`])),
     );
-    for (const link of links) cuts.add(link);
+    for (const link of links) blockedLinks.add(link);
     this.#counts.partitions++;
     this.#sim.clock.after(between(this.#random, 100, 2_000), () => {
-      for (const link of links) cuts.delete(link);
+      for (const link of links) blockedLinks.delete(link);
     });
   }
 
   // -------------------------------------------------------------------------------------------------------- checks
 
-  #remember(layout: Layout): void {
-    const known = this.#decided.get(layout.epoch);
-    if (known?.layout === layout) return;
+  #recordLayout(layout: Layout): void {
+    const existing = this.#decided.get(layout.epoch);
+    if (existing?.layout === layout) return;
     const text = JSON.stringify(layout, (_key, value: unknown) => (value instanceof Map ? [...value] : value));
-    if (known !== undefined && known.text !== text) this.#sim.abort(`fork at epoch ${layout.epoch}`);
+    if (existing !== undefined && existing.text !== text) this.#sim.abort(`fork at epoch ${layout.epoch}`);
     this.#decided.set(layout.epoch, { layout, text });
     if (layout.members.some(({ state }) => state === 'lost')) this.#counts.outs++;
     this.#counts.epochs = Math.max(this.#counts.epochs, layout.epoch);
@@ -340,17 +348,17 @@ class LayoutRun {
     return (this.#decided.get(this.#counts.epochs) as { readonly layout: Layout }).layout;
   }
 
-  #calm(): void {
-    this.#isStorm = false;
+  #stopFaults(): void {
+    this.#isFaultPhase = false;
     this.#clients.stop();
-    Object.assign(this.#network.faults, { lossRate: 0, doubleRate: 0, slowRate: 0 });
+    Object.assign(this.#network.faults, { lossRate: 0, duplicateRate: 0, slowRate: 0 });
     this.#network.cuts.clear();
-    for (const { isTaken, node } of this.#places) if (isTaken) node.start();
+    for (const { isTaken, node } of this.#hosts) if (isTaken) node.start();
   }
 
   async #checkEnd(): Promise<void> {
-    if (!(await this.#sim.waitUntil(() => this.#isConverged(), QUIET_MS, 50))) {
-      this.#sim.fail(`stuck: ${this.#states()}`);
+    if (!(await this.#sim.waitUntil(() => this.#isConverged(), QUIESCE_TIMEOUT_MS, 50))) {
+      this.#sim.fail(`stuck: ${this.#formatStates()}`);
       return;
     }
     for (const name of NAMES)
@@ -359,10 +367,10 @@ class LayoutRun {
     if (violation !== null) this.#sim.fail(violation);
   }
 
-  /** As a client does: again when a change of the layout came in between. */
+  /** Retries like a client, because a layout change may fail an attempt. */
   async #isReadable(name: string): Promise<boolean> {
     for (let attempt = 0; attempt < 3; attempt++) {
-      const node = this.#places.find((place) => place.isTaken && !place.isLeaving && !this.#isForgotten(place))?.node;
+      const node = this.#hosts.find((host) => host.isTaken && !host.isLeaving && !this.#isOrphaned(host))?.node;
       if (
         node !== undefined &&
         node.life !== null &&
@@ -375,15 +383,15 @@ class LayoutRun {
 
   #isConverged(): boolean {
     const newest = this.#newest();
-    const here = this.#places.filter((place) => place.isTaken && !this.#isForgotten(place));
-    const gone = newest.members.filter(({ nodeId }) => this.#at(nodeId) === null).length;
-    // One that is gone stays a member where nobody could replace it.
-    const mayStay = newest.members.length - gone < newest.replicas;
+    const activeHosts = this.#hosts.filter((host) => host.isTaken && !this.#isOrphaned(host));
+    const lostCount = newest.members.filter(({ nodeId }) => this.#findHost(nodeId) === null).length;
+    // A lost node stays a member if too few nodes remain to replace it.
+    const mayStay = newest.members.length - lostCount < newest.replicas;
     return (
       newest.phase === 'stable' &&
-      newest.members.length - gone === here.length &&
-      (gone === 0 || mayStay) &&
-      here.every(
+      newest.members.length - lostCount === activeHosts.length &&
+      (lostCount === 0 || mayStay) &&
+      activeHosts.every(
         ({ isLeaving, node }) =>
           !isLeaving &&
           node.life?.store.layout()?.epoch === newest.epoch &&
@@ -392,28 +400,28 @@ class LayoutRun {
     );
   }
 
-  /** It is out of the ring, and everybody whom it knew is gone since: nobody can tell it. */
-  #isForgotten({ isLeaving, node }: Place): boolean {
-    const { nodeId: own } = node.log;
-    const others = node.life?.store.layout()?.members.filter(({ nodeId }) => nodeId !== own) ?? [];
-    const isOut = isLeaving || (others.length > 0 && memberById(this.#newest(), own) === undefined);
-    return isOut && others.every(({ nodeId }) => this.#at(nodeId) === null);
+  /** Whether the node was removed but cannot discover it, because every peer in its layout is gone. */
+  #isOrphaned({ isLeaving, node }: Host): boolean {
+    const { nodeId: ownId } = node.log;
+    const others = node.life?.store.layout()?.members.filter(({ nodeId }) => nodeId !== ownId) ?? [];
+    const isRemoved = isLeaving || (others.length > 0 && memberById(this.#newest(), ownId) === undefined);
+    return isRemoved && others.every(({ nodeId }) => this.#findHost(nodeId) === null);
   }
 
-  #states(): string {
+  #formatStates(): string {
     const { phase, epoch, members } = this.#newest();
-    const places = this.#places
+    const hosts = this.#hosts
       .filter(({ isTaken }) => isTaken)
-      .map(({ node: { name, life }, isLeaving }) => {
-        const { kind, detail } = life?.core.member.membership.state ?? { kind: 'down', detail: '' };
-        return `${name}${isLeaving ? ' leaving' : ''} at ${life?.store.layout()?.epoch ?? 0}: ${kind} ${detail}`;
+      .map(({ node: { name, life: process }, isLeaving }) => {
+        const { kind, detail } = process?.core.member.membership.state ?? { kind: 'down', detail: '' };
+        return `${name}${isLeaving ? ' leaving' : ''} at ${process?.store.layout()?.epoch ?? 0}: ${kind} ${detail}`;
       });
-    const shown = members.map(({ name, state }) => `${name} ${state}`);
-    return `${phase} ${epoch} of ${shown.join(', ')}; ${places.join(', ')}`;
+    const memberStates = members.map(({ name, state }) => `${name} ${state}`);
+    return `${phase} ${epoch} of ${memberStates.join(', ')}; ${hosts.join(', ')}`;
   }
 }
 
-/** Runs one seed with these rules. The same seed and rules give the same report. */
+/** Runs one seed. Deterministic for a given seed and rules. */
 export function runLayouts(seed: number, rules: Rules): Promise<SeedReport> {
   return new LayoutRun(seed, rules).run(seed);
 }

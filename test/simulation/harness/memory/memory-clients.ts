@@ -1,6 +1,6 @@
 /**
- * Clients of a ring in memory: each puts, gets, deletes and writes on conditions, one operation after the other,
- * through any node that is up. What takes too long, or ends with its node, has an unknown outcome.
+ * Clients of an in-memory cluster. Each issues sequential puts, gets and deletes, some conditional, through random
+ * running nodes. An operation that times out or whose coordinator crashes has an unknown outcome.
  */
 import type { Ballot } from '../../../../src/common/domain/ballot.ts';
 import type { GetOutcome, WriteCondition, WriteFailure } from '../../../../src/common/domain/object-operation.ts';
@@ -12,25 +12,24 @@ import { chance, pick, type SimRandom } from '../sim-random.ts';
 import type { Simulation } from '../simulation.ts';
 import type { MemoryNode } from './memory-node.ts';
 
-/** Milliseconds that a client waits for an answer. */
-const PATIENCE_MS = 1_500;
-/** Of the check of one name: about one history in 80,000 takes more than 200,000 steps. */
-const STEPS_MAX = 2_000_000;
+const CLIENT_TIMEOUT_MS = 1_500;
+/** Step limit per key. About one history in 80,000 needs more than 200,000 steps. */
+const MAX_SEARCH_STEPS = 2_000_000;
 
-type WriteEnd = { readonly kind: 'done'; readonly result: ModelResult } | WriteFailure;
+type WriteResult = { readonly kind: 'done'; readonly result: ModelResult } | WriteFailure;
 
 export class MemoryClients {
   readonly #sim: Simulation;
   readonly #random: SimRandom;
   readonly #nodes: readonly MemoryNode[];
   readonly #names: readonly string[];
-  /** Part of all operations. */
-  readonly #deletes: number;
+  /** Fraction of operations that are deletes. */
+  readonly #deleteShare: number;
   readonly #history = new History();
-  /** The last value seen of each name: what conditional writes start from. */
-  readonly #seen = new Map<string, { readonly tag: string; readonly version: Ballot }>();
+  /** The last value read for each key, used for conditional writes. */
+  readonly #lastRead = new Map<string, { readonly tag: string; readonly version: Ballot }>();
   #writes = 0;
-  #isOpen = true;
+  #isRunning = true;
   readonly counts = { operations: 0, unknown: 0 };
 
   constructor(sim: Simulation, nodes: readonly MemoryNode[], names: readonly string[]) {
@@ -38,101 +37,106 @@ export class MemoryClients {
     this.#random = sim.random.fork('clients');
     this.#nodes = nodes;
     this.#names = names;
-    this.#deletes = pick(this.#random, [0.15, 0.4]);
+    this.#deleteShare = pick(this.#random, [0.15, 0.4]);
   }
 
   start(count: number, thinkMsMax: number): void {
-    for (let i = 0; i < count; i++) void this.#work(`c${i}`, thinkMsMax);
+    for (let i = 0; i < count; i++) void this.#runClient(`c${i}`, thinkMsMax);
   }
 
   stop(): void {
-    this.#isOpen = false;
+    this.#isRunning = false;
   }
 
-  async #work(client: string, thinkMsMax: number): Promise<void> {
+  async #runClient(client: string, thinkMsMax: number): Promise<void> {
     const { clock } = this.#sim;
     for (;;) {
       await clock.sleep(1 + this.#random.below(thinkMsMax));
-      if (!this.#isOpen) return;
+      if (!this.#isRunning) return;
       const coordinator = pick(this.#random, this.#nodes).life?.core.replication.coordinator;
       const name = pick(this.#random, this.#names);
       if (coordinator === undefined) continue;
       this.counts.operations++;
-      const dice = this.#random.float();
+      const roll = this.#random.float();
       const operation =
-        dice < 0.35
+        roll < 0.35
           ? this.#get(client, name, coordinator)
-          : dice < 1 - this.#deletes
+          : roll < 1 - this.#deleteShare
             ? this.#put(client, name, coordinator)
             : this.#delete(client, name, coordinator);
-      await Promise.race([operation, clock.sleep(PATIENCE_MS)]);
+      await Promise.race([operation, clock.sleep(CLIENT_TIMEOUT_MS)]);
     }
   }
 
-  /** Whether the name could be read. */
+  /** Returns whether the read succeeded. */
   async read(name: string, coordinator: Coordinator): Promise<boolean> {
     return (await this.#get('last', name, coordinator)).kind !== 'unavailable';
   }
 
-  /** In words what is wrong with what clients saw; null: nothing. */
+  /** Returns the linearizability violation in the history, or null. */
   violation(): string | null {
-    const verdict = checkLinearizability(this.#history.entries(), OBJECT_MODEL, STEPS_MAX);
-    if (verdict.kind === 'linearizable') return null;
-    if (verdict.kind === 'undecided') return `the history of ${verdict.key} is too tangled to be decided`;
-    const show = (entries: typeof verdict.prefix): string => entries.map((entry) => JSON.stringify(entry)).join('\n');
-    return `not linearizable: ${verdict.key}\n${show(verdict.prefix)}\nstuck:\n${show(verdict.stuck)}`;
+    const check = checkLinearizability(this.#history.entries(), OBJECT_MODEL, MAX_SEARCH_STEPS);
+    if (check.kind === 'linearizable') return null;
+    if (check.kind === 'undecided') return `the linearizability check of ${check.key} exceeded its step limit`;
+    const formatEntries = (entries: typeof check.prefix): string =>
+      entries.map((entry) => JSON.stringify(entry)).join('\n');
+    return `not linearizable: ${check.key}\n${formatEntries(check.prefix)}\nstuck:\n${formatEntries(check.stuck)}`;
   }
 
   async #get(client: string, name: string, coordinator: Coordinator): Promise<GetOutcome> {
-    const number = this.#history.invoke(client, name, { kind: 'get' });
-    const end = await coordinator.get({ name, consistency: 'linearizable', wantBody: true });
-    if (end.kind === 'unavailable') this.#history.drop(number);
+    const entryId = this.#history.invoke(client, name, { kind: 'get' });
+    const outcome = await coordinator.get({ name, consistency: 'linearizable', wantBody: true });
+    if (outcome.kind === 'unavailable') this.#history.drop(entryId);
     else {
-      const tag = end.kind === 'found' ? String(end.body) : null;
-      this.#history.returned(number, { kind: 'value', tag });
-      if (end.kind === 'found' && tag !== null) this.#seen.set(name, { tag, version: end.record.version });
+      const tag = outcome.kind === 'found' ? String(outcome.body) : null;
+      this.#history.returned(entryId, { kind: 'value', tag });
+      if (outcome.kind === 'found' && tag !== null) this.#lastRead.set(name, { tag, version: outcome.record.version });
     }
-    return end;
+    return outcome;
   }
 
-  #condition(name: string): { readonly wire: WriteCondition; readonly model: ModelCondition } {
-    const seen = this.#seen.get(name);
-    if (seen !== undefined && chance(this.#random, 0.3))
-      return { wire: { kind: 'version', versions: [seen.version] }, model: { kind: 'tag', tag: seen.tag } };
+  #drawCondition(name: string): { readonly wire: WriteCondition; readonly model: ModelCondition } {
+    const lastRead = this.#lastRead.get(name);
+    if (lastRead !== undefined && chance(this.#random, 0.3))
+      return { wire: { kind: 'version', versions: [lastRead.version] }, model: { kind: 'tag', tag: lastRead.tag } };
     const kind = chance(this.#random, 0.15) ? 'absent' : 'none';
     return { wire: { kind }, model: { kind } };
   }
 
   #put(client: string, name: string, coordinator: Coordinator): Promise<void> {
     const tag = `v${this.#writes++}`;
-    const { wire: condition, model } = this.#condition(name);
+    const { wire: condition, model } = this.#drawCondition(name);
     return this.#write(client, name, { kind: 'put', tag, condition: model }, async () => {
       const body = Buffer.from(tag);
-      const end = await coordinator.put({ name, body, condition, opId: null, contentType: '', meta: [] });
-      return end.kind === 'stored' ? { kind: 'done', result: { kind: 'stored', isCreated: end.isCreated } } : end;
+      const outcome = await coordinator.put({ name, body, condition, opId: null, contentType: '', meta: [] });
+      return outcome.kind === 'stored'
+        ? { kind: 'done', result: { kind: 'stored', isCreated: outcome.isCreated } }
+        : outcome;
     });
   }
 
   #delete(client: string, name: string, coordinator: Coordinator): Promise<void> {
-    const { wire: condition, model } = this.#condition(name);
+    const { wire: condition, model } = this.#drawCondition(name);
     return this.#write(client, name, { kind: 'delete', condition: model }, async () => {
-      const end = await coordinator.delete({ name, condition, opId: null });
-      return end.kind === 'deleted' ? { kind: 'done', result: { kind: 'deleted', wasPresent: end.wasPresent } } : end;
+      const outcome = await coordinator.delete({ name, condition, opId: null });
+      return outcome.kind === 'deleted'
+        ? { kind: 'done', result: { kind: 'deleted', wasPresent: outcome.wasPresent } }
+        : outcome;
     });
   }
 
-  async #write(client: string, name: string, op: ModelOp, run: () => Promise<WriteEnd>): Promise<void> {
-    const number = this.#history.invoke(client, name, op);
-    const end = await run();
-    switch (end.kind) {
+  async #write(client: string, name: string, op: ModelOp, run: () => Promise<WriteResult>): Promise<void> {
+    const entryId = this.#history.invoke(client, name, op);
+    const outcome = await run();
+    switch (outcome.kind) {
       case 'done':
-        this.#history.returned(number, end.result);
+        this.#history.returned(entryId, outcome.result);
         return;
       case 'precondition-failed':
-        this.#history.returned(number, { kind: 'precondition-failed' });
+        this.#history.returned(entryId, { kind: 'precondition-failed' });
         return;
       case 'not-applied':
-        this.#history.drop(number);
+        this.#history.drop(entryId);
         return;
       case 'unknown':
         this.counts.unknown++;

@@ -1,6 +1,6 @@
 /**
- * Calls between nodes of one process: no frames, no connections, only what may happen to a message. It is late, lost,
- * delivered twice, or cut off in one direction. Whoever is called hears who calls, as by a HELLO.
+ * In-memory RPC without frames or connections. Messages may be delayed, lost, duplicated, or blocked in one direction.
+ * The callee receives the caller's identity, as it would from a HELLO.
  */
 import type { ClusterId, Epoch } from '../../../../src/common/domain/ids.ts';
 import type { PeerIdentity, PeerTarget } from '../../../../src/common/domain/peer-identity.ts';
@@ -10,25 +10,25 @@ import type { Lifeline } from '../lifeline.ts';
 import { chance, type SimRandom } from '../sim-random.ts';
 import type { SimClock } from '../sim-clock.ts';
 
-/** A process that can be called, and calls. */
+/** A process that sends and receives RPCs. */
 export interface Peer {
   readonly identity: PeerIdentity;
   readonly lifeline: Lifeline;
   readonly handler: RequestHandler;
   clusterId(): ClusterId | null;
   epoch(): Epoch;
-  /** That process is there, and in this epoch. */
+  /** Reports that a peer is alive in this epoch. */
   saw(peer: PeerIdentity, epoch: Epoch): void;
 }
 
 export interface MessageFaults {
-  /** Chance that a message is lost. */
+  /** Probability that a message is lost. */
   lossRate: number;
-  /** Chance that it arrives twice. */
-  doubleRate: number;
-  /** Whole milliseconds that it takes at most. */
+  /** Probability that a message is duplicated. */
+  duplicateRate: number;
+  /** Maximum normal delay, in whole milliseconds. */
   delayMsMax: number;
-  /** Chance that it takes up to a second all the same. */
+  /** Probability that a message is instead delayed by up to a second. */
   slowRate: number;
 }
 
@@ -36,11 +36,11 @@ export class MemoryNetwork {
   readonly #clock: SimClock;
   readonly #random: SimRandom;
   readonly faults: MessageFaults;
-  /** By address; only those that run. */
+  /** Running peers by address. */
   readonly peers = new Map<string, Peer>();
-  /** Directions in which nothing passes, `from>to`. */
+  /** Blocked directions, as `from>to`. */
   readonly cuts = new Set<string>();
-  /** Requests so far, by kind. */
+  /** Number of requests by kind. */
   readonly requests = new Map<RequestKind, number>();
 
   constructor(clock: SimClock, random: SimRandom, faults: MessageFaults) {
@@ -53,13 +53,13 @@ export class MemoryNetwork {
     return { call: (target, request, timeoutMs) => this.#call(self(), target, request, timeoutMs) };
   }
 
-  /** Carries something from one machine to another, if it arrives. */
+  /** Calls `arrive` for each delivery of one message: zero, one or two times. */
   carry(from: string, to: string, arrive: () => void): void {
-    const { lossRate, doubleRate, slowRate } = this.faults;
+    const { lossRate, duplicateRate, slowRate } = this.faults;
     const delayMsMax = slowRate > 0 && chance(this.#random, slowRate) ? 1_000 : this.faults.delayMsMax;
     if ((this.cuts.size > 0 && this.cuts.has(`${from}>${to}`)) || chance(this.#random, lossRate)) return;
     this.#clock.after(1 + this.#random.below(delayMsMax), arrive);
-    if (chance(this.#random, doubleRate)) this.#clock.after(1 + this.#random.below(3 * delayMsMax), arrive);
+    if (chance(this.#random, duplicateRate)) this.#clock.after(1 + this.#random.below(3 * delayMsMax), arrive);
   }
 
   #call<K extends RequestKind>(
@@ -84,12 +84,12 @@ export class MemoryNetwork {
           resolve({ kind: 'no-answer', detail: 'timed out' });
         });
       });
-      const answer = (outcome: CallOutcome<K>, by: Peer | null): void => {
-        const present = by?.epoch() ?? 0;
+      const sendReply = (outcome: CallOutcome<K>, responder: Peer | null): void => {
+        const current = responder?.epoch() ?? 0;
         this.carry(advertise, from.advertise, () => {
           caller.lifeline.deliver(() => {
             timer.cancel();
-            if (by !== null) caller.saw(by.identity, present);
+            if (responder !== null) caller.saw(responder.identity, current);
             resolve(outcome);
           });
         });
@@ -97,18 +97,18 @@ export class MemoryNetwork {
       this.carry(from.advertise, advertise, () => {
         const peer = this.peers.get(advertise);
         if (peer === undefined) {
-          answer({ kind: 'not-sent', detail: 'connection refused' }, null);
+          sendReply({ kind: 'not-sent', detail: 'connection refused' }, null);
           return;
         }
-        const present = peer.clusterId();
-        const isForeign = present !== null && clusterId !== null && present !== clusterId;
+        const current = peer.clusterId();
+        const isForeign = current !== null && clusterId !== null && current !== clusterId;
         if (isForeign || (nodeId !== null && nodeId !== peer.identity.nodeId)) {
-          answer({ kind: 'wrong-node', detail: 'somebody else lives there' }, null);
+          sendReply({ kind: 'wrong-node', detail: 'a different node is at this address' }, null);
           return;
         }
         peer.saw(from, epoch);
         void peer.handler.handle(from, request, timeoutMs, epoch).then((reply) => {
-          if (!peer.lifeline.isDead()) answer({ kind: 'reply', from: peer.identity.nodeId, reply }, peer);
+          if (!peer.lifeline.isDead()) sendReply({ kind: 'reply', from: peer.identity.nodeId, reply }, peer);
         });
       });
     });

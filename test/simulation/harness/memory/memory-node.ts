@@ -1,6 +1,6 @@
 /**
- * A node in memory: the core of the product's node on a MemoryStore, called through a MemoryNetwork. Its log outlives
- * the process; timers, and answers on their way, don't.
+ * Runs the production node core on a MemoryStore and a MemoryNetwork. The log survives a crash; timers and in-flight
+ * replies do not.
  */
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 import type { Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
@@ -19,19 +19,18 @@ export interface MemoryNodeDeps {
   readonly sim: Simulation;
   readonly network: MemoryNetwork;
   readonly rules: Rules;
-  /** A newer layout is durable there and current. */
+  /** Called when a newer layout is durable and active. */
   readonly onLayout: (nodeId: NodeId, layout: Layout) => void;
-  /** A process begins: what it does about its ring. */
+  /** Called on process start to join or confirm membership. */
   readonly onStart: (core: NodeCore) => void;
 }
 
 export interface MemoryNodeOptions extends NodeCoreOptions {
-  /** Whole milliseconds that a sync takes at most. */
+  /** Maximum sync latency, in whole milliseconds. */
   readonly syncMsMax: number;
 }
 
-/** One process. */
-interface Life {
+interface NodeProcess {
   readonly lifeline: Lifeline;
   readonly store: MemoryStore;
   readonly core: NodeCore;
@@ -43,9 +42,9 @@ export class MemoryNode {
   readonly #options: MemoryNodeOptions;
   readonly skew = { skewMs: 0 };
   log: MemoryLog;
-  /** Null: down. */
-  life: Life | null = null;
-  #lives = 0;
+  /** Null while the node is down. */
+  life: NodeProcess | null = null;
+  #startCount = 0;
 
   constructor(deps: MemoryNodeDeps, options: MemoryNodeOptions, name: string) {
     this.#deps = deps;
@@ -58,9 +57,9 @@ export class MemoryNode {
     if (this.life !== null) return;
     const { sim, network, rules, onLayout, onStart } = this.#deps;
     const { ring, tuning, syncMsMax } = this.#options;
-    const lifeline = new Lifeline(sim.clock);
-    const clock = new ProcessClock(sim.clock, lifeline, this.skew);
-    const random = sim.random.fork(`${this.name}, life ${this.#lives++}`);
+    const gate = new Lifeline(sim.clock);
+    const clock = new ProcessClock(sim.clock, gate, this.skew);
+    const random = sim.random.fork(`${this.name}, life ${this.#startCount++}`);
     const syncs = random.fork('syncs');
     const store = new MemoryStore(this.log, clock, {
       keyBits: ring.keyBits,
@@ -88,7 +87,7 @@ export class MemoryNode {
             onLayout(nodeId, layout);
           },
           onIdentityLost: (detail) => {
-            sim.fail(`${this.name} ended by itself: ${detail}`);
+            sim.fail(`${this.name} exited unexpectedly: ${detail}`);
           },
           onDiskFailed: (error) => {
             sim.fail(`the disk of ${this.name} failed: ${String(error)}`);
@@ -103,7 +102,7 @@ export class MemoryNode {
         },
         onReleased: ignore,
         capacity: () => {
-          throw new Error('nobody asks a simulated store how full it is');
+          throw new Error('the simulated store does not report capacity');
         },
       },
       this.#options,
@@ -111,7 +110,7 @@ export class MemoryNode {
     );
     const peer: Peer = {
       identity: { ...names, nodeId, incarnation: store.incarnation },
-      lifeline,
+      lifeline: gate,
       handler: core.router,
       clusterId: () => store.layout()?.clusterId ?? null,
       epoch: () => core.member.driver.current()?.layout.epoch ?? 0,
@@ -122,7 +121,7 @@ export class MemoryNode {
       },
     };
     network.peers.set(this.name, peer);
-    this.life = { lifeline, store, core };
+    this.life = { lifeline: gate, store, core };
     onStart(core);
     core.repair.start();
     const layout = store.layout();
@@ -134,7 +133,7 @@ export class MemoryNode {
     this.life.lifeline.cut();
     this.life = null;
     this.#deps.network.peers.delete(this.name);
-    const random = this.#deps.sim.random.fork(`${this.name}, crash ${this.#lives}`);
+    const random = this.#deps.sim.random.fork(`${this.name}, crash ${this.#startCount}`);
     this.log.crash((unsynced) => random.below(unsynced + 1));
   }
 }

@@ -1,7 +1,6 @@
 /**
- * A node's store without bytes on a disk: the log is a list of its records in memory, and the state is the product's
- * own, made of them. A change applies at once and is durable with the next sync; a crash keeps what was synced and some
- * first part of the rest.
+ * In-memory node store. The log is an array of records applied to the production StoreState. A change is visible
+ * immediately and durable after the next sync. A crash keeps the synced records and a random prefix of the rest.
  */
 import { hash } from 'node:crypto';
 import { must } from '../../../../src/common/domain/assert.ts';
@@ -28,19 +27,19 @@ import type { Verified } from '../../../../src/storage/scrub.ts';
 import { PromiseCeiling } from '../../../../src/storage/promise-ceiling.ts';
 import { StoreState, type RecordLocation } from '../../../../src/storage/store-state.ts';
 
-/** Position of the first record: the lowest ones have a meaning of their own. */
-const FIRST = 16;
+/** Position of the first record. Lower positions are reserved. */
+const FIRST_POSITION = 16;
 
-interface Logged {
+interface LogEntry {
   readonly record: LogRecord;
   readonly body: Buffer | null;
 }
 
-/** What outlives a process. */
+/** The state that survives a crash. */
 export class MemoryLog {
   readonly nodeId: NodeId;
-  readonly records: Logged[] = [];
-  /** So many of them are synced. */
+  readonly records: LogEntry[] = [];
+  /** Number of synced records. */
   durable = 0;
   boots = 0;
 
@@ -48,7 +47,7 @@ export class MemoryLog {
     this.nodeId = nodeId;
   }
 
-  /** `kept`: how many of the records that weren't synced have reached the medium all the same. */
+  /** @param kept - Returns how many of the unsynced records survive. */
   crash(kept: (unsynced: number) => number): void {
     this.durable += kept(this.records.length - this.durable);
     this.records.length = this.durable;
@@ -58,7 +57,7 @@ export class MemoryLog {
 export interface MemoryStoreOptions {
   readonly keyBits: number;
   readonly bodies: BodyLimits;
-  /** Milliseconds of the next sync. */
+  /** Returns the latency of the next sync. */
   readonly syncMs: () => number;
 }
 
@@ -67,10 +66,10 @@ export class MemoryStore implements RepairStore {
   readonly #clock: Clock;
   readonly #options: MemoryStoreOptions;
   readonly #state: StoreState;
-  #waiting: { readonly end: number; readonly resolve: () => void }[] = [];
+  #waiters: { readonly end: number; readonly resolve: () => void }[] = [];
   #isSyncing = false;
   readonly #ceiling: PromiseCeiling;
-  /** After the last change of each key that its replies wait for, and of any key. */
+  /** Log length after the last change to each key. Replies wait until it is durable. */
   readonly #changedAt = new Map<ObjectKey, number>();
   #allChangedAt = 0;
   readonly incarnation: number;
@@ -94,7 +93,7 @@ export class MemoryStore implements RepairStore {
 
   #apply(index: number): void {
     const { record, body } = must(this.#log.records[index], 'a record');
-    const at = FIRST + index;
+    const at = FIRST_POSITION + index;
     const appended = { recordAt: at, recordBytes: 1, bodyAt: body === null ? 0 : at };
     this.#state.apply(record, appended, body?.length ?? 0, this.#clock.monotonicNow());
   }
@@ -112,12 +111,12 @@ export class MemoryStore implements RepairStore {
     return this.flushed();
   }
 
-  /** Resolves with the sync after which all that was written so far is durable. */
+  /** Resolves when everything written so far is durable. */
   flushed(): Promise<void> {
     const end = this.#log.records.length;
     if (this.#log.durable === end) return Promise.resolve();
     return new Promise((resolve) => {
-      this.#waiting.push({ end, resolve });
+      this.#waiters.push({ end, resolve });
       if (!this.#isSyncing) this.#sync();
     });
   }
@@ -130,15 +129,15 @@ export class MemoryStore implements RepairStore {
     this.#clock.after(this.#options.syncMs(), () => {
       this.#log.durable = end;
       this.#ceiling.synced();
-      const waiting = this.#waiting;
-      this.#waiting = waiting.filter((one) => one.end > end);
-      if (this.#waiting.length > 0) this.#sync();
+      const waiters = this.#waiters;
+      this.#waiters = waiters.filter((waiter) => waiter.end > end);
+      if (this.#waiters.length > 0) this.#sync();
       else this.#isSyncing = false;
-      for (const one of waiting) if (one.end <= end) one.resolve();
+      for (const waiter of waiters) if (waiter.end <= end) waiter.resolve();
     });
   }
 
-  /** Somebody waits for a sync. */
+  /** Whether a sync is in progress. */
   get isSyncing(): boolean {
     return this.#isSyncing;
   }
@@ -161,8 +160,8 @@ export class MemoryStore implements RepairStore {
     return this.#state.watermark(key);
   }
 
-  watermarkOf(arc: RingArc): Ballot {
-    return this.#state.watermarkOf(arc);
+  watermarkOf(range: RingArc): Ballot {
+    return this.#state.watermarkOf(range);
   }
 
   get promiseFloor(): Ballot {
@@ -171,8 +170,8 @@ export class MemoryStore implements RepairStore {
 
   load(_key: ObjectKey, head: RegisterHead): Promise<LoadedRecord | null> {
     if (head.kind === 'none') return Promise.resolve(null);
-    const logged = this.#log.records[(head.recordAt as RecordLocation).position - FIRST];
-    return Promise.resolve(logged?.record.kind === 'accept' ? logged.record : null);
+    const entry = this.#log.records[(head.recordAt as RecordLocation).position - FIRST_POSITION];
+    return Promise.resolve(entry?.record.kind === 'accept' ? entry.record : null);
   }
 
   promise(
@@ -196,17 +195,17 @@ export class MemoryStore implements RepairStore {
     return this.#change({ kind: 'stage', key, bodyId }, bytes);
   }
 
-  /** For a body that is lacking; all of them are small. */
+  /** Opens a writer for a missing body. All bodies in this store are inline. */
   openBody(key: ObjectKey, bodyId: BodyId): Promise<BodyWriter | 'busy'> {
-    const pieces: Buffer[] = [];
+    const chunks: Buffer[] = [];
     return Promise.resolve({
       length: 0,
       append: (bytes) => {
-        pieces.push(bytes);
+        chunks.push(bytes);
         return Promise.resolve();
       },
       finish: async ({ size, sha256 }) => {
-        const bytes = Buffer.concat(pieces);
+        const bytes = Buffer.concat(chunks);
         if (bytes.length !== size || hash('sha256', bytes) !== sha256) return 'mismatch';
         await this.stage(key, bodyId, bytes);
         return 'held';
@@ -229,26 +228,30 @@ export class MemoryStore implements RepairStore {
     offset: number,
     length: number,
   ): Promise<{ readonly bytes: Buffer; readonly size: number } | null> {
-    const bytes = this.#log.records[this.#bodyAt(key, bodyId) - FIRST]?.body ?? null;
+    const bytes = this.#log.records[this.#bodyAt(key, bodyId) - FIRST_POSITION]?.body ?? null;
     return Promise.resolve(
       bytes === null ? null : { bytes: bytes.subarray(offset, offset + length), size: bytes.length },
     );
   }
 
-  scan(arc: RingArc, after: ObjectKey | null, limit: number): ReturnType<RegisterStore['scan']> {
-    return this.#state.scan(arc, after, limit);
+  scan(range: RingArc, after: ObjectKey | null, limit: number): ReturnType<RegisterStore['scan']> {
+    return this.#state.scan(range, after, limit);
   }
 
-  scanNames(...asked: Parameters<RegisterStore['scanNames']>): ReturnType<RegisterStore['scanNames']> {
-    return this.#state.scanNames(...asked);
+  scanNames(...args: Parameters<RegisterStore['scanNames']>): ReturnType<RegisterStore['scanNames']> {
+    return this.#state.scanNames(...args);
   }
 
-  scanTombstones(arc: RingArc, after: ObjectKey | null, looks: number): ReturnType<RegisterStore['scanTombstones']> {
-    return this.#state.scanTombstones(arc, after, looks);
+  scanTombstones(
+    range: RingArc,
+    after: ObjectKey | null,
+    scanLimit: number,
+  ): ReturnType<RegisterStore['scanTombstones']> {
+    return this.#state.scanTombstones(range, after, scanLimit);
   }
 
-  raiseWatermark(arc: RingArc, watermark: Ballot): Promise<void> {
-    return this.#change({ kind: 'watermark', range: arc, watermark });
+  raiseWatermark(range: RingArc, watermark: Ballot): Promise<void> {
+    return this.#change({ kind: 'watermark', range, watermark });
   }
 
   release(entries: readonly { readonly key: ObjectKey; readonly accepted: Ballot }[]): Promise<void> {
@@ -257,17 +260,17 @@ export class MemoryStore implements RepairStore {
   }
 
   async erase(entries: readonly { readonly key: ObjectKey; readonly ballot: Ballot }[]): Promise<number> {
-    const erased = entries.filter(({ key, ballot }) => this.#state.isTombstoneAt(key, ballot));
-    if (erased.length > 0) await this.#change({ kind: 'purge', entries: erased });
-    return erased.length;
+    const purged = entries.filter(({ key, ballot }) => this.#state.isTombstoneAt(key, ballot));
+    if (purged.length > 0) await this.#change({ kind: 'purge', entries: purged });
+    return purged.length;
   }
 
-  digests(arcs: readonly RingArc[], page: number | null): Uint32Array {
-    return this.#state.digests(arcs, page);
+  digests(ranges: readonly RingArc[], page: number | null): Uint32Array {
+    return this.#state.digests(ranges, page);
   }
 
-  objectsIn(arcs: readonly RingArc[]): number {
-    return this.#state.objectsIn(arcs);
+  objectsIn(ranges: readonly RingArc[]): number {
+    return this.#state.objectsIn(ranges);
   }
 
   totals(): StoreTotals {
@@ -317,12 +320,12 @@ export class MemoryStore implements RepairStore {
     return this.#change({ kind: 'slot', slot });
   }
 
-  saveCaught(epoch: Epoch, arcEnds: ReadonlySet<Position>): Promise<void> {
-    return this.#change({ kind: 'caught-up', epoch, rangeEnds: [...arcEnds] });
+  saveCaught(epoch: Epoch, rangeEnds: ReadonlySet<Position>): Promise<void> {
+    return this.#change({ kind: 'caught-up', epoch, rangeEnds: [...rangeEnds] });
   }
 
-  savePromisedFounder(founder: NodeId): Promise<void> {
-    return this.#change({ kind: 'promised-bootstrap', bootstrapNode: founder });
+  savePromisedFounder(bootstrapNode: NodeId): Promise<void> {
+    return this.#change({ kind: 'promised-bootstrap', bootstrapNode });
   }
 
   abandonLayout(clusterId: ClusterId): Promise<void> {
@@ -333,7 +336,7 @@ export class MemoryStore implements RepairStore {
     void this.#change({ kind: 'peer-position', peer, boot, position });
   }
 
-  // ----------------------------------------------------------------------------------------- a disk that is sound
+  // ---------------------------------------------------------------------------------------- stubs for a healthy disk
 
   noRoom(_key: ObjectKey): DhtError | null {
     return null;

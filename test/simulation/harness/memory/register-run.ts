@@ -1,12 +1,11 @@
 /**
- * Registers on random seeds: five nodes in memory, several names, clients, moves, crashes, wiped disks, staged bodies
- * that expire, erased tombstones, wrong clocks and a bad network. Every history is checked for linearizability; when
- * the faults are over, every name has to be readable, and every tombstone has to go.
+ * Randomized register simulation: up to five in-memory nodes serve clients under range movements, crashes, disk wipes,
+ * expiring staged bodies, tombstone GC, clock skew and network faults. Every history is checked for linearizability.
+ * After faults stop, every key must be readable and every tombstone purged.
  *
- * The code is that of the product from the coordinator to the state of the store (node-core.ts). Frames, log files and
- * the layout chain are left out, so that a test has time for many seeds. Each seed draws which faults there are, and
- * how often: with everything always on, some dropped rules survived tens of thousands of seeds.
- * Source: protocol#registers, protocol#tests.
+ * Uses production code from the coordinator down to the store state (node-core.ts). Framing, log files and the layout
+ * chain are omitted for speed. Each seed draws its own faults and rates: with all faults always enabled, some disabled
+ * rules went undetected for tens of thousands of seeds. Source: protocol#registers, protocol#tests.
  */
 import { BODY_LIMITS } from '../../../../src/common/domain/body-limits.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
@@ -26,32 +25,34 @@ import { MemoryLog } from './memory-store.ts';
 const NODES = Array.from({ length: 5 }, (_, i) => `node:${i + 1}`);
 const NAMES = ['k0', 'k1', 'k2'];
 const CLIENTS = 5;
-const THINK_MS_MAX = 120;
+const MAX_THINK_MS = 120;
 const GOSSIP_MS = 1_000;
-/** Virtual milliseconds of faults, and of quiet afterwards at most. */
-const STORM_MS = 6_000;
-const QUIET_MS = 60_000;
+/** Duration of the fault phase, in virtual milliseconds. */
+const FAULT_PHASE_MS = 6_000;
+const QUIESCE_TIMEOUT_MS = 60_000;
 
 export interface SeedReport {
   readonly seed: number;
-  /** Null: nothing wrong. */
+  /** Null if the run passed. */
   readonly violation: string | null;
   readonly counts: Readonly<Record<string, number>>;
 }
 
-/** Chances of one look at each node, or at all. */
+/** Probabilities per tick. `crash` and `wipe` apply to each node. */
 interface FaultRates {
   readonly crash: number;
   readonly wipe: number;
   readonly cut: number;
   readonly move: number;
-  /** Chance that a node is told of a new layout at once. Those that aren't learn it from a refusal, or later. */
+  /**
+   * Probability that an announcement is sent to a node. Otherwise it gets the layout from a rejection or later gossip.
+   */
   readonly told: number;
-  /** Milliseconds that a node is down at most. */
+  /** Maximum downtime after a crash. */
   readonly downMsMax: number;
 }
 
-/** Everything that waits waits for as long as this small world takes. */
+/** Draws node tuning with timeouts scaled down for short simulations. */
 export function tuningOf(random: SimRandom): NodeTuning {
   return {
     ...NODE_TUNING,
@@ -90,26 +91,32 @@ class RegisterRun {
   readonly #oracle: LayoutOracle;
   readonly #rates: FaultRates;
   readonly #counts = { crashes: 0, wipes: 0 };
-  #isStorm = true;
+  #isFaultPhase = true;
 
   constructor(seed: number, rules: Rules) {
-    const sim = new Simulation({ seed, linesMax: 0, durationMsMax: STORM_MS + QUIET_MS + 1_000, eventsMax: 1_000_000 });
+    const sim = new Simulation({
+      seed,
+      linesMax: 0,
+      durationMsMax: FAULT_PHASE_MS + QUIESCE_TIMEOUT_MS + 1_000,
+      eventsMax: 1_000_000,
+    });
     const random = sim.random.fork('faults');
-    const some = (probability: number, max: number): number => (chance(random, probability) ? random.float() * max : 0);
+    const drawRate = (probability: number, max: number): number =>
+      chance(random, probability) ? random.float() * max : 0;
     this.#sim = sim;
     this.#random = random;
     this.#rules = rules;
     this.#network = new MemoryNetwork(sim.clock, sim.random.fork('network'), {
-      lossRate: some(0.5, 0.2),
-      doubleRate: some(0.3, 0.1),
+      lossRate: drawRate(0.5, 0.2),
+      duplicateRate: drawRate(0.3, 0.1),
       delayMsMax: 2 + random.below(30),
       slowRate: 0,
     });
     this.#rates = {
-      crash: some(0.6, 0.012),
-      wipe: some(0.4, 0.003),
-      cut: some(0.4, 0.01),
-      move: some(0.7, 0.1),
+      crash: drawRate(0.6, 0.012),
+      wipe: drawRate(0.4, 0.003),
+      cut: drawRate(0.4, 0.01),
+      move: drawRate(0.7, 0.1),
       told: pick(random, [0.5, 1]),
       downMsMax: pick(random, [100, 400, 2_000]),
     };
@@ -139,35 +146,35 @@ class RegisterRun {
 
   async run(seed: number): Promise<SeedReport> {
     const { violations } = await this.#sim.run(async () => {
-      for (const node of this.#nodes) this.#begin(node);
+      for (const node of this.#nodes) this.#startJoined(node);
       this.#every(20, () => {
-        if (this.#isStorm) this.#faults();
+        if (this.#isFaultPhase) this.#injectFaults();
       });
       this.#every(15, () => {
-        const isMoveWanted = this.#isStorm && chance(this.#random, this.#rates.move);
-        if (this.#oracle.tick(this.#sim.clock.nowMs(), isMoveWanted)) this.#announce();
+        const shouldMove = this.#isFaultPhase && chance(this.#random, this.#rates.move);
+        if (this.#oracle.tick(this.#sim.clock.nowMs(), shouldMove)) this.#announce();
       });
       this.#every(GOSSIP_MS, () => {
         this.#announce();
       });
-      this.#clients.start(CLIENTS, THINK_MS_MAX);
-      await this.#sim.clock.sleep(STORM_MS);
-      this.#calm();
+      this.#clients.start(CLIENTS, MAX_THINK_MS);
+      await this.#sim.clock.sleep(FAULT_PHASE_MS);
+      this.#stopFaults();
       await this.#checkEnd();
     });
-    const erasures = this.#nodes.flatMap(({ log }) => log.records.filter(({ record }) => record.kind === 'purge'));
+    const purges = this.#nodes.flatMap(({ log }) => log.records.filter(({ record }) => record.kind === 'purge'));
     const counts = {
       ...this.#clients.counts,
       ...this.#counts,
       moves: this.#oracle.moves,
-      erasures: erasures.length,
+      purges: purges.length,
       bodyFetches: this.#network.requests.get('body-fetch') ?? 0,
     };
     return { seed, violation: violations[0] ?? null, counts };
   }
 
-  /** The disk knows the newest layout, as after a join. */
-  #begin(node: MemoryNode): void {
+  /** Starts a node with the newest layout on disk, as if it had joined. */
+  #startJoined(node: MemoryNode): void {
     const record = { kind: 'adopt-layout', layout: this.#oracle.newest, discards: [] } as const;
     node.log.durable = node.log.records.push({ record, body: null });
     this.#oracle.adopted(node.log.nodeId, this.#oracle.newest);
@@ -181,7 +188,7 @@ class RegisterRun {
     });
   }
 
-  /** To all that don't have the newest layout. */
+  /** Sends the newest layout to nodes that lack it. */
   #announce(): void {
     const { newest } = this.#oracle;
     for (const node of this.#nodes)
@@ -195,8 +202,8 @@ class RegisterRun {
 
   // ------------------------------------------------------------------------------------------------------- faults
 
-  #faults(): void {
-    const { cuts } = this.#network;
+  #injectFaults(): void {
+    const { cuts: blockedLinks } = this.#network;
     const rates = this.#rates;
     const random = this.#random;
     const isBlackout = rates.crash > 0 && chance(random, 0.002);
@@ -206,13 +213,13 @@ class RegisterRun {
       else if (isBlackout || chance(random, rates.crash)) this.#crash(node);
     }
     if (!chance(random, rates.cut)) return;
-    const cutOff = pick(random, NODES);
+    const isolatedNode = pick(random, NODES);
     for (const other of NODES) {
-      if (chance(random, 0.8)) cuts.add(`${cutOff}>${other}`);
-      if (chance(random, 0.8)) cuts.add(`${other}>${cutOff}`);
+      if (chance(random, 0.8)) blockedLinks.add(`${isolatedNode}>${other}`);
+      if (chance(random, 0.8)) blockedLinks.add(`${other}>${isolatedNode}`);
     }
     this.#sim.clock.after(100 + random.below(900), () => {
-      cuts.clear();
+      blockedLinks.clear();
     });
   }
 
@@ -224,35 +231,35 @@ class RegisterRun {
     });
   }
 
-  /** The node comes back with an empty disk: as somebody else. */
+  /** Restarts the node with an empty disk and a new identity. */
   #wipe(node: MemoryNode): void {
     node.crash();
     this.#counts.wipes++;
     const { nodeId, boots } = node.log;
     node.log = new MemoryLog(this.#rules.emptyDiskIsNew ? (this.#random.hex(16) as NodeId) : nodeId);
-    // Otherwise the others would see that its process is none that came after the last.
+    // Keep the boot count, or peers would detect the regressed incarnation.
     if (!this.#rules.emptyDiskIsNew) node.log.boots = boots;
     this.#sim.clock.after(20 + this.#random.below(this.#rates.downMsMax), () => {
-      this.#begin(node);
+      this.#startJoined(node);
     });
   }
 
   // -------------------------------------------------------------------------------------------------------- checks
 
-  #calm(): void {
-    this.#isStorm = false;
+  #stopFaults(): void {
+    this.#isFaultPhase = false;
     this.#clients.stop();
-    Object.assign(this.#network.faults, { lossRate: 0, doubleRate: 0 });
+    Object.assign(this.#network.faults, { lossRate: 0, duplicateRate: 0 });
     this.#network.cuts.clear();
   }
 
   async #checkEnd(): Promise<void> {
-    const isUp = (): boolean => this.#nodes.every(({ life }) => life !== null);
+    const isUp = (): boolean => this.#nodes.every(({ life: process }) => process !== null);
     await this.#sim.waitUntil(isUp, 3_000, 10);
-    for (const { name, life } of this.#nodes)
-      if (life !== null)
-        (await checkBodies(name, life.store, () => false)).forEach((wrong) => {
-          this.#sim.fail(wrong);
+    for (const { name, life: process } of this.#nodes)
+      if (process !== null)
+        (await checkBodies(name, process.store, () => false)).forEach((violation) => {
+          this.#sim.fail(violation);
         });
     for (const name of NAMES) {
       const coordinator = pick(this.#random, this.#nodes).life?.core.replication.coordinator;
@@ -261,23 +268,23 @@ class RegisterRun {
     }
     const violation = this.#clients.violation();
     if (violation !== null) this.#sim.fail(violation);
-    if (!(await this.#sim.waitUntil(() => this.#tombstones().length === 0, QUIET_MS / 2, 20)))
-      this.#sim.fail(`tombstones are never erased: ${this.#tombstones().join(', ')}`);
+    if (!(await this.#sim.waitUntil(() => this.#findTombstones().length === 0, QUIESCE_TIMEOUT_MS / 2, 20)))
+      this.#sim.fail(`tombstones are never purged: ${this.#findTombstones().join(', ')}`);
   }
 
-  /** Names of which a replica still has a tombstone. */
-  #tombstones(): readonly string[] {
+  /** Returns the keys that still have a tombstone on some replica. */
+  #findTombstones(): readonly string[] {
     return NAMES.filter((name) => {
       const replicas = replicaSets(this.#oracle.newest, hasher(name, KEY_BITS)).old;
       return this.#nodes.some(
-        ({ life, log }) =>
-          replicas.includes(log.nodeId) && life?.store.head(objectKey(name, KEY_BITS))?.kind === 'tombstone',
+        ({ life: process, log }) =>
+          replicas.includes(log.nodeId) && process?.store.head(objectKey(name, KEY_BITS))?.kind === 'tombstone',
       );
     });
   }
 }
 
-/** Runs one seed with these rules. The same seed and rules give the same report. */
+/** Runs one seed. Deterministic for a given seed and rules. */
 export function runRegisters(seed: number, rules: Rules): Promise<SeedReport> {
   return new RegisterRun(seed, rules).run(seed);
 }

@@ -1,7 +1,4 @@
-/**
- * The same clients of S3 as in s3-run.ts over a ring of whole nodes, of which one at a time loses power or is cut off
- * from another one.
- */
+/** Runs the S3 workload of s3-run.ts against a cluster of whole nodes, with one crash or partition at a time. */
 import { BODY_LIMITS } from '../../../../src/common/domain/body-limits.ts';
 import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/protocol-versions.ts';
 import type { Rules } from '../../../../src/common/domain/rules.ts';
@@ -19,10 +16,10 @@ import { explain } from './s3-run.ts';
 import { S3Workload, type S3Entry } from './s3-workload.ts';
 
 const NODES = ['node:1', 'node:2', 'node:3', 'node:4'];
-const REST_MS_MAX = 60_000;
+const QUIESCE_TIMEOUT_MS = 60_000;
 const HOUR_MS = 3600_000;
 /** Longer than any operation takes. */
-const SWEEPER = { graceMs: 60_000, walkMs: 5_000, waitingMax: 1_000 };
+const GC_OPTIONS = { graceMs: 60_000, walkMs: 5_000, waitingMax: 1_000 };
 
 export async function runS3Ring(seed: number, rules: Rules): Promise<SeedReport> {
   const sim = new Simulation({ seed, linesMax: 0, durationMsMax: 600_000, eventsMax: 5_000_000 });
@@ -48,9 +45,9 @@ export async function runS3Ring(seed: number, rules: Rules): Promise<SeedReport>
   const times = { syncLatency: { minMs: 0.2, maxMs: 3 }, otherLatency: { minMs: 0, maxMs: 0 } };
   const cluster = new SimCluster({ sim, network, startProgram }, { disk: { capacityBytes: 2 ** 30, ...times } });
   const stores = new Map<Promise<void>, ObjectStore>();
-  const storeOf = ({ name, objects, died }: Gateway): ObjectStore => {
-    const present = stores.get(died);
-    if (present !== undefined) return present;
+  const getStore = ({ name, objects, died }: Gateway): ObjectStore => {
+    const existing = stores.get(died);
+    if (existing !== undefined) return existing;
     const store = new ObjectStore(
       {
         registers: objects,
@@ -61,7 +58,7 @@ export async function runS3Ring(seed: number, rules: Rules): Promise<SeedReport>
         sealer: { seal: (text) => Promise.resolve(text), open: (text) => Promise.resolve(text) },
         rules,
       },
-      { sweeper: SWEEPER, lifecycle: { walkMs: HOUR_MS, dayMs: 24 * HOUR_MS } },
+      { sweeper: GC_OPTIONS, lifecycle: { walkMs: HOUR_MS, dayMs: 24 * HOUR_MS } },
     );
     stores.set(died, store);
     store.start();
@@ -77,19 +74,19 @@ export async function runS3Ring(seed: number, rules: Rules): Promise<SeedReport>
       entries: () =>
         cluster
           .gateways()
-          .map((gateway): S3Entry => ({ name: gateway.name, died: gateway.died, store: storeOf(gateway) })),
-      note: (who, text) => sim.note(who, text),
+          .map((gateway): S3Entry => ({ name: gateway.name, died: gateway.died, store: getStore(gateway) })),
+      note: (source, text) => sim.note(source, text),
       fail: (violation) => sim.fail(violation),
     },
     { clients: 3, operationsPerClient: 8, thinkMsMax: 600, bodyBytes: [0, 10, 100, 5_000] },
   );
   let isOver = false;
   let crashes = 0;
-  const rest = async (): Promise<void> => {
-    if (!(await sim.waitUntil(() => cluster.isQuiet(), REST_MS_MAX, 50)))
-      sim.fail(`the ring has not come to rest: ${cluster.unrest() ?? ''}`);
+  const waitForQuiescence = async (): Promise<void> => {
+    if (!(await sim.waitUntil(() => cluster.isQuiet(), QUIESCE_TIMEOUT_MS, 50)))
+      sim.fail(`the cluster is not quiescent: ${cluster.unrest() ?? ''}`);
   };
-  const trouble = async (): Promise<void> => {
+  const injectFaults = async (): Promise<void> => {
     while (!isOver) {
       await clock.sleep(between(random, 200, 2_000));
       const node = pick(random, cluster.nodes());
@@ -110,17 +107,17 @@ export async function runS3Ring(seed: number, rules: Rules): Promise<SeedReport>
   const { violations } = await sim.run(async () => {
     for (const name of NODES)
       cluster.add({ host: 'node', port: Number(name.slice(5)), seeds: NODES, bootstrapExpect: NODES.length });
-    await rest();
+    await waitForQuiescence();
     await workload.prepare();
-    const ended = workload.run().then(() => {
+    const workloadDone = workload.run().then(() => {
       isOver = true;
     });
-    await Promise.all([ended, trouble()]);
-    await rest();
-    await clock.sleep(SWEEPER.graceMs + SWEEPER.walkMs);
+    await Promise.all([workloadDone, injectFaults()]);
+    await waitForQuiescence();
+    await clock.sleep(GC_OPTIONS.graceMs + GC_OPTIONS.walkMs);
     await workload.look();
-    const wrong = explain(workload.history());
-    if (wrong !== null) sim.fail(wrong);
+    const violation = explain(workload.history());
+    if (violation !== null) sim.fail(violation);
     for (const store of stores.values()) store.stop();
     cluster.stopWatching();
   });

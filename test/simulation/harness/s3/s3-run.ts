@@ -1,8 +1,7 @@
 /**
- * The product's S3 (src/model/objects) on random seeds, over registers in memory: several nodes,
- * steps in any order, answers that
- * are lost, writes that take effect late, and nodes that die at any step. When all that is over, every key has to be as
- * some order of the operations leaves it, and after some hours nothing may be left that no object needs.
+ * Randomized simulation of the S3 object layer (src/model/objects) over in-memory registers, with several nodes,
+ * arbitrary interleavings, lost replies, late writes, and crashes at any step. Each key's history must be linearizable,
+ * and garbage collection must eventually remove every orphaned register.
  */
 import { cursorText } from '../../../../src/common/domain/list-cursor.ts';
 import type { Rules } from '../../../../src/common/domain/rules.ts';
@@ -22,14 +21,14 @@ import { S3_MODEL } from './version-model.ts';
 
 const NODES = 3;
 const HOUR_MS = 3600_000;
-/** Longer than any operation takes here, far shorter than a run. */
-const QUICK_SWEEPS: Omit<SweeperOptions, 'waitingMax'> = { graceMs: 3_000, walkMs: 700 };
-const SLOW_SWEEPS: Omit<SweeperOptions, 'waitingMax'> = { graceMs: HOUR_MS, walkMs: 3 * HOUR_MS };
-/** Virtual milliseconds after which every leftover has been swept: parts that nobody named wait for a day. */
-const SWEPT_MS = 40 * HOUR_MS;
-const SEARCH_STEPS_MAX = 2_000_000;
+/** The grace period exceeds any operation but is much shorter than a run. */
+const FAST_GC: Omit<SweeperOptions, 'waitingMax'> = { graceMs: 3_000, walkMs: 700 };
+const SLOW_GC: Omit<SweeperOptions, 'waitingMax'> = { graceMs: HOUR_MS, walkMs: 3 * HOUR_MS };
+/** Virtual milliseconds until all garbage is collected. Unreferenced parts are kept for a day. */
+const GC_COMPLETE_MS = 40 * HOUR_MS;
+const MAX_SEARCH_STEPS = 2_000_000;
 
-/** Chances of one step. */
+/** Probabilities per register operation. */
 interface StepFaults {
   readonly isRefused: number;
   readonly isUnknown: number;
@@ -55,7 +54,7 @@ export class S3Run {
   readonly #random: SimRandom;
   #processes: Process[] = [];
   #faults: StepFaults = { isRefused: 0, isUnknown: 0 };
-  #lives = 0;
+  #startCount = 0;
   #crashes = 0;
 
   constructor(sim: Simulation, rules: Rules) {
@@ -67,7 +66,7 @@ export class S3Run {
         clock: sim.clock,
         random: sim.random.fork('clients'),
         entries: () => this.#processes,
-        note: (who, text) => sim.note(who, text),
+        note: (source, text) => sim.note(source, text),
         fail: (violation) => sim.fail(violation),
       },
       { clients: 4, operationsPerClient: 10, thinkMsMax: 150, bodyBytes: [0, 10, 100, 5_000] },
@@ -80,7 +79,7 @@ export class S3Run {
 
   async main(): Promise<void> {
     const { clock } = this.#sim;
-    this.#processes = Array.from({ length: NODES }, () => this.#start(QUICK_SWEEPS));
+    this.#processes = Array.from({ length: NODES }, () => this.#start(FAST_GC));
     await this.#workload.prepare();
     this.#faults = {
       isRefused: pick(this.#random, [0, 0.01, 0.05]),
@@ -88,100 +87,101 @@ export class S3Run {
     };
     let isOver = false;
     await Promise.all([
-      this.#crashAll(pick(this.#random, [Infinity, 1_500, 400]), () => isOver),
+      this.#crashPeriodically(pick(this.#random, [Infinity, 1_500, 400]), () => isOver),
       this.#workload.run().then(() => {
         isOver = true;
       }),
     ]);
     this.#faults = { isRefused: 0, isUnknown: 0 };
     for (const process of this.#processes) this.#kill(process);
-    this.#processes = Array.from({ length: NODES }, () => this.#start(SLOW_SWEEPS));
-    // Until nobody can be completing an upload any more.
+    this.#processes = Array.from({ length: NODES }, () => this.#start(SLOW_GC));
+    // Wait until no CompleteMultipartUpload can still be in flight.
     await clock.sleep(100_000);
     await this.#workload.look();
     await this.#workload.abortUploads();
-    await clock.sleep(SWEPT_MS);
+    await clock.sleep(GC_COMPLETE_MS);
     await this.#workload.look();
-    for (const name of await this.#workload.leftovers()) this.#sim.fail(`nothing needs ${name}, and it stays`);
+    for (const name of await this.#workload.leftovers())
+      this.#sim.fail(`orphaned register ${name} was never collected`);
     for (const process of this.#processes) this.#kill(process);
-    const wrong = explain(this.#workload.history());
-    if (wrong !== null) this.#sim.fail(wrong);
+    const violation = explain(this.#workload.history());
+    if (violation !== null) this.#sim.fail(violation);
   }
 
-  async #crashAll(everyMs: number, isOver: () => boolean): Promise<void> {
+  async #crashPeriodically(everyMs: number, isOver: () => boolean): Promise<void> {
     while (everyMs !== Infinity && !isOver()) {
       await this.#sim.clock.sleep(between(this.#random, 0, 2 * everyMs));
       const victim = pick(this.#random, this.#processes);
       this.#kill(victim);
       this.#crashes++;
-      this.#processes = this.#processes.map((process) => (process === victim ? this.#start(QUICK_SWEEPS) : process));
+      this.#processes = this.#processes.map((process) => (process === victim ? this.#start(FAST_GC) : process));
     }
   }
 
-  #kill({ name, lifeline, onDeath }: Process): void {
+  #kill({ name, lifeline: gate, onDeath }: Process): void {
     this.#sim.note(name, 'dies');
-    lifeline.cut();
+    gate.cut();
     onDeath();
   }
 
-  #start(sweeper: Omit<SweeperOptions, 'waitingMax'>): Process {
+  #start(gcOptions: Omit<SweeperOptions, 'waitingMax'>): Process {
     const { clock } = this.#sim;
-    const name = `process ${++this.#lives}`;
-    const lifeline = new Lifeline(clock);
+    const name = `process ${++this.#startCount}`;
+    const gate = new Lifeline(clock);
     const random = this.#sim.random.fork(name);
     const { promise: died, resolve: onDeath } = Promise.withResolvers<void>();
     const store = new ObjectStore(
       {
-        registers: this.#registersOf(lifeline, random.fork('steps')),
-        clock: new ProcessClock(clock, lifeline, { skewMs: 0 }),
+        registers: this.#wrapRegisters(gate, random.fork('steps')),
+        clock: new ProcessClock(clock, gate, { skewMs: 0 }),
         random: random.fork('store'),
         log: new SimLog((_level, text) => this.#sim.note(name, text), {}),
         owns: () => true,
         sealer: { seal: (text) => Promise.resolve(text), open: (text) => Promise.resolve(text) },
         rules: this.#rules,
       },
-      { sweeper: { ...sweeper, waitingMax: 1_000 }, lifecycle: { walkMs: 1_000 * HOUR_MS, dayMs: 24 * HOUR_MS } },
+      { sweeper: { ...gcOptions, waitingMax: 1_000 }, lifecycle: { walkMs: 1_000 * HOUR_MS, dayMs: 24 * HOUR_MS } },
     );
     store.start();
-    return { name, store, died, lifeline, onDeath };
+    return { name, store, died, lifeline: gate, onDeath };
   }
 
-  /** The registers as one process reaches them: each operation takes its time, before and after it takes effect. */
-  #registersOf(lifeline: Lifeline, random: SimRandom): ObjectService {
+  /** Wraps the registers for one process, adding faults and latency before and after each operation takes effect. */
+  #wrapRegisters(gate: Lifeline, random: SimRandom): ObjectService {
     const { clock } = this.#sim;
     const registers = this.#registers;
-    const pause = (): Promise<void> =>
+    const delay = (): Promise<void> =>
       new Promise((resolve) => {
         clock.after(between(random, 0, 15), () => {
-          lifeline.deliver(resolve);
+          gate.deliver(resolve);
         });
       });
     const read = async <T>(run: () => Promise<T>, failed: T): Promise<T> => {
-      await pause();
+      await delay();
       registers.nowMs = clock.wallNow();
       const outcome = chance(random, this.#faults.isRefused) ? failed : await run();
-      await pause();
+      await delay();
       return outcome;
     };
-    const write = async <T>(name: string, run: () => Promise<T>): Promise<T | typeof REFUSED | typeof UNKNOWN> => {
-      await pause();
+    const write = async <T>(name: string, run: () => Promise<T>): Promise<T | typeof REJECTED | typeof UNKNOWN> => {
+      await delay();
       registers.nowMs = clock.wallNow();
-      if (chance(random, this.#faults.isRefused)) return REFUSED;
+      if (chance(random, this.#faults.isRefused)) return REJECTED;
       if (!chance(random, this.#faults.isUnknown)) {
         const outcome = await run();
-        await pause();
+        await delay();
         return outcome;
       }
-      const end = pick(random, ['never', 'now', 'later']);
-      if (end === 'now') await run();
-      if (end === 'later') {
-        // One replica has it, and the next round takes it over if nothing else was chosen.
+      const timing = pick(random, ['never', 'now', 'later']);
+      if (timing === 'now') await run();
+      if (timing === 'later') {
+        // Models a write accepted by one replica, which a later round adopts unless another value was chosen.
         const before = registers.registers.get(name);
         clock.after(between(random, 0, 500), () => {
           if (registers.registers.get(name) === before) void run();
         });
       }
-      await pause();
+      await delay();
       return UNKNOWN;
     };
     const unavailable = { kind: 'unavailable', ...NO_QUORUM } as const;
@@ -195,14 +195,14 @@ export class S3Run {
       put: (request) => write<PutOutcome>(request.name, () => registers.put(request)),
       putStream: async (request) => {
         const { source } = request;
-        const pieces: Buffer[] = [];
-        for (let piece = await source.next(); piece !== null; piece = await source.next())
-          pieces.push(Buffer.from(piece));
-        const again = (): { next: () => Promise<Buffer | null> } => {
-          const left = [...pieces];
-          return { next: () => Promise.resolve(left.shift() ?? null) };
+        const chunks: Buffer[] = [];
+        for (let chunk = await source.next(); chunk !== null; chunk = await source.next())
+          chunks.push(Buffer.from(chunk));
+        const replaySource = (): { next: () => Promise<Buffer | null> } => {
+          const remaining = [...chunks];
+          return { next: () => Promise.resolve(remaining.shift() ?? null) };
         };
-        return write<PutOutcome>(request.name, () => registers.putStream({ ...request, source: again() }));
+        return write<PutOutcome>(request.name, () => registers.putStream({ ...request, source: replaySource() }));
       },
       amend: (request) => write<PutOutcome>(request.name, () => registers.amend(request)),
       delete: (request) => write<DeleteOutcome>(request.name, () => registers.delete(request)),
@@ -210,16 +210,16 @@ export class S3Run {
   }
 }
 
-/** Null: some order of each key's operations gives what clients saw. */
+/** Returns the linearizability violation in the history, or null. */
 export function explain(history: S3Entries): string | null {
-  const verdict = checkLinearizability(history, S3_MODEL, SEARCH_STEPS_MAX);
-  if (verdict.kind === 'linearizable') return null;
-  if (verdict.kind === 'undecided') return `the history of "${verdict.key}" is too tangled to decide`;
-  const text = ({ client, op, result }: (typeof verdict.stuck)[number]): string =>
+  const check = checkLinearizability(history, S3_MODEL, MAX_SEARCH_STEPS);
+  if (check.kind === 'linearizable') return null;
+  if (check.kind === 'undecided') return `the linearizability check of "${check.key}" exceeded its step limit`;
+  const text = ({ client, op, result }: (typeof check.stuck)[number]): string =>
     `${client}: ${JSON.stringify(op)} -> ${JSON.stringify(result)}`;
   return (
-    `no order of its operations explains "${verdict.key}": after ${verdict.prefix.length} none of these can ` +
-    `follow: ${verdict.stuck.map(text).join('; ')}`
+    `"${check.key}" is not linearizable: after ${check.prefix.length} operations none of these can follow: ` +
+    `${check.stuck.map(text).join('; ')}`
   );
 }
 
@@ -231,5 +231,5 @@ const TIMED_OUT_PAGE = {
   cursor: cursorText({ kind: 'name', text: '\0' }),
 } as const;
 const NO_QUORUM = { code: 'DHT_ERR_NO_QUORUM', detail: 'replicas are down' } as const;
-const REFUSED = { kind: 'not-applied', ...NO_QUORUM } as const;
+const REJECTED = { kind: 'not-applied', ...NO_QUORUM } as const;
 const UNKNOWN = { kind: 'unknown', code: 'DHT_ERR_OUTCOME_UNKNOWN', detail: 'replicas are down' } as const;

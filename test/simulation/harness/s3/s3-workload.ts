@@ -1,7 +1,7 @@
 /**
- * Clients of S3: each speaks to a random entry of the ring, one operation at a time, with few keys, so that they meet.
- * Buckets without versions, with them, and with versions that are suspended half-way; and one that is deleted and made
- * again all the time. What clients may conclude is recorded for version-model.ts.
+ * S3 clients. Each sends sequential operations to random nodes, using few keys to force contention. The buckets are
+ * unversioned, versioned, suspended halfway through, and repeatedly deleted and recreated. The history is checked
+ * against version-model.ts.
  */
 import { createHash } from 'node:crypto';
 import { decide, type Permit } from '../../../../src/model/access/decision.ts';
@@ -36,20 +36,20 @@ import {
   type Versioning,
 } from './version-model.ts';
 
-/** A node's object store as a client reaches it. */
+/** A node's object store, as seen by a client. */
 export interface S3Entry {
   readonly name: string;
   readonly store: ObjectStore;
-  /** Resolves when the node dies: the client's connection breaks. */
+  /** Resolves when the node dies, which breaks the client's connection. */
   readonly died: Promise<void>;
 }
 
 export interface S3WorkloadDeps {
   readonly clock: SimClock;
   readonly random: SimRandom;
-  /** Empty: there is none now. */
+  /** Returns the nodes currently available, possibly none. */
   readonly entries: () => readonly S3Entry[];
-  readonly note: (who: string, text: string) => void;
+  readonly note: (client: string, text: string) => void;
   readonly fail: (violation: string) => void;
 }
 
@@ -67,34 +67,37 @@ interface Key {
   readonly key: string;
 }
 
-/** broken: no answer, or one that says nothing. */
+/** `broken` means that no response was received. */
 type Attempt<T> =
-  | { readonly kind: 'answer'; readonly value: T }
+  | { readonly kind: 'response'; readonly value: T }
   | { readonly kind: 'broken' }
   | { readonly kind: 'error'; code: string };
 
-const MOVING = 'moving';
-const PAUSED = 'paused';
-const KEYS: readonly Key[] = ['plain', 'kept', PAUSED, MOVING].map((bucket) => ({ bucket, key: 'a' }));
+const RECREATED_BUCKET = 'moving';
+const SUSPENDED_BUCKET = 'paused';
+const KEYS: readonly Key[] = ['plain', 'kept', SUSPENDED_BUCKET, RECREATED_BUCKET].map((bucket) => ({
+  bucket,
+  key: 'a',
+}));
 const TAG = 'op';
-const USER = 'somebody';
-/** Virtual milliseconds after which every node knows a bucket's new settings. */
-const SETTINGS_MS = 6_000;
+const USER = 'alice';
+/** Virtual milliseconds until new bucket settings have reached every node. */
+const SETTINGS_PROPAGATION_MS = 6_000;
 
 export class S3Workload {
   readonly counts = new Map<string, number>();
   readonly #deps: S3WorkloadDeps;
   readonly #options: S3WorkloadOptions;
   readonly #history: (HistoryEntry<S3Op, S3Result> | null)[] = [];
-  #moment = 0;
+  #logicalTime = 0;
   #tags = 0;
-  /** Ids of versions by their tags. */
+  /** Version IDs by tag. */
   readonly #ids = new Map<string, string>();
   readonly #versioning = new Map<string, Versioning>([
     ['plain', 'off'],
     ['kept', 'enabled'],
-    [PAUSED, 'enabled'],
-    [MOVING, 'off'],
+    [SUSPENDED_BUCKET, 'enabled'],
+    [RECREATED_BUCKET, 'off'],
   ]);
 
   constructor(deps: S3WorkloadDeps, options: S3WorkloadOptions) {
@@ -106,46 +109,46 @@ export class S3Workload {
     return this.#history.filter((entry) => entry !== null);
   }
 
-  /** Makes the buckets; resolves when they are there. */
+  /** Creates the buckets. */
   async prepare(): Promise<void> {
-    if (chance(this.#deps.random, 0.5)) this.#versioning.set(MOVING, 'enabled');
+    if (chance(this.#deps.random, 0.5)) this.#versioning.set(RECREATED_BUCKET, 'enabled');
     for (const [bucket, versioning] of this.#versioning)
-      await this.#insist(async ({ buckets }) => {
+      await this.#retry(async ({ buckets }) => {
         if ((await buckets.find(bucket)) === null) await buckets.create(bucket, { owner: USER, versioning }, false);
       });
   }
 
   async run(): Promise<void> {
     await this.#runClients('first');
-    await this.#insist(({ buckets }) => buckets.update(PAUSED, () => ({ versioning: 'suspended' })));
-    this.#versioning.set(PAUSED, 'suspended');
-    await this.#deps.clock.sleep(SETTINGS_MS);
+    await this.#retry(({ buckets }) => buckets.update(SUSPENDED_BUCKET, () => ({ versioning: 'suspended' })));
+    this.#versioning.set(SUSPENDED_BUCKET, 'suspended');
+    await this.#deps.clock.sleep(SETTINGS_PROPAGATION_MS);
     await this.#runClients('second');
   }
 
-  /** Everything that can be seen when nobody else does anything; every version has to have its own bytes. */
+  /** Records the full state of each key and verifies every version's body. Requires that no client is active. */
   async look(): Promise<void> {
-    for (const place of KEYS) {
-      const number = this.#invoke('checker', place, { kind: 'look' });
-      const seen = await this.#insist((store) => this.#lookAt(store, place));
-      this.#returned(number, { kind: 'seen', ...seen });
+    for (const target of KEYS) {
+      const number = this.#invoke('checker', target, { kind: 'inspect' });
+      const snapshot = await this.#retry((store) => this.#inspect(store, target));
+      this.#recordResult(number, { kind: 'seen', ...snapshot });
     }
   }
 
-  /** Ends the uploads that clients left. */
+  /** Aborts all incomplete multipart uploads. */
   async abortUploads(): Promise<void> {
     for (const { bucket } of KEYS)
-      await this.#insist(async ({ uploads }) => {
+      await this.#retry(async ({ uploads }) => {
         for await (const upload of uploads.all(bucket, '', '')) await uploads.discard(upload);
       });
   }
 
-  /** Registers that no object, version or upload needs. */
+  /** Returns the registers that no object, version or multipart upload references. */
   async leftovers(): Promise<readonly string[]> {
-    return await this.#insist(async (store) => {
+    return await this.#retry(async (store) => {
       const used = new Set<string>();
       for (const { bucket } of KEYS)
-        for (const { record } of await versionsOf(store, bucket, 100)) {
+        for (const { record } of await listAllVersions(store, bucket, 100)) {
           const id = attributeOf(record, 'parts');
           const list = id === null ? null : await store.parts.read(id);
           if (id === null || list === null) continue;
@@ -160,12 +163,12 @@ export class S3Workload {
     });
   }
 
-  async #runClients(turn: string): Promise<void> {
+  async #runClients(phase: string): Promise<void> {
     const { clients, operationsPerClient, thinkMsMax } = this.#options;
     await Promise.all(
       Array.from({ length: clients }, async (_, client) => {
         for (let i = 0; i < operationsPerClient; i++) {
-          const random = this.#deps.random.fork(`${turn} turn, client ${client}, operation ${i}`);
+          const random = this.#deps.random.fork(`${phase} turn, client ${client}, operation ${i}`);
           await this.#deps.clock.sleep(random.float() * thinkMsMax);
           await this.#operation(`client ${client}`, pick(random, KEYS), random);
         }
@@ -173,85 +176,87 @@ export class S3Workload {
     );
   }
 
-  async #operation(who: string, place: Key, random: SimRandom): Promise<void> {
-    const draw = random.float();
-    if (place.bucket === MOVING && draw < 0.4) return await this.#moveBucket(who, place, random);
-    if (draw < 0.2) return await this.#get(who, place, random);
-    if (draw < 0.55) return await this.#put(who, place, random);
-    if (draw < 0.7) return await this.#upload(who, place, random);
-    if (draw < 0.8) return await this.#delete(who, place, random);
-    if (draw < 0.9) return await this.#deleteVersion(who, place, random);
-    return await this.#label(who, place, random);
+  async #operation(client: string, target: Key, random: SimRandom): Promise<void> {
+    const roll = random.float();
+    if (target.bucket === RECREATED_BUCKET && roll < 0.4)
+      return await this.#createOrDeleteBucket(client, target, random);
+    if (roll < 0.2) return await this.#get(client, target, random);
+    if (roll < 0.55) return await this.#put(client, target, random);
+    if (roll < 0.7) return await this.#upload(client, target, random);
+    if (roll < 0.8) return await this.#delete(client, target, random);
+    if (roll < 0.9) return await this.#deleteVersion(client, target, random);
+    return await this.#putTagging(client, target, random);
   }
 
-  async #moveBucket(who: string, place: Key, random: SimRandom): Promise<void> {
+  async #createOrDeleteBucket(client: string, target: Key, random: SimRandom): Promise<void> {
     const kind = chance(random, 0.5) ? 'create-bucket' : 'delete-bucket';
-    const number = this.#invoke(who, place, { kind });
-    const versioning = this.#versioning.get(MOVING) ?? 'off';
+    const number = this.#invoke(client, target, { kind });
+    const versioning = this.#versioning.get(RECREATED_BUCKET) ?? 'off';
     const attempt = await this.#attempt(random, ({ buckets }) =>
       kind === 'create-bucket'
-        ? buckets.create(MOVING, { owner: USER, versioning }, chance(random, 0.5))
-        : buckets.delete(MOVING),
+        ? buckets.create(RECREATED_BUCKET, { owner: USER, versioning }, chance(random, 0.5))
+        : buckets.delete(RECREATED_BUCKET),
     );
-    if (attempt.kind === 'answer') this.#returned(number, { kind: 'done' });
-    else if (attempt.kind === 'error' && REFUSALS.has(attempt.code)) this.#returned(number, { kind: 'refused' });
+    if (attempt.kind === 'response') this.#recordResult(number, { kind: 'done' });
+    else if (attempt.kind === 'error' && REJECTION_CODES.has(attempt.code))
+      this.#recordResult(number, { kind: 'rejected' });
     this.#count(kind, attempt);
   }
 
-  async #get(who: string, place: Key, random: SimRandom): Promise<void> {
-    const tag = chance(random, 0.4) ? this.#knownVersion(place, random) : null;
-    const number = this.#invoke(who, place, { kind: 'get', tag });
+  async #get(client: string, target: Key, random: SimRandom): Promise<void> {
+    const tag = chance(random, 0.4) ? this.#pickVersion(target, random) : null;
+    const number = this.#invoke(client, target, { kind: 'get', tag });
     const attempt = await this.#attempt(random, ({ objects }) =>
-      objects.get(permit(place), { consistency: 'linearizable', wantBody: true }, this.#idOf(tag)),
+      objects.get(authorize(target), { consistency: 'linearizable', wantBody: true }, this.#getVersionId(tag)),
     );
     this.#count('get', attempt);
-    if (attempt.kind !== 'answer' || attempt.value.kind === 'unavailable') return this.#drop(number);
+    if (attempt.kind !== 'response' || attempt.value.kind === 'unavailable') return this.#drop(number);
     const { value } = attempt;
-    if (value.kind === 'absent') return this.#returned(number, { kind: 'value', tag: null, label: null });
-    this.#returned(number, { kind: 'value', tag: tagOf(value.record), label: labelOf(value.record) });
-    const body = await Promise.race([this.#bytesOf(value).catch(() => null), this.#deps.clock.sleep(5_000)]);
-    if (body instanceof Buffer) this.#checkBody(place, value.record, body);
+    if (value.kind === 'absent') return this.#recordResult(number, { kind: 'value', tag: null, label: null });
+    this.#recordResult(number, { kind: 'value', tag: getTag(value.record), label: getLabel(value.record) });
+    const body = await Promise.race([this.#readBody(value).catch(() => null), this.#deps.clock.sleep(5_000)]);
+    if (body instanceof Buffer) this.#checkBody(target, value.record, body);
   }
 
-  async #put(who: string, place: Key, random: SimRandom): Promise<void> {
+  async #put(client: string, target: Key, random: SimRandom): Promise<void> {
     const tag = this.#newTag();
-    const versioning = this.#versioning.get(place.bucket) ?? 'off';
-    const condition = this.#drawCondition(place, random);
-    const number = this.#invoke(who, place, { kind: 'put', tag, versioning, condition });
+    const versioning = this.#versioning.get(target.bucket) ?? 'off';
+    const condition = this.#drawCondition(target, random);
+    const number = this.#invoke(client, target, { kind: 'put', tag, versioning, condition });
     const body = bodyOf(tag, pick(random, this.#options.bodyBytes));
     const isStreamed = body.length > 100 || chance(random, 0.4);
     const identity = { opId: random.hex(16) as OpId, firstSentMs: this.#deps.clock.wallNow() };
     const fields = {
       contentType: '',
       meta: [[TAG, tag]] as const,
-      condition: writeConditionOf(condition),
-      ...(mayRepeat(place) && chance(random, 0.5) ? identity : { opId: null }),
+      condition: toWriteCondition(condition),
+      ...(canRetry(target) && chance(random, 0.5) ? identity : { opId: null }),
     };
     let isUncertain = false;
     for (let i = 0; i < 3; i++) {
       const attempt = await this.#attempt(random, async ({ buckets, objects }) => {
-        if ((await buckets.find(place.bucket)) === null) return null;
+        if ((await buckets.find(target.bucket)) === null) return null;
         return isStreamed
-          ? await objects.putStream(permit(place), {
+          ? await objects.putStream(authorize(target), {
               ...fields,
               source: sourceOf(Buffer.from(body)),
               expectedSize: null,
               verify: () => null,
             })
-          : await objects.put(permit(place), { ...fields, body: Buffer.from(body) });
+          : await objects.put(authorize(target), { ...fields, body: Buffer.from(body) });
       });
       this.#count('put', attempt);
-      if (attempt.kind === 'answer') {
+      if (attempt.kind === 'response') {
         const outcome = attempt.value;
         if (outcome?.kind === 'stored') {
           if (outcome.versionId !== undefined) this.#ids.set(tag, outcome.versionId);
-          return this.#returned(number, { kind: 'done' });
+          return this.#recordResult(number, { kind: 'done' });
         }
         if (outcome?.kind === 'precondition-failed')
-          return isUncertain ? undefined : this.#returned(number, { kind: 'refused' });
-        // It may have been there until it was taken back.
+          return isUncertain ? undefined : this.#recordResult(number, { kind: 'rejected' });
+        // The version may have been visible before it was rolled back.
         if (outcome?.kind === 'not-applied' && outcome.code === 'DHT_ERR_NOT_FOUND')
-          return void this.#invoke(who, place, { kind: 'delete-version', tag });
+          return void this.#invoke(client, target, { kind: 'delete-version', tag });
         if (outcome === null || outcome.kind === 'not-applied') return isUncertain ? undefined : this.#drop(number);
       }
       isUncertain = true;
@@ -260,17 +265,17 @@ export class S3Workload {
     }
   }
 
-  /** Up to two completes through different entries, and perhaps an abort, all at once. */
-  async #upload(who: string, place: Key, random: SimRandom): Promise<void> {
+  /** Runs a multipart upload, then races up to two completions and an optional abort through random nodes. */
+  async #upload(client: string, target: Key, random: SimRandom): Promise<void> {
     const tag = this.#newTag();
-    const { bucket, key } = place;
-    const begun = await this.#attempt(random, async ({ uploads, buckets }) => {
+    const { bucket, key } = target;
+    const initiation = await this.#attempt(random, async ({ uploads, buckets }) => {
       if ((await buckets.find(bucket)) === null) return null;
       const upload = await uploads.begin({
         ...{ bucket, key, owner: USER, contentType: '', meta: [[TAG, tag]] },
         ...{ storageClass: null, checksum: null },
       });
-      // Only one of them is chosen.
+      // Only part 1 is included in the completed object.
       for (const number of [1, 2]) {
         const body = bodyOf(number === 1 ? tag : 'unused', pick(random, this.#options.bodyBytes));
         const outcome = await uploads.putPart(upload, number, {
@@ -285,142 +290,146 @@ export class S3Workload {
       }
       return upload;
     });
-    this.#count('upload', begun);
-    if (begun.kind !== 'answer' || begun.value === null) return;
-    const { id } = begun.value;
+    this.#count('upload', initiation);
+    if (initiation.kind !== 'response' || initiation.value === null) return;
+    const { id } = initiation.value;
     const versioning = this.#versioning.get(bucket) ?? 'off';
-    const condition = this.#drawCondition(place, random);
-    const number = this.#invoke(who, place, { kind: 'put', tag, versioning, condition });
-    const wanted = [{ number: 1, etag: null, checksum: null }];
-    const write = { condition: writeConditionOf(condition), isMatchWanted: false, checksum: null };
+    const condition = this.#drawCondition(target, random);
+    const number = this.#invoke(client, target, { kind: 'put', tag, versioning, condition });
+    const parts = [{ number: 1, etag: null, checksum: null }];
+    const write = { condition: toWriteCondition(condition), isMatchWanted: false, checksum: null };
     const isAborted = chance(random, 0.3);
     const [abort, ...completes] = await Promise.all([
-      isAborted ? this.#later(random, ({ uploads }) => uploads.abort(permit(place), id)) : null,
-      ...Array.from({ length: mayRepeat(place) ? 1 + random.below(2) : 1 }, () =>
-        this.#later(random, ({ uploads }) => uploads.complete(permit(place), id, wanted, write)),
+      isAborted ? this.#attemptAfterDelay(random, ({ uploads }) => uploads.abort(authorize(target), id)) : null,
+      ...Array.from({ length: canRetry(target) ? 1 + random.below(2) : 1 }, () =>
+        this.#attemptAfterDelay(random, ({ uploads }) => uploads.complete(authorize(target), id, parts, write)),
       ),
     ]);
     for (const complete of completes) this.#count('complete', complete);
     if (abort !== null) this.#count('abort', abort);
-    const done = completes.flatMap((complete) => (complete.kind === 'answer' ? [complete.value] : []));
-    if (abort?.kind === 'answer') {
-      if (done.length > 0) this.#deps.fail(`upload ${tag} of ${bucket}/${key} was completed and aborted`);
+    const done = completes.flatMap((complete) => (complete.kind === 'response' ? [complete.value] : []));
+    if (abort?.kind === 'response') {
+      if (done.length > 0) this.#deps.fail(`upload ${tag} of ${bucket}/${key} was both completed and aborted`);
       return this.#drop(number);
     }
     const ids = new Set(done.map(({ versionId }) => versionId));
-    if (ids.size > 1) this.#deps.fail(`upload ${tag} of ${bucket}/${key} became the versions ${[...ids].join()}`);
+    if (ids.size > 1)
+      this.#deps.fail(`upload ${tag} of ${bucket}/${key} created multiple versions: ${[...ids].join()}`);
     const [versionId] = ids;
     if (typeof versionId === 'string') this.#ids.set(tag, versionId);
-    if (done.length > 0) return this.#returned(number, { kind: 'done' });
+    if (done.length > 0) return this.#recordResult(number, { kind: 'done' });
     if (completes.every((complete) => complete.kind === 'error' && complete.code === 'PreconditionFailed'))
-      this.#returned(number, { kind: 'refused' });
-    else if (bucket === MOVING) this.#invoke(who, place, { kind: 'delete-version', tag });
+      this.#recordResult(number, { kind: 'rejected' });
+    else if (bucket === RECREATED_BUCKET) this.#invoke(client, target, { kind: 'delete-version', tag });
   }
 
-  async #delete(who: string, place: Key, random: SimRandom): Promise<void> {
+  async #delete(client: string, target: Key, random: SimRandom): Promise<void> {
     const tag = this.#newTag();
-    const versioning = this.#versioning.get(place.bucket) ?? 'off';
-    const known = this.#knownTag(place, random);
+    const versioning = this.#versioning.get(target.bucket) ?? 'off';
+    const existing = this.#pickTag(target, random);
     const condition: S3Condition =
-      known !== null && chance(random, 0.3) ? { kind: 'tag', tag: known } : { kind: 'none' };
-    const number = this.#invoke(who, place, { kind: 'delete', tag, versioning, condition });
+      existing !== null && chance(random, 0.3) ? { kind: 'tag', tag: existing } : { kind: 'none' };
+    const number = this.#invoke(client, target, { kind: 'delete', tag, versioning, condition });
     const attempt = await this.#attempt(random, async ({ objects, buckets }) => {
-      if ((await buckets.find(place.bucket)) === null) return null;
-      return await objects.delete(permit(place), { condition: writeConditionOf(condition), opId: null });
+      if ((await buckets.find(target.bucket)) === null) return null;
+      return await objects.delete(authorize(target), { condition: toWriteCondition(condition), opId: null });
     });
     this.#count('delete', attempt);
-    if (attempt.kind !== 'answer') return;
+    if (attempt.kind !== 'response') return;
     const outcome = attempt.value;
     if (outcome?.kind === 'deleted') {
       if (outcome.marker !== undefined && outcome.marker !== NULL_VERSION) this.#ids.set(tag, outcome.marker);
-      this.#returned(number, { kind: 'done' });
-    } else if (outcome?.kind === 'precondition-failed') this.#returned(number, { kind: 'refused' });
+      this.#recordResult(number, { kind: 'done' });
+    } else if (outcome?.kind === 'precondition-failed') this.#recordResult(number, { kind: 'rejected' });
     else if (outcome?.kind === 'not-applied' && outcome.code === 'DHT_ERR_NOT_FOUND')
-      this.#invoke(who, place, { kind: 'delete-version', tag });
+      this.#invoke(client, target, { kind: 'delete-version', tag });
     else if (outcome === null || outcome.kind === 'not-applied') this.#drop(number);
   }
 
-  async #deleteVersion(who: string, place: Key, random: SimRandom): Promise<void> {
-    const tag = this.#knownVersion(place, random);
-    const id = this.#idOf(tag);
+  async #deleteVersion(client: string, target: Key, random: SimRandom): Promise<void> {
+    const tag = this.#pickVersion(target, random);
+    const id = this.#getVersionId(tag);
     if (tag === null || id === null) return;
-    const number = this.#invoke(who, place, { kind: 'delete-version', tag });
-    const attempt = await this.#attempt(random, ({ objects }) => objects.deleteVersion(permit(place), id, () => true));
+    const number = this.#invoke(client, target, { kind: 'delete-version', tag });
+    const attempt = await this.#attempt(random, ({ objects }) =>
+      objects.deleteVersion(authorize(target), id, () => true),
+    );
     this.#count('delete version', attempt);
-    if (attempt.kind === 'answer') this.#returned(number, { kind: 'done' });
+    if (attempt.kind === 'response') this.#recordResult(number, { kind: 'done' });
   }
 
-  async #label(who: string, place: Key, random: SimRandom): Promise<void> {
-    const tag = chance(random, 0.5) ? this.#knownVersion(place, random) : null;
+  async #putTagging(client: string, target: Key, random: SimRandom): Promise<void> {
+    const tag = chance(random, 0.5) ? this.#pickVersion(target, random) : null;
     const label = `label ${this.#newTag()}`;
-    const number = this.#invoke(who, place, { kind: 'label', tag, label });
+    const number = this.#invoke(client, target, { kind: 'label', tag, label });
     const attempt = await this.#attempt(random, ({ objects }) =>
-      objects.amend(permit(place), this.#idOf(tag), () => ({ tags: tagsText([['label', label]]) })),
+      objects.amend(authorize(target), this.#getVersionId(tag), () => ({ tags: tagsText([['label', label]]) })),
     );
     this.#count('label', attempt);
-    if (attempt.kind === 'answer') this.#returned(number, { kind: attempt.value === null ? 'refused' : 'done' });
+    if (attempt.kind === 'response') this.#recordResult(number, { kind: attempt.value === null ? 'rejected' : 'done' });
   }
 
-  async #lookAt(
+  async #inspect(
     store: ObjectStore,
-    place: Key,
+    target: Key,
   ): Promise<{ readonly hasBucket: boolean; readonly versions: readonly SeenVersion[] }> {
-    const { bucket, key } = place;
-    const listed = await versionsOf(store, bucket, 1 + this.#deps.random.below(3));
-    const want = { consistency: 'linearizable', wantBody: true } as const;
+    const { bucket, key } = target;
+    const listed = await listAllVersions(store, bucket, 1 + this.#deps.random.below(3));
+    const readOptions = { consistency: 'linearizable', wantBody: true } as const;
     for (const { versionId, record, isLatest } of listed) {
-      const found = await store.objects.get(permit(place), want, isLatest ? null : versionId);
+      const found = await store.objects.get(authorize(target), readOptions, isLatest ? null : versionId);
       if (found.kind === 'unavailable') throw new DhtError(found.code, found.detail);
       if (isMarker(record)) continue;
-      if (found.kind === 'absent') this.#deps.fail(`version ${tagOf(record)} of ${bucket}/${key} is listed only`);
-      else this.#checkBody(place, found.record, await this.#bytesOf(found));
+      if (found.kind === 'absent')
+        this.#deps.fail(`version ${getTag(record)} of ${bucket}/${key} is listed but not readable`);
+      else this.#checkBody(target, found.record, await this.#readBody(found));
     }
     return {
       hasBucket: (await store.documents.read(BUCKET_PREFIX + bucket)) !== null,
       versions: listed.map(({ record, versionId }) => ({
-        tag: isMarker(record) ? this.#markerTag(versionId) : tagOf(record),
+        tag: isMarker(record) ? this.#markerTag(versionId) : getTag(record),
         isMarker: isMarker(record),
-        label: labelOf(record),
+        label: getLabel(record),
       })),
     };
   }
 
-  /** Null: nobody was told of it. */
+  /** Returns null if no client received this delete marker's version ID. */
   #markerTag(versionId: string): string | null {
     if (versionId === NULL_VERSION) return null;
     return [...this.#ids].find(([, id]) => id === versionId)?.[0] ?? null;
   }
 
-  #bytesOf({ body, open, size }: Extract<ReadOutcome, { kind: 'found' }>): Promise<Buffer> {
+  #readBody({ body, open, size }: Extract<ReadOutcome, { kind: 'found' }>): Promise<Buffer> {
     return body === null ? collect(open({ offset: 0, length: size })) : Promise.resolve(body);
   }
 
   #checkBody({ bucket, key }: Key, record: LiveRecord, body: Buffer): void {
-    const tag = tagOf(record);
+    const tag = getTag(record);
     if (!body.equals(bodyOf(tag, body.length)) || !this.#options.bodyBytes.includes(body.length))
-      this.#deps.fail(`${bucket}/${key} was read with other bytes than ${tag} wrote`);
+      this.#deps.fail(`${bucket}/${key} returned different bytes than ${tag} wrote`);
   }
 
-  #drawCondition(place: Key, random: SimRandom): S3Condition {
+  #drawCondition(target: Key, random: SimRandom): S3Condition {
     if (chance(random, 0.6)) return { kind: 'none' };
-    const tag = this.#knownTag(place, random);
+    const tag = this.#pickTag(target, random);
     return tag === null || chance(random, 0.5) ? { kind: 'absent' } : { kind: 'tag', tag };
   }
 
-  /** One of the last writes of the key that were acknowledged; null: none. */
-  #knownTag(place: Key, random: SimRandom): string | null {
-    const tags = this.#knownTags(place);
+  /** Picks the tag of a recent acknowledged write to the key, or null if there is none. */
+  #pickTag(target: Key, random: SimRandom): string | null {
+    const tags = this.#listAcknowledgedTags(target);
     return tags.length === 0 ? null : pick(random, tags.slice(-3));
   }
 
-  /** The same of those that have an id, or the one that has none. */
-  #knownVersion(place: Key, random: SimRandom): string | null {
+  /** Picks the tag of a recent write that has a version ID, or the null version. */
+  #pickVersion(target: Key, random: SimRandom): string | null {
     if (chance(random, 0.2)) return NULL_TAG;
-    const tags = this.#knownTags(place).filter((tag) => this.#ids.has(tag));
+    const tags = this.#listAcknowledgedTags(target).filter((tag) => this.#ids.has(tag));
     return tags.length === 0 ? null : pick(random, tags.slice(-3));
   }
 
-  #knownTags({ bucket }: Key): readonly string[] {
+  #listAcknowledgedTags({ bucket }: Key): readonly string[] {
     return this.#history.flatMap((entry) =>
       entry?.key === bucket && (entry.op.kind === 'put' || entry.op.kind === 'delete') && entry.result?.kind === 'done'
         ? [entry.op.tag]
@@ -428,7 +437,7 @@ export class S3Workload {
     );
   }
 
-  #idOf(tag: string | null): string | null {
+  #getVersionId(tag: string | null): string | null {
     if (tag === NULL_TAG) return NULL_VERSION;
     return tag === null ? null : (this.#ids.get(tag) ?? null);
   }
@@ -437,7 +446,7 @@ export class S3Workload {
     return `t${++this.#tags}`;
   }
 
-  async #later<T>(random: SimRandom, run: (store: ObjectStore) => Promise<T>): Promise<Attempt<T>> {
+  async #attemptAfterDelay<T>(random: SimRandom, run: (store: ObjectStore) => Promise<T>): Promise<Attempt<T>> {
     await this.#deps.clock.sleep(random.float() * 50);
     return await this.#attempt(random, run);
   }
@@ -448,7 +457,7 @@ export class S3Workload {
     const entry = pick(random, entries);
     return await Promise.race([
       run(entry.store).then(
-        (value) => ({ kind: 'answer', value }) as const,
+        (value) => ({ kind: 'response', value }) as const,
         (error: unknown) => {
           if (error instanceof S3Error || error instanceof DhtError)
             return { kind: 'error', code: error.code } as const;
@@ -459,47 +468,47 @@ export class S3Workload {
     ]);
   }
 
-  /** Until it succeeds. */
-  async #insist<T>(run: (store: ObjectStore) => Promise<T>): Promise<T> {
+  /** Retries until the operation succeeds. */
+  async #retry<T>(run: (store: ObjectStore) => Promise<T>): Promise<T> {
     const { clock, random } = this.#deps;
     let last = '';
     for (let i = 0; i < 100; i++) {
       const attempt = await this.#attempt(random, run);
-      if (attempt.kind === 'answer') return attempt.value;
+      if (attempt.kind === 'response') return attempt.value;
       last = attempt.kind === 'error' ? attempt.code : attempt.kind;
       await clock.sleep(1_000);
     }
-    throw new Error(`it fails again and again: ${last}`);
+    throw new Error(`retries exhausted: ${last}`);
   }
 
-  #invoke(who: string, { bucket }: Key, op: S3Op): number {
-    this.#deps.note(who, `${bucket}: ${JSON.stringify(op)}`);
+  #invoke(client: string, { bucket }: Key, op: S3Op): number {
+    this.#deps.note(client, `${bucket}: ${JSON.stringify(op)}`);
     return (
-      this.#history.push({ client: who, key: bucket, op, invokeAt: this.#moment++, returnAt: null, result: null }) - 1
+      this.#history.push({ client, key: bucket, op, invokeAt: this.#logicalTime++, returnAt: null, result: null }) - 1
     );
   }
 
-  #returned(number: number, result: S3Result): void {
+  #recordResult(number: number, result: S3Result): void {
     const entry = this.#history[number];
     if (!entry) return;
     this.#deps.note(entry.client, `${entry.key}: ${JSON.stringify(entry.op)} -> ${JSON.stringify(result)}`);
-    this.#history[number] = { ...entry, returnAt: this.#moment++, result };
+    this.#history[number] = { ...entry, returnAt: this.#logicalTime++, result };
   }
 
-  /** It certainly had no effect and saw nothing. */
+  /** Removes an operation that definitely had no effect and observed nothing. */
   #drop(number: number): void {
     this.#history[number] = null;
   }
 
-  #count(what: string, attempt: Attempt<unknown>): void {
-    const value = attempt.kind === 'answer' ? (attempt.value as { readonly kind?: string } | null | undefined) : null;
-    const end = attempt.kind === 'error' ? attempt.code : (value?.kind ?? attempt.kind);
-    const name = `s3 ${what} ${end}`;
+  #count(operation: string, attempt: Attempt<unknown>): void {
+    const value = attempt.kind === 'response' ? (attempt.value as { readonly kind?: string } | null | undefined) : null;
+    const outcome = attempt.kind === 'error' ? attempt.code : (value?.kind ?? attempt.kind);
+    const name = `s3 ${operation} ${outcome}`;
     this.counts.set(name, (this.counts.get(name) ?? 0) + 1);
   }
 }
 
-const REFUSALS: ReadonlySet<string> = new Set([
+const REJECTION_CODES: ReadonlySet<string> = new Set([
   'BucketAlreadyExists',
   'BucketAlreadyOwnedByYou',
   'BucketNotEmpty',
@@ -507,39 +516,39 @@ const REFUSALS: ReadonlySet<string> = new Set([
 ]);
 
 /**
- * Of two tries of one write the first may find the bucket gone and take the object back, while the second finds the
- * next bucket of that name. Nothing guards against that.
+ * Retries are unsafe in the recreated bucket: the first attempt may find the bucket deleted and roll back the object,
+ * while the second finds a new bucket of the same name. Nothing prevents this.
  */
-function mayRepeat({ bucket }: Key): boolean {
-  return bucket !== MOVING;
+function canRetry({ bucket }: Key): boolean {
+  return bucket !== RECREATED_BUCKET;
 }
 
-function permit({ bucket, key }: Key): Permit {
+function authorize({ bucket, key }: Key): Permit {
   const request = { principal: owner(USER), action: 's3:PutObject', bucket, key, settings: null } as const;
   const decision = decide({ ...request, valuesOf: () => [] });
-  if (decision.kind !== 'granted') throw new Error('an owner may do everything');
+  if (decision.kind !== 'granted') throw new Error('the bucket owner must be authorized');
   return decision.permit;
 }
 
-function tagOf({ meta }: LiveRecord): string {
-  return meta.find(([name]) => name === TAG)?.[1] ?? 'nobody';
+function getTag({ meta }: LiveRecord): string {
+  return meta.find(([name]) => name === TAG)?.[1] ?? 'untagged';
 }
 
-function labelOf(record: LiveRecord): string | null {
+function getLabel(record: LiveRecord): string | null {
   return tagsOf(record)[0]?.[1] ?? null;
 }
 
-function writeConditionOf(condition: S3Condition): WriteCondition {
+function toWriteCondition(condition: S3Condition): WriteCondition {
   if (condition.kind !== 'tag') return condition;
   const { tag } = condition;
   return {
     kind: 'judged',
     id: tag,
-    holds: (current) => current?.kind === 'object' && !isMarker(current) && tagOf(current) === tag,
+    holds: (current) => current?.kind === 'object' && !isMarker(current) && getTag(current) === tag,
   };
 }
 
-async function versionsOf(store: ObjectStore, bucket: string, limit: number): Promise<readonly ListedVersion[]> {
+async function listAllVersions(store: ObjectStore, bucket: string, limit: number): Promise<readonly ListedVersion[]> {
   const versions: ListedVersion[] = [];
   let after: VersionsRequest['after'] = null;
   do {

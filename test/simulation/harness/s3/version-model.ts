@@ -1,6 +1,6 @@
 /**
- * Sequential model of one key of S3: its versions, newest first, and whether its bucket is there. A version is known by
- * the tag of the write that made it.
+ * Sequential model of one S3 key: its versions, newest first, and whether its bucket exists. A version is identified by
+ * the tag of the write that created it.
  */
 import type { SequentialModel } from '../checkers/linearizability.ts';
 
@@ -9,11 +9,11 @@ export type Versioning = 'off' | 'enabled' | 'suspended';
 export interface ModelVersion {
   readonly tag: string;
   readonly isMarker: boolean;
-  /** It has the id "null". */
+  /** Its version ID is "null". */
   readonly isNull: boolean;
-  /** Given by `label`. */
+  /** Set by the `label` operation. */
   readonly label: string | null;
-  /** Its client knows that it is there. */
+  /** The write was acknowledged to its client. */
   readonly isAcknowledged: boolean;
 }
 
@@ -27,7 +27,7 @@ export type S3Op =
       readonly versioning: Versioning;
       readonly condition: S3Condition;
     }
-  /** `tag`: of the marker that it leaves in a bucket with versions. */
+  /** `tag` identifies the delete marker created in a versioned bucket. */
   | {
       readonly kind: 'delete';
       readonly tag: string;
@@ -35,21 +35,21 @@ export type S3Op =
       readonly condition: S3Condition;
     }
   | { readonly kind: 'delete-version'; readonly tag: string }
-  /** Other attributes for the version; `tag` null: for the latest. */
+  /** Updates a version's tagging. A null `tag` selects the current version. */
   | { readonly kind: 'label'; readonly tag: string | null; readonly label: string }
-  /** `tag` null: the latest version. */
+  /** A null `tag` selects the current version. */
   | { readonly kind: 'get'; readonly tag: string | null }
-  /** What is there when nobody else does anything. */
-  | { readonly kind: 'look' }
+  /** Inspects the full state while no client is active. */
+  | { readonly kind: 'inspect' }
   | { readonly kind: 'create-bucket' }
   | { readonly kind: 'delete-bucket' };
 
-/** `tag` null: the mark of a deletion whose client got no answer. */
+/** `tag` is null for a delete marker whose client received no response. */
 export type SeenVersion = Pick<ModelVersion, 'isMarker' | 'label'> & { readonly tag: string | null };
 
 export type S3Result =
   | { readonly kind: 'done' }
-  | { readonly kind: 'refused' }
+  | { readonly kind: 'rejected' }
   | { readonly kind: 'value'; readonly tag: string | null; readonly label: string | null }
   | { readonly kind: 'seen'; readonly hasBucket: boolean; readonly versions: readonly SeenVersion[] };
 
@@ -58,26 +58,30 @@ export interface KeyState {
   readonly versions: readonly ModelVersion[];
 }
 
-/** In place of a tag: the version without an id. */
+/** Pseudo-tag that selects the null version. */
 export const NULL_TAG = 'null';
 
-function isMeant(version: ModelVersion, tag: string): boolean {
+function matchesTag(version: ModelVersion, tag: string): boolean {
   return tag === NULL_TAG ? version.isNull : version.tag === tag;
 }
 
-/** `tag` null: the latest. Null: it isn't there, or is the mark of a deletion. */
-function versionOf({ versions }: KeyState, tag: string | null): ModelVersion | null {
-  const version = tag === null ? versions[0] : versions.find((other) => isMeant(other, tag));
+/** Finds a version by tag, or the current one if `tag` is null. Returns null if it is missing or a delete marker. */
+function findVersion({ versions }: KeyState, tag: string | null): ModelVersion | null {
+  const version = tag === null ? versions[0] : versions.find((other) => matchesTag(other, tag));
   return version === undefined || version.isMarker ? null : version;
 }
 
-function isMet(condition: S3Condition, latest: ModelVersion | null): boolean {
+function isMet(condition: S3Condition, current: ModelVersion | null): boolean {
   if (condition.kind === 'none') return true;
-  return condition.kind === 'absent' ? latest === null : latest?.tag === condition.tag;
+  return condition.kind === 'absent' ? current === null : current?.tag === condition.tag;
 }
 
-/** With one version more; without versioning it takes the place of the one without an id. */
-function added(state: KeyState, versioning: Versioning, version: Omit<ModelVersion, 'isNull' | 'label'>): KeyState {
+/** Adds a version. Unless versioning is enabled, it replaces the null version. */
+function addVersion(
+  state: KeyState,
+  versioning: Versioning,
+  version: Omit<ModelVersion, 'isNull' | 'label'>,
+): KeyState {
   const isNull = versioning !== 'enabled';
   const others = isNull ? state.versions.filter((other) => !other.isNull) : state.versions;
   return { ...state, versions: [{ ...version, isNull, label: null }, ...others] };
@@ -88,18 +92,18 @@ function write(
   op: Extract<S3Op, { kind: 'put' | 'delete' }>,
   result: S3Result | null,
 ): KeyState | null {
-  const latest = versionOf(state, null);
-  if (!isMet(op.condition, latest)) return result === null || result.kind === 'refused' ? state : null;
+  const current = findVersion(state, null);
+  if (!isMet(op.condition, current)) return result === null || result.kind === 'rejected' ? state : null;
   if (result !== null && result.kind !== 'done') return null;
   const { tag, versioning } = op;
   const isAcknowledged = result !== null;
-  if (op.kind === 'put') return added(state, versioning, { tag, isMarker: false, isAcknowledged });
+  if (op.kind === 'put') return addVersion(state, versioning, { tag, isMarker: false, isAcknowledged });
   if (versioning === 'off') return { ...state, versions: [] };
-  return added(state, versioning, { tag, isMarker: true, isAcknowledged });
+  return addVersion(state, versioning, { tag, isMarker: true, isAcknowledged });
 }
 
-function isSeen(state: KeyState, { hasBucket, versions }: Extract<S3Result, { kind: 'seen' }>): boolean {
-  // A write that was acknowledged is in a bucket.
+function matchesObservation(state: KeyState, { hasBucket, versions }: Extract<S3Result, { kind: 'seen' }>): boolean {
+  // An acknowledged write implies that its bucket exists.
   if (!hasBucket && state.versions.some(({ isAcknowledged }) => isAcknowledged)) return false;
   const isSame = (version: ModelVersion, i: number): boolean => {
     const seen = versions[i];
@@ -121,27 +125,27 @@ export const S3_MODEL: SequentialModel<KeyState, S3Op, S3Result> = {
       case 'delete':
         return write(state, op, result);
       case 'delete-version':
-        return { ...state, versions: versions.filter((version) => !isMeant(version, op.tag)) };
+        return { ...state, versions: versions.filter((version) => !matchesTag(version, op.tag)) };
       case 'label': {
-        const wanted = versionOf(state, op.tag);
-        if (wanted === null) return result?.kind === 'done' ? null : state;
-        if (result?.kind === 'refused') return null;
-        const labelled = versions.map((version) => (version === wanted ? { ...version, label: op.label } : version));
-        return { ...state, versions: labelled };
+        const target = findVersion(state, op.tag);
+        if (target === null) return result?.kind === 'done' ? null : state;
+        if (result?.kind === 'rejected') return null;
+        const labeled = versions.map((version) => (version === target ? { ...version, label: op.label } : version));
+        return { ...state, versions: labeled };
       }
       case 'get': {
-        const wanted = versionOf(state, op.tag);
-        const isIt = result?.kind === 'value' && result.tag === (wanted?.tag ?? null);
-        return result === null || (isIt && result.label === (wanted?.label ?? null)) ? state : null;
+        const target = findVersion(state, op.tag);
+        const isMatch = result?.kind === 'value' && result.tag === (target?.tag ?? null);
+        return result === null || (isMatch && result.label === (target?.label ?? null)) ? state : null;
       }
-      case 'look':
-        return result?.kind === 'seen' && !isSeen(state, result) ? null : state;
+      case 'inspect':
+        return result?.kind === 'seen' && !matchesObservation(state, result) ? null : state;
       case 'create-bucket':
-        // Refused for objects that are there already, or will be taken back: no promise.
-        if (result?.kind === 'refused') return state;
+        // Always allowed: objects that exist or await rollback may cause a rejection.
+        if (result?.kind === 'rejected') return state;
         return state.hasBucket && result !== null ? null : { ...state, hasBucket: true };
       case 'delete-bucket':
-        if (result?.kind === 'refused') return state;
+        if (result?.kind === 'rejected') return state;
         if (!state.hasBucket || versions.length > 0) return result === null ? state : null;
         return { ...state, hasBucket: false };
     }
