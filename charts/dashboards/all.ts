@@ -1,4 +1,4 @@
-/** All dashboards, as the files they become. */
+/** Builds the Grafana dashboards and serializes them as JSON. */
 import type { Dashboard } from '@grafana/grafana-foundation-sdk/dashboard';
 import { nodeDashboard } from './node.ts';
 import { overviewDashboard } from './overview.ts';
@@ -6,7 +6,7 @@ import { ringDashboard } from './ring.ts';
 
 export const dashboards = (): readonly Dashboard[] => [overviewDashboard(), ringDashboard(), nodeDashboard()];
 
-/** Text by file name. */
+/** Returns the JSON of each dashboard, keyed by file name. */
 export function dashboardFiles(): ReadonlyMap<string, string> {
   return new Map(
     dashboards().map((dashboard) => [`${dashboard.uid ?? ''}.json`, `${JSON.stringify(dashboard, null, 2)}\n`]),

@@ -1,14 +1,14 @@
-/** What the durability canary sees: the one client that remembers everything it was promised. */
+/** Overview row for the durability canary, a client that verifies its own acknowledged writes. */
 import type { Row } from './dashboard.ts';
 import { NONE_IS_GOOD, lines, stat, type PanelSource } from './panels.ts';
 import { ofCanary, query } from './queries.ts';
 
 const FAILED = 'result=~"unavailable|unknown|error"';
-const operations = (matchers = ''): string =>
+const operationRate = (matchers = ''): string =>
   `sum by (job) (rate(${ofCanary('dht_canary_operations_total', matchers)}[$__rate_interval]))`;
 
-/** Something that must never have happened. */
-const never = (title: string, series: string, description: string): PanelSource =>
+/** Builds a stat panel for a violation counter that must stay at zero. */
+const violationStat = (title: string, series: string, description: string): PanelSource =>
   stat({
     title,
     description,
@@ -19,38 +19,38 @@ const never = (title: string, series: string, description: string): PanelSource 
 
 export function canaryRow(): Row {
   return {
-    title: 'Durability, as the canary sees it',
+    title: 'Durability canary',
     panels: [
-      never(
+      violationStat(
         'Lost objects',
         'dht_canary_lost_objects_total',
-        'Objects that were acknowledged and are gone, in the shown time. Must be 0: change nothing, keep every ' +
-          'volume as it is, and report it with the logs of the nodes and of the canary, which name the objects.',
+        'Acknowledged objects found missing in the selected time range. Must be 0. Otherwise preserve all ' +
+          'volumes and report it with the node and canary logs, which identify the objects.',
       ),
-      never(
+      violationStat(
         'Stale reads',
         'dht_canary_stale_reads_total',
-        'Answers older than what had been acknowledged, in the shown time. Must be 0: report it with the logs of ' +
-          'the nodes and of the canary.',
+        'Reads that returned data older than an acknowledged write, in the selected time range. Must be 0. ' +
+          'Otherwise report it with the node and canary logs.',
       ),
-      never(
+      violationStat(
         'Corrupt objects',
         'dht_canary_corrupt_objects_total',
-        'Objects read with other bytes than were stored, in the shown time. Must be 0: something between the ' +
-          'canary and the disks changes bytes. Report it; compare with corrupt bytes in dht / Node.',
+        'Reads whose content did not match what was written, in the selected time range. Must be 0. Otherwise ' +
+          'report it, and check "Corruptions detected" in dht / Node.',
       ),
-      never(
+      violationStat(
         'Resurrected objects',
         'dht_canary_resurrected_objects_total',
-        'Objects that came back after an acknowledged delete, in the shown time. Must be 0, unless a volume was ' +
-          'restored from a snapshot.',
+        'Objects that reappeared after an acknowledged delete, in the selected time range. Must be 0 unless a ' +
+          'volume was restored from a snapshot.',
       ),
       stat({
-        title: 'Objects watched',
+        title: 'Canary objects',
         unit: 'short',
         description:
-          'Objects of the canary that should exist now. 0 or no data: the canary does not run (canary.enabled) ' +
-          'or cannot write, see its log.',
+          'Objects that the canary expects to exist. Zero or no data means that the canary is disabled ' +
+          '(canary.enabled) or cannot write; check its log.',
         queries: [query(`sum by (job) (${ofCanary('dht_canary_objects')})`, '{{job}}')],
       }),
       stat({
@@ -61,29 +61,29 @@ export function canaryRow(): Row {
           [3600, 'orange'],
         ],
         description:
-          'How long ago the object was read and checked that has waited longest. Within an hour; longer: the ' +
-          'canary has more objects than turns, or the ring does not answer.',
+          'Time since the least recently verified object was checked. Above one hour, either the request rate ' +
+          'is too low for the object count or the cluster is not responding.',
         queries: [
           query(`max by (job) (time() - ${ofCanary('dht_canary_oldest_verified_timestamp_seconds')})`, '{{job}}'),
         ],
       }),
       lines({
-        title: 'Availability, as the canary sees it',
+        title: 'Canary availability',
         unit: 'percentunit',
         decimals: 2,
         top: 1,
         description:
-          "Share of its requests that got an answer it can use. It has one client's view, through the same " +
-          'Service as all others; below 1 while a node dies is usual for a second or two.',
-        queries: [query(`1 - ${operations(FAILED)} / (${operations()} > 0)`, '{{job}}')],
+          'Fraction of canary requests that succeeded, through the same Service as other clients. A dip of one ' +
+          'or two seconds is normal when a node fails.',
+        queries: [query(`1 - ${operationRate(FAILED)} / (${operationRate()} > 0)`, '{{job}}')],
       }),
       lines({
-        title: 'Duration of its requests, 99th percentile',
+        title: 'Canary latency, p99',
         unit: 's',
         limit: 1,
         description:
-          'By operation, failed ones included. Small objects only: when it is slow the ring is, whatever others ' +
-          'ask for.',
+          'Latency by operation, including failed requests. The canary uses mostly small objects, so high ' +
+          'latency points to the cluster rather than to object size.',
         queries: [
           query(
             'histogram_quantile(0.99, sum by (le, op) ' +
@@ -93,11 +93,11 @@ export function canaryRow(): Row {
         ],
       }),
       lines({
-        title: 'Its requests by result',
+        title: 'Canary requests by result',
         unit: 'ops',
         description:
-          'unavailable: nothing was done. unknown: a write that may have been applied; the canary expects either ' +
-          'from then on. conflict: its condition did not hold, as after an unknown one.',
+          'unavailable: not applied. unknown: the write may have been applied, so the canary accepts either ' +
+          'value. conflict: a precondition failed, for example after an unknown outcome.',
         queries: [
           query(
             `sum by (op, result) (rate(${ofCanary('dht_canary_operations_total')}[$__rate_interval]))`,

@@ -1,6 +1,6 @@
 /**
- * What the dashboards have in common: variables, links to each other, time range, and marks where the ring changed.
- * Fixed uids, so that an upgrade replaces a dashboard instead of adding one, and links stay.
+ * Settings shared by all dashboards: variables, links, time range and layout-change annotations. UIDs are fixed so that
+ * upgrades replace dashboards in place and links stay valid.
  */
 import {
   AnnotationQueryBuilder,
@@ -45,15 +45,18 @@ export function dashboard({ uid, title, description, rows }: DashboardText): Das
     .refresh('30s')
     .variables([
       new DatasourceVariableBuilder('datasource').label('Data source').type('prometheus'),
-      // One at a time: releases of one name in two namespaces are two rings. Without namespaces it is empty, which
-      // matches.
-      asked(new QueryVariableBuilder('namespace').label('Namespace'), 'label_values(dht_ring_epoch, namespace)'),
-      asked(new QueryVariableBuilder('job').label('Job'), 'label_values(dht_ring_epoch{namespace=~"$namespace"}, job)')
+      // Single-select, because releases with the same name in two namespaces are different clusters. Outside Kubernetes
+      // the value is empty, which matches series without the label.
+      withQuery(new QueryVariableBuilder('namespace').label('Namespace'), 'label_values(dht_ring_epoch, namespace)'),
+      withQuery(
+        new QueryVariableBuilder('job').label('Job'),
+        'label_values(dht_ring_epoch{namespace=~"$namespace"}, job)',
+      )
         .multi(true)
         .includeAll(true)
         .allValue('.+')
         .current(ALL),
-      asked(
+      withQuery(
         new QueryVariableBuilder('instance').label('Instance'),
         'label_values(dht_ring_epoch{namespace=~"$namespace",job=~"$job"}, instance)',
       )
@@ -64,13 +67,13 @@ export function dashboard({ uid, title, description, rows }: DashboardText): Das
     ])
     .annotations([
       new AnnotationQueryBuilder()
-        .name('Ring changes')
+        .name('Layout changes')
         .datasource(DATA_SOURCE)
         .enable(true)
         .hide(false)
         .iconColor('blue')
         .expr(`max by (job) (changes(${of('dht_ring_epoch')}[$__rate_interval])) > 0`)
-        .titleFormat('{{job}}: the layout changed')
+        .titleFormat('{{job}}: layout changed')
         .step('30s'),
     ])
     .links([
@@ -80,21 +83,24 @@ export function dashboard({ uid, title, description, rows }: DashboardText): Das
     builder.withRow(new RowBuilder(row.title));
     for (const panel of row.panels) builder.withPanel(panel);
   }
-  return numbered(builder.build());
+  return finalize(builder.build());
 }
 
-function asked(variable: QueryVariableBuilder, question: string): QueryVariableBuilder {
+function withQuery(variable: QueryVariableBuilder, expr: string): QueryVariableBuilder {
   return variable
-    .query({ query: question, refId: 'PrometheusVariableQueryEditor-VariableQuery' })
-    .definition(question)
+    .query({ query: expr, refId: 'PrometheusVariableQueryEditor-VariableQuery' })
+    .definition(expr)
     .datasource(DATA_SOURCE)
     .refresh(VariableRefresh.OnTimeRangeChanged)
     .sort(VariableSort.AlphabeticalAsc);
 }
 
-/** Panels get the ids that older Grafanas ask for; links leave the menu, in which the SDK puts them, for the bar. */
-function numbered(built: Dashboard): Dashboard {
-  const panels = (built.panels ?? []).map((panel, i) => ({ ...panel, id: i + 1 }));
-  const links = (built.links ?? []).map(({ placement: _menu, ...link }) => link);
-  return { ...built, panels, links };
+/**
+ * Assigns the panel IDs that older Grafana versions require, and moves links from the menu (the SDK default) to the top
+ * bar.
+ */
+function finalize(model: Dashboard): Dashboard {
+  const panels = (model.panels ?? []).map((panel, i) => ({ ...panel, id: i + 1 }));
+  const links = (model.links ?? []).map(({ placement: _menu, ...link }) => link);
+  return { ...model, panels, links };
 }

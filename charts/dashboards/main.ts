@@ -1,12 +1,12 @@
 /**
- * `npm run generate -- dashboards` writes the dashboards as JSON into the chart, which installs them. The JSON is committed, so
- * that Helm needs no Node; a test builds them again and compares.
+ * Entry point of `npm run generate -- dashboards`. The generated JSON is committed so that installing the chart does
+ * not require Node.js; a test verifies that it is current.
  */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { dashboardFiles } from './all.ts';
 
-const FOLDER = path.resolve(import.meta.dirname, '../dht/files/dashboards');
+const OUTPUT_DIRECTORY = path.resolve(import.meta.dirname, '../dht/files/dashboards');
 
-mkdirSync(FOLDER, { recursive: true });
-for (const [name, text] of dashboardFiles()) writeFileSync(path.join(FOLDER, name), text);
+mkdirSync(OUTPUT_DIRECTORY, { recursive: true });
+for (const [name, text] of dashboardFiles()) writeFileSync(path.join(OUTPUT_DIRECTORY, name), text);

@@ -1,4 +1,4 @@
-/** `dht / Node`: the store, the process and the pod of each node. */
+/** The `dht / Node` dashboard: per-node storage, process and pod metrics. */
 import type { Dashboard } from '@grafana/grafana-foundation-sdk/dashboard';
 import { dashboard, type Row } from './dashboard.ts';
 import { bars, heat, lines, stat } from './panels.ts';
@@ -10,8 +10,8 @@ export function nodeDashboard(): Dashboard {
   return dashboard({
     uid: 'dht-node',
     title: 'dht / Node',
-    description: 'Each node by itself: its disk, its process, its pod. Choose instances above to compare some of them.',
-    rows: [storage(), upkeep(), runtime(), kubernetes()],
+    description: 'Storage, process and pod metrics for each node. Select instances above to compare them.',
+    rows: [storage(), maintenance(), runtime(), kubernetes()],
   });
 }
 
@@ -23,24 +23,24 @@ function storage(): Row {
         title: 'Objects',
         unit: 'short',
         description:
-          'Live objects that each node holds a copy of. A node far below the others after a join: its move has ' +
-          'not ended, see row Moves of dht / Ring.',
+          'Live objects stored on each node. A new node stays below the others until rebalancing finishes; see ' +
+          'the Rebalancing row of dht / Ring.',
         queries: [query(`max by (instance) (${of('dht_storage_objects')})`, '{{instance}}')],
       }),
       lines({
-        title: 'Bytes of objects',
+        title: 'Object bytes',
         unit: 'bytes',
         description:
-          'Bytes of the bodies of those objects. Nodes differ by the part of the ring they hold; the files on ' +
-          'disk are larger, see the log below.',
+          'Total size of live objects. It is proportional to the share of the ring that a node replicates. Disk ' +
+          'usage is higher because of log overhead.',
         queries: [query(`max by (instance) (${of('dht_storage_objects_bytes')})`, '{{instance}}')],
       }),
       lines({
         title: 'Tombstones',
         unit: 'short',
         description:
-          'Delete markers. Each stays for a day, and until all replicas hold it; more and more of them with few ' +
-          'deletes: a replica is away.',
+          'A tombstone is kept for at least one day and until every replica has it. Steady growth with few ' +
+          'deletes indicates that a replica is down.',
         queries: [query(`max by (instance) (${of('dht_storage_tombstones')})`, '{{instance}}')],
       }),
       bars({
@@ -56,9 +56,9 @@ function storage(): Row {
           [0.97, 'red'],
         ],
         description:
-          'Part of the data volume in use, by all that is on it. From 85 % the node warns, from 92 % it stages ' +
-          'no new bodies, from 97 % it takes none at all; on large volumes not before less than 200, 100 and 40 ' +
-          'GiB are free. Enlarge the volumes or add a node.',
+          'Data volume utilization. The node warns at 85%, rejects new uploads at 92% and rejects all object ' +
+          'data at 97%. On large volumes these apply only below 200, 100 and 40 GiB free. Expand the volumes or ' +
+          'add a node.',
         queries: [
           query(
             `max by (instance) (1 - ${of('dht_storage_disk_available_bytes')} / ` +
@@ -68,70 +68,70 @@ function storage(): Row {
         ],
       }),
       lines({
-        title: 'Disk space free',
+        title: 'Free disk space',
         unit: 'bytes',
         description:
-          'Space that the node can still use, its reserve not counted. Falling on all nodes equal: data grows; ' +
-          'on one alone: something else is on that volume.',
+          'Space available to the node, excluding its reserve. An even decline on all nodes is data growth. A ' +
+          'decline on one node suggests that another process shares the volume.',
         queries: [query(`min by (instance) (${of('dht_storage_disk_available_bytes')})`, '{{instance}}')],
       }),
       lines({
-        title: 'Refusing files',
+        title: 'Read-only mode',
         unit: 'bool_yes_no',
         top: 1,
         description:
-          'Nodes that take no new files, to protect their volume. Deletes still work. Make room or enlarge the ' +
-          'volume; no restart is needed.',
+          'Nodes that reject new objects to protect their volume. Deletes still succeed. Free space or expand ' +
+          'the volume; no restart is required.',
         queries: [query(`max by (instance) (${of('dht_storage_read_only')})`, '{{instance}}')],
       }),
       lines({
-        title: 'Sync of the log, 99th percentile',
+        title: 'fsync latency, p99',
         unit: 's',
         limit: 0.5,
         description:
-          'Time that the disk took to make a batch of writes durable: every write waits for the second fastest ' +
-          'of three. Above 0.5 s the disk is the bottleneck; above 10 s the node ends itself so that others do ' +
-          'its work.',
+          'Time to make a batch of writes durable. With three replicas, a write waits for the second-fastest ' +
+          'disk. Above 0.5 s the disk is the bottleneck. Above 10 s the node exits so that other replicas take ' +
+          'over.',
         queries: [
           query(quantile(0.99, 'dht_storage_operation_duration_seconds', ['instance'], 'op="fsync"'), '{{instance}}'),
         ],
       }),
       lines({
-        title: 'Operations of the store',
+        title: 'Storage operations',
         unit: 'ops',
         description:
-          'What coordinators ask of the chosen nodes, and syncs of their disks. Any error: the disk failed, is ' +
-          "full, or gave back other bytes; see the node's log.",
+          'Local store operations and fsyncs on the selected nodes. Errors indicate a failed, full or corrupt ' +
+          'disk; check the node log.',
         queries: [query(`sum by (op, result) (${rate('dht_storage_operations_total')})`, '{{op}} {{result}}')],
       }),
       lines({
-        title: 'Duration of store operations, 99th percentile',
+        title: 'Storage latency, p99',
         unit: 's',
         description:
-          'Time until what the local store answers is durable, without waiting for other nodes. Writes far above ' +
-          'syncs: the node has too much to do; reads far above others: the disk reads slowly.',
+          'Local store latency, including fsync but no network time. Write latency far above fsync latency ' +
+          'indicates an overloaded node. Read latency far above other nodes indicates a slow disk.',
         queries: [
           query(quantile(0.99, 'dht_storage_operation_duration_seconds', ['instance', 'op']), '{{instance}} {{op}}'),
         ],
       }),
       lines({
-        title: 'Space used by the store',
+        title: 'Store size on disk',
         unit: 'bytes',
         description:
-          'Bytes of the log, the checkpoint, large bodies and the ballast of each node. Far below what the ' +
-          'volume has in use: something else is on it.',
+          'Combined size of the log, checkpoint, large objects and ballast. If volume usage is much higher, ' +
+          'other files share the volume.',
         queries: [query(`max by (instance) (${of('dht_storage_disk_used_bytes')})`, '{{instance}}')],
       }),
       heat({
-        title: 'Syncs of the log',
+        title: 'fsync latency distribution',
         unit: 's',
         description:
-          'How many syncs took how long, over all chosen nodes. A second band far up: one disk is slower than ' +
-          'the others.',
+          'fsync latency across the selected nodes. A second, higher band indicates that one disk is slower ' +
+          'than the others.',
         queries: [query(buckets('dht_storage_operation_duration_seconds', 'op="fsync"'), '{{le}}')],
       }),
       stat({
-        title: 'Corrupt bytes found',
+        title: 'Corruptions detected',
         unit: 'short',
         width: 8,
         steps: [
@@ -139,8 +139,8 @@ function storage(): Row {
           [1, 'red'],
         ],
         description:
-          'Stored bytes that were not what was written, in the shown time. The copy is repaired from another ' +
-          'replica by itself. More than one: replace that disk.',
+          'Checksum failures in the selected time range. Corrupt data is repaired automatically from another ' +
+          'replica. Replace the disk if this recurs.',
         queries: [query(`sum by (instance) (${happenedInRange('dht_storage_corruptions_total')})`, '{{instance}}')],
       }),
       stat({
@@ -148,59 +148,59 @@ function storage(): Row {
         unit: 'short',
         width: 8,
         description:
-          'Objects with corrupt bytes that are intact again, copied from another replica, in the shown time. ' +
-          'Fewer than were found: some wait for a replica that is away.',
+          'Corrupt objects repaired from another replica in the selected time range. If fewer were repaired ' +
+          'than detected, a source replica may be down.',
         queries: [query(`sum by (instance) (${happenedInRange('dht_storage_healed_objects_total')})`, '{{instance}}')],
       }),
     ],
   };
 }
 
-function upkeep(): Row {
+function maintenance(): Row {
   return {
-    title: 'Upkeep of the store',
+    title: 'Storage maintenance',
     panels: [
       lines({
-        title: 'Log',
+        title: 'Log size',
         unit: 'bytes',
         description:
-          'The log on disk and what of it is in use. It is compacted when less than half is in use: three times ' +
-          'as much for long means that the disk is too slow for it.',
+          'Total and live log size. Compaction starts when less than half is live. A total that stays at three ' +
+          'times the live size means that the disk cannot keep up.',
         queries: [
           query(`max by (instance) (${of('dht_storage_log_bytes')})`, '{{instance}}'),
-          query(`max by (instance) (${of('dht_storage_log_live_bytes')})`, '{{instance}} in use'),
+          query(`max by (instance) (${of('dht_storage_log_live_bytes')})`, '{{instance}} live'),
         ],
       }),
       lines({
-        title: 'Log since the last checkpoint',
+        title: 'Log size since last checkpoint',
         unit: 'bytes',
         description:
-          'What a start would have to read again. A checkpoint comes about each 256 MiB; more than twice that: ' +
-          "checkpoints fail, look at the node's log.",
+          'Log data to replay on restart. A checkpoint is written about every 256 MiB. More than twice that ' +
+          'suggests failing checkpoints; check the node log.',
         queries: [query(`max by (instance) (${of('dht_storage_log_since_checkpoint_bytes')})`, '{{instance}}')],
       }),
       lines({
-        title: 'Duration of the last checkpoint',
+        title: 'Last checkpoint duration',
         unit: 's',
         description:
-          'How long the newest checkpoint took to write, pauses for clients included. Minutes on a node with few ' +
-          'objects: its disk is too slow or too busy.',
+          'Time to write the latest checkpoint, including throttling. Several minutes on a node with few ' +
+          'objects indicates a slow or saturated disk.',
         queries: [query(`max by (instance) (${of('dht_storage_checkpoint_duration_seconds')})`, '{{instance}}')],
       }),
       lines({
-        title: 'Bytes compacted',
+        title: 'Compaction throughput',
         unit: 'binBps',
         description:
-          'Live parts of the log copied so that old segments can go. It comes in bursts of at most 64 MiB/s; ' +
-          'without an end, most of what is stored is soon replaced or deleted.',
+          'Live data rewritten to reclaim old log segments, in bursts of up to 64 MiB/s. Continuous compaction ' +
+          'indicates a workload dominated by overwrites or deletes.',
         queries: [query(`sum by (instance) (${rate('dht_storage_compacted_bytes_total')})`, '{{instance}}')],
       }),
       lines({
-        title: 'Since the last full scrub',
+        title: 'Time since last full scrub',
         unit: 's',
         description:
-          'How long ago all objects were last read and checked; since its start for a new node. A pass takes two ' +
-          'weeks: above three, the disk is too busy or the node restarts too often.',
+          'Time since all objects were last verified, or since startup if no pass has completed. A pass takes ' +
+          'two weeks. Above three weeks, the disk is saturated or the node restarts too often.',
         queries: [
           query(
             `max by (instance) (time() - ${of('dht_storage_scrub_last_success_timestamp_seconds')})`,
@@ -209,19 +209,19 @@ function upkeep(): Row {
         ],
       }),
       lines({
-        title: 'Scrubbed',
+        title: 'Scrub rate',
         unit: 'ops',
         description:
-          'Objects read and checked in the background, by what was found. corrupt: repaired from another replica. ' +
-          'error: the disk could not read it.',
+          'Objects verified by the background scrub. corrupt: checksum mismatch, repaired from another replica. ' +
+          'error: the disk read failed.',
         queries: [query(`sum by (result) (${rate('dht_storage_scrubbed_objects_total')})`, '{{result}}')],
       }),
       lines({
-        title: 'Tombstones erased',
+        title: 'Tombstones purged',
         unit: 'short',
         description:
-          'Delete markers forgotten, because they were a day old and all replicas had the same one. None for days ' +
-          'while tombstones grow: a replica is away.',
+          'Tombstones removed by tombstone GC once they are a day old and present on all replicas. No purges ' +
+          'for days while tombstones accumulate indicates that a replica is down.',
         queries: [query(`sum by (instance) (${happened('dht_storage_tombstones_erased_total')})`, '{{instance}}')],
       }),
     ],
@@ -236,57 +236,56 @@ function runtime(): Row {
         title: 'CPU',
         unit: 'percentunit',
         description:
-          'Cores in use. The program runs on one thread besides those for files: near 1 the node is at its ' +
-          'limit, add nodes.',
+          'CPU cores in use. Requests are handled on a single thread, so a value near 100% means that the node ' +
+          'is saturated; add nodes.',
         queries: [query(`max by (instance) (${ofNodes(rate('process_cpu_seconds_total'))})`, '{{instance}}')],
       }),
       lines({
         title: 'Memory',
         unit: 'bytes',
         description:
-          'Resident memory, and of it the heap of the program. Compare with the limit of the container; the ' +
-          'index of objects grows with their number, not with their size.',
+          'Resident memory and JavaScript heap. Compare with the container limit. The index grows with object ' +
+          'count, not object size.',
         queries: [
           query(`max by (instance) (${ofNodes(of('process_resident_memory_bytes'))})`, '{{instance}}'),
           query(`max by (instance) (${ofNodes(of('nodejs_heap_size_used_bytes'))})`, '{{instance}} heap'),
         ],
       }),
       lines({
-        title: 'Delay of the event loop, 99th percentile',
+        title: 'Event loop lag, p99',
         unit: 's',
         limit: 0.5,
         description:
-          'How late the program gets to its next piece of work. Above half a second others will suspect the ' +
-          'node: too little CPU, or too much load.',
+          'Above 0.5 s, peers begin to suspect the node. The usual causes are insufficient CPU and excessive ' +
+          'load.',
         queries: [query(`max by (instance) (${ofNodes(of('nodejs_eventloop_lag_p99_seconds'))})`, '{{instance}}')],
       }),
       lines({
-        title: 'Delay of the event loop, median',
+        title: 'Event loop lag, median',
         unit: 's',
-        description: 'The same for half of all pieces of work. Above 10 ms: the node has too little CPU all the time.',
+        description: 'A median event loop lag above 10 ms indicates that the node is persistently short of CPU.',
         queries: [query(`max by (instance) (${ofNodes(of('nodejs_eventloop_lag_p50_seconds'))})`, '{{instance}}')],
       }),
       lines({
         title: 'Garbage collection',
         unit: 'percentunit',
-        description:
-          'Part of the time that the program was stopped to collect garbage. Above a tenth: too little memory.',
+        description: 'Fraction of time spent in garbage collection pauses. Above 10%, the node needs more memory.',
         queries: [query(`sum by (instance) (${ofNodes(rate('nodejs_gc_duration_seconds_sum'))})`, '{{instance}}')],
       }),
       lines({
         title: 'File descriptors',
         unit: 'short',
         description:
-          'Open files and sockets, bounded by the limits on connections. Steady growth under steady load would ' +
-          'be a leak: report it.',
+          'Open files and sockets, bounded by the connection limits. Steady growth under constant load ' +
+          'indicates a leak; report it.',
         queries: [query(`max by (instance) (${ofNodes(of('process_open_fds'))})`, '{{instance}}')],
       }),
       lines({
         title: 'Uptime',
         unit: 's',
         description:
-          'Time since each process started. All of them short: an update or a drain; one again and again: look ' +
-          'at its last log lines.',
+          'Time since each process started. Low values on all nodes follow an upgrade or drain. If one node ' +
+          'restarts repeatedly, check its previous log.',
         queries: [query(`max by (instance) (time() - ${ofNodes(of('process_start_time_seconds'))})`, '{{instance}}')],
       }),
     ],
@@ -294,23 +293,23 @@ function runtime(): Row {
 }
 
 /**
- * Series of kube-state-metrics and of the kubelet: their job and instance are those programs' own, so the job, which is
- * the StatefulSet's name, chooses.
+ * These series come from kube-state-metrics and the kubelet and carry their `job` and `instance` labels. They are
+ * therefore selected by StatefulSet name, which equals `$job`.
  */
 function kubernetes(): Row {
   return {
     title: 'Kubernetes',
     panels: [
       lines({
-        title: 'Pods wanted and ready',
+        title: 'Desired and ready pods',
         unit: 'short',
         description:
-          'Needs kube-state-metrics. Fewer ready than wanted for more than some minutes: kubectl describe the ' +
-          'pod that is not.',
+          'Requires kube-state-metrics. If a pod stays unready for several minutes, inspect it with kubectl ' +
+          'describe.',
         queries: [
           query(
             'max by (statefulset) (kube_statefulset_replicas{namespace=~"$namespace",statefulset=~"$job"})',
-            '{{statefulset}} wanted',
+            '{{statefulset}} desired',
           ),
           query(
             'max by (statefulset) ' +
@@ -320,11 +319,11 @@ function kubernetes(): Row {
         ],
       }),
       lines({
-        title: 'Restarts of containers',
+        title: 'Container restarts',
         unit: 'short',
         description:
-          'Needs kube-state-metrics. A restart on its own is harmless; again and again: OOMKilled or a failing ' +
-          'liveness probe, kubectl describe says which.',
+          'Requires kube-state-metrics. A single restart is harmless. For repeated restarts, check kubectl ' +
+          'describe for OOMKilled or a failing liveness probe.',
         queries: [
           query(
             'sum by (pod) ' +
@@ -335,13 +334,13 @@ function kubernetes(): Row {
         ],
       }),
       lines({
-        title: 'Memory of containers, of their limit',
+        title: 'Container memory utilization',
         unit: 'percentunit',
         limit: 0.9,
         top: 1,
         description:
-          "Needs the kubelet's cAdvisor and kube-state-metrics. Near 1 the kernel ends the container: raise " +
-          'resources.limits.memory.',
+          'Working set as a fraction of the memory limit. Requires cAdvisor and kube-state-metrics. Near 100% ' +
+          'the container is OOM-killed; raise resources.limits.memory.',
         queries: [
           query(
             'max by (pod) ' +
@@ -353,13 +352,13 @@ function kubernetes(): Row {
         ],
       }),
       lines({
-        title: 'Volumes used',
+        title: 'Volume utilization',
         unit: 'percentunit',
         limit: 0.85,
         top: 1,
         description:
-          "Needs the kubelet's volume metrics. The same as Disk used above, as Kubernetes sees it; also for a " +
-          'pod that is down. Near the line: enlarge the claims.',
+          'Volume usage as reported by the kubelet. Requires the kubelet volume metrics. Expand the PVCs when ' +
+          'usage approaches the threshold.',
         queries: [
           query(
             'max by (persistentvolumeclaim) ' +
@@ -369,11 +368,11 @@ function kubernetes(): Row {
         ],
       }),
       lines({
-        title: 'Calls to the Kubernetes API',
+        title: 'Kubernetes API requests',
         unit: 'ops',
         description:
-          'Calls of the nodes, by answer. 403: the role lacks a right. timeout, error: no way to the API server; ' +
-          'nodes go on without it, but take a scale-down for a restart.',
+          '403: the Role lacks a permission. timeout, error: the API server is unreachable. Nodes keep serving ' +
+          'without the API, but treat a scale-down as a restart.',
         queries: [
           query(
             `sum by (resource, verb, code) (${rate('dht_kubernetes_requests_total')})`,
@@ -382,11 +381,11 @@ function kubernetes(): Row {
         ],
       }),
       lines({
-        title: 'Since the Kubernetes API answered',
+        title: 'Time since last Kubernetes API sync',
         unit: 's',
         description:
-          'Time since the API last said how the StatefulSet stands, which a node asks about once a minute. ' +
-          'Rising: the node can not tell a scale-down from a restart.',
+          'Each node reads its StatefulSet about once a minute. If this value keeps rising, the node cannot ' +
+          'distinguish a scale-down from a restart.',
         queries: [
           query(
             'max by (instance) (time() - ' +

@@ -1,4 +1,4 @@
-/** `dht / Overview`: is everything all right, in one look; and what clients see. */
+/** The `dht / Overview` dashboard: cluster health and client-facing metrics. */
 import type { Dashboard } from '@grafana/grafana-foundation-sdk/dashboard';
 import { canaryRow } from './canary-row.ts';
 import { dashboard, type Row } from './dashboard.ts';
@@ -9,22 +9,22 @@ export function overviewDashboard(): Dashboard {
   return dashboard({
     uid: 'dht-overview',
     title: 'dht / Overview',
-    description:
-      'Whether the ring is whole and what clients see of it. Everything green in the first row: nothing to do.',
-    rows: [verdict(), canaryRow(), requests(), refusals()],
+    description: 'Cluster health and client-facing metrics. No action is needed while the first row is green.',
+    rows: [health(), canaryRow(), requests(), loadAndRejections()],
   });
 }
 
 const FAILED = 'code=~"5.."';
-const failedIn = (window: string): string => `sum(increase(${of('dht_gateway_requests_total', FAILED)}[${window}]))`;
-const answeredIn = (window: string): string => `sum(increase(${of('dht_gateway_requests_total')}[${window}]))`;
+const countFailures = (window: string): string =>
+  `sum(increase(${of('dht_gateway_requests_total', FAILED)}[${window}]))`;
+const countRequests = (window: string): string => `sum(increase(${of('dht_gateway_requests_total')}[${window}]))`;
 
-function verdict(): Row {
+function health(): Row {
   return {
-    title: 'Verdict',
+    title: 'Health',
     panels: [
       stat({
-        title: 'Everything safe',
+        title: 'Fully replicated',
         unit: 'short',
         steps: [
           [null, 'orange'],
@@ -32,24 +32,23 @@ function verdict(): Row {
         ],
         words: { 0: 'no', 1: 'yes' },
         description:
-          'Whether every object has all its copies and every replica is up, by the judgement of the most ' +
-          'pessimistic node. no: the figures beside it say what is missing, and dht status says it in words. ' +
-          'Nothing is lost yet; do not take another node away.',
+          'Whether every node reports that all objects are fully replicated and all replicas are up. If not, ' +
+          'check the other panels in this row or run dht status, and do not remove a node.',
         queries: [query(`min by (job) (${of('dht_ring_safe')})`, '{{job}}')],
       }),
       stat({
         title: 'Nodes up',
         unit: 'short',
         description:
-          'Nodes that Prometheus reaches, of those the ring knows as members. Fewer up than members: see which ' +
-          'pod is missing or whose admin port is closed.',
+          'Nodes that Prometheus can scrape, and cluster members. If fewer are up, check for a missing pod or a ' +
+          'blocked admin port.',
         queries: [
           query(nodesUp(), 'up'),
           query(`max by (job) (sum by (job, instance) (${of('dht_ring_members')}))`, 'members'),
         ],
       }),
       stat({
-        title: 'Nodes missing',
+        title: 'Nodes down',
         unit: 'short',
         steps: [
           [null, 'green'],
@@ -57,60 +56,58 @@ function verdict(): Row {
           [2, 'red'],
         ],
         description:
-          'Members of the ring that Prometheus does not reach. One of three may be away without harm; with two ' +
-          'away writes stop. Start them again; a node whose disk is lost for good is replaced by an empty one ' +
-          'under the same name.',
+          'Members that Prometheus cannot scrape. A three-node cluster tolerates one failure; with two, writes ' +
+          'fail. Restart the nodes. If a disk is lost, start an empty node under the same name.',
         queries: [
           query(`max by (job) (sum by (job, instance) (${of('dht_ring_members')})) - on (job) ${nodesUp()}`, '{{job}}'),
         ],
       }),
       stat({
-        title: 'Rings',
+        title: 'Cluster IDs',
         unit: 'short',
         steps: ONE_IS_GOOD,
         description:
-          'Rings among the nodes of a job; 1 is right. More: nodes of one installation founded rings of their ' +
-          "own and do not see each other's objects. Stop writing before anything else, and compare the clusterId " +
-          'of dht status at each node.',
+          'Distinct cluster IDs in the job. More than 1 is a split brain: nodes bootstrapped separate clusters ' +
+          'with separate data. Stop writes, then compare the cluster ID reported by each node.',
         queries: [query(`count by (job) (count by (job, cluster_id) (${of('dht_node_info')} == 1))`, '{{job}}')],
       }),
       stat({
-        title: 'Views of the ring',
+        title: 'Distinct epochs',
         unit: 'short',
         steps: ONE_IS_GOOD,
         description:
-          'How many different layouts the nodes hold at this moment; 1 is right. More for some seconds is a ' +
-          'change on its way; for minutes, some nodes cannot reach others: see connection failures in dht / Ring.',
+          'Distinct layout epochs across nodes, normally 1. More is expected for a few seconds during a layout ' +
+          'change. If it persists, check connection failures in dht / Ring.',
         queries: [query(`count by (job) (count_values by (job) ("epoch", ${of('dht_ring_epoch')}))`, '{{job}}')],
       }),
       stat({
-        title: 'Ranges without a quorum',
+        title: 'Unavailable ranges',
         unit: 'short',
         steps: NONE_IS_GOOD('red'),
         description:
-          'Parts of the ring whose names can be neither written nor surely read, because a majority of their ' +
-          'replicas is down. Bring the missing nodes back before anything else.',
+          'Token ranges without a quorum of live replicas. Reads and writes of their keys fail. Restore the ' +
+          'missing nodes first.',
         queries: [query(`max by (job) (${of('dht_ring_ranges', 'status="unavailable"')})`, '{{job}}')],
       }),
       stat({
-        title: 'Ranges lacking a replica',
+        title: 'Degraded ranges',
         unit: 'short',
         steps: NONE_IS_GOOD('orange'),
         description:
-          'Parts of the ring that work, with one replica down. Do not take another node away before this is 0.',
+          'Token ranges that have a quorum but at least one replica down. Do not remove a node until this is 0.',
         queries: [query(`max by (job) (${of('dht_ring_ranges', 'status="degraded"')})`, '{{job}}')],
       }),
       stat({
-        title: 'Objects lacking replicas',
+        title: 'Under-replicated objects',
         unit: 'short',
         steps: NONE_IS_GOOD('orange'),
         description:
-          'Objects that the nodes know to have fewer copies than wanted; an object may be counted by several ' +
-          'nodes. It falls to 0 by itself once all nodes are up: see row Repair of dht / Ring when it does not.',
+          'Objects known to be missing a replica. Several nodes may count the same object. If this does not ' +
+          'return to 0 once all nodes are up, see the Repair row of dht / Ring.',
         queries: [query(`sum by (job) (${of('dht_replication_under_replicated_objects')})`, '{{job}}')],
       }),
       stat({
-        title: 'Oldest unrepaired',
+        title: 'Oldest pending repair',
         unit: 's',
         steps: [
           [null, 'green'],
@@ -118,12 +115,12 @@ function verdict(): Row {
           [3600, 'red'],
         ],
         description:
-          'How long the object that has waited longest for its missing copy has waited. It returns to 0 by ' +
-          'itself; above an hour with all nodes up, see row Repair of dht / Ring.',
+          'Age of the oldest pending repair. If it exceeds one hour with all nodes up, see the Repair row of ' +
+          'dht / Ring.',
         queries: [query(`max by (job) (${of('dht_resync_oldest_seconds')})`, '{{job}}')],
       }),
       stat({
-        title: 'Time with too few copies',
+        title: 'Time under-replicated',
         unit: 's',
         steps: [
           [null, 'green'],
@@ -131,9 +128,8 @@ function verdict(): Row {
           [3600, 'orange'],
         ],
         description:
-          'How long, within the shown time, the node that was worst off held something with fewer live copies ' +
-          'than wanted. In that time one more lost disk would have been worse: if it adds up, ask why nodes are ' +
-          'away.',
+          'Time spent below the replication factor in the selected range, on the worst node. Fault tolerance is ' +
+          'reduced during this time. If it accumulates, investigate why nodes are down.',
         queries: [
           query(
             `max by (job) (increase(${of('dht_time_below_replication_factor_seconds_total')}[$__range]))`,
@@ -151,12 +147,12 @@ function verdict(): Row {
           [0.999, 'green'],
         ],
         description:
-          'Share of requests that were not answered with 5xx, over the last 30 days or as long as Prometheus has ' +
-          'data. The objective is 99.9 %: below it, put changes off and look for the cause in the error ratio.',
-        queries: [query(`1 - ${failedIn('30d')} / (${answeredIn('30d')} > 0)`, 'available')],
+          'Fraction of requests without a 5xx response over 30 days, or over the Prometheus retention if ' +
+          'shorter. The SLO is 99.9%. Below it, defer changes and investigate the error ratio.',
+        queries: [query(`1 - ${countFailures('30d')} / (${countRequests('30d')} > 0)`, 'available')],
       }),
       stat({
-        title: 'Least disk space free',
+        title: 'Minimum free disk space',
         unit: 'percentunit',
         decimals: 1,
         steps: [
@@ -165,8 +161,8 @@ function verdict(): Row {
           [0.2, 'green'],
         ],
         description:
-          'Free part of the fullest data volume. Below 10 % enlarge the volumes or add a node; a node whose ' +
-          'volume is full refuses files but never loses one.',
+          'Free space on the fullest data volume. Below 10%, expand the volumes or add a node. A full node ' +
+          'rejects writes but keeps its data.',
         queries: [
           query(
             `min by (job) (${of('dht_storage_disk_available_bytes')} / ${of('dht_storage_disk_capacity_bytes')})`,
@@ -175,7 +171,7 @@ function verdict(): Row {
         ],
       }),
       stat({
-        title: 'Moving data',
+        title: 'Rebalancing',
         unit: 'short',
         steps: [
           [null, 'green'],
@@ -183,8 +179,8 @@ function verdict(): Row {
         ],
         words: { 0: 'no', 1: 'yes' },
         description:
-          'Whether data moves because a node joins, leaves or was taken out. Wait until it is no before the next ' +
-          'such change. How long it takes: row Moves of dht / Ring.',
+          'Whether data is moving because a node joined, left or was removed. Wait for it to finish before the ' +
+          'next membership change. Progress is in the Rebalancing row of dht / Ring.',
         queries: [query(`max by (job) (${of('dht_rebalance_active')})`, '{{job}}')],
       }),
       stat({
@@ -192,7 +188,8 @@ function verdict(): Row {
         unit: 'short',
         width: 8,
         description:
-          'Nodes by the version of their program. More than one outside an update: the update has stopped half-way.',
+          'Node count by version. More than one version outside a rolling upgrade indicates an incomplete ' +
+          'upgrade.',
         queries: [query(`count by (version) (${ofNodes(of('dht_build_info'))})`, '{{version}}')],
       }),
     ],
@@ -204,12 +201,12 @@ function requests(): Row {
     title: 'Requests',
     panels: [
       lines({
-        title: 'Requests by method and answer',
+        title: 'Requests by method and status',
         unit: 'reqps',
         isStacked: true,
         description:
-          'Requests a second, by method and class of status. 5xx: the ring could not do it; 4xx: the client ' +
-          'asked for something impossible, 404 included.',
+          'Request rate by method and status class. 5xx responses are server errors. 4xx responses are client ' +
+          'errors, including 404.',
         queries: [
           query(
             `sum by (method, class) (label_replace(${rate('dht_gateway_requests_total', 'method!="other"')}, ` +
@@ -224,8 +221,8 @@ function requests(): Row {
         limit: 0.001,
         decimals: 3,
         description:
-          'Share of requests answered with 5xx. The line is the objective of 0.1 %. Above it: look at ranges ' +
-          'without a quorum, at nodes missing, and at refusals below.',
+          'Fraction of requests with a 5xx response. The dashed line is the 0.1% error budget. Above it, check ' +
+          'unavailable ranges, nodes down and rejected requests.',
         queries: [
           query(
             `sum by (job) (${rate('dht_gateway_requests_total', FAILED)}) / (sum by (job) ` +
@@ -235,23 +232,23 @@ function requests(): Row {
         ],
       }),
       lines({
-        title: 'Duration',
+        title: 'Latency',
         unit: 's',
         limit: 1,
         description:
-          'Time from the head of a request to the end of its answer. A high 99th percentile with a calm median: ' +
-          'one slow node, see dht / Node; both high: load, or slow disks.',
+          'Time from request headers to the end of the response. A high p99 with a normal median suggests one ' +
+          'slow node; see dht / Node. If both are high, suspect load or slow disks.',
         queries: [0.5, 0.95, 0.99].map((q) =>
           query(quantile(q, 'dht_gateway_request_duration_seconds'), `p${q * 100}`),
         ),
       }),
       lines({
-        title: 'Duration by method, 99th percentile',
+        title: 'Latency by method, p99',
         unit: 's',
         limit: 1,
         description:
-          'Writes wait for the disks of two replicas, reads mostly for none. Slow writes alone: look at the time ' +
-          'of syncs in dht / Node. Bodies of megabytes take as long as the client takes.',
+          'Writes wait for an fsync on a quorum of replicas; most reads do not. If only writes are slow, check ' +
+          'fsync latency in dht / Node. Latency for large objects depends on client bandwidth.',
         queries: [
           query(
             quantile(0.99, 'dht_gateway_request_duration_seconds', ['method', 'route'], 'method!="other"'),
@@ -260,30 +257,30 @@ function requests(): Row {
         ],
       }),
       heat({
-        title: 'Durations',
+        title: 'Latency distribution',
         unit: 's',
         description:
-          'How many requests took how long. Two bands: two kinds of requests, or a part of the nodes that is ' +
-          'slower than the rest.',
+          'Request latency distribution. Two bands indicate either two kinds of request or a subset of slow ' +
+          'nodes.',
         queries: [query(buckets('dht_gateway_request_duration_seconds'), '{{le}}')],
       }),
       lines({
-        title: 'Bytes',
+        title: 'Throughput',
         unit: 'binBps',
         description:
-          'Bytes of objects taken from clients and given to them. Each byte taken crosses the network between ' +
-          'the nodes twice more, for the other two replicas.',
+          'Object bytes received from and sent to clients. With three replicas, each uploaded byte crosses the ' +
+          'peer network about twice more.',
         queries: [
           query(`sum(${rate('dht_gateway_received_bytes_total')})`, 'in'),
           query(`sum(${rate('dht_gateway_sent_bytes_total')})`, 'out'),
         ],
       }),
       lines({
-        title: 'Sizes',
+        title: 'Object sizes',
         unit: 'bytes',
         description:
-          'Median and 99th percentile of the sizes of files put, and of objects or ranges got. Durations follow ' +
-          'the sizes: look here before blaming a disk.',
+          'Median and p99 size of uploads and downloads. Latency grows with size, so check this before ' +
+          'investigating disks.',
         queries: [
           ...[0.5, 0.99].map((q) => query(quantile(q, 'dht_gateway_request_size_bytes'), `put p${q * 100}`)),
           ...[0.5, 0.99].map((q) => query(quantile(q, 'dht_gateway_response_size_bytes'), `get p${q * 100}`)),
@@ -293,53 +290,51 @@ function requests(): Row {
   };
 }
 
-function refusals(): Row {
+function loadAndRejections(): Row {
   return {
-    title: 'Load and refusals',
+    title: 'Load and rejections',
     panels: [
       lines({
         title: 'In flight',
         unit: 'short',
-        description:
-          'Requests being served, by node. One node far above the others: the load balancer does not spread, or ' +
-          'that node is slow.',
+        description: 'In-flight requests per node. An outlier indicates uneven load balancing or a slow node.',
         queries: [query(`sum by (instance) (${of('dht_gateway_inflight_requests')})`, '{{instance}}')],
       }),
       lines({
-        title: 'Too few replicas answered',
+        title: 'Quorum failures',
         unit: 'reqps',
         description:
-          'Requests answered 503 because too few replicas answered, or because none could tell whether a write ' +
-          'was applied. For a moment while a node dies; longer: bring back the members that are down.',
+          'Requests that returned 503 because no quorum was reached or the write outcome is unknown. A brief ' +
+          'spike is normal when a node fails. If it persists, restore the nodes that are down.',
         queries: [query(`sum by (op) (${rate('dht_gateway_quorum_failures_total')})`, '{{op}}')],
       }),
       lines({
-        title: 'Refused before any work',
+        title: 'Rejected requests',
         unit: 'reqps',
         description:
-          'overload: more at once than the limits allow, add nodes or slow the clients down. not_ready: the node ' +
-          "was starting or leaving. too_large, unauthorized: the client's mistake. cross_site: web pages of " +
-          'other sites, or clients that call the nodes by a name that --allowed-hosts lacks.',
+          'overload: concurrency limit reached; add nodes or throttle clients. not_ready: the node is starting ' +
+          'or leaving. too_large, unauthorized: client errors. cross_site: a cross-origin request, or a host ' +
+          'missing from --allowed-hosts.',
         queries: [
           query(`sum by (reason) (${rate('dht_gateway_rejected_requests_total')})`, '{{reason}}'),
           query(`sum by (mechanism) (${rate('dht_gateway_sign_in_failures_total')})`, 'failed sign-in: {{mechanism}}'),
         ],
       }),
       lines({
-        title: 'Rounds begun again',
+        title: 'Replication retries',
         unit: 'ops',
         description:
-          'Rounds with the replicas that were repeated: several writers of one name at once, or a layout that ' +
-          'changed meanwhile. Clients only see it as time. Steadily high without changes: clients write the same ' +
-          'names against each other.',
+          'Quorum rounds retried because of concurrent writes to one key or a layout change. Clients see only ' +
+          'added latency. A high rate with a stable layout indicates hot keys.',
         queries: [query(`sum by (op) (${rate('dht_gateway_replica_retries_total')})`, '{{op}}')],
       }),
       lines({
-        title: 'Bodies that broke off',
+        title: 'Aborted transfers',
         unit: 'short',
         description:
-          'Uploads and downloads that ended early: the client left, made no progress, or no replica could give ' +
-          'the rest. Nothing of such an upload is visible. Rising downloads: look for corruption in dht / Node.',
+          'Transfers aborted because the client disconnected or stalled, or no replica could supply the ' +
+          'remaining data. Aborted uploads are never visible. If aborted downloads rise, check for corruption ' +
+          'in dht / Node.',
         queries: [query(`sum by (transfer) (${happened('dht_gateway_aborted_transfers_total')})`, '{{transfer}}')],
       }),
     ],

@@ -1,6 +1,6 @@
 /**
- * The kinds of panels that the dashboards use, each with one look: a figure to judge by, lines, a row of states, a heat
- * map, bars. A panel can't be made without a title, a unit, and a description that says what to do.
+ * Builders for the panel types in use: stat, time series, state timeline, heatmap and bar gauge. Every panel requires a
+ * title, a unit and a description.
  */
 import type { Builder, Dataquery } from '@grafana/grafana-foundation-sdk/cog';
 import {
@@ -46,33 +46,33 @@ import type { Query } from './queries.ts';
 
 export type PanelSource = Builder<Panel>;
 
-/** The variable, never the id of one installation's data source. */
+/** References the dashboard variable, so that no installation-specific UID is embedded. */
 export const DATA_SOURCE = { type: 'prometheus', uid: '${datasource}' } as const;
 
 export interface PanelText {
   readonly title: string;
-  /** What it shows, when it is bad, and what to do then. */
+  /** What the panel shows, which values indicate a problem, and how to respond. */
   readonly description: string;
-  /** Of `@grafana/grafana-foundation-sdk/units`. */
+  /** A unit from `@grafana/grafana-foundation-sdk/units`. */
   readonly unit: string;
   readonly queries: readonly Query[];
-  /** Columns of 24. */
+  /** Width in columns of the 24-column grid. */
   readonly width?: number;
   readonly height?: number;
   readonly decimals?: number;
 }
 
-/** A colour from this value on; the first step has none and holds below all others. */
+/** A threshold and the color at or above it. The base step has a null threshold. */
 export type Step = readonly [from: number | null, color: Color];
 export type Color = 'green' | 'yellow' | 'orange' | 'red' | 'blue' | 'text';
 
-/** Anything above zero is bad, this bad. */
+/** Thresholds that show zero in green and any positive value in `color`. */
 export const NONE_IS_GOOD = (color: Color): readonly Step[] => [
   [null, 'green'],
   [Number.MIN_VALUE, color],
 ];
 
-/** Anything but one is bad. */
+/** Thresholds that show 1 in green and any other count in red. */
 export const ONE_IS_GOOD: readonly Step[] = [
   [null, 'red'],
   [1, 'green'],
@@ -84,20 +84,20 @@ const STAT_HEIGHT = 4;
 const GRAPH_WIDTH = 8;
 const GRAPH_HEIGHT = 8;
 
-/** Labels whose values mean the same everywhere, and the colours of those values. */
-const JUDGED = /\{\{(class|result|state|status)\}\}$/;
+/** Legends that end in a status label, whose values get the fixed colors below. */
+const STATUS_LEGEND = /\{\{(class|result|state|status)\}\}$/;
 const COLORS: readonly (readonly [lines: string, color: Color])[] = [
   ['/\\b(2xx|ok|alive|healthy)$/', 'green'],
   ['/\\b(4xx|suspect|degraded)$/', 'yellow'],
   ['/\\b(5xx|error|failed|down|unavailable|corrupt)$/', 'red'],
 ];
 
-/** From a line that is a node's to that node. */
+/** Data link from a per-node series to the dashboard of that node. */
 const NODE_URL =
   '/d/dht-node?${datasource:queryparam}&${namespace:queryparam}&${job:queryparam}' +
   '&var-instance=${__field.labels.instance}&${__url_time_range}';
 
-/** What all kinds of panels of the SDK can do. */
+/** Methods common to all SDK panel builders. */
 interface CommonPanel {
   title(title: string): this;
   description(description: string): this;
@@ -110,24 +110,24 @@ interface CommonPanel {
   height(height: number): this;
 }
 
-function filled<T extends CommonPanel>(
+function applyCommonOptions<T extends CommonPanel>(
   panel: T,
-  text: PanelText,
+  spec: PanelText,
   width: number,
   height: number,
   format: PromQueryFormat = PromQueryFormat.TimeSeries,
 ): T {
   panel
-    .title(text.title)
-    .description(text.description)
-    .unit(text.unit)
+    .title(spec.title)
+    .description(spec.description)
+    .unit(spec.unit)
     .datasource(DATA_SOURCE)
-    .span(text.width ?? width)
-    .height(text.height ?? height);
-  if (text.decimals !== undefined) panel.decimals(text.decimals);
-  if (text.queries.every(({ legend }) => legend.includes('{{instance}}')))
-    panel.dataLinks([new DashboardLinkBuilder('This node').url(NODE_URL)]);
-  text.queries.forEach(({ expr, legend }, i) => {
+    .span(spec.width ?? width)
+    .height(spec.height ?? height);
+  if (spec.decimals !== undefined) panel.decimals(spec.decimals);
+  if (spec.queries.every(({ legend }) => legend.includes('{{instance}}')))
+    panel.dataLinks([new DashboardLinkBuilder('Node dashboard').url(NODE_URL)]);
+  spec.queries.forEach(({ expr, legend }, i) => {
     panel.withTarget(
       new DataqueryBuilder()
         .refId(String.fromCharCode('A'.charCodeAt(0) + i))
@@ -144,39 +144,38 @@ function filled<T extends CommonPanel>(
 const thresholds = (steps: readonly Step[]): ThresholdsConfigBuilder =>
   new ThresholdsConfigBuilder().mode(ThresholdsMode.Absolute).steps(steps.map(([value, color]) => ({ value, color })));
 
-const latest = (): ReduceDataOptionsBuilder => new ReduceDataOptionsBuilder().calcs(['lastNotNull']).values(false);
+const lastValue = (): ReduceDataOptionsBuilder => new ReduceDataOptionsBuilder().calcs(['lastNotNull']).values(false);
 
 export interface StatText extends PanelText {
   readonly steps?: readonly Step[];
-  /** Words in place of numbers. */
+  /** Maps values to display text. */
   readonly words?: Readonly<Record<string, string>>;
 }
 
-/** A figure with its verdict as the colour behind it. */
-export function stat(text: StatText): PanelSource {
-  const panel = filled(new Stat(), text, STAT_WIDTH, STAT_HEIGHT)
-    .reduceOptions(latest())
+/** Builds a stat panel whose background color reflects the thresholds. */
+export function stat(spec: StatText): PanelSource {
+  const panel = applyCommonOptions(new Stat(), spec, STAT_WIDTH, STAT_HEIGHT)
+    .reduceOptions(lastValue())
     .graphMode(BigValueGraphMode.None)
-    .colorMode(text.steps === undefined ? BigValueColorMode.None : BigValueColorMode.Background)
+    .colorMode(spec.steps === undefined ? BigValueColorMode.None : BigValueColorMode.Background)
     .noValue('no data')
-    .thresholds(thresholds(text.steps ?? [[null, 'text']]));
-  return text.words === undefined
+    .thresholds(thresholds(spec.steps ?? [[null, 'text']]));
+  return spec.words === undefined
     ? panel
-    : panel.mappings([inWords(Object.entries(text.words).map(([value, word]) => ({ value, word })))]);
+    : panel.mappings([toValueMapping(Object.entries(spec.words).map(([value, word]) => ({ value, word })))]);
 }
 
 export interface LinesText extends PanelText {
-  /** Drawn as a dashed line: what lies beyond it is bad. */
+  /** Warning threshold, drawn as a dashed line. */
   readonly limit?: number;
-  /** Parts of a whole, on top of each other. */
   readonly isStacked?: boolean;
-  /** Top of the axis at least, so that noise doesn't look like a mountain. */
+  /** Soft maximum of the Y axis, which keeps noise from being magnified. */
   readonly top?: number;
 }
 
-/** Values over time. */
-export function lines(text: LinesText): PanelSource {
-  const panel = filled(new TimeSeries(), text, GRAPH_WIDTH, GRAPH_HEIGHT)
+/** Builds a time series panel. */
+export function lines(spec: LinesText): PanelSource {
+  const panel = applyCommonOptions(new TimeSeries(), spec, GRAPH_WIDTH, GRAPH_HEIGHT)
     .legend(
       new VizLegendOptionsBuilder()
         .showLegend(true)
@@ -186,20 +185,20 @@ export function lines(text: LinesText): PanelSource {
     )
     .tooltip(new VizTooltipOptionsBuilder().mode(TooltipDisplayMode.Multi).sort(SortOrder.Descending))
     .lineWidth(1)
-    .fillOpacity(text.isStacked === true ? 30 : 10)
+    .fillOpacity(spec.isStacked === true ? 30 : 10)
     .showPoints(VisibilityMode.Never)
     .axisSoftMin(0);
-  if (text.queries.some(({ legend }) => JUDGED.test(legend)))
-    for (const [named, color] of COLORS)
-      panel.overrideByRegexp(named, [{ id: 'color', value: { mode: 'fixed', fixedColor: color } }]);
-  if (text.top !== undefined) panel.axisSoftMax(text.top);
-  if (text.isStacked === true) panel.stacking(new StackingConfigBuilder().mode(StackingMode.Normal).group('A'));
-  if (text.limit !== undefined) {
+  if (spec.queries.some(({ legend }) => STATUS_LEGEND.test(legend)))
+    for (const [pattern, color] of COLORS)
+      panel.overrideByRegexp(pattern, [{ id: 'color', value: { mode: 'fixed', fixedColor: color } }]);
+  if (spec.top !== undefined) panel.axisSoftMax(spec.top);
+  if (spec.isStacked === true) panel.stacking(new StackingConfigBuilder().mode(StackingMode.Normal).group('A'));
+  if (spec.limit !== undefined) {
     panel
       .thresholds(
         thresholds([
           [null, 'green'],
-          [text.limit, 'red'],
+          [spec.limit, 'red'],
         ]),
       )
       .thresholdsStyle(new GraphThresholdsStyleConfigBuilder().mode(GraphThresholdsStyleMode.Dashed));
@@ -208,13 +207,13 @@ export function lines(text: LinesText): PanelSource {
 }
 
 export interface StateText extends PanelText {
-  /** By number, beginning with 1. */
+  /** State names and colors, for the values 1, 2, and so on. */
   readonly states: readonly (readonly [word: string, color: Color])[];
 }
 
-/** Which state each node was in, and when. */
-export function states(text: StateText): PanelSource {
-  return filled(new StateTimeline(), text, GRAPH_WIDTH, GRAPH_HEIGHT)
+/** Builds a state timeline with one row per node. */
+export function states(spec: StateText): PanelSource {
+  return applyCommonOptions(new StateTimeline(), spec, GRAPH_WIDTH, GRAPH_HEIGHT)
     .legend(
       new VizLegendOptionsBuilder()
         .showLegend(true)
@@ -226,15 +225,21 @@ export function states(text: StateText): PanelSource {
     .mergeValues(true)
     .fillOpacity(80)
     .thresholds(thresholds([[null, 'text']]))
-    .mappings([inWords(text.states.map(([word, color], i) => ({ value: String(i + 1), word, color })))]);
+    .mappings([toValueMapping(spec.states.map(([word, color], i) => ({ value: String(i + 1), word, color })))]);
 }
 
-/** How often each duration or size occurred, over time: what a quantile hides. */
-export function heat(text: PanelText): PanelSource {
-  return filled(new Heatmap(), { ...text, unit: 'short' }, GRAPH_WIDTH, GRAPH_HEIGHT, PromQueryFormat.Heatmap)
+/** Builds a heatmap from histogram buckets. */
+export function heat(spec: PanelText): PanelSource {
+  return applyCommonOptions(
+    new Heatmap(),
+    { ...spec, unit: 'short' },
+    GRAPH_WIDTH,
+    GRAPH_HEIGHT,
+    PromQueryFormat.Heatmap,
+  )
     .calculate(false)
     .color(new HeatmapColorOptionsBuilder().scheme('Spectral').exponent(0.5).steps(64).reverse(true))
-    .yAxis(new YAxisConfigBuilder().unit(text.unit))
+    .yAxis(new YAxisConfigBuilder().unit(spec.unit))
     .tooltip(new HeatmapTooltipBuilder().mode(TooltipDisplayMode.Single).yHistogram(true));
 }
 
@@ -244,20 +249,20 @@ export interface BarsText extends PanelText {
   readonly max?: number;
 }
 
-/** The present value of each node, to compare. */
-export function bars(text: BarsText): PanelSource {
-  const panel = filled(new BarGauge(), text, GRAPH_WIDTH, GRAPH_HEIGHT)
-    .reduceOptions(latest())
+/** Builds a bar gauge of the latest value per node. */
+export function bars(spec: BarsText): PanelSource {
+  const panel = applyCommonOptions(new BarGauge(), spec, GRAPH_WIDTH, GRAPH_HEIGHT)
+    .reduceOptions(lastValue())
     .orientation(VizOrientation.Horizontal)
     .displayMode(BarGaugeDisplayMode.Basic)
     .valueMode(BarGaugeValueMode.Text)
-    .thresholds(thresholds(text.steps ?? [[null, 'blue']]));
-  if (text.min !== undefined) panel.min(text.min);
-  if (text.max !== undefined) panel.max(text.max);
+    .thresholds(thresholds(spec.steps ?? [[null, 'blue']]));
+  if (spec.min !== undefined) panel.min(spec.min);
+  if (spec.max !== undefined) panel.max(spec.max);
   return panel;
 }
 
-function inWords(
+function toValueMapping(
   entries: readonly { readonly value: string; readonly word: string; readonly color?: Color }[],
 ): ValueMapping {
   return {

@@ -1,62 +1,64 @@
 /**
- * The words that the dashboards' PromQL is made of. Every series is asked for through `of`, so no panel can forget the
- * variables: one namespace at a time (outside Kubernetes there is none, and the empty matcher fits series without it),
- * and of it the chosen jobs and instances.
+ * PromQL helpers. Series are selected through `selector`, so every panel honors the namespace, job and instance
+ * variables. Outside Kubernetes the namespace is empty, which matches series without that label.
  */
 export interface Query {
   readonly expr: string;
-  /** What a line is called; `{{label}}` is replaced. */
+  /** Legend format, with `{{label}}` placeholders. */
   readonly legend: string;
 }
 
 export const query = (expr: string, legend: string): Query => ({ expr, legend });
 
-const CHOSEN = 'namespace=~"$namespace",job=~"$job",instance=~"$instance"';
+const VARIABLE_MATCHERS = 'namespace=~"$namespace",job=~"$job",instance=~"$instance"';
 
-/** The chosen nodes' samples of a series; `matchers` like `code=~"5.."` come on top. */
+/** Selects a series on the selected nodes, with optional extra `matchers` such as `code=~"5.."`. */
 export function of(series: string, matchers = ''): string {
-  return `${series}{${CHOSEN}${matchers === '' ? '' : `,${matchers}`}}`;
+  return `${series}{${VARIABLE_MATCHERS}${matchers === '' ? '' : `,${matchers}`}}`;
 }
 
 /**
- * Only what comes from nodes. With all jobs chosen `up` and `process_...` are there for everything that Prometheus
- * scrapes.
+ * Restricts an expression to dht nodes. When all jobs are selected, `up` and `process_*` would otherwise match every
+ * Prometheus target.
  */
 export const ofNodes = (expr: string): string => `(${expr} and on (job, instance) ${of('dht_ring_epoch')})`;
 
 /**
- * The canary of the chosen rings. It is no node: its job has a name of its own beside the ring's, or the sums over
- * nodes would count it; and no instance of the ring is its instance.
+ * Selects a canary series of the selected clusters. The canary has its own job, so that per-node aggregates exclude it,
+ * and the instance variable does not apply.
  */
 export const ofCanary = (series: string, matchers = ''): string =>
   `${series}{namespace=~"$namespace",job=~"($job)(-canary)?"${matchers === '' ? '' : `,${matchers}`}}`;
 
-/** The same for `up`, which alone is there for a node that is down: only jobs that have a node. */
+/**
+ * Counts nodes that are up, in jobs that contain dht nodes. Matches by job because `up` is the only series of a down
+ * node.
+ */
 export const nodesUp = (): string =>
   `(sum by (job) (${of('up')}) and on (job) group by (job) (${of('dht_ring_epoch')}))`;
 
-/** Per second, over the shortest time that holds enough scrapes. */
+/** Per-second rate over `$__rate_interval`. */
 export const rate = (series: string, matchers = ''): string => `rate(${of(series, matchers)}[$__rate_interval])`;
 
-/** How often since the last point of the graph. */
+/** Counter increase over `$__rate_interval`. */
 export const happened = (series: string, matchers = ''): string =>
   `increase(${of(series, matchers)}[$__rate_interval])`;
 
-/** How often in the time that the dashboard shows. */
+/** Counter increase over the dashboard time range. */
 export const happenedInRange = (series: string, matchers = ''): string => `increase(${of(series, matchers)}[$__range])`;
 
-/** A quantile of a histogram, by these labels. `series`: without `_bucket`. */
+/** Histogram quantile grouped by the `by` labels. Pass `series` without the `_bucket` suffix. */
 export function quantile(q: number, series: string, by: readonly string[] = [], matchers = ''): string {
   return `histogram_quantile(${q}, sum by (${['le', ...by].join(', ')}) (${rate(`${series}_bucket`, matchers)}))`;
 }
 
-/** Buckets as a heat map takes them. */
+/** Histogram buckets in the form that a heatmap requires. */
 export const buckets = (series: string, matchers = ''): string =>
   `sum by (le) (${happened(`${series}_bucket`, matchers)})`;
 
 /**
- * One number for each instance that says which of these states is 1. A state-timeline wants one series a row; the
- * metric has one a state.
+ * Collapses a one-hot state metric into one series per instance, as a state timeline requires. The value is the 1-based
+ * index of the active state.
  */
 export function stateNumber(series: string, label: string, states: readonly string[]): string {
   return (

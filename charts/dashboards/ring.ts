@@ -1,4 +1,4 @@
-/** `dht / Ring`: membership, the talk between nodes, copies and moves; for those who run the ring. */
+/** The `dht / Ring` dashboard: membership, peer RPC, repair and rebalancing. */
 import type { Dashboard } from '@grafana/grafana-foundation-sdk/dashboard';
 import { dashboard, type Row } from './dashboard.ts';
 import { bars, lines, ONE_IS_GOOD, stat, states } from './panels.ts';
@@ -8,8 +8,8 @@ export function ringDashboard(): Dashboard {
   return dashboard({
     uid: 'dht-ring',
     title: 'dht / Ring',
-    description: 'Who is in the ring and who thinks so, how nodes talk, what lacks copies and what moves.',
-    rows: [membership(), failureDetection(), peers(), repair(), moves()],
+    description: 'Membership, failure detection, peer RPC, repair and rebalancing.',
+    rows: [membership(), failureDetection(), peers(), repair(), rebalancing()],
   });
 }
 
@@ -28,12 +28,13 @@ function membership(): Row {
     title: 'Membership',
     panels: [
       states({
-        title: 'State of each node',
+        title: 'Node state',
         unit: 'short',
         states: STATES,
         description:
-          'What each node was doing. damaged: its log lost something, the node says in its log what it waits ' +
-          'for. starting or joining for more than some minutes: it finds no majority, look at its log.',
+          'Lifecycle state of each node. damaged: the node lost data from its log. A node that stays in ' +
+          'starting or joining for several minutes may be unable to reach a quorum. In both cases, check the ' +
+          'node log.',
         queries: [
           query(
             stateNumber(
@@ -46,23 +47,23 @@ function membership(): Row {
         ],
       }),
       lines({
-        title: 'Members by state, as seen by each node',
+        title: 'Members by state, per observer',
         unit: 'short',
         description:
-          'How many members each node holds for alive, suspect or down. Lines of different nodes that stay ' +
-          'apart: some nodes cannot reach others, look at the connection failures.',
+          'Members that each node considers alive, suspect or down. Persistent disagreement indicates a network ' +
+          'partition; check connection failures.',
         queries: [query(`max by (instance, state) (${of('dht_ring_members')}) > 0`, '{{instance}}: {{state}}')],
       }),
       lines({
-        title: 'Changes',
+        title: 'Membership changes',
         unit: 'short',
         description:
-          'Joins, leaves and the like in the layouts that the nodes took over. remove: taken out because it was ' +
-          'down for too long. recover: a person said that nodes are lost.',
+          'Membership changes in adopted layouts. remove: automatic removal of a member that was down too long. ' +
+          'recover: an operator declared nodes lost.',
         queries: [query(`max by (change) (${happened('dht_ring_changes_total')})`, '{{change}}')],
       }),
       stat({
-        title: 'May be removed now',
+        title: 'Safe to remove',
         unit: 'short',
         width: 8,
         height: 8,
@@ -72,58 +73,57 @@ function membership(): Row {
         ],
         words: { 0: 'no', 1: 'yes' },
         description:
-          'Whether each node may leave for good now: dht leave, or scale down. no: data moves, copies are ' +
-          'missing, or another node is down; GET /v1/ring of that node says which.',
+          'Whether each node can be decommissioned now with dht leave or a scale-down. Rebalancing, missing ' +
+          'replicas or another down node prevent it; GET /v1/ring on the node gives the reason.',
         queries: [query(`min by (instance) (${of('dht_node_safe_to_remove')})`, '{{instance}}')],
       }),
       lines({
         title: 'Epoch',
         unit: 'none',
         description:
-          'Number of the layout that each node has. All the same within seconds; a node that stays behind cannot ' +
-          'reach the others, and refuses to answer by the old layout.',
+          'Layout epoch of each node. Epochs converge within seconds. A node that lags is partitioned from the ' +
+          'others and cannot serve requests with its stale layout.',
         queries: [query(`max by (instance) (${of('dht_ring_epoch')})`, '{{instance}}')],
       }),
       stat({
-        title: 'Different layouts',
+        title: 'Distinct layouts',
         unit: 'short',
         width: 8,
         height: 8,
         steps: ONE_IS_GOOD,
         description:
-          'How many different layouts the nodes have, by their checksums. Two for a moment while one spreads; ' +
-          'two for minutes with the same epochs would be a fault of the program: report it.',
+          'Distinct layout checksums across nodes. Two are expected briefly during a change. Different ' +
+          'checksums at the same epoch indicate a bug; report it.',
         queries: [
           query(`count by (job) (count_values by (job) ("checksum", ${of('dht_ring_checksum')} > 0))`, '{{job}}'),
         ],
       }),
       stat({
-        title: 'Since the last change',
+        title: 'Time since last layout change',
         unit: 's',
         width: 8,
         height: 8,
         description:
-          'How long ago the nodes last took over a layout; since the last start of a node if none came since. ' +
-          'Short again and again: members come and go, see the changes.',
+          'Time since any node last adopted a layout or restarted. Frequent resets indicate membership churn.',
         queries: [query(`time() - max by (job) (${of('dht_ring_last_change_timestamp_seconds')})`, '{{job}}')],
       }),
       lines({
-        title: 'Members wanted and alive',
+        title: 'Desired and live members',
         unit: 'short',
         description:
-          'What the StatefulSet wants (0 outside Kubernetes, or while its API gives no answer) and what the most ' +
-          'pessimistic node sees alive. Apart for long: a pod can not start, or does not find the ring.',
+          'StatefulSet replica count (0 if unknown) and the lowest live member count reported by any node. A ' +
+          'persistent gap means that a pod cannot start or join.',
         queries: [
-          query(`max by (job) (${of('dht_ring_expected_members')})`, '{{job}} wanted'),
+          query(`max by (job) (${of('dht_ring_expected_members')})`, '{{job}} desired'),
           query(`min by (job) (${of('dht_ring_members', 'state="alive"')})`, '{{job}} alive'),
         ],
       }),
       lines({
-        title: 'Attempts to join',
+        title: 'Join attempts',
         unit: 'short',
         description:
-          'How nodes that start find a ring. unreachable: a seed does not answer. no_ring: it has none either, ' +
-          'as when all start. rejected: a ring does not take the node, its log says why.',
+          'unreachable: a seed did not respond. no_ring: the seed is not in a cluster yet, which is normal ' +
+          'during bootstrap. rejected: the cluster rejected the node; check its log.',
         queries: [query(`sum by (result) (${happened('dht_ring_join_attempts_total')})`, '{{result}}')],
       }),
       bars({
@@ -132,37 +132,37 @@ function membership(): Row {
         min: 0,
         decimals: 0,
         description:
-          'Positions of each node on the ring. The same on all; 0: the node is in no layout. More tokens balance ' +
-          'better, fewer move in larger pieces; the founder set them.',
+          'Tokens per node, set at bootstrap and equal on all members. 0 means that the node is not in the ' +
+          'layout. More tokens give better balance and smaller ranges.',
         queries: [query(`max by (instance) (${of('dht_ring_tokens')})`, '{{instance}}')],
       }),
       bars({
-        title: 'Owned part of the ring',
+        title: 'Primary ownership',
         unit: 'percentunit',
         min: 0,
         decimals: 1,
         description:
-          'Part of all names for which each node is first. About 1/N each, within a third; a new node reaches ' +
-          'its part when its move has ended.',
+          'Fraction of the ring for which each node is the primary replica. Expect 1/N, within about a third. A ' +
+          'new node reaches its share when rebalancing finishes.',
         queries: [query(`max by (instance) (${of('dht_ring_owned_ratio')})`, '{{instance}}')],
       }),
       bars({
-        title: 'Held part of the ring',
+        title: 'Effective ownership',
         unit: 'percentunit',
         min: 0,
         max: 1,
         decimals: 1,
         description:
-          'Part of all names of which each node keeps a copy: the replication factor divided by N. With as many ' +
-          'nodes as copies each holds everything.',
+          'Fraction of the ring that each node replicates. Expect the replication factor divided by the node ' +
+          'count, up to 100%.',
         queries: [query(`max by (instance) (${of('dht_ring_held_ratio')})`, '{{instance}}')],
       }),
       lines({
         title: 'Ranges by health',
         unit: 'short',
         description:
-          'Parts of the ring by what their live replicas allow, as seen by the most pessimistic node. ' +
-          'unavailable: no quorum.',
+          'Degraded and unavailable token ranges, as the highest count reported by any node. An unavailable ' +
+          'range has no quorum.',
         queries: [query(`max by (status) (${of('dht_ring_ranges', 'status!="healthy"')})`, '{{status}}')],
       }),
     ],
@@ -177,21 +177,20 @@ function failureDetection(): Row {
         title: 'Probes by result',
         unit: 'ops',
         description:
-          'Pings of the next members, and questions to others whether they reach one. error: it could not be ' +
-          'sent, the member is gone. timeout: it, or this node, is slow; above a fifth for long, see which node ' +
-          'asks.',
+          'Direct and indirect probes. error: the probe could not be sent, usually because the member is down. ' +
+          'timeout: either node is slow. If timeouts stay above 20%, check the per-node panel.',
         queries: [
           query(`sum by (kind, result) (${rate('dht_failure_detector_probes_total')})`, '{{kind}}: {{result}}'),
         ],
       }),
       lines({
-        title: 'Probes without an answer in time, by node',
+        title: 'Probe timeout ratio',
         unit: 'percentunit',
         limit: 0.2,
         top: 1,
         description:
-          'Part of the pings of each node that got no answer in time. One node above the line: it or its network ' +
-          'is slow. Several: they ping the same member, which hangs.',
+          'Fraction of direct probes that timed out. If one node exceeds the threshold, that node or its ' +
+          'network is slow. If several do, they probably probe the same hung member.',
         queries: [
           query(
             `sum by (instance) (${rate('dht_failure_detector_probes_total', 'kind="direct",result="timeout"')}) ` +
@@ -201,33 +200,32 @@ function failureDetection(): Row {
         ],
       }),
       lines({
-        title: 'Round trip of probes, 99th percentile',
+        title: 'Probe round-trip time, p99',
         unit: 's',
         limit: 0.5,
         description:
-          'Time until an answered probe was answered. It does no work at the other end, so this is the network ' +
-          'and the delay of both event loops. A ping is given up after 0.5 s, later by a node that distrusts ' +
-          'itself.',
+          'Network latency plus event loop lag on both nodes. A probe times out after 0.5 s, or later if the ' +
+          'local health score is above 0.',
         queries: [query(`${quantile(0.99, 'dht_failure_detector_probe_duration_seconds', ['kind'])} >= 0`, '{{kind}}')],
       }),
       lines({
-        title: 'Time to find a failure',
+        title: 'Failure detection time',
         unit: 's',
         limit: 10,
         description:
-          'How long a member had been silent when the nodes that ping it began to avoid it, half and 90 % of ' +
-          'them. 1 to 3 s are usual; there is a line only where something failed.',
+          'Time from the last contact with a member until its monitors stop routing to it. Typically 1 to 3 s. ' +
+          'Data appears only after a failure.',
         queries: [
-          query(quantile(0.5, 'dht_failure_detector_detection_duration_seconds'), 'half'),
-          query(quantile(0.9, 'dht_failure_detector_detection_duration_seconds'), '90 %'),
+          query(quantile(0.5, 'dht_failure_detector_detection_duration_seconds'), 'p50'),
+          query(quantile(0.9, 'dht_failure_detector_detection_duration_seconds'), 'p90'),
         ],
       }),
       lines({
         title: 'Suspected, refuted, down',
         unit: 'short',
         description:
-          'What happened to members in the view of the node that saw most. refuted: it lived after all; more ' +
-          'than half of the suspicions refuted: slow nodes or a bad network.',
+          'Failure detector events, as the highest count on any node. If more than half of the suspicions are ' +
+          'refuted, nodes are slow or the network is unreliable.',
         queries: [
           query(`max by (job) (${happened('dht_failure_detector_suspicions_total')})`, '{{job}}: suspected'),
           query(`max by (job) (${happened('dht_failure_detector_refutations_total')})`, '{{job}}: refuted'),
@@ -235,61 +233,61 @@ function failureDetection(): Row {
         ],
       }),
       lines({
-        title: 'Distrust of itself',
+        title: 'Local health score',
         unit: 'short',
         top: 8,
         description:
-          'How much each node doubts its own measurements, 0 to 8, because its timers were late or it was ' +
-          'suspected wrongly. Above 0 for long: too little CPU; it then finds failures later.',
+          'Ranges from 0 (healthy) to 8 and rises when timers run late or the node is falsely suspected. Higher ' +
+          'scores slow failure detection. A persistent nonzero score suggests CPU starvation.',
         queries: [query(`max by (instance) (${of('dht_failure_detector_local_health_score')})`, '{{instance}}')],
       }),
       lines({
         title: 'Membership messages',
         unit: 'ops',
         description:
-          'Messages of membership that the nodes sent, by kind. Pings are steady, about two a second for each ' +
-          'neighbour; many layout messages for long: the voters do not come to an end.',
+          'Membership messages sent, by type. Expect about two pings per second per neighbor. Sustained layout ' +
+          'messages indicate that voters cannot reach consensus.',
         queries: [query(`sum by (type) (${rate('dht_gossip_messages_total', 'direction="out"')}) > 0`, '{{type}}')],
       }),
       lines({
         title: 'Membership traffic',
         unit: 'binBps',
         description:
-          'Bytes of membership messages that each node sent. Some KiB/s; it rises with news and with the size of ' +
-          'layouts that are told, and stays high only while members come and go.',
+          'Membership bytes sent per node, normally a few KiB/s. Traffic rises with gossip updates and layout ' +
+          'size, and stays high only during membership churn.',
         queries: [query(`sum by (instance) (${rate('dht_gossip_bytes_total', 'direction="out"')})`, '{{instance}}')],
       }),
       lines({
-        title: 'News waiting to be told',
+        title: 'Gossip queue length',
         unit: 'short',
         description:
-          'Pieces of news about members that each node still has to pass on. Zero within seconds of an event; ' +
-          'never back at zero: members come and go all the time.',
+          'Membership updates waiting to be gossiped. The queue drains within seconds of an event. If it never ' +
+          'drains, members are flapping.',
         queries: [query(`max by (instance) (${of('dht_gossip_queue_messages')})`, '{{instance}}')],
       }),
       lines({
-        title: 'Look-ups of names',
+        title: 'DNS lookups',
         unit: 'short',
         description:
-          'Names of peers that were looked up. nxdomain: the name is gone, as that of a deleted pod. timeout, ' +
-          'error: the DNS of the cluster; nodes go on with open connections.',
+          'Peer hostname lookups. nxdomain: the name does not exist, as for a deleted pod. timeout, error: ' +
+          'cluster DNS is failing. Established connections are unaffected.',
         queries: [query(`sum by (result) (${happened('dht_peer_dns_lookups_total')})`, '{{result}}')],
       }),
       lines({
-        title: 'Suspicion of single members',
+        title: 'Suspicion level by peer',
         unit: 'short',
         top: 2,
         description:
-          'Needs metrics.perPeer. 0 trusted, up to 1 by missed pings, 1 suspect, 2 down; the highest of all ' +
-          'nodes, by the node id of the member, which dht_node_info gives a name.',
+          'Requires metrics.perPeer. Highest level reported for each node ID: 0 is healthy, values below 1 ' +
+          'reflect missed pings, 1 is suspect and 2 is down. dht_node_info maps node IDs to instances.',
         queries: [query(`max by (peer) (${of('dht_peer_suspicion_level')})`, '{{peer}}')],
       }),
       lines({
-        title: 'Silence of single members',
+        title: 'Time since last contact, by peer',
         unit: 's',
         description:
-          'Needs metrics.perPeer. Time since any node last heard from a member itself, by node id. Members are ' +
-          'pinged twice a second by their neighbours: more than a few seconds, and it is cut off or dead.',
+          'Requires metrics.perPeer. Time since any node last had direct contact with each member. Members are ' +
+          'pinged twice a second, so more than a few seconds means partitioned or down.',
         queries: [query(`time() - max by (peer) (${of('dht_peer_last_contact_timestamp_seconds')})`, '{{peer}}')],
       }),
     ],
@@ -298,69 +296,67 @@ function failureDetection(): Row {
 
 function peers(): Row {
   return {
-    title: 'Talk between nodes',
+    title: 'Peer RPC',
     panels: [
       lines({
-        title: 'Calls by result',
+        title: 'RPCs by result',
         unit: 'ops',
         description:
-          'Calls of nodes to nodes. timeout: the other one is slow or gone; refused: it answered that it would ' +
-          'not, mostly because of another layout, and the caller asks again.',
+          'timeout: the peer is slow or down. refused: the peer rejected the request, usually because of a ' +
+          'layout mismatch, and the caller retries.',
         queries: [query(`sum by (result) (${rate('dht_peer_requests_total')})`, '{{result}}')],
       }),
       lines({
-        title: 'Duration of calls, 99th percentile',
+        title: 'RPC latency, p99',
         unit: 's',
         description:
-          'By kind of call. Those that write wait for the disk of the other node; if read and ping are slow as ' +
-          'well, it is the network or a busy event loop.',
+          'Latency by RPC type. Writes include an fsync on the peer. If reads and pings are also slow, suspect ' +
+          'the network or event loop lag.',
         queries: [query(`${quantile(0.99, 'dht_peer_request_duration_seconds', ['op'])} >= 0`, '{{op}}')],
       }),
       lines({
-        title: 'Bytes between nodes',
+        title: 'Peer traffic',
         unit: 'binBps',
         description:
-          'Bytes that each node sends to others. What exceeds twice the bytes that clients write is moves and repair.',
+          'Bytes sent to peers by each node. With three replicas, traffic above twice the client write rate is ' +
+          'mostly rebalancing and repair.',
         queries: [query(`sum by (instance) (${rate('dht_peer_bytes_total', 'direction="out"')})`, '{{instance}}')],
       }),
       lines({
         title: 'Connections',
         unit: 'short',
         description:
-          'Open connections of each node to others, both ways. It is bounded; steady growth would be a fault of ' +
-          'the program.',
+          'Open inbound and outbound peer connections. The count is bounded, so steady growth indicates a leak.',
         queries: [query(`sum by (instance) (${of('dht_peer_connections')})`, '{{instance}}')],
       }),
       lines({
         title: 'Connection failures',
         unit: 'short',
         description:
-          'refused, timeout: the other node is down or a network policy is in the way. dns: its name does not ' +
-          'resolve. tls: another cluster secret. stalled, reset: the network.',
+          'refused, timeout: the peer is down or blocked by a network policy. dns: its name does not resolve. ' +
+          'tls: cluster secret mismatch. stalled, reset: network problems.',
         queries: [query(`sum by (reason) (${happened('dht_peer_connection_failures_total')})`, '{{reason}}')],
       }),
       lines({
-        title: 'Frames not acted on',
+        title: 'Dropped frames',
         unit: 'short',
         description:
-          'expired: it came after its caller had given up, so the node has more to do than it can. late_reply: ' +
-          'the same, seen by the caller. malformed: not the protocol, report it.',
+          'expired: the request deadline passed before processing, which indicates overload. late_reply: the ' +
+          'reply arrived after the timeout. malformed: a protocol violation; report it.',
         queries: [query(`sum by (reason) (${happened('dht_peer_dropped_frames_total')})`, '{{reason}}')],
       }),
       lines({
-        title: 'Calls in flight',
+        title: 'RPCs in flight',
         unit: 'short',
-        description:
-          'Calls of each node that wait for an answer. Far more at one node than at the others: it, or the peers ' +
-          'it asks, are slow.',
+        description: 'Outstanding RPCs per node. An outlier indicates that the node or the peers it calls are slow.',
         queries: [query(`max by (instance) (${of('dht_peer_inflight_requests')})`, '{{instance}}')],
       }),
       lines({
-        title: 'Peers turned away',
+        title: 'Handshake failures',
         unit: 'short',
         description:
-          'cluster_id: a node of another ring called, its seeds or a reused address are wrong. auth: a wrong ' +
-          'secret. version: a program too old or too new.',
+          'cluster_id: a node of another cluster connected, because of wrong seeds or a reused address. auth: ' +
+          'wrong cluster secret. version: no common protocol version.',
         queries: [query(`sum by (reason) (${happened('dht_peer_handshake_failures_total')})`, '{{reason}}')],
       }),
     ],
@@ -372,107 +368,106 @@ function repair(): Row {
     title: 'Repair',
     panels: [
       lines({
-        title: 'Copies of each object',
+        title: 'Replication factor',
         unit: 'short',
         description:
-          'How many copies the present layout asks for: the replication factor, or the number of members if that ' +
-          'is less. Below the replication factor: add nodes.',
+          'Effective replication factor and quorum size. The effective factor is capped at the member count; ' +
+          'add nodes if it is below the configured value.',
         queries: [
           query(`min by (job) (${of('dht_replication_factor')})`, '{{job}}'),
-          query(`min by (job, op) (${of('dht_replication_quorum')})`, '{{job}}: needed for a {{op}}'),
+          query(`min by (job, op) (${of('dht_replication_quorum')})`, '{{job}}: {{op}} quorum'),
         ],
       }),
       lines({
-        title: 'Writes by how they ended',
+        title: 'Writes by outcome',
         unit: 'reqps',
         description:
-          'full: all replicas confirmed; quorum: some did not in time, repair knows. Much of it for long: a node ' +
-          'is down or slow. not_applied: a condition failed, or it was refused. unknown for longer than a node ' +
-          'takes to fail: look at members that are cut off.',
+          'full: all replicas acknowledged. quorum: only a quorum did, and repair follows; a sustained rate ' +
+          'indicates a slow or down node. not_applied: rejected, or a precondition failed. unknown: may have ' +
+          'been applied; if sustained, check for a partition.',
         queries: [query(`sum by (result) (${rate('dht_replication_writes_total')})`, '{{result}}')],
       }),
       lines({
-        title: 'Objects lacking replicas',
+        title: 'Under-replicated objects',
         unit: 'short',
         description:
-          'Objects known to have fewer copies than wanted. It rises when a node is away and falls after its ' +
-          'return; flat for half an hour with all nodes up: look at the comparisons and at the disk space.',
+          'Rises while a node is down and falls after it returns. If it stays flat for 30 minutes with all ' +
+          'nodes up, check anti-entropy and disk space.',
         queries: [query(`sum by (instance) (${of('dht_replication_under_replicated_objects')})`, '{{instance}}')],
       }),
       lines({
-        title: 'Hints kept',
+        title: 'Queued hints',
         unit: 'short',
         description:
-          'Names of writes that an absent node missed, kept by the nodes that coordinated them and told once it ' +
-          'is back. High for long: bring that node back.',
+          'Hints that coordinators store for unreachable replicas and replay when they return. If the count ' +
+          'stays high, restore the node that is down.',
         queries: [query(`sum by (instance) (${of('dht_hints_queued')})`, '{{instance}}')],
       }),
       lines({
         title: 'Oldest hint',
         unit: 's',
         limit: 3600,
-        description:
-          'Age of the oldest write that an absent node has not been told. Above an hour: bring that node back, ' +
-          'or let it go for good.',
+        description: 'Age of the oldest undelivered hint. Above one hour, restore or remove the node that is down.',
         queries: [query(`max by (instance) (time() - ${of('dht_hints_oldest_timestamp_seconds')})`, '{{instance}}')],
       }),
       lines({
-        title: 'Hints told and given up',
+        title: 'Hints replayed and dropped',
         unit: 'short',
         description:
-          'Given up for lack of room or by age: nothing is lost, the next comparison finds what they were about, ' +
-          'only later.',
+          'Hints are dropped when they expire or the hint store is full. No data is lost, because anti-entropy ' +
+          'repairs the affected keys later.',
         queries: [
-          query(`sum(${happened('dht_hints_replayed_total')})`, 'told'),
-          query(`sum by (reason) (${happened('dht_hints_dropped_total')})`, 'given up: {{reason}}'),
+          query(`sum(${happened('dht_hints_replayed_total')})`, 'replayed'),
+          query(`sum by (reason) (${happened('dht_hints_dropped_total')})`, 'dropped: {{reason}}'),
         ],
       }),
       lines({
-        title: 'Waiting to be fetched',
+        title: 'Resync queue length',
         unit: 'short',
         description:
-          'Single records and bodies that a node knows it lacks and fetches next. It falls once their holders ' +
-          'are up; flat: see the oldest of them and the failures.',
+          'Records and object data queued for repair on each node. The queue drains once the source replicas ' +
+          'are up. If it does not, check failed repairs.',
         queries: [query(`sum by (instance) (${of('dht_resync_pending')})`, '{{instance}}')],
       }),
       lines({
-        title: 'Oldest unrepaired',
+        title: 'Oldest pending repair',
         unit: 's',
         limit: 3600,
         description:
-          'How long the oldest of them has waited. Above an hour with all nodes up: its holders have corrupt ' +
-          "bytes or no disk space; the node's log names the object.",
+          'Age of the oldest resync queue entry. Above one hour with all nodes up, suspect corrupt source ' +
+          'replicas or a full disk. The node log identifies the object.',
         queries: [query(`max by (instance) (${of('dht_resync_oldest_seconds')})`, '{{instance}}')],
       }),
       lines({
-        title: 'Repaired',
+        title: 'Repairs',
         unit: 'short',
         description:
-          'Differences between replicas that were set right, by how they were found. After a node was away much ' +
-          'of it is normal; without reason for long, a node keeps missing writes.',
+          'Completed repairs by mechanism. A burst is normal after an outage. A sustained rate indicates that a ' +
+          'node keeps missing writes.',
         queries: [
-          query(`sum(${happened('dht_anti_entropy_repaired_objects_total')})`, 'comparison'),
-          query(`sum(${happened('dht_read_repairs_total', 'result="ok"')})`, 'read'),
-          query(`sum by (cause) (${happened('dht_resync_attempts_total', 'result="ok"')})`, 'single: {{cause}}'),
+          query(`sum(${happened('dht_anti_entropy_repaired_objects_total')})`, 'anti-entropy'),
+          query(`sum(${happened('dht_read_repairs_total', 'result="ok"')})`, 'read repair'),
+          query(`sum by (cause) (${happened('dht_resync_attempts_total', 'result="ok"')})`, 'resync: {{cause}}'),
         ],
       }),
       lines({
-        title: 'Repairs that failed',
+        title: 'Failed repairs',
         unit: 'short',
-        description: 'They are tried again. Steady failures with all nodes up: a disk that cannot be read or is full.',
+        description:
+          'Failed repairs are retried. Sustained failures with all nodes up indicate an unreadable or full disk.',
         queries: [
-          query(`sum(${happened('dht_anti_entropy_runs_total', 'result="failed"')})`, 'comparison'),
-          query(`sum(${happened('dht_read_repairs_total', 'result="failed"')})`, 'read'),
-          query(`sum by (cause) (${happened('dht_resync_attempts_total', 'result="failed"')})`, 'single: {{cause}}'),
+          query(`sum(${happened('dht_anti_entropy_runs_total', 'result="failed"')})`, 'anti-entropy'),
+          query(`sum(${happened('dht_read_repairs_total', 'result="failed"')})`, 'read repair'),
+          query(`sum by (cause) (${happened('dht_resync_attempts_total', 'result="failed"')})`, 'resync: {{cause}}'),
         ],
       }),
       lines({
-        title: 'Since the last full comparison',
+        title: 'Time since last anti-entropy pass',
         unit: 's',
         limit: 86_400,
         description:
-          'How long ago each node last compared all it holds with all other replicas. Above a day: a replica is ' +
-          'away, or comparing cannot keep up.',
+          'Time since each node completed anti-entropy with all of its peer replicas. Above one day, a replica ' +
+          'is down or anti-entropy cannot keep up.',
         queries: [
           query(
             `max by (instance) (time() - ${of('dht_anti_entropy_last_success_timestamp_seconds')})`,
@@ -481,23 +476,23 @@ function repair(): Row {
         ],
       }),
       lines({
-        title: 'Duration of comparisons, 90th percentile',
+        title: 'Anti-entropy duration, p90',
         unit: 's',
         description:
-          'Time that a comparison with one other replica took. It grows with the differences found, hardly with ' +
-          'the number of objects; minutes without differences: a busy disk or network.',
+          'Duration of a run with one peer. It depends mainly on the number of differences. Runs that take ' +
+          'minutes without repairs indicate a saturated disk or network.',
         queries: [query(quantile(0.9, 'dht_anti_entropy_run_duration_seconds', ['instance']), '{{instance}}')],
       }),
     ],
   };
 }
 
-function moves(): Row {
+function rebalancing(): Row {
   return {
-    title: 'Moves',
+    title: 'Rebalancing',
     panels: [
       stat({
-        title: 'Moving',
+        title: 'Rebalance active',
         unit: 'short',
         steps: [
           [null, 'green'],
@@ -505,12 +500,12 @@ function moves(): Row {
         ],
         words: { 0: 'no', 1: 'yes' },
         description:
-          'Whether data moves because a node joins, leaves or was taken out. Start no other such change before ' +
-          'it is no.',
+          'Whether data is moving because a node joined, left or was removed. Wait for it to finish before the ' +
+          'next membership change.',
         queries: [query(`max by (job) (${of('dht_rebalance_active')})`, '{{job}}')],
       }),
       stat({
-        title: 'Time left',
+        title: 'Time remaining',
         unit: 's',
         steps: [
           [null, 'green'],
@@ -518,57 +513,56 @@ function moves(): Row {
           [86_400, 'orange'],
         ],
         description:
-          'Until the last node has caught up, by its own estimate from what it has done so far; none in the ' +
-          'first moments of a move. Days, or growing: a member of the new replica sets is down or full, or ' +
-          'clients leave no room.',
+          'Estimated time until the slowest node has caught up; unavailable at the start of a rebalance. If it ' +
+          'keeps growing, a target replica is down or full, or client load is throttling the transfer.',
         queries: [query(`max by (job) (${of('dht_rebalance_remaining_seconds')})`, '{{job}}')],
       }),
       stat({
-        title: 'Bytes to move',
+        title: 'Bytes remaining',
         unit: 'bytes',
         steps: [
           [null, 'green'],
           [1, 'blue'],
         ],
         description:
-          'Bytes of bodies still to be copied, estimated from what was copied so far. It falls; see bytes moved ' +
-          'below for how fast.',
+          'Object bytes left to stream, extrapolated from progress so far. See "Streaming throughput" for the ' +
+          'current rate.',
         queries: [query(`sum by (job) (${of('dht_rebalance_pending_bytes')})`, '{{job}}')],
       }),
       stat({
-        title: 'Objects to let go',
+        title: 'Objects pending handoff',
         unit: 'short',
         steps: [
           [null, 'green'],
           [1, 'blue'],
         ],
         description:
-          'Records that former replicas keep until all new ones have confirmed them. It falls; stuck for half an ' +
-          'hour: a member of the new replica sets is down or full.',
+          'Records that previous replicas keep until all new replicas acknowledge them. No progress for 30 ' +
+          'minutes indicates that a target replica is down or full.',
         queries: [query(`sum by (job) (${of('dht_rebalance_pending_objects')})`, '{{job}}')],
       }),
       lines({
-        title: 'Parts of the ring to catch up, by node',
+        title: 'Pending ranges by node',
         unit: 'short',
         description:
-          'Arcs that each node still has to copy from their former replicas. One node that does not fall while ' +
-          'the others did: look at its disk space and its log.',
+          'Token ranges that each node has yet to stream from previous replicas. If one node makes no progress, ' +
+          'check its disk space and log.',
         queries: [query(`max by (instance) (${of('dht_rebalance_pending_arcs')})`, '{{instance}}')],
       }),
       lines({
-        title: 'Objects to let go, by node',
+        title: 'Objects pending handoff, by node',
         unit: 'short',
         description:
-          'Records that each former replica keeps until all new ones have confirmed them. One node that does not ' +
-          'fall while the others did: look at its disk space and its log.',
+          'Records that each previous replica keeps until all new replicas acknowledge them. If one node makes ' +
+          'no progress, check its disk space and log.',
         queries: [query(`sum by (instance) (${of('dht_rebalance_pending_objects')})`, '{{instance}}')],
       }),
       lines({
-        title: 'Bytes moved',
+        title: 'Streaming throughput',
         unit: 'binBps',
         description:
-          'Bytes of bodies that each node copies (in) and gives to others (out, without large bodies), by moves ' +
-          'and by repair. It is held back while clients wait longer than usual.',
+          'Object bytes received (in) and sent (out) for rebalancing and repair. The outbound rate excludes large ' +
+          'objects. Streaming is throttled while client latency is elevated.',
         queries: [
           query(
             `sum by (instance, direction) (${rate('dht_rebalance_transferred_bytes_total')})`,
@@ -577,19 +571,19 @@ function moves(): Row {
         ],
       }),
       lines({
-        title: 'Parts of the ring copied',
+        title: 'Range transfers',
         unit: 'short',
         description:
-          'Arcs that moves copied, and attempts that failed and are repeated. Only failures: too few of the ' +
-          'former replicas answer, or this node has no space.',
+          'Token range transfers by result. Failed transfers are retried. If all fail, too few previous ' +
+          'replicas are reachable or the target is out of space.',
         queries: [query(`sum by (result) (${happened('dht_rebalance_transfers_total')})`, '{{result}}')],
       }),
       lines({
-        title: 'Rate limit of background copies',
+        title: 'Streaming rate limit',
         unit: 'binBps',
         description:
-          'What moves and repair may take at each node now: halved while the 99th percentile of clients is twice ' +
-          'the usual, up again when it is calm.',
+          'Current bandwidth limit for rebalancing and repair. It is halved while client p99 latency is twice ' +
+          'its baseline and raised again when latency recovers.',
         queries: [query(`min by (instance) (${of('dht_repair_rate_limit_bytes_per_second')})`, '{{instance}}')],
       }),
     ],

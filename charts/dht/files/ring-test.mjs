@@ -1,5 +1,5 @@
-// helm test: every pod of the release is a member of one and the same ring, and all of it has its majority. Arguments:
-// domain of the pods' names, admin port, replicas (0: not known to the chart). Health and metrics need no token.
+// helm test: verifies that all pods belong to one cluster and that every token range has a quorum. Arguments: headless
+// Service domain, admin port, replica count (0 if unknown). Health and metrics endpoints need no token.
 import { promises as dns } from 'node:dns';
 
 const [domain, port, replicas] = process.argv.slice(2);
@@ -7,7 +7,7 @@ const addresses = (await dns.lookup(domain, { all: true })).map(({ address, fami
   family === 6 ? `[${address}]` : address,
 );
 if (Number(replicas) > 0 && addresses.length !== Number(replicas))
-  throw new Error(`${addresses.length} pods answer to ${domain}, ${replicas} are wanted`);
+  throw new Error(`${domain} resolves to ${addresses.length} pods, expected ${replicas}`);
 
 async function get(address, path) {
   const response = await fetch(`http://${address}:${port}${path}`, { signal: AbortSignal.timeout(20_000) });
@@ -25,10 +25,10 @@ for (const address of addresses) {
     (sum, [, count]) => sum + Number(count),
     0,
   );
-  console.log(`${address}: ring ${clusterId}, ${members} members`);
+  console.log(`${address}: cluster ${clusterId}, ${members} members`);
   if (members !== addresses.length)
-    throw new Error(`${address} sees ${members} members, there are ${addresses.length} pods`);
+    throw new Error(`${address} reports ${members} members, expected ${addresses.length}`);
   clusters.add(clusterId);
 }
-if (clusters.size !== 1) throw new Error(`the pods are in ${clusters.size} rings: ${[...clusters].join(', ')}`);
-console.log(`${addresses.length} pods share one ring`);
+if (clusters.size !== 1) throw new Error(`Pods belong to ${clusters.size} clusters: ${[...clusters].join(', ')}`);
+console.log(`All ${addresses.length} pods belong to one cluster`);

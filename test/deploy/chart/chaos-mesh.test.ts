@@ -1,14 +1,14 @@
 /**
- * The experiments in k8s/chaos hold what the chart makes: whom they select, the container, and its volume. Chaos Mesh
- * would select nothing, silently.
+ * Checks that the experiments in k8s/chaos match the pod labels, container and volume of the chart. On a mismatch,
+ * Chaos Mesh would silently select nothing.
  */
 import { describe, expect, test } from '@jest/globals';
 import { readdirSync } from 'node:fs';
 import path from 'node:path';
 import { BASE, manifests, readText, ROOT, values, type Manifest } from './chart-files.ts';
 
-const FOLDER = path.join(ROOT, 'k8s/chaos');
-/** The field that holds the experiment, by kind. */
+const CHAOS_DIRECTORY = path.join(ROOT, 'k8s/chaos');
+/** Name of the field that embeds each experiment kind in a Schedule or Workflow. */
 const FIELDS: Readonly<Record<string, string>> = {
   PodChaos: 'podChaos',
   NetworkChaos: 'networkChaos',
@@ -51,53 +51,61 @@ interface PodTemplate {
   };
 }
 
-const files = readdirSync(FOLDER).filter((name) => name.endsWith('.yaml'));
-const all = files
+const files = readdirSync(CHAOS_DIRECTORY).filter((name) => name.endsWith('.yaml'));
+const resources = files
   .filter((name) => name !== 'kustomization.yaml')
-  .flatMap((name) => manifests(readText(path.join(FOLDER, name))));
-const set = manifests(readText(BASE)).find(({ kind }) => kind === 'StatefulSet') as Manifest & {
+  .flatMap((name) => manifests(readText(path.join(CHAOS_DIRECTORY, name))));
+const statefulSet = manifests(readText(BASE)).find(({ kind }) => kind === 'StatefulSet') as Manifest & {
   readonly spec: { readonly template: PodTemplate };
 };
-const { metadata: pod, spec } = set.spec.template;
+const { metadata: pod, spec } = statefulSet.spec.template;
 const container = spec.containers[0];
 
-const experiments: readonly [string, string, Experiment][] = all.flatMap((manifest): [string, string, Experiment][] => {
-  const {
-    kind,
-    metadata: { name },
-  } = manifest;
-  const own = manifest['spec'] as Record<string, unknown>;
-  if (kind === 'Schedule')
-    return [[name, own['type'] as string, own[FIELDS[own['type'] as string] ?? ''] as Experiment]];
-  if (kind !== 'Workflow') return [[name, kind, own as unknown as Experiment]];
-  const templates = own['templates'] as readonly (Template & Record<string, unknown>)[];
-  return templates
-    .filter(({ templateType }) => templateType in FIELDS)
-    .map((template) => [
-      `${name} ${template.name}`,
-      template.templateType,
-      template[FIELDS[template.templateType] ?? ''] as Experiment,
-    ]);
-});
+const experiments: readonly [string, string, Experiment][] = resources.flatMap(
+  (manifest): [string, string, Experiment][] => {
+    const {
+      kind,
+      metadata: { name },
+    } = manifest;
+    const resourceSpec = manifest['spec'] as Record<string, unknown>;
+    if (kind === 'Schedule')
+      return [
+        [
+          name,
+          resourceSpec['type'] as string,
+          resourceSpec[FIELDS[resourceSpec['type'] as string] ?? ''] as Experiment,
+        ],
+      ];
+    if (kind !== 'Workflow') return [[name, kind, resourceSpec as unknown as Experiment]];
+    const templates = resourceSpec['templates'] as readonly (Template & Record<string, unknown>)[];
+    return templates
+      .filter(({ templateType }) => templateType in FIELDS)
+      .map((template) => [
+        `${name} ${template.name}`,
+        template.templateType,
+        template[FIELDS[template.templateType] ?? ''] as Experiment,
+      ]);
+  },
+);
 
-describe('the experiments of Chaos Mesh', () => {
-  test('are of kinds that it knows, each under a name of its own', () => {
-    for (const { apiVersion, kind } of all) {
+describe('Chaos Mesh experiments', () => {
+  test('use supported kinds and unique names', () => {
+    for (const { apiVersion, kind } of resources) {
       expect(apiVersion).toBe('chaos-mesh.org/v1alpha1');
       expect([...Object.keys(FIELDS), 'Schedule', 'Workflow']).toContain(kind);
     }
-    expect(new Set(all.map(({ kind, metadata: { name } }) => `${kind} ${name}`)).size).toBe(all.length);
+    expect(new Set(resources.map(({ kind, metadata: { name } }) => `${kind} ${name}`)).size).toBe(resources.length);
     expect(new Set(experiments.map(([, kind]) => kind))).toEqual(new Set(Object.keys(FIELDS)));
   });
 
-  test.each(experiments)('%s selects the pods of the ring', (_name, kind, experiment) => {
+  test.each(experiments)('%s selects the cluster pods', (_name, kind, experiment) => {
     expect(ACTIONS[kind]).toContain(String(experiment.action));
     expect(['one', 'all']).toContain(experiment.mode);
     for (const selector of [
       experiment.selector,
       ...(experiment.target === undefined ? [] : [experiment.target.selector]),
     ]) {
-      expect(selector.namespaces).toEqual([set.metadata.namespace]);
+      expect(selector.namespaces).toEqual([statefulSet.metadata.namespace]);
       expect(Object.keys(selector.labelSelectors)).toEqual([
         'app.kubernetes.io/name',
         'app.kubernetes.io/instance',
@@ -108,7 +116,7 @@ describe('the experiments of Chaos Mesh', () => {
   });
 
   test.each(experiments)(
-    '%s names the container and its volume',
+    '%s targets the node container and data volume',
     (_name, kind, { containerNames, volumePath, path: files }) => {
       if (containerNames !== undefined) expect(containerNames).toEqual([container?.name]);
       if (kind !== 'IOChaos') return;
@@ -117,8 +125,8 @@ describe('the experiments of Chaos Mesh', () => {
     },
   );
 
-  test('of a workflow are all there, and no pod is away for so long that its data is copied anew', () => {
-    const workflow = all.find(({ kind }) => kind === 'Workflow') as Manifest & {
+  test('the workflow references every template and stays below the automatic removal timeout', () => {
+    const workflow = resources.find(({ kind }) => kind === 'Workflow') as Manifest & {
       readonly spec: { readonly entry: string; readonly templates: readonly Template[] };
     };
     const names = workflow.spec.templates.map(({ name }) => name);
@@ -128,17 +136,17 @@ describe('the experiments of Chaos Mesh', () => {
     const outAfter = (values('values.yaml') as { readonly membership: { readonly outAfterSeconds: number } }).membership
       .outAfterSeconds;
     for (const template of workflow.spec.templates.filter(({ templateType }) => templateType in FIELDS))
-      expect(seconds(template.deadline)).toBeLessThan(outAfter / 2);
+      expect(parseSeconds(template.deadline)).toBeLessThan(outAfter / 2);
   });
 
-  test('are applied by the kustomization as far as they run once', () => {
-    const [kustomization] = manifests(readText(path.join(FOLDER, 'kustomization.yaml')));
+  test('the kustomization applies only the workflow', () => {
+    const [kustomization] = manifests(readText(path.join(CHAOS_DIRECTORY, 'kustomization.yaml')));
     expect(kustomization?.['resources']).toEqual(['workflow.yaml']);
-    expect(kustomization?.['namespace']).toBe(set.metadata.namespace);
+    expect(kustomization?.['namespace']).toBe(statefulSet.metadata.namespace);
   });
 });
 
-function seconds(duration: string): number {
+function parseSeconds(duration: string): number {
   const [, count = '', unit] = /^(\d+)(s|m)$/.exec(duration) ?? [];
   return Number(count) * (unit === 'm' ? 60 : 1);
 }

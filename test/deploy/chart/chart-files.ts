@@ -1,6 +1,6 @@
 /**
- * The chart as files: its values, its rendered manifests, and Helm where there is one. Rendering needs Helm, which npm
- * doesn't offer; what is committed in k8s/base is a render, so that most can be checked without it.
+ * Helpers for reading and rendering the chart. Helm is not available from npm, so most tests use the committed render
+ * in k8s/base instead.
  */
 import { spawnSync } from 'node:child_process';
 import { readFileSync, readdirSync } from 'node:fs';
@@ -31,7 +31,7 @@ export function values(file: string): unknown {
   return parse(readText(path.join(CHART, file)));
 }
 
-/** `ci/x-values.yaml`, ... */
+/** Returns the chart-relative paths of the values files in `ci/`. */
 export function ciValues(): readonly string[] {
   return readdirSync(path.join(CHART, 'ci')).map((name) => `ci/${name}`);
 }
@@ -39,13 +39,13 @@ export function ciValues(): readonly string[] {
 export function manifests(text: string): readonly Manifest[] {
   return parseAllDocuments(text)
     .map((document) => {
-      if (document.errors.length > 0) throw document.errors[0] ?? new Error('no YAML');
+      if (document.errors.length > 0) throw document.errors[0] ?? new Error('Invalid YAML');
       return document.toJS() as Manifest | null;
     })
     .filter((manifest) => manifest !== null);
 }
 
-/** Helm as told by DHT_TEST_HELM or found on the PATH; null: there is none. */
+/** The Helm executable, from DHT_TEST_HELM or the PATH. Null if Helm is not installed. */
 export const HELM: string | null =
   [process.env['DHT_TEST_HELM'] ?? 'helm', 'helm', 'helm3'].find(
     (name) => spawnSync(name, ['version', '--short']).status === 0,
@@ -54,9 +54,9 @@ export const HELM: string | null =
 export type Rendered =
   { readonly kind: 'rendered'; readonly text: string } | { readonly kind: 'failed'; readonly message: string };
 
-/** `helm template` of a release in a namespace of those names. */
+/** Runs `helm template` for the given release and namespace. */
 export function render(release: string, namespace: string, args: readonly string[]): Rendered {
-  // A Helm built without a version says that it is Kubernetes 1.20.
+  // Helm builds without version information default to Kubernetes 1.20.
   const { status, stdout, stderr } = spawnSync(
     HELM ?? 'helm',
     ['template', release, CHART, '--namespace', namespace, '--kube-version', '1.34.0', ...args],

@@ -1,4 +1,4 @@
-/** The load test inside a cluster: whole, and of fields that the k6-operator and Kubernetes know. */
+/** Validates the in-cluster load test manifests against the k6-operator and Kubernetes schemas. */
 import { expect, test } from '@jest/globals';
 import { readdirSync } from 'node:fs';
 import path from 'node:path';
@@ -7,9 +7,9 @@ import { BASE, manifests, readText, ROOT, type Manifest } from './chart-files.ts
 import { typeErrors } from './manifest-types.ts';
 
 const LOADTEST = path.join(ROOT, 'loadtest');
-const CONFIG_MAP_BYTES_MAX = 2 ** 20;
+const MAX_CONFIG_MAP_BYTES = 2 ** 20;
 
-/** Of `TestRunSpec` and `Pod` in the operator's api/v1alpha1; what isn't a name there is dropped without a word. */
+/** Fields of `TestRunSpec` and `Pod` in the operator's api/v1alpha1. Unknown fields are silently dropped. */
 const SPEC_FIELDS = [
   'script',
   'parallelism',
@@ -26,7 +26,7 @@ const SPEC_FIELDS = [
   'cloud',
 ];
 const OPERATOR_POD_FIELDS = ['disabled', 'metadata', 'initContainers'];
-/** Where the operator puts the fields of its `Pod`; the rest belongs to the pod, under other names for two. */
+/** Fields of the operator's `Pod` type that apply to the container rather than to the pod spec. */
 const CONTAINER_FIELDS = [
   'env',
   'image',
@@ -65,8 +65,8 @@ const [testRun] = kustomization.resources.flatMap((file) => manifests(readText(p
   TestRun,
 ];
 
-/** The pod that the operator makes of it. */
-function podOf(pod: OperatorPod): Manifest {
+/** Builds the Pod that the operator would create. */
+function toPodManifest(pod: OperatorPod): Manifest {
   const { automountServiceAccountToken, containerSecurityContext, ...fields } = pod;
   const others = Object.entries(fields).filter(([field]) => !OPERATOR_POD_FIELDS.includes(field));
   const container = Object.fromEntries(others.filter(([field]) => CONTAINER_FIELDS.includes(field)));
@@ -82,40 +82,40 @@ function podOf(pod: OperatorPod): Manifest {
   };
 }
 
-test('every script, every profile and nothing else is taken along, and fits', () => {
+test('the ConfigMaps contain exactly the scripts and profiles and fit the size limit', () => {
   for (const { name, files } of kustomization.configMapGenerator) {
-    const folder = path.dirname(files[0] ?? '');
-    expect(name).toBe(`dht-loadtest-${folder}`);
+    const directory = path.dirname(files[0] ?? '');
+    expect(name).toBe(`dht-loadtest-${directory}`);
     expect(files).toEqual(
-      readdirSync(path.join(LOADTEST, folder))
+      readdirSync(path.join(LOADTEST, directory))
         .filter((file) => !file.endsWith('.d.ts'))
         .sort()
-        .map((file) => `${folder}/${file}`),
+        .map((file) => `${directory}/${file}`),
     );
     expect(files.reduce((sum, file) => sum + readText(path.join(LOADTEST, file)).length, 0)).toBeLessThan(
-      CONFIG_MAP_BYTES_MAX,
+      MAX_CONFIG_MAP_BYTES,
     );
   }
 });
 
-test('the TestRun has only fields that the operator and Kubernetes know', () => {
+test('the TestRun has only valid k6-operator and Kubernetes fields', () => {
   expect(testRun.apiVersion).toBe('k6.io/v1alpha1');
   expect(Object.keys(testRun.spec).filter((field) => !SPEC_FIELDS.includes(field))).toEqual([]);
-  for (const pod of [testRun.spec.runner, testRun.spec.starter]) expect(typeErrors(podOf(pod))).toEqual([]);
-  expect(typeErrors(podOf({ ...testRun.spec.runner, volumeMount: [] }))).toEqual([
-    'Pod.spec.volumeMount: no such field',
+  for (const pod of [testRun.spec.runner, testRun.spec.starter]) expect(typeErrors(toPodManifest(pod))).toEqual([]);
+  expect(typeErrors(toPodManifest({ ...testRun.spec.runner, volumeMount: [] }))).toEqual([
+    'Pod.spec.volumeMount: unknown field',
   ]);
 });
 
-test('the scripts lie in the pod as they lie here, so that their imports hold', () => {
+test('mounts preserve the directory layout so that relative imports resolve', () => {
   const { runner, script } = testRun.spec;
-  const folders = new Map(
+  const mountPaths = new Map(
     (runner.volumes ?? []).map(({ name, configMap }) => [
       configMap.name,
       runner.volumeMounts?.find((mount) => mount.name === name)?.mountPath,
     ]),
   );
-  expect([...folders]).toEqual(
+  expect([...mountPaths]).toEqual(
     kustomization.configMapGenerator.map(({ name }) => [name, `/loadtest/${name.replace('dht-loadtest-', '')}`]),
   );
   expect(readdirSync(path.join(LOADTEST, 'scenarios')).map((file) => `/loadtest/scenarios/${file}`)).toContain(
@@ -123,16 +123,16 @@ test('the scripts lie in the pod as they lie here, so that their imports hold', 
   );
 });
 
-test('it asks for what the scripts read, at the Services of the plain manifests', () => {
-  const read = new Set(
+test('sets only variables that the scripts read, and targets the k8s/base Services', () => {
+  const scriptVariables = new Set(
     [...readText(path.join(LOADTEST, 'k6/config.ts')).matchAll(/\b[A-Z]+(?:_[A-Z]+)*\b/g)].map(([name]) => name),
   );
   const env = new Map((testRun.spec.runner.env ?? []).map(({ name, value }) => [name, value]));
-  expect([...env.keys()].filter((name) => !read.has(name))).toEqual([]);
-  const all = manifests(readText(BASE));
-  const services = all.filter(({ kind }) => kind === 'Service').map(({ metadata }) => metadata.name);
+  expect([...env.keys()].filter((name) => !scriptVariables.has(name))).toEqual([]);
+  const resources = manifests(readText(BASE));
+  const services = resources.filter(({ kind }) => kind === 'Service').map(({ metadata }) => metadata.name);
   const secrets = (testRun.spec.runner.env ?? []).flatMap(({ valueFrom }) => valueFrom?.secretKeyRef.name ?? []);
-  expect(secrets).toEqual(all.filter(({ kind }) => kind === 'Secret').map(({ metadata }) => metadata.name));
+  expect(secrets).toEqual(resources.filter(({ kind }) => kind === 'Secret').map(({ metadata }) => metadata.name));
   expect(services).toContain(new URL(env.get('BASE_URL') ?? '').hostname);
   expect(new Set((env.get('ADMIN_URL') ?? '').split(',').map((url) => new URL(url).hostname.split('.')[1]))).toEqual(
     new Set(services.filter((name) => name.endsWith('-headless'))),

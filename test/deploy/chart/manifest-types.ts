@@ -1,6 +1,6 @@
 /**
- * Holds a manifest against the models of the Kubernetes client: fields that no model knows and scalars of a wrong type
- * are what an API server would refuse (or, worse, drop silently). No cluster and no schema download is needed.
+ * Validates manifests offline against the Kubernetes client models. Reports unknown fields and wrong types, which an
+ * API server would reject or silently drop.
  */
 import * as models from '@kubernetes/client-node';
 import type { Manifest } from './chart-files.ts';
@@ -16,7 +16,7 @@ interface Model {
 }
 
 const MODELS = models as unknown as Readonly<Record<string, Model | undefined>>;
-/** Where a number may stand for a text, or the other way round. */
+/** Accepted `typeof` results for each scalar model type. */
 const SCALARS: Readonly<Record<string, readonly string[]>> = {
   string: ['string'],
   number: ['number'],
@@ -25,39 +25,39 @@ const SCALARS: Readonly<Record<string, readonly string[]>> = {
   Date: ['string'],
 };
 
-/** What is wrong, a line each; a kind without a model (a custom resource) can't be checked and gives nothing. */
+/** Returns one message per error. Kinds without a model, such as custom resources, are not checked. */
 export function typeErrors(manifest: Manifest): readonly string[] {
   const version = manifest.apiVersion.split('/').at(-1) ?? '';
   const model = MODELS[`${version[0]?.toUpperCase() ?? ''}${version.slice(1)}${manifest.kind}`];
-  return model === undefined ? [] : errorsOf(manifest, model, manifest.kind);
+  return model === undefined ? [] : validateObject(manifest, model, manifest.kind);
 }
 
-function errorsOf(value: unknown, model: Model, at: string): readonly string[] {
-  if (typeof value !== 'object' || value === null || Array.isArray(value)) return [`${at}: no object`];
+function validateObject(value: unknown, model: Model, fieldPath: string): readonly string[] {
+  if (typeof value !== 'object' || value === null || Array.isArray(value)) return [`${fieldPath}: expected an object`];
   const attributes = new Map(model.getAttributeTypeMap().map((attribute) => [attribute.baseName, attribute]));
   return Object.entries(value).flatMap(([key, field]) => {
     const attribute = attributes.get(key);
     return attribute === undefined
-      ? [`${at}.${key}: no such field`]
-      : fieldErrors(field, attribute.type, `${at}.${key}`);
+      ? [`${fieldPath}.${key}: unknown field`]
+      : validateField(field, attribute.type, `${fieldPath}.${key}`);
   });
 }
 
-function fieldErrors(value: unknown, type: string, at: string): readonly string[] {
-  if (value === null) return [`${at}: null`];
+function validateField(value: unknown, type: string, fieldPath: string): readonly string[] {
+  if (value === null) return [`${fieldPath}: null`];
   const item = /^Array<(.*)>$/.exec(type)?.[1];
   if (item !== undefined)
     return Array.isArray(value)
-      ? value.flatMap((entry, i) => fieldErrors(entry, item, `${at}[${i}]`))
-      : [`${at}: no list`];
+      ? value.flatMap((entry, i) => validateField(entry, item, `${fieldPath}[${i}]`))
+      : [`${fieldPath}: expected an array`];
   const entry = /^\{ \[key: string\]: (.*); \}$/.exec(type)?.[1];
   if (entry !== undefined)
     return typeof value === 'object'
-      ? Object.entries(value).flatMap(([key, field]) => fieldErrors(field, entry, `${at}.${key}`))
-      : [`${at}: no map`];
+      ? Object.entries(value).flatMap(([key, field]) => validateField(field, entry, `${fieldPath}.${key}`))
+      : [`${fieldPath}: expected a map`];
   const scalars = SCALARS[type];
   if (scalars !== undefined)
-    return scalars.includes(typeof value) ? [] : [`${at}: ${JSON.stringify(value)} is no ${type}`];
+    return scalars.includes(typeof value) ? [] : [`${fieldPath}: expected ${type}, got ${JSON.stringify(value)}`];
   const model = MODELS[type];
-  return model === undefined ? [] : errorsOf(value, model, at);
+  return model === undefined ? [] : validateObject(value, model, fieldPath);
 }

@@ -1,6 +1,6 @@
 /**
- * The committed render: what an API server would say of its fields, and whether its parts fit each other and the
- * program.
+ * Validates the committed render in k8s/base against the Kubernetes schema and the node settings, and checks its
+ * cross-references.
  */
 import { describe, expect, test } from '@jest/globals';
 import path from 'node:path';
@@ -70,65 +70,65 @@ interface Role extends Manifest {
 }
 
 const all = manifests(readText(BASE));
-const only = <T extends Manifest>(kind: string, name: string): T => {
-  const found = all.find((manifest) => manifest.kind === kind && manifest.metadata.name === name);
-  if (found === undefined) throw new Error(`no ${kind} ${name}`);
-  return found as T;
+const getManifest = <T extends Manifest>(kind: string, name: string): T => {
+  const match = all.find((manifest) => manifest.kind === kind && manifest.metadata.name === name);
+  if (match === undefined) throw new Error(`${kind} ${name} not found`);
+  return match as T;
 };
-const set = only<StatefulSet>('StatefulSet', 'dht');
-const headless = only<Service>('Service', 'dht-headless');
-const client = only<Service>('Service', 'dht');
-const pod = set.spec.template.spec;
+const statefulSet = getManifest<StatefulSet>('StatefulSet', 'dht');
+const headless = getManifest<Service>('Service', 'dht-headless');
+const client = getManifest<Service>('Service', 'dht');
+const pod = statefulSet.spec.template.spec;
 const [container] = pod.containers;
 const isSubset = (part: Readonly<Record<string, string>>, whole: Readonly<Record<string, string>>): boolean =>
   Object.entries(part).every(([key, value]) => whole[key] === value);
 
-test('has only fields and types that Kubernetes knows', () => {
+test('all manifests match the Kubernetes schema', () => {
   expect(all.length).toBeGreaterThan(6);
   for (const manifest of all) expect(typeErrors(manifest)).toEqual([]);
 });
 
-test('the type check finds what is planted', () => {
-  const wrong = { ...set, spec: { ...set.spec, replicas: 'three', podManagmentPolicy: 'Parallel' } };
-  expect(typeErrors(wrong)).toEqual([
-    'StatefulSet.spec.replicas: "three" is no number',
-    'StatefulSet.spec.podManagmentPolicy: no such field',
+test('schema validation detects injected errors', () => {
+  const invalid = { ...statefulSet, spec: { ...statefulSet.spec, replicas: 'three', podManagmentPolicy: 'Parallel' } };
+  expect(typeErrors(invalid)).toEqual([
+    'StatefulSet.spec.replicas: expected number, got "three"',
+    'StatefulSet.spec.podManagmentPolicy: unknown field',
   ]);
   expect(typeErrors({ ...headless, spec: { ...headless.spec, ports: [{ port: 80, targetport: 'x' }] } })).toEqual([
-    'Service.spec.ports[0].targetport: no such field',
+    'Service.spec.ports[0].targetport: unknown field',
   ]);
 });
 
-test('the overlays have only fields and types that Kubernetes knows', () => {
+test('the production NetworkPolicy matches the Kubernetes schema', () => {
   const overlay = manifests(readText(path.join(ROOT, 'k8s/overlays/production/networkpolicy.yaml')));
   for (const manifest of overlay) expect(typeErrors(manifest)).toEqual([]);
 });
 
-describe('the parts fit', () => {
-  test('every selector selects the pods, by labels that no version changes', () => {
-    const { labels } = set.spec.template.metadata;
-    for (const selector of [set.spec.selector.matchLabels, headless.spec.selector, client.spec.selector])
+describe('cross-references', () => {
+  test('selectors match the pods and use only version-independent labels', () => {
+    const { labels } = statefulSet.spec.template.metadata;
+    for (const selector of [statefulSet.spec.selector.matchLabels, headless.spec.selector, client.spec.selector])
       expect(isSubset(selector, labels)).toBe(true);
     for (const immutable of [
-      set.spec.selector.matchLabels,
+      statefulSet.spec.selector.matchLabels,
       labels,
-      ...set.spec.volumeClaimTemplates.map(({ metadata }) => metadata.labels),
+      ...statefulSet.spec.volumeClaimTemplates.map(({ metadata }) => metadata.labels),
     ]) {
       expect(Object.keys(immutable).filter((label) => /version|chart/.test(label))).toEqual([]);
     }
   });
 
-  test('the set names the headless service, which publishes pods that are not ready', () => {
-    expect(set.spec.serviceName).toBe(headless.metadata.name);
+  test('the StatefulSet uses the headless Service, which publishes unready pods', () => {
+    expect(statefulSet.spec.serviceName).toBe(headless.metadata.name);
     expect([
       headless.spec.clusterIP,
       headless.spec.publishNotReadyAddresses,
       client.spec.publishNotReadyAddresses,
     ]).toEqual(['None', true, undefined]);
-    expect(set.spec.podManagementPolicy).toBe('Parallel');
+    expect(statefulSet.spec.podManagementPolicy).toBe('Parallel');
   });
 
-  test('every port of a service is a named port of the container; metrics and control are not for clients', () => {
+  test('Services target named container ports, and the client Service omits the admin port', () => {
     const names = container.ports.map(({ name }) => name);
     for (const { targetPort } of [...headless.spec.ports, ...client.spec.ports]) expect(names).toContain(targetPort);
     expect(client.spec.ports.map(({ name }) => name)).toEqual(['http', 'console']);
@@ -138,12 +138,12 @@ describe('the parts fit', () => {
   test('every mount has a volume', () => {
     const volumes = [
       ...pod.volumes.map(({ name }) => name),
-      ...set.spec.volumeClaimTemplates.map(({ metadata }) => metadata.name),
+      ...statefulSet.spec.volumeClaimTemplates.map(({ metadata }) => metadata.name),
     ];
     for (const { name } of container.volumeMounts) expect(volumes).toContain(name);
   });
 
-  test('every probe asks a route of the port for probes', () => {
+  test('every probe uses an existing route on the probe port', () => {
     const routes = readText(path.join(ROOT, 'src/api/admin/health.ts'));
     for (const probe of [container.livenessProbe, container.readinessProbe, container.startupProbe]) {
       expect(probe.httpGet.port).toBe('probes');
@@ -152,7 +152,7 @@ describe('the parts fit', () => {
   });
 });
 
-describe('the program understands', () => {
+describe('node configuration', () => {
   const environment = Object.fromEntries(
     container.env.map(({ name, value }) => [
       name,
@@ -160,7 +160,7 @@ describe('the program understands', () => {
     ]),
   );
 
-  test('every variable, and the values together', () => {
+  test('all environment variables are recognized and form valid settings', () => {
     const known = new Set<string>([
       ...Object.values(SETTINGS).map(({ environment: name }) => name),
       ...COMMAND_LINE_ENVIRONMENT,
@@ -170,9 +170,9 @@ describe('the program understands', () => {
     expect(outcome.kind === 'invalid' ? outcome.message : outcome.kind).toBe('settings');
   });
 
-  test('the ports, the names and the seeds', () => {
+  test('ports, hostnames and seeds match the parsed settings', () => {
     const outcome = parseSettings([], environment);
-    if (outcome.kind !== 'settings') throw new Error('no settings');
+    if (outcome.kind !== 'settings') throw new Error('Invalid settings');
     const { settings } = outcome;
     expect(container.ports.map(({ containerPort }) => containerPort)).toEqual([
       settings.port,
@@ -189,39 +189,41 @@ describe('the program understands', () => {
     expect([settings.kubernetesStatefulSet, settings.kubernetesSecret]).toEqual(['dht', 'dht-cluster']);
   });
 
-  test('that its tokens are where the Secret is mounted, for the node and for the command line in its pod', () => {
-    const { DHT_GATEWAY_TOKENS_FILE: file, DHT_TOKEN_FILE: same, DHT_CLUSTER_SECRET_FILE: secret } = environment;
-    expect([file, same, path.dirname(secret ?? '')]).toEqual(['/etc/dht/cluster/tokens', file, '/etc/dht/cluster']);
+  test('the node and the CLI read tokens from the mounted Secret', () => {
+    const { DHT_GATEWAY_TOKENS_FILE: file, DHT_TOKEN_FILE: cliFile, DHT_CLUSTER_SECRET_FILE: secret } = environment;
+    expect([file, cliFile, path.dirname(secret ?? '')]).toEqual(['/etc/dht/cluster/tokens', file, '/etc/dht/cluster']);
   });
 
-  test('its command, as PID 1', () => {
+  test('the container runs the node without a shell', () => {
     expect(container.command).toEqual(['node', '/opt/dht/bin/dht.js', 'node']);
   });
 });
 
-test('the role allows exactly the calls that the program makes', () => {
-  const { rules } = only<Role>('Role', 'dht');
+test('the Role grants exactly the API calls that the node makes', () => {
+  const { rules } = getManifest<Role>('Role', 'dht');
   const allowed = rules
     .flatMap(({ resources, verbs }) => resources.flatMap((resource) => verbs.map((verb) => `${resource} ${verb}`)))
     .sort();
   const source = readText(path.join(ROOT, 'src/platform/kubernetes/kubernetes-cluster-info.ts'));
-  const called = [...source.matchAll(/#call\('(\w+)', '(\w+)'/g)].map(
+  const apiCalls = [...source.matchAll(/#call\('(\w+)', '(\w+)'/g)].map(
     ([, resource, verb]) => `${resource ?? ''} ${verb ?? ''}`,
   );
-  expect([...new Set(called)].sort()).toEqual(allowed);
+  expect([...new Set(apiCalls)].sort()).toEqual(allowed);
   expect(rules.filter(({ resourceNames }) => resourceNames?.length !== 1)).toMatchObject([
     { resources: ['persistentvolumeclaims'], verbs: ['list'] },
   ]);
 });
 
 test('an uninstall deletes neither the volumes nor the Secret needed to read them', () => {
-  expect(only('Secret', 'dht-cluster').metadata.annotations).toMatchObject({ 'helm.sh/resource-policy': 'keep' });
-  expect(set.spec).toMatchObject({
+  expect(getManifest('Secret', 'dht-cluster').metadata.annotations).toMatchObject({
+    'helm.sh/resource-policy': 'keep',
+  });
+  expect(statefulSet.spec).toMatchObject({
     persistentVolumeClaimRetentionPolicy: { whenDeleted: 'Retain', whenScaled: 'Retain' },
   });
 });
 
-test('nothing needs more rights than the restricted pod security standard gives', () => {
+test('the pod meets the restricted Pod Security Standard', () => {
   expect(pod.securityContext).toMatchObject({ runAsNonRoot: true, seccompProfile: { type: 'RuntimeDefault' } });
   expect(container.securityContext).toEqual({
     allowPrivilegeEscalation: false,
@@ -229,7 +231,7 @@ test('nothing needs more rights than the restricted pod security standard gives'
     capabilities: { drop: ['ALL'] },
   });
   expect(pod.enableServiceLinks).toBe(false);
-  // A signal during the start ends the process, as it does anywhere but for process 1.
+  // Keeps the node from being PID 1, which would ignore SIGTERM until its handler is installed.
   expect(pod.shareProcessNamespace).toBe(true);
   expect(Object.keys(container.resources.limits)).toEqual(['memory']);
   const text = readText(BASE);
@@ -237,11 +239,11 @@ test('nothing needs more rights than the restricted pod security standard gives'
     expect(text).not.toContain(forbidden);
 });
 
-test('names stay below 63 characters', () => {
+test('resource names are at most 63 characters', () => {
   for (const { metadata } of all) expect(metadata.name.length).toBeLessThanOrEqual(63);
 });
 
-test('one digest pins every stage of the image that begins with a base image', () => {
+test('all Dockerfile stages pin the same base image digest', () => {
   const dockerfile = readText(path.join(ROOT, 'Dockerfile'));
   expect(dockerfile).toMatch(/^ARG NODE_DIGEST=sha256:[0-9a-f]{64}$/m);
   const bases = [...dockerfile.matchAll(/^FROM (\S+)/gm)].map(([, image]) => image);
@@ -249,10 +251,10 @@ test('one digest pins every stage of the image that begins with a base image', (
   expect(dockerfile).toContain('org.opencontainers.image.base.digest=$NODE_DIGEST');
 });
 
-test('the chart asks for the image that the documents build, by a name that no registry has', () => {
+test('the chart defaults to the local image tag used in the documentation', () => {
   const { version, appVersion } = values('Chart.yaml') as { readonly version: string; readonly appVersion: string };
-  const program = JSON.parse(readText(path.join(ROOT, 'package.json'))) as { readonly version: string };
-  expect([version, appVersion]).toEqual([program.version, program.version]);
+  const packageJson = JSON.parse(readText(path.join(ROOT, 'package.json'))) as { readonly version: string };
+  expect([version, appVersion]).toEqual([packageJson.version, packageJson.version]);
   expect([container.image, container.imagePullPolicy]).toEqual([`dht:${appVersion}`, 'IfNotPresent']);
   for (const file of ['README.md', 'docs/operations/kubernetes.md', 'charts/dht/README.md', 'CONTRIBUTING.md']) {
     const tags = [...readText(path.join(ROOT, file)).matchAll(/\bdht:(\d[\w.-]*)/g)].map(([, tag]) => tag);
@@ -260,7 +262,7 @@ test('the chart asks for the image that the documents build, by a name that no r
   }
 });
 
-test('the image is built from what it needs and nothing else', () => {
+test('the image runs as non-root and the build context is an allowlist', () => {
   const dockerfile = readText(path.join(ROOT, 'Dockerfile'));
   expect(dockerfile).toMatch(/^USER 10001:0$/m);
   const ignored = readText(path.join(ROOT, '.dockerignore')).split('\n');

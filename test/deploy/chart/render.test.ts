@@ -1,4 +1,4 @@
-/** Rendering with Helm 3 or 4, where there is one: the committed render, each set of values, and each mistake. */
+/** Renders the chart with Helm 3 or 4, if installed, and checks the output and the validation errors. */
 import { describe, expect, test } from '@jest/globals';
 import { spawnSync } from 'node:child_process';
 import { readdirSync } from 'node:fs';
@@ -8,84 +8,84 @@ import { typeErrors } from './manifest-types.ts';
 import { RENDERS } from '../../../scripts/generate/k8s-base.ts';
 
 const withHelm = HELM === null ? describe.skip : describe;
-if (HELM === null) console.warn('skipped: no helm or helm3 on the PATH, so the chart is not rendered here');
+if (HELM === null) console.warn('Skipping chart rendering tests: helm is not on the PATH');
 
-function rendered(args: readonly string[], release = 'dht'): string {
+function renderOrThrow(args: readonly string[], release = 'dht'): string {
   const outcome = render(release, 'dht', args);
   if (outcome.kind === 'failed') throw new Error(outcome.message);
   return outcome.text;
 }
 
-/** Helm 3 and 4 differ in nothing else. */
+/** Helm 3 and 4 output differs only in blank lines. */
 const withoutBlankLines = (text: string): string => text.replace(/\n\s*\n+/g, '\n');
 
 withHelm('rendering', () => {
   test.each(RENDERS.map(({ file, args }) => [path.basename(file), file, args] as const))(
-    'gives the committed %s',
+    'matches the committed %s',
     (_name, file, args) => {
-      expect(withoutBlankLines(rendered(args))).toBe(withoutBlankLines(readText(file)));
+      expect(withoutBlankLines(renderOrThrow(args))).toBe(withoutBlankLines(readText(file)));
     },
   );
 
-  test('gives the same bytes each time', () => {
-    expect(rendered([])).toBe(rendered([]));
+  test('is deterministic', () => {
+    expect(renderOrThrow([])).toBe(renderOrThrow([]));
   });
 
-  test.each(ciValues())('of %s has only fields and types that Kubernetes knows', (file) => {
-    const all = manifests(rendered(['--values', path.join(CHART, file)]));
-    expect(all.length).toBeGreaterThan(3);
-    for (const manifest of all) expect(typeErrors(manifest)).toEqual([]);
+  test.each(ciValues())('with %s matches the Kubernetes schema', (file) => {
+    const resources = manifests(renderOrThrow(['--values', path.join(CHART, file)]));
+    expect(resources.length).toBeGreaterThan(3);
+    for (const manifest of resources) expect(typeErrors(manifest)).toEqual([]);
   });
 
   test.each(ciValues())('with %s every Secret survives an uninstall and has no data to overwrite', (file) => {
     const override = ['--set', 'commonAnnotations.helm\\.sh/resource-policy=delete,cluster.existingSecret='];
-    const all = manifests(
-      rendered(['--values', path.join(CHART, file), ...override, '--set', 'kubernetes.enabled=true']),
+    const resources = manifests(
+      renderOrThrow(['--values', path.join(CHART, file), ...override, '--set', 'kubernetes.enabled=true']),
     );
-    const secrets = all.filter(({ kind }) => kind === 'Secret');
+    const secrets = resources.filter(({ kind }) => kind === 'Secret');
     expect(secrets.map(({ metadata }) => metadata.annotations?.['helm.sh/resource-policy'])).toEqual(['keep']);
     expect(secrets[0]).not.toHaveProperty('data');
   });
 
   test('two releases in one namespace share no name and no selector', () => {
     const names = (release: string): readonly string[] =>
-      manifests(rendered([], release)).map(({ kind, metadata }) => `${kind} ${metadata.name}`);
-    const one = names('one');
-    expect(names('two').filter((name) => one.includes(name))).toEqual([]);
-    expect(rendered([], 'one')).toContain('app.kubernetes.io/instance: one');
+      manifests(renderOrThrow([], release)).map(({ kind, metadata }) => `${kind} ${metadata.name}`);
+    const firstNames = names('one');
+    expect(names('two').filter((name) => firstNames.includes(name))).toEqual([]);
+    expect(renderOrThrow([], 'one')).toContain('app.kubernetes.io/instance: one');
   });
 
-  test('a long release name leaves room for what the controller adds', () => {
-    const set = manifests(rendered([], 'r'.repeat(53))).find(({ kind }) => kind === 'StatefulSet');
+  test("truncates long release names to fit the controller's suffix", () => {
+    const set = manifests(renderOrThrow([], 'r'.repeat(53))).find(({ kind }) => kind === 'StatefulSet');
     expect(set?.metadata.name.length).toBeLessThanOrEqual(52);
   });
 
-  test('null replicas leave the number to kubectl scale', () => {
-    const set = manifests(rendered(['--set', 'replicaCount=null'])).find(({ kind }) => kind === 'StatefulSet');
+  test('omits replicas when replicaCount is null', () => {
+    const set = manifests(renderOrThrow(['--set', 'replicaCount=null'])).find(({ kind }) => kind === 'StatefulSet');
     expect(set?.['spec']).not.toHaveProperty('replicas');
   });
 
-  test('values of the first version, which --reuse-values brings, give the same', () => {
+  test('tolerates missing keys when --reuse-values carries over 0.1 values', () => {
     expect(
-      rendered(
+      renderOrThrow(
         ['gateway.allowedHosts', 'gateway.auth.anonymous', 'probes.port'].flatMap((added) => [
           '--set',
           `${added}=null`,
         ]),
       ),
-    ).toBe(rendered([]));
+    ).toBe(renderOrThrow([]));
   });
 
-  test('a single node gets no disruption budget, which would block every drain', () => {
-    expect(manifests(rendered(['--set', 'replicaCount=1'])).some(({ kind }) => kind === 'PodDisruptionBudget')).toBe(
-      false,
-    );
+  test('omits the PodDisruptionBudget for a single node, where it would block drains', () => {
+    expect(
+      manifests(renderOrThrow(['--set', 'replicaCount=1'])).some(({ kind }) => kind === 'PodDisruptionBudget'),
+    ).toBe(false);
   });
 
-  test('the dashboards are installed as they are, where the sidecar of Grafana finds them', () => {
-    const folder = path.join(CHART, 'files/dashboards');
+  test('installs dashboards unmodified, labeled for the Grafana sidecar', () => {
+    const directory = path.join(CHART, 'files/dashboards');
     const installed = manifests(
-      rendered(
+      renderOrThrow(
         [
           '--set',
           'metrics.dashboards.enabled=true,metrics.dashboards.folder=Storage,metrics.dashboards.namespace=monitoring',
@@ -106,20 +106,20 @@ withHelm('rendering', () => {
     const files = Object.assign({}, ...installed.map((manifest) => manifest['data'])) as Readonly<
       Record<string, string>
     >;
-    expect(Object.keys(files).sort()).toEqual(readdirSync(folder).sort());
-    for (const [name, text] of Object.entries(files)) expect(text).toBe(readText(path.join(folder, name)));
+    expect(Object.keys(files).sort()).toEqual(readdirSync(directory).sort());
+    for (const [name, text] of Object.entries(files)) expect(text).toBe(readText(path.join(directory, name)));
   });
 
-  test('no dashboard is installed unless it is asked for', () => {
-    expect(rendered([])).not.toContain('grafana_dashboard');
+  test('installs no dashboards by default', () => {
+    expect(renderOrThrow([])).not.toContain('grafana_dashboard');
   });
 
-  test('the canary asks the client Service, restricted like a node, and is scraped as a job of its own', () => {
-    const all = manifests(
-      rendered(['--set', 'canary.enabled=true,metrics.podMonitor.enabled=true,networkPolicy.enabled=true'], 'one'),
+  test('the canary uses the client Service, a restricted security context and its own scrape job', () => {
+    const resources = manifests(
+      renderOrThrow(['--set', 'canary.enabled=true,metrics.podMonitor.enabled=true,networkPolicy.enabled=true'], 'one'),
     ).filter(({ metadata }) => metadata.name === 'one-dht-canary');
-    expect(all.map(({ kind }) => kind).sort()).toEqual(['Deployment', 'NetworkPolicy', 'PodMonitor']);
-    const text = JSON.stringify(all.find(({ kind }) => kind === 'Deployment'));
+    expect(resources.map(({ kind }) => kind).sort()).toEqual(['Deployment', 'NetworkPolicy', 'PodMonitor']);
+    const text = JSON.stringify(resources.find(({ kind }) => kind === 'Deployment'));
     for (const part of [
       '"value":"http://one-dht:80"',
       '"readOnlyRootFilesystem":true',
@@ -129,22 +129,24 @@ withHelm('rendering', () => {
       '"path":"/livez"',
     ])
       expect(text).toContain(part);
-    expect(JSON.stringify(all.find(({ kind }) => kind === 'PodMonitor'))).toContain(
+    expect(JSON.stringify(resources.find(({ kind }) => kind === 'PodMonitor'))).toContain(
       '"targetLabel":"job","replacement":"one-dht-canary"',
     );
-    expect(rendered([])).not.toContain('canary');
+    expect(renderOrThrow([])).not.toContain('canary');
   });
 
   test.each([
-    ['that of the installation', [], 'dht-cluster tokens', 'dht-cluster tokens'],
-    ['a given one', ['gateway.auth.existingSecret=given'], 'given tokens', 'given tokens'],
-    ['one of its own', ['canary.tokenSecret.name=own'], 'own token', 'dht-cluster tokens'],
+    ['default token', [], 'dht-cluster tokens', 'dht-cluster tokens'],
+    ['existing gateway Secret', ['gateway.auth.existingSecret=given'], 'given tokens', 'given tokens'],
+    ['dedicated canary Secret', ['canary.tokenSecret.name=own'], 'own token', 'dht-cluster tokens'],
     ['none', ['gateway.auth.anonymous=true'], null, null],
   ])(
-    'canary and test get their token as a file, in no argument and no variable: %s',
-    (_what, sets, ofCanary, ofTest) => {
-      const all = manifests(rendered(['canary.enabled=true', ...sets].flatMap((set) => ['--set', set])));
-      const clients = all.filter(
+    'the canary and test pods receive tokens only as mounted files: %s',
+    (_title, overrides, canarySecret, testSecret) => {
+      const resources = manifests(
+        renderOrThrow(['canary.enabled=true', ...overrides].flatMap((set) => ['--set', set])),
+      );
+      const clients = resources.filter(
         ({ kind, metadata }) => kind === 'Pod' || (kind === 'Deployment' && metadata.name === 'dht-canary'),
       );
       const mounted = clients.map(({ metadata, ...manifest }) => {
@@ -156,15 +158,15 @@ withHelm('rendering', () => {
         ];
       });
       expect(Object.fromEntries(mounted)).toEqual({
-        'dht-canary': ofCanary,
-        'dht-test-object': ofTest,
+        'dht-canary': canarySecret,
+        'dht-test-object': testSecret,
         'dht-test-ring': null,
       });
     },
   );
 
-  test('the test of an HTTPS gateway gets its certificate without the key', () => {
-    const pod = manifests(rendered(['--set', 'gateway.tls.existingSecret=own'])).find(
+  test('the HTTPS test pod mounts the certificate but not the private key', () => {
+    const pod = manifests(renderOrThrow(['--set', 'gateway.tls.existingSecret=own'])).find(
       ({ metadata }) => metadata.name === 'dht-test-object',
     );
     const text = JSON.stringify(pod);
@@ -174,13 +176,13 @@ withHelm('rendering', () => {
 
   test.each<[string, string, readonly string[]]>([
     [
-      'a gateway for everybody that asks for tokens',
+      'anonymous access combined with a token Secret',
       'both anonymous and existingSecret',
       ['gateway.auth.anonymous=true', 'gateway.auth.existingSecret=tokens'],
     ],
     [
-      'no API access and nobody who makes a token',
-      'needs gateway.auth.existingSecret',
+      'disabled API access without a token Secret',
+      'requires gateway.auth.existingSecret',
       ['kubernetes.enabled=false', 'cluster.existingSecret=given'],
     ],
     ['OrderedReady', 'podManagementPolicy must be Parallel', ['podManagementPolicy=OrderedReady']],
@@ -189,24 +191,24 @@ withHelm('rendering', () => {
       'terminationGracePeriodSeconds is 30',
       ['terminationGracePeriodSeconds=30'],
     ],
-    ['no API access and no secret', 'needs cluster.existingSecret', ['kubernetes.enabled=false']],
+    ['disabled API access without a cluster Secret', 'requires cluster.existingSecret', ['kubernetes.enabled=false']],
     [
-      'volumes deleted without a hand-over',
+      'volume deletion without handoff',
       'whenScaled=Delete',
       ['shutdown.leavePolicy=never', 'persistence.retentionPolicy.whenScaled=Delete'],
     ],
     ['two monitors', 'scraped twice', ['metrics.podMonitor.enabled=true', 'metrics.serviceMonitor.enabled=true']],
     ['a schema error', 'replicaCount', ['replicaCount=-2']],
-  ])('refuses %s and says why', (_what, message, sets) => {
+  ])('rejects %s', (_title, message, overrides) => {
     const outcome = render(
       'dht',
       'dht',
-      sets.flatMap((set) => ['--set', set]),
+      overrides.flatMap((set) => ['--set', set]),
     );
     expect(outcome.kind === 'failed' ? outcome.message : '').toContain(message);
   });
 
-  test('all mistakes are told at once', () => {
+  test('reports all validation errors together', () => {
     const outcome = render('dht', 'dht', [
       '--set',
       'podManagementPolicy=OrderedReady',
@@ -219,8 +221,8 @@ withHelm('rendering', () => {
   });
 });
 
-const KUBECTL = spawnSync('kubectl', ['version', '--client']).status === 0;
-(KUBECTL ? describe : describe.skip)('the overlays', () => {
+const HAS_KUBECTL = spawnSync('kubectl', ['version', '--client']).status === 0;
+(HAS_KUBECTL ? describe : describe.skip)('Kustomize overlays', () => {
   const overlay = (name: string): readonly Manifest[] => {
     const { status, stdout, stderr } = spawnSync('kubectl', ['kustomize', path.join(ROOT, 'k8s/overlays', name)], {
       encoding: 'utf8',
@@ -229,21 +231,21 @@ const KUBECTL = spawnSync('kubectl', ['version', '--client']).status === 0;
     return manifests(stdout);
   };
 
-  test.each(['development', 'production'])('%s has only fields and types that Kubernetes knows', (name) => {
+  test.each(['development', 'production'])('%s matches the Kubernetes schema', (name) => {
     for (const manifest of overlay(name)) expect(typeErrors(manifest)).toEqual([]);
   });
 
   test('development has one node without a volume and without a disruption budget', () => {
-    const all = overlay('development');
-    expect(all.some(({ kind }) => kind === 'PodDisruptionBudget')).toBe(false);
-    expect(all.find(({ kind }) => kind === 'StatefulSet')).toMatchObject({ spec: { replicas: 1 } });
-    expect(all.find(({ kind }) => kind === 'StatefulSet')?.['spec']).not.toHaveProperty('volumeClaimTemplates');
+    const resources = overlay('development');
+    expect(resources.some(({ kind }) => kind === 'PodDisruptionBudget')).toBe(false);
+    expect(resources.find(({ kind }) => kind === 'StatefulSet')).toMatchObject({ spec: { replicas: 1 } });
+    expect(resources.find(({ kind }) => kind === 'StatefulSet')?.['spec']).not.toHaveProperty('volumeClaimTemplates');
   });
 
   test('production has five nodes, HTTPS and a network policy', () => {
-    const all = overlay('production');
-    expect(all.find(({ kind }) => kind === 'StatefulSet')).toMatchObject({ spec: { replicas: 5 } });
-    expect(all.some(({ kind }) => kind === 'NetworkPolicy')).toBe(true);
-    expect(JSON.stringify(all)).toContain('DHT_TLS_CERT_FILE');
+    const resources = overlay('production');
+    expect(resources.find(({ kind }) => kind === 'StatefulSet')).toMatchObject({ spec: { replicas: 5 } });
+    expect(resources.some(({ kind }) => kind === 'NetworkPolicy')).toBe(true);
+    expect(JSON.stringify(resources)).toContain('DHT_TLS_CERT_FILE');
   });
 });

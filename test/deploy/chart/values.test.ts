@@ -8,7 +8,7 @@ const schema = JSON.parse(readText(path.join(CHART, 'values.schema.json'))) as o
 const validate: ValidateFunction = new Ajv({ allErrors: true, strict: true, allowUnionTypes: true }).compile(schema);
 const defaults = values('values.yaml') as Record<string, unknown>;
 
-test('the defaults and every set of values in ci/ are valid', () => {
+test('the defaults and all values files in ci/ are valid', () => {
   expect(validate(defaults)).toBe(true);
   expect(ciValues().length).toBeGreaterThan(2);
   for (const file of ciValues()) {
@@ -17,42 +17,42 @@ test('the defaults and every set of values in ci/ are valid', () => {
   }
 });
 
-describe('refused are', () => {
+describe('the schema rejects', () => {
   test.each<[string, object]>([
-    ['a misspelt key', { replicas: 3 }],
-    ['a misspelt key inside', { gateway: { service: { prot: 80 } } }],
+    ['a misspelled key', { replicas: 3 }],
+    ['a misspelled nested key', { gateway: { service: { prot: 80 } } }],
     ['a negative number of replicas', { replicaCount: -1 }],
-    ['replicas as text', { replicaCount: '3' }],
+    ['a string replica count', { replicaCount: '3' }],
     ['a port out of range', { gateway: { port: 70_000 } }],
     ['an unknown leave policy', { shutdown: { leavePolicy: 'maybe' } }],
-    ['a size without a number', { persistence: { size: 'large' } }],
+    ['a non-numeric volume size', { persistence: { size: 'large' } }],
     ['shared volumes', { persistence: { accessModes: ['ReadWriteMany'] } }],
-    ['a digest that is none', { image: { digest: 'latest' } }],
-    ['a setting that is none of the node', { config: { LOG_LEVEL: 'debug' } }],
-    ['more copies than a ring keeps', { cluster: { replicationFactor: 10 } }],
-  ])('%s', (_what, bad) => {
-    expect(validate(bad)).toBe(false);
+    ['a malformed digest', { image: { digest: 'latest' } }],
+    ['a config variable without the DHT_ prefix', { config: { LOG_LEVEL: 'debug' } }],
+    ['a replication factor above the maximum', { cluster: { replicationFactor: 10 } }],
+  ])('%s', (_title, invalidValues) => {
+    expect(validate(invalidValues)).toBe(false);
   });
 });
 
-test('values of a parent chart are admitted: global, and the condition enabled', () => {
+test('accepts the global and enabled keys set by a parent chart', () => {
   expect(validate({ global: { anything: 1 }, enabled: true })).toBe(true);
 });
 
-test('every key of the values is documented, and the README has them all', () => {
+test('every value is documented and the README table is current', () => {
   expect(documentedValues().filter(({ help }) => help === null)).toEqual([]);
   const readme = readText(path.join(CHART, 'README.md'));
   expect(withTable(readme)).toBe(readme);
 });
 
-test('the schema knows every key of the values', () => {
+test('the schema covers every key in values.yaml', () => {
   type Node = { readonly properties?: Readonly<Record<string, Node>>; readonly additionalProperties?: unknown };
-  const missing = (value: unknown, node: Node, at: string): string[] =>
+  const findMissingKeys = (value: unknown, node: Node, prefix: string): string[] =>
     node.properties === undefined || typeof value !== 'object' || value === null
       ? []
       : Object.entries(value).flatMap(([key, field]) => {
           const next = node.properties?.[key];
-          return next === undefined ? [`${at}${key}`] : missing(field, next, `${at}${key}.`);
+          return next === undefined ? [`${prefix}${key}`] : findMissingKeys(field, next, `${prefix}${key}.`);
         });
-  expect(missing(defaults, schema as Node, '')).toEqual([]);
+  expect(findMissingKeys(defaults, schema as Node, '')).toEqual([]);
 });

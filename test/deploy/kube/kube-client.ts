@@ -1,12 +1,12 @@
 /**
- * The cluster that the tests run on, reached through the kubeconfig. Installing the chart needs Helm on the PATH and
- * the image in the cluster. See test/e2e/chaos/README.md for the DHT_TEST_* variables.
+ * Client for the Kubernetes test cluster in the current kubeconfig. Installing the chart requires Helm on the PATH and
+ * the image loaded into the cluster. See test/e2e/chaos/README.md for the DHT_TEST_* variables.
  */
 import { spawn } from 'node:child_process';
 import * as k8s from '@kubernetes/client-node';
 import { CHART, HELM } from '../chart/chart-files.ts';
 
-/** Empty: the chart's default image. */
+/** Image under test. Empty selects the chart default. */
 export const IMAGE = process.env['DHT_TEST_IMAGE'] ?? '';
 const IMAGE_NAME = /^(.+):([^:/]+)$/;
 
@@ -46,7 +46,7 @@ export class KubeClient {
     this.apps = config.makeApiClient(k8s.AppsV1Api);
   }
 
-  /** A namespace in which only restricted pods run. */
+  /** Creates the namespace with the restricted Pod Security Standard enforced. */
   async create(): Promise<void> {
     await this.core.createNamespace({
       body: { metadata: { name: this.namespace, labels: { 'pod-security.kubernetes.io/enforce': 'restricted' } } },
@@ -57,7 +57,7 @@ export class KubeClient {
     await this.core.deleteNamespace({ name: this.namespace, gracePeriodSeconds: 0 }).catch(() => undefined);
   }
 
-  /** Pods of a release, by ordinal. */
+  /** Lists the node pods of a release, sorted by ordinal. */
   async pods(release: string): Promise<readonly PodState[]> {
     const { items } = await this.core.listNamespacedPod({
       namespace: this.namespace,
@@ -105,7 +105,9 @@ export class KubeClient {
     await this.core.replaceNamespacedSecret({ namespace: this.namespace, name, body: secret });
   }
 
-  /** What the first node made up for the gateway of a release; "anonymous" or empty: it needs none. */
+  /**
+   * Returns the first gateway token of a release. "anonymous" or an empty string means that authentication is disabled.
+   */
   async token(release: string): Promise<string> {
     const tokens = await this.secretEntry(`${fullname(release)}-cluster`, 'tokens').catch(() => null);
     return /^(?:[\w.-]+:)?(\S*)/.exec(tokens ?? '')?.[1] ?? '';
@@ -133,7 +135,11 @@ export function fullname(release: string): string {
   return release.includes('dht') ? release : `${release}-dht`;
 }
 
-/** Runs Helm; rejects with what it printed when it fails. */
+/**
+ * Runs Helm and returns its output.
+ *
+ * @throws Error with the output if Helm fails.
+ */
 export async function helm(...args: readonly string[]): Promise<string> {
   return await command(HELM ?? 'helm', args);
 }
@@ -158,7 +164,7 @@ export async function uninstall(client: KubeClient, release: string): Promise<vo
   await helm('uninstall', release, '--namespace', client.namespace, '--wait', '--timeout', '5m');
 }
 
-/** The image that is tested, as arguments of Helm. */
+/** Returns the Helm arguments that select the image under test. */
 export function imageSets(): readonly string[] {
   if (IMAGE === '') return [];
   const [, repository = '', tag = ''] = IMAGE_NAME.exec(IMAGE) ?? [];
@@ -187,11 +193,16 @@ export function isCommandSet(name: string): boolean {
   return (process.env[name] ?? '') !== '';
 }
 
-export async function until(condition: () => Promise<boolean>, deadlineMs: number, what: string): Promise<number> {
-  const begin = performance.now();
+export async function until(
+  condition: () => Promise<boolean>,
+  deadlineMs: number,
+  description: string,
+): Promise<number> {
+  const startMs = performance.now();
   for (;;) {
-    if (await condition().catch(() => false)) return performance.now() - begin;
-    if (performance.now() - begin > deadlineMs) throw new Error(`not within ${deadlineMs} ms: ${what}`);
+    if (await condition().catch(() => false)) return performance.now() - startMs;
+    if (performance.now() - startMs > deadlineMs)
+      throw new Error(`Timed out after ${deadlineMs} ms waiting until ${description}`);
     await new Promise((resolve) => {
       setTimeout(resolve, 200);
     });

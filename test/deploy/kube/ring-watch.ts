@@ -1,4 +1,4 @@
-/** Looks at the pods' metrics every second and at the ring's layouts more often, while something happens. */
+/** Polls pod metrics (every second) and the cluster layout (every 50 ms) during a test step. */
 import type { RingView } from '../../../src/node/status/node-service.ts';
 import type { KubeClient } from './kube-client.ts';
 import { http } from '../../support/persistent-load.ts';
@@ -19,10 +19,10 @@ export async function fetchJson<T>(url: string): Promise<T> {
 
 /** Sums the series whose labels contain `labels`. Returns null if the admin port at `url` does not respond. */
 export async function metric(url: string, name: string, labels = ''): Promise<number | null> {
-  const answer = await http('GET', `${url}/metrics`).catch(() => null);
-  if (answer?.status !== 200) return null;
+  const response = await http('GET', `${url}/metrics`).catch(() => null);
+  if (response?.status !== 200) return null;
   let sum = 0;
-  for (const line of answer.body.toString().split('\n')) {
+  for (const line of response.body.toString().split('\n')) {
     if ((line.startsWith(`${name}{`) || line.startsWith(`${name} `)) && line.includes(labels))
       sum += Number(line.slice(line.lastIndexOf(' ') + 1));
   }
@@ -30,11 +30,11 @@ export async function metric(url: string, name: string, labels = ''): Promise<nu
 }
 
 export interface Watched {
-  /** Ranges below their majority, summed over the pods, at each scrape. */
+  /** Unavailable token ranges at each scrape, summed over the pods. */
   readonly unavailable: readonly number[];
-  /** One for each layout at rest, in order. */
+  /** Each stable layout observed, in epoch order. */
   readonly stable: readonly RingView[];
-  /** Bytes moved since the watch began, over all pods that ever lived in it. */
+  /** Bytes streamed since the watch started, including by pods that have since terminated. */
   readonly movedBytes: number;
 }
 
@@ -51,7 +51,7 @@ export class RingWatch {
   private constructor(client: KubeClient, release: string) {
     this.#client = client;
     this.#release = release;
-    this.#loops = [this.#every(1000, () => this.#scrape()), this.#every(50, () => this.#look())];
+    this.#loops = [this.#repeat(1000, () => this.#scrape()), this.#repeat(50, () => this.#pollLayout())];
   }
 
   static async begin(client: KubeClient, release: string): Promise<RingWatch> {
@@ -65,7 +65,7 @@ export class RingWatch {
     this.#isRunning = false;
     await Promise.all(this.#loops);
     await this.#scrape();
-    await this.#look();
+    await this.#pollLayout();
     const movedBytes = [...this.#movedNow].reduce(
       (sum, [uid, bytes]) => sum + bytes - (this.#movedBefore.get(uid) ?? 0),
       0,
@@ -73,7 +73,7 @@ export class RingWatch {
     return { unavailable: this.#unavailable, stable: this.#stable, movedBytes };
   }
 
-  async #every(delayMs: number, run: () => Promise<void>): Promise<void> {
+  async #repeat(delayMs: number, run: () => Promise<void>): Promise<void> {
     while (this.#isRunning) {
       await run().catch(() => undefined);
       await new Promise((resolve) => {
@@ -87,13 +87,13 @@ export class RingWatch {
     let unavailable = 0;
     for (const { ip, uid } of pods) {
       unavailable += (await metric(adminUrl(ip), 'dht_ring_ranges', 'status="unavailable"')) ?? 0;
-      const moved = await metric(adminUrl(ip), 'dht_rebalance_transferred_bytes_total', 'direction="in"');
-      if (moved !== null) this.#movedNow.set(uid, moved);
+      const streamedBytes = await metric(adminUrl(ip), 'dht_rebalance_transferred_bytes_total', 'direction="in"');
+      if (streamedBytes !== null) this.#movedNow.set(uid, streamedBytes);
     }
     this.#unavailable.push(unavailable);
   }
 
-  async #look(): Promise<void> {
+  async #pollLayout(): Promise<void> {
     const first = (await this.#client.pods(this.#release)).find(({ ip, isReady }) => ip !== '' && isReady);
     if (first === undefined) return;
     const ring = await adminJson<RingView>(first.ip, '/v1/ring');

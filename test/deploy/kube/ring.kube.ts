@@ -1,13 +1,12 @@
 /**
- * The chart on a real cluster, as operators treat it: install, scale, restart, kill, lose a volume, drain, cut,
- * uninstall. Every object stored at the beginning, and everything a never-ending client got acknowledged, is read back
- * after each step.
+ * Exercises the chart on a real Kubernetes cluster: install, scale, restart, kill, volume loss, drain, partition and
+ * uninstall. After each step, the initial objects and all writes acknowledged to a background client are verified.
  */
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { CreateBucketCommand, GetObjectCommand, PutObjectCommand, S3Client } from '@aws-sdk/client-s3';
 import { randomBytes } from 'node:crypto';
 import type { NodeView, RingView } from '../../../src/node/status/node-service.ts';
-import { lackedBytesAtMost, type Sized } from '../../support/lacked-bytes.ts';
+import { lackedBytesAtMost, type Sized } from '../../support/requiredBytes-bytes.ts';
 import {
   KubeClient,
   command,
@@ -25,22 +24,22 @@ import { CHART } from '../chart/chart-files.ts';
 import { adminJson, adminUrl, RingWatch } from './ring-watch.ts';
 
 const RELEASE = 'dht';
-const READY_MS = 120_000;
-/** A pod may use this long to end in a scale-down: drain delay, hand-over, confirmations. */
-const END_MS = 180_000;
-/** Reaping takes its delay and two reads a minute apart. */
-const ORPHAN_MS = 300_000;
+const READY_TIMEOUT_MS = 120_000;
+/** Time allowed for a pod to terminate on scale-down, including drain delay and handoff. */
+const TERMINATION_TIMEOUT_MS = 180_000;
+/** Covers the reap delay plus two StatefulSet reads one minute apart. */
+const REAP_TIMEOUT_MS = 300_000;
 /**
- * The load's own objects move too, and what a broken connection cut off is copied again; the simulator holds moves to
- * the byte.
+ * Allows for objects written by the background load and for retransmission after broken connections. The simulator
+ * checks the exact byte count.
  */
-const MOVED_RATIO_MAX = 1.5;
-const OBJECTS = 120;
+const MAX_STREAMED_RATIO = 1.5;
+const OBJECT_COUNT = 120;
 
 const reason = whyNot();
 if (reason !== null) throw new Error(reason);
 
-describe('a ring on Kubernetes', () => {
+describe('Helm chart on Kubernetes', () => {
   const client = new KubeClient(`dht-test-${randomBytes(3).toString('hex')}`);
   const objects = new Map<string, string>();
   const sizes: Sized[] = [];
@@ -53,8 +52,8 @@ describe('a ring on Kubernetes', () => {
     await client.remove();
   });
 
-  async function store(): Promise<void> {
-    for (let i = 0; i < OBJECTS; i++) {
+  async function storeObjects(): Promise<void> {
+    for (let i = 0; i < OBJECT_COUNT; i++) {
       const body = randomBytes(i % 10 === 0 ? 2_000_000 : 20_000 + 500 * i);
       const name = `kept/${i}`;
       const { status } = await persist('PUT', `${url}/v1/objects/${name}`, body);
@@ -64,17 +63,20 @@ describe('a ring on Kubernetes', () => {
     }
   }
 
-  /** Names that don't read back as they were acknowledged. */
-  async function lost(from: string, expected: ReadonlyMap<string, string> = objects): Promise<readonly string[]> {
-    const wrong: string[] = [];
+  /** Returns the keys whose content is missing or differs from the acknowledged write. */
+  async function findLostKeys(
+    baseUrl: string,
+    expected: ReadonlyMap<string, string> = objects,
+  ): Promise<readonly string[]> {
+    const failures: string[] = [];
     for (const [name, digest] of expected) {
-      const answer = await persist('GET', `${from}/v1/objects/${name}`, null, 30_000);
-      if (answer.status !== 200 || digestOf(answer.body) !== digest) wrong.push(`${name}: ${answer.status}`);
+      const response = await persist('GET', `${baseUrl}/v1/objects/${name}`, null, 30_000);
+      if (response.status !== 200 || digestOf(response.body) !== digest) failures.push(`${name}: ${response.status}`);
     }
-    return wrong;
+    return failures;
   }
 
-  async function settled(members: number, deadlineMs = END_MS): Promise<RingView> {
+  async function waitUntilStable(members: number, deadlineMs = TERMINATION_TIMEOUT_MS): Promise<RingView> {
     let view: RingView | null = null;
     await until(
       async () => {
@@ -100,47 +102,50 @@ describe('a ring on Kubernetes', () => {
     return view as unknown as RingView;
   }
 
-  /** Does something to the ring under load; nothing may be refused for more than the client's patience, or be lost. */
+  /**
+   * Runs an action under client load. Asserts that every request succeeds within the client's retry timeout and that no
+   * write is lost.
+   */
   async function underLoad(
-    what: string,
-    act: () => Promise<void>,
-  ): Promise<{ unavailable: readonly number[]; movedBytes: number; lacked: number }> {
-    const load = new Load(url, `load/${what.replaceAll(' ', '-')}`);
+    label: string,
+    action: () => Promise<void>,
+  ): Promise<{ unavailable: readonly number[]; movedBytes: number; requiredBytes: number }> {
+    const load = new Load(url, `load/${label.replaceAll(' ', '-')}`);
     const watch = await RingWatch.begin(client, RELEASE);
-    await act();
-    const watched = await watch.end();
+    await action();
+    const observations = await watch.end();
     const report = await load.stop();
     console.log(
-      `${what}: ${report.operations} operations, ${report.retries} retries, longest ` +
-        `${report.longestMs.toFixed(0)} ms, ${watched.unavailable.length} scrapes, ${watched.stable.length} ` +
-        `layouts, ${watched.movedBytes} bytes moved`,
+      `${label}: ${report.operations} operations, ${report.retries} retries, longest ` +
+        `${report.longestMs.toFixed(0)} ms, ${observations.unavailable.length} scrapes, ${observations.stable.length} ` +
+        `layouts, ${observations.movedBytes} bytes moved`,
     );
     expect(report.failures).toEqual([]);
-    expect(await lost(url, load.acknowledged)).toEqual([]);
-    const lacked = watched.stable
+    expect(await findLostKeys(url, load.acknowledged)).toEqual([]);
+    const requiredBytes = observations.stable
       .slice(1)
-      .reduce((sum, after, i) => sum + lackedBytesAtMost(watched.stable[i] as RingView, after, sizes), 0);
-    return { unavailable: watched.unavailable, movedBytes: watched.movedBytes, lacked };
+      .reduce((sum, after, i) => sum + lackedBytesAtMost(observations.stable[i] as RingView, after, sizes), 0);
+    return { unavailable: observations.unavailable, movedBytes: observations.movedBytes, requiredBytes };
   }
 
   test('is ready within two minutes with the defaults', async () => {
-    const begin = performance.now();
+    const initial = performance.now();
     await install(client, RELEASE);
-    await client.untilReady(RELEASE, 3, READY_MS);
-    console.log(`ready after ${((performance.now() - begin) / 1000).toFixed(1)} s`);
-    expect(performance.now() - begin).toBeLessThan(READY_MS);
+    await client.untilReady(RELEASE, 3, READY_TIMEOUT_MS);
+    console.log(`ready after ${((performance.now() - initial) / 1000).toFixed(1)} s`);
+    expect(performance.now() - initial).toBeLessThan(READY_TIMEOUT_MS);
     url = await client.serviceUrl(RELEASE);
   });
 
-  test('lets nobody in without the token that was made at the install', async () => {
+  test('requires the token generated at install', async () => {
     expect((await http('GET', `${url}/v1/objects`)).status).toBe(401);
     showToken(await client.token(RELEASE));
     expect((await http('GET', `${url}/v1/objects`)).status).toBe(200);
   });
 
-  test('takes objects through the Service and gives them back through every pod', async () => {
-    await store();
-    for (const { ip } of await client.pods(RELEASE)) expect(await lost(`http://${ip}:8080`)).toEqual([]);
+  test('serves objects written through the Service from every pod', async () => {
+    await storeObjects();
+    for (const { ip } of await client.pods(RELEASE)) expect(await findLostKeys(`http://${ip}:8080`)).toEqual([]);
   });
 
   test('passes helm test', async () => {
@@ -150,26 +155,30 @@ describe('a ring on Kubernetes', () => {
   test.each<[string, (replicas: number) => Promise<void>]>([
     ['helm upgrade', (replicas) => install(client, RELEASE, `replicaCount=${replicas}`)],
     ['kubectl scale', (replicas) => client.scale(RELEASE, replicas)],
-  ])('grows to five, shrinks to three, to one and grows again by %s, and loses nothing', async (how, scale) => {
+  ])('scales to 5, 3, 1 and 3 nodes with %s without data loss', async (method, scale) => {
     for (const replicas of [5, 3, 1, 3]) {
       const before = new Set(
         (await client.core.listNamespacedPersistentVolumeClaim({ namespace: client.namespace })).items.map(
           ({ metadata }) => metadata?.name,
         ),
       );
-      const { unavailable, movedBytes, lacked } = await underLoad(`${how} to ${replicas}`, async () => {
+      const { unavailable, movedBytes, requiredBytes } = await underLoad(`${method} to ${replicas}`, async () => {
         await scale(replicas);
-        await until(async () => (await client.pods(RELEASE)).length === replicas, END_MS, `${replicas} pods are left`);
-        await client.untilReady(RELEASE, replicas, READY_MS);
-        await settled(replicas);
+        await until(
+          async () => (await client.pods(RELEASE)).length === replicas,
+          TERMINATION_TIMEOUT_MS,
+          `${replicas} pods exist`,
+        );
+        await client.untilReady(RELEASE, replicas, READY_TIMEOUT_MS);
+        await waitUntilStable(replicas);
       });
       expect(unavailable.filter((ranges) => ranges > 0)).toEqual([]);
       console.log(
-        `${how} to ${replicas}: moved ${movedBytes}, lacked ${lacked}, ratio ` +
-          `${lacked === 0 ? 'none' : (movedBytes / lacked).toFixed(3)}`,
+        `${method} to ${replicas}: streamed ${movedBytes}, required ${requiredBytes}, ratio ` +
+          `${requiredBytes === 0 ? 'none' : (movedBytes / requiredBytes).toFixed(3)}`,
       );
-      if (lacked > 0) expect(movedBytes / lacked).toBeLessThanOrEqual(MOVED_RATIO_MAX);
-      expect(await lost(url)).toEqual([]);
+      if (requiredBytes > 0) expect(movedBytes / requiredBytes).toBeLessThanOrEqual(MAX_STREAMED_RATIO);
+      expect(await findLostKeys(url)).toEqual([]);
       const after = new Set(
         (await client.core.listNamespacedPersistentVolumeClaim({ namespace: client.namespace })).items.map(
           ({ metadata }) => metadata?.name,
@@ -179,32 +188,32 @@ describe('a ring on Kubernetes', () => {
     }
   });
 
-  test('restarts one after the other without a failed request', async () => {
+  test('completes a rolling restart without failed requests', async () => {
     const before = (await client.pods(RELEASE)).map(({ uid }) => uid);
     await underLoad('rolling restart', async () => {
       await install(client, RELEASE, `podAnnotations.restarted=${randomBytes(4).toString('hex')}x`);
       await until(
         async () => (await client.pods(RELEASE)).every(({ uid, isReady }) => isReady && !before.includes(uid)),
-        END_MS,
-        'every pod is a new one',
+        TERMINATION_TIMEOUT_MS,
+        'every pod is replaced',
       );
     });
-    await settled(3);
-    expect(await lost(url)).toEqual([]);
+    await waitUntilStable(3);
+    expect(await findLostKeys(url)).toEqual([]);
   });
 
-  test('goes on when a pod is killed with grace 0', async () => {
+  test('stays available when a pod is force-deleted', async () => {
     await underLoad('kill a pod', async () => {
       await client.deletePod(`${RELEASE}-1`, 0);
-      await until(async () => (await client.pods(RELEASE)).length === 3, READY_MS, 'the pod is back');
-      await client.untilReady(RELEASE, 3, READY_MS);
+      await until(async () => (await client.pods(RELEASE)).length === 3, READY_TIMEOUT_MS, 'the pod is recreated');
+      await client.untilReady(RELEASE, 3, READY_TIMEOUT_MS);
     });
-    await settled(3);
-    expect(await lost(url)).toEqual([]);
+    await waitUntilStable(3);
+    expect(await findLostKeys(url)).toEqual([]);
   });
 
   test('replaces a node whose volume is lost', async () => {
-    const old = await adminJson<NodeView>((await client.pods(RELEASE))[2]?.ip ?? '', '/v1/node');
+    const original = await adminJson<NodeView>((await client.pods(RELEASE))[2]?.ip ?? '', '/v1/node');
     await underLoad('lose a volume', async () => {
       await client.core.deleteNamespacedPersistentVolumeClaim({
         namespace: client.namespace,
@@ -214,19 +223,19 @@ describe('a ring on Kubernetes', () => {
       await until(
         async () => {
           const pod = (await client.pods(RELEASE)).find(({ name }) => name === `${RELEASE}-2`);
-          return pod?.isReady === true && (await adminJson<NodeView>(pod.ip, '/v1/node')).nodeId !== old.nodeId;
+          return pod?.isReady === true && (await adminJson<NodeView>(pod.ip, '/v1/node')).nodeId !== original.nodeId;
         },
-        READY_MS,
-        'a new node has the name',
+        READY_TIMEOUT_MS,
+        'the pod has a new node ID',
       );
     });
-    await settled(3);
+    await waitUntilStable(3);
     const pods = await client.pods(RELEASE);
-    expect(await lost(`http://${pods[2]?.ip ?? ''}:8080`)).toEqual([]);
-    expect((await adminJson<NodeView>(pods[2]?.ip ?? '', '/v1/node')).clusterId).toBe(old.clusterId);
+    expect(await findLostKeys(`http://${pods[2]?.ip ?? ''}:8080`)).toEqual([]);
+    expect((await adminJson<NodeView>(pods[2]?.ip ?? '', '/v1/node')).clusterId).toBe(original.clusterId);
   });
 
-  test('keeps a drain to one pod at a time', async () => {
+  test('allows only one eviction at a time', async () => {
     const evict = (name: string): Promise<number> =>
       client.core
         .createNamespacedPodEviction({
@@ -239,27 +248,27 @@ describe('a ring on Kubernetes', () => {
           (error: unknown) => (error as { code?: number }).code ?? 0,
         );
     await underLoad('drain', async () => {
-      const begin = await client.pods(RELEASE);
+      const initial = await client.pods(RELEASE);
       expect(await evict(`${RELEASE}-0`)).toBe(201);
       expect(await evict(`${RELEASE}-1`)).toBe(429);
       await until(
         async () =>
-          (await client.pods(RELEASE)).every(({ name, uid }) => name !== `${RELEASE}-0` || uid !== begin[0]?.uid),
-        END_MS,
-        'the evicted pod is a new one',
+          (await client.pods(RELEASE)).every(({ name, uid }) => name !== `${RELEASE}-0` || uid !== initial[0]?.uid),
+        TERMINATION_TIMEOUT_MS,
+        'the evicted pod is replaced',
       );
-      await client.untilReady(RELEASE, 3, READY_MS);
+      await client.untilReady(RELEASE, 3, READY_TIMEOUT_MS);
     });
-    await settled(3);
+    await waitUntilStable(3);
   });
 
-  test('sleeps at zero and wakes with everything', async () => {
+  test('keeps all data when scaled to zero and back', async () => {
     await client.scale(RELEASE, 0);
-    await until(async () => (await client.pods(RELEASE)).length === 0, END_MS, 'no pod is left');
+    await until(async () => (await client.pods(RELEASE)).length === 0, TERMINATION_TIMEOUT_MS, 'no pod is left');
     await client.scale(RELEASE, 3);
-    await client.untilReady(RELEASE, 3, READY_MS);
-    await settled(3);
-    expect(await lost(url)).toEqual([]);
+    await client.untilReady(RELEASE, 3, READY_TIMEOUT_MS);
+    await waitUntilStable(3);
+    expect(await findLostKeys(url)).toEqual([]);
   });
 
   test('a reinstall on the old volumes keeps the cluster, its encrypted objects and its access keys', async () => {
@@ -278,19 +287,19 @@ describe('a ring on Kubernetes', () => {
         s3()
           .send(new CreateBucketCommand({ Bucket: object.Bucket }))
           .then(Boolean),
-      READY_MS,
+      READY_TIMEOUT_MS,
       'bucket',
     );
     const put = new PutObjectCommand({ ...object, Body: 'plaintext', ServerSideEncryption: 'AES256' });
-    await until(() => s3().send(put).then(Boolean), READY_MS, 'the encrypted object is stored');
+    await until(() => s3().send(put).then(Boolean), READY_TIMEOUT_MS, 'the encrypted object is stored');
 
     await uninstall(client, RELEASE);
-    await until(async () => (await client.pods(RELEASE)).length === 0, END_MS, 'no pod is left');
+    await until(async () => (await client.pods(RELEASE)).length === 0, TERMINATION_TIMEOUT_MS, 'no pod is left');
     await install(client, RELEASE);
-    await client.untilReady(RELEASE, 3, READY_MS);
+    await client.untilReady(RELEASE, 3, READY_TIMEOUT_MS);
     url = await client.serviceUrl(RELEASE);
-    await settled(3);
-    expect(await lost(url)).toEqual([]);
+    await waitUntilStable(3);
+    expect(await findLostKeys(url)).toEqual([]);
     for (const { ip } of await client.pods(RELEASE))
       expect((await adminJson<NodeView>(ip, '/v1/node')).clusterId).toBe(clusterId);
     const { Body, ServerSideEncryption } = await s3().send(new GetObjectCommand(object));
@@ -300,17 +309,17 @@ describe('a ring on Kubernetes', () => {
   test('removes a node that was killed before it could leave', async () => {
     const sets = ['membership.reapAfterSeconds=60'];
     await install(client, RELEASE, ...sets, 'replicaCount=4');
-    await client.untilReady(RELEASE, 4, READY_MS);
-    await settled(4);
-    // The drain delay is longer than what a pod gets that is deleted with grace 0.
+    await client.untilReady(RELEASE, 4, READY_TIMEOUT_MS);
+    await waitUntilStable(4);
+    // Force deletion kills the pod during the drain delay, before it can leave.
     await client.scale(RELEASE, 3);
     await client.deletePod(`${RELEASE}-3`, 0);
-    await settled(3, ORPHAN_MS);
-    expect(await lost(url)).toEqual([]);
+    await waitUntilStable(3, REAP_TIMEOUT_MS);
+    expect(await findLostKeys(url)).toEqual([]);
     await install(client, RELEASE);
   });
 
-  test('never meets a second release in its namespace, which has zones and network policies', async () => {
+  test('stays isolated from a second release that uses zones and network policies', async () => {
     await install(
       client,
       'other',
@@ -319,7 +328,7 @@ describe('a ring on Kubernetes', () => {
       'networkPolicy.enabled=true',
       'podLabels.topology\\.kubernetes\\.io/zone=zone-x',
     );
-    const others = await client.untilReady('other', 2, READY_MS);
+    const others = await client.untilReady('other', 2, READY_TIMEOUT_MS);
     const ids = new Set<string>();
     for (const { ip } of await client.pods(RELEASE))
       ids.add((await adminJson<NodeView>(ip, '/v1/node')).clusterId ?? 'none');
@@ -328,10 +337,10 @@ describe('a ring on Kubernetes', () => {
     expect(ids.size).toBe(2);
     expect((await http('GET', `${await client.serviceUrl('other')}/v1/objects/kept/0`)).status).toBe(404);
     const { members } = await adminJson<RingView>(others[0]?.ip ?? '', '/v1/ring').catch(() => ({ members: [] }));
-    // The policy may keep this machine from the admin port; the label shows where it doesn't.
+    // The network policy may block the admin port from this machine, in which case the zone check is skipped.
     for (const { zone } of members) expect(zone).toBe('zone-x');
     expect(await helm('test', 'other', '--namespace', client.namespace)).toContain('Succeeded');
-    await settled(3);
+    await waitUntilStable(3);
     await uninstall(client, 'other');
   });
 
@@ -345,7 +354,7 @@ describe('a ring on Kubernetes', () => {
           () => false,
           () => true,
         );
-      await until(isGone, END_MS, `${name} is deleted`);
+      await until(isGone, TERMINATION_TIMEOUT_MS, `${name} is deleted`);
     };
     // The previous test left the Secret and two volumes of the release "other".
     const oldId = await recordedId();
@@ -358,18 +367,18 @@ describe('a ring on Kubernetes', () => {
         const [pod] = await client.pods('other');
         return (await http('GET', `${adminUrl(pod?.ip ?? '')}/readyz`)).body.includes('data-other-dht-1');
       },
-      READY_MS,
+      READY_TIMEOUT_MS,
       'the empty pod reports the remaining claim',
     );
     expect(await recordedId()).toBe(oldId);
 
     await deleteClaim('data-other-dht-1');
-    await client.untilReady('other', 1, READY_MS);
+    await client.untilReady('other', 1, READY_TIMEOUT_MS);
     expect([null, oldId]).not.toContain(await recordedId());
     await uninstall(client, 'other');
   });
 
-  test('needs no API access when it is given a secret', async () => {
+  test('runs without Kubernetes API access when given a Secret', async () => {
     const stringData = { secret: randomBytes(32).toString('hex'), tokens: `tests:${await client.token(RELEASE)}` };
     await client.core.createNamespacedSecret({
       namespace: client.namespace,
@@ -382,61 +391,61 @@ describe('a ring on Kubernetes', () => {
       'cluster.existingSecret=given',
       'gateway.auth.existingSecret=given',
     );
-    await client.untilReady('alone', 3, READY_MS);
+    await client.untilReady('alone', 3, READY_TIMEOUT_MS);
     expect(await helm('test', 'alone', '--namespace', client.namespace)).toContain('Succeeded');
-    // Nobody can tell whether the pod is wanted, so it restarts and stays a member.
+    // Without the API, SIGTERM is treated as a restart and the node remains a member.
     await client.deletePod('alone-dht-0', 30);
-    await until(async () => (await client.pods('alone')).length === 3, READY_MS, 'the pod is back');
-    const pods = await client.untilReady('alone', 3, READY_MS);
+    await until(async () => (await client.pods('alone')).length === 3, READY_TIMEOUT_MS, 'the pod is recreated');
+    const pods = await client.untilReady('alone', 3, READY_TIMEOUT_MS);
     expect((await adminJson<RingView>(pods[1]?.ip ?? '', '/v1/ring')).members.length).toBe(3);
     await uninstall(client, 'alone');
   });
 
-  test('an upgrade leaves a ring open that was founded before there were tokens', async () => {
-    const isOpen = async (): Promise<boolean> =>
+  test('an upgrade keeps authentication disabled on a cluster that predates tokens', async () => {
+    const allowsAnonymous = async (): Promise<boolean> =>
       (await fetch(`${await client.serviceUrl('old')}/v1/objects`)).status === 200;
     await install(client, 'old', 'replicaCount=1', 'gateway.auth.anonymous=true');
-    const [before] = await client.untilReady('old', 1, READY_MS);
+    const [before] = await client.untilReady('old', 1, READY_TIMEOUT_MS);
     await until(
       async () => (await client.secretEntry('old-dht-cluster', 'clusterId')) !== null,
-      READY_MS,
-      'the ring is recorded',
+      READY_TIMEOUT_MS,
+      'the cluster ID is recorded',
     );
     await client.removeSecretEntry('old-dht-cluster', 'tokens');
     await install(client, 'old', 'replicaCount=1');
     await until(
       async () => (await client.pods('old')).every(({ uid, isReady }) => isReady && uid !== before?.uid),
-      READY_MS,
-      'the pod is a new one',
+      READY_TIMEOUT_MS,
+      'the pod is replaced',
     );
-    expect(await isOpen()).toBe(true);
-    expect(await helm('get', 'notes', 'old', '--namespace', client.namespace)).toContain('as before');
+    expect(await allowsAnonymous()).toBe(true);
+    expect(await helm('get', 'notes', 'old', '--namespace', client.namespace)).toContain('predates tokens');
     expect(await helm('test', 'old', '--namespace', client.namespace)).toContain('Succeeded');
     await uninstall(client, 'old');
   });
 
-  const withCuts = isCommandSet('DHT_TEST_NODE_CUT') && isCommandSet('DHT_TEST_NODE_HEAL') ? test : test.skip;
-  withCuts('goes on when a node of the cluster is cut off, which is intact again when it is back', async () => {
+  const testWithPartitions = isCommandSet('DHT_TEST_NODE_CUT') && isCommandSet('DHT_TEST_NODE_HEAL') ? test : test.skip;
+  testWithPartitions('stays available while a Kubernetes node is partitioned, and recovers after healing', async () => {
     const pods = await client.pods(RELEASE);
     const victim = pods[1];
     const survivor = pods[0];
     expect(victim?.node).not.toBe(survivor?.node);
     const node = nodeArgument(victim?.node ?? '');
     await command(process.env['DHT_TEST_NODE_CUT'] ?? '', [node]);
-    const late = new Map<string, string>();
+    const partitionWrites = new Map<string, string>();
     try {
       for (let i = 0; i < 30; i++) {
         const body = randomBytes(3000);
         const { status } = await persist('PUT', `http://${survivor?.ip ?? ''}:8080/v1/objects/late/${i}`, body, 20_000);
         expect([200, 201]).toContain(status);
-        late.set(`late/${i}`, digestOf(body));
+        partitionWrites.set(`late/${i}`, digestOf(body));
       }
-      expect(await lost(`http://${survivor?.ip ?? ''}:8080`)).toEqual([]);
+      expect(await findLostKeys(`http://${survivor?.ip ?? ''}:8080`)).toEqual([]);
     } finally {
       await command(process.env['DHT_TEST_NODE_HEAL'] ?? '', [node]);
     }
-    await client.untilReady(RELEASE, 3, READY_MS);
-    await settled(3);
-    expect(await lost(`http://${victim?.ip ?? ''}:8080`, late)).toEqual([]);
+    await client.untilReady(RELEASE, 3, READY_TIMEOUT_MS);
+    await waitUntilStable(3);
+    expect(await findLostKeys(`http://${victim?.ip ?? ''}:8080`, partitionWrites)).toEqual([]);
   });
 });

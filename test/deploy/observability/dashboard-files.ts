@@ -1,4 +1,4 @@
-/** The committed dashboards, as the tests read them: panels that ask, with the row they are in. */
+/** Types and loaders for the committed dashboard JSON files. */
 import { readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 
@@ -59,6 +59,6 @@ export const dashboardTexts = (): ReadonlyMap<string, string> =>
 export const dashboardFiles = (): readonly DashboardFile[] =>
   [...dashboardTexts().values()].map((text) => JSON.parse(text) as DashboardFile);
 
-/** Panels that ask Prometheus: all but the rows. */
+/** Returns the panels that run queries, which excludes row headers. */
 export const askingPanels = (dashboard: DashboardFile): readonly (Panel & { readonly targets: readonly Target[] })[] =>
   dashboard.panels.filter((panel) => panel.type !== 'row').map((panel) => ({ ...panel, targets: panel.targets ?? [] }));

@@ -1,7 +1,7 @@
 /**
- * Every query of every dashboard, asked of a real Prometheus that scrapes a real ring of three processes under load,
- * while one of them joins, is killed and comes back. None may be refused, and none may come back empty, but for those
- * named here. Without `prometheus` on the PATH it is skipped.
+ * Runs every dashboard query against a real Prometheus that scrapes a three-node cluster under load, while one node
+ * joins, is killed and restarts. Every query must succeed and return data, except for the panels listed below. Skipped
+ * if `prometheus` is not on the PATH.
  */
 import { spawn, type ChildProcess } from 'node:child_process';
 import path from 'node:path';
@@ -13,9 +13,8 @@ import { HAS_PROMETHEUS, OTHER_JOB, PrometheusServer } from './prometheus-server
 
 const JOB = 'dht';
 /**
- * What Grafana puts in place of the variables: all jobs, all instances, no namespace, and times that fit scrapes a
- * second apart. A subquery looks at whole multiples of its step: at 30 s it would often see none of a run that is
- * shorter.
+ * Substitutions for Grafana variables, with windows suited to a 1 s scrape interval. Subqueries are evaluated at
+ * multiples of their step, so a 30 s step could miss a short run entirely.
  */
 const VARIABLES: Readonly<Record<string, string>> = {
   $namespace: '',
@@ -26,25 +25,25 @@ const VARIABLES: Readonly<Record<string, string>> = {
   ':30s]': ':1s]',
 };
 
-/** Panels that a ring outside Kubernetes leaves empty, and why. */
-const EMPTY: ReadonlyMap<string, string> = new Map([
-  ['Pods wanted and ready', 'kube-state-metrics offers it'],
-  ['Restarts of containers', 'kube-state-metrics offers it'],
-  ['Memory of containers, of their limit', 'the kubelet and kube-state-metrics offer it'],
-  ['Volumes used', 'the kubelet offers it'],
-  ['Calls to the Kubernetes API', 'only a node in a pod makes these calls'],
-  ['Since the Kubernetes API answered', 'only a node in a pod asks it'],
+/** Panels that are empty outside Kubernetes, with the reason. */
+const KUBERNETES_ONLY_PANELS: ReadonlyMap<string, string> = new Map([
+  ['Desired and ready pods', 'requires kube-state-metrics'],
+  ['Container restarts', 'requires kube-state-metrics'],
+  ['Container memory utilization', 'requires the kubelet and kube-state-metrics'],
+  ['Volume utilization', 'requires the kubelet'],
+  ['Kubernetes API requests', 'requires a node running in a pod'],
+  ['Time since last Kubernetes API sync', 'requires a node running in a pod'],
 ]);
 
-const filled = (expr: string): string =>
+const substituteVariables = (expr: string): string =>
   Object.entries(VARIABLES).reduce((text, [name, value]) => text.replaceAll(name, value), expr);
-const seconds = (count: number): Promise<void> =>
+const sleepSeconds = (count: number): Promise<void> =>
   new Promise((resolve) => {
     setTimeout(resolve, count * 1000);
   });
 
-/** What the load doesn't ask for: a large body, a listing, a delete, a name that isn't there. */
-async function otherRequests(url: string): Promise<void> {
+/** Sends requests that the background load omits: a large object, a listing, a delete and a missing key. */
+async function sendOtherRequests(url: string): Promise<void> {
   const statuses: number[] = [];
   for (const [method, route, body] of [
     ['PUT', '/large', Buffer.alloc(1_000_000)],
@@ -58,19 +57,19 @@ async function otherRequests(url: string): Promise<void> {
   expect(statuses).toEqual([201, 200, 200, 204, 404]);
 }
 
-if (!HAS_PROMETHEUS) console.warn('skipped: no prometheus on the PATH, so no dashboard is asked of one here');
+if (!HAS_PROMETHEUS) console.warn('Skipping dashboard query tests: prometheus is not on the PATH');
 
 (HAS_PROMETHEUS ? describe : describe.skip)('on a real Prometheus', () => {
-  let ring: RealRing;
+  let cluster: RealRing;
   let prometheus: PrometheusServer;
   let canary: ChildProcess;
-  let beginMs: number;
+  let startMs: number;
 
   beforeAll(async () => {
-    ring = await RealRing.create({ flags: ['--metrics-per-peer'] });
-    const founder = await ring.startNew([]);
-    const second = await ring.startNew([founder]);
-    const third = await ring.add();
+    cluster = await RealRing.create({ flags: ['--metrics-per-peer'] });
+    const bootstrapNode = await cluster.startNew([]);
+    const second = await cluster.startNew([bootstrapNode]);
+    const third = await cluster.add();
     const address = (node: RealNode): string => `127.0.0.1:${node.adminPort}`;
     const [canaryPort = 0] = await freePorts(1);
     canary = spawn(
@@ -79,7 +78,7 @@ if (!HAS_PROMETHEUS) console.warn('skipped: no prometheus on the PATH, so no das
         path.resolve(import.meta.dirname, '../../../src/app/main.ts'),
         'canary',
         '--url',
-        founder.url,
+        bootstrapNode.url,
         '--url',
         second.url,
         '--port',
@@ -92,43 +91,43 @@ if (!HAS_PROMETHEUS) console.warn('skipped: no prometheus on the PATH, so no das
       { stdio: 'ignore' },
     );
     prometheus = await PrometheusServer.start(JOB, [
-      ...ring.nodes.map((node) => ({ address: address(node), labels: { pod: `dht-${node.index}` } })),
+      ...cluster.nodes.map((node) => ({ address: address(node), labels: { pod: `dht-${node.index}` } })),
       { address: `localhost:${canaryPort}`, labels: { job: `${JOB}-canary` } },
     ]);
-    beginMs = Date.now();
-    const load = new Load(founder.url, 'shelf');
-    await seconds(3);
-    ring.start(third, ['--join', founder.name]);
-    await ring.untilReady(third, 60_000);
+    startMs = Date.now();
+    const load = new Load(bootstrapNode.url, 'shelf');
+    await sleepSeconds(3);
+    cluster.start(third, ['--join', bootstrapNode.name]);
+    await cluster.untilReady(third, 60_000);
     await until(
-      async () => (await founder.ring()).phase === 'stable' && (await founder.ring()).members.length === 3,
+      async () => (await bootstrapNode.ring()).phase === 'stable' && (await bootstrapNode.ring()).members.length === 3,
       60_000,
       'the third node has joined',
     );
-    await otherRequests(second.url);
-    await seconds(3);
-    const downSeenBy = (node: RealNode): Promise<boolean> =>
+    await sendOtherRequests(second.url);
+    await sleepSeconds(3);
+    const reportsDownMember = (node: RealNode): Promise<boolean> =>
       node.ring().then((view) => view.members.some((member) => member.liveness === 'down'));
     third.kill('SIGKILL');
     await third.exited;
     await until(
-      async () => (await downSeenBy(founder)) && downSeenBy(second),
+      async () => (await reportsDownMember(bootstrapNode)) && reportsDownMember(second),
       60_000,
-      'both others see that one is down',
+      'both surviving nodes mark the third as down',
     );
-    await seconds(2);
-    ring.start(third, ['--join', founder.name]);
-    await ring.untilReady(third, 60_000);
-    await seconds(5);
+    await sleepSeconds(2);
+    cluster.start(third, ['--join', bootstrapNode.name]);
+    await cluster.untilReady(third, 60_000);
+    await sleepSeconds(5);
     expect((await load.stop()).operations).toBeGreaterThan(0);
-    // The last scrape may have been before the last operation.
-    await seconds(1.5);
+    // Wait for a scrape after the last operation.
+    await sleepSeconds(1.5);
   }, 300_000);
 
   afterAll(async () => {
     canary.kill('SIGKILL');
     await prometheus.stop();
-    await ring.stop();
+    await cluster.stop();
   });
 
   test.each(
@@ -138,33 +137,35 @@ if (!HAS_PROMETHEUS) console.warn('skipped: no prometheus on the PATH, so no das
   )('%s: %s', async (_uid, title, { targets }) => {
     const empty: string[] = [];
     for (const { expr } of targets) {
-      const series = await prometheus.range(filled(expr), (Date.now() - beginMs) / 1000);
-      // With all jobs chosen, nothing but the ring is shown.
+      const series = await prometheus.range(substituteVariables(expr), (Date.now() - startMs) / 1000);
+      // Selecting all jobs must not include unrelated targets.
       expect(
         series.filter(({ metric }) => metric['job'] === OTHER_JOB || metric['instance'] === prometheus.address),
       ).toEqual([]);
       if (!series.some(({ values }) => values.some(([, value]) => Number.isFinite(Number(value))))) empty.push(expr);
     }
-    if (EMPTY.has(title)) expect(empty.length).toBe(targets.length);
+    if (KUBERNETES_ONLY_PANELS.has(title)) expect(empty.length).toBe(targets.length);
     else expect(empty).toEqual([]);
   });
 
   test.each(dashboardFiles().map((dashboard) => [dashboard.uid, dashboard] as const))(
     '%s: the variables find the job and all instances',
     async (_uid, { templating, annotations }) => {
-      const found = (name: string): Promise<readonly string[]> => {
+      const queryVariable = (name: string): Promise<readonly string[]> => {
         const [, selector = '', label = ''] =
           /^label_values\((.*), (\w+)\)$/.exec(
             templating.list.find((variable) => variable.name === name)?.definition ?? '',
           ) ?? [];
-        return prometheus.labelValues(label, filled(selector));
+        return prometheus.labelValues(label, substituteVariables(selector));
       };
-      expect(await found('job')).toEqual([JOB]);
-      expect(await found('instance')).toHaveLength(3);
-      expect(await found('namespace')).toEqual([]);
+      expect(await queryVariable('job')).toEqual([JOB]);
+      expect(await queryVariable('instance')).toHaveLength(3);
+      expect(await queryVariable('namespace')).toEqual([]);
       for (const { expr } of annotations.list)
         if (expr !== undefined)
-          expect((await prometheus.range(filled(expr), (Date.now() - beginMs) / 1000)).length).toBeGreaterThan(0);
+          expect(
+            (await prometheus.range(substituteVariables(expr), (Date.now() - startMs) / 1000)).length,
+          ).toBeGreaterThan(0);
     },
   );
 });

@@ -1,6 +1,6 @@
 /**
- * The committed dashboards: made of their sources, by the rules of Grafana's dashboard-linter and some more, asking
- * only for what the program offers. Exclusions are in charts/dashboards/.lint.
+ * Checks that the committed dashboards are current, follow the Grafana dashboard-linter rules and query only existing
+ * metrics. Lint exclusions are in charts/dashboards/.lint.
  */
 import { beforeAll, describe, expect, test } from '@jest/globals';
 import * as units from '@grafana/grafana-foundation-sdk/units';
@@ -30,9 +30,9 @@ interface Lint {
 }
 
 const UNITS = new Set<unknown>(Object.values(units));
-/** What a counter may be put into; the two last look at restarts. */
-const OVER_TIME = /(?:rate|increase|changes|resets)\($/;
-const OURS = /^(dht|process|nodejs|up)(_|$)/;
+/** Functions that may be applied to a counter. `changes` and `resets` detect restarts. */
+const RANGE_FUNCTION = /(?:rate|increase|changes|resets)\($/;
+const NODE_METRIC = /^(dht|process|nodejs|up)(_|$)/;
 const files = dashboardFiles();
 const { exclusions } = parse(
   readFileSync(path.resolve(import.meta.dirname, '../../../charts/dashboards/.lint'), 'utf8'),
@@ -47,8 +47,8 @@ const targets: readonly (readonly [where: string, DashboardFile, Panel, Target])
     ),
   ),
 );
-/** Each selector of an expression: its name, its matchers, the range behind it, and what stands before it. */
-const selectors = (
+/** Extracts each selector of an expression: series name, matchers, range window and preceding text. */
+const parseSelectors = (
   expr: string,
 ): readonly {
   readonly series: string;
@@ -62,24 +62,24 @@ const selectors = (
     window: match[3] ?? null,
     before: expr.slice(0, match.index),
   }));
-const uidsIn = (value: unknown): readonly unknown[] =>
+const collectDataSourceUids = (value: unknown): readonly unknown[] =>
   typeof value !== 'object' || value === null
     ? []
     : Object.entries(value).flatMap(([key, field]) =>
-        key === 'datasource' ? [(field as { readonly uid?: unknown }).uid] : uidsIn(field),
+        key === 'datasource' ? [(field as { readonly uid?: unknown }).uid] : collectDataSourceUids(field),
       );
 
-test('are what their sources make: npm run generate -- dashboards', () => {
+test('committed dashboards match the output of npm run generate -- dashboards', () => {
   expect([...dashboardTexts().keys()]).toEqual([...made().keys()].sort());
   for (const [name, text] of made()) expect([name, dashboardTexts().get(name)]).toEqual([name, text]);
 });
 
-test('each is small enough for an object of Kubernetes that kubectl applies', () => {
+test('each dashboard fits the kubectl apply annotation size limit', () => {
   for (const text of dashboardTexts().values()) expect(Buffer.byteLength(text)).toBeLessThan(256 * 1024);
 });
 
 describe.each(files.map((dashboard) => [dashboard.uid, dashboard] as const))('%s', (uid, dashboard) => {
-  test('stays itself over upgrades, and leads to the others', () => {
+  test('has a stable UID and links to the other dashboards', () => {
     expect([...dashboardTexts().keys()]).toContain(`${uid}.json`);
     expect(dashboard.tags).toEqual(['dht']);
     expect(dashboard.editable).toBe(false);
@@ -89,7 +89,7 @@ describe.each(files.map((dashboard) => [dashboard.uid, dashboard] as const))('%s
     expect(dashboard.links[0]).not.toHaveProperty('placement');
   });
 
-  test('shows the last hour, anew every half minute, with one crosshair', () => {
+  test('defaults to the last hour, a 30 s refresh and a shared crosshair', () => {
     expect([dashboard.time, dashboard.refresh, dashboard.graphTooltip]).toEqual([
       { from: 'now-1h', to: 'now' },
       '30s',
@@ -97,13 +97,13 @@ describe.each(files.map((dashboard) => [dashboard.uid, dashboard] as const))('%s
     ]);
   });
 
-  test('names no data source but the variable', () => {
-    const uids = uidsIn(dashboard);
+  test('uses only the data source variable', () => {
+    const uids = collectDataSourceUids(dashboard);
     expect(uids.length).toBeGreaterThan(10);
     expect([...new Set(uids)]).toEqual(['${datasource}']);
   });
 
-  test('has the variables that the linter wants', () => {
+  test('defines the variables required by the linter', () => {
     const [source, namespace, job, instance] = dashboard.templating.list;
     expect(dashboard.templating.list.map(({ name }) => name)).toEqual(['datasource', 'namespace', 'job', 'instance']);
     expect(source).toMatchObject({ type: 'datasource', query: 'prometheus', label: 'Data source' });
@@ -123,7 +123,7 @@ describe.each(files.map((dashboard) => [dashboard.uid, dashboard] as const))('%s
     }
   });
 
-  test('each panel has a title of its own, a description that says something, a unit and a legend', () => {
+  test('each panel has a unique title, a description, a unit and a legend', () => {
     const panels = askingPanels(dashboard);
     expect(panels.length).toBeGreaterThan(10);
     expect(new Set(panels.map(({ title }) => title)).size).toBe(panels.length);
@@ -136,9 +136,9 @@ describe.each(files.map((dashboard) => [dashboard.uid, dashboard] as const))('%s
     }
   });
 
-  test("a line that is a node's leads to that node", () => {
-    const perNode = askingPanels(dashboard).filter(({ targets: asked }) =>
-      asked.every(({ legendFormat }) => legendFormat.includes('{{instance}}')),
+  test('per-node panels link to the node dashboard', () => {
+    const perNode = askingPanels(dashboard).filter(({ targets: panelTargets }) =>
+      panelTargets.every(({ legendFormat }) => legendFormat.includes('{{instance}}')),
     );
     expect(perNode.length).toBeGreaterThan(0);
     for (const { fieldConfig } of perNode)
@@ -147,8 +147,8 @@ describe.each(files.map((dashboard) => [dashboard.uid, dashboard] as const))('%s
       ]);
   });
 
-  test('no two panels lie on each other, and none hangs over the edge', () => {
-    const taken = new Set<string>();
+  test('panels neither overlap nor exceed the grid width', () => {
+    const occupiedCells = new Set<string>();
     for (const {
       title,
       gridPos: { x, y, w, h },
@@ -156,8 +156,8 @@ describe.each(files.map((dashboard) => [dashboard.uid, dashboard] as const))('%s
       expect([title, x + w <= 24]).toEqual([title, true]);
       for (let column = x; column < x + w; column++) {
         for (let line = y; line < y + h; line++) {
-          expect([title, taken.has(`${column}/${line}`)]).toEqual([title, false]);
-          taken.add(`${column}/${line}`);
+          expect([title, occupiedCells.has(`${column}/${line}`)]).toEqual([title, false]);
+          occupiedCells.add(`${column}/${line}`);
         }
       }
     }
@@ -171,28 +171,31 @@ describe('queries', () => {
     known = await knownMetrics();
   });
 
-  test.each(targets)('%s asks for what was chosen, and for what exists', (_where, dashboard, panel, { expr }) => {
-    expect(
-      selectors(expr)
-        .map(({ series }) => series)
-        .sort(),
-    ).toEqual(expect.arrayContaining([...seriesIn(expr)].sort()));
-    for (const { series, matchers } of selectors(expr)) {
-      expect(matchers).toContain('namespace=~"$namespace"');
-      if (!isExcluded('target-job-rule', dashboard, panel)) expect(matchers).toContain('job=~"$job"');
-      if (!isExcluded('target-instance-rule', dashboard, panel)) expect(matchers).toContain('instance=~"$instance"');
-      if (OURS.test(series) && series !== 'up') expect(known).toContain(metricOf(series, known));
-    }
-  });
+  test.each(targets)(
+    '%s honors the dashboard variables and uses existing metrics',
+    (_location, dashboard, panel, { expr }) => {
+      expect(
+        parseSelectors(expr)
+          .map(({ series }) => series)
+          .sort(),
+      ).toEqual(expect.arrayContaining([...seriesIn(expr)].sort()));
+      for (const { series, matchers } of parseSelectors(expr)) {
+        expect(matchers).toContain('namespace=~"$namespace"');
+        if (!isExcluded('target-job-rule', dashboard, panel)) expect(matchers).toContain('job=~"$job"');
+        if (!isExcluded('target-instance-rule', dashboard, panel)) expect(matchers).toContain('instance=~"$instance"');
+        if (NODE_METRIC.test(series) && series !== 'up') expect(known).toContain(metricOf(series, known));
+      }
+    },
+  );
 
   test.each(targets)(
-    '%s takes counters over time, as long as the scrapes need',
-    (_where, dashboard, panel, { expr }) => {
-      for (const { series, window, before } of selectors(expr)) {
+    '%s wraps counters in a range function with the correct window',
+    (_location, dashboard, panel, { expr }) => {
+      for (const { series, window, before } of parseSelectors(expr)) {
         const isCounter = /_(total|bucket|sum|count)$/.test(series);
         expect([series, isCounter]).toEqual([series, window !== null]);
         if (!isCounter) continue;
-        expect([series, OVER_TIME.test(before)]).toEqual([series, true]);
+        expect([series, RANGE_FUNCTION.test(before)]).toEqual([series, true]);
         const isOverRange = window === '$__range' && before.endsWith('increase(');
         if (!isOverRange && !isExcluded('target-rate-interval-rule', dashboard, panel))
           expect([series, window]).toEqual([series, '$__rate_interval']);
@@ -200,7 +203,7 @@ describe('queries', () => {
     },
   );
 
-  test('every exclusion has a reason, and a panel that needs it', () => {
+  test('every lint exclusion has a reason and refers to an existing panel', () => {
     for (const [rule, { reason, entries }] of Object.entries(exclusions)) {
       expect(reason.length).toBeGreaterThan(20);
       for (const entry of entries)

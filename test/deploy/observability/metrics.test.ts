@@ -1,7 +1,4 @@
-/**
- * The metrics of a node that runs: what is there before the first request, what requests add, and what the reference
- * says of it.
- */
+/** Checks the metrics of a running node: initial series, label cardinality and the generated reference. */
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
 import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
@@ -9,11 +6,11 @@ import { parseExposition, seriesText, type Family } from './exposition.ts';
 import { canaryScrape, familiesOf, ScrapedRing, TOKEN } from './offered-metrics.ts';
 import { REFERENCE, referenceOf } from '../../../scripts/generate/metrics-reference.ts';
 
-/** An object's name that would be found anywhere. */
+/** A distinctive object key, to detect leaks into metrics. */
 const NAME = 'conspicuous-name';
 /**
- * Each has few values in any ring: `node_id` is the node's own, `peer` is the other members where they were asked for.
- * Names of users are none: anyone may read the metrics.
+ * Allowed labels, all of low cardinality. `node_id` has one value per node and `peer` is opt-in. User names are
+ * excluded because the metrics endpoint is unauthenticated.
  */
 const LABELS = new Set([
   'cause',
@@ -43,23 +40,23 @@ const LABELS = new Set([
   'peer',
 ]);
 
-let ring: ScrapedRing;
+let cluster: ScrapedRing;
 let before = '';
 let after = '';
 
 beforeAll(async () => {
-  ring = await ScrapedRing.start();
-  before = await ring.scrape();
-  await ring.grow();
-  await requests(ring.node.url);
-  after = await ring.scrape();
+  cluster = await ScrapedRing.start();
+  before = await cluster.scrape();
+  await cluster.grow();
+  await sendRequests(cluster.node.url);
+  after = await cluster.scrape();
 }, 90_000);
-afterAll(() => ring.stop());
+afterAll(() => cluster.stop());
 
-/** One of each kind that a client can make, and that end in different ways. */
-async function requests(url: string): Promise<void> {
+/** Sends requests that cover each method and a range of status codes. */
+async function sendRequests(url: string): Promise<void> {
   const statuses: number[] = [];
-  const ask = async (
+  const send = async (
     method: string,
     path: string,
     body: RequestInit['body'] = null,
@@ -75,45 +72,48 @@ async function requests(url: string): Promise<void> {
   };
   const form = new FormData();
   form.append('file', new Blob(['bytes of a form']), `${NAME}-form`);
-  await ask('PUT', `/${NAME}`, Buffer.alloc(1000));
-  await ask('PUT', `/${NAME}`, Buffer.alloc(1_000_000));
-  await ask('GET', `/${NAME}`);
-  await ask('GET', `/${NAME}`, null, { range: 'bytes=0-9' });
-  await ask('HEAD', `/${NAME}`);
-  await ask('GET', `/${NAME}-that-is-not-there`);
-  await ask('GET', `/${NAME}`, null, { authorization: 'Bearer of-no-token-that-is-known' });
-  await ask('PATCH', `/${NAME}`);
-  await ask('POST', '', form);
-  await ask('GET', `?prefix=${NAME}`);
-  await ask('DELETE', `/${NAME}`);
+  await send('PUT', `/${NAME}`, Buffer.alloc(1000));
+  await send('PUT', `/${NAME}`, Buffer.alloc(1_000_000));
+  await send('GET', `/${NAME}`);
+  await send('GET', `/${NAME}`, null, { range: 'bytes=0-9' });
+  await send('HEAD', `/${NAME}`);
+  await send('GET', `/${NAME}-that-is-not-there`);
+  await send('GET', `/${NAME}`, null, { authorization: 'Bearer of-no-token-that-is-known' });
+  await send('PATCH', `/${NAME}`);
+  await send('POST', '', form);
+  await send('GET', `?prefix=${NAME}`);
+  await send('DELETE', `/${NAME}`);
   expect(statuses).toEqual([201, 200, 200, 206, 200, 404, 401, 405, 200, 200, 204]);
 }
 
-const own = (families: readonly Family[]): readonly Family[] => families.filter(({ name }) => name.startsWith('dht_'));
-const isCounted = ({ type }: Family): boolean => type === 'counter' || type === 'histogram';
+const filterDhtFamilies = (families: readonly Family[]): readonly Family[] =>
+  families.filter(({ name }) => name.startsWith('dht_'));
+const isCumulative = ({ type }: Family): boolean => type === 'counter' || type === 'histogram';
 
-test('every series of a counter or histogram is there, with 0, before the first request', async () => {
-  const known = new Set(parseExposition(before).flatMap(({ series }) => series.map(seriesText)));
-  const grown = own(parseExposition(after))
-    .filter(isCounted)
+test('every counter and histogram series is initialized to 0 before the first request', async () => {
+  const initialSeries = new Set(parseExposition(before).flatMap(({ series }) => series.map(seriesText)));
+  const finalSeries = filterDhtFamilies(parseExposition(after))
+    .filter(isCumulative)
     .flatMap(({ series }) => series.map(seriesText));
-  expect(grown.length).toBeGreaterThan(500);
-  expect(grown.filter((series) => !known.has(series))).toEqual([]);
+  expect(finalSeries.length).toBeGreaterThan(500);
+  expect(finalSeries.filter((series) => !initialSeries.has(series))).toEqual([]);
   expect(
-    own(parseExposition(await canaryScrape())).filter((family) => isCounted(family) && family.series.length === 0),
+    filterDhtFamilies(parseExposition(await canaryScrape())).filter(
+      (family) => isCumulative(family) && family.series.length === 0,
+    ),
   ).toEqual([]);
   const requestCounts = parseExposition(before).find(({ name }) => name === 'dht_gateway_requests_total')?.series ?? [];
   expect(requestCounts.length).toBeGreaterThan(20);
   expect(requestCounts.filter(({ value }) => value !== 0)).toEqual([]);
 });
 
-test('no label is one of an object, and none has many values', async () => {
+test('labels contain no object keys and have low cardinality', async () => {
   expect(after).not.toContain(NAME);
-  for (const { name, labelNames } of own(await familiesOf(after)))
+  for (const { name, labelNames } of filterDhtFamilies(await familiesOf(after)))
     expect([name, labelNames.filter((label) => !LABELS.has(label))]).toEqual([name, []]);
 });
 
-test('each says what it is, and nothing is measured that is not a number', async () => {
+test('every metric has a type, help text and no NaN values', async () => {
   for (const { name, type, help, series } of await familiesOf(after)) {
     expect([name, type]).toEqual([name, expect.stringMatching(/^(counter|gauge|histogram)$/)]);
     expect(help.length).toBeGreaterThan(10);
@@ -121,13 +121,13 @@ test('each says what it is, and nothing is measured that is not a number', async
   }
 });
 
-test('docs/reference/metrics.md is what a node shows', async () => {
+test('docs/reference/metrics.md matches the exported metrics', async () => {
   expect(readFileSync(REFERENCE, 'utf8')).toBe(referenceOf(await familiesOf(after)));
 });
 
 const withPromtool = spawnSync('promtool', ['--version']).status === 0 ? test : test.skip;
 
-withPromtool('promtool has nothing against them', async () => {
+withPromtool('promtool check metrics reports no problems', async () => {
   for (const text of [after, await canaryScrape()]) {
     const { status, stdout, stderr } = spawnSync('promtool', ['check', 'metrics'], { input: text, encoding: 'utf8' });
     expect(`${stdout}${stderr}`).toBe('');

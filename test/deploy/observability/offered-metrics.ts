@@ -1,7 +1,6 @@
 /**
- * The metrics that the program offers, as its processes show them: a node of a ring of two, a pod that can ask the
- * Kubernetes API, with the optional metrics switched on; and the canary. Rules, panels and the reference for people are
- * held against them.
+ * Collects the metrics exported by the canary and by a node with Kubernetes API access and all optional metrics
+ * enabled. Alert rules, dashboards and the metrics reference are checked against them.
  */
 import { writeFile } from 'node:fs/promises';
 import path from 'node:path';
@@ -11,7 +10,7 @@ import { MockApi } from '../../support/mock-kubernetes-api.ts';
 import { RealRing, until, type RealNode } from '../../support/real-ring.ts';
 import { parseExposition, type Family } from './exposition.ts';
 
-const POD = path.resolve(import.meta.dirname, '../../e2e/chaos/local-node.ts');
+const POD_SCRIPT = path.resolve(import.meta.dirname, '../../e2e/chaos/local-node.ts');
 export const TOKEN = 'a-token-of-the-tests';
 
 export class ScrapedRing {
@@ -25,21 +24,21 @@ export class ScrapedRing {
     this.node = node;
   }
 
-  /** One node, alone in its ring, that answers requests with the token and has had none. */
+  /** Starts a single-node cluster with authentication enabled that has not served any request. */
   static async start(): Promise<ScrapedRing> {
     const api = await MockApi.start();
     api.statefulSet = { metadata: { name: 'dht', uid: 'u1' }, spec: { replicas: 1 } };
     const ring = await RealRing.create({ hasSecretFile: false });
     await writeFile(tokensFile(ring), `tests:${TOKEN}\n`, { mode: 0o600 });
-    const scraped = new ScrapedRing(ring, api, await ring.add());
-    await scraped.#start(scraped.node).catch(async (error: unknown) => {
-      await scraped.stop();
+    const cluster = new ScrapedRing(ring, api, await ring.add());
+    await cluster.#start(cluster.node).catch(async (error: unknown) => {
+      await cluster.stop();
       throw error;
     });
-    return scraped;
+    return cluster;
   }
 
-  /** A second node, whom the first one then shows as its peer. */
+  /** Adds a second node and waits for it to appear in the per-peer metrics. */
   async grow(): Promise<void> {
     await this.#start(await this.#ring.add());
     await until(
@@ -47,11 +46,11 @@ export class ScrapedRing {
         parseExposition(await this.scrape()).every(
           ({ name, series }) =>
             (name !== 'dht_peer_last_contact_timestamp_seconds' || series.length > 0) &&
-            // How long a move still takes isn't known at its beginning.
+            // The remaining time is NaN at the start of a rebalance.
             !series.some(({ value }) => Number.isNaN(value)),
         ),
       30_000,
-      'the first node shows the second, and how long the move takes',
+      'the first node reports its peer and a rebalance estimate',
     );
   }
 
@@ -80,7 +79,7 @@ export class ScrapedRing {
         '--gateway-tokens-file',
         tokensFile(this.#ring),
       ],
-      POD,
+      POD_SCRIPT,
       { CHAOS_API: this.#api.url },
     );
     await this.#ring.untilReady(node);
@@ -89,14 +88,14 @@ export class ScrapedRing {
 
 const tokensFile = (ring: RealRing): string => path.join(ring.directory, 'tokens');
 
-/** What the canary publishes before it has done anything. */
+/** Returns the initial metrics of an idle canary. */
 export function canaryScrape(): Promise<string> {
   const meter = new PromMeter({ version: '0', revision: '0', nodeVersion: '0' });
   new CanaryMetrics(meter, () => ({ objects: 0, doubtful: 0, usesS3: 0, unknownWrites: 0, oldestVerified: 0 }));
   return meter.text();
 }
 
-/** The families of both programs, each once. */
+/** Merges the node and canary metric families, without duplicates. */
 export async function familiesOf(nodeText: string): Promise<readonly Family[]> {
   const families = parseExposition(nodeText);
   const names = new Set(families.map(({ name }) => name));

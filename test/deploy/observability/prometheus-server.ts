@@ -1,6 +1,6 @@
 /**
- * A real Prometheus (Debian's package, or whatever `prometheus` is on the PATH) on a free port of this machine. It
- * scrapes each target once a second under the labels that the chart's PodMonitor gives, and answers over its HTTP API.
+ * Runs the `prometheus` binary from the PATH on a free local port, with a 1 s scrape interval and the labels that the
+ * chart's PodMonitor sets.
  */
 import { spawn, spawnSync, type ChildProcess } from 'node:child_process';
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
@@ -13,18 +13,18 @@ export const HAS_PROMETHEUS = spawnSync('prometheus', ['--version']).status === 
 export const OTHER_JOB = 'prometheus';
 
 export interface ScrapeTarget {
-  /** host:port, also its instance. */
+  /** `host:port`, also used as the `instance` label. */
   readonly address: string;
   readonly labels: Readonly<Record<string, string>>;
 }
 
 export interface Series {
   readonly metric: Readonly<Record<string, string>>;
-  /** Time in seconds, and the value as text: numbers, NaN, +Inf. */
+  /** Pairs of Unix time in seconds and sample value. Values are strings and may be NaN or +Inf. */
   readonly values: readonly (readonly [number, string])[];
 }
 
-type Answer<T> =
+type ApiResponse<T> =
   { readonly status: 'success'; readonly data: T } | { readonly status: 'error'; readonly error: string };
 
 export class PrometheusServer {
@@ -43,11 +43,12 @@ export class PrometheusServer {
   }
 
   /**
-   * `job`: of all targets. It scrapes itself too, as OTHER_JOB: there is always something else that Prometheus watches.
+   * Starts Prometheus with all targets under `job`. It also scrapes itself as OTHER_JOB, to represent unrelated
+   * targets.
    */
   static async start(job: string, targets: readonly ScrapeTarget[]): Promise<PrometheusServer> {
     const directory = await mkdtemp(path.join(os.tmpdir(), 'dht-prometheus-'));
-    // JSON is YAML.
+    // The configuration is written as JSON, which is valid YAML.
     const [port = 0] = await freePorts(1);
     await writeFile(
       path.join(directory, 'prometheus.yml'),
@@ -72,45 +73,49 @@ export class PrometheusServer {
     const server = new PrometheusServer(`http://127.0.0.1:${port}`, child, directory);
     await until(
       async () => {
-        if (child.exitCode !== null) throw new Error(`prometheus ended: ${server.#output}`);
+        if (child.exitCode !== null) throw new Error(`Prometheus exited: ${server.#output}`);
         return (await fetch(`${server.url}/-/ready`).catch(() => null))?.ok === true;
       },
       60_000,
       'Prometheus is ready',
     );
-    // It looks for targets some seconds after it is ready.
+    // Target discovery starts several seconds after readiness.
     await until(
       async () => (await server.range('up', 5)).length === targets.length + 1,
       60_000,
-      'Prometheus has tried every target',
+      'Prometheus has scraped every target',
     );
     return server;
   }
 
-  /** Its own, as a target. */
+  /** The `instance` label of Prometheus itself. */
   get address(): string {
     return new URL(this.url).host;
   }
 
-  /** The last `seconds` in steps of one; throws what Prometheus says against the query. */
+  /**
+   * Runs a range query over the last `seconds` with a 1 s step.
+   *
+   * @throws Error if Prometheus rejects the query.
+   */
   async range(query: string, seconds: number): Promise<readonly Series[]> {
     const end = Date.now() / 1000;
     const body = new URLSearchParams({ query, start: String(end - seconds), end: String(end), step: '1' });
-    return (await this.#ask<{ readonly result: readonly Series[] }>('query_range', body)).result;
+    return (await this.#request<{ readonly result: readonly Series[] }>('query_range', body)).result;
   }
 
   async labelValues(label: string, selector: string): Promise<readonly string[]> {
-    return this.#ask(`label/${label}/values?${new URLSearchParams({ 'match[]': selector }).toString()}`, null);
+    return this.#request(`label/${label}/values?${new URLSearchParams({ 'match[]': selector }).toString()}`, null);
   }
 
-  async #ask<T>(route: string, body: URLSearchParams | null): Promise<T> {
+  async #request<T>(route: string, body: URLSearchParams | null): Promise<T> {
     const response = await fetch(`${this.url}/api/v1/${route}`, {
       ...(body === null ? {} : { method: 'POST', body }),
       signal: AbortSignal.timeout(20_000),
     });
-    const answer = (await response.json()) as Answer<T>;
-    if (answer.status === 'error') throw new Error(answer.error);
-    return answer.data;
+    const payload = (await response.json()) as ApiResponse<T>;
+    if (payload.status === 'error') throw new Error(payload.error);
+    return payload.data;
   }
 
   async stop(): Promise<void> {

@@ -1,6 +1,6 @@
 /**
- * The alerts: held against the metrics of the program, the runbooks and the table for people; promtool, where there is
- * one, plays each.
+ * Checks the alert rules against the exported metrics, the runbooks and alerts.md, and runs the promtool unit tests if
+ * promtool is installed.
  */
 import { describe, expect, test } from '@jest/globals';
 import { spawnSync } from 'node:child_process';
@@ -23,16 +23,16 @@ interface Groups {
   readonly groups: readonly { readonly name: string; readonly rules: readonly Rule[] }[];
 }
 
-const FILE = path.join(CHART, 'files/rules.yaml');
-const UNIT = path.join(import.meta.dirname, 'rules.promtool.yaml');
-const rules = (parse(readText(FILE)) as Groups).groups.flatMap((group) => group.rules);
+const RULES_FILE = path.join(CHART, 'files/rules.yaml');
+const PROMTOOL_TESTS = path.join(import.meta.dirname, 'rules.promtool.yaml');
+const rules = (parse(readText(RULES_FILE)) as Groups).groups.flatMap((group) => group.rules);
 const alerts = rules.filter((rule) => rule.alert !== undefined);
 const names = alerts.map((rule) => rule.alert as string).sort();
-/** Of Prometheus itself and of kube-state-metrics. */
-const ELSEWHERE = /^(up|kube_.*)$/;
+/** Series exported by Prometheus and kube-state-metrics. */
+const EXTERNAL_SERIES = /^(up|kube_.*)$/;
 
-describe('the alerts', () => {
-  test('each has a severity, a summary, a description and its runbook', () => {
+describe('alert rules', () => {
+  test('each has a severity, summary, description and runbook URL', () => {
     for (const { alert, labels, annotations } of alerts) {
       expect(['warning', 'critical']).toContain(labels?.['severity']);
       expect(annotations?.['summary']).toMatch(/\.$/);
@@ -41,7 +41,7 @@ describe('the alerts', () => {
     }
   });
 
-  test('each has one runbook with its five parts, and one line in the table', () => {
+  test('each has a complete runbook and a row in alerts.md', () => {
     expect(readdirSync(path.join(ROOT, 'docs/operations/runbooks')).sort()).toEqual(names.map((name) => `${name}.md`));
     expect(
       [...readText(path.join(ROOT, 'docs/operations/alerts.md')).matchAll(/^\| \[(\w+)\]\(runbooks\/(\w+)\.md\)/gm)]
@@ -54,13 +54,14 @@ describe('the alerts', () => {
     }
   });
 
-  test('each asks only for series that the program offers, of one job', async () => {
+  test('each queries only exported metrics, scoped to one job', async () => {
     const known = await knownMetrics();
     const recorded = rules.map((rule) => rule.record);
     for (const { expr } of rules) {
       expect(
         seriesIn(expr).filter(
-          (series) => !recorded.includes(series) && !ELSEWHERE.test(series) && !known.has(metricOf(series, known)),
+          (series) =>
+            !recorded.includes(series) && !EXTERNAL_SERIES.test(series) && !known.has(metricOf(series, known)),
         ),
       ).toEqual([]);
       const selectors = [...expr.matchAll(/(?<=[a-z0-9])\{[^}]*\}/g)].map(([selector]) => selector);
@@ -68,19 +69,19 @@ describe('the alerts', () => {
     }
   });
 
-  test('each is played', () => {
-    const played = new Set([...readText(UNIT).matchAll(/alertname: (\w+)/g)].map(([, name]) => name));
-    expect(names.filter((name) => !played.has(name))).toEqual([]);
+  test('each has a promtool test', () => {
+    const testedAlerts = new Set([...readText(PROMTOOL_TESTS).matchAll(/alertname: (\w+)/g)].map(([, name]) => name));
+    expect(names.filter((name) => !testedAlerts.has(name))).toEqual([]);
   });
 });
 
 const withPromtool = spawnSync('promtool', ['--version']).status === 0 ? test : test.skip;
-if (withPromtool === test.skip) console.warn('skipped: no promtool on the PATH, so the alerts are not played here');
+if (withPromtool === test.skip) console.warn('Skipping alert unit tests: promtool is not on the PATH');
 
 withPromtool(
-  'each alert fires when it should, and not when it should not',
+  'promtool unit tests pass',
   () => {
-    const { status, stdout, stderr } = spawnSync('promtool', ['test', 'rules', UNIT], { encoding: 'utf8' });
+    const { status, stdout, stderr } = spawnSync('promtool', ['test', 'rules', PROMTOOL_TESTS], { encoding: 'utf8' });
     expect(`${stdout}${stderr}`).toContain('SUCCESS');
     expect(status).toBe(0);
   },
@@ -89,38 +90,38 @@ withPromtool(
 
 const withHelm = HELM === null ? describe.skip : describe;
 
-withHelm('the PrometheusRule', () => {
-  const rendered = (args: readonly string[]): string => {
+withHelm('PrometheusRule', () => {
+  const renderOrThrow = (args: readonly string[]): string => {
     const outcome = render('one', 'space', ['--set', 'metrics.prometheusRule.enabled=true', ...args]);
     if (outcome.kind === 'failed') throw new Error(outcome.message);
     return outcome.text;
   };
-  const ofRelease = (args: readonly string[]): readonly Rule[] => {
-    const found = manifests(rendered(args)).find(({ kind }) => kind === 'PrometheusRule');
-    return (found?.['spec'] as Groups).groups.flatMap((group) => group.rules);
+  const renderRules = (args: readonly string[]): readonly Rule[] => {
+    const resource = manifests(renderOrThrow(args)).find(({ kind }) => kind === 'PrometheusRule');
+    return (resource?.['spec'] as Groups).groups.flatMap((group) => group.rules);
   };
 
-  test('asks for the nodes and the canary of its own release, and leaves what Prometheus fills in', () => {
-    const all = ofRelease(['--set', 'canary.enabled=true']);
+  test('scopes rules to the release and preserves Prometheus templates', () => {
+    const releaseRules = renderRules(['--set', 'canary.enabled=true']);
     expect(
-      all
+      releaseRules
         .map((rule) => rule.alert)
         .filter((name) => name !== undefined)
         .sort(),
     ).toEqual(names);
-    expect(all.filter(({ expr }) => /job="(?!one-dht(-canary)?",namespace="space")/.test(expr))).toEqual([]);
-    expect(all.find(({ alert }) => alert === 'DhtTargetDown')?.annotations?.['description']).toContain(
+    expect(releaseRules.filter(({ expr }) => /job="(?!one-dht(-canary)?",namespace="space")/.test(expr))).toEqual([]);
+    expect(releaseRules.find(({ alert }) => alert === 'DhtTargetDown')?.annotations?.['description']).toContain(
       '{{ $labels.instance }}',
     );
-    expect(rendered([])).toBe(rendered([]));
+    expect(renderOrThrow([])).toBe(renderOrThrow([]));
   });
 
-  test('has the alerts of the canary only where there is one', () => {
-    expect(ofRelease([]).some(({ alert }) => alert?.startsWith('DhtCanary') === true)).toBe(false);
+  test('omits canary alerts when the canary is disabled', () => {
+    expect(renderRules([]).some(({ alert }) => alert?.startsWith('DhtCanary') === true)).toBe(false);
   });
 
-  test('leaves out and changes what the values say', () => {
-    const all = ofRelease([
+  test('applies disabled alerts, overrides and extra labels', () => {
+    const releaseRules = renderRules([
       '--set',
       [
         'disabled={DhtStorageSlow}',
@@ -132,19 +133,19 @@ withHelm('the PrometheusRule', () => {
         .map((value) => `metrics.prometheusRule.${value}`)
         .join(','),
     ]);
-    expect(all.some(({ alert }) => alert === 'DhtStorageSlow')).toBe(false);
-    expect(all.find(({ alert }) => alert === 'DhtTargetDown')).toMatchObject({
+    expect(releaseRules.some(({ alert }) => alert === 'DhtStorageSlow')).toBe(false);
+    expect(releaseRules.find(({ alert }) => alert === 'DhtTargetDown')).toMatchObject({
       for: '7m',
       labels: { severity: 'critical', team: 'a' },
       annotations: { runbook_url: 'https://wiki/DhtTargetDown.md' },
     });
   });
 
-  test('refuses the name of an alert that does not exist', () => {
+  test('rejects an unknown alert name', () => {
     const outcome = render('one', 'space', [
       '--set',
       'metrics.prometheusRule.enabled=true,metrics.prometheusRule.disabled={DhtNoSuch}',
     ]);
-    expect(outcome.kind === 'failed' ? outcome.message : '').toContain('there is no alert DhtNoSuch');
+    expect(outcome.kind === 'failed' ? outcome.message : '').toContain('unknown alert DhtNoSuch');
   });
 });

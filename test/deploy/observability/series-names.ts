@@ -1,16 +1,14 @@
-/** Names of series in PromQL: what a rule or a panel asks for, to be held against what the program offers. */
+/** Extracts series names from PromQL, for comparison with the exported metrics. */
 const SELECTORS = /(?<![\w:"])([a-zA-Z_:][\w:]*)\s*(?=[{[])/g;
 const STRINGS = /"(?:[^"\\]|\\.)*"/g;
-const HISTOGRAM_PARTS = /_(bucket|sum|count)$/;
+const HISTOGRAM_SUFFIX = /_(bucket|sum|count)$/;
 
-/** Every name in front of `{...}` or `[...]`; each selector is expected to have one of them. */
+/** Returns every name followed by `{...}` or `[...]`. Bare selectors are not detected. */
 export function seriesIn(expr: string): readonly string[] {
   return [...new Set([...expr.replaceAll(STRINGS, '""').matchAll(SELECTORS)].map(([, name]) => name as string))];
 }
 
-/**
- * The metric that a series belongs to: without what a histogram adds. Only when the bare name isn't itself a metric.
- */
+/** Returns the metric name of a series, stripping any histogram suffix unless the full name is a known metric. */
 export function metricOf(series: string, known: ReadonlySet<string>): string {
-  return known.has(series) ? series : series.replace(HISTOGRAM_PARTS, '');
+  return known.has(series) ? series : series.replace(HISTOGRAM_SUFFIX, '');
 }
