@@ -1,6 +1,6 @@
-# The image of a node. Two stages: the compiler and what only development needs stay in the first one. Node runs as PID 1
-# (a shell or npm in between would swallow SIGTERM), as any user: nothing is written but to the data volume, so the root
-# file system can be read-only and the user id arbitrary (OpenShift), with group 0.
+# Node image. The compiler and development dependencies stay in the build stage. Node.js runs as PID 1, because a shell
+# or npm wrapper would swallow SIGTERM. The process writes only to the data volume, so it supports a read-only root file
+# system and an arbitrary UID in group 0 (OpenShift).
 ARG NODE_DIGEST=sha256:5df79989ed685e09f0a98019db4cebfb22fb9df1a53c0161664a011f7ff6b0f1
 FROM node:26-bookworm-slim${NODE_DIGEST:+@$NODE_DIGEST} AS build
 WORKDIR /build
@@ -9,7 +9,7 @@ RUN npm ci --ignore-scripts --omit=optional
 COPY tsconfig.json tsconfig.build.json ./
 COPY src src
 COPY console console
-# The image has its own Node, so it leaves out our optional packages. It keeps the binary for CRC32, which is optional too.
+# Drop our optional dependencies, since the image provides Node.js. Keep the transitive optional CRC32 binary.
 RUN node_modules/.bin/tsc -p tsconfig.build.json \
   && node console/build.js \
   && find dist -name '*.tsbuildinfo' -delete \
@@ -18,17 +18,17 @@ RUN node_modules/.bin/tsc -p tsconfig.build.json \
 
 FROM node:26-bookworm-slim${NODE_DIGEST:+@$NODE_DIGEST}
 ARG NODE_DIGEST
-# Of the source: docker build --build-arg SOURCE_REVISION=$(git rev-parse --short HEAD)
+# Set with: docker build --build-arg SOURCE_REVISION=$(git rev-parse --short HEAD)
 ARG SOURCE_REVISION=unknown
 LABEL org.opencontainers.image.title="dht" \
-      org.opencontainers.image.description="A ring of equal nodes that stores files under their names" \
+      org.opencontainers.image.description="An S3-compatible, strongly consistent object store" \
       org.opencontainers.image.licenses="Apache-2.0" \
       org.opencontainers.image.base.name="docker.io/library/node:26-bookworm-slim" \
       org.opencontainers.image.base.digest=$NODE_DIGEST \
       org.opencontainers.image.revision=$SOURCE_REVISION
-# Sixteen threads for file operations: with the default of four, a few slow fsyncs hold up every other read of the node.
-# Two arenas of glibc's allocator: with the default of eight for each core, the threads leave holes of tens of MiB.
-# The gateway listens on all interfaces, or a published port wouldn't reach that of a node called localhost.
+# UV_THREADPOOL_SIZE: with the default of 4 threads, a few slow fsyncs block all other file I/O.
+# MALLOC_ARENA_MAX: the glibc default of 8 arenas per core wastes tens of MiB through fragmentation.
+# DHT_HTTP_LISTEN: listen on all interfaces so that published ports work even if the node's host is localhost.
 ENV NODE_ENV=production \
     SOURCE_REVISION=$SOURCE_REVISION \
     UV_THREADPOOL_SIZE=16 \
@@ -43,7 +43,7 @@ COPY --from=build /build/dist dist
 RUN mkdir -p /var/lib/dht && chown 10001:0 /var/lib/dht && chmod 0770 /var/lib/dht \
   && ln -s /opt/dht/bin/dht.js /usr/local/bin/dht && chmod a+rx bin/dht.js
 USER 10001:0
-# Peers, gateway, console, admin (health and metrics).
+# Ports: peer RPC, gateway, console, admin (health and metrics).
 ENV DHT_CONSOLE_PORT=9080
 EXPOSE 7400 8080 9080 9464
 HEALTHCHECK --interval=10s --timeout=5s --start-period=60s \

@@ -1,5 +1,4 @@
-# A ring of three nodes in containers of one machine: README.md says how to start it. Where a lost machine must lose
-# nothing, run one node on each.
+# A three-node cluster on a single host; see README.md. To survive a host failure, run each node on a separate host.
 x-node: &node
   build: .
   image: dht:0.2.0
@@ -7,10 +6,10 @@ x-node: &node
   stop_grace_period: 60s
 
 x-environment: &environment
-  DHT_CLUSTER_SECRET: ${DHT_CLUSTER_SECRET:?put it into the file .env}
-  DHT_ROOT_ACCESS_KEY: ${DHT_ROOT_ACCESS_KEY:?put it into the file .env}
-  DHT_ROOT_SECRET_KEY: ${DHT_ROOT_SECRET_KEY:?put it into the file .env}
-  # An empty node joins whichever answers. Only the first may found a ring.
+  DHT_CLUSTER_SECRET: ${DHT_CLUSTER_SECRET:?set this variable in .env}
+  DHT_ROOT_ACCESS_KEY: ${DHT_ROOT_ACCESS_KEY:?set this variable in .env}
+  DHT_ROOT_SECRET_KEY: ${DHT_ROOT_SECRET_KEY:?set this variable in .env}
+  # A new node joins through any reachable seed. Only the first seed can bootstrap the cluster.
   DHT_JOIN: node1:7400,node2:7400,node3:7400
 
 services:

@@ -1,23 +1,23 @@
-name: Something is wrong
-description: A wrong answer, a crash, lost or unreadable data, a message that doesn't help
+name: Bug report
+description: An incorrect response, a crash, lost or unreadable data, or an unclear message
 labels: [bug]
 body:
   - type: markdown
     attributes:
       value: |
-        Data at risk? Don't delete anything, and keep the data directories of all nodes. Vulnerabilities: see SECURITY.md.
+        If data is at risk, keep the data directories of all nodes intact. To report a vulnerability, see SECURITY.md.
   - type: textarea
     id: what
     attributes:
       label: What happened, and what did you expect?
-      description: Commands or requests that show it are worth more than a description.
+      description: Include commands or requests that reproduce the problem.
     validations:
       required: true
   - type: textarea
     id: status
     attributes:
-      label: The ring
-      description: The output of `dht status`, and the log of the nodes around that time. Neither has secrets; look anyway.
+      label: Cluster status and logs
+      description: The output of `dht status` and the node logs from that time. Check them for sensitive data before posting.
       render: text
   - type: input
     id: version
@@ -29,7 +29,7 @@ body:
   - type: dropdown
     id: place
     attributes:
-      label: Where does it run?
-      options: [Kubernetes, Docker or Podman, directly on Linux, directly on macOS, somewhere else]
+      label: Environment
+      options: [Kubernetes, Docker or Podman, Linux, macOS, Other]
     validations:
       required: true

@@ -1,15 +1,15 @@
-name: Something is missing
-description: What you would like to do and can't, or only with trouble
+name: Feature request
+description: A missing capability or an improvement
 labels: [idea]
 body:
   - type: textarea
     id: goal
     attributes:
       label: What do you want to do?
-      description: The task, not the solution. Which tools are part of it?
+      description: Describe the use case and the tools involved.
     validations:
       required: true
   - type: textarea
     id: today
     attributes:
-      label: How do you do it today?
+      label: What is your current workaround?

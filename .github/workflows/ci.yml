@@ -20,7 +20,7 @@ jobs:
           cache: npm
       - uses: mamba-org/setup-micromamba@v2
       - uses: grafana/setup-k6-action@v1
-      # Root is needed to install packages and for the tests of disk errors.
+      # Root is required to install packages and to inject disk errors.
       - run: sudo --preserve-env env "PATH=$PATH" .ci/run
         env:
           # Hosted runners have no cluster tooling.

@@ -1,4 +1,4 @@
-# A tag such as v0.2.0 publishes the image for amd64 and arm64, the chart as an OCI package that uses it, and the notes.
+# Pushing a tag such as v0.2.0 publishes the amd64 and arm64 images, the OCI Helm chart and the release notes.
 name: Release
 on:
   push:
@@ -14,7 +14,7 @@ jobs:
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v5
-      - name: The tag is the version of package and chart
+      - name: Verify that the tag matches the package and chart versions
         run: |
           version="${GITHUB_REF_NAME#v}"
           test "$(node -p "require('./package.json').version")" = "$version"
@@ -41,7 +41,7 @@ jobs:
           tags: ${{ env.REGISTRY }}/${{ env.OWNER }}/dht:${{ env.VERSION }}
           build-args: SOURCE_REVISION=${{ github.sha }}
       - uses: azure/setup-helm@v4
-      - name: The chart, with this image as its default
+      - name: Publish the chart with the released image as its default
         run: |
           sed -i "s|^  registry: \"\"$|  registry: $REGISTRY|; s|^  repository: dht$|  repository: $OWNER/dht|" charts/dht/values.yaml
           grep -qx "  repository: $OWNER/dht" charts/dht/values.yaml
@@ -50,7 +50,7 @@ jobs:
           helm push "$RUNNER_TEMP/dht-$VERSION.tgz" "oci://$REGISTRY/$OWNER/charts"
         env:
           TOKEN: ${{ secrets.GITHUB_TOKEN }}
-      - name: The notes
+      - name: Publish the release notes
         run: gh release create "$GITHUB_REF_NAME" --verify-tag --title "$VERSION" --notes-file "$RUNNER_TEMP/notes.md"
         env:
           GH_TOKEN: ${{ github.token }}

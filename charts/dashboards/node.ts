@@ -222,7 +222,7 @@ function maintenance(): Row {
         description:
           'Tombstones removed by tombstone GC once they are a day old and present on all replicas. No purges ' +
           'for days while tombstones accumulate indicates that a replica is down.',
-        queries: [query(`sum by (instance) (${happened('dht_storage_tombstones_erased_total')})`, '{{instance}}')],
+        queries: [query(`sum by (instance) (${happened('dht_storage_tombstones_purged_total')})`, '{{instance}}')],
       }),
     ],
   };

@@ -155,7 +155,7 @@ function membership(): Row {
         description:
           'Fraction of the ring that each node replicates. Expect the replication factor divided by the node ' +
           'count, up to 100%.',
-        queries: [query(`max by (instance) (${of('dht_ring_held_ratio')})`, '{{instance}}')],
+        queries: [query(`max by (instance) (${of('dht_ring_replicated_ratio')})`, '{{instance}}')],
       }),
       lines({
         title: 'Ranges by health',
@@ -547,7 +547,7 @@ function rebalancing(): Row {
         description:
           'Token ranges that each node has yet to stream from previous replicas. If one node makes no progress, ' +
           'check its disk space and log.',
-        queries: [query(`max by (instance) (${of('dht_rebalance_pending_arcs')})`, '{{instance}}')],
+        queries: [query(`max by (instance) (${of('dht_rebalance_pending_ranges')})`, '{{instance}}')],
       }),
       lines({
         title: 'Objects pending handoff, by node',

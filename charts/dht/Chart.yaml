@@ -1,10 +1,10 @@
 apiVersion: v2
 name: dht
-description: A ring of equal nodes that stores files under their names, each on three of them
+description: An S3-compatible, strongly consistent object store on a consistent-hashing ring
 type: application
 version: 0.2.0
 appVersion: "0.2.0"
-# The "-0" admits versions with a vendor's suffix, such as 1.31.2-gke.1.
+# The "-0" allows versions with a vendor suffix, such as 1.31.2-gke.1.
 kubeVersion: ">=1.29.0-0"
 home: https://github.com/dht/dht
 sources:
@@ -23,8 +23,8 @@ annotations:
   artifacthub.io/prerelease: "true"
   artifacthub.io/changes: |
     - kind: changed
-      description: The gateway asks for a token, which the first pod makes.
+      description: The gateway requires a token, which the first pod generates.
     - kind: changed
-      description: The default image is a local one, dht:<appVersion>.
+      description: The default image is the locally built dht:<appVersion>.
     - kind: added
-      description: Probes have a port of their own.
+      description: Probes use a dedicated port.

@@ -1,89 +1,90 @@
-# Zero values give a ring of three with encrypted, authenticated peers, a volume for each node and a disruption budget.
-# Each key's comment is its documentation: the table in README.md is made of them.
+# The defaults deploy three nodes with encrypted, authenticated peer traffic, one volume per node and a
+# PodDisruptionBudget. The table in README.md is generated from the comments below.
 
 global:
-  # -- Registry before image.registry, for mirrors and air-gapped installs.
+  # -- Overrides image.registry, for mirrors and air-gapped installs.
   imageRegistry: ""
   # -- Pull secrets added to imagePullSecrets.
   imagePullSecrets: []
 
-# -- Replaces the chart's name in the names of objects.
+# -- Overrides the chart name in resource names.
 nameOverride: ""
-# -- Replaces release and chart name in the names of objects; cut at 52 characters.
+# -- Overrides the full resource name prefix. Truncated to 52 characters.
 fullnameOverride: ""
-# -- Labels on every object.
+# -- Labels added to every resource.
 commonLabels: {}
-# -- Annotations on every object.
+# -- Annotations added to every resource.
 commonAnnotations: {}
 
 image:
-  # -- Registry of the image. Empty: the image that was built from the Dockerfile and loaded into the cluster.
+  # -- Image registry. Leave empty to use a locally built image loaded into the cluster.
   registry: ""
-  # -- Repository of the image.
+  # -- Image repository.
   repository: dht
-  # -- Tag; the chart's appVersion when empty.
+  # -- Image tag. Defaults to the chart's appVersion.
   tag: ""
-  # -- Digest (sha256:...); wins over the tag.
+  # -- Image digest (sha256:...). Takes precedence over the tag.
   digest: ""
-  # -- When the image is pulled. IfNotPresent asks no registry for an image that is there.
+  # -- Image pull policy.
   pullPolicy: IfNotPresent
-# -- Pull secrets of the pods.
+# -- Image pull secrets.
 imagePullSecrets: []
 
-# -- Nodes of the ring. null leaves the number to `kubectl scale`.
+# -- Number of nodes. Set to null to manage it with `kubectl scale`.
 replicaCount: 3
 
 cluster:
-  # -- Secret with the key `secret` (32 bytes or more), to which the nodes add `clusterId` and `tokens`. Empty: the chart makes
-  # `<fullname>-cluster` and the first pod fills it.
+  # -- Existing Secret with a `secret` key of at least 32 bytes. The nodes add `clusterId` and `tokens` to it. If empty,
+  # the chart creates `<fullname>-cluster` and the first pod populates it.
   existingSecret: ""
-  # -- Copies kept of each object. With fewer nodes there are as many copies as nodes.
+  # -- Replicas per object, capped at the number of nodes.
   replicationFactor: 3
-  # -- Positions of each node on the ring.
+  # -- Tokens (virtual nodes) per node on the hash ring.
   tokens: 16
-  # -- Positions tried for each token, of which the best balanced is kept.
+  # -- Candidate positions evaluated per token. The one that gives the best balance is used.
   candidates: 8
-  # -- Nodes that found the ring together. Used only with kubernetes.enabled=false; otherwise it is min(3, replicas).
+  # -- Nodes required to bootstrap the cluster. Applies only with kubernetes.enabled=false; otherwise min(3, replicas)
+  # is used.
   bootstrapExpect: 3
-  # -- How many of the first pods' names are given to each node as seeds.
+  # -- Number of pods, starting at ordinal 0, that serve as seeds.
   seedCount: 3
   # -- DNS domain of the Kubernetes cluster.
   domain: cluster.local
 
 membership:
-  # -- Seconds that a member is down until it is taken out and its data copied again from the others; 0: never.
+  # -- Seconds before a down member is removed automatically and its data re-replicated. 0 disables automatic removal.
   outAfterSeconds: 600
-  # -- Seconds that a member is down, and its ordinal beyond the replicas, until it is removed.
+  # -- Seconds before a down member is removed if its ordinal is outside the StatefulSet's replica count.
   reapAfterSeconds: 600
 
 shutdown:
-  # -- What SIGTERM means. auto: leave when the StatefulSet says that this ordinal is no longer wanted, restart otherwise.
-  # never: always restart. always: always leave.
+  # -- Whether a node leaves the cluster on SIGTERM. auto: leave on scale-down, otherwise restart. never: always
+  # restart. always: always leave.
   leavePolicy: auto
-  # -- Seconds from SIGTERM until no new connection is taken: the time in which load balancers hear of it.
+  # -- Seconds to keep accepting connections after SIGTERM, so that load balancers can deregister the pod.
   drainDelaySeconds: 10
-  # -- Seconds that requests under way get to end.
+  # -- Seconds allowed for in-flight requests to complete.
   httpDrainSeconds: 30
-  # -- Seconds reserved for flushing at the end.
+  # -- Seconds reserved for the final flush to disk.
   flushSeconds: 15
-# -- Upper bound of a shutdown. Only a pod that leaves uses more than a minute: it hands all its data over first.
+# -- Maximum shutdown time. Only a leaving node needs more than a minute, because it hands off its data first.
 terminationGracePeriodSeconds: 3600
 
 kubernetes:
-  # -- Lets the nodes read their own StatefulSet and the cluster's Secret: scaling down by itself, founding without a
-  # secret given. false: no API access at all; needs cluster.existingSecret, and SIGTERM is a restart unless shutdown.leavePolicy is always.
+  # -- Lets nodes use the Kubernetes API to detect scale-downs and generate the cluster secret. If false,
+  # cluster.existingSecret is required and SIGTERM is treated as a restart unless shutdown.leavePolicy is always.
   enabled: true
 
-# -- More settings of the node, as environment variables: { DHT_LOG_LEVEL: debug }.
+# -- Additional node settings as environment variables, for example { DHT_LOG_LEVEL: debug }.
 config: {}
 
 gateway:
-  # -- Port of the gateway in the pod.
+  # -- Gateway container port.
   port: 8080
-  # -- Object requests served by a node at a time; further ones are answered 503 with Retry-After.
+  # -- Maximum concurrent object requests per node. Excess requests receive 503 with Retry-After.
   maxConcurrentRequests: 512
-  # -- More names by which clients without a token may call the nodes, for instance that of a load balancer, and sites whose
-  # pages may use them. Services, gateway.ingress.hosts and gateway.httpRoute.hostnames are known.
+  # -- Additional hostnames accepted in the Host and Origin headers of unauthenticated requests, such as that of a load
+  # balancer. Service names, gateway.ingress.hosts and gateway.httpRoute.hostnames are included automatically.
   allowedHosts: []
   # -- IP addresses or CIDR ranges of the ingress controller or load balancer. Their X-Forwarded-For and X-Forwarded-Proto
   # headers give the client address and scheme for bucket policies, sign-in throttling and the audit log.
@@ -92,16 +93,17 @@ gateway:
   auditLog: false
   # -- Also writes permitted reads and listings to the audit log.
   auditReads: false
-  # -- Buckets that are made where they are not there yet.
+  # -- Buckets to create at startup if missing.
   buckets: []
-  # -- Name below which each bucket is a host of its own, as photos.s3.example.org is of s3.example.org.
+  # -- Base domain for virtual-hosted-style S3 requests. With s3.example.org, photos.s3.example.org addresses the bucket
+  # photos.
   s3Domain: ""
   service:
     # -- Type of the client Service.
     type: ClusterIP
     # -- Port of the client Service.
     port: 80
-    # -- Node port, for types that have one.
+    # -- Node port, for the NodePort and LoadBalancer types.
     nodePort: null
     # -- Annotations of the client Service.
     annotations: {}
@@ -116,77 +118,81 @@ gateway:
     # -- Session affinity.
     sessionAffinity: ""
   ingress:
-    # -- Makes an Ingress.
+    # -- Creates an Ingress for the gateway.
     enabled: false
-    # -- Its class.
+    # -- Ingress class name.
     className: ""
-    # -- Its annotations. Objects have any size, so lift the controller's limits, for instance
+    # -- Ingress annotations. Disable the controller's body size limit and buffering, for example with
     # nginx.ingress.kubernetes.io/proxy-body-size: "0" and nginx.ingress.kubernetes.io/proxy-request-buffering: "off".
     annotations: {}
-    # -- Its hosts.
+    # -- Ingress hostnames.
     hosts: []
-    # -- Its TLS section.
+    # -- Ingress TLS configuration.
     tls: []
   httpRoute:
-    # -- Makes an HTTPRoute of the Gateway API.
+    # -- Creates a Gateway API HTTPRoute.
     enabled: false
-    # -- Its annotations.
+    # -- HTTPRoute annotations.
     annotations: {}
-    # -- Gateways it attaches to.
+    # -- Parent Gateways of the HTTPRoute.
     parentRefs: []
-    # -- Its host names.
+    # -- HTTPRoute hostnames.
     hostnames: []
   auth:
-    # -- Lets everybody who reaches the gateway read and write. Otherwise requests, but for health and metrics, need a token: the first node makes one.
+    # -- Disables authentication, allowing anonymous reads and writes. By default, all requests except health checks and
+    # metrics require a token, which the first node generates.
     anonymous: false
-    # -- Secret with tokens of your own: its key `tokens` has one `name:token` a line.
+    # -- Existing Secret whose `tokens` key has one `name:token` pair per line.
     existingSecret: ""
-    # -- Secret with first users and their access keys, in its entry `users.json` (docs/reference/s3.md): made where they are not there yet.
+    # -- Existing Secret whose `users.json` key lists users and access keys to create if missing. See
+    # docs/reference/s3.md.
     usersSecret: ""
   tls:
-    # -- Secret of type kubernetes.io/tls; the gateway then speaks HTTPS.
+    # -- Existing Secret of type kubernetes.io/tls. Enables HTTPS on the gateway.
     existingSecret: ""
 
 console:
-  # -- Port of the console in the pod and of the client Service: files, people and the ring in the browser.
+  # -- Web console port, on both the container and the client Service.
   port: 9080
-  # -- Where clients reach the gateway, such as https://files.example.org: for the links to files that the console makes.
+  # -- External gateway URL, such as https://files.example.org. The console uses it for presigned URLs.
   publicUrl: ""
   ingress:
-    # -- Makes an Ingress for the console.
+    # -- Creates an Ingress for the console.
     enabled: false
-    # -- Its class.
+    # -- Ingress class name.
     className: ""
-    # -- Its annotations. Files are uploaded through it in parts of 16 MiB or more, so lift the controller's limits as for gateway.ingress.
+    # -- Ingress annotations. The console uploads parts of 16 MiB or more, so raise the body size limit as for
+    # gateway.ingress.
     annotations: {}
-    # -- Its hosts; not those of the gateway, or files and console would share an origin.
+    # -- Ingress hostnames. Must differ from the gateway's, so that stored objects do not share an origin with the
+    # console.
     hosts: []
-    # -- Its TLS section.
+    # -- Ingress TLS configuration.
     tls: []
 
 peer:
-  # -- Port for the other nodes. It is part of a node's name: don't change it in a running ring.
+  # -- Peer RPC port. It is part of the node name, so do not change it on an existing cluster.
   port: 7400
 
 admin:
-  # -- Port for health, metrics and control.
+  # -- Port for health checks, metrics and the admin API.
   port: 9464
 
 persistence:
-  # -- A volume for each node. false: an emptyDir, whose data goes with the pod.
+  # -- Creates a PVC per node. If false, an emptyDir is used and its data is deleted with the pod.
   enabled: true
   # -- Size of each volume.
   size: 10Gi
-  # -- Storage class; null takes the cluster's default.
+  # -- Storage class. null selects the cluster default.
   storageClassName: null
-  # -- Access modes; ReadWriteOncePod is safer where the driver knows it.
+  # -- PVC access modes. Prefer ReadWriteOncePod if the CSI driver supports it.
   accessModes:
     - ReadWriteOnce
-  # -- Annotations of the claims.
+  # -- PVC annotations.
   annotations: {}
-  # -- Selector of the claims.
+  # -- PVC selector.
   selector: {}
-  # -- Data source of the claims.
+  # -- PVC data source.
   dataSource: {}
   retentionPolicy:
     # -- Retain or Delete a volume on scale-down. Delete does not wait for the handoff, and scaling to zero deletes all data.
@@ -194,129 +200,132 @@ persistence:
     # -- Retain or Delete the volumes on uninstall. The cluster Secret is kept either way.
     whenDeleted: Retain
 
-# -- Only Parallel: with OrderedReady the second pod waits for the first, and the first for the second.
+# -- Must be Parallel. OrderedReady deadlocks, because the first pod is not ready until its peers start.
 podManagementPolicy: Parallel
 updateStrategy:
   # -- RollingUpdate or OnDelete.
   type: RollingUpdate
   # -- Pods with a lower ordinal are not updated.
   partition: 0
-# -- Seconds that a pod has to stay ready before the next one is updated.
+# -- Seconds that a pod must stay ready before the next one is updated.
 minReadySeconds: 10
-# -- Revisions kept of the StatefulSet.
+# -- Number of StatefulSet revisions to retain.
 revisionHistoryLimit: 3
 
 probes:
-  # -- Port that only says yes or no, so that nothing else keeps a probe waiting.
+  # -- Dedicated probe port, so that other traffic cannot delay probes.
   port: 9465
   startup:
-    # -- Makes a startup probe. It must outlast the replay of the log.
+    # -- Enables the startup probe. Allow enough time for log replay.
     enabled: true
-    # -- Seconds between two probes.
+    # -- Probe interval in seconds.
     periodSeconds: 5
-    # -- Seconds until a probe counts as failed.
+    # -- Probe timeout in seconds.
     timeoutSeconds: 5
-    # -- Failures until the pod is restarted.
+    # -- Consecutive failures before the container is restarted.
     failureThreshold: 120
   liveness:
-    # -- Makes a liveness probe. It says only that the event loop turns.
+    # -- Enables the liveness probe, which checks only that the event loop is responsive.
     enabled: true
-    # -- Seconds between two probes.
+    # -- Probe interval in seconds.
     periodSeconds: 10
-    # -- Seconds until a probe counts as failed.
+    # -- Probe timeout in seconds.
     timeoutSeconds: 5
-    # -- Failures until the pod is restarted.
+    # -- Consecutive failures before the container is restarted.
     failureThreshold: 6
   readiness:
-    # -- Makes a readiness probe: whether this node can take requests.
+    # -- Enables the readiness probe, which checks that the node can serve requests.
     enabled: true
-    # -- Seconds between two probes.
+    # -- Probe interval in seconds.
     periodSeconds: 5
-    # -- Seconds until a probe counts as failed.
+    # -- Probe timeout in seconds.
     timeoutSeconds: 5
-    # -- Failures until the pod gets no more requests.
+    # -- Consecutive failures before the pod is marked unready.
     failureThreshold: 3
 
-# -- Resources of a node. No CPU limit: throttling freezes the event loop, and a healthy member looks dead.
+# -- Node container resources. There is no CPU limit, because throttling stalls the event loop and triggers false
+# failure detection.
 resources:
   requests:
     cpu: 250m
     memory: 512Mi
   limits:
     memory: 1Gi
-# -- Part of the memory limit that the JavaScript heap may take, in percent.
+# -- Maximum JavaScript heap size as a percentage of the memory limit.
 heapPercent: 50
 
 podSecurityContext:
-  # -- Refuses to run as root.
+  # -- Requires a non-root user.
   runAsNonRoot: true
-  # -- User of the process; null lets the platform choose.
+  # -- User ID. null lets the platform assign one.
   runAsUser: 10001
-  # -- Group of the process; null lets the platform choose.
+  # -- Group ID. null lets the platform assign one.
   runAsGroup: 10001
-  # -- Group of the volume; null lets the platform choose.
+  # -- Group ID that owns the volume. null lets the platform assign one.
   fsGroup: 10001
-  # -- Changes the owner of the volume's files only when its root says so.
+  # -- When to change volume ownership. OnRootMismatch avoids a recursive chown on every start.
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile:
     # -- Seccomp profile.
     type: RuntimeDefault
 securityContext:
-  # -- No process gets more rights than its parent.
+  # -- Whether a process can gain more privileges than its parent.
   allowPrivilegeEscalation: false
-  # -- Nothing is written but to the volume and /tmp.
+  # -- Mounts the root file system read-only. The node writes only to its volume and /tmp.
   readOnlyRootFilesystem: true
   capabilities:
-    # -- Capabilities taken away.
+    # -- Linux capabilities to drop.
     drop:
       - ALL
 openshift:
-  # -- auto: leave user and group ids out where security.openshift.io/v1 exists. force, disabled.
+  # -- Omits user and group IDs for OpenShift: auto (if security.openshift.io/v1 is available), force or disabled.
   adaptSecurityContext: auto
 
 serviceAccount:
-  # -- Makes a service account.
+  # -- Creates a ServiceAccount.
   create: true
-  # -- Its name; the full name when empty.
+  # -- ServiceAccount name. Defaults to the full name.
   name: ""
-  # -- Its annotations.
+  # -- ServiceAccount annotations.
   annotations: {}
 rbac:
-  # -- Makes the Role: read the own StatefulSet, read and fill the cluster's Secret, nothing else.
+  # -- Creates a Role and RoleBinding that allow reading the StatefulSet, reading and updating the cluster Secret, and
+  # listing PVCs.
   create: true
 
 networkPolicy:
-  # -- Makes a NetworkPolicy.
+  # -- Creates a NetworkPolicy.
   enabled: false
-  # -- Peers (of NetworkPolicy) that may reach the gateway; empty: all.
+  # -- NetworkPolicy peers allowed to reach the gateway and console. Empty allows all.
   allowFrom: []
-  # -- Peers that may reach the admin port; empty: none but the nodes themselves. Probes always pass.
+  # -- NetworkPolicy peers allowed to reach the admin port, in addition to the release's own pods. Kubelet probes are
+  # unaffected.
   metricsFrom: []
-  # -- More ingress rules.
+  # -- Additional ingress rules.
   extraIngress: []
-  # -- More egress rules.
+  # -- Additional egress rules.
   extraEgress: []
-  # -- Ports of the API server.
+  # -- Kubernetes API server ports allowed for egress.
   apiServerPorts:
     - 443
     - 6443
 
 podDisruptionBudget:
-  # -- Makes a disruption budget when there is more than one replica.
+  # -- Creates a PodDisruptionBudget if there is more than one node.
   enabled: true
-  # -- Pods that may be away by a drain at a time. With three copies one is the safe number.
+  # -- Maximum pods evicted at a time. Keep it at 1 for a replication factor of 3.
   maxUnavailable: 1
-  # -- Instead of maxUnavailable.
+  # -- Minimum available pods. Mutually exclusive with maxUnavailable.
   minAvailable: null
-  # -- Eviction of pods that aren't ready; the cluster's default when empty.
+  # -- Eviction policy for unready pods. Empty uses the Kubernetes default.
   unhealthyPodEvictionPolicy: ""
 
 topologySpread:
-  # -- Over hosts. off, soft or hard.
+  # -- Spreads pods across hosts: off, soft or hard.
   hostname: soft
-  # -- Over zones. off, soft or hard.
+  # -- Spreads pods across zones: off, soft or hard.
   zone: soft
-# -- Raw constraints in place of topologySpread.
+# -- Custom constraints that replace topologySpread.
 topologySpreadConstraints: []
 # -- Affinity of the pods.
 affinity: {}
@@ -338,133 +347,135 @@ hostAliases: []
 metrics:
   # -- Adds prometheus.io annotations to the pods.
   annotations: false
-  # -- Each pod also shows how much it suspects each other one, and when it last heard from it: n times n series of each.
+  # -- Exports per-peer suspicion level and last contact time. The series count is quadratic in the cluster size.
   perPeer: false
   podMonitor:
-    # -- Makes a PodMonitor (Prometheus operator).
+    # -- Creates a Prometheus Operator PodMonitor.
     enabled: false
-    # -- Its labels.
+    # -- PodMonitor labels.
     labels: {}
-    # -- Its namespace; the release's when empty.
+    # -- PodMonitor namespace. Defaults to the release namespace.
     namespace: ""
     # -- Scrape interval.
     interval: 15s
-    # -- Scrape time-out.
+    # -- Scrape timeout.
     scrapeTimeout: 10s
     # -- Relabelings.
     relabelings: []
     # -- Metric relabelings.
     metricRelabelings: []
-    # -- Samples of a scrape at most.
+    # -- Maximum samples per scrape.
     sampleLimit: 20000
   serviceMonitor:
-    # -- Makes a ServiceMonitor instead, over the headless Service.
+    # -- Creates a ServiceMonitor for the headless Service. Mutually exclusive with podMonitor.
     enabled: false
-    # -- Its labels.
+    # -- ServiceMonitor labels.
     labels: {}
-    # -- Its namespace; the release's when empty.
+    # -- ServiceMonitor namespace. Defaults to the release namespace.
     namespace: ""
     # -- Scrape interval.
     interval: 15s
-    # -- Scrape time-out.
+    # -- Scrape timeout.
     scrapeTimeout: 10s
   prometheusRule:
-    # -- Makes a PrometheusRule (Prometheus operator) with the alerts of docs/operations/alerts.md.
+    # -- Creates a PrometheusRule with the alerts in docs/operations/alerts.md.
     enabled: false
-    # -- Its labels.
+    # -- PrometheusRule labels.
     labels: {}
-    # -- Its namespace; the release's when empty.
+    # -- PrometheusRule namespace. Defaults to the release namespace.
     namespace: ""
-    # -- More labels of each alert.
+    # -- Labels added to every alert.
     alertLabels: {}
-    # -- Alerts to leave out.
+    # -- Names of alerts to omit.
     disabled: []
-    # -- Other values of `for` and `severity`, by alert.
+    # -- Overrides of `for` and `severity`, keyed by alert name.
     overrides: {}
-    # -- Where the runbooks are: `runbook_url` is this, the name of the alert, and `.md`.
-    runbookBaseUrl: https://github.com/dht/dht/blob/main/docs/runbooks
+    # -- Base URL of the runbooks. Each `runbook_url` is `<base>/<alert>.md`.
+    runbookBaseUrl: https://github.com/dht/dht/blob/main/docs/operations/runbooks
   dashboards:
-    # -- Makes a ConfigMap of each Grafana dashboard, for the sidecar of Grafana's chart. They show every release: one of them is enough.
+    # -- Creates a ConfigMap per dashboard for the Grafana sidecar. The dashboards cover all releases, so enable this in
+    # only one.
     enabled: false
-    # -- The label that the sidecar looks for.
+    # -- Label that the sidecar watches.
     label: grafana_dashboard
-    # -- Its value.
+    # -- Value of the sidecar label.
     labelValue: "1"
-    # -- The folder in Grafana, as annotation grafana_folder; none when empty.
+    # -- Grafana folder, set as the grafana_folder annotation if not empty.
     folder: ""
-    # -- More annotations.
+    # -- Additional ConfigMap annotations.
     annotations: {}
-    # -- Their namespace; the release's when empty.
+    # -- ConfigMap namespace. Defaults to the release namespace.
     namespace: ""
 
 canary:
-  # -- Runs the durability canary: a client that stores, reads back and verifies objects all the time and publishes what is
-  # lost, stale, corrupt or resurrected. metrics.podMonitor scrapes it as job <fullname>-canary.
+  # -- Deploys the durability canary, a client that continuously writes and verifies objects and reports lost, stale,
+  # corrupt or resurrected data. metrics.podMonitor scrapes it as job <fullname>-canary.
   enabled: false
-  # -- Gateways that it uses in turn; the client Service when empty.
+  # -- Gateway URLs, used round-robin. Defaults to the client Service.
   urls: []
-  # -- The API that it checks: s3, v1, or auto (S3; falls back to /v1 with a warning if the bucket cannot be set up).
+  # -- API to test: s3, v1, or auto (S3, falling back to /v1 with a warning if the bucket cannot be set up).
   api: auto
-  # -- Its versioned S3 bucket, created if missing.
+  # -- Versioned S3 bucket for canary objects, created if missing.
   bucket: dht-canary
-  # -- Objects in its set.
+  # -- Number of canary objects.
   objects: 64
-  # -- Turns per second; two of five are writes or version audits, the rest are reads.
+  # -- Operations per second. 40% are writes or version audits and the rest are reads.
   rate: 5
-  # -- Maximum object size in bytes. Over S3, one object is sometimes 5 MiB larger, to have two parts.
+  # -- Maximum object size in bytes. Over S3, one object is occasionally 5 MiB larger to exercise multipart upload.
   sizeMaxBytes: 262144
-  # -- Seconds until an outcome counts as unknown.
+  # -- Request timeout in seconds. The outcome of a timed-out write is treated as unknown.
   timeoutSeconds: 10
-  # -- What the names of its objects begin with.
+  # -- Key prefix of canary objects.
   prefix: canary/
   tokenSecret:
-    # -- Secret with a token of its own; empty: it uses the gateway's first one.
+    # -- Existing Secret with a dedicated canary token. Defaults to the first gateway token.
     name: ""
-    # -- The entry with the credential: NAME:TOKEN or KEY:SECRET. A bare token works too, but cannot sign requests.
+    # -- Secret key that holds the credential, as NAME:TOKEN or KEY:SECRET. A bare token also works but cannot sign
+    # requests.
     key: token
-  # -- Secret whose entry `ca.crt` is the authority of the gateway's certificate, when the system doesn't know it.
+  # -- Existing Secret whose `ca.crt` key holds the CA of the gateway certificate, if that CA is not publicly trusted.
   caSecret: ""
-  # -- Port of its metrics.
+  # -- Canary metrics port.
   port: 9465
-  # -- Its resources.
+  # -- Canary container resources.
   resources:
     requests:
       cpu: 50m
       memory: 64Mi
     limits:
       memory: 256Mi
-  # -- Its node selector.
+  # -- Canary node selector.
   nodeSelector: {}
-  # -- Its tolerations.
+  # -- Canary tolerations.
   tolerations: []
-  # -- More egress rules of its NetworkPolicy, for canary.urls elsewhere.
+  # -- Additional egress rules for the canary NetworkPolicy, for external canary.urls.
   extraEgress: []
 
 logging:
-  # -- The least level that is logged.
+  # -- Minimum log level.
   level: info
-  # -- json or text.
+  # -- Log format: json or text.
   format: json
 
 # -- Labels of the pods.
 podLabels: {}
 # -- Annotations of the pods.
 podAnnotations: {}
-# -- More environment variables of the container.
+# -- Additional environment variables for the node container.
 extraEnv: []
-# -- More sources of environment variables.
+# -- Additional envFrom sources for the node container.
 extraEnvFrom: []
-# -- More volumes.
+# -- Additional pod volumes.
 extraVolumes: []
-# -- More mounts of the container.
+# -- Additional volume mounts for the node container.
 extraVolumeMounts: []
-# -- Containers that run before.
+# -- Init containers.
 initContainers: []
-# -- Containers beside the node.
+# -- Sidecar containers.
 sidecars: []
-# -- More objects, as templates.
+# -- Additional Kubernetes resources, rendered as templates.
 extraObjects: []
 
 tests:
-  # -- Makes the pods of `helm test`.
+  # -- Includes the `helm test` pods.
   enabled: true

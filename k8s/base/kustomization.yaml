@@ -1,4 +1,5 @@
-# The chart's defaults as plain manifests: `npm run generate -- k8s` writes dht.yaml, a test holds it against the chart.
+# The chart defaults as plain manifests. `npm run generate -- k8s` writes dht.yaml, and a test verifies that it is
+# current.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

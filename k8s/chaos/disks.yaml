@@ -1,4 +1,4 @@
-# Every second call to one node's volume takes 300 ms: the others are read from first, and nobody calls the node dead.
+# Delays half of the I/O on one volume by 300 ms. Reads should prefer other replicas, and the node should stay alive.
 apiVersion: chaos-mesh.org/v1alpha1
 kind: IOChaos
 metadata:
@@ -22,7 +22,7 @@ spec:
       app.kubernetes.io/instance: dht
       app.kubernetes.io/component: node
 ---
-# One node's volume is full (ENOSPC) for writes: the node becomes read-only, and recovers by itself.
+# Fails writes on one volume with ENOSPC. The node should become read-only and then recover automatically.
 apiVersion: chaos-mesh.org/v1alpha1
 kind: IOChaos
 metadata:
@@ -48,7 +48,7 @@ spec:
       app.kubernetes.io/instance: dht
       app.kubernetes.io/component: node
 ---
-# A hundredth of the reads of one node's volume gives wrong bytes: digests tell, and other replicas answer.
+# Corrupts 1% of the reads on one volume. Checksums should detect this, and other replicas should serve the data.
 apiVersion: chaos-mesh.org/v1alpha1
 kind: IOChaos
 metadata:

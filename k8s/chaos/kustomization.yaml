@@ -1,5 +1,5 @@
-# Experiments of Chaos Mesh for a ring called dht in the namespace dht (README.md). Nothing here is applied by the chart.
-# Another release: `namespace:` here, and a replacement of the label app.kubernetes.io/instance in the selectors.
+# Chaos Mesh experiments for the release dht in the namespace dht; see README.md. The chart does not install them. For
+# another release, change `namespace` here and app.kubernetes.io/instance in the selectors.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: dht

@@ -1,4 +1,4 @@
-# One pod hears and reaches none of the others, while clients reach it: it must refuse writes, and reads of what it can't confirm.
+# Partitions one pod from its peers but not from clients. It must reject reads and writes that lack a quorum.
 apiVersion: chaos-mesh.org/v1alpha1
 kind: NetworkChaos
 metadata:
@@ -26,7 +26,7 @@ spec:
         app.kubernetes.io/instance: dht
         app.kubernetes.io/component: node
 ---
-# Between all pods every packet is late, and some are later.
+# Adds latency and jitter between all pods.
 apiVersion: chaos-mesh.org/v1alpha1
 kind: NetworkChaos
 metadata:

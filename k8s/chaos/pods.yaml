@@ -1,4 +1,4 @@
-# One pod is deleted without grace. Its StatefulSet makes it again, with the same name and volume.
+# Force-deletes one pod. The StatefulSet recreates it with the same name and volume.
 apiVersion: chaos-mesh.org/v1alpha1
 kind: PodChaos
 metadata:
@@ -16,7 +16,7 @@ spec:
       app.kubernetes.io/instance: dht
       app.kubernetes.io/component: node
 ---
-# The process of one pod gets SIGKILL; the pod, its address and its volume stay.
+# Sends SIGKILL to one container. The pod keeps its address and volume.
 apiVersion: chaos-mesh.org/v1alpha1
 kind: PodChaos
 metadata:
@@ -35,7 +35,7 @@ spec:
       app.kubernetes.io/instance: dht
       app.kubernetes.io/component: node
 ---
-# One pod does nothing for two minutes: shorter than membership.outAfterSeconds, so its data isn't copied anew.
+# Makes one pod unavailable for two minutes. This is below membership.outAfterSeconds, so no data is re-replicated.
 apiVersion: chaos-mesh.org/v1alpha1
 kind: PodChaos
 metadata:

@@ -1,4 +1,4 @@
-# For a staging ring: a process is killed every ten minutes, for as long as this object exists. One at a time, so three copies are enough.
+# For staging clusters: kills one container every ten minutes until this Schedule is deleted.
 apiVersion: chaos-mesh.org/v1alpha1
 kind: Schedule
 metadata:

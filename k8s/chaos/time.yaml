@@ -1,4 +1,5 @@
-# One node's wall clock is an hour late. Time limits are monotonic and versions hybrid, so neither moves.
+# Sets one node's wall clock back an hour. Timeouts use a monotonic clock and versions a hybrid logical clock, so
+# neither should be affected.
 apiVersion: chaos-mesh.org/v1alpha1
 kind: TimeChaos
 metadata:

@@ -1,4 +1,4 @@
-# One after the other, with time between them in which the ring becomes whole: about twelve minutes.
+# Runs the experiments in sequence, with recovery time between them. Takes about twelve minutes.
 apiVersion: chaos-mesh.org/v1alpha1
 kind: Workflow
 metadata:

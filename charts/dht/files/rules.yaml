@@ -1,6 +1,6 @@
-# Alerts and recording rules for Prometheus. job="dht" and job="dht-canary" stand for the jobs of one ring and of its canary:
-# the chart puts the release in their place. Without the chart load the file as it is, with scrape jobs of these names.
-# Where series of several nodes meet they are joined by namespace and job, so two rings are never mixed.
+# Prometheus alerting and recording rules. The chart replaces job="dht" and job="dht-canary" with the jobs of the release.
+# Without the chart, load this file unchanged and give your scrape jobs these names.
+# Cross-node aggregations group by namespace and job, so clusters are never mixed.
 groups:
   - name: dht-availability
     rules:
@@ -11,9 +11,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "A node is not scraped."
-          description: "{{ $labels.instance }} of {{ $labels.job }} has not answered Prometheus for 5 minutes: the process is dead, or its admin port is cut off."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/runbooks/DhtTargetDown.md
+          summary: "A node cannot be scraped."
+          description: "Prometheus has been unable to scrape {{ $labels.instance }} of {{ $labels.job }} for 5 minutes. The process is down or its admin port is unreachable."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtTargetDown.md
       - alert: DhtAllTargetsMissing
         expr: |
           absent(up{job="dht"} == 1)
@@ -21,9 +21,9 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "No node is scraped."
-          description: "Prometheus has reached no node of the ring for 5 minutes: all are down, or the scrape configuration is gone. No other alert of the ring can fire meanwhile."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/runbooks/DhtAllTargetsMissing.md
+          summary: "No node can be scraped."
+          description: "Prometheus has scraped no node for 5 minutes. All nodes are down or the scrape configuration is missing. Alerts based on node metrics cannot fire."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtAllTargetsMissing.md
       - alert: DhtMajorityDown
         expr: |
           sum by (namespace, job) (up{job="dht"}) * 2 <= count by (namespace, job) (up{job="dht"})
@@ -31,9 +31,9 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Half of the nodes or more are down."
-          description: "Half or more of the nodes of {{ $labels.job }} do not answer: writes, and most reads, are refused."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/runbooks/DhtMajorityDown.md
+          summary: "At least half of the nodes are down."
+          description: "At least half of the nodes of {{ $labels.job }} are unreachable. Most reads and writes fail."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtMajorityDown.md
       - alert: DhtReplicasNotReady
         expr: |
           kube_statefulset_status_replicas_ready{statefulset="dht"} < on (namespace, statefulset) kube_statefulset_replicas{statefulset="dht"} and on (namespace, statefulset) changes(kube_statefulset_status_replicas_updated{statefulset="dht"}[15m]) == 0
@@ -41,9 +41,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The StatefulSet lacks ready pods."
-          description: "{{ $labels.statefulset }} has had fewer ready pods than wanted for 15 minutes, and no rolling update makes progress. Needs kube-state-metrics."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/runbooks/DhtReplicasNotReady.md
+          summary: "The StatefulSet has unready pods."
+          description: "{{ $labels.statefulset }} has had fewer ready pods than desired for 15 minutes, and no rolling update is progressing. Requires kube-state-metrics."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtReplicasNotReady.md
       - alert: DhtNodeRestarting
         expr: |
           changes(process_start_time_seconds{job="dht"}[1h]) > 3
@@ -51,9 +51,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "A node restarts again and again."
-          description: "{{ $labels.instance }} started more than three times in an hour."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/runbooks/DhtNodeRestarting.md
+          summary: "A node is restarting repeatedly."
+          description: "{{ $labels.instance }} restarted more than three times in the last hour."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtNodeRestarting.md
   - name: dht-ring
     rules:
       - alert: DhtRingSplitBrain
@@ -63,9 +63,9 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "There are two rings in one release."
-          description: "Nodes of {{ $labels.job }} belong to {{ $value }} different rings. They never merge."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/runbooks/DhtRingSplitBrain.md
+          summary: "One release contains multiple clusters."
+          description: "Nodes of {{ $labels.job }} report {{ $value }} different cluster IDs. Separate clusters never merge."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtRingSplitBrain.md
       - alert: DhtMemberDown
         expr: |
           max by (namespace, job) (sum by (namespace, job, instance) (dht_ring_members{job="dht",state=~"down|unknown"})) > 0
@@ -73,9 +73,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "A member has been down for long and was not taken out."
-          description: "A member of {{ $labels.job }} is down or unknown longer than it takes a ring to replace it by itself."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/runbooks/DhtMemberDown.md
+          summary: "A member is down and has not been removed."
+          description: "A member of {{ $labels.job }} has been down or in an unknown state for 20 minutes without being removed automatically."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtMemberDown.md
       - alert: DhtRingDiverged
         expr: |
           max by (namespace, job) (dht_ring_epoch{job="dht"} and on (namespace, job, instance) dht_node_state{job="dht",state="serving"} == 1) != min by (namespace, job) (dht_ring_epoch{job="dht"} and on (namespace, job, instance) dht_node_state{job="dht",state="serving"} == 1)
@@ -83,9 +83,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Nodes do not agree on the layout."
-          description: "Serving nodes of {{ $labels.job }} have had different layouts for 15 minutes."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/runbooks/DhtRingDiverged.md
+          summary: "Nodes disagree on the layout."
+          description: "Serving nodes of {{ $labels.job }} have reported different layout epochs for 15 minutes."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtRingDiverged.md
       - alert: DhtMembersFlapping
         expr: |
           max by (namespace, job) (changes(dht_ring_members{job="dht",state="suspect"}[15m])) > 20
@@ -93,9 +93,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Members are suspected again and again."
-          description: "Members of {{ $labels.job }} come and go as suspect: a slow node or a bad network."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/runbooks/DhtMembersFlapping.md
+          summary: "Members are flapping."
+          description: "Members of {{ $labels.job }} repeatedly enter and leave the suspect state, which indicates a slow node or an unreliable network."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtMembersFlapping.md
       - alert: DhtFailureDetectionSlow
         expr: |
           histogram_quantile(0.9, sum by (namespace, job, le) (rate(dht_failure_detector_detection_duration_seconds_bucket{job="dht"}[1h]))) > 10
@@ -103,9 +103,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "It takes long to find that a member is down."
-          description: "In the last hour members of {{ $labels.job }} were silent for {{ $value }} s (90th percentile) before others avoided them; 1 to 3 s are usual."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/runbooks/DhtFailureDetectionSlow.md
+          summary: "Failure detection is slow."
+          description: "The p90 failure detection time of {{ $labels.job }} was {{ $value }} s in the last hour; 1 to 3 s is typical."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtFailureDetectionSlow.md
       - alert: DhtProbeTimeouts
         expr: |
           sum by (namespace, job, instance) (rate(dht_failure_detector_probes_total{job="dht",kind="direct",result="timeout"}[10m])) / sum by (namespace, job, instance) (rate(dht_failure_detector_probes_total{job="dht",kind="direct"}[10m])) > 0.2
@@ -113,9 +113,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "A node's pings get no answer in time."
-          description: "{{ $value | humanizePercentage }} of the pings of {{ $labels.instance }} have had no answer in time for 15 minutes: it, a member that it pings, or the network between them is slow."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/runbooks/DhtProbeTimeouts.md
+          summary: "A node's probes are timing out."
+          description: "{{ $value | humanizePercentage }} of the direct probes from {{ $labels.instance }} are timing out. The node, a probed member or the network is slow."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtProbeTimeouts.md
       - alert: DhtRangesUnavailable
         expr: |
           max by (namespace, job) (dht_ring_ranges{job="dht",status="unavailable"}) > 0
@@ -123,9 +123,9 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Some names have no quorum."
-          description: "{{ $value }} arcs of {{ $labels.job }} have fewer live replicas than a majority: their names answer 503."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/runbooks/DhtRangesUnavailable.md
+          summary: "Some token ranges have no quorum."
+          description: "{{ $value }} token ranges of {{ $labels.job }} have no quorum of live replicas. Requests for their keys return 503."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtRangesUnavailable.md
       - alert: DhtRangesDegraded
         expr: |
           max by (namespace, job) (dht_ring_ranges{job="dht",status="degraded"}) > 0
@@ -133,9 +133,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Some names lack a live replica."
-          description: "{{ $value }} arcs of {{ $labels.job }} have had a dead replica for 30 minutes."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/runbooks/DhtRangesDegraded.md
+          summary: "Some token ranges have a replica down."
+          description: "{{ $value }} token ranges of {{ $labels.job }} have had a replica down for 30 minutes."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtRangesDegraded.md
       - alert: DhtNodeNotServing
         expr: |
           max by (namespace, job, instance) (dht_node_state{job="dht",state="serving"}) == 0
@@ -143,9 +143,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "A node runs and does not serve."
-          description: "{{ $labels.instance }} has been starting, joining or leaving for 30 minutes."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/runbooks/DhtNodeNotServing.md
+          summary: "A node is running but not serving."
+          description: "{{ $labels.instance }} has not been in the serving state for 30 minutes."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtNodeNotServing.md
       - alert: DhtForeignPeerRejected
         expr: |
           sum by (namespace, job) (increase(dht_peer_handshake_failures_total{job="dht",reason="cluster_id"}[15m])) > 0
@@ -153,9 +153,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "A node of another ring knocked."
-          description: "{{ $labels.job }} turned away a peer of another ring: a reused address, or wrong seeds."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/runbooks/DhtForeignPeerRejected.md
+          summary: "A node from another cluster tried to connect."
+          description: "{{ $labels.job }} rejected a peer with a different cluster ID. The usual causes are a reused address and incorrect seeds."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtForeignPeerRejected.md
       - alert: DhtPeerHandshakeRefused
         expr: |
           sum by (namespace, job) (increase(dht_peer_handshake_failures_total{job="dht",reason=~"auth|version|protocol"}[10m])) > 0
@@ -163,19 +163,19 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Peers can not agree to talk."
-          description: "Nodes of {{ $labels.job }} refuse peers for their secret, certificate or version."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/runbooks/DhtPeerHandshakeRefused.md
-      - alert: DhtRingNotSafe
+          summary: "Peer handshakes are failing."
+          description: "Nodes of {{ $labels.job }} are rejecting peers because of a cluster secret, certificate or protocol version mismatch."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtPeerHandshakeRefused.md
+      - alert: DhtRedundancyDegraded
         expr: |
           min by (namespace, job) (dht_ring_safe{job="dht"}) == 0
         for: 1h
         labels:
           severity: warning
         annotations:
-          summary: "Not everything has all its copies for an hour."
-          description: "{{ $labels.job }} has had missing copies or members for an hour. Remove no node now."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/runbooks/DhtRingNotSafe.md
+          summary: "The cluster is not fully replicated."
+          description: "{{ $labels.job }} has had missing replicas or down members for one hour. Do not remove any node."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtRedundancyDegraded.md
   - name: dht-replication
     rules:
       - alert: DhtUnderReplicatedNotRecovering
@@ -185,9 +185,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Missing copies do not become fewer."
-          description: "{{ $value }} copies are missing in {{ $labels.job }}, and the number is not falling."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/runbooks/DhtUnderReplicatedNotRecovering.md
+          summary: "Under-replicated objects are not being repaired."
+          description: "{{ $labels.job }} has {{ $value }} under-replicated objects, and the count is not decreasing."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtUnderReplicatedNotRecovering.md
       - alert: DhtRepairStale
         expr: |
           max by (namespace, job, instance) (dht_resync_oldest_seconds{job="dht"}) > 3600
@@ -195,9 +195,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "An object has waited for its copy for an hour."
-          description: "{{ $labels.instance }} has been trying for more than an hour to get a copy that it lacks."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/runbooks/DhtRepairStale.md
+          summary: "A repair has been pending for over an hour."
+          description: "{{ $labels.instance }} has been unable to fetch a missing replica for more than one hour."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtRepairStale.md
       - alert: DhtHintsStale
         expr: |
           max by (namespace, job, instance) (time() - dht_hints_oldest_timestamp_seconds{job="dht"}) > 1800 and max by (namespace, job, instance) (dht_hints_queued{job="dht"}) > 0
@@ -205,9 +205,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "A member has missed writes for half an hour."
-          description: "{{ $labels.instance }} has kept a note for an absent member for more than half an hour."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/runbooks/DhtHintsStale.md
+          summary: "Hints have been undelivered for 30 minutes."
+          description: "{{ $labels.instance }} has held hints for an unreachable member for more than 30 minutes."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtHintsStale.md
       - alert: DhtAntiEntropyStale
         expr: |
           max by (namespace, job, instance) (time() - dht_anti_entropy_last_success_timestamp_seconds{job="dht"}) > 86400 and on (namespace, job, instance) dht_replication_factor{job="dht"} > 1
@@ -215,19 +215,19 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Replicas were not compared for a day."
-          description: "{{ $labels.instance }} has not finished comparing with all its replicas for a day."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/runbooks/DhtAntiEntropyStale.md
-      - alert: DhtMoveStuck
+          summary: "Anti-entropy has not completed for a day."
+          description: "{{ $labels.instance }} has not completed anti-entropy with all of its peer replicas in 24 hours."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtAntiEntropyStale.md
+      - alert: DhtRebalanceStuck
         expr: |
           min by (namespace, job) (dht_rebalance_active{job="dht"}) == 1 and sum by (namespace, job) (rate(dht_rebalance_transferred_bytes_total{job="dht"}[30m])) == 0 and sum by (namespace, job) (delta(dht_rebalance_pending_objects{job="dht"}[30m])) >= 0
         for: 30m
         labels:
           severity: warning
         annotations:
-          summary: "A move of data stands still."
-          description: "The layout of {{ $labels.job }} is moving, and nothing has moved for half an hour."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/runbooks/DhtMoveStuck.md
+          summary: "Rebalancing is stuck."
+          description: "{{ $labels.job }} is rebalancing but has made no progress for 30 minutes."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtRebalanceStuck.md
   - name: dht-gateway
     rules:
       - record: job:dht_gateway_request_errors:ratio_rate5m
@@ -249,9 +249,9 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Clients get many errors."
-          description: "{{ $value | humanizePercentage }} of the requests to {{ $labels.job }} failed in the last hour; at this rate a budget of 0.1 % for 30 days is gone in two days."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/runbooks/DhtGatewayErrorBudgetBurnFast.md
+          summary: "The error budget is burning quickly."
+          description: "{{ $value | humanizePercentage }} of requests to {{ $labels.job }} failed in the last hour. At this rate, the 30-day error budget of 0.1% lasts at most two days."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtGatewayErrorBudgetBurnFast.md
       - alert: DhtGatewayErrorBudgetBurnSlow
         expr: |
           job:dht_gateway_request_errors:ratio_rate6h{job="dht"} > 6 * 0.001 and job:dht_gateway_request_errors:ratio_rate30m{job="dht"} > 6 * 0.001 and on (namespace, job) sum by (namespace, job) (increase(dht_gateway_requests_total{job="dht",code=~"5.."}[6h])) > 5
@@ -259,9 +259,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Clients get errors all the time."
-          description: "{{ $value | humanizePercentage }} of the requests to {{ $labels.job }} failed in the last 6 hours; at this rate a budget of 0.1 % for 30 days is gone in five days."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/runbooks/DhtGatewayErrorBudgetBurnSlow.md
+          summary: "The error budget is burning steadily."
+          description: "{{ $value | humanizePercentage }} of requests to {{ $labels.job }} failed in the last 6 hours. At this rate, the 30-day error budget of 0.1% lasts at most five days."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtGatewayErrorBudgetBurnSlow.md
       - alert: DhtGatewayLatencyHigh
         expr: |
           histogram_quantile(0.99, sum by (namespace, job, method, le) (rate(dht_gateway_request_duration_seconds_bucket{job="dht",method=~"HEAD|DELETE"}[5m]))) > 1
@@ -269,9 +269,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Requests without a body take longer than a second."
-          description: "1 % of the {{ $labels.method }} requests to {{ $labels.job }} take more than {{ $value }} s. Uploads and downloads do not count: their time is their size."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/runbooks/DhtGatewayLatencyHigh.md
+          summary: "HEAD or DELETE p99 latency exceeds one second."
+          description: "The p99 latency of {{ $labels.method }} requests to {{ $labels.job }} is {{ $value }} s. Uploads and downloads are excluded because their latency depends on object size."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtGatewayLatencyHigh.md
       - alert: DhtGatewayQuorumFailures
         expr: |
           sum by (namespace, job, op) (rate(dht_gateway_quorum_failures_total{job="dht"}[5m])) > 0
@@ -279,9 +279,9 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Requests fail because too few replicas answer."
-          description: "{{ $value }} {{ $labels.op }} requests a second to {{ $labels.job }} have found no quorum for 5 minutes."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/runbooks/DhtGatewayQuorumFailures.md
+          summary: "Requests are failing to reach a quorum."
+          description: "{{ $value }} {{ $labels.op }} requests per second to {{ $labels.job }} are failing to reach a quorum."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtGatewayQuorumFailures.md
       - alert: DhtGatewayOverloaded
         expr: |
           sum by (namespace, job, instance) (rate(dht_gateway_rejected_requests_total{job="dht",reason="overload"}[5m])) > 0
@@ -289,9 +289,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "A node refuses requests because it has too many."
-          description: "{{ $labels.instance }} has been refusing requests for overload for 15 minutes."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/runbooks/DhtGatewayOverloaded.md
+          summary: "A node is shedding load."
+          description: "{{ $labels.instance }} has been rejecting requests because of overload for 15 minutes."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtGatewayOverloaded.md
   - name: dht-storage
     rules:
       - alert: DhtStorageCorruption
@@ -301,9 +301,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Bytes on disk changed."
-          description: "{{ $labels.instance }} read bytes from its disk that are not what was written. It asks other replicas for a good copy."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/runbooks/DhtStorageCorruption.md
+          summary: "Data corruption was detected on disk."
+          description: "{{ $labels.instance }} detected a checksum mismatch. Corrupt data is repaired automatically from another replica."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtStorageCorruption.md
       - alert: DhtStorageReadOnly
         expr: |
           max by (namespace, job, instance) (dht_storage_read_only{job="dht"}) == 1
@@ -311,9 +311,9 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "A node takes no more writes."
-          description: "{{ $labels.instance }} refuses new objects to protect its volume."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/runbooks/DhtStorageReadOnly.md
+          summary: "A node is read-only."
+          description: "{{ $labels.instance }} is rejecting new objects to protect its volume."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtStorageReadOnly.md
       - alert: DhtDiskNearlyFull
         expr: |
           min by (namespace, job, instance) (dht_storage_disk_available_bytes{job="dht"} / (dht_storage_disk_capacity_bytes{job="dht"} > 0)) < 0.1 or min by (namespace, job, instance) (dht_storage_inodes_available{job="dht"} / (dht_storage_inode_capacity{job="dht"} > 0)) < 0.1
@@ -322,8 +322,8 @@ groups:
           severity: critical
         annotations:
           summary: "A volume is nearly full."
-          description: "{{ $value | humanizePercentage }} of the space or of the inodes of the volume of {{ $labels.instance }} are free."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/runbooks/DhtDiskNearlyFull.md
+          description: "Only {{ $value | humanizePercentage }} of the space or inodes is free on the volume of {{ $labels.instance }}."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtDiskNearlyFull.md
       - alert: DhtDiskFillingUp
         expr: |
           min by (namespace, job, instance) (dht_storage_disk_available_bytes{job="dht"} / (dht_storage_disk_capacity_bytes{job="dht"} > 0)) < 0.3 and min by (namespace, job, instance) (predict_linear(dht_storage_disk_available_bytes{job="dht"}[6h], 24 * 3600)) < 0
@@ -331,9 +331,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "A volume will be full within a day."
-          description: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of its volume free, and at the pace of the last 6 hours none in 24 hours."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/runbooks/DhtDiskFillingUp.md
+          summary: "A volume is predicted to fill within 24 hours."
+          description: "{{ $labels.instance }} has {{ $value | humanizePercentage }} free space and will run out within 24 hours at the rate of the last 6 hours."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtDiskFillingUp.md
       - alert: DhtIndexNearlyFull
         expr: |
           max by (namespace, job, instance) (dht_storage_index_bytes{job="dht"} / (dht_storage_index_max_bytes{job="dht"} > 0)) > 0.7
@@ -341,9 +341,9 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "A node has little memory left for new names."
-          description: "The index of {{ $labels.instance }} takes {{ $value | humanizePercentage }} of the memory that it may have. From 80 % on new names are refused."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/runbooks/DhtIndexNearlyFull.md
+          summary: "A node's index is near its memory limit."
+          description: "The index of {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory limit. New keys are rejected at 80%."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtIndexNearlyFull.md
       - alert: DhtStorageSlow
         expr: |
           histogram_quantile(0.99, sum by (namespace, job, instance, le) (rate(dht_storage_operation_duration_seconds_bucket{job="dht",op="fsync"}[5m]))) > 0.5
@@ -352,8 +352,8 @@ groups:
           severity: warning
         annotations:
           summary: "A disk is slow."
-          description: "1 % of the fsyncs of {{ $labels.instance }} take more than {{ $value }} s."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/runbooks/DhtStorageSlow.md
+          description: "The p99 fsync latency of {{ $labels.instance }} is {{ $value }} s."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtStorageSlow.md
   - name: dht-runtime
     rules:
       - alert: DhtEventLoopBlocked
@@ -363,9 +363,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "A process is too busy to answer in time."
-          description: "The event loop of {{ $labels.instance }} is late by {{ $value }} s (p99): others will suspect it."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/runbooks/DhtEventLoopBlocked.md
+          summary: "A node's event loop is lagging."
+          description: "The p99 event loop lag of {{ $labels.instance }} is {{ $value }} s. Peers may mark the node as suspect."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtEventLoopBlocked.md
       - alert: DhtKubernetesApiFailing
         expr: |
           sum by (namespace, job, instance) (rate(dht_kubernetes_requests_total{job="dht",code!~"2..|404"}[10m])) > 0 unless on (namespace, job, instance) sum by (namespace, job, instance) (rate(dht_kubernetes_requests_total{job="dht",code=~"2..|404"}[10m])) > 0
@@ -373,9 +373,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "A node can not ask the Kubernetes API."
-          description: "All calls of {{ $labels.instance }} to the Kubernetes API have failed for 15 minutes."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/runbooks/DhtKubernetesApiFailing.md
+          summary: "A node cannot access the Kubernetes API."
+          description: "All Kubernetes API requests from {{ $labels.instance }} have failed for 15 minutes."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtKubernetesApiFailing.md
   - name: dht-canary
     rules:
       - alert: DhtCanaryLostObjects
@@ -385,9 +385,9 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "An acknowledged object is gone."
-          description: "The canary lost {{ $value }} objects that {{ $labels.job }} had acknowledged. This must never be; it stays until the canary begins anew."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/runbooks/DhtCanaryLostObjects.md
+          summary: "An acknowledged object was lost."
+          description: "The canary {{ $labels.job }} found {{ $value }} acknowledged objects missing. The alert fires until the canary is reset."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtCanaryLostObjects.md
       - alert: DhtCanaryStaleReads
         expr: |
           max by (namespace, job) (dht_canary_stale_reads_total{job="dht-canary"}) > 0
@@ -395,9 +395,9 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "A read was older than what was acknowledged."
-          description: "The canary got {{ $value }} stale answers. This must never be; it stays until the canary begins anew."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/runbooks/DhtCanaryStaleReads.md
+          summary: "A read returned stale data."
+          description: "The canary saw {{ $value }} reads older than an acknowledged write. The alert fires until the canary is reset."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtCanaryStaleReads.md
       - alert: DhtCanaryCorruptObjects
         expr: |
           max by (namespace, job) (dht_canary_corrupt_objects_total{job="dht-canary"}) > 0
@@ -405,9 +405,9 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "A read had other bytes than were stored."
-          description: "The canary read {{ $value }} objects with wrong bytes. This must never be; it stays until the canary begins anew."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/runbooks/DhtCanaryCorruptObjects.md
+          summary: "A read returned corrupt data."
+          description: "The canary read {{ $value }} objects with incorrect content. The alert fires until the canary is reset."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtCanaryCorruptObjects.md
       - alert: DhtCanaryResurrectedObjects
         expr: |
           max by (namespace, job) (dht_canary_resurrected_objects_total{job="dht-canary"}) > 0
@@ -415,9 +415,9 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "A deleted object came back."
-          description: "The canary saw {{ $value }} deleted objects again. This must never be; it stays until the canary begins anew."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/runbooks/DhtCanaryResurrectedObjects.md
+          summary: "A deleted object reappeared."
+          description: "The canary found {{ $value }} objects that reappeared after an acknowledged delete. The alert fires until the canary is reset."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtCanaryResurrectedObjects.md
       - alert: DhtCanaryMissing
         expr: |
           absent(up{job="dht-canary"} == 1)
@@ -425,9 +425,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The canary does not run."
-          description: "Nobody has checked what is stored for 10 minutes."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/runbooks/DhtCanaryMissing.md
+          summary: "The canary is not running."
+          description: "Prometheus has been unable to scrape the canary for 10 minutes, so durability is not being verified."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtCanaryMissing.md
       - alert: DhtCanaryStalled
         expr: |
           max by (namespace, job) (time() - dht_canary_oldest_verified_timestamp_seconds{job="dht-canary"}) > 1800
@@ -435,6 +435,6 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The canary has not verified an object for half an hour."
-          description: "The canary runs and some object was not verified for half an hour: the gateway refuses it or is slow."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/runbooks/DhtCanaryStalled.md
+          summary: "Canary verification has stalled."
+          description: "At least one canary object has not been verified for 30 minutes. The gateway is rejecting canary requests or is slow."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtCanaryStalled.md

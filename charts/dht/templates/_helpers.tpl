@@ -2,7 +2,7 @@
 {{- default .Chart.Name .Values.nameOverride | trunc 52 | trimSuffix "-" -}}
 {{- end -}}
 
-{{/* Cut at 52: the controller adds 11 characters to the pods' revision label, which ends at 63. */}}
+{{/* Truncated to 52 characters: the controller appends 11 for the pod revision label, which is limited to 63. */}}
 {{- define "dht.fullname" -}}
 {{- if .Values.fullnameOverride -}}
 {{- .Values.fullnameOverride | trunc 52 | trimSuffix "-" -}}
@@ -20,7 +20,7 @@
 {{- printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" | trunc 63 | trimSuffix "-" -}}
 {{- end -}}
 
-{{/* Only these select: they never change, so an upgrade never meets an immutable field. */}}
+{{/* Selectors are immutable, so these labels must never change between versions. */}}
 {{- define "dht.selectorLabels" -}}
 app.kubernetes.io/name: {{ include "dht.name" . }}
 app.kubernetes.io/instance: {{ .Release.Name }}
@@ -36,7 +36,7 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end }}
 {{- end -}}
 
-{{/* metadata of an object: call with a dict of root, name, and optionally component, labels, annotations. */}}
+{{/* Resource metadata. Takes a dict with root and name, and optionally namespace, component, labels and annotations. */}}
 {{- define "dht.metadata" -}}
 name: {{ .name }}
 namespace: {{ default .root.Release.Namespace .namespace }}
@@ -82,7 +82,7 @@ kustomize.toolkit.fluxcd.io/prune: disabled
 {{- default (printf "%s-cluster" (include "dht.fullname" .)) .Values.cluster.existingSecret -}}
 {{- end -}}
 
-{{/* Secret whose entry `tokens` says who may use the gateway; empty: everybody may. */}}
+{{/* Name of the Secret that holds the gateway `tokens`. Empty if authentication is disabled. */}}
 {{- define "dht.tokensSecretName" -}}
 {{- if not .Values.gateway.auth.anonymous -}}
 {{- default (include "dht.secretName" .) .Values.gateway.auth.existingSecret -}}
@@ -93,7 +93,7 @@ kustomize.toolkit.fluxcd.io/prune: disabled
 Non-empty if an upgrade or reinstall finds the Secret of a cluster that predates tokens and so stays unauthenticated.
 Used only by the notes; the nodes detect this themselves. Empty if there is no API server to query.
 */}}
-{{- define "dht.isOpenAsBefore" -}}
+{{- define "dht.predatesTokens" -}}
 {{- if and (not .Values.cluster.existingSecret) (eq (include "dht.tokensSecretName" .) (include "dht.secretName" .)) -}}
 {{- $data := get (lookup "v1" "Secret" .Release.Namespace (include "dht.secretName" .)) "data" | default dict -}}
 {{- if and (get $data "clusterId") (has (get $data "tokens" | b64dec) (list "" "anonymous")) -}}
@@ -121,12 +121,12 @@ imagePullSecrets:
 {{- end }}
 {{- end -}}
 
-{{/* Domain of the pods' names, with a final dot: without it each look-up is tried with every search domain first. */}}
+{{/* DNS domain of the pods. The trailing dot skips the resolver's search list. */}}
 {{- define "dht.peerDomain" -}}
 {{- printf "%s.%s.svc.%s." (include "dht.headlessName" .) .Release.Namespace (trimSuffix "." .Values.cluster.domain) -}}
 {{- end -}}
 
-{{/* Names by which clients may call a node without a token: those of the Services and the pods, and what leads here from outside. */}}
+{{/* Hostnames accepted for unauthenticated requests: Services, pods, Ingress and HTTPRoute hosts, and gateway.allowedHosts. */}}
 {{- define "dht.allowedHosts" -}}
 {{- $names := list -}}
 {{- $svc := printf "%s.svc" .Release.Namespace -}}
@@ -180,48 +180,48 @@ true
 {{- end }}
 {{- end -}}
 
-{{/* Every mistake in the values at once, as a list that people can read. */}}
+{{/* Validates combinations of values and reports all errors together. */}}
 {{- define "dht.validate" -}}
-{{- $mistakes := list -}}
+{{- $errors := list -}}
 {{- if ne .Values.podManagementPolicy "Parallel" -}}
-{{- $mistakes = append $mistakes "podManagementPolicy must be Parallel: with OrderedReady the second pod waits for the first to be ready, and the first for the second" -}}
+{{- $errors = append $errors "podManagementPolicy must be Parallel: OrderedReady deadlocks because the first pod is not ready until its peers start" -}}
 {{- end -}}
-{{- $needed := add .Values.shutdown.drainDelaySeconds .Values.shutdown.httpDrainSeconds .Values.shutdown.flushSeconds 15 -}}
-{{- if lt (int .Values.terminationGracePeriodSeconds) (int $needed) -}}
-{{- $mistakes = append $mistakes (printf "terminationGracePeriodSeconds is %d: drain delay, HTTP drain, flush and 15 s of margin need %d" (int .Values.terminationGracePeriodSeconds) (int $needed)) -}}
+{{- $minGraceSeconds := add .Values.shutdown.drainDelaySeconds .Values.shutdown.httpDrainSeconds .Values.shutdown.flushSeconds 15 -}}
+{{- if lt (int .Values.terminationGracePeriodSeconds) (int $minGraceSeconds) -}}
+{{- $errors = append $errors (printf "terminationGracePeriodSeconds is %d but must be at least %d (drain delay + HTTP drain + flush + 15 s)" (int .Values.terminationGracePeriodSeconds) (int $minGraceSeconds)) -}}
 {{- end -}}
 {{- if and (not .Values.kubernetes.enabled) (not .Values.cluster.existingSecret) -}}
-{{- $mistakes = append $mistakes "kubernetes.enabled=false needs cluster.existingSecret: without the API the nodes can't agree on a secret by themselves" -}}
+{{- $errors = append $errors "kubernetes.enabled=false requires cluster.existingSecret: nodes cannot generate a shared secret without the Kubernetes API" -}}
 {{- end -}}
 {{- if and (not .Values.kubernetes.enabled) (eq .Values.shutdown.leavePolicy "auto") (eq .Values.persistence.retentionPolicy.whenScaled "Delete") -}}
-{{- $mistakes = append $mistakes "persistence.retentionPolicy.whenScaled=Delete with kubernetes.enabled=false: nodes that are scaled away don't hand over their data before their volume is deleted" -}}
+{{- $errors = append $errors "persistence.retentionPolicy.whenScaled=Delete is unsafe with kubernetes.enabled=false: a scale-down would delete volumes without a handoff" -}}
 {{- end -}}
 {{- if and (eq .Values.shutdown.leavePolicy "never") (eq .Values.persistence.retentionPolicy.whenScaled "Delete") -}}
-{{- $mistakes = append $mistakes "persistence.retentionPolicy.whenScaled=Delete with shutdown.leavePolicy=never: nodes that are scaled away don't hand over their data before their volume is deleted" -}}
+{{- $errors = append $errors "persistence.retentionPolicy.whenScaled=Delete is unsafe with shutdown.leavePolicy=never: a scale-down would delete volumes without a handoff" -}}
 {{- end -}}
 {{- if and .Values.metrics.podMonitor.enabled .Values.metrics.serviceMonitor.enabled -}}
-{{- $mistakes = append $mistakes "metrics.podMonitor and metrics.serviceMonitor are both enabled: every series would be scraped twice" -}}
+{{- $errors = append $errors "metrics.podMonitor and metrics.serviceMonitor are both enabled: every series would be scraped twice" -}}
 {{- end -}}
 {{- if and .Values.podDisruptionBudget.minAvailable .Values.podDisruptionBudget.maxUnavailable -}}
-{{- $mistakes = append $mistakes "podDisruptionBudget has both minAvailable and maxUnavailable: set one of them to null" -}}
+{{- $errors = append $errors "podDisruptionBudget has both minAvailable and maxUnavailable: set one of them to null" -}}
 {{- end -}}
 {{- if gt (int .Values.cluster.bootstrapExpect) (int .Values.cluster.seedCount) -}}
-{{- $mistakes = append $mistakes (printf "cluster.bootstrapExpect is %d: at most cluster.seedCount, %d, whose names every node is given" (int .Values.cluster.bootstrapExpect) (int .Values.cluster.seedCount)) -}}
+{{- $errors = append $errors (printf "cluster.bootstrapExpect (%d) must not exceed cluster.seedCount (%d)" (int .Values.cluster.bootstrapExpect) (int .Values.cluster.seedCount)) -}}
 {{- end -}}
 {{- if and .Values.gateway.auth.anonymous .Values.gateway.auth.existingSecret -}}
-{{- $mistakes = append $mistakes "gateway.auth has both anonymous and existingSecret: either everybody may use the gateway, or whoever has a token" -}}
+{{- $errors = append $errors "gateway.auth has both anonymous and existingSecret: set only one of them" -}}
 {{- end -}}
 {{- if not (or .Values.kubernetes.enabled .Values.gateway.auth.anonymous .Values.gateway.auth.existingSecret) -}}
-{{- $mistakes = append $mistakes "kubernetes.enabled=false needs gateway.auth.existingSecret, a Secret with tokens for the gateway, or gateway.auth.anonymous=true: without the API the nodes can't make a first token" -}}
+{{- $errors = append $errors "kubernetes.enabled=false requires gateway.auth.existingSecret or gateway.auth.anonymous=true: nodes cannot generate a token without the Kubernetes API" -}}
 {{- end -}}
-{{- if $mistakes -}}
-{{- fail (printf "\n\nThe values of dht don't fit together:\n- %s\n" (join "\n- " $mistakes)) -}}
+{{- if $errors -}}
+{{- fail (printf "\n\nInvalid dht values:\n- %s\n" (join "\n- " $errors)) -}}
 {{- end -}}
 {{- end -}}
 
 {{/*
-A pod of `helm test`: the node's own image, restricted like it. Call with a dict of root, script, args, and isClient when it uses the
-gateway: then it has the tokens and the certificate as files.
+Pod spec for `helm test`, with the node's image and security context. Takes a dict with root, script and args.
+Set isClient to mount the gateway tokens and certificate.
 */}}
 {{- define "dht.testPod" -}}
 {{- $tokens := ternary (include "dht.tokensSecretName" .root) "" (default false .isClient) -}}

@@ -1,5 +1,5 @@
 {{- if .Values.tests.enabled }}
-# The scripts of `helm test`: a plain object, because Helm takes every test hook for a pod.
+# Scripts for `helm test`. Not a test hook, because Helm treats every test hook as a pod.
 apiVersion: v1
 kind: ConfigMap
 metadata:

@@ -6,7 +6,7 @@
 {{- end }}
 {{- range $file, $_ := .Files.Glob "files/dashboards/*.json" }}
 ---
-# For the dashboard sidecar of Grafana, which finds it by its label.
+# Discovered by label by the Grafana dashboard sidecar.
 apiVersion: v1
 kind: ConfigMap
 metadata:

@@ -6,7 +6,7 @@ kind: Deployment
 metadata:
   {{- include "dht.metadata" (dict "root" . "name" (include "dht.canaryName" .) "component" "canary") | nindent 2 }}
 spec:
-  # Its memory is in the ring, and of two with one prefix the older one ends: never two at a time.
+  # Never run two canaries at once: they share state in the cluster, and the older one exits.
   replicas: 1
   strategy:
     type: Recreate

@@ -11,7 +11,7 @@ spec:
       app.kubernetes.io/component: node
   policyTypes: ["Ingress", "Egress"]
   ingress:
-    # The nodes among themselves, and the release's own tests.
+    # Traffic between nodes and from the release's test pods.
     - from:
         - podSelector:
             matchLabels:
@@ -37,7 +37,7 @@ spec:
     {{- toYaml . | nindent 4 }}
     {{- end }}
   egress:
-    # Names: cluster DNS, and the node-local cache, which has a link-local address.
+    # Cluster DNS and NodeLocal DNSCache, which has a link-local address.
     - ports:
         - port: 53
           protocol: UDP
@@ -50,7 +50,7 @@ spec:
       ports:
         - port: peer
     {{- if .Values.kubernetes.enabled }}
-    # The API server. Policies see the address behind its Service, so its port there counts, and no peer can be named.
+    # The API server. Policies apply after Service address translation, so match its backend ports on any destination.
     - ports:
         {{- range $policy.apiServerPorts }}
         - port: {{ . }}

@@ -18,7 +18,7 @@ spec:
       interval: {{ $monitor.interval }}
       scrapeTimeout: {{ $monitor.scrapeTimeout }}
       relabelings:
-        # A job of its own: rules that count nodes must not count the canary. One line in graphs over all its pods.
+        # A separate job keeps the canary out of node counts. A fixed instance keeps series continuous across pods.
         - targetLabel: job
           replacement: {{ include "dht.canaryName" . }}
         - targetLabel: instance

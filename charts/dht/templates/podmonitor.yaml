@@ -19,10 +19,10 @@ spec:
       interval: {{ $monitor.interval }}
       scrapeTimeout: {{ $monitor.scrapeTimeout }}
       relabelings:
-        # A name that stays, and differs between two releases in one namespace: rules and dashboards ask for it.
+        # Rules and dashboards select on this job label, which is stable and unique per release.
         - targetLabel: job
           replacement: {{ include "dht.fullname" . }}
-        # A node keeps its name over restarts, its address not: lines in graphs go on.
+        # Use the pod name instead of its IP address, so that series survive restarts.
         - sourceLabels: [__meta_kubernetes_pod_name]
           targetLabel: instance
         {{- with $monitor.relabelings }}

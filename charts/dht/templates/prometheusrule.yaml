@@ -1,23 +1,27 @@
 {{- $options := .Values.metrics.prometheusRule }}
 {{- if $options.enabled }}
-{{- /* The file is no template, so that what Prometheus fills in stays; only the jobs are put in here. */}}
-{{- $of := printf "\"%s\",namespace=\"%s\"" (include "dht.fullname" .) .Release.Namespace }}
-{{- $ofCanary := printf "\"%s\",namespace=\"%s\"" (include "dht.canaryName" .) .Release.Namespace }}
-{{- $text := .Files.Get "files/rules.yaml" | replace "job=\"dht-canary\"" (printf "job=%s" $ofCanary) | replace "job=\"dht\"" (printf "job=%s" $of) | replace "statefulset=\"dht\"" (printf "statefulset=%s" $of) }}
+{{- /* Not rendered with tpl, which would consume the Prometheus templates. Only the selectors are substituted. */}}
+{{- $nodeMatcher := printf "\"%s\",namespace=\"%s\"" (include "dht.fullname" .) .Release.Namespace }}
+{{- $canaryMatcher := printf "\"%s\",namespace=\"%s\"" (include "dht.canaryName" .) .Release.Namespace }}
+{{- $text := .Files.Get "files/rules.yaml" | replace "job=\"dht-canary\"" (printf "job=%s" $canaryMatcher) | replace "job=\"dht\"" (printf "job=%s" $nodeMatcher) | replace "statefulset=\"dht\"" (printf "statefulset=%s" $nodeMatcher) }}
+{{- /* Previous alert names remain valid in `disabled` and `overrides`. */}}
+{{- $aliases := dict "DhtRebalanceStuck" "DhtMoveStuck" "DhtRedundancyDegraded" "DhtRingNotSafe" }}
 {{- $known := dict }}
 {{- $groups := list }}
 {{- range $group := (fromYaml $text).groups }}
 {{- $rules := list }}
 {{- range $rule := $group.rules }}
+{{- $alias := get $aliases (default "" $rule.alert) | default $rule.alert }}
 {{- if hasKey $rule "alert" }}
+{{- $_ := set $known $alias true }}
 {{- $_ := set $known $rule.alert true }}
-{{- $change := default (dict) (get $options.overrides $rule.alert) }}
-{{- with $change.for }}{{ $_ := set $rule "for" . }}{{ end }}
-{{- with $change.severity }}{{ $_ := set $rule.labels "severity" . }}{{ end }}
+{{- $override := default (dict) (or (get $options.overrides $rule.alert) (get $options.overrides $alias)) }}
+{{- with $override.for }}{{ $_ := set $rule "for" . }}{{ end }}
+{{- with $override.severity }}{{ $_ := set $rule.labels "severity" . }}{{ end }}
 {{- $_ := set $rule "labels" (merge $rule.labels $options.alertLabels) }}
 {{- $_ := set $rule.annotations "runbook_url" (printf "%s/%s.md" (trimSuffix "/" $options.runbookBaseUrl) $rule.alert) }}
 {{- end }}
-{{- if not (and (hasKey $rule "alert") (has $rule.alert $options.disabled)) }}
+{{- if not (and (hasKey $rule "alert") (or (has $rule.alert $options.disabled) (has $alias $options.disabled))) }}
 {{- $rules = append $rules $rule }}
 {{- end }}
 {{- end }}
@@ -26,7 +30,7 @@
 {{- end }}
 {{- end }}
 {{- range concat $options.disabled (keys $options.overrides | sortAlpha) }}
-{{- if not (hasKey $known .) }}{{ fail (printf "metrics.prometheusRule: there is no alert %s" .) }}{{ end }}
+{{- if not (hasKey $known .) }}{{ fail (printf "metrics.prometheusRule: unknown alert %s" .) }}{{ end }}
 {{- end }}
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule

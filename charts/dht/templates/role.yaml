@@ -4,7 +4,7 @@ kind: Role
 metadata:
   {{- include "dht.metadata" (dict "root" . "name" (include "dht.fullname" .)) | nindent 2 }}
 rules:
-  # How many nodes are wanted: always read afresh, never listed or watched.
+  # Nodes read the desired replica count with get. They never list or watch StatefulSets.
   - apiGroups: ["apps"]
     resources: ["statefulsets"]
     resourceNames: [{{ include "dht.fullname" . | quote }}]

@@ -4,7 +4,7 @@ metadata:
   {{- include "dht.metadata" (dict "root" . "name" (include "dht.headlessName" .) "component" "peer") | nindent 2 }}
 spec:
   clusterIP: None
-  # Nodes find each other before they are ready, and a draining one stays addressable.
+  # Peers must be resolvable before they are ready and while they drain.
   publishNotReadyAddresses: true
   {{- with .Values.gateway.service.ipFamilyPolicy }}
   ipFamilyPolicy: {{ . }}

@@ -20,7 +20,7 @@ spec:
       relabelings:
         - targetLabel: job
           replacement: {{ include "dht.fullname" . }}
-        # A node keeps its name over restarts, its address not: lines in graphs go on.
+        # Use the pod name instead of its IP address, so that series survive restarts.
         - sourceLabels: [__meta_kubernetes_pod_name]
           targetLabel: instance
 {{- end }}

@@ -48,10 +48,10 @@ spec:
     spec:
       serviceAccountName: {{ include "dht.serviceAccountName" . }}
       automountServiceAccountToken: {{ .Values.kubernetes.enabled }}
-      # A service called dht would inject DHT_PORT=tcp://... over the node's own setting.
+      # A Service named dht would inject DHT_PORT=tcp://... and override the node's setting.
       enableServiceLinks: false
-      # The node isn't process 1, for which the kernel drops a SIGTERM that comes before the program listens for it: a pod deleted
-      # in its first seconds would go on as if nothing were, until the end of its grace.
+      # Keeps the node from being PID 1, for which the kernel drops SIGTERM until a handler is installed. Otherwise, a
+      # pod deleted during startup would run until its grace period expires.
       shareProcessNamespace: true
       terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
       {{- include "dht.imagePullSecrets" . | nindent 6 }}
@@ -102,7 +102,7 @@ spec:
         - name: dht
           image: {{ include "dht.image" . }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
-          # The program itself, as PID 1: a shell or npm in between would swallow SIGTERM.
+          # Run Node.js directly, because a shell or npm wrapper would swallow SIGTERM.
           command: ["node", "/opt/dht/bin/dht.js", "node"]
           securityContext:
             {{- toYaml .Values.securityContext | nindent 12 }}
@@ -181,7 +181,7 @@ spec:
               value: {{ .Values.cluster.candidates | quote }}
             - name: DHT_OUT_AFTER
               value: {{ .Values.membership.outAfterSeconds | quote }}
-            # Empty before Kubernetes 1.35, which passes the node's topology labels on to its pods.
+            # Empty before Kubernetes 1.35, the first version to copy node topology labels to pods.
             - name: DHT_ZONE
               valueFrom:
                 fieldRef:
@@ -201,7 +201,7 @@ spec:
             - name: DHT_LEAVE_POLICY
               value: {{ ternary "never" .Values.shutdown.leavePolicy (eq .Values.shutdown.leavePolicy "auto") }}
             {{- end }}
-            # Mounted too, so that a restart needs no API server. It has no entry before the first node has filled it.
+            # Also mounted, so that a restart does not need the API server. Empty until the first node populates it.
             - name: DHT_CLUSTER_SECRET_FILE
               value: /etc/dht/cluster/secret
             - name: DHT_DRAIN_DELAY
@@ -216,7 +216,7 @@ spec:
             - name: DHT_KUBERNETES_TOKENS
               value: "true"
             {{- end }}
-            # For the command line in the pod: kubectl exec {{ include "dht.fullname" . }}-0 -- dht ls
+            # For the CLI inside the pod: kubectl exec {{ include "dht.fullname" . }}-0 -- dht ls
             - name: DHT_TOKEN_FILE
               value: {{ $tokensFile }}
             {{- end }}
@@ -232,7 +232,7 @@ spec:
               value: {{ .Values.logging.level }}
             - name: DHT_LOG_FORMAT
               value: {{ .Values.logging.format }}
-            # The heap stays below the memory limit, beside the caches and buffers outside of it.
+            # Leaves room under the memory limit for off-heap caches and buffers.
             - name: NODE_OPTIONS
               value: --max-old-space-size-percentage={{ .Values.heapPercent }}
             {{- range $name, $value := .Values.config }}

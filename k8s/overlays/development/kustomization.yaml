@@ -1,4 +1,4 @@
-# One node without a volume: for a laptop. What it stores goes with the pod.
+# A single node without a persistent volume, for local development. Deleting the pod deletes its data.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

@@ -1,4 +1,4 @@
-# Five nodes, one a host, with HTTPS at the gateway and a network policy. Make the Secret first:
+# Five nodes on separate hosts, with HTTPS and a NetworkPolicy. Create the TLS Secret first:
 #   kubectl -n dht create secret tls dht-gateway-tls --cert=tls.crt --key=tls.key
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization

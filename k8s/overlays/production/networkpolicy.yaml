@@ -19,7 +19,7 @@ spec:
       app.kubernetes.io/component: node
   policyTypes: ["Ingress", "Egress"]
   ingress:
-    # The nodes among themselves, and the release's own tests.
+    # Traffic between nodes and from the release's test pods.
     - from:
         - podSelector:
             matchLabels:
@@ -33,7 +33,7 @@ spec:
         - port: http
         - port: console
   egress:
-    # Names: cluster DNS, and the node-local cache, which has a link-local address.
+    # Cluster DNS and NodeLocal DNSCache, which has a link-local address.
     - ports:
         - port: 53
           protocol: UDP
@@ -46,7 +46,7 @@ spec:
               app.kubernetes.io/instance: dht
       ports:
         - port: peer
-    # The API server. Policies see the address behind its Service, so its port there counts, and no peer can be named.
+    # The API server. Policies apply after Service address translation, so match its backend ports on any destination.
     - ports:
         - port: 443
         - port: 6443

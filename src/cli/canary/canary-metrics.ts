@@ -95,7 +95,7 @@ export class CanaryMetrics {
       ],
       [
         meter.gauge({
-          name: 'dht_canary_doubtful_objects',
+          name: 'dht_canary_suspect_objects',
           help: 'Objects whose last answers were wrong and are being read again.',
         }),
         'doubtful',

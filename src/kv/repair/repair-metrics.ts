@@ -70,7 +70,7 @@ export class RepairMetrics {
       help: 'Corrupt objects repaired.',
     });
     this.#tombstonesPurged = meter.counter({
-      name: 'dht_storage_tombstones_erased_total',
+      name: 'dht_storage_tombstones_purged_total',
       help: 'Tombstones purged on this node.',
     });
     const lastPassGauge = meter.gauge({

@@ -41,7 +41,7 @@ const RING: readonly Gauge[] = [
     value: (snapshot) => findLocalMember(snapshot)?.ownedShare ?? 0,
   },
   {
-    name: 'dht_ring_held_ratio',
+    name: 'dht_ring_replicated_ratio',
     help: 'Fraction of the ring that this node replicates, from 0 to 1.',
     value: (snapshot) => findLocalMember(snapshot)?.heldShare ?? 0,
   },

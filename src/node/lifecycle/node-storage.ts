@@ -89,7 +89,7 @@ function watchDisk(
     tuning.diskWatch,
   );
   const stalledSeconds = meter.gauge({
-    name: 'dht_storage_silent_seconds',
+    name: 'dht_storage_stalled_seconds',
     help: 'How long pending I/O on the data volume has made no progress; 0 if it is not stalled.',
   });
   meter.onScrape(() => {

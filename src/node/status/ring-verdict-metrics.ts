@@ -23,7 +23,7 @@ export function registerRingVerdictMetrics(meter: Meter, source: () => RingIdent
     help: '1 if this node can safely leave the cluster now.',
   });
   const pendingRanges = meter.gauge({
-    name: 'dht_rebalance_pending_arcs',
+    name: 'dht_rebalance_pending_ranges',
     help: 'Token ranges that this node has yet to receive.',
   });
   const bytes = meter.gauge({

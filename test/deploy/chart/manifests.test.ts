@@ -69,9 +69,9 @@ interface Role extends Manifest {
   }[];
 }
 
-const all = manifests(readText(BASE));
+const baseManifests = manifests(readText(BASE));
 const getManifest = <T extends Manifest>(kind: string, name: string): T => {
-  const match = all.find((manifest) => manifest.kind === kind && manifest.metadata.name === name);
+  const match = baseManifests.find((manifest) => manifest.kind === kind && manifest.metadata.name === name);
   if (match === undefined) throw new Error(`${kind} ${name} not found`);
   return match as T;
 };
@@ -84,8 +84,8 @@ const isSubset = (part: Readonly<Record<string, string>>, whole: Readonly<Record
   Object.entries(part).every(([key, value]) => whole[key] === value);
 
 test('all manifests match the Kubernetes schema', () => {
-  expect(all.length).toBeGreaterThan(6);
-  for (const manifest of all) expect(typeErrors(manifest)).toEqual([]);
+  expect(baseManifests.length).toBeGreaterThan(6);
+  for (const manifest of baseManifests) expect(typeErrors(manifest)).toEqual([]);
 });
 
 test('schema validation detects injected errors', () => {
@@ -240,7 +240,7 @@ test('the pod meets the restricted Pod Security Standard', () => {
 });
 
 test('resource names are at most 63 characters', () => {
-  for (const { metadata } of all) expect(metadata.name.length).toBeLessThanOrEqual(63);
+  for (const { metadata } of baseManifests) expect(metadata.name.length).toBeLessThanOrEqual(63);
 });
 
 test('all Dockerfile stages pin the same base image digest', () => {

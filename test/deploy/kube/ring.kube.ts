@@ -113,19 +113,19 @@ describe('Helm chart on Kubernetes', () => {
     const load = new Load(url, `load/${label.replaceAll(' ', '-')}`);
     const watch = await RingWatch.begin(client, RELEASE);
     await action();
-    const observations = await watch.end();
+    const result = await watch.end();
     const report = await load.stop();
     console.log(
       `${label}: ${report.operations} operations, ${report.retries} retries, longest ` +
-        `${report.longestMs.toFixed(0)} ms, ${observations.unavailable.length} scrapes, ${observations.stable.length} ` +
-        `layouts, ${observations.movedBytes} bytes moved`,
+        `${report.longestMs.toFixed(0)} ms, ${result.unavailable.length} scrapes, ${result.stable.length} ` +
+        `layouts, ${result.movedBytes} bytes moved`,
     );
     expect(report.failures).toEqual([]);
     expect(await findLostKeys(url, load.acknowledged)).toEqual([]);
-    const requiredBytes = observations.stable
+    const requiredBytes = result.stable
       .slice(1)
-      .reduce((sum, after, i) => sum + lackedBytesAtMost(observations.stable[i] as RingView, after, sizes), 0);
-    return { unavailable: observations.unavailable, movedBytes: observations.movedBytes, requiredBytes };
+      .reduce((sum, after, i) => sum + lackedBytesAtMost(result.stable[i] as RingView, after, sizes), 0);
+    return { unavailable: result.unavailable, movedBytes: result.movedBytes, requiredBytes };
   }
 
   test('is ready within two minutes with the defaults', async () => {

@@ -7,7 +7,7 @@ import * as units from '@grafana/grafana-foundation-sdk/units';
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { parse } from 'yaml';
-import { dashboardFiles as made } from '../../../charts/dashboards/all.ts';
+import { dashboardFiles as generateFiles } from '../../../charts/dashboards/all.ts';
 import {
   askingPanels,
   dashboardFiles,
@@ -70,8 +70,8 @@ const collectDataSourceUids = (value: unknown): readonly unknown[] =>
       );
 
 test('committed dashboards match the output of npm run generate -- dashboards', () => {
-  expect([...dashboardTexts().keys()]).toEqual([...made().keys()].sort());
-  for (const [name, text] of made()) expect([name, dashboardTexts().get(name)]).toEqual([name, text]);
+  expect([...dashboardTexts().keys()]).toEqual([...generateFiles().keys()].sort());
+  for (const [name, text] of generateFiles()) expect([name, dashboardTexts().get(name)]).toEqual([name, text]);
 });
 
 test('each dashboard fits the kubectl apply annotation size limit', () => {

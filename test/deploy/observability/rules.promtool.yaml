@@ -1,4 +1,4 @@
-# Each alert is played: a state of things in which it fires, and one, often a rolling restart, in which it stays silent.
+# promtool unit tests. Each alert has a case in which it fires and one, often a rolling restart, in which it does not.
 rule_files: [../../../charts/dht/files/rules.yaml]
 evaluation_interval: 1m
 tests:
@@ -8,28 +8,24 @@ tests:
       - { series: 'up{namespace="s",job="dht",instance="a"}', values: '1x5 0x60' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtTargetDown",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 1 }] }
-    # alertname: DhtTargetDown
-  - name: DhtTargetDown stays silent
+  - name: DhtTargetDown does not fire
     interval: 1m
     input_series:
       - { series: 'up{namespace="s",job="dht",instance="a"}', values: '1x10 0x2 1x60' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtTargetDown",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 0 }] }
-    # alertname: DhtTargetDown
   - name: DhtAllTargetsMissing fires
     interval: 1m
     input_series:
       - { series: 'up{namespace="s",job="dht",instance="a"}', values: '0x60' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtAllTargetsMissing",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 1 }] }
-    # alertname: DhtAllTargetsMissing
-  - name: DhtAllTargetsMissing stays silent
+  - name: DhtAllTargetsMissing does not fire
     interval: 1m
     input_series:
       - { series: 'up{namespace="s",job="dht",instance="a"}', values: '1x60' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtAllTargetsMissing",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 0 }] }
-    # alertname: DhtAllTargetsMissing
   - name: DhtMajorityDown fires
     interval: 1m
     input_series:
@@ -37,8 +33,7 @@ tests:
       - { series: 'up{namespace="s",job="dht",instance="b"}', values: '0x60' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtMajorityDown",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 1 }] }
-    # alertname: DhtMajorityDown
-  - name: DhtMajorityDown stays silent
+  - name: DhtMajorityDown does not fire
     interval: 1m
     input_series:
       - { series: 'up{namespace="s",job="dht",instance="a"}', values: '1x60' }
@@ -46,7 +41,6 @@ tests:
       - { series: 'up{namespace="s",job="dht",instance="c"}', values: '0x60' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtMajorityDown",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 0 }] }
-    # alertname: DhtMajorityDown
   - name: DhtReplicasNotReady fires
     interval: 1m
     input_series:
@@ -55,8 +49,7 @@ tests:
       - { series: 'kube_statefulset_status_replicas_updated{namespace="s",statefulset="dht"}', values: '3x90' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtReplicasNotReady",alertstate="firing"}) or vector(0)', eval_time: 60m, exp_samples: [{ labels: '{}', value: 1 }] }
-    # alertname: DhtReplicasNotReady
-  - name: DhtReplicasNotReady stays silent
+  - name: DhtReplicasNotReady does not fire
     interval: 1m
     input_series:
       - { series: 'kube_statefulset_status_replicas_ready{namespace="s",statefulset="dht"}', values: '19x90' }
@@ -64,21 +57,18 @@ tests:
       - { series: 'kube_statefulset_status_replicas_updated{namespace="s",statefulset="dht"}', values: '0+0.2x90' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtReplicasNotReady",alertstate="firing"}) or vector(0)', eval_time: 60m, exp_samples: [{ labels: '{}', value: 0 }] }
-    # alertname: DhtReplicasNotReady
   - name: DhtNodeRestarting fires
     interval: 1m
     input_series:
       - { series: 'process_start_time_seconds{namespace="s",job="dht",instance="a"}', values: '0x10 1x10 2x10 3x10 4x30' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtNodeRestarting",alertstate="firing"}) or vector(0)', eval_time: 58m, exp_samples: [{ labels: '{}', value: 1 }] }
-    # alertname: DhtNodeRestarting
-  - name: DhtNodeRestarting stays silent
+  - name: DhtNodeRestarting does not fire
     interval: 1m
     input_series:
       - { series: 'process_start_time_seconds{namespace="s",job="dht",instance="a"}', values: '0x30 900x60' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtNodeRestarting",alertstate="firing"}) or vector(0)', eval_time: 58m, exp_samples: [{ labels: '{}', value: 0 }] }
-    # alertname: DhtNodeRestarting
   - name: DhtRingSplitBrain fires
     interval: 1m
     input_series:
@@ -86,8 +76,7 @@ tests:
       - { series: 'dht_node_info{namespace="s",job="dht",instance="b",cluster_id="y"}', values: '1x30' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtRingSplitBrain",alertstate="firing"}) or vector(0)', eval_time: 10m, exp_samples: [{ labels: '{}', value: 1 }] }
-    # alertname: DhtRingSplitBrain
-  - name: DhtRingSplitBrain stays silent
+  - name: DhtRingSplitBrain does not fire
     interval: 1m
     input_series:
       - { series: 'dht_node_info{namespace="s",job="dht",instance="a",cluster_id="x"}', values: '1x30' }
@@ -95,8 +84,7 @@ tests:
       - { series: 'dht_node_info{namespace="s",job="other",instance="a",cluster_id="y"}', values: '1x30' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtRingSplitBrain",alertstate="firing"}) or vector(0)', eval_time: 10m, exp_samples: [{ labels: '{}', value: 0 }] }
-    # alertname: DhtRingSplitBrain
-  - name: DhtRingSplitBrain stays silent about a ring that a node has given up
+  - name: DhtRingSplitBrain ignores the previous cluster ID of a node
     interval: 1m
     input_series:
       - { series: 'dht_node_info{namespace="s",job="dht",instance="a",cluster_id="x"}', values: '1x30' }
@@ -104,7 +92,6 @@ tests:
       - { series: 'dht_node_info{namespace="s",job="dht",instance="b",cluster_id="y"}', values: '1x5 0x25' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtRingSplitBrain",alertstate="firing"}) or vector(0)', eval_time: 10m, exp_samples: [{ labels: '{}', value: 0 }] }
-    # alertname: DhtRingSplitBrain
   - name: DhtFailureDetectionSlow fires
     interval: 1m
     input_series:
@@ -114,8 +101,7 @@ tests:
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtFailureDetectionSlow",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 1 }] }
       - { expr: 'count(ALERTS{alertname="DhtFailureDetectionSlow",alertstate="firing"}) or vector(0)', eval_time: 85m, exp_samples: [{ labels: '{}', value: 0 }] }
-    # alertname: DhtFailureDetectionSlow
-  - name: DhtFailureDetectionSlow stays silent
+  - name: DhtFailureDetectionSlow does not fire
     interval: 1m
     input_series:
       - { series: 'dht_failure_detector_detection_duration_seconds_bucket{namespace="s",job="dht",instance="a",le="2"}', values: '0x10 20x80' }
@@ -123,7 +109,6 @@ tests:
       - { series: 'dht_failure_detector_detection_duration_seconds_bucket{namespace="s",job="dht",instance="a",le="+Inf"}', values: '0x10 21x80' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtFailureDetectionSlow",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 0 }] }
-    # alertname: DhtFailureDetectionSlow
   - name: DhtProbeTimeouts fires
     interval: 1m
     input_series:
@@ -134,8 +119,7 @@ tests:
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtProbeTimeouts",alertstate="firing",instance="a"}) or vector(0)', eval_time: 30m, exp_samples: [{ labels: '{}', value: 1 }] }
       - { expr: 'count(ALERTS{alertname="DhtProbeTimeouts",alertstate="firing"}) or vector(0)', eval_time: 30m, exp_samples: [{ labels: '{}', value: 1 }] }
-    # alertname: DhtProbeTimeouts
-  - name: DhtProbeTimeouts stays silent about a dead member, and during a rolling restart
+  - name: DhtProbeTimeouts does not fire for a dead member or during a rolling restart
     interval: 1m
     input_series:
       - { series: 'dht_failure_detector_probes_total{namespace="s",job="dht",instance="a",kind="direct",result="ack"}', values: '0+120x60' }
@@ -145,21 +129,18 @@ tests:
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtProbeTimeouts",alertstate="firing"}) or vector(0)', eval_time: 30m, exp_samples: [{ labels: '{}', value: 0 }] }
       - { expr: 'count(ALERTS{alertname="DhtProbeTimeouts",alertstate="firing"}) or vector(0)', eval_time: 55m, exp_samples: [{ labels: '{}', value: 0 }] }
-    # alertname: DhtProbeTimeouts
   - name: DhtMemberDown fires
     interval: 1m
     input_series:
       - { series: 'dht_ring_members{namespace="s",job="dht",instance="a",state="down"}', values: '1x60' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtMemberDown",alertstate="firing"}) or vector(0)', eval_time: 30m, exp_samples: [{ labels: '{}', value: 1 }] }
-    # alertname: DhtMemberDown
-  - name: DhtMemberDown stays silent
+  - name: DhtMemberDown does not fire
     interval: 1m
     input_series:
       - { series: 'dht_ring_members{namespace="s",job="dht",instance="a",state="down"}', values: '0x5 1x9 0x60' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtMemberDown",alertstate="firing"}) or vector(0)', eval_time: 30m, exp_samples: [{ labels: '{}', value: 0 }] }
-    # alertname: DhtMemberDown
   - name: DhtRingDiverged fires
     interval: 1m
     input_series:
@@ -169,8 +150,7 @@ tests:
       - { series: 'dht_node_state{namespace="s",job="dht",instance="b",state="serving"}', values: '1x60' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtRingDiverged",alertstate="firing"}) or vector(0)', eval_time: 40m, exp_samples: [{ labels: '{}', value: 1 }] }
-    # alertname: DhtRingDiverged
-  - name: DhtRingDiverged stays silent
+  - name: DhtRingDiverged does not fire
     interval: 1m
     input_series:
       - { series: 'dht_ring_epoch{namespace="s",job="dht",instance="a"}', values: '0x60' }
@@ -179,119 +159,102 @@ tests:
       - { series: 'dht_node_state{namespace="s",job="dht",instance="b",state="serving"}', values: '1x60' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtRingDiverged",alertstate="firing"}) or vector(0)', eval_time: 40m, exp_samples: [{ labels: '{}', value: 0 }] }
-    # alertname: DhtRingDiverged
   - name: DhtRangesUnavailable fires
     interval: 1m
     input_series:
       - { series: 'dht_ring_ranges{namespace="s",job="dht",instance="a",status="unavailable"}', values: '3x60' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtRangesUnavailable",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 1 }] }
-    # alertname: DhtRangesUnavailable
-  - name: DhtRangesUnavailable stays silent
+  - name: DhtRangesUnavailable does not fire
     interval: 1m
     input_series:
       - { series: 'dht_ring_ranges{namespace="s",job="dht",instance="a",status="unavailable"}', values: '0x5 1x1 0x60' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtRangesUnavailable",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 0 }] }
-    # alertname: DhtRangesUnavailable
   - name: DhtRangesDegraded fires
     interval: 1m
     input_series:
       - { series: 'dht_ring_ranges{namespace="s",job="dht",instance="a",status="degraded"}', values: '3x90' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtRangesDegraded",alertstate="firing"}) or vector(0)', eval_time: 60m, exp_samples: [{ labels: '{}', value: 1 }] }
-    # alertname: DhtRangesDegraded
-  - name: DhtRangesDegraded stays silent
+  - name: DhtRangesDegraded does not fire
     interval: 1m
     input_series:
       - { series: 'dht_ring_ranges{namespace="s",job="dht",instance="a",status="degraded"}', values: '3x20 0x2 3x20 0x20' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtRangesDegraded",alertstate="firing"}) or vector(0)', eval_time: 60m, exp_samples: [{ labels: '{}', value: 0 }] }
-    # alertname: DhtRangesDegraded
   - name: DhtNodeNotServing fires
     interval: 1m
     input_series:
       - { series: 'dht_node_state{namespace="s",job="dht",instance="a",state="serving"}', values: '0x90' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtNodeNotServing",alertstate="firing"}) or vector(0)', eval_time: 60m, exp_samples: [{ labels: '{}', value: 1 }] }
-    # alertname: DhtNodeNotServing
-  - name: DhtNodeNotServing stays silent
+  - name: DhtNodeNotServing does not fire
     interval: 1m
     input_series:
       - { series: 'dht_node_state{namespace="s",job="dht",instance="a",state="serving"}', values: '0x10 1x90' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtNodeNotServing",alertstate="firing"}) or vector(0)', eval_time: 60m, exp_samples: [{ labels: '{}', value: 0 }] }
-    # alertname: DhtNodeNotServing
   - name: DhtForeignPeerRejected fires
     interval: 1m
     input_series:
       - { series: 'dht_peer_handshake_failures_total{namespace="s",job="dht",instance="a",reason="cluster_id"}', values: '0x10 1x60' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtForeignPeerRejected",alertstate="firing"}) or vector(0)', eval_time: 15m, exp_samples: [{ labels: '{}', value: 1 }] }
-    # alertname: DhtForeignPeerRejected
-  - name: DhtForeignPeerRejected stays silent
+  - name: DhtForeignPeerRejected does not fire
     interval: 1m
     input_series:
       - { series: 'dht_peer_handshake_failures_total{namespace="s",job="dht",instance="a",reason="cluster_id"}', values: '0x60' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtForeignPeerRejected",alertstate="firing"}) or vector(0)', eval_time: 15m, exp_samples: [{ labels: '{}', value: 0 }] }
-    # alertname: DhtForeignPeerRejected
   - name: DhtPeerHandshakeRefused fires
     interval: 1m
     input_series:
       - { series: 'dht_peer_handshake_failures_total{namespace="s",job="dht",instance="a",reason="auth"}', values: '0+1x90' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtPeerHandshakeRefused",alertstate="firing"}) or vector(0)', eval_time: 60m, exp_samples: [{ labels: '{}', value: 1 }] }
-    # alertname: DhtPeerHandshakeRefused
-  - name: DhtPeerHandshakeRefused stays silent
+  - name: DhtPeerHandshakeRefused does not fire
     interval: 1m
     input_series:
       - { series: 'dht_peer_handshake_failures_total{namespace="s",job="dht",instance="a",reason="auth"}', values: '0x10 1x80' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtPeerHandshakeRefused",alertstate="firing"}) or vector(0)', eval_time: 60m, exp_samples: [{ labels: '{}', value: 0 }] }
-    # alertname: DhtPeerHandshakeRefused
-  - name: DhtRingNotSafe fires
+  - name: DhtRedundancyDegraded fires
     interval: 1m
     input_series:
       - { series: 'dht_ring_safe{namespace="s",job="dht",instance="a"}', values: '0x120' }
     promql_expr_test:
-      - { expr: 'count(ALERTS{alertname="DhtRingNotSafe",alertstate="firing"}) or vector(0)', eval_time: 100m, exp_samples: [{ labels: '{}', value: 1 }] }
-    # alertname: DhtRingNotSafe
-  - name: DhtRingNotSafe stays silent
+      - { expr: 'count(ALERTS{alertname="DhtRedundancyDegraded",alertstate="firing"}) or vector(0)', eval_time: 100m, exp_samples: [{ labels: '{}', value: 1 }] }
+  - name: DhtRedundancyDegraded does not fire
     interval: 1m
     input_series:
       - { series: 'dht_ring_safe{namespace="s",job="dht",instance="a"}', values: '0x30 1x2 0x40 1x90' }
     promql_expr_test:
-      - { expr: 'count(ALERTS{alertname="DhtRingNotSafe",alertstate="firing"}) or vector(0)', eval_time: 100m, exp_samples: [{ labels: '{}', value: 0 }] }
-    # alertname: DhtRingNotSafe
+      - { expr: 'count(ALERTS{alertname="DhtRedundancyDegraded",alertstate="firing"}) or vector(0)', eval_time: 100m, exp_samples: [{ labels: '{}', value: 0 }] }
   - name: DhtUnderReplicatedNotRecovering fires
     interval: 1m
     input_series:
       - { series: 'dht_replication_under_replicated_objects{namespace="s",job="dht",instance="a"}', values: '10x120' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtUnderReplicatedNotRecovering",alertstate="firing"}) or vector(0)', eval_time: 90m, exp_samples: [{ labels: '{}', value: 1 }] }
-    # alertname: DhtUnderReplicatedNotRecovering
-  - name: DhtUnderReplicatedNotRecovering stays silent
+  - name: DhtUnderReplicatedNotRecovering does not fire
     interval: 1m
     input_series:
       - { series: 'dht_replication_under_replicated_objects{namespace="s",job="dht",instance="a"}', values: '1000-5x120' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtUnderReplicatedNotRecovering",alertstate="firing"}) or vector(0)', eval_time: 90m, exp_samples: [{ labels: '{}', value: 0 }] }
-    # alertname: DhtUnderReplicatedNotRecovering
   - name: DhtRepairStale fires
     interval: 1m
     input_series:
       - { series: 'dht_resync_oldest_seconds{namespace="s",job="dht",instance="a"}', values: '0+60x120' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtRepairStale",alertstate="firing"}) or vector(0)', eval_time: 90m, exp_samples: [{ labels: '{}', value: 1 }] }
-    # alertname: DhtRepairStale
-  - name: DhtRepairStale stays silent
+  - name: DhtRepairStale does not fire
     interval: 1m
     input_series:
       - { series: 'dht_resync_oldest_seconds{namespace="s",job="dht",instance="a"}', values: '0+60x20 0x90' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtRepairStale",alertstate="firing"}) or vector(0)', eval_time: 90m, exp_samples: [{ labels: '{}', value: 0 }] }
-    # alertname: DhtRepairStale
   - name: DhtHintsStale fires
     interval: 1m
     input_series:
@@ -299,15 +262,13 @@ tests:
       - { series: 'dht_hints_queued{namespace="s",job="dht",instance="a"}', values: '4x120' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtHintsStale",alertstate="firing"}) or vector(0)', eval_time: 90m, exp_samples: [{ labels: '{}', value: 1 }] }
-    # alertname: DhtHintsStale
-  - name: DhtHintsStale stays silent
+  - name: DhtHintsStale does not fire
     interval: 1m
     input_series:
       - { series: 'dht_hints_oldest_timestamp_seconds{namespace="s",job="dht",instance="a"}', values: '0x120' }
       - { series: 'dht_hints_queued{namespace="s",job="dht",instance="a"}', values: '0x120' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtHintsStale",alertstate="firing"}) or vector(0)', eval_time: 90m, exp_samples: [{ labels: '{}', value: 0 }] }
-    # alertname: DhtHintsStale
   - name: DhtAntiEntropyStale fires
     interval: 1m
     input_series:
@@ -315,33 +276,29 @@ tests:
       - { series: 'dht_replication_factor{namespace="s",job="dht",instance="a"}', values: '3x1600' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtAntiEntropyStale",alertstate="firing"}) or vector(0)', eval_time: 26h, exp_samples: [{ labels: '{}', value: 1 }] }
-    # alertname: DhtAntiEntropyStale
-  - name: DhtAntiEntropyStale stays silent
+  - name: DhtAntiEntropyStale does not fire
     interval: 1m
     input_series:
       - { series: 'dht_anti_entropy_last_success_timestamp_seconds{namespace="s",job="dht",instance="a"}', values: '0x1600' }
       - { series: 'dht_replication_factor{namespace="s",job="dht",instance="a"}', values: '1x1600' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtAntiEntropyStale",alertstate="firing"}) or vector(0)', eval_time: 26h, exp_samples: [{ labels: '{}', value: 0 }] }
-    # alertname: DhtAntiEntropyStale
-  - name: DhtMoveStuck fires
+  - name: DhtRebalanceStuck fires
     interval: 1m
     input_series:
       - { series: 'dht_rebalance_active{namespace="s",job="dht",instance="a"}', values: '1x120' }
       - { series: 'dht_rebalance_transferred_bytes_total{namespace="s",job="dht",instance="a",direction="in"}', values: '5x120' }
       - { series: 'dht_rebalance_pending_objects{namespace="s",job="dht",instance="a"}', values: '9x120' }
     promql_expr_test:
-      - { expr: 'count(ALERTS{alertname="DhtMoveStuck",alertstate="firing"}) or vector(0)', eval_time: 90m, exp_samples: [{ labels: '{}', value: 1 }] }
-    # alertname: DhtMoveStuck
-  - name: DhtMoveStuck stays silent
+      - { expr: 'count(ALERTS{alertname="DhtRebalanceStuck",alertstate="firing"}) or vector(0)', eval_time: 90m, exp_samples: [{ labels: '{}', value: 1 }] }
+  - name: DhtRebalanceStuck does not fire
     interval: 1m
     input_series:
       - { series: 'dht_rebalance_active{namespace="s",job="dht",instance="a"}', values: '1x120' }
       - { series: 'dht_rebalance_transferred_bytes_total{namespace="s",job="dht",instance="a",direction="in"}', values: '0+5x120' }
       - { series: 'dht_rebalance_pending_objects{namespace="s",job="dht",instance="a"}', values: '9x120' }
     promql_expr_test:
-      - { expr: 'count(ALERTS{alertname="DhtMoveStuck",alertstate="firing"}) or vector(0)', eval_time: 90m, exp_samples: [{ labels: '{}', value: 0 }] }
-    # alertname: DhtMoveStuck
+      - { expr: 'count(ALERTS{alertname="DhtRebalanceStuck",alertstate="firing"}) or vector(0)', eval_time: 90m, exp_samples: [{ labels: '{}', value: 0 }] }
   - name: DhtGatewayErrorBudgetBurnFast fires
     interval: 1m
     input_series:
@@ -349,15 +306,13 @@ tests:
       - { series: 'dht_gateway_requests_total{namespace="s",job="dht",instance="a",code="503"}', values: '0+6x500' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtGatewayErrorBudgetBurnFast",alertstate="firing"}) or vector(0)', eval_time: 400m, exp_samples: [{ labels: '{}', value: 1 }] }
-    # alertname: DhtGatewayErrorBudgetBurnFast
-  - name: DhtGatewayErrorBudgetBurnFast stays silent
+  - name: DhtGatewayErrorBudgetBurnFast does not fire
     interval: 1m
     input_series:
       - { series: 'dht_gateway_requests_total{namespace="s",job="dht",instance="a",code="200"}', values: '0+60x500' }
       - { series: 'dht_gateway_requests_total{namespace="s",job="dht",instance="a",code="503"}', values: '0x390 1x109' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtGatewayErrorBudgetBurnFast",alertstate="firing"}) or vector(0)', eval_time: 400m, exp_samples: [{ labels: '{}', value: 0 }] }
-    # alertname: DhtGatewayErrorBudgetBurnFast
   - name: DhtGatewayErrorBudgetBurnSlow fires
     interval: 1m
     input_series:
@@ -365,15 +320,13 @@ tests:
       - { series: 'dht_gateway_requests_total{namespace="s",job="dht",instance="a",code="503"}', values: '0+6x500' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtGatewayErrorBudgetBurnSlow",alertstate="firing"}) or vector(0)', eval_time: 400m, exp_samples: [{ labels: '{}', value: 1 }] }
-    # alertname: DhtGatewayErrorBudgetBurnSlow
-  - name: DhtGatewayErrorBudgetBurnSlow stays silent
+  - name: DhtGatewayErrorBudgetBurnSlow does not fire
     interval: 1m
     input_series:
       - { series: 'dht_gateway_requests_total{namespace="s",job="dht",instance="a",code="200"}', values: '0+60x500' }
       - { series: 'dht_gateway_requests_total{namespace="s",job="dht",instance="a",code="503"}', values: '0x390 1x109' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtGatewayErrorBudgetBurnSlow",alertstate="firing"}) or vector(0)', eval_time: 400m, exp_samples: [{ labels: '{}', value: 0 }] }
-    # alertname: DhtGatewayErrorBudgetBurnSlow
   - name: DhtGatewayLatencyHigh fires
     interval: 1m
     input_series:
@@ -382,8 +335,7 @@ tests:
       - { series: 'dht_gateway_request_duration_seconds_bucket{namespace="s",job="dht",instance="a",method="HEAD",le="+Inf"}', values: '0+9x90' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtGatewayLatencyHigh",alertstate="firing"}) or vector(0)', eval_time: 60m, exp_samples: [{ labels: '{}', value: 1 }] }
-    # alertname: DhtGatewayLatencyHigh
-  - name: DhtGatewayLatencyHigh stays silent
+  - name: DhtGatewayLatencyHigh does not fire
     interval: 1m
     input_series:
       - { series: 'dht_gateway_request_duration_seconds_bucket{namespace="s",job="dht",instance="a",method="PUT",le="0.1"}', values: '0x90' }
@@ -391,49 +343,42 @@ tests:
       - { series: 'dht_gateway_request_duration_seconds_bucket{namespace="s",job="dht",instance="a",method="PUT",le="+Inf"}', values: '0+9x90' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtGatewayLatencyHigh",alertstate="firing"}) or vector(0)', eval_time: 60m, exp_samples: [{ labels: '{}', value: 0 }] }
-    # alertname: DhtGatewayLatencyHigh
   - name: DhtGatewayQuorumFailures fires
     interval: 1m
     input_series:
       - { series: 'dht_gateway_quorum_failures_total{namespace="s",job="dht",instance="a",op="put"}', values: '0+1x90' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtGatewayQuorumFailures",alertstate="firing"}) or vector(0)', eval_time: 60m, exp_samples: [{ labels: '{}', value: 1 }] }
-    # alertname: DhtGatewayQuorumFailures
-  - name: DhtGatewayQuorumFailures stays silent
+  - name: DhtGatewayQuorumFailures does not fire
     interval: 1m
     input_series:
       - { series: 'dht_gateway_quorum_failures_total{namespace="s",job="dht",instance="a",op="put"}', values: '0x5 9x85' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtGatewayQuorumFailures",alertstate="firing"}) or vector(0)', eval_time: 60m, exp_samples: [{ labels: '{}', value: 0 }] }
-    # alertname: DhtGatewayQuorumFailures
   - name: DhtGatewayOverloaded fires
     interval: 1m
     input_series:
       - { series: 'dht_gateway_rejected_requests_total{namespace="s",job="dht",instance="a",reason="overload"}', values: '0+1x90' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtGatewayOverloaded",alertstate="firing"}) or vector(0)', eval_time: 60m, exp_samples: [{ labels: '{}', value: 1 }] }
-    # alertname: DhtGatewayOverloaded
-  - name: DhtGatewayOverloaded stays silent
+  - name: DhtGatewayOverloaded does not fire
     interval: 1m
     input_series:
       - { series: 'dht_gateway_rejected_requests_total{namespace="s",job="dht",instance="a",reason="overload"}', values: '0x5 9x85' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtGatewayOverloaded",alertstate="firing"}) or vector(0)', eval_time: 60m, exp_samples: [{ labels: '{}', value: 0 }] }
-    # alertname: DhtGatewayOverloaded
   - name: DhtStorageCorruption fires
     interval: 1m
     input_series:
       - { series: 'dht_storage_corruptions_total{namespace="s",job="dht",instance="a",stage="read"}', values: '0x10 1x60' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtStorageCorruption",alertstate="firing"}) or vector(0)', eval_time: 15m, exp_samples: [{ labels: '{}', value: 1 }] }
-    # alertname: DhtStorageCorruption
-  - name: DhtStorageCorruption stays silent
+  - name: DhtStorageCorruption does not fire
     interval: 1m
     input_series:
       - { series: 'dht_storage_corruptions_total{namespace="s",job="dht",instance="a",stage="read"}', values: '0x60' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtStorageCorruption",alertstate="firing"}) or vector(0)', eval_time: 15m, exp_samples: [{ labels: '{}', value: 0 }] }
-    # alertname: DhtStorageCorruption
   - name: DhtStorageCorruption fires
     interval: 1m
     input_series:
@@ -441,21 +386,18 @@ tests:
       - { series: 'process_start_time_seconds{namespace="s",job="dht",instance="a"}', values: '0x60' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtStorageCorruption",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 1 }] }
-    # alertname: DhtStorageCorruption
   - name: DhtStorageReadOnly fires
     interval: 1m
     input_series:
       - { series: 'dht_storage_read_only{namespace="s",job="dht",instance="a"}', values: '1x60' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtStorageReadOnly",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 1 }] }
-    # alertname: DhtStorageReadOnly
-  - name: DhtStorageReadOnly stays silent
+  - name: DhtStorageReadOnly does not fire
     interval: 1m
     input_series:
       - { series: 'dht_storage_read_only{namespace="s",job="dht",instance="a"}', values: '0x60' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtStorageReadOnly",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 0 }] }
-    # alertname: DhtStorageReadOnly
   - name: DhtDiskNearlyFull fires
     interval: 1m
     input_series:
@@ -463,8 +405,7 @@ tests:
       - { series: 'dht_storage_disk_capacity_bytes{namespace="s",job="dht",instance="a"}', values: '1000x500' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtDiskNearlyFull",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 1 }] }
-    # alertname: DhtDiskNearlyFull
-  - name: DhtDiskNearlyFull fires without inodes
+  - name: DhtDiskNearlyFull fires when inodes run out
     interval: 1m
     input_series:
       - { series: 'dht_storage_disk_available_bytes{namespace="s",job="dht",instance="a"}', values: '500x500' }
@@ -473,8 +414,7 @@ tests:
       - { series: 'dht_storage_inode_capacity{namespace="s",job="dht",instance="a"}', values: '1000x500' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtDiskNearlyFull",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 1 }] }
-    # alertname: DhtDiskNearlyFull
-  - name: DhtDiskNearlyFull stays silent
+  - name: DhtDiskNearlyFull does not fire
     interval: 1m
     input_series:
       - { series: 'dht_storage_disk_available_bytes{namespace="s",job="dht",instance="a"}', values: '500x500' }
@@ -483,7 +423,6 @@ tests:
       - { series: 'dht_storage_disk_capacity_bytes{namespace="s",job="dht",instance="b"}', values: '0x500' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtDiskNearlyFull",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 0 }] }
-    # alertname: DhtDiskNearlyFull
   - name: DhtDiskFillingUp fires
     interval: 1m
     input_series:
@@ -491,15 +430,13 @@ tests:
       - { series: 'dht_storage_disk_capacity_bytes{namespace="s",job="dht",instance="a"}', values: '1000x700' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtDiskFillingUp",alertstate="firing"}) or vector(0)', eval_time: 10h, exp_samples: [{ labels: '{}', value: 1 }] }
-    # alertname: DhtDiskFillingUp
-  - name: DhtDiskFillingUp stays silent
+  - name: DhtDiskFillingUp does not fire
     interval: 1m
     input_series:
       - { series: 'dht_storage_disk_available_bytes{namespace="s",job="dht",instance="a"}', values: '200x700' }
       - { series: 'dht_storage_disk_capacity_bytes{namespace="s",job="dht",instance="a"}', values: '1000x700' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtDiskFillingUp",alertstate="firing"}) or vector(0)', eval_time: 10h, exp_samples: [{ labels: '{}', value: 0 }] }
-    # alertname: DhtDiskFillingUp
   - name: DhtIndexNearlyFull fires
     interval: 1m
     input_series:
@@ -507,15 +444,13 @@ tests:
       - { series: 'dht_storage_index_max_bytes{namespace="s",job="dht",instance="a"}', values: '1000x500' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtIndexNearlyFull",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 1 }] }
-    # alertname: DhtIndexNearlyFull
-  - name: DhtIndexNearlyFull stays silent
+  - name: DhtIndexNearlyFull does not fire
     interval: 1m
     input_series:
       - { series: 'dht_storage_index_bytes{namespace="s",job="dht",instance="a"}', values: '600x500' }
       - { series: 'dht_storage_index_max_bytes{namespace="s",job="dht",instance="a"}', values: '1000x500' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtIndexNearlyFull",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 0 }] }
-    # alertname: DhtIndexNearlyFull
   - name: DhtStorageSlow fires
     interval: 1m
     input_series:
@@ -524,8 +459,7 @@ tests:
       - { series: 'dht_storage_operation_duration_seconds_bucket{namespace="s",job="dht",instance="a",op="fsync",le="+Inf"}', values: '0+9x90' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtStorageSlow",alertstate="firing"}) or vector(0)', eval_time: 60m, exp_samples: [{ labels: '{}', value: 1 }] }
-    # alertname: DhtStorageSlow
-  - name: DhtStorageSlow stays silent
+  - name: DhtStorageSlow does not fire
     interval: 1m
     input_series:
       - { series: 'dht_storage_operation_duration_seconds_bucket{namespace="s",job="dht",instance="a",op="fsync",le="0.1"}', values: '0+9x90' }
@@ -533,21 +467,18 @@ tests:
       - { series: 'dht_storage_operation_duration_seconds_bucket{namespace="s",job="dht",instance="a",op="fsync",le="+Inf"}', values: '0+9x90' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtStorageSlow",alertstate="firing"}) or vector(0)', eval_time: 60m, exp_samples: [{ labels: '{}', value: 0 }] }
-    # alertname: DhtStorageSlow
   - name: DhtEventLoopBlocked fires
     interval: 1m
     input_series:
       - { series: 'nodejs_eventloop_lag_p99_seconds{namespace="s",job="dht",instance="a"}', values: '2x90' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtEventLoopBlocked",alertstate="firing"}) or vector(0)', eval_time: 60m, exp_samples: [{ labels: '{}', value: 1 }] }
-    # alertname: DhtEventLoopBlocked
-  - name: DhtEventLoopBlocked stays silent
+  - name: DhtEventLoopBlocked does not fire
     interval: 1m
     input_series:
       - { series: 'nodejs_eventloop_lag_p99_seconds{namespace="s",job="dht",instance="a"}', values: '0.01x20 2x3 0.01x60' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtEventLoopBlocked",alertstate="firing"}) or vector(0)', eval_time: 60m, exp_samples: [{ labels: '{}', value: 0 }] }
-    # alertname: DhtEventLoopBlocked
   - name: DhtKubernetesApiFailing fires
     interval: 1m
     input_series:
@@ -555,114 +486,98 @@ tests:
       - { series: 'dht_kubernetes_requests_total{namespace="s",job="dht",instance="a",code="200"}', values: '0x90' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtKubernetesApiFailing",alertstate="firing"}) or vector(0)', eval_time: 60m, exp_samples: [{ labels: '{}', value: 1 }] }
-    # alertname: DhtKubernetesApiFailing
-  - name: DhtKubernetesApiFailing stays silent
+  - name: DhtKubernetesApiFailing does not fire
     interval: 1m
     input_series:
       - { series: 'dht_kubernetes_requests_total{namespace="s",job="dht",instance="a",code="403"}', values: '0+1x90' }
       - { series: 'dht_kubernetes_requests_total{namespace="s",job="dht",instance="a",code="200"}', values: '0+1x90' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtKubernetesApiFailing",alertstate="firing"}) or vector(0)', eval_time: 60m, exp_samples: [{ labels: '{}', value: 0 }] }
-    # alertname: DhtKubernetesApiFailing
   - name: DhtCanaryLostObjects fires
     interval: 1m
     input_series:
       - { series: 'dht_canary_lost_objects_total{namespace="s",job="dht-canary",instance="a"}', values: '1x60' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtCanaryLostObjects",alertstate="firing"}) or vector(0)', eval_time: 5m, exp_samples: [{ labels: '{}', value: 1 }] }
-    # alertname: DhtCanaryLostObjects
-  - name: DhtCanaryLostObjects stays silent
+  - name: DhtCanaryLostObjects does not fire
     interval: 1m
     input_series:
       - { series: 'dht_canary_lost_objects_total{namespace="s",job="dht-canary",instance="a"}', values: '0x60' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtCanaryLostObjects",alertstate="firing"}) or vector(0)', eval_time: 5m, exp_samples: [{ labels: '{}', value: 0 }] }
-    # alertname: DhtCanaryLostObjects
   - name: DhtCanaryStaleReads fires
     interval: 1m
     input_series:
       - { series: 'dht_canary_stale_reads_total{namespace="s",job="dht-canary",instance="a"}', values: '1x60' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtCanaryStaleReads",alertstate="firing"}) or vector(0)', eval_time: 5m, exp_samples: [{ labels: '{}', value: 1 }] }
-    # alertname: DhtCanaryStaleReads
-  - name: DhtCanaryStaleReads stays silent
+  - name: DhtCanaryStaleReads does not fire
     interval: 1m
     input_series:
       - { series: 'dht_canary_stale_reads_total{namespace="s",job="dht-canary",instance="a"}', values: '0x60' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtCanaryStaleReads",alertstate="firing"}) or vector(0)', eval_time: 5m, exp_samples: [{ labels: '{}', value: 0 }] }
-    # alertname: DhtCanaryStaleReads
   - name: DhtCanaryCorruptObjects fires
     interval: 1m
     input_series:
       - { series: 'dht_canary_corrupt_objects_total{namespace="s",job="dht-canary",instance="a"}', values: '1x60' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtCanaryCorruptObjects",alertstate="firing"}) or vector(0)', eval_time: 5m, exp_samples: [{ labels: '{}', value: 1 }] }
-    # alertname: DhtCanaryCorruptObjects
-  - name: DhtCanaryCorruptObjects stays silent
+  - name: DhtCanaryCorruptObjects does not fire
     interval: 1m
     input_series:
       - { series: 'dht_canary_corrupt_objects_total{namespace="s",job="dht-canary",instance="a"}', values: '0x60' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtCanaryCorruptObjects",alertstate="firing"}) or vector(0)', eval_time: 5m, exp_samples: [{ labels: '{}', value: 0 }] }
-    # alertname: DhtCanaryCorruptObjects
   - name: DhtCanaryResurrectedObjects fires
     interval: 1m
     input_series:
       - { series: 'dht_canary_resurrected_objects_total{namespace="s",job="dht-canary",instance="a"}', values: '1x60' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtCanaryResurrectedObjects",alertstate="firing"}) or vector(0)', eval_time: 5m, exp_samples: [{ labels: '{}', value: 1 }] }
-    # alertname: DhtCanaryResurrectedObjects
-  - name: DhtCanaryResurrectedObjects stays silent
+  - name: DhtCanaryResurrectedObjects does not fire
     interval: 1m
     input_series:
       - { series: 'dht_canary_resurrected_objects_total{namespace="s",job="dht-canary",instance="a"}', values: '0x60' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtCanaryResurrectedObjects",alertstate="firing"}) or vector(0)', eval_time: 5m, exp_samples: [{ labels: '{}', value: 0 }] }
-    # alertname: DhtCanaryResurrectedObjects
   - name: DhtCanaryMissing fires
     interval: 1m
     input_series:
       - { series: 'up{namespace="s",job="dht-canary",instance="a"}', values: '0x60' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtCanaryMissing",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 1 }] }
-    # alertname: DhtCanaryMissing
-  - name: DhtCanaryMissing stays silent
+  - name: DhtCanaryMissing does not fire
     interval: 1m
     input_series:
       - { series: 'up{namespace="s",job="dht-canary",instance="a"}', values: '1x60' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtCanaryMissing",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 0 }] }
-    # alertname: DhtCanaryMissing
   - name: DhtCanaryStalled fires
     interval: 1m
     input_series:
       - { series: 'dht_canary_oldest_verified_timestamp_seconds{namespace="s",job="dht-canary",instance="a"}', values: '0x120' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtCanaryStalled",alertstate="firing"}) or vector(0)', eval_time: 60m, exp_samples: [{ labels: '{}', value: 1 }] }
-    # alertname: DhtCanaryStalled
-  - name: DhtCanaryStalled stays silent
+  - name: DhtCanaryStalled does not fire
     interval: 1m
     input_series:
       - { series: 'dht_canary_oldest_verified_timestamp_seconds{namespace="s",job="dht-canary",instance="a"}', values: '0+60x120' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtCanaryStalled",alertstate="firing"}) or vector(0)', eval_time: 60m, exp_samples: [{ labels: '{}', value: 0 }] }
-    # alertname: DhtCanaryStalled
   - name: DhtMembersFlapping fires
     interval: 15s
     input_series:
       - { series: 'dht_ring_members{namespace="s",job="dht",instance="a",state="suspect"}', values: '0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 ' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtMembersFlapping",alertstate="firing"}) or vector(0)', eval_time: 50m, exp_samples: [{ labels: '{}', value: 1 }] }
-    # alertname: DhtMembersFlapping
-  - name: DhtMembersFlapping stays silent
+  - name: DhtMembersFlapping does not fire
     interval: 15s
     input_series:
       - { series: 'dht_ring_members{namespace="s",job="dht",instance="a",state="suspect"}', values: '0x10 1x4 0x10 1x4 0x220' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtMembersFlapping",alertstate="firing"}) or vector(0)', eval_time: 50m, exp_samples: [{ labels: '{}', value: 0 }] }
-    # alertname: DhtMembersFlapping
-  - name: the share of failed requests is recorded for each ring apart, and not at all without requests
+  - name: the error ratio is recorded per cluster and is absent without requests
     interval: 1m
     input_series:
       - { series: 'dht_gateway_requests_total{namespace="s",job="dht",code="200"}', values: '0+3x400' }

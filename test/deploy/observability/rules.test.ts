@@ -37,7 +37,7 @@ describe('alert rules', () => {
       expect(['warning', 'critical']).toContain(labels?.['severity']);
       expect(annotations?.['summary']).toMatch(/\.$/);
       expect(annotations?.['description']).toMatch(/\.$/);
-      expect(annotations?.['runbook_url']).toMatch(new RegExp(`/docs/runbooks/${alert ?? ''}\\.md$`));
+      expect(annotations?.['runbook_url']).toMatch(new RegExp(`/docs/operations/runbooks/${alert ?? ''}\\.md$`));
     }
   });
 
@@ -50,7 +50,8 @@ describe('alert rules', () => {
     ).toEqual(names);
     for (const name of names) {
       const text = readText(path.join(ROOT, `docs/operations/runbooks/${name}.md`));
-      for (const part of ['Meaning.', 'Impact.', 'Look.', 'Fix.', 'Escalate.']) expect(text).toContain(`**${part}**`);
+      for (const section of ['Impact', 'Diagnosis', 'Mitigation', 'Escalation'])
+        expect(text).toContain(`## ${section}`);
     }
   });
 
@@ -70,7 +71,7 @@ describe('alert rules', () => {
   });
 
   test('each has a promtool test', () => {
-    const testedAlerts = new Set([...readText(PROMTOOL_TESTS).matchAll(/alertname: (\w+)/g)].map(([, name]) => name));
+    const testedAlerts = new Set([...readText(PROMTOOL_TESTS).matchAll(/alertname="(\w+)"/g)].map(([, name]) => name));
     expect(names.filter((name) => !testedAlerts.has(name))).toEqual([]);
   });
 });
@@ -139,6 +140,15 @@ withHelm('PrometheusRule', () => {
       labels: { severity: 'critical', team: 'a' },
       annotations: { runbook_url: 'https://wiki/DhtTargetDown.md' },
     });
+  });
+
+  test('accepts the previous names of renamed alerts', () => {
+    const releaseRules = renderRules([
+      '--set',
+      'metrics.prometheusRule.disabled={DhtMoveStuck},metrics.prometheusRule.overrides.DhtRingNotSafe.for=7m',
+    ]);
+    expect(releaseRules.some(({ alert }) => alert === 'DhtRebalanceStuck')).toBe(false);
+    expect(releaseRules.find(({ alert }) => alert === 'DhtRedundancyDegraded')?.for).toBe('7m');
   });
 
   test('rejects an unknown alert name', () => {

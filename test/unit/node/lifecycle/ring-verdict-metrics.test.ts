@@ -47,7 +47,7 @@ test('reports identity, health and removability', async () => {
     'dht_node_info{cluster_id="c1",node_id="n1",zone="a"}': '1',
     dht_ring_safe: '1',
     dht_node_safe_to_remove: '0',
-    dht_rebalance_pending_arcs: '0',
+    dht_rebalance_pending_ranges: '0',
     dht_rebalance_pending_bytes: '0',
     dht_rebalance_remaining_seconds: '0',
   });
@@ -57,7 +57,7 @@ test('reports rebalance progress, with NaN until there is a time estimate', asyn
   expect(
     await scrape([buildSnapshot({ moves: { arcs: 4, keysLeft: 9, bytesLeft: 0, estimatedSeconds: null } })]),
   ).toMatchObject({
-    dht_rebalance_pending_arcs: '4',
+    dht_rebalance_pending_ranges: '4',
     dht_rebalance_remaining_seconds: 'Nan',
   });
   expect(
