@@ -69,7 +69,7 @@ metadata:
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
 rules:
-  # How many nodes are wanted: always read afresh, never listed or watched.
+  # Nodes read the desired replica count with get. They never list or watch StatefulSets.
   - apiGroups: ["apps"]
     resources: ["statefulsets"]
     resourceNames: ["dht"]
@@ -122,7 +122,7 @@ metadata:
     app.kubernetes.io/component: peer
 spec:
   clusterIP: None
-  # Nodes find each other before they are ready, and a draining one stays addressable.
+  # Peers must be resolvable before they are ready and while they drain.
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: dht
@@ -211,10 +211,10 @@ spec:
     spec:
       serviceAccountName: dht
       automountServiceAccountToken: true
-      # A service called dht would inject DHT_PORT=tcp://... over the node's own setting.
+      # A Service named dht would inject DHT_PORT=tcp://... and override the node's setting.
       enableServiceLinks: false
-      # The node isn't process 1, for which the kernel drops a SIGTERM that comes before the program listens for it: a pod deleted
-      # in its first seconds would go on as if nothing were, until the end of its grace.
+      # Keeps the node from being PID 1, for which the kernel drops SIGTERM until a handler is installed. Otherwise, a
+      # pod deleted during startup would run until its grace period expires.
       shareProcessNamespace: true
       terminationGracePeriodSeconds: 3600
       
@@ -247,7 +247,7 @@ spec:
         - name: dht
           image: dht:0.2.0
           imagePullPolicy: IfNotPresent
-          # The program itself, as PID 1: a shell or npm in between would swallow SIGTERM.
+          # Run Node.js directly, because a shell or npm wrapper would swallow SIGTERM.
           command: ["node", "/opt/dht/bin/dht.js", "node"]
           securityContext:
             allowPrivilegeEscalation: false
@@ -302,7 +302,7 @@ spec:
               value: "8"
             - name: DHT_OUT_AFTER
               value: "600"
-            # Empty before Kubernetes 1.35, which passes the node's topology labels on to its pods.
+            # Empty before Kubernetes 1.35, the first version to copy node topology labels to pods.
             - name: DHT_ZONE
               valueFrom:
                 fieldRef:
@@ -317,7 +317,7 @@ spec:
               value: auto
             - name: DHT_REAP_AFTER
               value: "600"
-            # Mounted too, so that a restart needs no API server. It has no entry before the first node has filled it.
+            # Also mounted, so that a restart does not need the API server. Empty until the first node populates it.
             - name: DHT_CLUSTER_SECRET_FILE
               value: /etc/dht/cluster/secret
             - name: DHT_DRAIN_DELAY
@@ -328,7 +328,7 @@ spec:
               value: /etc/dht/cluster/tokens
             - name: DHT_KUBERNETES_TOKENS
               value: "true"
-            # For the command line in the pod: kubectl exec dht-0 -- dht ls
+            # For the CLI inside the pod: kubectl exec dht-0 -- dht ls
             - name: DHT_TOKEN_FILE
               value: /etc/dht/cluster/tokens
             - name: DHT_METRICS_PER_PEER
@@ -337,7 +337,7 @@ spec:
               value: info
             - name: DHT_LOG_FORMAT
               value: json
-            # The heap stays below the memory limit, beside the caches and buffers outside of it.
+            # Leaves room under the memory limit for off-heap caches and buffers.
             - name: NODE_OPTIONS
               value: --max-old-space-size-percentage=50
           ports:
