@@ -6,7 +6,7 @@ import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { CreateBucketCommand, GetObjectCommand, PutObjectCommand, S3Client } from '@aws-sdk/client-s3';
 import { randomBytes } from 'node:crypto';
 import type { NodeView, RingView } from '../../../src/node/status/node-service.ts';
-import { lackedBytesAtMost, type Sized } from '../../support/requiredBytes-bytes.ts';
+import { lackedBytesAtMost, type Sized } from '../../support/lacked-bytes.ts';
 import {
   KubeClient,
   command,
