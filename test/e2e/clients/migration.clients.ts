@@ -33,7 +33,7 @@ let blocks: string[];
 
 beforeAll(async () => {
   requireProgram('rclone');
-  blocks = [...(await readFile(`${ROOT}/docs/migrate.md`, 'utf8')).matchAll(/```\n(.*?)```/gs)].map(
+  blocks = [...(await readFile(`${ROOT}/docs/guides/migrate.md`, 'utf8')).matchAll(/```\n(.*?)```/gs)].map(
     ([, block = '']) => block,
   );
   directory = await mkdtemp(path.join(os.tmpdir(), 'dht-migration-'));
@@ -68,7 +68,7 @@ function shell(commands: string): Promise<string> {
     .replaceAll('http://localhost:8080', endpoints.target)
     .replaceAll(/\b(?:ROOT_ACCESS_)?KEY\b/g, KEY)
     .replaceAll(/\b(?:ROOT_SECRET_KEY|SECRET)\b/g, SECRET)
-    .replaceAll('npx dht', `"${process.execPath}" "${ROOT}/src/main.ts"`)
+    .replaceAll('npx dht', `"${process.execPath}" "${ROOT}/src/app/main.ts"`)
     .replaceAll(/^mc /gm, `"${requireProgram('mc')}" `);
   const env = { PATH: process.env['PATH'], HOME: directory, DHT_URL: endpoints.target };
   return run('sh', ['-ec', `export DHT_TOKEN=${KEY}:${SECRET}\n${script}`], { cwd: directory, env });

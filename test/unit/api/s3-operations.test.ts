@@ -19,11 +19,13 @@ function route(request: string, headers: Record<string, string> = {}): string {
 
 test('docs/reference/s3.md lists every operation with its route and support status', () => {
   const document = readFileSync(path.resolve(import.meta.dirname, '../../../docs/reference/s3.md'), 'utf8');
-  const rows = [...document.matchAll(/^\| (\w+)[^|]* \| `([^`]+)` \| (works|partly: [^|]+|not yet) \|$/gm)];
+  const rows = [
+    ...document.matchAll(/^\| (\w+)[^|]* \| `([^`]+)` \| (Supported|Partial: [^|]+|Not implemented) \|$/gm),
+  ];
   expect(rows.length).toBeGreaterThan(100);
   for (const [, name = '', request = '', status] of rows) {
     const headers = name.includes('Copy') ? { 'x-amz-copy-source': 'a/b' } : {};
-    expect([name, route(request, headers)]).toEqual([name, status === 'not yet' ? 'NotImplemented' : name]);
+    expect([name, route(request, headers)]).toEqual([name, status === 'Not implemented' ? 'NotImplemented' : name]);
   }
   expect(rows.map(([, name]) => name)).toEqual(expect.arrayContaining(OPERATIONS.map(({ name }) => name)));
 });

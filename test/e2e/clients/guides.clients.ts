@@ -1,0 +1,114 @@
+/**
+ * Runs the examples in the documentation against real nodes.
+ *
+ * Every `sh` code block is executed, in one shell per page. It must succeed unless its documented output is an AWS CLI
+ * error. If a `text` block follows, the output must match it, ignoring whitespace; `...` matches any text.
+ */
+import { mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
+import os from 'node:os';
+import path from 'node:path';
+import { afterAll, beforeAll, expect, test } from '@jest/globals';
+import { RealRing, type RealNode } from '../../support/real-ring.ts';
+import { requireProgram, run } from './installed.ts';
+
+const ROOT = path.resolve(import.meta.dirname, '../../..');
+const SETUP_PAGE = 'docs/guides/setup.md';
+const EXAMPLE = /^```sh\n([^]*?)^```\n(?:\n```text\n([^]*?)^```)?/gm;
+
+interface Example {
+  readonly commands: string;
+  /** The documented stdout and stderr, if any. */
+  readonly output: string | undefined;
+}
+
+async function readExamples(page: string): Promise<Example[]> {
+  const markdown = await readFile(path.join(ROOT, page), 'utf8');
+  return [...markdown.matchAll(EXAMPLE)].map(([, commands = '', output]) => ({ commands, output }));
+}
+
+const pages = ['docs/reference/v1-api.md'];
+for (const file of await readdir(path.join(ROOT, 'docs/guides'))) {
+  const page = `docs/guides/${file}`;
+  if (file.endsWith('.md') && page !== SETUP_PAGE && (await readExamples(page)).length > 0) pages.push(page);
+}
+
+let aws: string;
+let directory: string;
+let guideCluster: RealRing;
+let guideNode: RealNode;
+
+beforeAll(async () => {
+  aws = requireProgram('aws');
+  directory = await mkdtemp(path.join(os.tmpdir(), 'dht-guides-'));
+  await writeFile(`${directory}/root-key`, 'root:example-secret', { mode: 0o600 });
+  guideCluster = await RealRing.create({ isBuilt: true, flags: ['--root-key-file', `${directory}/root-key`] });
+  guideNode = await guideCluster.startNew([]);
+});
+
+afterAll(async () => {
+  await guideCluster.stop();
+  await rm(directory, { recursive: true, force: true });
+});
+
+const removeWhitespace = (text: string): string => text.replaceAll(/\s/g, '');
+
+function toPattern(output: string): RegExp {
+  const literals = removeWhitespace(output).split('...');
+  return new RegExp(`^${literals.map((text) => text.replaceAll(/\W/g, '\\$&')).join('.*')}$`);
+}
+
+/** Runs the examples and checks their results. `node` replaces ports 8080 and 9464, and `otherNode` port 8084. */
+async function checkExamples(examples: readonly Example[], node: RealNode, otherNode = node): Promise<void> {
+  // After each example, the shell prints its status between two NUL bytes.
+  const script = [
+    `exec 2>&1; set -o pipefail; trap 'status=failed' ERR`,
+    ...examples.map(({ commands }) => `status=ok\n${commands}printf '\\0%s\\0' $status`),
+  ]
+    .join('\n')
+    .replaceAll('http://localhost:8080', node.url)
+    .replaceAll('http://localhost:8084', otherNode.url)
+    .replaceAll('http://localhost:9464', node.adminUrl)
+    .replaceAll('npx dht', `"${process.execPath}" "${ROOT}/bin/dht.js"`);
+  const cwd = await mkdtemp(path.join(directory, 'page-'));
+  const env = {
+    PATH: [path.dirname(aws), process.env['PATH']].join(path.delimiter),
+    HOME: cwd,
+    DHT_URL: node.url,
+    AWS_EC2_METADATA_DISABLED: 'true',
+  };
+  const results = (await run('bash', ['-c', script], { cwd, env })).split('\0');
+
+  for (const [index, { commands, output }] of examples.entries()) {
+    const [actualOutput = '', status] = results.slice(2 * index);
+    // Recent AWS CLI versions prefix their error messages.
+    const normalized = removeWhitespace(actualOutput.replace('aws: [ERROR]: ', ''));
+    expect({ commands, status, output: output === undefined ? actualOutput : normalized }).toEqual({
+      commands,
+      status: output?.startsWith('An error occurred') === true ? 'failed' : 'ok',
+      output: output === undefined ? expect.any(String) : expect.stringMatching(toPattern(output)),
+    });
+  }
+}
+
+test('finds the examples of the feature guides', () => {
+  const guides = ['encryption', 'lifecycle', 'object-lock', 'policies', 'presigned-urls', 'versioning'];
+  expect(pages).toEqual(expect.arrayContaining(guides.map((guide) => `docs/guides/${guide}.md`)));
+});
+
+test.concurrent.each(pages)('the examples in %s produce the documented output', async (page) => {
+  await checkExamples([...(await readExamples(SETUP_PAGE)), ...(await readExamples(page))], guideNode);
+});
+
+test('the README quick start stores an object in a bucket that the console lists', async () => {
+  const cluster = await RealRing.create({ isBuilt: true });
+  try {
+    await cluster.startStable(2);
+    const [first, second] = cluster.nodes as [RealNode, RealNode];
+    await checkExamples(await readExamples('README.md'), first, second);
+    // The console makes the same two requests.
+    expect(await (await fetch(`${first.url}/v1/buckets`)).json()).toMatchObject({ buckets: [{ name: 'demo' }] });
+    expect(await (await fetch(`${first.url}/demo?list-type=2`)).text()).toContain('<Key>hello.txt</Key>');
+  } finally {
+    await cluster.stop();
+  }
+});
