@@ -55,7 +55,8 @@ function formatForecast(first: CapacityView['firstFull']): string {
   if (first === null) return 'No growth in usage has been observed.';
   const { name, seconds, measuredSeconds } = first;
   const timeUntilFull = seconds > YEAR_SECONDS ? 'in more than a year' : `in about ${formatDuration(seconds)}`;
-  return `At the growth rate of the last ${formatDuration(measuredSeconds)}, ${name} will fill up first, ${timeUntilFull}.`;
+  const period = formatDuration(measuredSeconds);
+  return `At the growth rate of the last ${period}, ${name} will fill up first, ${timeUntilFull}.`;
 }
 
 const WIDTH = 300;
@@ -71,9 +72,15 @@ function History({ points }: { readonly points: CapacityView['history'] }): JSX.
   const first = visiblePoints[0] ?? last;
   const maxBytes = Math.max(1, ...visiblePoints.map(({ bodyBytes }) => bodyBytes));
   const spanMs = Math.max(1, last.atMs - first.atMs);
-  const toCoordinates = ({ atMs, bodyBytes }: (typeof points)[number]): string =>
-    `${(((atMs - first.atMs) / spanMs) * WIDTH).toFixed(1)} ${(HEIGHT - (bodyBytes / maxBytes) * (HEIGHT - 4)).toFixed(1)}`;
-  const line = `M${[...visiblePoints, ...(visiblePoints.length === 1 ? [{ ...last, atMs: last.atMs + 1 }] : [])].map(toCoordinates).join('L')}`;
+  const toCoordinates = ({ atMs, bodyBytes }: (typeof points)[number]): string => {
+    const x = ((atMs - first.atMs) / spanMs) * WIDTH;
+    const y = HEIGHT - (bodyBytes / maxBytes) * (HEIGHT - 4);
+    return `${x.toFixed(1)} ${y.toFixed(1)}`;
+  };
+  // A line needs two points.
+  const padding = visiblePoints.length === 1 ? [{ ...last, atMs: last.atMs + 1 }] : [];
+  const line = `M${[...visiblePoints, ...padding].map(toCoordinates).join('L')}`;
+  const change = `From ${formatBytes(first.bodyBytes)} to ${formatBytes(last.bodyBytes)}`;
   return (
     <figure class="history">
       <figcaption>
@@ -92,7 +99,7 @@ function History({ points }: { readonly points: CapacityView['history'] }): JSX.
         viewBox={`0 0 ${WIDTH} ${HEIGHT}`}
         preserveAspectRatio="none"
         role="img"
-        aria-label={`From ${formatBytes(first.bodyBytes)} to ${formatBytes(last.bodyBytes)}, peak ${formatBytes(maxBytes)}`}
+        aria-label={`${change}, peak ${formatBytes(maxBytes)}`}
       >
         <path d={`${line}V${HEIGHT}H0Z`} class="area" />
         <path d={line} />

@@ -1,26 +1,25 @@
 /**
- * What comments and documents cite is there: rules and sections of docs/internals/protocol.md,
- * papers in docs/internals/references.md,
- * invariants in test/README.md, and files.
+ * Checks that references in comments and documents resolve: rules and sections of docs/internals/protocol.md, papers in
+ * docs/internals/references.md, invariants in test/README.md, and file paths.
  */
 import { readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { describe, expect, test } from '@jest/globals';
 
 const ROOT = path.resolve(import.meta.dirname, '../..');
-/** Made by programs or installed: not ours to check, and not there in a fresh copy. */
-const SKIPPED = new Set(['.git', 'node_modules', 'dist', 'data', 'coverage', 'reports']);
+/** Generated or installed directories, which are absent from a fresh checkout. */
+const SKIPPED_DIRECTORIES = new Set(['.git', 'node_modules', 'dist', 'data', 'coverage', 'reports']);
 
 const COMMENT = /\/\*[\s\S]*?\*\/|(?<!\S)\/\/ .*$/gm;
-/** Examples in documents name files that are made by whoever tries them. */
-const EXAMPLE = /^(?:```[\s\S]*?^```| {4}.*)$/gm;
+/** Code blocks are skipped, because examples may name files that the reader creates. */
+const CODE_BLOCK = /^(?:```[\s\S]*?^```| {4}.*)$/gm;
 const PAPER = /\[([A-Za-z][^\]]*)\]/g;
 const SECTION = /protocol#([a-z0-9-]+)/g;
 const RULE = /\b[RL][1-9]\d?\b/g;
 const INVARIANT = /\bI[1-9]\d?\b/g;
-/** A folder of the repository, and what is below it. */
-const PLACE = /(?<![\w.@/<*$}{-])(?:src|test|docs|charts|loadtest|k8s|bin)\/[\w./-]*\w(?![\w*/<{-]|\.[<*])/g;
-/** A module or a document, with or without a folder before it. */
+/** A path that starts with a top-level directory of the repository. */
+const REPOSITORY_PATH = /(?<![\w.@/<*$}{-])(?:src|test|docs|charts|loadtest|k8s|bin)\/[\w./-]*\w(?![\w*/<{-]|\.[<*])/g;
+/** A TypeScript or Markdown file name, optionally with a directory. */
 const FILE = /(?<![\w.@/<*$}{-])(?:\.{0,2}\/)?(?:[\w.-]+\/)*[\w.-]+\.(?:ts|md)(?![\w*/-])/g;
 const LINK = /\]\((?!https?:|mailto:)([^)#\s]*)(?:#([^)\s]*))?\)/g;
 
@@ -29,29 +28,29 @@ interface Text {
   readonly text: string;
 }
 
-function filesBelow(folder: string): string[] {
-  return readdirSync(path.join(ROOT, folder), { withFileTypes: true }).flatMap((entry) => {
-    const file = path.posix.join(folder, entry.name);
+function listFiles(directory: string): string[] {
+  return readdirSync(path.join(ROOT, directory), { withFileTypes: true }).flatMap((entry) => {
+    const file = path.posix.join(directory, entry.name);
     if (!entry.isDirectory()) return [file];
-    return SKIPPED.has(entry.name) ? [] : filesBelow(file);
+    return SKIPPED_DIRECTORIES.has(entry.name) ? [] : listFiles(file);
   });
 }
 
 const read = (file: string): string => readFileSync(path.join(ROOT, file), 'utf8');
-const all = (text: string, pattern: RegExp): string[] =>
+const findMatches = (text: string, pattern: RegExp): string[] =>
   [...text.matchAll(pattern)].map((match) => match[1] ?? match[0]);
-const commentsOf = (text: string): string => all(text, COMMENT).join('\n');
+const extractComments = (text: string): string => findMatches(text, COMMENT).join('\n');
 
-/** What stands after "Source:" in the comments. */
-function sourcesOf(text: string): string {
-  return all(text, COMMENT)
+/** Returns the text that follows "Source:" in each comment. */
+function extractSources(text: string): string {
+  return findMatches(text, COMMENT)
     .map((comment) => (comment.includes('Source:') ? comment.slice(comment.indexOf('Source:')) : ''))
     .join('\n');
 }
 
-/** Anchors of a document: of its headings as GitHub makes them, and explicit ones. */
-function anchorsOf(markdown: string): Set<string> {
-  const headings = all(markdown, /^#+ (.*)$/gm).map((heading) =>
+/** Returns a document's anchors: GitHub heading slugs and explicit IDs. */
+function extractAnchors(markdown: string): Set<string> {
+  const headings = findMatches(markdown, /^#+ (.*)$/gm).map((heading) =>
     heading
       .replace(/<[^>]*>/g, '')
       .toLowerCase()
@@ -59,29 +58,35 @@ function anchorsOf(markdown: string): Set<string> {
       .trim()
       .replace(/\s/g, '-'),
   );
-  return new Set([...headings, ...all(markdown, /<a id="([^"]+)">/g)]);
+  return new Set([...headings, ...findMatches(markdown, /<a id="([^"]+)">/g)]);
 }
 
-const FILES = filesBelow('.');
-const isThere = (place: string): boolean =>
-  FILES.some((file) => file === place || file.startsWith(`${place}/`) || file.startsWith(`${place}.`));
-const textsOf = (folders: readonly string[], ending: string): readonly Text[] =>
-  FILES.filter((file) => folders.some((folder) => file.startsWith(folder)) && file.endsWith(ending)).map((file) => ({
-    file,
-    text: read(file),
-  }));
-const CODE = textsOf(['src/', 'test/', 'loadtest/'], '.ts').filter(({ file }) => !import.meta.filename.endsWith(file));
-const DOCUMENTS = textsOf([''], '.md');
+const FILES = listFiles('.');
+const pathExists = (repositoryPath: string): boolean =>
+  FILES.some(
+    (file) => file === repositoryPath || file.startsWith(`${repositoryPath}/`) || file.startsWith(`${repositoryPath}.`),
+  );
+const readTexts = (directories: readonly string[], extension: string): readonly Text[] =>
+  FILES.filter((file) => directories.some((directory) => file.startsWith(directory)) && file.endsWith(extension)).map(
+    (file) => ({
+      file,
+      text: read(file),
+    }),
+  );
+const CODE = readTexts(['src/', 'test/', 'loadtest/'], '.ts').filter(
+  ({ file }) => !import.meta.filename.endsWith(file),
+);
+const DOCUMENTS = readTexts([''], '.md');
 
 const PROTOCOL = read('docs/internals/protocol.md');
-const PROTOCOL_ANCHORS = anchorsOf(PROTOCOL);
+const PROTOCOL_ANCHORS = extractAnchors(PROTOCOL);
 const PAPERS = read('docs/internals/references.md')
   .split('\n')
   .filter((line) => line.startsWith('| ') && !line.startsWith('| key '))
   .map((line) => (line.split('|')[1] as string).split(',').map((key) => key.trim()));
 const KNOWN_PAPERS = new Set(PAPERS.flat());
 const INVARIANTS = new Set(
-  all(
+  findMatches(
     read('test/README.md')
       .split('\n')
       .map((line) => line.split('|')[1])
@@ -90,86 +95,94 @@ const INVARIANTS = new Set(
   ),
 );
 
-/** Rules, sections and invariants that a text cites, or papers after "Source:" in its comments, that aren't there. */
-function deadCitations(text: string): string[] {
+/** Returns the cited rules, sections, invariants and papers that do not exist. */
+function findBrokenCitations(text: string): string[] {
   return [
-    ...all(text, SECTION).filter((anchor) => !PROTOCOL_ANCHORS.has(anchor)),
-    ...all(text, RULE).filter((rule) => !PROTOCOL_ANCHORS.has(rule.toLowerCase())),
-    ...all(text, INVARIANT).filter((invariant) => !INVARIANTS.has(invariant)),
-    ...all(sourcesOf(text), PAPER).filter((paper) => !KNOWN_PAPERS.has(paper)),
+    ...findMatches(text, SECTION).filter((anchor) => !PROTOCOL_ANCHORS.has(anchor)),
+    ...findMatches(text, RULE).filter((rule) => !PROTOCOL_ANCHORS.has(rule.toLowerCase())),
+    ...findMatches(text, INVARIANT).filter((invariant) => !INVARIANTS.has(invariant)),
+    ...findMatches(extractSources(text), PAPER).filter((paper) => !KNOWN_PAPERS.has(paper)),
   ];
 }
 
-/** Files and folders that a text names and that aren't there. Paths may leave out the folders at their beginning. */
-function missingFiles(text: string): string[] {
-  const places = all(text, PLACE).filter((place) => !isThere(place));
-  const files = all(text, FILE).filter((named) => {
-    const end = `/${named.replace(/^(?:\.{1,2}\/)+/, '')}`;
-    return !FILES.some((file) => `/${file}`.endsWith(end));
+/** Returns the mentioned files and directories that do not exist. A file path may omit leading directories. */
+function findMissingFiles(text: string): string[] {
+  const repositoryPaths = findMatches(text, REPOSITORY_PATH).filter((repositoryPath) => !pathExists(repositoryPath));
+  const files = findMatches(text, FILE).filter((mention) => {
+    const suffix = `/${mention.replace(/^(?:\.{1,2}\/)+/, '')}`;
+    return !FILES.some((file) => `/${file}`.endsWith(suffix));
   });
-  return [...new Set([...places, ...files])];
+  return [...new Set([...repositoryPaths, ...files])];
 }
 
-/** Links of a document to a file that isn't there, or to an anchor that its target lacks. */
-function deadLinks(text: string, file: string): string[] {
+/** Returns the Markdown links whose target file or anchor does not exist. */
+function findBrokenLinks(text: string, file: string): string[] {
   return [...text.matchAll(LINK)].flatMap(([, target = '', anchor]) => {
-    const linked = target === '' ? file : path.posix.join(path.posix.dirname(file), target);
+    const targetFile = target === '' ? file : path.posix.join(path.posix.dirname(file), target);
     const isAnchored =
-      anchor === undefined || !linked.endsWith('.md') || (isThere(linked) && anchorsOf(read(linked)).has(anchor));
-    return isThere(linked) && isAnchored ? [] : [`${target}#${anchor ?? ''}`];
+      anchor === undefined ||
+      !targetFile.endsWith('.md') ||
+      (pathExists(targetFile) && extractAnchors(read(targetFile)).has(anchor));
+    return pathExists(targetFile) && isAnchored ? [] : [`${target}#${anchor ?? ''}`];
   });
 }
 
-const found = (texts: readonly Text[], check: (text: string, file: string) => string[]): string[] =>
-  texts.flatMap(({ file, text }) => check(text, file).map((what) => `${file}: ${what}`));
+const collectProblems = (texts: readonly Text[], check: (text: string, file: string) => string[]): string[] =>
+  texts.flatMap(({ file, text }) => check(text, file).map((problem) => `${file}: ${problem}`));
 
 describe('citations', () => {
-  test('of rules, sections, invariants and papers lead somewhere', () => {
-    expect(found([...CODE, ...DOCUMENTS], deadCitations)).toEqual([]);
+  test('every cited rule, section, invariant and paper exists', () => {
+    expect(collectProblems([...CODE, ...DOCUMENTS], findBrokenCitations)).toEqual([]);
   });
 
-  test('name every rule of the protocol, and every source that is listed', () => {
-    const comments = CODE.map(({ text }) => commentsOf(text)).join('\n');
-    const cited = new Set(all(comments, RULE).map((rule) => rule.toLowerCase()));
+  test('every protocol rule and every listed paper is cited', () => {
+    const comments = CODE.map(({ text }) => extractComments(text)).join('\n');
+    const cited = new Set(findMatches(comments, RULE).map((rule) => rule.toLowerCase()));
     const rules = [...PROTOCOL_ANCHORS].filter((anchor) => /^[rl]\d+$/.test(anchor));
     expect(rules.length).toBeGreaterThanOrEqual(28);
     expect(rules.filter((rule) => !cited.has(rule))).toEqual([]);
-    const everything = [comments, ...DOCUMENTS.map(({ text }) => text)].join('\n');
-    expect(PAPERS.filter((keys) => !keys.some((key) => everything.includes(`[${key}]`)))).toEqual([]);
+    const allText = [comments, ...DOCUMENTS.map(({ text }) => text)].join('\n');
+    expect(PAPERS.filter((keys) => !keys.some((key) => allText.includes(`[${key}]`)))).toEqual([]);
   });
 
-  test('of files name files that are there', () => {
-    expect(found(CODE, (text) => missingFiles(commentsOf(text)))).toEqual([]);
-    expect(found(DOCUMENTS, (text) => missingFiles(text.replaceAll(EXAMPLE, '')))).toEqual([]);
-    expect(found(DOCUMENTS, deadLinks)).toEqual([]);
+  test('every mentioned file and link target exists', () => {
+    expect(collectProblems(CODE, (text) => findMissingFiles(extractComments(text)))).toEqual([]);
+    expect(collectProblems(DOCUMENTS, (text) => findMissingFiles(text.replaceAll(CODE_BLOCK, '')))).toEqual([]);
+    expect(collectProblems(DOCUMENTS, findBrokenLinks)).toEqual([]);
   });
 
-  test('are missed when they lead nowhere', () => {
-    const comment = '/** As R99 and I99 say. Source: [Nobody] "Nothing"; protocol#nowhere, R1; layout/nothing.ts. */';
-    expect(deadCitations(comment)).toEqual(['nowhere', 'R99', 'I99', 'Nobody']);
-    expect(missingFiles(comment)).toEqual(['layout/nothing.ts']);
+  test('the checks detect broken references', () => {
+    const comment = '/** See R99 and I99. Source: [Unknown] "Title"; protocol#nowhere, R1; layout/nothing.ts. */';
+    expect(findBrokenCitations(comment)).toEqual(['nowhere', 'R99', 'I99', 'Unknown']);
+    expect(findMissingFiles(comment)).toEqual(['layout/nothing.ts']);
     expect(
-      deadLinks('[a](docs/nothing.md) [b](docs/internals/protocol.md#nowhere) [c](docs/internals/protocol.md#r1)', 'README.md'),
+      findBrokenLinks(
+        '[a](docs/nothing.md) [b](docs/internals/protocol.md#nowhere) [c](docs/internals/protocol.md#r1)',
+        'README.md',
+      ),
     ).toEqual(['docs/nothing.md#', 'docs/internals/protocol.md#nowhere']);
   });
 });
 
 describe('the rules in docs/internals/protocol.md', () => {
-  /** Switches and tests, by the table of test/simulation/must-fail. */
+  /** Rows of the must-fail table, which maps rule flags to tests. */
   const rows = read('test/simulation/must-fail/README.md')
     .split('\n')
     .filter((line) => line.startsWith('| '))
     .map((line) => line.split('|').map((cell) => cell.trim()));
 
-  test.each(all(PROTOCOL, /^### (<a id="r\d+">.*)$/gm))('%s has its switches and tests', (heading) => {
-    const section = PROTOCOL.slice(PROTOCOL.indexOf(heading)).split('\n### ')[0] as string;
-    const [, switches = '', tests = ''] = /Switch(?:es)?: (.*?) Tests? that turns? it off: (.*)$/m.exec(section) ?? [];
-    const names = all(switches, /`(\w+)`/g);
-    const switched = rows.filter((cells) => names.some((name) => cells[3] === `\`${name}\``));
-    expect(new Set(switched.map((cells) => cells[3])).size).toBe(names.length);
-    expect(names).not.toEqual([]);
-    const isTest = (name: string): boolean => FILES.some((file) => file.endsWith(`/${name}.test.ts`));
-    const listed = switched.flatMap((cells) => all(cells[5] ?? '', /`([\w-]+)`/g));
-    expect(new Set(all(tests, /`([\w-]+)`/g).filter(isTest))).toEqual(new Set(listed));
-  });
+  test.each(findMatches(PROTOCOL, /^### (<a id="r\d+">.*)$/gm))(
+    '%s lists the same rule flags and tests as the must-fail table',
+    (heading) => {
+      const section = PROTOCOL.slice(PROTOCOL.indexOf(heading)).split('\n### ')[0] as string;
+      const [, flags = '', tests = ''] = /Switch(?:es)?: (.*?) Tests? that turns? it off: (.*)$/m.exec(section) ?? [];
+      const names = findMatches(flags, /`(\w+)`/g);
+      const flagRows = rows.filter((cells) => names.some((name) => cells[3] === `\`${name}\``));
+      expect(new Set(flagRows.map((cells) => cells[3])).size).toBe(names.length);
+      expect(names).not.toEqual([]);
+      const isTest = (name: string): boolean => FILES.some((file) => file.endsWith(`/${name}.test.ts`));
+      const listedTests = flagRows.flatMap((cells) => findMatches(cells[5] ?? '', /`([\w-]+)`/g));
+      expect(new Set(findMatches(tests, /`([\w-]+)`/g).filter(isTest))).toEqual(new Set(listedTests));
+    },
+  );
 });

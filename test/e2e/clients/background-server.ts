@@ -2,7 +2,7 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { setTimeout } from 'node:timers/promises';
 
-const START_MS_MAX = 60_000;
+const START_TIMEOUT_MS = 60_000;
 
 /**
  * Starts a third-party server and waits until `readyUrl` responds with a status below 500.
@@ -24,7 +24,7 @@ export async function startServer(
     child.kill('SIGTERM');
     await closed;
   };
-  const deadline = Date.now() + START_MS_MAX;
+  const deadline = Date.now() + START_TIMEOUT_MS;
   while (child.exitCode === null && Date.now() < deadline) {
     const response = await fetch(readyUrl).catch(() => null);
     if (response !== null && response.status < 500) return stop;

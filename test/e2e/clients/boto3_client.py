@@ -1,4 +1,4 @@
-"""boto3 against two nodes: what one takes the other gives."""
+"""Tests boto3 against two nodes, writing through one and reading through the other."""
 
 import hashlib
 import io
@@ -14,11 +14,11 @@ MIB = 1024 * 1024
 PORTS = [os.environ[name].rsplit(":", 1)[1] for name in ("ENDPOINT", "OTHER_ENDPOINT")]
 
 
-def client(endpoint, **options):
+def create_client(endpoint, **options):
     return boto3.client("s3", endpoint_url=endpoint, config=Config(**options))
 
 
-def code_of(call, **arguments):
+def get_error_code(call, **arguments):
     try:
         call(**arguments)
     except ClientError as error:
@@ -26,63 +26,69 @@ def code_of(call, **arguments):
     return None
 
 
-one = client(os.environ["ENDPOINT"])
-other = client(os.environ["OTHER_ENDPOINT"])
+node_a = create_client(os.environ["ENDPOINT"])
+node_b = create_client(os.environ["OTHER_ENDPOINT"])
 bucket = "boto3"
-one.create_bucket(Bucket=bucket)
-assert bucket in [found["Name"] for found in other.list_buckets()["Buckets"]]
+node_a.create_bucket(Bucket=bucket)
+assert bucket in [item["Name"] for item in node_b.list_buckets()["Buckets"]]
 
-# Objects, with what clients say of them.
+# Objects, metadata, ranges and conditional requests.
 name = "a folder/ü+%2F &?.txt"
-one.put_object(Bucket=bucket, Key=name, Body=b"hello", ContentType="text/plain", Metadata={"color": "blue"})
-found = other.get_object(Bucket=bucket, Key=name)
-assert found["Body"].read() == b"hello"
-assert (found["ContentType"], found["Metadata"]) == ("text/plain", {"color": "blue"})
-assert other.get_object(Bucket=bucket, Key=name, Range="bytes=1-2")["Body"].read() == b"el"
-assert code_of(one.get_object, Bucket=bucket, Key="missing") == "NoSuchKey"
-assert code_of(one.get_object, Bucket=bucket, Key=name, IfNoneMatch=found["ETag"]) == "304"
-assert code_of(one.put_object, Bucket=bucket, Key=name, Body=b"", IfNoneMatch="*") == "PreconditionFailed"
+node_a.put_object(Bucket=bucket, Key=name, Body=b"hello", ContentType="text/plain", Metadata={"color": "blue"})
+response = node_b.get_object(Bucket=bucket, Key=name)
+assert response["Body"].read() == b"hello"
+assert (response["ContentType"], response["Metadata"]) == ("text/plain", {"color": "blue"})
+assert node_b.get_object(Bucket=bucket, Key=name, Range="bytes=1-2")["Body"].read() == b"el"
+assert get_error_code(node_a.get_object, Bucket=bucket, Key="missing") == "NoSuchKey"
+assert get_error_code(node_a.get_object, Bucket=bucket, Key=name, IfNoneMatch=response["ETag"]) == "304"
+assert get_error_code(node_a.put_object, Bucket=bucket, Key=name, Body=b"", IfNoneMatch="*") == "PreconditionFailed"
 
-# Listings in pages, with folders.
+# Paginated and delimited listings.
 for i in range(25):
-    one.put_object(Bucket=bucket, Key=f"many/{i:02}", Body=b"")
-pages = list(other.get_paginator("list_objects_v2").paginate(Bucket=bucket, Prefix="many/", PaginationConfig={"PageSize": 10}))
+    node_a.put_object(Bucket=bucket, Key=f"many/{i:02}", Body=b"")
+paginator = node_b.get_paginator("list_objects_v2")
+pages = list(paginator.paginate(Bucket=bucket, Prefix="many/", PaginationConfig={"PageSize": 10}))
 assert [item["Key"] for page in pages for item in page["Contents"]] == [f"many/{i:02}" for i in range(25)]
-assert [item["Prefix"] for item in other.list_objects_v2(Bucket=bucket, Delimiter="/")["CommonPrefixes"]] == ["a folder/", "many/"]
+prefixes = node_b.list_objects_v2(Bucket=bucket, Delimiter="/")["CommonPrefixes"]
+assert [item["Prefix"] for item in prefixes] == ["a folder/", "many/"]
 
-# 100 MB in parts, copied in parts, and read back by ranges side by side.
+# 100 MiB multipart upload, multipart copy, and concurrent ranged download.
 body = os.urandom(MIB) * 100
-parts = TransferConfig(multipart_threshold=8 * MIB, multipart_chunksize=16 * MIB)
-one.upload_fileobj(io.BytesIO(body), bucket, "large", Config=parts)
-other.copy({"Bucket": bucket, "Key": "large"}, bucket, "large copy", Config=parts)
-assert one.head_object(Bucket=bucket, Key="large copy")["ETag"].endswith('-7"')
-back = io.BytesIO()
-one.download_fileobj(bucket, "large copy", back, Config=parts)
-assert hashlib.sha256(back.getbuffer()).digest() == hashlib.sha256(body).digest()
+transfer_config = TransferConfig(multipart_threshold=8 * MIB, multipart_chunksize=16 * MIB)
+node_a.upload_fileobj(io.BytesIO(body), bucket, "large", Config=transfer_config)
+node_b.copy({"Bucket": bucket, "Key": "large"}, bucket, "large copy", Config=transfer_config)
+assert node_a.head_object(Bucket=bucket, Key="large copy")["ETag"].endswith('-7"')
+downloaded = io.BytesIO()
+node_a.download_fileobj(bucket, "large copy", downloaded, Config=transfer_config)
+assert hashlib.sha256(downloaded.getbuffer()).digest() == hashlib.sha256(body).digest()
 
-# The bucket in the name of the host, which no name server here knows.
+# Virtual-hosted-style addressing. DNS may not resolve *.localhost, so patch the resolver.
 resolve = socket.getaddrinfo
-socket.getaddrinfo = lambda host, *rest, **more: resolve("localhost" if host.endswith(".localhost") else host, *rest, **more)
+socket.getaddrinfo = lambda host, *args, **kwargs: resolve(
+    "localhost" if host.endswith(".localhost") else host, *args, **kwargs
+)
 if os.environ["ENDPOINT"].startswith("http:"):
-    virtual = client(f"http://s3.localhost:{PORTS[0]}", s3={"addressing_style": "virtual"})
+    virtual = create_client(f"http://s3.localhost:{PORTS[0]}", s3={"addressing_style": "virtual"})
     assert virtual.get_object(Bucket=bucket, Key=name)["Body"].read() == b"hello"
 
-# Versions.
+# Versioning.
 versions = "boto3-versions"
-one.create_bucket(Bucket=versions)
-one.put_bucket_versioning(Bucket=versions, VersioningConfiguration={"Status": "Enabled"})
-first = one.put_object(Bucket=versions, Key="versioned", Body=b"1")["VersionId"]
-other.put_object(Bucket=versions, Key="versioned", Body=b"2")
-assert one.get_object(Bucket=versions, Key="versioned", VersionId=first)["Body"].read() == b"1"
+node_a.create_bucket(Bucket=versions)
+node_a.put_bucket_versioning(Bucket=versions, VersioningConfiguration={"Status": "Enabled"})
+first = node_a.put_object(Bucket=versions, Key="versioned", Body=b"1")["VersionId"]
+node_b.put_object(Bucket=versions, Key="versioned", Body=b"2")
+assert node_a.get_object(Bucket=versions, Key="versioned", VersionId=first)["Body"].read() == b"1"
 
-assert other.get_bucket_versioning(Bucket=versions)["Status"] == "Enabled"
+assert node_b.get_bucket_versioning(Bucket=versions)["Status"] == "Enabled"
 
-# Everything goes, and then the buckets.
-assert code_of(one.delete_bucket, Bucket=versions) == "BucketNotEmpty"
-for page in one.get_paginator("list_object_versions").paginate(Bucket=versions):
-    gone = [{"Key": item["Key"], "VersionId": item["VersionId"]} for item in page.get("Versions", []) + page.get("DeleteMarkers", [])]
-    assert "Errors" not in other.delete_objects(Bucket=versions, Delete={"Objects": gone})
-one.delete_bucket(Bucket=versions)
-assert code_of(other.head_bucket, Bucket=versions) == "404"
-one.delete_objects(Bucket=bucket, Delete={"Objects": [{"Key": item["Key"]} for item in one.list_objects(Bucket=bucket)["Contents"]]})
-other.delete_bucket(Bucket=bucket)
+# Delete all objects and versions, then the buckets.
+assert get_error_code(node_a.delete_bucket, Bucket=versions) == "BucketNotEmpty"
+for page in node_a.get_paginator("list_object_versions").paginate(Bucket=versions):
+    items = page.get("Versions", []) + page.get("DeleteMarkers", [])
+    targets = [{"Key": item["Key"], "VersionId": item["VersionId"]} for item in items]
+    assert "Errors" not in node_b.delete_objects(Bucket=versions, Delete={"Objects": targets})
+node_a.delete_bucket(Bucket=versions)
+assert get_error_code(node_b.head_bucket, Bucket=versions) == "404"
+targets = [{"Key": item["Key"]} for item in node_a.list_objects(Bucket=bucket)["Contents"]]
+node_a.delete_objects(Bucket=bucket, Delete={"Objects": targets})
+node_b.delete_bucket(Bucket=bucket)

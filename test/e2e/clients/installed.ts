@@ -6,11 +6,11 @@ import { execFile, execFileSync, spawnSync, type ExecFileOptions } from 'node:ch
 import { copyFileSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
-const HERE = import.meta.dirname;
-const FOLDER = path.resolve(HERE, '../../../node_modules/.cache/s3-clients');
-const PYTHON = path.join(FOLDER, 'python');
-/** Where the Node programs find their packages. */
-export const NODE_FOLDER = path.join(FOLDER, 'node');
+const CLIENTS_DIRECTORY = import.meta.dirname;
+const CACHE_DIRECTORY = path.resolve(CLIENTS_DIRECTORY, '../../../node_modules/.cache/s3-clients');
+const VENV_DIRECTORY = path.join(CACHE_DIRECTORY, 'python');
+/** Working directory from which Node clients resolve their packages. */
+export const NODE_DIRECTORY = path.join(CACHE_DIRECTORY, 'node');
 const PROGRAMS = {
   aws: { args: ['--version'], version: /aws-cli\/2\./, source: 'version 2 of the AWS CLI (conda-forge: awscli)' },
   mc: { args: ['--version'], version: /MinIO/, source: 'the MinIO client (conda-forge: minio-client)' },
@@ -20,7 +20,11 @@ const PROGRAMS = {
   restic: { args: ['version'], version: /restic \d/, source: 'restic (conda-forge: restic)' },
 } as const;
 
-/** Runs a program to its end; rejects with all that it wrote when that isn't a good one. */
+/**
+ * Runs a program and returns its stdout.
+ *
+ * @throws Error with stdout and stderr if it fails or times out.
+ */
 export function run(
   file: string,
   args: readonly string[],
@@ -31,13 +35,13 @@ export function run(
       file,
       args,
       { maxBuffer: 64 * 1024 * 1024, timeout: 300_000, ...options },
-      (error, out, err) => {
-        const text = out.toString();
+      (error, stdout, stderr) => {
+        const text = stdout.toString();
         if (error === null) resolve(text);
         else
           reject(
             new Error(
-              `${path.basename(file)} ${args.join(' ')}: ${error.code ?? error.signal}\n${text}${err.toString()}`,
+              `${path.basename(file)} ${args.join(' ')}: ${error.code ?? error.signal}\n${text}${stderr.toString()}`,
             ),
           );
       },
@@ -46,23 +50,28 @@ export function run(
   });
 }
 
-/** The program of a Python package of requirements.txt. */
-export function pythonProgram(name: string): string {
-  const program = path.join(PYTHON, 'bin', name);
-  if (isCurrent('requirements.txt', PYTHON)) return program;
-  execFileSync('python3', ['-m', 'venv', PYTHON]);
-  execFileSync(path.join(PYTHON, 'bin/pip'), ['install', '--quiet', '-r', path.join(HERE, 'requirements.txt')]);
-  remember('requirements.txt', PYTHON);
+/** Returns the path of an executable in the virtual environment, installing requirements.txt first if needed. */
+export function requirePythonProgram(name: string): string {
+  const program = path.join(VENV_DIRECTORY, 'bin', name);
+  if (isInstalled('requirements.txt', VENV_DIRECTORY)) return program;
+  execFileSync('python3', ['-m', 'venv', VENV_DIRECTORY]);
+  execFileSync(path.join(VENV_DIRECTORY, 'bin/pip'), [
+    'install',
+    '--quiet',
+    '-r',
+    path.join(CLIENTS_DIRECTORY, 'requirements.txt'),
+  ]);
+  writeStamp('requirements.txt', VENV_DIRECTORY);
   return program;
 }
 
-/** Installs the packages of package.json. */
+/** Installs the dependencies in package.json, unless they are up to date. */
 export function installNodePackages(): void {
-  if (isCurrent('package.json', NODE_FOLDER)) return;
-  mkdirSync(NODE_FOLDER, { recursive: true });
-  copyFileSync(path.join(HERE, 'package.json'), path.join(NODE_FOLDER, 'package.json'));
-  execFileSync('npm', ['install', '--silent', '--no-audit', '--no-fund'], { cwd: NODE_FOLDER });
-  remember('package.json', NODE_FOLDER);
+  if (isInstalled('package.json', NODE_DIRECTORY)) return;
+  mkdirSync(NODE_DIRECTORY, { recursive: true });
+  copyFileSync(path.join(CLIENTS_DIRECTORY, 'package.json'), path.join(NODE_DIRECTORY, 'package.json'));
+  execFileSync('npm', ['install', '--silent', '--no-audit', '--no-fund'], { cwd: NODE_DIRECTORY });
+  writeStamp('package.json', NODE_DIRECTORY);
 }
 
 /**
@@ -73,24 +82,26 @@ export function installNodePackages(): void {
  */
 export function requireProgram(name: keyof typeof PROGRAMS): string {
   const { args, version, source } = PROGRAMS[name];
-  const found = [...(process.env['PATH'] ?? '').split(path.delimiter), '/usr/sbin']
-    .map((folder) => path.join(folder, name))
+  const executable = [...(process.env['PATH'] ?? '').split(path.delimiter), '/usr/sbin']
+    .map((directory) => path.join(directory, name))
     .filter((file) => existsSync(file))
     .find((file) => {
       const { stdout, stderr } = spawnSync(file, args, { encoding: 'utf8' });
       return version.test(stdout + stderr);
     });
-  if (found === undefined) throw new Error(`${name} is not on the PATH. Install ${source}.`);
-  return found;
+  if (executable === undefined) throw new Error(`${name} is not on the PATH. Install ${source}.`);
+  return executable;
 }
 
-const stamp = (list: string, folder: string): string => path.join(folder, `.installed-${list}`);
+const getStampPath = (manifest: string, directory: string): string => path.join(directory, `.installed-${manifest}`);
 
-function isCurrent(list: string, folder: string): boolean {
-  const file = stamp(list, folder);
-  return existsSync(file) && readFileSync(file, 'utf8') === readFileSync(path.join(HERE, list), 'utf8');
+function isInstalled(manifest: string, directory: string): boolean {
+  const file = getStampPath(manifest, directory);
+  return (
+    existsSync(file) && readFileSync(file, 'utf8') === readFileSync(path.join(CLIENTS_DIRECTORY, manifest), 'utf8')
+  );
 }
 
-function remember(list: string, folder: string): void {
-  writeFileSync(stamp(list, folder), readFileSync(path.join(HERE, list)));
+function writeStamp(manifest: string, directory: string): void {
+  writeFileSync(getStampPath(manifest, directory), readFileSync(path.join(CLIENTS_DIRECTORY, manifest)));
 }

@@ -1,4 +1,4 @@
-/** Runs the commands of docs/guides/migrate.md, as written, from a real MinIO to a real node. */
+/** Runs the commands in docs/guides/migrate.md verbatim, migrating from a real MinIO server to a real node. */
 import { spawn, type ChildProcess } from 'node:child_process';
 import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import os from 'node:os';
@@ -20,10 +20,10 @@ const HEADERS = {
   Metadata: { owner: 'anna' },
 };
 const COMPRESSED = gzipSync('body {}');
-const ODD_KEY = 'a b+%é?#';
+const SPECIAL_CHARACTER_KEY = 'a b+%é?#';
 
 let directory: string;
-let ring: RealRing;
+let cluster: RealRing;
 let minio: ChildProcess;
 let endpoints: { readonly source: string; readonly target: string };
 let source: S3;
@@ -43,8 +43,8 @@ beforeAll(async () => {
     stdio: 'ignore',
   });
   await writeFile(`${directory}/root-key`, `${KEY}:${SECRET}`, { mode: 0o600 });
-  ring = await RealRing.create({ flags: ['--root-key-file', `${directory}/root-key`] });
-  const node = await ring.startNew([]);
+  cluster = await RealRing.create({ flags: ['--root-key-file', `${directory}/root-key`] });
+  const node = await cluster.startNew([]);
   endpoints = { source: `http://127.0.0.1:${port}`, target: node.url };
   [source, target] = [connect(endpoints.source), connect(endpoints.target)];
   await source.listBuckets();
@@ -52,17 +52,17 @@ beforeAll(async () => {
 
 afterAll(async () => {
   minio.kill('SIGKILL');
-  await ring.stop();
+  await cluster.stop();
   await rm(directory, { recursive: true, force: true, maxRetries: 3 });
 });
 
 function connect(endpoint: string, accessKeyId = KEY, secretAccessKey = SECRET): S3 {
   const credentials = { accessKeyId, secretAccessKey };
-  // The retries wait for MinIO to start.
+  // The retries cover MinIO's startup time.
   return new S3({ endpoint, credentials, region: 'us-east-1', forcePathStyle: true, maxAttempts: 10 });
 }
 
-function shell(commands: string): Promise<string> {
+function runShell(commands: string): Promise<string> {
   const script = commands
     .replaceAll('http://minio:9000', endpoints.source)
     .replaceAll('http://localhost:8080', endpoints.target)
@@ -75,7 +75,7 @@ function shell(commands: string): Promise<string> {
 }
 
 /** Removes and returns the next code block, which must contain `text`. */
-function nextBlock(text: string): string {
+function takeNextBlock(text: string): string {
   expect(blocks[0]).toContain(text);
   return blocks.shift() ?? '';
 }
@@ -90,7 +90,7 @@ async function readText(client: S3, Bucket: string, Key: string): Promise<string
 
 async function fillSource(Bucket: string, extra: Partial<Omit<PutObjectRequest, 'Body'>> = {}): Promise<void> {
   await source.putObject({ Bucket, Key: 'style', Body: COMPRESSED, Tagging: 'team=web', ...HEADERS, ...extra });
-  for (const Key of [ODD_KEY, 'changed', 'deleted']) await source.putObject({ Bucket, Key, Body: 'old' });
+  for (const Key of [SPECIAL_CHARACTER_KEY, 'changed', 'deleted']) await source.putObject({ Bucket, Key, Body: 'old' });
   await source.putObject({ Bucket, Key: 'empty/', Body: Buffer.alloc(0), ContentLength: 0 });
 }
 
@@ -99,35 +99,37 @@ async function changeSource(Bucket: string): Promise<void> {
   await source.deleteObject({ Bucket, Key: 'deleted' });
 }
 
-test('from a directory', async () => {
+test('migrates from a local directory', async () => {
   await mkdir(`${directory}/holiday`);
   await writeFile(`${directory}/holiday/a.jpg`, 'picture');
-  await shell(nextBlock('config create ring') + nextBlock('rclone copy') + nextBlock('dht put'));
+  await runShell(takeNextBlock('provider=Other') + takeNextBlock('rclone copy') + takeNextBlock('dht put'));
   expect([await listKeys('albums'), await listKeys('holiday')]).toEqual([['holiday/a.jpg'], ['a.jpg']]);
 });
 
-test('from MinIO with rclone', async () => {
+test('migrates from MinIO with rclone', async () => {
   const Bucket = 'photos';
   await source.createBucket({ Bucket });
   await fillSource(Bucket);
-  await shell(nextBlock('config create old'));
-  const copy = nextBlock('rclone copy');
-  await shell(copy);
+  await runShell(takeNextBlock('provider=Minio'));
+  const copy = takeNextBlock('rclone copy');
+  await runShell(copy);
   expect(await target.headObject({ Bucket, Key: 'style' })).toMatchObject(HEADERS);
 
   // Same content with a new modification time: by default rclone would rewrite the copy without its headers.
   await fillSource(Bucket);
-  await shell(copy);
+  await runShell(copy);
   expect(await target.headObject({ Bucket, Key: 'style' })).toMatchObject(HEADERS);
 
   await writeFile(`${directory}/anna.key`, 'anna-key:anna-secret', { mode: 0o600 });
-  await shell(nextBlock('dht user add'));
-  expect(await readText(connect(endpoints.target, 'anna-key', 'anna-secret'), Bucket, ODD_KEY)).toBe('old');
+  await runShell(takeNextBlock('dht user add'));
+  expect(await readText(connect(endpoints.target, 'anna-key', 'anna-secret'), Bucket, SPECIAL_CHARACTER_KEY)).toBe(
+    'old',
+  );
 
-  await shell(`mc alias set old http://minio:9000 KEY SECRET
+  await runShell(`mc alias set old http://minio:9000 KEY SECRET
 mc anonymous set download old/photos
 mc ilm rule add --expire-days 30 --prefix tmp/ old/photos`);
-  await shell(nextBlock('mc anonymous'));
+  await runShell(takeNextBlock('mc anonymous'));
   expect((await fetch(`${endpoints.target}/photos/changed`)).status).toBe(200);
   expect((await target.getBucketLifecycleConfiguration({ Bucket })).Rules).toMatchObject([
     { Filter: { Prefix: 'tmp/' }, Expiration: { Days: 30 } },
@@ -136,13 +138,13 @@ mc ilm rule add --expire-days 30 --prefix tmp/ old/photos`);
   await changeSource(Bucket);
   await source.putObject({ Bucket, Key: 'late', Body: COMPRESSED, ...HEADERS });
   await target.putObject({ Bucket, Key: 'only-in-dht', Body: 'x' });
-  await shell(nextBlock('rclone sync'));
-  expect(await listKeys(Bucket)).toEqual([ODD_KEY, 'changed', 'late', 'style']);
+  await runShell(takeNextBlock('rclone sync'));
+  expect(await listKeys(Bucket)).toEqual([SPECIAL_CHARACTER_KEY, 'changed', 'late', 'style']);
   expect(await readText(target, Bucket, 'changed')).toBe('new');
   for (const Key of ['style', 'late']) expect(await target.headObject({ Bucket, Key })).toMatchObject(HEADERS);
 });
 
-test('from MinIO with mc mirror', async () => {
+test('migrates from MinIO with mc mirror', async () => {
   const Bucket = 'records';
   const lock = {
     ObjectLockMode: 'GOVERNANCE',
@@ -151,12 +153,12 @@ test('from MinIO with mc mirror', async () => {
   } as const;
   await source.createBucket({ Bucket, ObjectLockEnabledForBucket: true });
   await fillSource(Bucket, lock);
-  const commands = nextBlock('mc mirror').split('\n');
-  await shell(commands.slice(0, 2).join('\n'));
+  const commands = takeNextBlock('mc mirror').split('\n');
+  await runShell(commands.slice(0, 2).join('\n'));
   await changeSource(Bucket);
-  await shell(commands.slice(2).join('\n'));
+  await runShell(commands.slice(2).join('\n'));
 
-  expect(await listKeys(Bucket)).toEqual([ODD_KEY, 'changed', 'empty/', 'style']);
+  expect(await listKeys(Bucket)).toEqual([SPECIAL_CHARACTER_KEY, 'changed', 'empty/', 'style']);
   expect(await readText(target, Bucket, 'changed')).toBe('new');
   expect(await target.headObject({ Bucket, Key: 'style' })).toMatchObject({ ...HEADERS, ...lock });
   expect((await target.getObjectTagging({ Bucket, Key: 'style' })).TagSet).toEqual([{ Key: 'team', Value: 'web' }]);

@@ -1,4 +1,4 @@
-"""MinIO's own library for Python against two nodes."""
+"""Tests the MinIO Python SDK against two nodes."""
 
 import io
 import os
@@ -9,24 +9,24 @@ from minio.commonconfig import CopySource
 from minio.deleteobjects import DeleteObject
 
 
-def client(endpoint):
+def create_client(endpoint):
     url = urlsplit(endpoint)
     keys = (os.environ["AWS_ACCESS_KEY_ID"], os.environ["AWS_SECRET_ACCESS_KEY"])
     return Minio(url.netloc, *keys, secure=url.scheme == "https")
 
 
-one = client(os.environ["ENDPOINT"])
-other = client(os.environ["OTHER_ENDPOINT"])
+node_a = create_client(os.environ["ENDPOINT"])
+node_b = create_client(os.environ["OTHER_ENDPOINT"])
 bucket = "minio-py"
-one.make_bucket(bucket)
+node_a.make_bucket(bucket)
 body = os.urandom(12 * 1024 * 1024)
-# Of unknown length: always in parts.
-one.put_object(bucket, "dir/large", io.BytesIO(body), -1, part_size=5 * 1024 * 1024)
-assert other.get_object(bucket, "dir/large").read() == body
-other.copy_object(bucket, "copy", CopySource(bucket, "dir/large"))
-assert one.stat_object(bucket, "copy").size == len(body)
-names = [found.object_name for found in other.list_objects(bucket, recursive=True)]
+# A stream of unknown length always uses multipart upload.
+node_a.put_object(bucket, "dir/large", io.BytesIO(body), -1, part_size=5 * 1024 * 1024)
+assert node_b.get_object(bucket, "dir/large").read() == body
+node_b.copy_object(bucket, "copy", CopySource(bucket, "dir/large"))
+assert node_a.stat_object(bucket, "copy").size == len(body)
+names = [item.object_name for item in node_b.list_objects(bucket, recursive=True)]
 assert names == ["copy", "dir/large"]
-assert list(one.remove_objects(bucket, map(DeleteObject, names))) == []
-one.remove_bucket(bucket)
-assert not other.bucket_exists(bucket)
+assert list(node_a.remove_objects(bucket, map(DeleteObject, names))) == []
+node_a.remove_bucket(bucket)
+assert not node_b.bucket_exists(bucket)

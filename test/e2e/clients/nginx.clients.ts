@@ -1,4 +1,4 @@
-/** Signed S3 through real nginx, configured exactly as docs/operations/proxies.md says. */
+/** Tests signed S3 requests through nginx, using the configuration documented in docs/operations/proxies.md. */
 import { hash, randomBytes } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { request, type IncomingHttpHeaders } from 'node:http';
@@ -7,21 +7,21 @@ import { afterAll, beforeAll, expect, test } from '@jest/globals';
 import { freePorts } from '../../support/real-ring.ts';
 import { signedHeaders, signedQuery } from '../../support/sign-request.ts';
 import { startServer } from './background-server.ts';
-import { pythonProgram, requireProgram, run } from './installed.ts';
-import { S3Ring } from './s3-ring.ts';
+import { requirePythonProgram, requireProgram, run } from './installed.ts';
+import { S3Cluster } from './s3-cluster.ts';
 
-let ring: S3Ring | undefined;
+let cluster: S3Cluster | undefined;
 let stopNginx: (() => Promise<void>) | undefined;
 let host: string;
 let environment: Record<string, string>;
-let credential: S3Ring['credential'];
+let credential: S3Cluster['credential'];
 
 /** Returns the documented configuration with only its addresses replaced. */
-function configuration(cluster: S3Ring): string {
+function buildConfiguration(upstream: S3Cluster): string {
   const document = readFileSync(path.join(import.meta.dirname, '../../../docs/operations/proxies.md'), 'utf8');
   let block = /```nginx\n(.*?)```/s.exec(document)?.[1] ?? '';
   for (const index of [0, 1, 2] as const)
-    block = block.replace(`node${index + 1}:8080`, `127.0.0.1:${new URL(cluster.endpoint(index)).port}`);
+    block = block.replace(`node${index + 1}:8080`, `127.0.0.1:${new URL(upstream.endpoint(index)).port}`);
   const paths = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map((name) => `${name}_temp_path ${name};`);
   const http = `access_log off; ${paths.join(' ')}\n${block.replace('listen 8000', `listen ${host}`)}`;
   return `daemon off; pid nginx.pid; events {} http { ${http} }`;
@@ -29,20 +29,20 @@ function configuration(cluster: S3Ring): string {
 
 beforeAll(async () => {
   const nginx = requireProgram('nginx');
-  ring = await S3Ring.start('http', ['--trusted-proxies', '127.0.0.1/32']);
+  cluster = await S3Cluster.start('http', ['--trusted-proxies', '127.0.0.1/32']);
   const [port] = await freePorts(1);
   host = `127.0.0.1:${String(port)}`;
-  credential = ring.credential;
-  environment = { ...ring.environment, ENDPOINT: `http://${host}`, OTHER_ENDPOINT: `http://${host}` };
-  const directory = ring.directory('nginx');
-  writeFileSync(path.join(directory, 'nginx.conf'), configuration(ring));
+  credential = cluster.credential;
+  environment = { ...cluster.environment, ENDPOINT: `http://${host}`, OTHER_ENDPOINT: `http://${host}` };
+  const directory = cluster.directory('nginx');
+  writeFileSync(path.join(directory, 'nginx.conf'), buildConfiguration(cluster));
   stopNginx = await startServer(nginx, ['-p', directory, '-c', 'nginx.conf', '-e', 'stderr'], {}, `http://${host}/`);
   expect((await send('PUT', '/proxied')).status).toBe(200);
 });
 
 afterAll(async () => {
   await stopNginx?.();
-  await ring?.stop();
+  await cluster?.stop();
 });
 
 /** Signs all headers and sends the path without normalizing it. */
@@ -75,7 +75,7 @@ test('keys are not normalized', async () => {
   for (const key of keys) expect((await send('GET', `/proxied/${key}`)).body.toString()).toBe(key);
 });
 
-test('HEAD returns large metadata and names with underscores and dots', async () => {
+test('HEAD returns large metadata, and header names with underscores and dots', async () => {
   const metadata = { 'x-amz-meta-a_b': '1', 'x-amz-meta-a.b': '2', 'x-amz-meta-long': 'x'.repeat(1900) };
   const headers = { ...metadata, 'content-disposition': 'y'.repeat(2000), 'cache-control': 'z'.repeat(2000) };
   expect((await send('PUT', '/proxied/metadata', 'body', headers)).status).toBe(200);
@@ -100,7 +100,7 @@ test('presigned URLs work', async () => {
 });
 
 test('boto3 works', async () => {
-  await run(pythonProgram('python'), [path.join(import.meta.dirname, 'boto3_client.py')], { env: environment });
+  await run(requirePythonProgram('python'), [path.join(import.meta.dirname, 'boto3_client.py')], { env: environment });
 });
 
 test('mc works, with signed chunks and trailers', async () => {

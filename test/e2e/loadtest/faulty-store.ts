@@ -1,4 +1,4 @@
-/** A minimal versioned S3 server that acknowledges every write and then misbehaves, to prove that k6 detects it. */
+/** A minimal versioned S3 server that acknowledges every write but injects a fault, to prove that k6 detects it. */
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { buffer } from 'node:stream/consumers';
@@ -68,8 +68,8 @@ export class FaultyStore {
 
   #store(res: ServerResponse, key: string, body: Buffer | null, generation: string): void {
     const id = (++this.#clock).toString(16).padStart(14, '0');
-    const kept = this.#fault === 'loses-noncurrent' ? [] : (this.#versions.get(key) ?? []);
-    this.#versions.set(key, [...kept, { id, body, generation }]);
+    const previousVersions = this.#fault === 'loses-noncurrent' ? [] : (this.#versions.get(key) ?? []);
+    this.#versions.set(key, [...previousVersions, { id, body, generation }]);
     res.writeHead(200, { 'x-amz-version-id': id }).end('<ETag>"object"</ETag>');
   }
 

@@ -34,24 +34,24 @@ const { values } = toolArguments(USAGE, {
 if (values.suite === undefined) endWithUsage(USAGE, '--suite is missing');
 
 /** Starts one node and returns its S3 endpoint as host:port. */
-async function startNode(ring: RealRing): Promise<string> {
-  const node = await ring.add();
+async function startNode(cluster: RealRing): Promise<string> {
+  const node = await cluster.add();
   node.authorization = `Bearer ${ROOT_KEY.id}:${ROOT_KEY.secret}`;
   const flags: string[] = [];
   if (values.tls) {
-    const certificate = path.join(ring.directory, 'certificate.pem');
-    const key = path.join(ring.directory, 'key.pem');
+    const certificate = path.join(cluster.directory, 'certificate.pem');
+    const key = path.join(cluster.directory, 'key.pem');
     writeFileSync(certificate, CERTIFICATE);
     writeFileSync(key, CERTIFICATE_KEY, { mode: 0o600 });
     flags.push('--tls-cert-file', certificate, '--tls-key-file', key);
   }
-  ring.start(node, flags, null, { DHT_ROOT_ACCESS_KEY: ROOT_KEY.id, DHT_ROOT_SECRET_KEY: ROOT_KEY.secret });
-  await ring.untilReady(node);
-  await ring.untilStable();
+  cluster.start(node, flags, null, { DHT_ROOT_ACCESS_KEY: ROOT_KEY.id, DHT_ROOT_SECRET_KEY: ROOT_KEY.secret });
+  await cluster.untilReady(node);
+  await cluster.untilStable();
   return `127.0.0.1:${node.httpPort}`;
 }
 
-/** @throws Error if the suite does not run to its end. */
+/** @throws Error if the suite aborts. */
 async function runSuite(program: string, endpoint: string): Promise<Result[]> {
   const directory = path.dirname(program);
   const child = spawn(program, [], {
@@ -85,15 +85,15 @@ async function runSuite(program: string, endpoint: string): Promise<Result[]> {
 }
 
 /** Prints every result other than a pass and returns the number of unexpected failures. */
-function report(results: readonly Result[]): number {
+function printReport(results: readonly Result[]): number {
   const counts = { passed: 0, expected: 0, unexpected: 0, skipped: 0 };
-  for (const [name, ofTest] of Map.groupBy(results, (result) => result.name)) {
-    const failures = ofTest
+  for (const [name, testResults] of Map.groupBy(results, (result) => result.name)) {
+    const failures = testResults
       .filter(({ status }) => status === 'FAIL')
       .map(({ message = '', error = '' }) => `${message} ${JSON.stringify(error)}`);
     const expected = EXPECTED_FAILURES[name];
     const unexpected = failures.find((text) => expected?.output.test(text) !== true);
-    const skipped = ofTest.find(({ status }) => status === 'NA');
+    const skipped = testResults.find(({ status }) => status === 'NA');
     if (unexpected !== undefined) {
       counts.unexpected++;
       console.log(`FAILED   ${name}: ${unexpected}`);
@@ -102,7 +102,7 @@ function report(results: readonly Result[]): number {
       console.log(`expected ${name}: ${expected?.reason ?? ''}`);
     } else if (skipped !== undefined) {
       counts.skipped++;
-      const extent = ofTest.some(({ status }) => status === 'PASS') ? ' (some cases; the others passed)' : '';
+      const extent = testResults.some(({ status }) => status === 'PASS') ? ' (some cases; the others passed)' : '';
       console.log(`skipped  ${name}: ${skipped.alert ?? ''}${extent}`);
     } else counts.passed++;
   }
@@ -111,11 +111,11 @@ function report(results: readonly Result[]): number {
   return unexpected;
 }
 
-const ring = await RealRing.create();
+const cluster = await RealRing.create();
 try {
-  const program = path.join(ring.directory, 'functional-tests');
+  const program = path.join(cluster.directory, 'functional-tests');
   execFileSync('go', ['build', '-o', program, 'functional_tests.go'], { cwd: values.suite, stdio: 'inherit' });
-  if (report(await runSuite(program, await startNode(ring))) > 0) process.exitCode = 1;
+  if (printReport(await runSuite(program, await startNode(cluster))) > 0) process.exitCode = 1;
 } finally {
-  await ring.stop();
+  await cluster.stop();
 }

@@ -1,32 +1,32 @@
 /**
- * The public conformance suite for S3 servers, ceph/s3-tests, against a ring of this program.
+ * Runs the ceph/s3-tests conformance suite against a local cluster.
  *
  *   git clone https://github.com/ceph/s3-tests && npm run test:release -- s3 -- --suite s3-tests
  *
- * Exit code 1 when a test of `passing.txt` doesn't pass any more.
+ * Exits with 1 if a test listed in `passing.txt` fails.
  */
 import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { CERTIFICATE, CERTIFICATE_KEY } from '../../support/gateway-certificate.ts';
 import { RealRing } from '../../support/real-ring.ts';
 import { endWithUsage, toolArguments } from '../../support/tool-arguments.ts';
-import { byGroup, logOf, runSuite, type SuiteUser } from './suite.ts';
+import { summarizeByGroup, getLogPath, runSuite, type SuiteUser } from './suite.ts';
 
 const USAGE = `Usage: npm run test:release -- s3 -- --suite DIR [OPTION...]
 
-Starts a ring, makes users, and runs ceph/s3-tests against it. Needs Python 3 with venv; what the suite needs is
-installed into DIR/.venv once. Takes 10 to 30 minutes. Exit code 1: a test of test/e2e/s3-tests/passing.txt fails.
+Runs ceph/s3-tests against a local cluster, which takes 10 to 30 minutes. Requires Python 3 with venv; dependencies
+are installed in DIR/.venv. Exits with 1 if a test listed in test/e2e/s3-tests/passing.txt fails.
 
   --suite DIR        a clone of https://github.com/ceph/s3-tests
-  --nodes 1          nodes of the ring
-  --jobs 4           tests at once
-  --only EXPRESSION  of pytest's -k, for some of the tests
-  --tls              over HTTPS
-  --save             writes the names of the tests that pass to passing.txt`;
-const LIST = path.resolve(import.meta.dirname, 'passing.txt');
+  --nodes 1          number of nodes
+  --jobs 4           number of parallel tests
+  --only EXPRESSION  run only the tests that match this pytest -k expression
+  --tls              use HTTPS
+  --save             write the names of the passing tests to passing.txt`;
+const PASSING_LIST = path.resolve(import.meta.dirname, 'passing.txt');
 const ROOT_KEY = { id: 'suite-root', secret: 'suite-root-secret' };
 const AUTHORIZATION = `Bearer ${ROOT_KEY.id}:${ROOT_KEY.secret}`;
-/** Seconds that a day of the lifecycle lasts, as the suite expects it. */
+/** Length of a lifecycle day. Must match `lc_debug_interval` in the suite's configuration. */
 const DAY_SECONDS = 10;
 
 const { values } = toolArguments(USAGE, {
@@ -41,74 +41,75 @@ const { values } = toolArguments(USAGE, {
 });
 if (values.suite === undefined) endWithUsage(USAGE, '--suite is missing');
 
-async function makeUser(url: string, name: string): Promise<SuiteUser> {
-  const ask = async (method: string, route: string, body: object): Promise<unknown> => {
+async function createUser(url: string, name: string): Promise<SuiteUser> {
+  const request = async (method: string, route: string, body: object): Promise<unknown> => {
     const response = await fetch(`${url}/v1/users/${name}${route}`, {
       method,
       headers: { authorization: AUTHORIZATION },
       body: JSON.stringify(body),
     });
-    if (!response.ok) throw new Error(`${method} of user ${name}: ${response.status} ${await response.text()}`);
+    if (!response.ok)
+      throw new Error(`${method} request for user ${name} failed: ${response.status} ${await response.text()}`);
     return await response.json();
   };
-  await ask('PUT', '', { mayCreateBuckets: true });
-  const { accessKey, secretKey } = (await ask('POST', '/keys', {})) as { accessKey: string; secretKey: string };
+  await request('PUT', '', { mayCreateBuckets: true });
+  const { accessKey, secretKey } = (await request('POST', '/keys', {})) as { accessKey: string; secretKey: string };
   return { name, accessKey, secretKey };
 }
 
-const ring = await RealRing.create({ flags: ['--lifecycle-day', String(DAY_SECONDS)] });
+const cluster = await RealRing.create({ flags: ['--lifecycle-day', String(DAY_SECONDS)] });
 try {
   const flags: string[] = [];
   if (values.tls) {
-    const [certificate, key] = ['certificate.pem', 'key.pem'].map((name) => path.join(ring.directory, name));
+    const [certificate, key] = ['certificate.pem', 'key.pem'].map((name) => path.join(cluster.directory, name));
     writeFileSync(certificate ?? '', CERTIFICATE);
     writeFileSync(key ?? '', CERTIFICATE_KEY, { mode: 0o600 });
     flags.push('--tls-cert-file', certificate ?? '', '--tls-key-file', key ?? '');
     process.env['NODE_TLS_REJECT_UNAUTHORIZED'] = '0';
-    // Three tests of the suite insist on an authority.
+    // Three tests always verify the server certificate.
     process.env['REQUESTS_CA_BUNDLE'] = certificate;
     process.env['SSL_CERT_FILE'] = certificate;
   }
   for (let i = 0; i < Number(values.nodes); i++) {
-    const node = await ring.add();
-    const [founder] = ring.nodes;
+    const node = await cluster.add();
+    const [bootstrapNode] = cluster.nodes;
     if (values.tls) node.scheme = 'https';
     node.authorization = AUTHORIZATION;
-    const join = founder === undefined || founder === node ? [] : ['--join', founder.name];
-    ring.start(node, [...flags, ...join], null, {
+    const joinFlags = bootstrapNode === undefined || bootstrapNode === node ? [] : ['--join', bootstrapNode.name];
+    cluster.start(node, [...flags, ...joinFlags], null, {
       DHT_ROOT_ACCESS_KEY: ROOT_KEY.id,
       DHT_ROOT_SECRET_KEY: ROOT_KEY.secret,
     });
-    await ring.untilReady(node);
+    await cluster.untilReady(node);
   }
-  await ring.untilStable();
-  const url = ring.nodes[0]?.url ?? '';
+  await cluster.untilStable();
+  const url = cluster.nodes[0]?.url ?? '';
   const users = {
-    main: await makeUser(url, 'main'),
-    alt: await makeUser(url, 'alt'),
-    tenant: await makeUser(url, 'tenant'),
+    main: await createUser(url, 'main'),
+    alt: await createUser(url, 'alt'),
+    tenant: await createUser(url, 'tenant'),
   };
-  console.log(`The suite runs against ${url}; its log is ${logOf(values.suite)}.`);
+  console.log(`Running the suite against ${url}. Log: ${getLogPath(values.suite)}`);
   const { passed, failed } = await runSuite({
     suite: path.resolve(values.suite),
-    directory: ring.directory,
+    directory: cluster.directory,
     url,
     users,
     jobs: Number(values.jobs),
-    only: values.only ?? null,
+    filter: values.only ?? null,
     print: (line) => {
       console.log(line);
     },
   });
-  for (const line of byGroup(passed, failed)) console.log(line);
+  for (const line of summarizeByGroup(passed, failed)) console.log(line);
   console.log(`${passed.length} passed, ${failed.length} failed`);
-  if (values.save) writeFileSync(LIST, `${passed.toSorted().join('\n')}\n`);
-  const tried = new Set(failed);
-  const lost = readFileSync(LIST, 'utf8')
+  if (values.save) writeFileSync(PASSING_LIST, `${passed.toSorted().join('\n')}\n`);
+  const failedNames = new Set(failed);
+  const regressions = readFileSync(PASSING_LIST, 'utf8')
     .split('\n')
-    .filter((name) => tried.has(name));
-  for (const name of lost) console.error(`no longer passes: ${name}`);
-  if (lost.length > 0) process.exitCode = 1;
+    .filter((name) => failedNames.has(name));
+  for (const name of regressions) console.error(`Regression: ${name}`);
+  if (regressions.length > 0) process.exitCode = 1;
 } finally {
-  await ring.stop();
+  await cluster.stop();
 }

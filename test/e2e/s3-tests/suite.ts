@@ -1,4 +1,4 @@
-/** Runs ceph/s3-tests with pytest, and reads what it prints. */
+/** Runs ceph/s3-tests with pytest and parses the results. */
 import { spawn } from 'node:child_process';
 import { createWriteStream, existsSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
@@ -11,12 +11,12 @@ export interface SuiteUser {
 
 export interface SuiteOptions {
   readonly suite: string;
-  /** For its configuration. */
+  /** Scratch directory for the generated configuration. */
   readonly directory: string;
   readonly url: string;
   readonly users: Readonly<Record<'main' | 'alt' | 'tenant', SuiteUser>>;
   readonly jobs: number;
-  readonly only: string | null;
+  readonly filter: string | null;
   readonly print: (line: string) => void;
 }
 
@@ -27,26 +27,24 @@ export interface SuiteOutcome {
 
 const TESTS = 's3tests/functional/test_s3.py';
 const REGION = 'us-east-1';
-/**
- * A bucket that the suite can't delete keeps the tests behind it from beginning; they are tried again so many times.
- */
-const ROUNDS_MAX = 5;
+/** If the suite fails to delete a bucket, later tests fail in setup. Those tests are rerun, up to this many rounds. */
+const MAX_ROUNDS = 5;
 
-/** The first that fits counts. */
+/** Feature groups for the summary. A test belongs to the first group that matches its name. */
 const GROUPS: readonly (readonly [group: string, names: RegExp])[] = [
-  ['logging (of one server only)', /logging/],
-  ['object lock', /object_lock|legal_hold|retention/],
+  ['bucket logging', /logging/],
+  ['Object Lock', /object_lock|legal_hold|retention/],
   ['encryption', /encrypt|sse_|_sse|_enc\b/],
   ['lifecycle', /lifecycle/],
-  ['versions', /version|delete_marker/],
-  ['uploads in parts', /multipart|_part/],
+  ['versioning', /version|delete_marker/],
+  ['multipart upload', /multipart|_part/],
   ['copy', /copy/],
   ['policy, public access', /policy|public_block|block_public|ignore_public|ownership/],
-  ['forms', /post_object/],
+  ['POST Object', /post_object/],
   ['CORS', /cors/],
-  ['access lists', /acl|grant/],
-  ['tags', /tag/],
-  ['conditions', /ifmatch|ifnone|ifmodified|ifunmodified|_if_|conditional/],
+  ['ACLs', /acl|grant/],
+  ['tagging', /tag/],
+  ['conditional requests', /ifmatch|ifnone|ifmodified|ifunmodified|_if_|conditional/],
   ['checksums', /checksum|cksum/],
   ['anonymous, presigned', /anon|raw/],
   ['listings', /list/],
@@ -55,20 +53,20 @@ const GROUPS: readonly (readonly [group: string, names: RegExp])[] = [
 ];
 
 export async function runSuite(options: SuiteOptions): Promise<SuiteOutcome> {
-  const { suite, directory, url, users, jobs, only, print } = options;
+  const { suite, directory, url, users, jobs, filter, print } = options;
   const python = path.join(suite, '.venv/bin/python');
   if (!existsSync(python)) {
-    print('Installing what the suite needs.');
+    print("Installing the suite's dependencies.");
     await run('python3', ['-m', 'venv', '.venv'], options, {});
     const packages = ['-r', 'requirements.txt', 'pytest-xdist', 'pytest-timeout'];
     await run(python, ['-m', 'pip', 'install', '-q', ...packages], options, {});
   }
   const configuration = path.join(directory, 's3tests.conf');
-  writeFileSync(configuration, configurationOf(new URL(url), users), { mode: 0o600 });
+  writeFileSync(configuration, buildConfiguration(new URL(url), users), { mode: 0o600 });
   const passed = new Set<string>();
   const failed = new Set<string>();
   let names = [TESTS];
-  for (let round = 1; round <= ROUNDS_MAX && names.length > 0; round++) {
+  for (let round = 1; round <= MAX_ROUNDS && names.length > 0; round++) {
     const list = path.join(directory, 'tests');
     writeFileSync(list, names.join('\n'));
     const output = await run(
@@ -87,37 +85,39 @@ export async function runSuite(options: SuiteOptions): Promise<SuiteOutcome> {
         '--tb',
         'line',
         '-rfEp',
-      ].concat(only === null ? [] : ['-k', only]),
+      ].concat(filter === null ? [] : ['-k', filter]),
       options,
       { S3TEST_CONF: configuration, AWS_DEFAULT_REGION: REGION, COLUMNS: '1000' },
     );
-    const unstarted: string[] = [];
+    const setupErrors: string[] = [];
     const results = [...output.matchAll(/^(PASSED|FAILED|ERROR) \S+?::(\S+)/gm)];
     for (const [, result, name = ''] of results) if (result === 'PASSED') passed.add(name);
     for (const [, result, name = ''] of results) if (result === 'FAILED') failed.add(name);
-    // Cleaning up behind a test that passed is not its business.
-    for (const [, , name = ''] of results) if (!passed.has(name) && !failed.has(name)) unstarted.push(name);
-    print(`round ${round}: ${passed.size} passed, ${failed.size} failed, ${unstarted.length} could not begin`);
-    if (unstarted.length === results.length) {
-      for (const name of unstarted) failed.add(name);
+    // Ignore a teardown error in a test that has a result. Any other error is a setup failure.
+    for (const [, , name = ''] of results) if (!passed.has(name) && !failed.has(name)) setupErrors.push(name);
+    print(`Round ${round}: ${passed.size} passed, ${failed.size} failed, ${setupErrors.length} setup errors`);
+    if (setupErrors.length === results.length) {
+      for (const name of setupErrors) failed.add(name);
       break;
     }
-    names = unstarted.map((name) => `${TESTS}::${name}`);
+    names = setupErrors.map((name) => `${TESTS}::${name}`);
   }
   return { passed: [...passed].filter((name) => !failed.has(name)), failed: [...failed] };
 }
 
-/** How many of each kind pass. */
-export function byGroup(passed: readonly string[], failed: readonly string[]): readonly string[] {
-  const groupOf = (name: string): string => GROUPS.find(([, names]) => names.test(name))?.[0] ?? '';
+/** Returns one line per feature group with its pass count. */
+export function summarizeByGroup(passed: readonly string[], failed: readonly string[]): readonly string[] {
+  const findGroup = (name: string): string => GROUPS.find(([, names]) => names.test(name))?.[0] ?? '';
   return GROUPS.flatMap(([group]) => {
-    const [good, bad] = [passed, failed].map((names) => names.filter((name) => groupOf(name) === group).length);
-    const count = (good ?? 0) + (bad ?? 0);
-    return count === 0 ? [] : [`${group.padEnd(30)}${String(good).padStart(4)} of ${count}`];
+    const [passCount, failCount] = [passed, failed].map(
+      (names) => names.filter((name) => findGroup(name) === group).length,
+    );
+    const count = (passCount ?? 0) + (failCount ?? 0);
+    return count === 0 ? [] : [`${group.padEnd(30)}${String(passCount).padStart(4)} of ${count}`];
   });
 }
 
-function configurationOf({ protocol, hostname, port }: URL, users: SuiteOptions['users']): string {
+function buildConfiguration({ protocol, hostname, port }: URL, users: SuiteOptions['users']): string {
   const section = (title: string, { name, accessKey, secretKey }: SuiteUser): string =>
     [
       `[${title}]`,
@@ -141,33 +141,33 @@ function configurationOf({ protocol, hostname, port }: URL, users: SuiteOptions[
   ].join('\n');
 }
 
-/** Where all that pytest says goes. */
-export function logOf(suite: string): string {
+/** Returns the path of the pytest log. */
+export function getLogPath(suite: string): string {
   return path.join(suite, 'last-run.log');
 }
 
-/** What the program prints, which also goes to a log. Only one that can't be started is an error. */
+/** Runs a command, appends its output to the log, and returns that output. Rejects only if it cannot be spawned. */
 function run(
   command: string,
   args: readonly string[],
   { suite }: SuiteOptions,
   environment: Readonly<Record<string, string>>,
 ): Promise<string> {
-  const file = logOf(suite);
+  const file = getLogPath(suite);
   const log = createWriteStream(file, { flags: 'a' });
   const child = spawn(command, args, {
     cwd: suite,
     env: { ...process.env, ...environment },
     stdio: ['ignore', 'pipe', 'pipe'],
   });
-  const begin = existsSync(file) ? readFileSync(file).length : 0;
+  const startOffset = existsSync(file) ? readFileSync(file).length : 0;
   child.stdout.pipe(log, { end: false });
   child.stderr.pipe(log, { end: false });
   return new Promise((resolve, reject) => {
     child.once('error', reject);
     child.once('close', () => {
       log.end(() => {
-        resolve(readFileSync(file).subarray(begin).toString('utf8'));
+        resolve(readFileSync(file).subarray(startOffset).toString('utf8'));
       });
     });
   });

@@ -1,4 +1,4 @@
-/** Every scenario of the catalogue has a driver that plays it, and the README says which. */
+/** Checks that every scenario in the chaos catalog is implemented by a driver and documented in the README. */
 import { existsSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { describe, expect, test } from '@jest/globals';
@@ -6,8 +6,8 @@ import { playedLocally } from '../../e2e/chaos/catalogue.ts';
 import { playedOnCluster } from '../../e2e/chaos/cluster-scenarios.ts';
 
 const MINUTES = 10;
-const NUMBERS = Array.from({ length: 30 }, (_, i) => i + 1);
-/** Played by neither driver, because it takes a disk that ends the process at an operation of one's choice. */
+const SCENARIO_NUMBERS = Array.from({ length: 30 }, (_, i) => i + 1);
+/** Scenarios that run only in simulation, because they need a disk that crashes the process at a chosen operation. */
 const SIMULATED = new Map([[23, 'test/integration/crash/every-crash-point.test.ts']]);
 const ROOT = path.resolve(import.meta.dirname, '../../..');
 
@@ -17,7 +17,7 @@ interface Row {
   readonly seconds: string;
 }
 
-const names = (cell: string | undefined): readonly string[] =>
+const parseNames = (cell: string | undefined): readonly string[] =>
   [...(cell ?? '').matchAll(/`([^`]+)`/g)].map(([, name]) => name ?? '');
 
 const rows: ReadonlyMap<number, Row> = new Map(
@@ -29,35 +29,40 @@ const rows: ReadonlyMap<number, Row> = new Map(
         .slice(1)
         .map((cell) => cell.trim());
       return /^\d+$/.test(number ?? '')
-        ? [[Number(number), { local: names(local), cluster: names(cluster), seconds: seconds ?? '' }] as const]
+        ? [
+            [
+              Number(number),
+              { local: parseNames(local), cluster: parseNames(cluster), seconds: seconds ?? '' },
+            ] as const,
+          ]
         : [];
     }),
 );
 
-const named = (
+const findScenarioNames = (
   scenarios: readonly { readonly number: number; readonly name: string }[],
   number: number,
 ): readonly string[] => scenarios.filter((scenario) => scenario.number === number).map(({ name }) => name);
 
-describe.each(NUMBERS)('scenario %i', (number) => {
-  const local = named(playedLocally(MINUTES), number);
-  const cluster = named(playedOnCluster(MINUTES), number);
+describe.each(SCENARIO_NUMBERS)('scenario %i', (number) => {
+  const local = findScenarioNames(playedLocally(MINUTES), number);
+  const cluster = findScenarioNames(playedOnCluster(MINUTES), number);
 
-  test('is played by a driver, or by a test of its own', () => {
+  test('is implemented by a driver or a dedicated test', () => {
     const simulated = SIMULATED.get(number);
     if (simulated === undefined) expect([...local, ...cluster]).not.toEqual([]);
     else expect(existsSync(path.join(ROOT, simulated))).toBe(true);
   });
 
-  test('stands in the README under the names that --list of each driver gives it, with the time it takes', () => {
+  test('is listed in the README with its name in each driver and its duration', () => {
     expect(rows.get(number)).toMatchObject({ local, cluster });
     if (!SIMULATED.has(number)) expect(rows.get(number)?.seconds).toMatch(/^(\d+(, \d+)*|`--minutes`)$/);
   });
 });
 
-test('no two scenarios of a driver have one name, or one could never be chosen', () => {
+test('scenario names are unique within each driver', () => {
   for (const scenarios of [playedLocally(MINUTES), playedOnCluster(MINUTES)]) {
-    const all = scenarios.map(({ name }) => name);
-    expect(new Set(all).size).toBe(all.length);
+    const names = scenarios.map(({ name }) => name);
+    expect(new Set(names).size).toBe(names.length);
   }
 });

@@ -1,20 +1,20 @@
-/** What random chaos does to a release, tried on one that only remembers it. */
+/** Tests the Kubernetes nemesis against a fake Helm release that records the injected faults. */
 import { afterEach, beforeEach, describe, expect, jest, test } from '@jest/globals';
 import { SimRandom } from '../../simulation/harness/sim-random.ts';
 import { ClusterNemesis, type ShakenRelease } from '../../e2e/chaos/cluster-nemesis.ts';
 
-/** Hours of short pauses are hundreds of thousands of timers. */
+/** Simulating hours of short delays fires hundreds of thousands of fake timers. */
 jest.setTimeout(120_000);
 
 const FAULT_MS = 3_000;
 
-class Remembering implements ShakenRelease {
+class FakeRelease implements ShakenRelease {
   replicas = 3;
-  readonly done: string[] = [];
-  /** Faults that stand, or are being done. */
-  standing = 0;
-  readonly standingAtLoss: number[] = [];
-  isIntact = true;
+  readonly actions: string[] = [];
+  /** Number of faults currently in effect. */
+  activeFaults = 0;
+  readonly activeFaultsAtVolumeLoss: number[] = [];
+  isFullyReplicated = true;
   #partitions = 0;
   get ordinals(): readonly number[] {
     return Array.from({ length: this.replicas }, (_, i) => i);
@@ -34,45 +34,45 @@ class Remembering implements ShakenRelease {
     return `dht-${ordinal}`;
   }
   deletePod(): Promise<void> {
-    return this.#fault('delete');
+    return this.#injectFault('delete');
   }
   async evict(): Promise<boolean> {
-    await this.#fault('evict');
+    await this.#injectFault('evict');
     return true;
   }
   killContainer(): Promise<void> {
-    return this.#fault('kill');
+    return this.#injectFault('kill');
   }
   scale(replicas: number): Promise<void> {
     this.replicas = replicas;
-    this.done.push('scale');
+    this.actions.push('scale');
     return Promise.resolve();
   }
   loseVolume(): Promise<void> {
-    this.standingAtLoss.push(this.standing);
-    this.done.push('lose');
+    this.activeFaultsAtVolumeLoss.push(this.activeFaults);
+    this.actions.push('lose');
     return Promise.resolve();
   }
   rollingRestart(): Promise<void> {
-    this.done.push('roll');
+    this.actions.push('roll');
     return Promise.resolve();
   }
   upgrade(): Promise<void> {
-    this.done.push('upgrade');
+    this.actions.push('upgrade');
     return Promise.resolve();
   }
   drainNodeOf(): Promise<string> {
-    this.done.push('drain');
-    return Promise.reject(new Error('the budget refuses'));
+    this.actions.push('drain');
+    return Promise.reject(new Error('blocked by the PodDisruptionBudget'));
   }
   partition(): Promise<void> {
     this.#partitions += 1;
-    this.standing += 1;
-    this.done.push('partition');
+    this.activeFaults += 1;
+    this.actions.push('partition');
     return Promise.resolve();
   }
   healPartitions(): Promise<void> {
-    this.standing -= this.#partitions;
+    this.activeFaults -= this.#partitions;
     this.#partitions = 0;
     return Promise.resolve();
   }
@@ -86,20 +86,20 @@ class Remembering implements ShakenRelease {
     return Promise.resolve();
   }
   untilWhole(): Promise<number> {
-    return this.isIntact ? Promise.resolve(0) : Promise.reject(new Error('an object lacks a copy'));
+    return this.isFullyReplicated ? Promise.resolve(0) : Promise.reject(new Error('an object is under-replicated'));
   }
 
-  async #fault(what: string): Promise<void> {
-    this.done.push(what);
-    this.standing += 1;
+  async #injectFault(action: string): Promise<void> {
+    this.actions.push(action);
+    this.activeFaults += 1;
     await new Promise((resolve) => {
       setTimeout(resolve, FAULT_MS);
     });
-    this.standing -= 1;
+    this.activeFaults -= 1;
   }
 }
 
-async function played(release: Remembering, seed: number, minutes: number): Promise<ClusterNemesis> {
+async function runNemesis(release: FakeRelease, seed: number, minutes: number): Promise<ClusterNemesis> {
   const nemesis = new ClusterNemesis(
     release,
     new SimRandom(`nemesis ${seed}`),
@@ -114,7 +114,7 @@ async function played(release: Remembering, seed: number, minutes: number): Prom
   return nemesis;
 }
 
-describe('random chaos on a cluster', () => {
+describe('ClusterNemesis', () => {
   beforeEach(() => {
     jest.useFakeTimers();
   });
@@ -122,10 +122,10 @@ describe('random chaos on a cluster', () => {
     jest.useRealTimers();
   });
 
-  test('ends every fault that it began, and does a bit of everything', async () => {
-    const release = new Remembering();
-    const { counts } = await played(release, 1, 90);
-    expect(release.standing).toBe(0);
+  test('injects every kind of fault and heals each one', async () => {
+    const release = new FakeRelease();
+    const { counts } = await runNemesis(release, 1, 90);
+    expect(release.activeFaults).toBe(0);
     for (const kind of [
       'delete',
       'delete with grace 0',
@@ -140,24 +140,24 @@ describe('random chaos on a cluster', () => {
       expect([kind, counts.get(kind) ?? 0]).not.toEqual([kind, 0]);
   });
 
-  test('loses a volume only while no other fault stands', async () => {
-    const release = new Remembering();
-    for (let seed = 0; seed < 3; seed++) await played(release, seed, 40);
-    expect(release.standingAtLoss.length).toBeGreaterThan(5);
-    expect(new Set(release.standingAtLoss)).toEqual(new Set([0]));
+  test('deletes a volume only while no other fault is active', async () => {
+    const release = new FakeRelease();
+    for (let seed = 0; seed < 3; seed++) await runNemesis(release, seed, 40);
+    expect(release.activeFaultsAtVolumeLoss.length).toBeGreaterThan(5);
+    expect(new Set(release.activeFaultsAtVolumeLoss)).toEqual(new Set([0]));
   });
 
-  test('loses no volume of a ring that is not whole', async () => {
-    const release = new Remembering();
-    release.isIntact = false;
-    await played(release, 1, 60);
-    expect(release.standingAtLoss).toEqual([]);
+  test('never deletes a volume while data is under-replicated', async () => {
+    const release = new FakeRelease();
+    release.isFullyReplicated = false;
+    await runNemesis(release, 1, 60);
+    expect(release.activeFaultsAtVolumeLoss).toEqual([]);
   });
 
-  test('keeps the replicas within its bounds', async () => {
-    const release = new Remembering();
+  test('keeps the replica count within the configured bounds', async () => {
+    const release = new FakeRelease();
     const scale = jest.spyOn(release, 'scale');
-    await played(release, 2, 120);
+    await runNemesis(release, 2, 120);
     expect(scale.mock.calls.length).toBeGreaterThan(5);
     for (const [replicas] of scale.mock.calls) expect([3, 4, 5]).toContain(replicas);
   });

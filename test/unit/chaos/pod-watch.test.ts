@@ -1,4 +1,4 @@
-/** The log of a pod is followed for as long as it runs, whatever becomes of the stream that brings it. */
+/** PodWatch must follow a pod's log for the lifetime of the pod, even if the log stream is interrupted. */
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
@@ -13,7 +13,7 @@ const POD = {
   metadata: { name: 'dht-0', namespace: 'store', uid: '12345678-9' },
   status: { containerStatuses: [{ name: 'dht', restartCount: 0, state: { running: {} } }] },
 };
-const FOLLOWED_MS_MAX = 15_000;
+const RECONNECT_TIMEOUT_MS = 15_000;
 const kubeConfig = process.env['KUBECONFIG'];
 
 let directory = '';
@@ -23,7 +23,7 @@ let requests = 0;
 beforeEach(async () => {
   directory = mkdtempSync(path.join(tmpdir(), 'dht-pod-watch-'));
   requests = 0;
-  // The first stream breaks, as one does that brings nothing for five minutes.
+  // Drop the first stream, as happens to a stream that is idle for five minutes.
   server = createServer((_request, response) => {
     requests += 1;
     response.write('first line\nunhandled rejection\n');
@@ -69,16 +69,20 @@ afterEach(async () => {
   rmSync(directory, { recursive: true });
 });
 
-test('a log whose stream breaks is read again from its beginning, and each line counts once', async () => {
+test('rereads the log after a stream error without duplicating lines', async () => {
   const client = { namespace: 'store', core: { listNamespacedPod: () => Promise.resolve({ items: [POD] }) } };
   const logs = path.join(directory, 'logs');
   const watch = await PodWatch.begin(client as unknown as KubeClient, 'dht', logs);
-  const text = (): string =>
+  const readLogs = (): string =>
     readdirSync(logs)
       .map((name) => readFileSync(path.join(logs, name), 'utf8'))
       .join('');
-  await until(() => Promise.resolve(text().includes('second line')), FOLLOWED_MS_MAX, 'the log is followed again');
+  await until(
+    () => Promise.resolve(readLogs().includes('second line')),
+    RECONNECT_TIMEOUT_MS,
+    'the log stream reconnects',
+  );
   await watch.end();
-  expect(text()).toBe('first line\nunhandled rejection\nsecond line\n');
+  expect(readLogs()).toBe('first line\nunhandled rejection\nsecond line\n');
   expect(watch.neverLogged).toEqual(['dht-0 logged: unhandled rejection']);
 });

@@ -1,4 +1,4 @@
-/** What the probe concludes from its requests. */
+/** Tests the availability statistics computed from probe samples. */
 import { describe, expect, test } from '@jest/globals';
 import { availabilityOf, quantile } from '../../e2e/chaos/probe.ts';
 
@@ -9,7 +9,7 @@ const sample = (
 ): { sentAt: number; ms: number; failure: string | null } => ({ sentAt, ms, failure });
 
 describe('availability', () => {
-  test('has no gap where everything is answered, however far apart', () => {
+  test('reports no gap if all requests succeed, regardless of their spacing', () => {
     expect(availabilityOf([sample(0), sample(5_000), sample(5_010)])).toMatchObject({
       requests: 3,
       failed: 0,
@@ -17,7 +17,7 @@ describe('availability', () => {
     });
   });
 
-  test('has a gap from the last answered request before a failure to the first after it', () => {
+  test('measures a gap from the last success before a failure to the first success after it', () => {
     expect(
       availabilityOf([
         sample(0),
@@ -38,18 +38,18 @@ describe('availability', () => {
     });
   });
 
-  test('goes by the times of sending, not of answers', () => {
+  test('orders samples by send time, not by response time', () => {
     expect(availabilityOf([sample(300), sample(100, '503'), sample(0, null, 5_000)]).longestGapMs).toBe(300);
   });
 
-  test('counts failures before the first answer and after the last, which make no gap', () => {
+  test('counts leading and trailing failures but reports no gap for them', () => {
     expect(availabilityOf([sample(0, '503'), sample(10), sample(20, '503')])).toMatchObject({
       failed: 2,
       longestGapMs: 0,
     });
   });
 
-  test('gives times of answered requests alone', () => {
+  test('computes latency from successful requests only', () => {
     expect(
       availabilityOf([sample(0, null, 3), sample(1, '503', 5_000), sample(2, null, 5), sample(3, null, 4)]),
     ).toMatchObject({ median: 4, p99: 5 });

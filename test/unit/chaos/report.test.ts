@@ -1,7 +1,7 @@
 import { expect, test } from '@jest/globals';
 import { conclude, type ScenarioResult } from '../../e2e/chaos/report.ts';
 
-const ran = (...wrong: readonly string[]): ScenarioResult => ({
+const createResult = (...violations: readonly string[]): ScenarioResult => ({
   kind: 'ran',
   keptAt: null,
   verdict: {
@@ -9,7 +9,7 @@ const ran = (...wrong: readonly string[]): ScenarioResult => ({
     about: '',
     seed: 1,
     seconds: 1,
-    wrong,
+    wrong: violations,
     timeline: [],
     summary: [],
     historyFile: '',
@@ -18,13 +18,16 @@ const ran = (...wrong: readonly string[]): ScenarioResult => ({
 });
 
 test('a run passes when every scenario ran without a violation', () => {
-  expect(conclude([ran(), ran()]).exitCode).toBe(0);
+  expect(conclude([createResult(), createResult()]).exitCode).toBe(0);
 });
 
 test.each<[string, readonly ScenarioResult[]]>([
   ['no scenario ran', []],
-  ['1 violations', [ran(), ran('lost')]],
-  ['full-disk did not run: needs root', [ran(), { kind: 'skipped', scenario: 'full-disk', why: 'needs root' }]],
+  ['1 violations', [createResult(), createResult('lost')]],
+  [
+    'full-disk did not run: needs root',
+    [createResult(), { kind: 'skipped', scenario: 'full-disk', why: 'needs root' }],
+  ],
 ])('a run fails with "%s"', (reason, results) => {
   expect(conclude(results)).toEqual({ text: `FAILED: ${reason}`, exitCode: 1 });
 });

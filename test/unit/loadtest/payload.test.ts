@@ -4,15 +4,15 @@ import { payload } from '../../../loadtest/lib/payload.ts';
 
 const digest = (bytes: ArrayBuffer): string => createHash('sha256').update(new Uint8Array(bytes)).digest('hex');
 
-test('the bytes of a generation are the same everywhere and always', () => {
+test('payloads are deterministic', () => {
   expect(digest(payload('load/steady/1/k7', 3, 10_000))).toBe(digest(payload('load/steady/1/k7', 3, 10_000)));
-  // Fixed: a run verifies what an earlier one, perhaps of an older checkout, has left.
+  // Golden value: a run may verify data written by an earlier run, possibly from an older checkout.
   expect(digest(payload('load/steady/1/k7', 3, 10_000))).toBe(
     '54a56b472e88bcca2797f79ed9b8c86df1f843fc0371e99bc8e8af33693e3d27',
   );
 });
 
-test('another key, generation or size is another body', () => {
+test('the payload depends on the key, generation and size', () => {
   const digests = [
     payload('a', 1, 5000),
     payload('b', 1, 5000),
@@ -23,12 +23,12 @@ test('another key, generation or size is another body', () => {
   expect(new Set(digests).size).toBe(digests.length);
 });
 
-test('a body that is cut, or has blocks swapped, is not that of any size', () => {
-  const whole = new Uint8Array(payload('a', 1, 3 * 4096));
-  const cut = whole.slice(0, 2 * 4096);
-  expect(digest(cut.buffer)).not.toBe(digest(payload('a', 1, cut.length)));
-  const swapped = whole.slice();
-  swapped.set(whole.subarray(4096, 8192), 0);
-  swapped.set(whole.subarray(0, 4096), 4096);
-  expect(digest(swapped.buffer)).not.toBe(digest(whole.buffer));
+test('a truncated or reordered body does not match a valid payload', () => {
+  const original = new Uint8Array(payload('a', 1, 3 * 4096));
+  const truncated = original.slice(0, 2 * 4096);
+  expect(digest(truncated.buffer)).not.toBe(digest(payload('a', 1, truncated.length)));
+  const swapped = original.slice();
+  swapped.set(original.subarray(4096, 8192), 0);
+  swapped.set(original.subarray(0, 4096), 4096);
+  expect(digest(swapped.buffer)).not.toBe(digest(original.buffer));
 });

@@ -10,8 +10,8 @@ import {
 import { parseCommandLine } from '../../../loadtest/runner/command-line.ts';
 import { findK6, outcomeOf } from '../../../loadtest/runner/k6-program.ts';
 
-describe('the command line', () => {
-  test('names a scenario, or is told what there is', () => {
+describe('command-line parsing', () => {
+  test('parses a scenario with options, and reports invalid arguments', () => {
     expect(parseCommandLine(['steady', '--url', 'http://a,http://b', '--rate', '7'], 5)).toMatchObject({
       scenario: 'steady',
       profile: 'ci',
@@ -26,7 +26,7 @@ describe('the command line', () => {
     expect(parseCommandLine(['steady', '--speed', '1'], 5)).toContain('--speed');
   });
 
-  test('verify needs what to read, and where', () => {
+  test('verify requires --keys-file and --url', () => {
     expect(parseCommandLine(['verify', '--url', 'http://a'], 5)).toContain('--keys-file');
     expect(parseCommandLine(['verify', '--keys-file', 'x.json'], 5)).toContain('--url');
     expect(parseCommandLine(['verify', '--keys-file', '/x.json', '--url', 'http://a'], 5)).toMatchObject({
@@ -35,25 +35,25 @@ describe('the command line', () => {
   });
 });
 
-test('crossed limits are a result, anything else is a test that did not run', () => {
+test('distinguishes failed thresholds from a run that did not complete', () => {
   expect(outcomeOf(0, true)).toBe('passed');
   expect(outcomeOf(0, false)).toBe('limits-broken');
   expect(outcomeOf(99, false)).toBe('limits-broken');
-  // A ramp that found the knee.
+  // A ramp aborts by design when it reaches the saturation point.
   expect(outcomeOf(99, true)).toBe('passed');
-  for (const broken of [107, 110, 1, null]) expect(outcomeOf(broken, true)).toBe('not-run');
+  for (const exitCode of [107, 110, 1, null]) expect(outcomeOf(exitCode, true)).toBe('not-run');
   expect(outcomeOf(0, null)).toBe('not-run');
 });
 
-test('says how to get k6 where there is none', () => {
+test('prints installation instructions if k6 is missing', () => {
   const missing = findK6({ K6: '/nowhere/k6' });
   expect(missing.kind === 'missing' && missing.why).toContain('https://github.com/grafana/k6/releases');
 });
 
-describe('the acknowledged writes of a run', () => {
+describe('AcknowledgedWrites', () => {
   const version = (clock: number): string => `1-${clock.toString(16)}-${'0'.repeat(32)}`;
 
-  test('are the newest version of each key that was not deleted', () => {
+  test('keeps the newest version of each key that was not deleted', () => {
     const writes = new AcknowledgedWrites();
     for (const line of [
       PREPARED_LINE,
@@ -73,13 +73,13 @@ describe('the acknowledged writes of a run', () => {
     ]);
   });
 
-  test('are told from what the script complains about', () => {
+  test('ignores error lines from the script', () => {
     expect(new AcknowledgedWrites().read('lost: a: 404, but generation 3 was acknowledged')).toBe(false);
   });
 });
 
-test('refusals are counted by what they say', () => {
-  const refusals = new Refusals();
+test('counts rejections by operation and reason', () => {
+  const rejections = new Refusals();
   const problem = (code: string): string =>
     `503 {"code":"${code}","detail":"12 requests\nare being served","outcome":"not-applied"}`;
   for (const line of [
@@ -88,9 +88,9 @@ test('refusals are counted by what they say', () => {
     refusedLine('put', problem('B')),
     refusedLine('get', 'dial: connection refused'),
   ])
-    expect(refusals.read(line)).toBe(true);
-  expect(refusals.read('lost: a')).toBe(false);
-  expect(refusals.lines()).toEqual([
+    expect(rejections.read(line)).toBe(true);
+  expect(rejections.read('lost: a')).toBe(false);
+  expect(rejections.lines()).toEqual([
     '     2 rejected  put: B, not-applied',
     '     1 rejected  put: A, not-applied',
     '     1 rejected  get: dial: connection refused',

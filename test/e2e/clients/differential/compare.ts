@@ -11,8 +11,8 @@ export async function* compare(
 ): AsyncGenerator<Comparison> {
   for (const request of workload.requests(count)) {
     const [ourResult, minioResult] = await Promise.all([ourServer.execute(request), minioServer.execute(request)]);
-    const minioIds = newIds(minioServer.withAliases(minioResult));
-    for (const [i, id] of newIds(ourServer.withAliases(ourResult)).entries()) {
+    const minioIds = findUnaliasedIds(minioServer.withAliases(minioResult));
+    for (const [i, id] of findUnaliasedIds(ourServer.withAliases(ourResult)).entries()) {
       const minioId = minioIds[i];
       if (minioId === undefined) break;
       const alias = `{id-${ourServer.ids.size}}`;
@@ -26,7 +26,7 @@ export async function* compare(
 }
 
 /** Returns the version and upload IDs in a result that have no alias yet. */
-function newIds(result: Result): string[] {
+function findUnaliasedIds(result: Result): string[] {
   const markers = [...(result['Deleted'] ?? '').matchAll(/DeleteMarkerVersionId=([^,)]+)/g)].map((match) => match[1]);
   return [result['x-amz-version-id'], result['UploadId'], ...markers].filter(
     (id): id is string => id !== undefined && id !== 'null' && !id.startsWith('{'),

@@ -1,4 +1,4 @@
-/** The reviewed differences between our responses and MinIO's. In each of them we follow AWS. */
+/** Reviewed differences between this server's responses and MinIO's. In each case this server follows AWS. */
 import type { Request, Result } from './endpoint.ts';
 
 export interface Comparison {
@@ -18,7 +18,7 @@ interface OutcomeDifference {
   readonly reason: string;
 }
 
-/** A field of a successful response. */
+/** A field that differs between two successful responses. */
 interface FieldDifference {
   readonly operations: RegExp;
   readonly field: RegExp;
@@ -27,14 +27,14 @@ interface FieldDifference {
   readonly reason: string;
 }
 
-const onlyOurs = (_ours: string, minio: string): boolean => minio === '';
-const onlyMinio = (ours: string): boolean => ours === '';
-const equalWithout =
+const isMissingFromMinio = (_ours: string, minio: string): boolean => minio === '';
+const isMissingFromOurs = (ours: string): boolean => ours === '';
+const equalIgnoring =
   (pattern: RegExp) =>
   (ours: string, minio: string): boolean =>
     ours.replace(pattern, '') === minio.replace(pattern, '');
 
-const OUTCOMES: readonly OutcomeDifference[] = [
+const OUTCOME_DIFFERENCES: readonly OutcomeDifference[] = [
   {
     operations: /^PutObject$/,
     ours: /^400 BadDigest/,
@@ -92,37 +92,43 @@ const OUTCOMES: readonly OutcomeDifference[] = [
   },
 ];
 
-const FIELDS: readonly FieldDifference[] = [
+const FIELD_DIFFERENCES: readonly FieldDifference[] = [
   {
     operations: /^(?:CopyObject|CompleteMultipartUpload)$/,
     field: /^(?:etag|x-amz-checksum-.*)$/,
-    explains: onlyMinio,
+    explains: isMissingFromOurs,
     reason: 'These operations return the ETag and checksum in the body only (S3 API Reference, response syntax).',
   },
   {
     operations: /^(?:PutObject|CopyObject|UploadPart)$/,
     field: /^(?:x-amz-checksum-type|Checksum.*)$/,
-    explains: onlyOurs,
+    explains: isMissingFromMinio,
     reason: 'MinIO omits checksum members of the response (S3 API Reference, PutObject and CopyObjectResult).',
   },
   {
     operations: /^ListObject/,
     field: /^(?:Contents|Version)$/,
-    explains: equalWithout(/Checksum(?:Algorithm|Type)=\w+, /g),
+    explains: equalIgnoring(/Checksum(?:Algorithm|Type)=\w+, /g),
     reason: 'MinIO omits ChecksumAlgorithm and ChecksumType (S3 API Reference, Object and ObjectVersion).',
   },
   {
     operations: /^ListObjectVersions$/,
     field: /^DeleteMarker$/,
-    explains: equalWithout(/Size=0, StorageClass=STANDARD, /g),
+    explains: equalIgnoring(/Size=0, StorageClass=STANDARD, /g),
     reason: 'A delete marker has no size or storage class (S3 API Reference, DeleteMarkerEntry).',
   },
   {
     operations: /^ListObjects/,
     field: /^(?:CommonPrefixes|KeyCount|IsTruncated)$/,
     explains: (_ours, _minio, { ours, minio, isVersioned }) => {
-      const [few = [], many = []] = [ours, minio].map((result) => result['CommonPrefixes']?.split('\n') ?? []);
-      return isVersioned && few.length < many.length && few.every((prefix) => many.includes(prefix));
+      const [ourPrefixes = [], minioPrefixes = []] = [ours, minio].map(
+        (result) => result['CommonPrefixes']?.split('\n') ?? [],
+      );
+      return (
+        isVersioned &&
+        ourPrefixes.length < minioPrefixes.length &&
+        ourPrefixes.every((prefix) => minioPrefixes.includes(prefix))
+      );
     },
     reason: 'MinIO lists a prefix whose keys are all deleted (S3 API Reference, ListObjectsV2).',
   },
@@ -147,7 +153,7 @@ const FIELDS: readonly FieldDifference[] = [
   {
     operations: /^DeleteObjects$/,
     field: /^Deleted$/,
-    explains: equalWithout(
+    explains: equalIgnoring(
       /DeleteMarker=true, (?=.*, VersionId=)|DeleteMarkerVersionId=(?:null, |\S+ (?=.*, VersionId=))/g,
     ),
     reason: 'MinIO does not always report null or removed delete markers (S3 API Reference, DeletedObject).',
@@ -155,7 +161,7 @@ const FIELDS: readonly FieldDifference[] = [
   {
     operations: /^ListMultipartUploads$/,
     field: /^(?:Upload|MaxUploads)$/,
-    explains: equalWithout(/StorageClass=STANDARD, |^10000?$/g),
+    explains: equalIgnoring(/StorageClass=STANDARD, |^10000?$/g),
     reason: 'MinIO omits StorageClass and defaults to 10,000 uploads (S3 API Reference, ListMultipartUploads).',
   },
   {
@@ -173,7 +179,7 @@ const FIELDS: readonly FieldDifference[] = [
   {
     operations: /Tagging|Retention|LegalHold/,
     field: /^x-amz-version-id$/,
-    explains: onlyOurs,
+    explains: isMissingFromMinio,
     reason: 'MinIO does not always identify the version (S3 API Reference, GetObjectTagging).',
   },
   {
@@ -185,26 +191,26 @@ const FIELDS: readonly FieldDifference[] = [
   {
     operations: /Copy/,
     field: /^x-amz-copy-source-version-id$/,
-    explains: onlyOurs,
+    explains: isMissingFromMinio,
     reason: 'MinIO does not always identify the source version (S3 API Reference, UploadPartCopy).',
   },
 ];
 
-/** Returns the fields that differ for no listed reason. */
-export function unexplainedFields(comparison: Comparison): string[] {
+/** Returns the fields whose differences are not explained by any listed rule. */
+export function findUnexplainedFields(comparison: Comparison): string[] {
   const { request, ours, minio } = comparison;
-  const outcome = (result: Result): string => `${result['status'] ?? ''} ${result['code'] ?? ''}`;
-  if (outcome(ours) !== outcome(minio)) {
-    const isIntended = OUTCOMES.some(
+  const formatOutcome = (result: Result): string => `${result['status'] ?? ''} ${result['code'] ?? ''}`;
+  if (formatOutcome(ours) !== formatOutcome(minio)) {
+    const isIntended = OUTCOME_DIFFERENCES.some(
       (rule) =>
         rule.operations.test(request.operation) &&
-        rule.ours.test(outcome(ours)) &&
-        rule.minio.test(outcome(minio)) &&
+        rule.ours.test(formatOutcome(ours)) &&
+        rule.minio.test(formatOutcome(minio)) &&
         (rule.when?.(comparison) ?? true),
     );
     return isIntended ? [] : ['status'];
   }
-  const rules = FIELDS.filter(({ operations }) => operations.test(request.operation));
+  const rules = FIELD_DIFFERENCES.filter(({ operations }) => operations.test(request.operation));
   return Object.keys({ ...ours, ...minio }).filter(
     (field) =>
       ours[field] !== minio[field] &&

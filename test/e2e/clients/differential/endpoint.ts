@@ -35,15 +35,15 @@ const OBJECT_HEADERS = ['content-type', 'content-length'];
 /** Elements whose values depend on the server's clock, accounts or address, or are opaque. */
 const VOLATILE =
   /^(?:LastModified|Initiated|Owner|Initiator|Location|Message|(?:Next)?ContinuationToken|Next\w*Marker)$/;
-/** For each listing, the response elements that continue it and the parameters that take them. */
+/** For each list operation, maps the pagination elements of a response to the next request's query parameters. */
 const PAGINATION: Readonly<Record<string, Fields>> = {
   ListObjects: { NextMarker: 'marker' },
   ListObjectsV2: { NextContinuationToken: 'continuation-token' },
   ListObjectVersions: { NextKeyMarker: 'key-marker', NextVersionIdMarker: 'version-id-marker' },
   ListParts: { NextPartNumberMarker: 'part-number-marker' },
 };
-const ENTRIES = ['Contents', 'CommonPrefixes', 'Version', 'DeleteMarker', 'Part'];
-const PAGES_MAX = 500;
+const ENTRY_ELEMENTS = ['Contents', 'CommonPrefixes', 'Version', 'DeleteMarker', 'Part'];
+const MAX_PAGES = 500;
 
 export function encode(text: string): string {
   return encodeURIComponent(text).replace(/[!'()*]/g, (c) => `%${c.charCodeAt(0).toString(16).toUpperCase()}`);
@@ -66,23 +66,25 @@ export class Endpoint {
     this.#bucket = bucket;
   }
 
-  /** Follows a listing to its end. The result has the entries of all pages and the other fields of the first. */
+  /**
+   * Sends a request and follows pagination. The result has the entries of all pages and the other fields of the first.
+   */
   async execute(request: Request): Promise<Result> {
     const { result, elements: first } = await this.#send(request);
     const markers = PAGINATION[request.operation] ?? {};
     const elements = [...first];
-    for (let page = first, count = 0; textOf(page, 'IsTruncated') === 'true'; count++) {
-      if (count === PAGES_MAX) return { ...result, code: 'pagination does not end' };
+    for (let page = first, count = 0; findText(page, 'IsTruncated') === 'true'; count++) {
+      if (count === MAX_PAGES) return { ...result, code: 'pagination does not terminate' };
       const query = { ...request.query };
-      for (const [name, parameter] of Object.entries(markers)) query[parameter] = textOf(page, name) ?? '';
+      for (const [name, parameter] of Object.entries(markers)) query[parameter] = findText(page, name) ?? '';
       const next = await this.#send({ ...request, query });
       if (next.result['status'] !== '200') return next.result;
       page = next.elements;
-      elements.push(...page.filter(({ name }) => ENTRIES.includes(name)));
+      elements.push(...page.filter(({ name }) => ENTRY_ELEMENTS.includes(name)));
     }
     // The results of DeleteObjects have no defined order.
     if (request.operation === 'DeleteObjects')
-      elements.sort((a, b) => ((textOf(a.children, 'Key') ?? '') < (textOf(b.children, 'Key') ?? '') ? -1 : 1));
+      elements.sort((a, b) => ((findText(a.children, 'Key') ?? '') < (findText(b.children, 'Key') ?? '') ? -1 : 1));
     for (const element of elements.filter(isCompared)) {
       const previous = result[element.name];
       result[element.name] = previous === undefined ? render(element) : `${previous}\n${render(element)}`;
@@ -93,21 +95,21 @@ export class Endpoint {
   /** Replaces this server's IDs with their aliases. */
   withAliases(result: Result): Result {
     const replace = (text: string): string =>
-      [...this.ids].reduce((all, [alias, id]) => all.replaceAll(id, alias), text);
+      [...this.ids].reduce((replaced, [alias, id]) => replaced.replaceAll(id, alias), text);
     return Object.fromEntries(Object.entries(result).map(([name, value]) => [name, replace(value)]));
   }
 
-  #resolve(text: string): string {
+  #resolveAliases(text: string): string {
     return text.replace(/\{id-\d+\}/g, (alias) => this.ids.get(alias) ?? alias);
   }
 
   async #send(request: Request): Promise<{ result: Result; elements: readonly Element[] }> {
-    const response = await this.#exchange(request);
+    const response = await this.#sendSigned(request);
     const bytes = Buffer.concat((await response.toArray()) as Buffer[]);
     const status = response.statusCode ?? 0;
     const result: Result = { status: String(status) };
     if (status >= 400) {
-      result['code'] = textOf(parse(bytes), 'Code') ?? '';
+      result['code'] = findText(parse(bytes), 'Code') ?? '';
       return { result, elements: [] };
     }
     const isObject = /^(?:Get|Head)Object$/.test(request.operation);
@@ -121,23 +123,23 @@ export class Endpoint {
     return { result, elements: isObject ? [] : parse(bytes) };
   }
 
-  #exchange({
+  #sendSigned({
     method,
     key,
     query: parameters = {},
-    headers: given = {},
+    headers: requestHeaders = {},
     body: content = '',
   }: Request): Promise<IncomingMessage> {
     const host = this.#hosts[this.#requestCount++ % this.#hosts.length] ?? '';
     const path = `/${this.#bucket}${key === undefined ? '' : `/${encodeKey(key)}`}`;
     const query = Object.keys(parameters)
       .toSorted()
-      .map((name) => `${name}=${encode(this.#resolve(parameters[name] ?? ''))}`)
+      .map((name) => `${name}=${encode(this.#resolveAliases(parameters[name] ?? ''))}`)
       .join('&');
-    const body = typeof content === 'string' ? Buffer.from(this.#resolve(content)) : content;
+    const body = typeof content === 'string' ? Buffer.from(this.#resolveAliases(content)) : content;
     const headers = {
       ...(body.length > 0 && { 'content-md5': hash('md5', body, 'base64') }),
-      ...Object.fromEntries(Object.entries(given).map(([name, value]) => [name, this.#resolve(value)])),
+      ...Object.fromEntries(Object.entries(requestHeaders).map(([name, value]) => [name, this.#resolveAliases(value)])),
     };
     const signed = signedHeaders(this.#credential, { method, host, path, query, body, headers });
     const options = {
@@ -153,7 +155,7 @@ export class Endpoint {
   }
 }
 
-function textOf(elements: readonly Element[], name: string): string | undefined {
+function findText(elements: readonly Element[], name: string): string | undefined {
   return elements.find((element) => element.name === name)?.text;
 }
 
@@ -171,16 +173,16 @@ function render({ text, children }: Element): string {
 /** Returns the children of the root element. */
 function parse(bytes: Buffer): readonly Element[] {
   const document: Element = { name: '', text: '', children: [] };
-  const open = [document];
+  const stack = [document];
   const parser = sax.parser(true);
   parser.onopentag = ({ name }) => {
     const element: Element = { name, text: '', children: [] };
-    open.at(-1)?.children.push(element);
-    open.push(element);
+    stack.at(-1)?.children.push(element);
+    stack.push(element);
   };
-  parser.onclosetag = () => open.pop();
+  parser.onclosetag = () => stack.pop();
   parser.ontext = (text) => {
-    const element = open.at(-1);
+    const element = stack.at(-1);
     if (element !== undefined) element.text += text;
   };
   parser.write(bytes.toString()).close();

@@ -17,7 +17,7 @@ const SIZES = [0, 1, 10, 10, 1000, 1000, 140_000];
 const FULL_PART_BYTES = 5 * 2 ** 20;
 const RANGES = ['0-0', '0-', '2-5', '-3', '-5000', '9-9', '10-', '5-2000', '999-', '200000-'];
 const RETAIN_UNTIL = ['2090-01-01T00:00:00Z', '2091-01-01T00:00:00Z'];
-const PAST = 'Sat, 01 Jan 2000 00:00:00 GMT';
+const PAST_DATE = 'Sat, 01 Jan 2000 00:00:00 GMT';
 const WRONG_ETAG = `"${'0'.repeat(32)}"`;
 
 interface Upload {
@@ -38,7 +38,7 @@ export class Workload {
   readonly #versions: { readonly key: string; readonly id: string }[] = [];
   readonly #multipartKeys = new Set<string>();
   #uploads: Upload[] = [];
-  #draws = 0;
+  #drawCount = 0;
   #lastStatus = '';
   #versioning = 'Off';
 
@@ -108,59 +108,59 @@ export class Workload {
     return true;
   }
 
-  #below(limit: number): number {
-    return hash('sha256', `${this.#seed} ${this.#draws++}`, 'buffer').readUInt32BE() % limit;
+  #randomInt(limit: number): number {
+    return hash('sha256', `${this.#seed} ${this.#drawCount++}`, 'buffer').readUInt32BE() % limit;
   }
 
   #pick<T>(choices: readonly T[]): T {
-    return choices[this.#below(choices.length)] as T;
+    return choices[this.#randomInt(choices.length)] as T;
   }
 
-  /** Returns the fields once in `oneIn` calls, otherwise none. */
-  #sometimes(oneIn: number, fields: Fields): Fields {
-    return this.#below(oneIn) === 0 ? fields : {};
+  /** Returns the fields with probability 1/`oneIn`, otherwise an empty object. */
+  #maybe(oneIn: number, fields: Fields): Fields {
+    return this.#randomInt(oneIn) === 0 ? fields : {};
   }
 
-  #data(size = this.#pick(SIZES)): Buffer {
-    return Buffer.alloc(size, hash('sha256', String(this.#below(1e9))).slice(1));
+  #randomBody(size = this.#pick(SIZES)): Buffer {
+    return Buffer.alloc(size, hash('sha256', String(this.#randomInt(1e9))).slice(1));
   }
 
-  /** A key and, half of the time, one of its past or present versions. */
-  #target(): { readonly key: string; readonly query: Fields } {
-    if (this.#versions.length === 0 || this.#below(2) === 0) return { key: this.#pick(this.#keys), query: {} };
+  /** Picks a key and, half of the time, one of its recent version IDs. */
+  #pickTarget(): { readonly key: string; readonly query: Fields } {
+    if (this.#versions.length === 0 || this.#randomInt(2) === 0) return { key: this.#pick(this.#keys), query: {} };
     const { key, id } = this.#pick(this.#versions.slice(-12));
-    return { key, query: { versionId: this.#mode === 'switching' && this.#below(4) === 0 ? 'null' : id } };
+    return { key, query: { versionId: this.#mode === 'switching' && this.#randomInt(4) === 0 ? 'null' : id } };
   }
 
-  #etag(key: string): string {
+  #pickEtag(key: string): string {
     return this.#pick([this.#etags.get(key) ?? WRONG_ETAG, WRONG_ETAG]);
   }
 
-  #readConditions(key: string, prefix = ''): Fields {
+  #pickReadConditions(key: string, prefix = ''): Fields {
     const name = this.#pick(['if-match', 'if-none-match', 'if-modified-since', 'if-unmodified-since']);
-    return this.#sometimes(4, { [prefix + name]: name.endsWith('match') ? this.#etag(key) : PAST });
+    return this.#maybe(4, { [prefix + name]: name.endsWith('match') ? this.#pickEtag(key) : PAST_DATE });
   }
 
-  #metadata(): Fields {
+  #pickMetadata(): Fields {
     return {
       'content-type': this.#pick(['text/plain', 'image/png; a=b']),
-      ...this.#sometimes(2, { 'x-amz-meta-a_b': `value ${this.#below(100)}` }),
-      ...this.#sometimes(4, { 'cache-control': 'max-age=60', 'content-language': 'de' }),
-      ...this.#sometimes(3, { 'x-amz-tagging': this.#pick(['a=1', 'a=&b=x%20y']) }),
+      ...this.#maybe(2, { 'x-amz-meta-a_b': `value ${this.#randomInt(100)}` }),
+      ...this.#maybe(4, { 'cache-control': 'max-age=60', 'content-language': 'de' }),
+      ...this.#maybe(3, { 'x-amz-tagging': this.#pick(['a=1', 'a=&b=x%20y']) }),
     };
   }
 
-  #copySource({ key, query } = this.#target()): Fields {
+  #pickCopySource({ key, query } = this.#pickTarget()): Fields {
     const version = query['versionId'] === undefined ? '' : `?versionId=${query['versionId']}`;
     return {
       'x-amz-copy-source': `/${this.#bucket}/${encodeKey(key)}${version}`,
-      ...this.#readConditions(key, 'x-amz-copy-source-'),
+      ...this.#pickReadConditions(key, 'x-amz-copy-source-'),
     };
   }
 
   #putVersioning(status: string): Request {
     this.#versioning = status;
-    // AWS applies the versioning state at completion, MinIO the one at creation.
+    // AWS uses the versioning state at upload completion, MinIO the state at creation, so abandon open uploads.
     this.#uploads = [];
     const body = tag('VersioningConfiguration', tag('Status', status));
     return { operation: 'PutBucketVersioning', method: 'PUT', query: { versioning: '' }, body };
@@ -168,25 +168,25 @@ export class Workload {
 
   readonly #put = (): Request => {
     const key = this.#pick(this.#keys);
-    const body = this.#data();
+    const body = this.#randomBody();
     const checksum = Buffer.alloc(4);
-    checksum.writeUInt32BE(this.#below(4) === 0 ? 1 : crc32(body));
+    checksum.writeUInt32BE(this.#randomInt(4) === 0 ? 1 : crc32(body));
     const retention = {
       'x-amz-object-lock-mode': this.#pick(['GOVERNANCE', 'COMPLIANCE']),
       'x-amz-object-lock-retain-until-date': this.#pick(RETAIN_UNTIL),
     };
     const headers = {
-      ...this.#metadata(),
+      ...this.#pickMetadata(),
       ...this.#pick<Fields>([
         {},
         {},
         {},
         {},
         { 'if-none-match': '*' },
-        { 'if-match': this.#etag(key) },
+        { 'if-match': this.#pickEtag(key) },
         { 'x-amz-checksum-crc32': checksum.toString('base64') },
       ]),
-      ...(this.#mode === 'locked' && body.length > 0 && this.#sometimes(3, retention)),
+      ...(this.#mode === 'locked' && body.length > 0 && this.#maybe(3, retention)),
     };
     return {
       operation: 'PutObject',
@@ -199,22 +199,22 @@ export class Workload {
   };
 
   readonly #get = (): Request => {
-    const { key, query } = this.#target();
-    const headers = { ...this.#readConditions(key), ...this.#sometimes(3, { range: `bytes=${this.#pick(RANGES)}` }) };
-    const isHead = this.#below(3) === 0;
+    const { key, query } = this.#pickTarget();
+    const headers = { ...this.#pickReadConditions(key), ...this.#maybe(3, { range: `bytes=${this.#pick(RANGES)}` }) };
+    const isHead = this.#randomInt(3) === 0;
     return { operation: isHead ? 'HeadObject' : 'GetObject', method: isHead ? 'HEAD' : 'GET', key, query, headers };
   };
 
   readonly #copy = (): Request => {
-    const source = this.#target();
+    const source = this.#pickTarget();
     const headers = {
-      ...this.#copySource(source),
-      ...this.#sometimes(2, {
+      ...this.#pickCopySource(source),
+      ...this.#maybe(2, {
         'x-amz-metadata-directive': 'REPLACE',
         'content-type': 'text/html',
         'x-amz-meta-c': 'd',
       }),
-      ...this.#sometimes(4, { 'x-amz-tagging-directive': 'REPLACE', 'x-amz-tagging': 'copied=yes' }),
+      ...this.#maybe(4, { 'x-amz-tagging-directive': 'REPLACE', 'x-amz-tagging': 'copied=yes' }),
     };
     const key = this.#pick(this.#keys);
     // Copying a multipart object onto itself gives it a new ETag on AWS, but not on MinIO.
@@ -225,14 +225,16 @@ export class Workload {
   };
 
   readonly #delete = (): Request => {
-    const headers = this.#mode === 'locked' ? this.#sometimes(2, { 'x-amz-bypass-governance-retention': 'true' }) : {};
-    const { key, query } = this.#target();
+    const headers = this.#mode === 'locked' ? this.#maybe(2, { 'x-amz-bypass-governance-retention': 'true' }) : {};
+    const { key, query } = this.#pickTarget();
     const requiredKeys = this.isVersioned && query['versionId'] === undefined ? [key] : [];
     return { operation: 'DeleteObject', method: 'DELETE', key, query, headers, requiredKeys };
   };
 
   readonly #deleteObjects = (): Request => {
-    const targets = new Map([this.#target(), this.#target()].map(({ key, query }) => [key, query['versionId']]));
+    const targets = new Map(
+      [this.#pickTarget(), this.#pickTarget()].map(({ key, query }) => [key, query['versionId']]),
+    );
     const objects = [...targets].map(([key, id]) =>
       tag('Object', tag('Key', escapeXml(key)) + (id === undefined ? '' : tag('VersionId', id))),
     );
@@ -242,7 +244,7 @@ export class Workload {
   };
 
   readonly #tagging = (): Request => {
-    const { key, query } = this.#target();
+    const { key, query } = this.#pickTarget();
     const tags = tag('Tag', tag('Key', this.#pick(['k', 'a b'])) + tag('Value', this.#pick(['', 'v+/='])));
     const request = this.#pick<Request>([
       { operation: 'GetObjectTagging', method: 'GET' },
@@ -254,15 +256,15 @@ export class Workload {
   };
 
   readonly #list = (): Request => {
-    const after = this.#pick(KEYS);
+    const marker = this.#pick(KEYS);
     const prefix = this.#pick(PREFIXES);
-    const from = (name: string): Fields => (prefix === '' ? this.#sometimes(3, { [name]: after }) : {});
+    const maybeMarker = (name: string): Fields => (prefix === '' ? this.#maybe(3, { [name]: marker }) : {});
     const [operation, query] = this.#pick<[string, Fields]>([
-      ['ListObjects', from('marker')],
-      ['ListObjectsV2', { 'list-type': '2', ...from('start-after') }],
+      ['ListObjects', maybeMarker('marker')],
+      ['ListObjectsV2', { 'list-type': '2', ...maybeMarker('start-after') }],
       ['ListObjectVersions', { versions: '' }],
     ]);
-    const maxKeys = this.#sometimes(2, { 'max-keys': String(1 + this.#below(3)) });
+    const maxKeys = this.#maybe(2, { 'max-keys': String(1 + this.#randomInt(3)) });
     // MinIO cannot paginate with a delimiter other than "/": it repeats pages forever.
     const options = this.#pick([
       maxKeys,
@@ -275,25 +277,26 @@ export class Workload {
   };
 
   readonly #multipart = (): Request => {
-    if (this.#uploads.length === 0 || (this.#uploads.length < 3 && this.#below(8) === 0)) {
+    if (this.#uploads.length === 0 || (this.#uploads.length < 3 && this.#randomInt(8) === 0)) {
       const key = this.#pick(this.#keys);
       return {
         operation: 'CreateMultipartUpload',
         method: 'POST',
         key,
         query: { uploads: '' },
-        headers: this.#metadata(),
+        headers: this.#pickMetadata(),
       };
     }
     const { key, id: uploadId, parts } = this.#pick(this.#uploads);
-    const choice = this.#below(parts.size === 0 ? 6 : 12);
+    const choice = this.#randomInt(parts.size === 0 ? 6 : 12);
     const partQuery = { uploadId, partNumber: String(this.#pick([1, 1, 2, 5])) };
     if (choice < 4) {
-      const body = partQuery.partNumber === '1' && choice === 0 ? this.#data(FULL_PART_BYTES) : this.#data();
+      const body =
+        partQuery.partNumber === '1' && choice === 0 ? this.#randomBody(FULL_PART_BYTES) : this.#randomBody();
       return { operation: 'UploadPart', method: 'PUT', key, query: partQuery, body };
     }
     if (choice === 4) {
-      const headers = { ...this.#copySource(), ...this.#sometimes(2, { 'x-amz-copy-source-range': 'bytes=2-9' }) };
+      const headers = { ...this.#pickCopySource(), ...this.#maybe(2, { 'x-amz-copy-source-range': 'bytes=2-9' }) };
       return { operation: 'UploadPartCopy', method: 'PUT', key, query: partQuery, headers };
     }
     // MinIO lists uploads only for a prefix that is a whole key.
@@ -304,22 +307,22 @@ export class Workload {
         operation: 'ListParts',
         method: 'GET',
         key,
-        query: { uploadId, ...this.#sometimes(2, { 'max-parts': '1' }) },
+        query: { uploadId, ...this.#maybe(2, { 'max-parts': '1' }) },
       };
     if (choice === 7) return { operation: 'AbortMultipartUpload', method: 'DELETE', key, query: { uploadId } };
     const sorted = [...parts].toSorted(([a], [b]) => a - b);
-    const listed = this.#pick([sorted, sorted, sorted.slice(-1), sorted.toReversed(), [[1, WRONG_ETAG] as const]]);
-    const elements = listed.map(([number, etag]) => tag('Part', tag('PartNumber', number) + tag('ETag', etag)));
+    const listedParts = this.#pick([sorted, sorted, sorted.slice(-1), sorted.toReversed(), [[1, WRONG_ETAG] as const]]);
+    const elements = listedParts.map(([number, etag]) => tag('Part', tag('PartNumber', number) + tag('ETag', etag)));
     const body = tag('CompleteMultipartUpload', elements.join(''));
     return { operation: 'CompleteMultipartUpload', method: 'POST', key, query: { uploadId }, body };
   };
 
   readonly #lock = (): Request => {
-    const { key, query } = this.#target();
+    const { key, query } = this.#pickTarget();
     const retention =
       tag('Mode', this.#pick(['GOVERNANCE', 'COMPLIANCE'])) + tag('RetainUntilDate', this.#pick(RETAIN_UNTIL));
     const legalHold = tag('LegalHold', tag('Status', this.#pick(['ON', 'OFF'])));
-    const headers = this.#sometimes(2, { 'x-amz-bypass-governance-retention': 'true' });
+    const headers = this.#maybe(2, { 'x-amz-bypass-governance-retention': 'true' });
     const request = this.#pick<Request>([
       {
         operation: 'PutObjectRetention',

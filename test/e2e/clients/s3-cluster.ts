@@ -1,4 +1,4 @@
-/** Three real nodes with a root key, and a user who may create buckets: what an operator would give to clients. */
+/** A three-node cluster with a root key, plus a non-root user for S3 clients that can create buckets. */
 import { mkdirSync } from 'node:fs';
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import os from 'node:os';
@@ -11,33 +11,44 @@ import { run } from './installed.ts';
 const MAIN = path.resolve(import.meta.dirname, '../../../src/app/main.ts');
 const ROOT_KEY = 'root-key:root-secret';
 
-export class S3Ring {
+export class S3Cluster {
   readonly scheme: 'http' | 'https';
-  /** The file of the authority that vouches for the nodes. */
+  /** Path of the CA certificate that clients must trust. */
   readonly certificate: string;
-  readonly #ring: RealRing;
+  readonly #cluster: RealRing;
   #key: { readonly accessKey: string; readonly secretKey: string } = { accessKey: '', secretKey: '' };
 
-  private constructor(scheme: 'http' | 'https', certificate: string, ring: RealRing) {
+  private constructor(scheme: 'http' | 'https', certificate: string, cluster: RealRing) {
     this.scheme = scheme;
     this.certificate = certificate;
-    this.#ring = ring;
+    this.#cluster = cluster;
   }
 
-  static async start(scheme: 'http' | 'https', extraFlags: readonly string[] = []): Promise<S3Ring> {
+  static async start(scheme: 'http' | 'https', extraFlags: readonly string[] = []): Promise<S3Cluster> {
     const directory = await mkdtemp(path.join(os.tmpdir(), 'dht-clients-'));
-    const file = async (name: string, text: string): Promise<string> => {
+    const writeSecretFile = async (name: string, text: string): Promise<string> => {
       await writeFile(path.join(directory, name), text, { mode: 0o600 });
       return path.join(directory, name);
     };
-    const certificate = await file('certificate.pem', CERTIFICATE);
-    const flags = ['--root-key-file', await file('root-key', ROOT_KEY), '--s3-domain', 's3.localhost', ...extraFlags];
+    const certificate = await writeSecretFile('certificate.pem', CERTIFICATE);
+    const flags = [
+      '--root-key-file',
+      await writeSecretFile('root-key', ROOT_KEY),
+      '--s3-domain',
+      's3.localhost',
+      ...extraFlags,
+    ];
     if (scheme === 'https')
-      flags.push('--tls-cert-file', certificate, '--tls-key-file', await file('certificate-key.pem', CERTIFICATE_KEY));
-    const ring = await RealRing.create({ directory, flags });
-    const s3 = new S3Ring(scheme, certificate, ring);
+      flags.push(
+        '--tls-cert-file',
+        certificate,
+        '--tls-key-file',
+        await writeSecretFile('certificate-key.pem', CERTIFICATE_KEY),
+      );
+    const cluster = await RealRing.create({ directory, flags });
+    const s3 = new S3Cluster(scheme, certificate, cluster);
     try {
-      await s3.#begin();
+      await s3.#bootstrap();
     } catch (error) {
       await s3.stop();
       throw error;
@@ -45,21 +56,21 @@ export class S3Ring {
     return s3;
   }
 
-  async #begin(): Promise<void> {
+  async #bootstrap(): Promise<void> {
     for (let i = 0; i < 3; i++) {
-      const node = await this.#ring.startNew(this.#ring.nodes.slice(0, 1));
+      const node = await this.#cluster.startNew(this.#cluster.nodes.slice(0, 1));
       node.authorization = `Bearer ${ROOT_KEY}`;
     }
-    await this.#ring.untilStable();
-    const made = await run(process.execPath, [MAIN, 'user', 'add', 'clients', '--create-buckets', '--json'], {
+    await this.#cluster.untilStable();
+    const output = await run(process.execPath, [MAIN, 'user', 'add', 'clients', '--create-buckets', '--json'], {
       env: { ...this.environment, DHT_URL: this.endpoint(2), DHT_TOKEN: ROOT_KEY },
     });
-    this.#key = JSON.parse(made) as { readonly accessKey: string; readonly secretKey: string };
+    this.#key = JSON.parse(output) as { readonly accessKey: string; readonly secretKey: string };
   }
 
-  /** The URL of a node's gateway. */
+  /** Returns the URL of a node's gateway. */
   endpoint(index: 0 | 1 | 2): string {
-    return `${this.scheme}://localhost:${this.#node(index).httpPort}`;
+    return `${this.scheme}://localhost:${this.#getNode(index).httpPort}`;
   }
 
   /** The access key of the user that clients run as. */
@@ -67,14 +78,14 @@ export class S3Ring {
     return { id: this.#key.accessKey, secret: this.#key.secretKey };
   }
 
-  /** A directory for the files of a client. */
+  /** Creates and returns a scratch directory for a client. */
   directory(name: string): string {
-    const directory = path.join(this.#ring.directory, 'clients', name);
+    const directory = path.join(this.#cluster.directory, 'clients', name);
     mkdirSync(directory, { recursive: true });
     return directory;
   }
 
-  /** Key, region, authority, and two nodes; nothing of the settings of whoever runs the tests. */
+  /** Environment for clients: credentials, region, CA bundle and two endpoints. Only PATH is inherited. */
   get environment(): Record<string, string> {
     return {
       PATH: process.env['PATH'] ?? '',
@@ -95,24 +106,24 @@ export class S3Ring {
   }
 
   async kill(index: 0 | 1 | 2): Promise<void> {
-    const node = this.#node(index);
+    const node = this.#getNode(index);
     node.kill('SIGKILL');
     await node.exited;
   }
 
   async restart(index: 0 | 1 | 2): Promise<void> {
-    const node = this.#node(index);
-    this.#ring.start(node, ['--join', this.#node(index === 0 ? 1 : 0).name]);
-    await this.#ring.untilReady(node);
-    await this.#ring.untilStable();
+    const node = this.#getNode(index);
+    this.#cluster.start(node, ['--join', this.#getNode(index === 0 ? 1 : 0).name]);
+    await this.#cluster.untilReady(node);
+    await this.#cluster.untilStable();
   }
 
   async stop(): Promise<void> {
-    await this.#ring.stop();
-    await rm(this.#ring.directory, { recursive: true, force: true });
+    await this.#cluster.stop();
+    await rm(this.#cluster.directory, { recursive: true, force: true });
   }
 
-  #node(index: number): RealNode {
-    return this.#ring.nodes[index] as RealNode;
+  #getNode(index: number): RealNode {
+    return this.#cluster.nodes[index] as RealNode;
   }
 }
