@@ -31,6 +31,8 @@ describeWithBrowser('console bucket settings', () => {
   const goHome = async (): Promise<void> => {
     await page.goto('about:blank');
     await page.goto(fixture.url);
+    // The console misses hash changes until its first effects have run.
+    await page.getByRole('heading', { name: 'Buckets' }).waitFor();
   };
   const openSettings = async (bucket: string, section: string): Promise<Locator> => {
     await goHome();

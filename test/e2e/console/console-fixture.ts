@@ -79,7 +79,7 @@ export class ConsoleFixture {
 }
 
 export async function signIn(page: Page, { id, secret }: typeof ROOT): Promise<void> {
-  await page.getByLabel('Access key').fill(id);
+  await page.getByLabel('Access key', { exact: true }).fill(id);
   await page.getByLabel('Secret key').fill(secret);
   await page.getByRole('button', { name: 'Sign in' }).click();
 }
