@@ -581,7 +581,7 @@ describe('NodeHttpClient', () => {
     server.close();
   });
 
-  const client = new NodeHttpClient({ bytesMax: 100, expectBytesMin: 1000, expectTimeoutMs: 50 });
+  const client = new NodeHttpClient({ bytesMax: 100 });
   const get = (to: string, idleTimeoutMs = 5000): Promise<unknown> =>
     client.send({ method: 'GET', url: to, headers: {}, body: null, idleTimeoutMs });
 
@@ -608,12 +608,12 @@ describe('NodeHttpClient', () => {
       res.write('half');
       setImmediate(() => res.destroy());
     };
-    await expect(get(url)).rejects.toThrow('no answer from http://127.0.0.1');
+    await expect(get(url)).rejects.toThrow('no response from http://127.0.0.1');
     respond = (res) => void res.end(Buffer.alloc(101));
-    await expect(get(url)).rejects.toThrow('longer than 100 bytes');
+    await expect(get(url)).rejects.toThrow('exceeds 100 bytes');
     respond = () => undefined;
-    await expect(get(url, 20)).rejects.toThrow('nothing came');
-    await expect(get('ftp://x')).rejects.toThrow('no http URL');
+    await expect(get(url, 20)).rejects.toThrow('Headers Timeout');
+    await expect(get('ftp://x')).rejects.toThrow('invalid HTTP URL');
   });
 
   const upload = (bytes: number, source: BodySource['next']): Promise<HttpResponse> =>
@@ -631,50 +631,6 @@ describe('NodeHttpClient', () => {
     };
     expect((await upload(size, chunks(50, size / 50))).body.toString()).toBe(String(size));
     expect(received).toBe(size);
-  });
-
-  test('does not send a large body if the server rejects the Expect request', async () => {
-    server.on('checkContinue', (_req, res: http.ServerResponse) => void res.writeHead(503).end('full'));
-    let readCount = 0;
-    const response = await upload(5000, () => Promise.resolve(readCount++ < 5 ? Buffer.alloc(1000) : null));
-    expect([response.status, response.body.toString(), readCount]).toEqual([503, 'full', 0]);
-  });
-
-  test('sends a large body to a server that ignores Expect', async () => {
-    const plain = net.createServer((socket) => {
-      let received = '';
-      socket.on('data', (bytes) => {
-        received += bytes.toString('latin1');
-        if (received.endsWith('\x01'.repeat(2000))) socket.end('HTTP/1.1 201 Created\r\nContent-Length: 2\r\n\r\nok');
-      });
-    });
-    await new Promise<void>((resolve) => plain.listen(0, '127.0.0.1', resolve));
-    url = `http://127.0.0.1:${(plain.address() as net.AddressInfo).port}`;
-    expect((await upload(2000, chunks(2, 1000))).body.toString()).toBe('ok');
-    plain.close();
-  });
-
-  test('sends the body once and in order if "100 Continue" arrives late', async () => {
-    const received: number[] = [];
-    server.on('checkContinue', (req: http.IncomingMessage, res: http.ServerResponse) => {
-      setTimeout(() => {
-        res.writeContinue();
-      }, 150);
-      req.on('data', (bytes: Buffer) => received.push(...bytes));
-      req.on('end', () => res.end('ok'));
-    });
-    let next = 0;
-    // The source is still being read when "100 Continue" arrives.
-    const slowSource = async (): Promise<Buffer | null> => {
-      const index = next;
-      await new Promise((resolve) => {
-        setTimeout(resolve, 10);
-      });
-      next = index + 1;
-      return index < 40 ? Buffer.alloc(100, index) : null;
-    };
-    expect((await upload(4000, slowSource)).body.toString()).toBe('ok');
-    expect(received).toEqual(Array.from({ length: 4000 }, (_, i) => Math.floor(i / 100)));
   });
 
   test('accepts an early response and stops sending the body', async () => {
@@ -698,8 +654,8 @@ describe('NodeHttpClient', () => {
       req.resume();
     };
     await expect(upload(500, () => Promise.reject(new Error('EIO: read')))).rejects.toThrow('EIO');
-    await expect(upload(500, chunks(1, 100))).rejects.toThrow('another length than the 500 bytes announced');
-    await expect(upload(500, chunks(2, 400))).rejects.toThrow('another length than the 500 bytes announced');
+    await expect(upload(500, chunks(1, 100))).rejects.toThrow('does not match Content-Length 500');
+    await expect(upload(500, chunks(2, 400))).rejects.toThrow('does not match Content-Length 500');
     expect(results).not.toContain('end');
   });
 
@@ -717,7 +673,7 @@ describe('NodeHttpClient', () => {
     };
     const broken = await download();
     expect((await broken.body.next())?.toString()).toBe('half');
-    await expect(broken.body.next()).rejects.toThrow('no answer from http://127.0.0.1');
+    await expect(broken.body.next()).rejects.toThrow('no response from http://127.0.0.1');
     const cancelled = await download();
     cancelled.body.cancel();
   });
@@ -779,12 +735,13 @@ describe('NodeHttpClient', () => {
           () => void requestCount++,
         );
         await new Promise<void>((resolve) => secure.listen(0, '127.0.0.1', resolve));
-        const { rejectUnauthorized } = https.globalAgent.options;
-        https.globalAgent.options.rejectUnauthorized = !isServerTrusted;
-        await expect(remove(`https://127.0.0.1:${(secure.address() as net.AddressInfo).port}`)).rejects.toMatchObject({
+        const tlsClient = new NodeHttpClient({ bytesMax: 100, connect: { rejectUnauthorized: !isServerTrusted } });
+        const secureUrl = `https://127.0.0.1:${(secure.address() as net.AddressInfo).port}`;
+        await expect(
+          tlsClient.send({ method: 'DELETE', url: secureUrl, headers: {}, body: null, idleTimeoutMs: 300 }),
+        ).rejects.toMatchObject({
           mayHaveArrived: false,
         });
-        https.globalAgent.options.rejectUnauthorized = rejectUnauthorized;
         secure.close();
       }
       expect(requestCount).toBe(0);

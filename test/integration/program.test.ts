@@ -300,8 +300,8 @@ describe('dht dev', () => {
     const base = await findFreePorts();
     const dev = new Program(['dev', '--nodes', '2', ...portFlags(base), '--', '--replicas', 'three']);
     expect(await dev.exit).toBe(1);
-    expect(dev.errors).toContain('the ring did not start: localhost:');
-    expect(dev.errors).toContain('ended (exit code 2: invalid --replicas "three": expected');
+    expect(dev.errors).toContain('the cluster failed to start: localhost:');
+    expect(dev.errors).toContain('exited (exit code 2: invalid --replicas "three": expected');
   });
 
   test('fails with a one-line error if the data directory or a log file cannot be created', async () => {
@@ -321,7 +321,7 @@ describe('dht dev', () => {
     fs.mkdirSync(path.join(directory, `data/logs/localhost_${base + 1}.log`), { recursive: true });
     const dev = new Program(['dev', '--nodes', '2', ...portFlags(base)]);
     expect(await dev.exit).toBe(1);
-    expect(dev.errors).toContain(`the ring did not start: localhost:${base + 1} ended (could not be started:`);
+    expect(dev.errors).toContain(`the cluster failed to start: localhost:${base + 1} exited (could not be started:`);
     await expect(fetch(`http://localhost:${base + 6}/livez`)).rejects.toThrow('fetch failed');
   });
 
@@ -329,7 +329,7 @@ describe('dht dev', () => {
     const base = await findFreePorts();
     const dev = new Program(['dev', '--nodes', '3', ...portFlags(base)]);
     await until(
-      () => dev.output.includes('Ctrl-C ends all') || dev.hasExited,
+      () => dev.output.includes('Ctrl-C stops all nodes') || dev.hasExited,
       () => dev.output + dev.errors,
     );
     const gateway = (index: number): string => `http://localhost:${base + 3 + index}`;
@@ -368,7 +368,7 @@ describe('dht dev', () => {
     expect((await fetch(`${admin(2)}/readyz`)).status).toBe(200);
     process.kill(Number(pid), 'SIGKILL');
     await until(
-      () => dev.errors.includes('Start it again with:'),
+      () => dev.errors.includes('Restart it with:'),
       () => dev.errors,
     );
     expect(await run('get', 'greetings/hello.txt', '-o', '-', '--url', gateway(0))).toMatchObject({

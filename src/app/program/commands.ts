@@ -1,9 +1,7 @@
 /** Runs the CLI commands (all except `dht node`) with the Node.js adapters. */
 import { relative } from 'node:path';
-import { failureOf, runCommandLine } from '../../cli/commands/command-line.ts';
 import { EXIT } from '../../cli/commands/exit-code.ts';
 import { SETTINGS } from '../config/settings-catalogue.ts';
-import { INLINE_BODY_BYTES_MAX } from '../../common/domain/limits.ts';
 import { createMetricsApp } from '../../api/admin/metrics-app.ts';
 import { rawProblem } from '../../api/http/problem.ts';
 import { RequestIds } from '../../api/http/request-ids.ts';
@@ -26,16 +24,15 @@ import { ADMIN_CONNECTIONS_MAX, ADMIN_DRAIN_MS, HTTP_PROGRESS } from './limits.t
 /** Large enough for a listing page in which every key has the maximum length. */
 const MAX_RESPONSE_BYTES = 64 * 1024 * 1024;
 
-/** How long to wait for "100 Continue" before sending the body anyway. */
-const EXPECT_TIMEOUT_MS = 1000;
-
 export async function runCommand(): Promise<void> {
   hideArgument('--token');
+  // Imported lazily, so that `dht node` does not load the CLI's dependencies.
+  const { runCommandLine, toCommandFailure } = await import('../../cli/commands/command-line.ts');
   const clock = new NodeClock();
   const random = new NodeRandom();
   const terminal = new ProcessTerminal();
   process.on('uncaughtException', (error) => {
-    terminal.note(`dht: ${failureOf(error).message}\n`);
+    terminal.note(`dht: ${toCommandFailure(error).message}\n`);
     process.exit(EXIT.INTERNAL);
   });
   process.exitCode = await runCommandLine(
@@ -44,11 +41,7 @@ export async function runCommand(): Promise<void> {
       terminal,
       files: new NodeLocalFiles(),
       input: () => process.stdin,
-      http: new NodeHttpClient({
-        bytesMax: MAX_RESPONSE_BYTES,
-        expectBytesMin: INLINE_BODY_BYTES_MAX,
-        expectTimeoutMs: EXPECT_TIMEOUT_MS,
-      }),
+      http: new NodeHttpClient({ bytesMax: MAX_RESPONSE_BYTES }),
       processes: new NodeChildProcesses(),
       ports: new NodeLocalPorts(),
       clock,

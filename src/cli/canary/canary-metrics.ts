@@ -1,34 +1,37 @@
-/** What the canary publishes. Every label set exists from the start, so that the first event is an increase. */
+/** The canary's metrics. All label sets are initialized to 0, so that `increase()` detects the first event. */
 import type { Counter, Gauge, Histogram, Meter } from '../../common/ports/meter.ts';
 import type { Findings } from './canary-state.ts';
 
 export const OPERATIONS = ['put', 'get', 'delete', 'list'] as const;
 export type Operation = (typeof OPERATIONS)[number];
-/** ok: answered, a 404 too. conflict: its condition didn't hold. unknown: a write that may have been applied. */
+/** `ok` includes 404. `conflict` is a failed precondition. `unknown` is a write that may have been applied. */
 export const RESULTS = ['ok', 'conflict', 'unavailable', 'unknown', 'error'] as const;
 export type Result = (typeof RESULTS)[number];
 
-/** Seconds, as those of the gateway. */
-const BUCKETS = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30];
+/** In seconds; the same buckets as the gateway's. */
+const DURATION_BUCKETS = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30];
 
-const FINDINGS: Readonly<Record<keyof Findings, readonly [name: string, help: string]>> = {
+const FINDING_METRICS: Readonly<Record<keyof Findings, readonly [name: string, help: string]>> = {
   lost: [
     'dht_canary_lost_objects_total',
-    'Objects whose acknowledged version was gone, absent or older, in every answer for a while.',
+    'Objects whose acknowledged version was persistently missing or replaced by an older one.',
   ],
-  stale: ['dht_canary_stale_reads_total', 'Answers older than what was acknowledged, before the right one came again.'],
-  corrupt: ['dht_canary_corrupt_objects_total', 'Objects read with other bytes than were stored.'],
+  stale: [
+    'dht_canary_stale_reads_total',
+    'Reads that returned data older than the last acknowledged write, followed by a correct read.',
+  ],
+  corrupt: ['dht_canary_corrupt_objects_total', 'Objects whose content differed from what was written.'],
   resurrected: [
     'dht_canary_resurrected_objects_total',
-    'Objects that were back after an acknowledged delete, in every answer for a while.',
+    'Objects that persistently reappeared after an acknowledged delete.',
   ],
   unexpected: [
     'dht_canary_unexpected_objects_total',
-    'Objects newer than the canary remembers: its own memory went back, or somebody else wrote.',
+    "Objects newer than the canary's state, because the state was rolled back or another client wrote them.",
   ],
 };
 
-/** What is read at each scrape. */
+/** Values sampled at each scrape. */
 export interface CanaryGauges {
   /** Objects that should exist. */
   readonly objects: number;
@@ -36,56 +39,56 @@ export interface CanaryGauges {
   /** 1 or 0. */
   readonly usesS3: number;
   readonly unknownWrites: number;
-  /** Seconds since 1970. */
+  /** Unix time in seconds. */
   readonly oldestVerified: number;
 }
 
 export class CanaryMetrics {
   readonly #operations: Counter;
   readonly #durations: Histogram;
-  readonly #acknowledged: Counter;
-  readonly #skipped: Counter;
+  readonly #acknowledgedWrites: Counter;
+  readonly #skippedOperations: Counter;
   readonly #saves: Counter;
   readonly #findings: ReadonlyMap<keyof Findings, Counter>;
 
-  constructor(meter: Meter, read: () => CanaryGauges) {
+  constructor(meter: Meter, readGauges: () => CanaryGauges) {
     const labelNames = ['op', 'result'];
     const initial = OPERATIONS.flatMap((op) => RESULTS.map((result) => ({ op, result })));
     this.#operations = meter.counter({
       name: 'dht_canary_operations_total',
-      help: 'Requests of the canary by how they ended.',
+      help: 'Canary requests by operation and result.',
       labelNames,
       initial,
     });
     this.#durations = meter.histogram({
       name: 'dht_canary_operation_duration_seconds',
-      help: 'Duration of the requests of the canary, failed ones too.',
+      help: 'Duration of canary requests, including failed ones.',
       labelNames: ['op'],
       initial: OPERATIONS.map((op) => ({ op })),
-      buckets: BUCKETS,
+      buckets: DURATION_BUCKETS,
     });
-    this.#acknowledged = meter.counter({
+    this.#acknowledgedWrites = meter.counter({
       name: 'dht_canary_acknowledged_writes_total',
-      help: 'Writes and deletes that the ring acknowledged.',
+      help: 'Writes and deletes that the cluster acknowledged.',
     });
-    this.#skipped = meter.counter({
+    this.#skippedOperations = meter.counter({
       name: 'dht_canary_skipped_operations_total',
-      help: 'Turns that were left out because as many requests as allowed were under way.',
+      help: 'Operations skipped because the in-flight limit was reached.',
     });
     this.#saves = meter.counter({
       name: 'dht_canary_state_saves_total',
-      help: 'Saves of what the canary remembers; without one no write leaves.',
+      help: "Saves of the canary's state. Each write requires a successful save first.",
       labelNames: ['result'],
       initial: [{ result: 'ok' }, { result: 'failed' }],
     });
     this.#findings = new Map(
-      (Object.keys(FINDINGS) as (keyof Findings)[]).map((finding) => [
+      (Object.keys(FINDING_METRICS) as (keyof Findings)[]).map((finding) => [
         finding,
-        meter.counter({ name: FINDINGS[finding][0], help: FINDINGS[finding][1] }),
+        meter.counter({ name: FINDING_METRICS[finding][0], help: FINDING_METRICS[finding][1] }),
       ]),
     );
     const gauges: readonly (readonly [Gauge, keyof CanaryGauges])[] = [
-      [meter.gauge({ name: 'dht_canary_objects', help: 'Objects of the canary that should exist now.' }), 'objects'],
+      [meter.gauge({ name: 'dht_canary_objects', help: 'Canary objects that should currently exist.' }), 'objects'],
       [
         meter.gauge({
           name: 'dht_canary_s3_enabled',
@@ -96,24 +99,26 @@ export class CanaryMetrics {
       [
         meter.gauge({
           name: 'dht_canary_suspect_objects',
-          help: 'Objects whose last answers were wrong and are being read again.',
+          help: 'Objects that returned an anomalous read and are being reread for confirmation.',
         }),
         'doubtful',
       ],
       [
-        meter.gauge({ name: 'dht_canary_unknown_writes', help: 'Writes that may still have been applied or not.' }),
+        meter.gauge({ name: 'dht_canary_unknown_writes', help: 'Writes whose outcome is still unknown.' }),
         'unknownWrites',
       ],
       [
         meter.gauge({
           name: 'dht_canary_oldest_verified_timestamp_seconds',
-          help: 'When the object was verified that waits longest; the start of the canary for one that never was.',
+          help:
+            "Last verification time of the least recently verified object, or the canary's start time if it has " +
+            'none.',
         }),
         'oldestVerified',
       ],
     ];
     meter.onScrape(() => {
-      const values = read();
+      const values = readGauges();
       for (const [gauge, name] of gauges) gauge.set(values[name]);
     });
   }
@@ -121,11 +126,11 @@ export class CanaryMetrics {
   operation(op: Operation, result: Result, durationMs: number): void {
     this.#operations.add(1, { op, result });
     this.#durations.observe(durationMs / 1000, { op });
-    if ((op === 'put' || op === 'delete') && result === 'ok') this.#acknowledged.add(1);
+    if ((op === 'put' || op === 'delete') && result === 'ok') this.#acknowledgedWrites.add(1);
   }
 
   skipped(): void {
-    this.#skipped.add(1);
+    this.#skippedOperations.add(1);
   }
 
   saved(isSaved: boolean): void {

@@ -1,18 +1,21 @@
 /**
- * The canary's /v1 requests. Each is sent once, to a random gateway: a retry would hide the failure being measured.
- * What an answer means for the object is decided here. Whatever might have been applied is unknown: a time-out, a
- * broken connection, an answer that doesn't say. A refused connection and a node's own "not-applied" changed nothing.
+ * The canary's /v1 requests. Each goes to a random gateway and is not retried, because a retry would hide the failure
+ * being measured.
  *
- * Only a node's own answer says anything about an object: a proxy's error page is no absence, and its friendly one no
- * body.
+ * A write's outcome is unknown after a timeout, a broken connection or an ambiguous response. It is definitely not
+ * applied if the connection was refused or the node reports `not-applied`.
+ *
+ * Responses that do not come from a node, such as a proxy's 404 or 200 page, are never treated as object state.
  */
+import { z } from 'zod';
+import { listPageSchema } from '../../common/domain/api-types.ts';
 import { OperationKeys } from '../../common/domain/operation-key.ts';
 import { parseProblem } from '../../common/domain/problem-document.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { NoAnswer, type HttpClient, type HttpRequest, type HttpResponse } from '../../common/ports/http-client.ts';
 import type { Random } from '../../common/ports/random.ts';
 
-/** `versionId`: of the S3 object version or delete marker; null over /v1. */
+/** `versionId` identifies the S3 object version or delete marker. It is null over /v1. */
 export type ReadAnswer =
   | { readonly kind: 'body'; readonly body: Buffer; readonly etag: string; readonly versionId: string | null }
   | { readonly kind: 'absent'; readonly versionId: string | null }
@@ -20,27 +23,29 @@ export type ReadAnswer =
   | { readonly kind: 'error'; readonly reason: string };
 
 export type WriteAnswer =
-  /** `etag` null: of a delete, or an answer that doesn't name it. */
+  /** `etag` is null for a delete, or if the response has none. */
   | { readonly kind: 'ok'; readonly etag: string | null; readonly versionId: string | null }
-  /** A condition didn't hold: not applied. */
+  /** The precondition failed, so the write was not applied. */
   | { readonly kind: 'conflict' }
-  /** unavailable, error: certainly not applied. */
+  /** `unavailable` and `error` mean that the write was definitely not applied. */
   | { readonly kind: 'unavailable' | 'unknown' | 'error'; readonly reason: string };
 
-/** What has to be there for a write to apply: a version, nothing, or whatever is there. */
+/** A write precondition: If-Match, If-None-Match: *, or none. */
 export type Condition =
   { readonly kind: 'etag'; readonly etag: string } | { readonly kind: 'absent' } | { readonly kind: 'none' };
 
 export interface RequestOptions {
-  /** `http://host:port`, without a final slash. */
+  /** `http://host:port`, without a trailing slash. */
   readonly gateways: readonly string[];
   readonly token: string | null;
-  /** Milliseconds without a byte. */
+  /** Idle timeout. */
   readonly timeoutMs: number;
 }
 
-/** On every answer of a node that speaks of a version. */
+/** Nodes set this header on every response that refers to an object version. */
 const VERSION_HEADER = 'x-dht-version';
+
+const keyPageSchema = z.object({ objects: z.array(listPageSchema.shape.objects.element.pick({ name: true })) });
 
 export class CanaryRequests {
   readonly #http: HttpClient;
@@ -59,17 +64,17 @@ export class CanaryRequests {
   }
 
   async read(name: string): Promise<ReadAnswer> {
-    let answer: HttpResponse;
+    let response: HttpResponse;
     try {
-      answer = await this.#send('GET', name, {}, null);
+      response = await this.#send('GET', name, {}, null);
     } catch (error) {
-      return { kind: 'unavailable', reason: textOf(error) };
+      return { kind: 'unavailable', reason: describeError(error) };
     }
-    const { status, headers, body } = answer;
+    const { status, headers, body } = response;
     if (status === 200 && headers.has(VERSION_HEADER))
       return { kind: 'body', body, etag: headers.get('etag') ?? '', versionId: null };
     if (parseProblem(body)?.code === 'DHT_ERR_NOT_FOUND') return { kind: 'absent', versionId: null };
-    return { kind: status >= 500 ? 'unavailable' : 'error', reason: reasonOf(answer) };
+    return { kind: status >= 500 ? 'unavailable' : 'error', reason: describeResponse(response) };
   }
 
   async store(name: string, body: Buffer, digest: string, condition: Condition): Promise<WriteAnswer> {
@@ -80,14 +85,12 @@ export class CanaryRequests {
     return await this.#write('DELETE', name, headersOf(condition), null);
   }
 
-  /** A page of the names that begin with a prefix; null: none came. */
+  /** Returns the first page of keys with the prefix, or null on failure. */
   async names(prefix: string): Promise<readonly string[] | null> {
     try {
       const { status, body } = await this.#send('GET', '', {}, null, `?prefix=${encodeURIComponent(prefix)}`);
       if (status !== 200) return null;
-      const { objects } = JSON.parse(body.toString('utf8')) as {
-        readonly objects: readonly { readonly name: string }[];
-      };
+      const { objects } = keyPageSchema.parse(JSON.parse(body.toString('utf8')));
       return objects.map(({ name }) => name);
     } catch {
       return null;
@@ -103,16 +106,19 @@ export class CanaryRequests {
     const send = (): Promise<HttpResponse> =>
       this.#send(method, name, { ...headers, 'idempotency-key': this.#keys.next() }, body);
     try {
-      const answer = await send();
-      const code = parseProblem(answer.body)?.code;
-      // Refused for a wrong clock, not for anything that the canary looks for.
+      const response = await send();
+      const code = parseProblem(response.body)?.code;
+      // These rejections are caused by clock skew, which the canary does not measure, so resend once.
       if (code === 'DHT_ERR_EARLIER_TRY_UNKNOWN')
-        return writeAnswer(method, await this.#send(method, name, headers, body));
+        return toWriteResult(method, await this.#send(method, name, headers, body));
       const isKeyAhead = code === 'DHT_ERR_KEY_TIME_AHEAD';
-      return writeAnswer(method, isKeyAhead && this.#keys.follow(answer.headers.get('date')) ? await send() : answer);
+      return toWriteResult(
+        method,
+        isKeyAhead && this.#keys.follow(response.headers.get('date')) ? await send() : response,
+      );
     } catch (error) {
       const isUnsent = error instanceof NoAnswer && !error.mayHaveArrived;
-      return { kind: isUnsent ? 'unavailable' : 'unknown', reason: textOf(error) };
+      return { kind: isUnsent ? 'unavailable' : 'unknown', reason: describeError(error) };
     }
   }
 
@@ -148,23 +154,23 @@ export function headersOf(condition: Condition): Readonly<Record<string, string>
   }
 }
 
-function writeAnswer(method: 'PUT' | 'DELETE', answer: HttpResponse): WriteAnswer {
-  const { status, headers, body } = answer;
-  const isDone =
+function toWriteResult(method: 'PUT' | 'DELETE', response: HttpResponse): WriteAnswer {
+  const { status, headers, body } = response;
+  const isApplied =
     method === 'DELETE' ? status === 204 : (status === 200 || status === 201) && headers.has(VERSION_HEADER);
-  if (isDone) return { kind: 'ok', etag: headers.get('etag') ?? null, versionId: null };
+  if (isApplied) return { kind: 'ok', etag: headers.get('etag') ?? null, versionId: null };
   const problem = parseProblem(body);
   if (problem?.code === 'DHT_ERR_PRECONDITION_FAILED') return { kind: 'conflict' };
-  const reason = reasonOf(answer);
+  const reason = describeResponse(response);
   if (problem?.outcome === 'not-applied') return { kind: status >= 500 ? 'unavailable' : 'error', reason };
-  // Who refuses a request itself says so with 3xx or 4xx; anything else may hide what a node did.
+  // A 3xx or 4xx is a definite rejection. Any other status may hide a write that a node applied.
   return { kind: status >= 300 && status < 500 && problem?.outcome !== 'unknown' ? 'error' : 'unknown', reason };
 }
 
-function reasonOf({ status, body }: HttpResponse): string {
+function describeResponse({ status, body }: HttpResponse): string {
   return parseProblem(body)?.code ?? `HTTP status ${status}, not from a node`;
 }
 
-function textOf(error: unknown): string {
+function describeError(error: unknown): string {
   return error instanceof Error ? error.message : String(error);
 }

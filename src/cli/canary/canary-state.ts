@@ -1,11 +1,14 @@
 /**
- * What the canary remembers, as text: kept in the ring itself beside the objects, and written before each write leaves.
- * So after a restart a write under way counts as one without an outcome, and nothing that was acknowledged is forgotten
- * but what the last write's answer said. Totals of what was found are kept too: a restart doesn't make a loss unseen.
+ * The canary's persistent state. It is stored in the cluster under test and saved before every write, so after a
+ * restart the last write is treated as having an unknown outcome. Violation counts are stored too, so that a restart
+ * does not reset them.
+ *
+ * The JSON field names are part of the stored format.
  */
-import { NOTHING_KNOWN, type Expectation, type Write } from './expectation.ts';
+import { z } from 'zod';
+import { NOTHING_KNOWN, type Expectation } from './expectation.ts';
 
-/** What is never right, counted since the set exists. */
+/** Cumulative counts of consistency and durability violations. */
 export interface Findings {
   readonly lost: number;
   readonly stale: number;
@@ -31,14 +34,14 @@ export interface VersionHistory {
 
 export interface SlotState {
   readonly history: VersionHistory;
-  /** Which name of this slot is in use: another one when too many outcomes of the last are unknown. */
+  /** Key suffix. Incremented when too many writes to the current key have unknown outcomes. */
   readonly generation: number;
   readonly expectation: Expectation;
 }
 
 export interface CanaryState {
   readonly seed: string;
-  /** The process that wrote it. */
+  /** Random ID of the process that saved this state. */
   readonly run: string;
   readonly findings: Findings;
   /** The /v1 objects. They are separate from the S3 objects, so switching APIs or rolling back reports no loss. */
@@ -52,7 +55,7 @@ export const NEW_SLOT: SlotState = { generation: 0, expectation: NOTHING_KNOWN, 
 
 const FORMAT = 1;
 
-/** The name of the object that keeps it. */
+/** Returns the key of the state object. */
 export function stateName(prefix: string): string {
   return `${prefix}state`;
 }
@@ -80,76 +83,39 @@ function encodeSlot({ generation, expectation: { settled, next, pending }, histo
   return live.length === 0 && deleted === null ? register : [...register, live.map((v) => [v.id, v.version]), deleted];
 }
 
-/** Null: it is no state of this format. Doubts are not kept: they begin again. */
+const count = z.int().nonnegative();
+
+/** The inverse of `encodeSlot`. Pending anomalies are not stored, so their confirmation restarts. */
+const slotSchema = z
+  .tuple([
+    count,
+    count.nullable(),
+    count,
+    z.array(z.tuple([count, count])),
+    z.array(z.tuple([z.string(), count])).optional(),
+    z.string().nullable().optional(),
+  ])
+  .transform(([generation, settled, next, pending, live = [], deleted = null]): SlotState => ({
+    generation,
+    expectation: { settled, next, pending: pending.map(([result, replaces]) => ({ result, replaces })), doubt: null },
+    history: { live: live.map(([id, version]) => ({ id, version })), deleted },
+  }));
+
+const stateSchema = z.object({
+  format: z.literal(FORMAT),
+  seed: z.string().regex(/^[0-9a-f]{1,64}$/),
+  run: z.string(),
+  findings: z.object({ lost: count, stale: count, corrupt: count, resurrected: count, unexpected: count }),
+  slots: z.array(slotSchema),
+  s3: z.object({ bucket: z.string(), slots: z.array(slotSchema) }).optional(),
+});
+
+/** Returns null if the text is not a valid state in the current format. */
 export function parseState(text: string): CanaryState | null {
-  let value: unknown;
   try {
-    value = JSON.parse(text);
+    const { seed, run, findings, slots, s3 = null } = stateSchema.parse(JSON.parse(text));
+    return { seed, run, findings, slots, s3 };
   } catch {
     return null;
   }
-  if (!isRecord(value) || value['format'] !== FORMAT) return null;
-  const { seed, run, findings, slots } = value;
-  if (
-    typeof seed !== 'string' ||
-    !/^[0-9a-f]{1,64}$/.test(seed) ||
-    typeof run !== 'string' ||
-    !isRecord(findings) ||
-    !Array.isArray(slots)
-  )
-    return null;
-  const parsed = slots.map(parseSlot);
-  const s3 = value['s3'] === undefined ? null : parseS3State(value['s3']);
-  if (s3 === null && value['s3'] !== undefined) return null;
-  const counts = (['lost', 'stale', 'corrupt', 'resurrected', 'unexpected'] as const).map(
-    (name) => [name, findings[name]] as const,
-  );
-  if (parsed.includes(null) || !counts.every(([, count]) => isCount(count))) return null;
-  return {
-    seed,
-    run,
-    findings: { ...NO_FINDINGS, ...Object.fromEntries(counts) },
-    slots: parsed.filter((slot) => slot !== null),
-    s3,
-  };
-}
-
-function parseS3State(value: unknown): CanaryState['s3'] {
-  if (!isRecord(value) || typeof value['bucket'] !== 'string' || !Array.isArray(value['slots'])) return null;
-  const slots = value['slots'].map(parseSlot);
-  return slots.every((slot) => slot !== null) ? { bucket: value['bucket'], slots } : null;
-}
-
-function parseHistory(pairs: unknown, deleted: unknown): VersionHistory | null {
-  if (!Array.isArray(pairs) || !(deleted === null || typeof deleted === 'string')) return null;
-  const live: KnownVersion[] = [];
-  for (const pair of pairs as unknown[]) {
-    if (!Array.isArray(pair) || typeof pair[0] !== 'string' || !isCount(pair[1])) return null;
-    live.push({ id: pair[0], version: pair[1] });
-  }
-  return { live, deleted };
-}
-
-function parseSlot(value: unknown): SlotState | null {
-  if (!Array.isArray(value)) return null;
-  const [generation, settled, next, pending, live = [], deleted = null] = value as unknown[];
-  if (!isCount(generation) || !(settled === null || isCount(settled)) || !isCount(next) || !Array.isArray(pending))
-    return null;
-  const writes: Write[] = [];
-  for (const pair of pending as unknown[]) {
-    if (!Array.isArray(pair) || !isCount(pair[0]) || !isCount(pair[1])) return null;
-    writes.push({ result: pair[0], replaces: pair[1] });
-  }
-  const history = parseHistory(live, deleted);
-  return history === null
-    ? null
-    : { generation, expectation: { settled, next, pending: writes, doubt: null }, history };
-}
-
-function isRecord(value: unknown): value is Readonly<Record<string, unknown>> {
-  return typeof value === 'object' && value !== null && !Array.isArray(value);
-}
-
-function isCount(value: unknown): value is number {
-  return typeof value === 'number' && Number.isSafeInteger(value) && value >= 0;
 }

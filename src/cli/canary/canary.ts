@@ -1,10 +1,10 @@
 /**
  * The durability canary: continuously writes, reads, deletes and verifies a bounded set of objects, and counts
- * violations. It takes a fixed number of turns per second, with at most one in flight per object and INFLIGHT_MAX in
- * total. A turn is a read, a write (preceded by a save of the state) or, over S3, an audit of an object's versions.
+ * violations. It starts operations at a fixed rate, with at most one in flight per object and MAX_IN_FLIGHT in total.
+ * An operation is a read, a write (preceded by a state save) or, over S3, an audit of an object's versions.
  *
- * Reads go to an object in doubt first, then to the least recently read one. See expectation.ts for how responses are
- * judged, version-auditor.ts for noncurrent versions, and canary-state.ts for what survives a restart.
+ * Reads prioritize objects with an unconfirmed anomaly, then the least recently read object. See expectation.ts for how
+ * reads are checked, version-auditor.ts for noncurrent versions, and canary-state.ts for what survives a restart.
  */
 import { elapsedMs } from '../../common/domain/instant.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
@@ -41,19 +41,19 @@ import { S3Requests, type S3RequestOptions } from './s3-requests.ts';
 import { StateKeeper, type Saved } from './state-keeper.ts';
 import { addVersion, VersionAuditor } from './version-auditor.ts';
 
-/** auto: S3, or /v1 if the gateway refuses to set up the bucket. */
+/** `auto` uses S3, and falls back to /v1 if the gateway rejects the bucket setup. */
 export const CANARY_APIS = ['auto', 's3', 'v1'] as const;
 
 export interface CanaryOptions extends S3RequestOptions {
   readonly api: (typeof CANARY_APIS)[number];
-  /** All names begin with it. */
+  /** Key prefix of all canary objects. */
   readonly prefix: string;
-  /** Lower-case hex: what the bytes follow from. */
+  /** Lowercase hex seed for the object contents. */
   readonly seed: string;
   readonly objects: number;
-  /** Turns a second. */
+  /** Operations per second. */
   readonly rate: number;
-  /** Bytes of the largest object, not counting the first part of a two-part upload. */
+  /** Maximum object size in bytes, excluding the first part of a two-part upload. */
   readonly sizeMax: number;
 }
 
@@ -62,21 +62,20 @@ export interface CanaryDeps {
   readonly random: Random;
   readonly http: HttpClient;
   readonly meter: Meter;
-  /** A line for people. */
+  /** Logs one line. */
   readonly note: (line: string) => void;
 }
 
-/** Requests under way at most. */
-const INFLIGHT_MAX = 16;
+const MAX_IN_FLIGHT = 16;
 const LOAD_RETRY_MS = 1000;
-/** Milliseconds between two reads of an object in doubt: other gateways, and time for what is under way. */
-const DOUBT_DELAY_MS = 500;
-const DOUBT: DoubtRules = { readsMin: 5, forMs: 10_000 };
-const RUN_BYTES = 8;
-/** Of 100 turns: the other ones read. */
-const WRITES_IN_100 = 40;
-/** Of 100 writes of an object that is there. */
-const DELETES_IN_100 = 20;
+/** Delay before rereading an object with an anomaly, so that in-flight writes can finish. */
+const REREAD_DELAY_MS = 500;
+const ANOMALY_THRESHOLDS: DoubtRules = { readsMin: 5, forMs: 10_000 };
+const RUN_ID_BYTES = 8;
+/** Share of operations that are writes or audits. The rest are reads. */
+const WRITE_PERCENT = 40;
+/** Share of writes to an existing object that are deletes. */
+const DELETE_PERCENT = 20;
 /** An S3 object is not written again until it has been audited, which bounds its versions. */
 const WRITES_PER_AUDIT = 3;
 /** Every Nth version of an S3 object is a multipart upload. */
@@ -85,22 +84,23 @@ const MULTIPART_INTERVAL = 4;
 const TWO_PART_INTERVAL = 2 * MULTIPART_INTERVAL;
 const GC_INTERVAL_MS = 300_000;
 
+/** One canary object. Its key changes with `generation`. */
 interface Slot {
   readonly index: number;
   generation: number;
   expectation: Expectation;
   history: VersionHistory;
   writesSinceAudit: number;
-  /** Of what is settled; null: of absence. */
+  /** ETag of the confirmed version, or null if the object is absent. */
   etag: string | null;
-  /** Whether what is settled was so at the last look: else it is read before it is written. */
+  /** If false, the object must be read before it is written again. */
   isFresh: boolean;
   isBusy: boolean;
   isCorrupt: boolean;
-  /** Seconds since 1970; 0: not yet. */
+  /** Unix time in seconds; 0 if never verified. */
   verifiedAt: number;
   readAtMs: number;
-  /** Not read before, on the monotonic clock. */
+  /** Earliest monotonic time of the next operation. */
   notBeforeMs: number;
 }
 
@@ -109,19 +109,19 @@ export class Canary {
   readonly #options: CanaryOptions;
   readonly #requests: CanaryRequests;
   readonly #metrics: CanaryMetrics;
-  readonly #keeper: StateKeeper;
-  readonly #run: string;
+  readonly #stateStore: StateKeeper;
+  readonly #runId: string;
   readonly #startedAt: number;
   readonly #ended = Promise.withResolvers<'stopped' | 'superseded'>();
   /** Null over /v1. */
   #s3: { readonly requests: S3Requests; readonly auditor: VersionAuditor } | null = null;
-  /** As loaded. The slots of the API that is not in use are saved unchanged. */
-  #loaded: CanaryState | null = null;
+  /** The state loaded at startup. The slots of the API that is not in use are saved unchanged. */
+  #initialState: CanaryState | null = null;
   #nextGcAtMs = 0;
   #seed: string;
   #findings: Findings = NO_FINDINGS;
   #slots: readonly Slot[] = [];
-  #inflight = 0;
+  #inFlight = 0;
   #timer: Timer | null = null;
   #isStopping = false;
 
@@ -129,10 +129,12 @@ export class Canary {
     this.#deps = deps;
     this.#options = options;
     this.#seed = options.seed;
-    this.#run = deps.random.hex(RUN_BYTES);
+    this.#runId = deps.random.hex(RUN_ID_BYTES);
     this.#startedAt = deps.clock.wallNow() / 1000;
     this.#requests = new CanaryRequests({ ...deps, random: deps.random.fork('gateway') }, options);
-    this.#keeper = new StateKeeper(this.#requests, stateName(options.prefix), this.#run, () => this.#state());
+    this.#stateStore = new StateKeeper(this.#requests, stateName(options.prefix), this.#runId, () =>
+      this.#snapshotState(),
+    );
     this.#metrics = new CanaryMetrics(deps.meter, () => ({
       objects: this.#slots.filter(({ expectation: { settled } }) => settled !== null && settled !== ABSENT).length,
       usesS3: Number(this.#s3 !== null),
@@ -145,7 +147,7 @@ export class Canary {
     }));
   }
 
-  /** Resolves once it was stopped and nothing is under way, or another canary took the set over. */
+  /** Resolves when the canary has stopped and its requests have finished, or when another canary has taken over. */
   get ended(): Promise<'stopped' | 'superseded'> {
     return this.#ended.promise;
   }
@@ -159,21 +161,21 @@ export class Canary {
   }
 
   stop(): void {
-    this.#end('stopped');
+    this.#shutDown('stopped');
   }
 
   async #load(): Promise<void> {
-    const loaded = await this.#keeper.load();
-    if (loaded.kind === 'unavailable') return this.#loadLater(loaded.reason);
+    const loadResult = await this.#stateStore.load();
+    if (loadResult.kind === 'unavailable') return this.#scheduleReload(loadResult.reason);
     const failure = await this.#selectApi();
-    if (failure !== null) return this.#loadLater(failure);
+    if (failure !== null) return this.#scheduleReload(failure);
     const { prefix, objects, seed, bucket } = this.#options;
-    const kept = loaded.kind === 'found' ? loaded.state : null;
-    this.#seed = kept?.seed ?? seed;
-    this.#findings = kept?.findings ?? NO_FINDINGS;
-    this.#loaded = kept;
-    const s3Slots = kept?.s3?.bucket === bucket ? kept.s3.slots : [];
-    const slots = this.#s3 === null ? (kept?.slots ?? []) : s3Slots;
+    const savedState = loadResult.kind === 'found' ? loadResult.state : null;
+    this.#seed = savedState?.seed ?? seed;
+    this.#findings = savedState?.findings ?? NO_FINDINGS;
+    this.#initialState = savedState;
+    const s3Slots = savedState?.s3?.bucket === bucket ? savedState.s3.slots : [];
+    const slots = this.#s3 === null ? (savedState?.slots ?? []) : s3Slots;
     const count = Math.max(objects, slots.length);
     this.#slots = Array.from({ length: count }, (_, index) => ({
       ...(slots[index] ?? NEW_SLOT),
@@ -187,18 +189,18 @@ export class Canary {
       readAtMs: -1,
       notBeforeMs: 0,
     }));
-    // From here on an earlier canary that still runs can save nothing, so it can write nothing.
-    if ((await this.#keeper.save()) !== 'ok') return this.#loadLater('what the canary remembers can not be saved');
-    for (const [finding, found] of Object.entries(this.#findings) as [keyof Findings, number][])
-      this.#metrics.found(finding, found);
-    if (loaded.kind === 'unreadable') this.#found('corrupt', 1, stateName(prefix));
+    // This save fences any earlier canary that is still running: its next save fails, so it cannot write.
+    if ((await this.#stateStore.save()) !== 'ok') return this.#scheduleReload('cannot save the canary state');
+    for (const [finding, total] of Object.entries(this.#findings) as [keyof Findings, number][])
+      this.#metrics.found(finding, total);
+    if (loadResult.kind === 'unreadable') this.#reportFinding('corrupt', 1, stateName(prefix));
     const signing = this.#s3?.requests.isSigned === false ? ', unsigned because the token has no name' : '';
-    const where = this.#s3 === null ? 'over /v1' : `in S3 bucket ${bucket}${signing}`;
-    this.#deps.note(`${slots.length === 0 ? 'starts' : 'resumes'} with ${count} objects under ${prefix} ${where}`);
-    this.#turn();
+    const target = this.#s3 === null ? 'over /v1' : `in S3 bucket ${bucket}${signing}`;
+    this.#deps.note(`${slots.length === 0 ? 'starting' : 'resuming'} with ${count} objects under ${prefix} ${target}`);
+    this.#tick();
   }
 
-  /** Sets up the bucket if S3 is wanted. Returns null when done, or the reason to retry. */
+  /** Sets up the bucket if S3 is used. Returns null on success, or the reason to retry. */
   async #selectApi(): Promise<string | null> {
     const { api, bucket } = this.#options;
     this.#s3 = null;
@@ -214,31 +216,31 @@ export class Canary {
     const auditor = new VersionAuditor({
       requests,
       decode: (key, body) => versionIn(body, this.#seed, key),
-      report: (finding, what) => this.#found(finding, 1, what),
+      report: (finding, subject) => this.#reportFinding(finding, 1, subject),
       save: async () => (await this.#save()) === 'ok' && !this.#isStopping,
-      timed: (op, send, toResult) => this.#timed(op, send, toResult),
+      timed: (op, send, toResult) => this.#measure(op, send, toResult),
     });
     this.#s3 = { requests, auditor };
     return null;
   }
 
-  #loadLater(reason: string): void {
+  #scheduleReload(reason: string): void {
     if (this.#isStopping) return;
     const hint = reason === 'DHT_ERR_UNAUTHORIZED' ? '; check DHT_TOKEN, DHT_TOKEN_FILE or --token-file' : '';
-    this.#deps.note(`waits for the ring: ${reason}${hint}`);
+    this.#deps.note(`waiting for the cluster: ${reason}${hint}`);
     this.#timer = this.#deps.clock.after(LOAD_RETRY_MS, () => void this.#load());
   }
 
-  #turn(): void {
+  #tick(): void {
     if (this.#isStopping) return;
-    this.#timer = this.#deps.clock.after(1000 / this.#options.rate, () => this.#turn());
-    if (this.#inflight >= INFLIGHT_MAX) {
+    this.#timer = this.#deps.clock.after(1000 / this.#options.rate, () => this.#tick());
+    if (this.#inFlight >= MAX_IN_FLIGHT) {
       this.#metrics.skipped();
       return;
     }
     if (this.#s3 !== null && this.#deps.clock.monotonicNow() >= this.#nextGcAtMs)
       this.#track(this.#collectGarbage(this.#s3.auditor));
-    const step = this.#nextStep();
+    const step = this.#chooseNextStep();
     if (step === null) return;
     const { kind, slot } = step;
     slot.isBusy = true;
@@ -250,10 +252,10 @@ export class Canary {
   }
 
   #track(work: Promise<void>): void {
-    this.#inflight += 1;
+    this.#inFlight += 1;
     void work.then(() => {
-      this.#inflight -= 1;
-      if (this.#isStopping && this.#inflight === 0) this.#ended.resolve('stopped');
+      this.#inFlight -= 1;
+      if (this.#isStopping && this.#inFlight === 0) this.#ended.resolve('stopped');
     });
   }
 
@@ -263,22 +265,22 @@ export class Canary {
     await auditor.collectGarbage(prefix, (key) => {
       const slot = this.#slots[slotIndexOf(key, prefix) ?? -1];
       if (slot === undefined || slot.isBusy) return 'ignore';
-      return key === this.#name(slot) ? 'current' : 'retired';
+      return key === this.#getKey(slot) ? 'current' : 'retired';
     });
     this.#nextGcAtMs = this.#deps.clock.monotonicNow() + GC_INTERVAL_MS;
   }
 
   async #writeOrAudit(slot: Slot): Promise<void> {
     if (this.#s3 === null || slot.writesSinceAudit < WRITES_PER_AUDIT) await this.#write(slot);
-    else if (await this.#s3.auditor.audit(this.#name(slot), slot)) slot.writesSinceAudit = 0;
+    else if (await this.#s3.auditor.audit(this.#getKey(slot), slot)) slot.writesSinceAudit = 0;
   }
 
-  #nextStep(): { readonly kind: 'read' | 'write'; readonly slot: Slot } | null {
+  #chooseNextStep(): { readonly kind: 'read' | 'write'; readonly slot: Slot } | null {
     const now = this.#deps.clock.monotonicNow();
     const idle = this.#slots.filter(({ isBusy, notBeforeMs }) => !isBusy && now >= notBeforeMs);
-    const inDoubt = idle.find(({ expectation }) => expectation.doubt !== null);
-    if (inDoubt !== undefined) return { kind: 'read', slot: inDoubt };
-    if (this.#deps.random.below(100) < WRITES_IN_100) {
+    const anomalousSlot = idle.find(({ expectation }) => expectation.doubt !== null);
+    if (anomalousSlot !== undefined) return { kind: 'read', slot: anomalousSlot };
+    if (this.#deps.random.below(100) < WRITE_PERCENT) {
       const writable = idle.filter(({ expectation, isFresh }) => isFresh && isWritable(expectation));
       const slot = writable.length === 0 ? undefined : writable[this.#deps.random.below(writable.length)];
       if (slot !== undefined) return { kind: 'write', slot };
@@ -294,69 +296,73 @@ export class Canary {
 
   async #read(slot: Slot): Promise<void> {
     const { clock } = this.#deps;
-    const name = this.#name(slot);
-    const answer = await this.#timed(
+    const name = this.#getKey(slot);
+    const response = await this.#measure(
       'get',
       () => (this.#s3?.requests ?? this.#requests).read(name),
       ({ kind }) => (kind === 'body' || kind === 'absent' ? 'ok' : kind),
     );
     const now = clock.monotonicNow();
     slot.readAtMs = now;
-    if (answer.kind === 'unavailable' || answer.kind === 'error') return;
-    const seen = answer.kind === 'absent' ? ABSENT : versionIn(answer.body, this.#seed, name);
-    if (seen === null) {
-      if (!slot.isCorrupt) this.#found('corrupt', 1, name);
+    if (response.kind === 'unavailable' || response.kind === 'error') return;
+    const observedVersion = response.kind === 'absent' ? ABSENT : versionIn(response.body, this.#seed, name);
+    if (observedVersion === null) {
+      if (!slot.isCorrupt) this.#reportFinding('corrupt', 1, name);
       slot.isCorrupt = true;
       return;
     }
     slot.isCorrupt = false;
-    const { expectation, verdict } = observed(slot.expectation, seen, now, DOUBT);
+    const { expectation, verdict: check } = observed(slot.expectation, observedVersion, now, ANOMALY_THRESHOLDS);
     slot.expectation = expectation;
-    slot.etag = answer.kind === 'absent' ? null : answer.etag;
+    slot.etag = response.kind === 'absent' ? null : response.etag;
     slot.isFresh = true;
-    switch (verdict.kind) {
-      case 'doubtful':
-        slot.notBeforeMs = now + DOUBT_DELAY_MS;
+    switch (check.kind) {
+      case 'anomalous':
+        slot.notBeforeMs = now + REREAD_DELAY_MS;
         return;
       case 'expected':
         break;
       case 'stale':
-        this.#found('stale', verdict.reads, name);
+        this.#reportFinding('stale', check.reads, name);
         break;
       case 'lost':
       case 'resurrected':
       case 'unexpected':
-        this.#found(verdict.kind, 1, name);
+        this.#reportFinding(check.kind, 1, name);
         // The audit must not count the same loss again.
         slot.history = NO_VERSIONS;
         break;
     }
-    slot.history = addVersion(slot.history, answer.versionId, seen);
+    slot.history = addVersion(slot.history, response.versionId, observedVersion);
     slot.verifiedAt = clock.wallNow() / 1000;
-    if (expectation.pending.length >= PENDING_MAX) await this.#takeAnotherName(slot, name);
+    if (expectation.pending.length >= PENDING_MAX) await this.#rotateKey(slot, name);
   }
 
   async #write(slot: Slot): Promise<void> {
-    const name = this.#name(slot);
-    const isDelete = slot.expectation.settled !== ABSENT && this.#deps.random.below(100) < DELETES_IN_100;
+    const name = this.#getKey(slot);
+    const isDelete = slot.expectation.settled !== ABSENT && this.#deps.random.below(100) < DELETE_PERCENT;
     const { expectation, write } = begun(slot.expectation, isDelete ? 'delete' : 'store');
     const condition: Condition = slot.etag === null ? { kind: 'absent' } : { kind: 'etag', etag: slot.etag };
     slot.expectation = expectation;
-    const saved = await this.#save();
-    if (saved !== 'ok' || this.#isStopping) {
-      // It never left.
+    const saveResult = await this.#save();
+    if (saveResult !== 'ok' || this.#isStopping) {
+      // The write was never sent.
       slot.expectation = refused(slot.expectation, write);
       return;
     }
     slot.writesSinceAudit += 1;
-    const answer = isDelete
-      ? await this.#timed('delete', () => (this.#s3?.requests ?? this.#requests).remove(name, condition), resultOf)
-      : await this.#timed('put', () => this.#put(slot, write.result, condition), resultOf);
-    switch (answer.kind) {
+    const response = isDelete
+      ? await this.#measure(
+          'delete',
+          () => (this.#s3?.requests ?? this.#requests).remove(name, condition),
+          toWriteLabel,
+        )
+      : await this.#measure('put', () => this.#put(slot, write.result, condition), toWriteLabel);
+    switch (response.kind) {
       case 'ok':
         slot.expectation = acknowledged(slot.expectation, write);
-        slot.etag = isDelete ? null : answer.etag;
-        slot.history = addVersion(slot.history, answer.versionId, write.result);
+        slot.etag = isDelete ? null : response.etag;
+        slot.history = addVersion(slot.history, response.versionId, write.result);
         return;
       case 'unknown':
         slot.isFresh = false;
@@ -373,7 +379,7 @@ export class Canary {
   }
 
   #put(slot: Slot, version: number, condition: Condition): Promise<WriteAnswer> {
-    const name = { seed: this.#seed, object: this.#name(slot), version };
+    const name = { seed: this.#seed, object: this.#getKey(slot), version };
     const hasTwoParts = this.#s3 !== null && slot.index === 0 && version % TWO_PART_INTERVAL === 0;
     const body = payload(name, sizeOf(name, this.#options.sizeMax) + (hasTwoParts ? PART_BYTES_MIN : 0));
     return this.#s3 === null
@@ -382,10 +388,11 @@ export class Canary {
   }
 
   /**
-   * Creates without an outcome stay possible for ever; with too many of them an object says too little. The old one
-   * goes only once the new name is kept: a canary that goes on from here would miss it.
+   * Moves the slot to a new key. A create with an unknown outcome stays pending indefinitely, and too many of them make
+   * reads inconclusive. The old object is deleted only after the new key is saved; otherwise a restarted canary would
+   * report it as lost.
    */
-  async #takeAnotherName(slot: Slot, old: string): Promise<void> {
+  async #rotateKey(slot: Slot, oldKey: string): Promise<void> {
     const { generation, expectation, history, etag } = slot;
     slot.generation += 1;
     slot.expectation = NOTHING_KNOWN;
@@ -397,54 +404,54 @@ export class Canary {
       slot.history = history;
     } else if (etag !== null && this.#s3 === null) {
       // Over S3, garbage collection deletes the old key.
-      await this.#timed('delete', () => this.#requests.remove(old, { kind: 'etag', etag }), resultOf);
+      await this.#measure('delete', () => this.#requests.remove(oldKey, { kind: 'etag', etag }), toWriteLabel);
     }
   }
 
   async #save(): Promise<Saved> {
-    const saved = await this.#keeper.save();
-    this.#metrics.saved(saved === 'ok');
-    if (saved === 'superseded') this.#end('superseded');
-    return saved;
+    const saveResult = await this.#stateStore.save();
+    this.#metrics.saved(saveResult === 'ok');
+    if (saveResult === 'superseded') this.#shutDown('superseded');
+    return saveResult;
   }
 
-  async #timed<T>(op: Operation, send: () => Promise<T>, resultIn: (answer: T) => Result): Promise<T> {
+  async #measure<T>(op: Operation, send: () => Promise<T>, toResult: (response: T) => Result): Promise<T> {
     const { clock } = this.#deps;
-    const from = clock.monotonicNow();
-    const answer = await send();
-    this.#metrics.operation(op, resultIn(answer), elapsedMs(from, clock.monotonicNow()));
-    return answer;
+    const startedAt = clock.monotonicNow();
+    const response = await send();
+    this.#metrics.operation(op, toResult(response), elapsedMs(startedAt, clock.monotonicNow()));
+    return response;
   }
 
-  #found(finding: keyof Findings, count: number, name: string): void {
+  #reportFinding(finding: keyof Findings, count: number, name: string): void {
     this.#deps.note(`FOUND ${finding}: ${name}`);
     this.#findings = { ...this.#findings, [finding]: this.#findings[finding] + count };
     this.#metrics.found(finding, count);
     void this.#save();
   }
 
-  #state(): CanaryState {
+  #snapshotState(): CanaryState {
     const slots = this.#slots.map(({ generation, expectation, history }) => ({ generation, expectation, history }));
     return {
       seed: this.#seed,
-      run: this.#run,
+      run: this.#runId,
       findings: this.#findings,
-      slots: this.#s3 === null ? slots : (this.#loaded?.slots ?? []),
-      s3: this.#s3 === null ? (this.#loaded?.s3 ?? null) : { bucket: this.#options.bucket, slots },
+      slots: this.#s3 === null ? slots : (this.#initialState?.slots ?? []),
+      s3: this.#s3 === null ? (this.#initialState?.s3 ?? null) : { bucket: this.#options.bucket, slots },
     };
   }
 
-  #name({ index, generation }: Slot): string {
+  #getKey({ index, generation }: Slot): string {
     return `${this.#options.prefix}${index}${generation === 0 ? '' : `.${generation}`}`;
   }
 
-  #end(how: 'stopped' | 'superseded'): void {
+  #shutDown(reason: 'stopped' | 'superseded'): void {
     this.#isStopping = true;
     this.#timer?.cancel();
-    if (how === 'superseded' || this.#inflight === 0) this.#ended.resolve(how);
+    if (reason === 'superseded' || this.#inFlight === 0) this.#ended.resolve(reason);
   }
 }
 
-function resultOf({ kind }: WriteAnswer): Result {
+function toWriteLabel({ kind }: WriteAnswer): Result {
   return kind;
 }

@@ -1,4 +1,4 @@
-/** Deletes a canary's objects. The state goes first, so that a canary that is still running exits. */
+/** Deletes a canary's objects. The state is deleted first, so that a running canary exits. */
 import type { CanaryRequests } from './canary-requests.ts';
 import { slotIndexOf, stateName } from './canary-state.ts';
 import type { S3Client } from './s3-client.ts';
@@ -9,21 +9,21 @@ export type CleanUp =
 
 /** Deletes the canary's versions and multipart uploads in its bucket. The bucket stays: other canaries may share it. */
 export async function cleanUpBucket(client: S3Client, prefix: string): Promise<CleanUp> {
-  const isOwn = ({ key }: { readonly key: string }): boolean => slotIndexOf(key, prefix) !== null;
+  const isCanaryKey = ({ key }: { readonly key: string }): boolean => slotIndexOf(key, prefix) !== null;
   let removed = 0;
   const listing = await client.listVersions(prefix);
   if (listing.kind !== 'ok')
     return listing.code === 'NoSuchBucket'
       ? { kind: 'clean', removed }
       : { kind: 'incomplete', removed, reason: listing.reason };
-  for (const { key, versionId } of listing.versions.filter(isOwn).toReversed()) {
+  for (const { key, versionId } of listing.versions.filter(isCanaryKey).toReversed()) {
     const result = await client.deleteVersion(key, versionId);
     if (result.kind !== 'ok') return { kind: 'incomplete', removed, reason: result.reason };
     removed += 1;
   }
-  const incomplete = await client.listUploads(prefix);
-  if (incomplete.kind !== 'ok') return { kind: 'incomplete', removed, reason: incomplete.reason };
-  for (const { key, uploadId } of incomplete.uploads.filter(isOwn)) {
+  const uploadListing = await client.listUploads(prefix);
+  if (uploadListing.kind !== 'ok') return { kind: 'incomplete', removed, reason: uploadListing.reason };
+  for (const { key, uploadId } of uploadListing.uploads.filter(isCanaryKey)) {
     const result = await client.abortUpload(key, uploadId);
     if (result.kind !== 'ok') return { kind: 'incomplete', removed, reason: result.reason };
   }
@@ -33,21 +33,21 @@ export async function cleanUpBucket(client: S3Client, prefix: string): Promise<C
 export async function cleanUp(requests: CanaryRequests, prefix: string): Promise<CleanUp> {
   let removed = 0;
   const remove = async (name: string): Promise<string | null> => {
-    const answer = await requests.remove(name, { kind: 'none' });
-    if (answer.kind === 'ok') removed += 1;
-    return answer.kind === 'ok' ? null : answer.kind === 'conflict' ? 'conflict' : answer.reason;
+    const response = await requests.remove(name, { kind: 'none' });
+    if (response.kind === 'ok') removed += 1;
+    return response.kind === 'ok' ? null : response.kind === 'conflict' ? 'conflict' : response.reason;
   };
   const failure = await remove(stateName(prefix));
   if (failure !== null) return { kind: 'incomplete', removed, reason: failure };
   for (;;) {
     const names = await requests.names(prefix);
-    if (names === null) return { kind: 'incomplete', removed, reason: 'the names can not be listed' };
+    if (names === null) return { kind: 'incomplete', removed, reason: 'cannot list the objects' };
     if (names.length === 0) return { kind: 'clean', removed };
     // The prefix may be mistyped, or a bucket may have the same name.
-    const own = names.filter((name) => name === stateName(prefix) || slotIndexOf(name, prefix) !== null);
-    if (own.length === 0)
+    const canaryKeys = names.filter((name) => name === stateName(prefix) || slotIndexOf(name, prefix) !== null);
+    if (canaryKeys.length === 0)
       return { kind: 'incomplete', removed, reason: `${prefix} has objects that are not the canary's; they were kept` };
-    for (const name of own) {
+    for (const name of canaryKeys) {
       const reason = await remove(name);
       if (reason !== null) return { kind: 'incomplete', removed, reason };
     }

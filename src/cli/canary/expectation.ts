@@ -1,59 +1,59 @@
 /**
- * What one object may hold, as far as its only writer can know: a register with writes of unknown outcome.
+ * Single-writer model of one object: tracks which versions a read may return when some writes have unknown outcomes.
  *
- * Every write is conditional: it names the version it replaces, so a write whose answer never came applies, however
- * late, only where that version still is. `settled` was certain once (acknowledged or read); each write without a known
- * outcome leads from one version to another. What can be there now is whatever these writes reach from `settled`, each
- * applied or not. Anything else is wrong, and read again before it is called by its name: an answer that comes right
- * was stale, one that stays is a loss. Absence is version 0 and can come again, so a create without an outcome stays
- * possible for ever.
+ * Every write is conditional on the version that it replaces, so a delayed write can apply only while that version is
+ * current. The valid versions are those reachable from the last confirmed (acknowledged or read) version through
+ * pending writes. Any other result is an anomaly, and the object is reread. If a valid version returns, the anomalous
+ * reads were stale; if the anomaly persists, the object is lost or resurrected.
  *
- * Pure. Bound: PENDING_MAX writes without an outcome; the owner then takes another name.
- * Source: [Herlihy & Wing 1990], as a single writer sees it; [Jepsen] "indeterminate" operations.
+ * Absence is version 0 and can recur, so a create with an unknown outcome stays pending indefinitely. At
+ * MAX_PENDING_WRITES the canary switches to a new key.
+ *
+ * Source: [Herlihy & Wing 1990], restricted to a single writer; [Jepsen] "indeterminate" operations.
  */
 
-/** Versions of one object count from 1. */
+/** Per-object version number, starting at 1. */
 export type Version = number;
 export const ABSENT: Version = 0;
 
-/** `result` takes the place of `replaces`; ABSENT as result is a delete, as `replaces` a create. */
+/** A conditional write. It is a delete if `result` is ABSENT, and a create if `replaces` is ABSENT. */
 export interface Write {
   readonly result: Version;
   readonly replaces: Version;
 }
 
-/** Impossible answers since the last possible one. */
-interface Doubt {
+/** Consecutive anomalous reads since the last valid one. */
+interface Anomaly {
   readonly seen: Version;
   readonly reads: number;
-  /** Milliseconds on the monotonic clock. */
+  /** Monotonic time of the first anomalous read. */
   readonly sinceMs: number;
 }
 
 export interface Expectation {
-  /** Null: nothing is known yet; whatever is read first is taken. */
+  /** The last acknowledged or read version. If null, the first read is accepted as is. */
   readonly settled: Version | null;
-  /** Writes that may or may not have been applied. */
+  /** Writes that are in flight or have an unknown outcome. */
   readonly pending: readonly Write[];
-  /** The version that the next write makes. */
+  /** The version number of the next write. */
   readonly next: Version;
-  readonly doubt: Doubt | null;
+  readonly doubt: Anomaly | null;
 }
 
 /**
- * stale: `reads` answers were older than what was acknowledged, and then they were right. unexpected: nobody here wrote
- * it.
+ * `anomalous`: not yet confirmed. `stale`: `reads` anomalous reads were followed by a valid one. `unexpected`: this
+ * canary never wrote the version.
  */
 export type Verdict =
   | { readonly kind: 'expected' }
-  | { readonly kind: 'doubtful' }
+  | { readonly kind: 'anomalous' }
   | { readonly kind: 'stale'; readonly reads: number }
   | { readonly kind: 'lost' }
   | { readonly kind: 'resurrected' }
   | { readonly kind: 'unexpected' };
 
 export interface DoubtRules {
-  /** Wrong answers, and milliseconds of them, until what they say is believed. */
+  /** An anomaly is confirmed after at least this many reads spanning at least `minDurationMs`. */
   readonly readsMin: number;
   readonly forMs: number;
 }
@@ -61,100 +61,100 @@ export interface DoubtRules {
 export const PENDING_MAX = 4;
 export const NOTHING_KNOWN: Expectation = { settled: null, pending: [], next: 1, doubt: null };
 
-/** Whether it can be written: what is there is known, and there is room for one more unknown outcome. */
+/** Whether the current version is known and another pending write is allowed. */
 export function isWritable({ settled, pending, doubt }: Expectation): boolean {
   return settled !== null && doubt === null && pending.length < PENDING_MAX;
 }
 
-/** What may be there now; null: anything. */
+/** Returns the versions that a read may return, or null if any version is valid. */
 export function possible({ settled, pending }: Expectation): ReadonlySet<Version> | null {
-  return settled === null ? null : reachable(settled, pending);
+  return settled === null ? null : findReachableVersions(settled, pending);
 }
 
-/** A write is about to leave: from now on it may apply. */
+/** Records a pending write. Call this before the write is sent. */
 export function begun(
   expectation: Expectation,
-  how: 'store' | 'delete',
+  kind: 'store' | 'delete',
 ): { readonly expectation: Expectation; readonly write: Write } {
   const { settled, pending, next } = expectation;
-  if (settled === null) throw new Error('what is there is not known');
-  const write = { result: how === 'delete' ? ABSENT : next, replaces: settled };
+  if (settled === null) throw new Error('Cannot write before the current version is known.');
+  const write = { result: kind === 'delete' ? ABSENT : next, replaces: settled };
   return {
-    expectation: { ...expectation, pending: [...pending, write], next: how === 'delete' ? next : next + 1 },
+    expectation: { ...expectation, pending: [...pending, write], next: kind === 'delete' ? next : next + 1 },
     write,
   };
 }
 
-/** Acknowledged: what it replaced was there, and nothing that leads from there can apply any more. */
+/** Records an acknowledged write. Pending writes that were conditional on the replaced version can no longer apply. */
 export function acknowledged(expectation: Expectation, write: Write): Expectation {
-  return settledAt(expectation, without(expectation.pending, write), write.result);
+  return confirmVersion(expectation, removeWrite(expectation.pending, write), write.result);
 }
 
-/** Certainly not applied. What the refusal says of the present state a read has to confirm. */
+/** Records a write that was definitely not applied. Only a read can confirm the current version. */
 export function refused(expectation: Expectation, write: Write): Expectation {
-  return { ...expectation, pending: without(expectation.pending, write) };
+  return { ...expectation, pending: removeWrite(expectation.pending, write) };
 }
 
-/** A whole body was read, or its absence, while no write of this object was under way here. */
+/** Checks a read against the model. The canary must have no write to this object in flight. */
 export function observed(
   expectation: Expectation,
-  seen: Version,
+  version: Version,
   nowMs: number,
-  rules: DoubtRules,
+  thresholds: DoubtRules,
 ): { readonly expectation: Expectation; readonly verdict: Verdict } {
   const { settled, pending, next, doubt } = expectation;
-  const can = possible(expectation);
-  if (seen >= next) {
-    // Its own memory is older than the object: after a restart without its last state, or a second writer.
-    const known = { ...expectation, next: seen + 1 };
+  const validVersions = possible(expectation);
+  if (version >= next) {
+    // The object is newer than the model: either the state was rolled back or there is a second writer.
+    const advanced = { ...expectation, next: version + 1 };
     return {
-      expectation: settledAt(known, pending, seen),
+      expectation: confirmVersion(advanced, pending, version),
       verdict: { kind: settled === null ? 'expected' : 'unexpected' },
     };
   }
-  if (can === null || can.has(seen)) {
+  if (validVersions === null || validVersions.has(version)) {
     return {
-      expectation: settledAt(expectation, applied(pending, seen), seen),
+      expectation: confirmVersion(expectation, removeAppliedWrites(pending, version), version),
       verdict: doubt === null ? { kind: 'expected' } : { kind: 'stale', reads: doubt.reads },
     };
   }
-  const now: Doubt = { seen, reads: (doubt?.reads ?? 0) + 1, sinceMs: doubt?.sinceMs ?? nowMs };
-  if (now.reads < rules.readsMin || nowMs - now.sinceMs < rules.forMs)
-    return { expectation: { ...expectation, doubt: now }, verdict: { kind: 'doubtful' } };
-  // Believed, so that it counts once.
+  const updatedAnomaly: Anomaly = { seen: version, reads: (doubt?.reads ?? 0) + 1, sinceMs: doubt?.sinceMs ?? nowMs };
+  if (updatedAnomaly.reads < thresholds.readsMin || nowMs - updatedAnomaly.sinceMs < thresholds.forMs)
+    return { expectation: { ...expectation, doubt: updatedAnomaly }, verdict: { kind: 'anomalous' } };
+  // Adopt the observed version, so that the violation is counted only once.
   return {
-    expectation: settledAt(expectation, pending, seen),
+    expectation: confirmVersion(expectation, pending, version),
     verdict: { kind: settled === ABSENT ? 'resurrected' : 'lost' },
   };
 }
 
-function settledAt(expectation: Expectation, pending: readonly Write[], settled: Version): Expectation {
-  const can = reachable(settled, pending);
-  // A version never comes back; absence may.
+function confirmVersion(expectation: Expectation, pending: readonly Write[], settled: Version): Expectation {
+  const validVersions = findReachableVersions(settled, pending);
+  // A replaced version cannot become current again, but absence can recur.
   return {
     ...expectation,
     settled,
     doubt: null,
-    pending: pending.filter(({ replaces }) => replaces === ABSENT || can.has(replaces)),
+    pending: pending.filter(({ replaces }) => replaces === ABSENT || validVersions.has(replaces)),
   };
 }
 
-function reachable(from: Version, pending: readonly Write[]): ReadonlySet<Version> {
+function findReachableVersions(from: Version, pending: readonly Write[]): ReadonlySet<Version> {
   const versions = new Set([from]);
-  for (let before = 0; before < versions.size;) {
-    before = versions.size;
+  for (let previousSize = 0; previousSize < versions.size;) {
+    previousSize = versions.size;
     for (const { result, replaces } of pending) if (versions.has(replaces)) versions.add(result);
   }
   return versions;
 }
 
-/** Without the writes that must have led to what was seen. */
-function applied(pending: readonly Write[], seen: Version): readonly Write[] {
-  const last = seen === ABSENT ? undefined : pending.find(({ result }) => result === seen);
-  return last === undefined ? pending : applied(without(pending, last), last.replaces);
+/** Removes the chain of pending writes that must have been applied to produce `version`. */
+function removeAppliedWrites(pending: readonly Write[], version: Version): readonly Write[] {
+  const last = version === ABSENT ? undefined : pending.find(({ result }) => result === version);
+  return last === undefined ? pending : removeAppliedWrites(removeWrite(pending, last), last.replaces);
 }
 
-function without(pending: readonly Write[], write: Write): readonly Write[] {
-  // This one alone: two deletes of one version look the same.
-  return pending.filter((one) => one !== write);
+function removeWrite(pending: readonly Write[], write: Write): readonly Write[] {
+  // Compare by identity, because two deletes of the same version are structurally equal.
+  return pending.filter((candidate) => candidate !== write);
 }

@@ -1,6 +1,6 @@
 /**
- * A minimal S3 client on the HttpClient port, used by the canary and by the history and chaos tests. Unlike an SDK it
- * sends every request exactly once and tells "certainly not applied" from "outcome unknown".
+ * A minimal S3 client on the HttpClient port, used by the canary and by the history and chaos tests. Unlike an SDK, it
+ * never retries, and it distinguishes "definitely not applied" from "outcome unknown".
  *
  * @see S3 API Reference; "Authenticating Requests (AWS Signature Version 4)"
  */
@@ -26,14 +26,14 @@ export interface S3ClientOptions {
   readonly credential: S3Credential;
   /** Returns the gateway for the next request as `http://host:port`. */
   readonly endpoint: () => string;
-  /** Rejects with NoAnswer. */
+  /** Throws NoResponseError on network errors and timeouts. */
   readonly send: (request: S3Request) => Promise<HttpResponse>;
-  /** Milliseconds since 1970. */
+  /** Unix time in milliseconds. */
   readonly wallNow: () => number;
 }
 
 export interface S3Failure {
-  /** rejected: a 3xx or 4xx response. unsent: the write never left. unknown: it may apply, now or later. */
+  /** `rejected`: a 3xx or 4xx response. `unsent`: the write was never sent. `unknown`: it may apply, now or later. */
   readonly kind: 'rejected' | 'unsent' | 'unknown';
   /** The S3 error code, if the response had one. */
   readonly code: string | null;
@@ -44,7 +44,7 @@ export type S3Result<T> = ({ readonly kind: 'ok' } & T) | S3Failure;
 
 export type S3ReadResult =
   | { readonly kind: 'ok'; readonly body: Buffer; readonly etag: string; readonly versionId: string | null }
-  /** `versionId`: of the delete marker, if the request hit one. */
+  /** `versionId` identifies the delete marker, if the request hit one. */
   | { readonly kind: 'absent'; readonly versionId: string | null }
   | S3Failure;
 
@@ -85,7 +85,7 @@ export class S3Client {
   async ensureVersionedBucket(): Promise<S3Result<object>> {
     const versioning = { versioning: '' };
     const current = await this.#sendForXml('VersioningConfiguration', 'GET', '', versioning);
-    if (current.kind === 'ok' && textOf(current.root, 'Status') === 'Enabled') return current;
+    if (current.kind === 'ok' && getChildText(current.root, 'Status') === 'Enabled') return current;
     if (current.kind !== 'ok') {
       if (current.code !== 'NoSuchBucket') return current;
       const created = await this.#send('PUT', '');
@@ -98,16 +98,17 @@ export class S3Client {
   /** Reads the current version, or the given one. */
   async getObject(key: string, versionId: string | null = null): Promise<S3ReadResult> {
     const result = await this.#send('GET', key, versionId === null ? {} : { versionId });
-    const header = (name: string): string | null => result.response?.headers.get(name) ?? null;
-    const found = header('x-amz-version-id');
+    const getHeader = (name: string): string | null => result.response?.headers.get(name) ?? null;
+    const responseVersionId = getHeader('x-amz-version-id');
     if (result.kind === 'ok') {
-      const etag = header('etag');
+      const etag = getHeader('etag');
       return etag === null
-        ? notS3(result.response)
-        : { kind: 'ok', body: result.response.body, etag, versionId: found };
+        ? toUnexpectedResponse(result.response)
+        : { kind: 'ok', body: result.response.body, etag, versionId: responseVersionId };
     }
     if (result.kind !== 'rejected') return result;
-    if (header('x-amz-delete-marker') === 'true') return { kind: 'absent', versionId: found ?? versionId };
+    if (getHeader('x-amz-delete-marker') === 'true')
+      return { kind: 'absent', versionId: responseVersionId ?? versionId };
     return result.code === 'NoSuchKey' || result.code === 'NoSuchVersion'
       ? { kind: 'absent', versionId: null }
       : result;
@@ -116,36 +117,38 @@ export class S3Client {
   /** @param condition - If-Match or If-None-Match, as headers. */
   async putObject(key: string, body: Buffer, condition: Fields = {}): Promise<S3WriteResult> {
     const result = await this.#send('PUT', key, {}, condition, body);
-    if (result.kind !== 'ok') return writeFailure(result);
+    if (result.kind !== 'ok') return toWriteFailure(result);
     const etag = result.response.headers.get('etag');
-    return etag === undefined ? notS3(result.response) : written(result.response, etag);
+    return etag === undefined ? toUnexpectedResponse(result.response) : toWriteSuccess(result.response, etag);
   }
 
   /** Creates a delete marker. `versionId` in the result is null if none was created. */
   async deleteObject(key: string, condition: Fields = {}): Promise<S3WriteResult> {
     const result = await this.#send('DELETE', key, {}, condition);
-    if (result.kind !== 'ok') return writeFailure(result);
-    return result.response.status === 204 ? written(result.response, null) : notS3(result.response);
+    if (result.kind !== 'ok') return toWriteFailure(result);
+    return result.response.status === 204
+      ? toWriteSuccess(result.response, null)
+      : toUnexpectedResponse(result.response);
   }
 
   /** Permanently deletes a version or delete marker. Deleting a missing version succeeds. */
   async deleteVersion(key: string, versionId: string): Promise<S3Result<object>> {
     const result = await this.#send('DELETE', key, { versionId });
-    return result.kind !== 'ok' || result.response.status === 204 ? result : notS3(result.response);
+    return result.kind !== 'ok' || result.response.status === 204 ? result : toUnexpectedResponse(result.response);
   }
 
   /** Starts a multipart upload and uploads `body` in 5 MiB parts. No failure here can change the object. */
   async stageUpload(key: string, body: Buffer): Promise<S3Result<StagedUpload>> {
-    const unsent = (failure: S3Failure): S3Failure =>
+    const markUnsent = (failure: S3Failure): S3Failure =>
       failure.kind === 'unknown' ? { ...failure, kind: 'unsent' } : failure;
     const created = await this.#sendForXml('InitiateMultipartUploadResult', 'POST', key, { uploads: '' });
-    if (created.kind !== 'ok') return unsent(created);
-    const uploadId = textOf(created.root, 'UploadId');
+    if (created.kind !== 'ok') return markUnsent(created);
+    const uploadId = getChildText(created.root, 'UploadId');
     const etags: string[] = [];
     for (let offset = 0; offset < body.length; offset += PART_BYTES_MIN) {
       const query = { uploadId, partNumber: String(etags.length + 1) };
       const part = await this.#send('PUT', key, query, {}, body.subarray(offset, offset + PART_BYTES_MIN));
-      if (part.kind !== 'ok') return unsent(part);
+      if (part.kind !== 'ok') return markUnsent(part);
       etags.push(part.response.headers.get('etag') ?? '');
     }
     return { kind: 'ok', key, uploadId, etags };
@@ -155,7 +158,9 @@ export class S3Client {
     const parts = etags.map((etag, i) => `<Part><PartNumber>${i + 1}</PartNumber><ETag>${etag}</ETag></Part>`);
     const body = Buffer.from(`<CompleteMultipartUpload>${parts.join('')}</CompleteMultipartUpload>`);
     const result = await this.#sendForXml('CompleteMultipartUploadResult', 'POST', key, { uploadId }, condition, body);
-    return result.kind === 'ok' ? written(result.response, textOf(result.root, 'ETag')) : writeFailure(result);
+    return result.kind === 'ok'
+      ? toWriteSuccess(result.response, getChildText(result.root, 'ETag'))
+      : toWriteFailure(result);
   }
 
   abortUpload(key: string, uploadId: string): Promise<S3Result<object>> {
@@ -168,24 +173,24 @@ export class S3Client {
     if (page.kind !== 'ok') return page;
     const uploads = page.root.children
       .filter(({ name }) => name === 'Upload')
-      .map((upload) => ({ key: textOf(upload, 'Key'), uploadId: textOf(upload, 'UploadId') }));
+      .map((upload) => ({ key: getChildText(upload, 'Key'), uploadId: getChildText(upload, 'UploadId') }));
     return { kind: 'ok', uploads };
   }
 
   /** Returns all versions and delete markers under `prefix`, by key and then newest first. */
   async listVersions(prefix: string): Promise<S3Result<{ readonly versions: readonly ObjectVersion[] }>> {
     const pages = await this.#list('ListVersionsResult', { versions: '', prefix }, (page) => ({
-      'key-marker': textOf(page, 'NextKeyMarker'),
-      'version-id-marker': textOf(page, 'NextVersionIdMarker'),
+      'key-marker': getChildText(page, 'NextKeyMarker'),
+      'version-id-marker': getChildText(page, 'NextVersionIdMarker'),
     }));
     if (pages.kind !== 'ok') return pages;
     const versions = pages.entries
       .filter(({ name }) => name === 'Version' || name === 'DeleteMarker')
       .map((entry) => ({
-        key: textOf(entry, 'Key'),
-        versionId: textOf(entry, 'VersionId'),
+        key: getChildText(entry, 'Key'),
+        versionId: getChildText(entry, 'VersionId'),
         isMarker: entry.name === 'DeleteMarker',
-        isLatest: textOf(entry, 'IsLatest') === 'true',
+        isLatest: getChildText(entry, 'IsLatest') === 'true',
       }));
     return { kind: 'ok', versions };
   }
@@ -193,10 +198,10 @@ export class S3Client {
   /** Returns all keys under `prefix` (ListObjectsV2). */
   async listKeys(prefix: string): Promise<S3Result<{ readonly keys: readonly string[] }>> {
     const pages = await this.#list('ListBucketResult', { 'list-type': '2', prefix }, (page) => ({
-      'continuation-token': textOf(page, 'NextContinuationToken'),
+      'continuation-token': getChildText(page, 'NextContinuationToken'),
     }));
     if (pages.kind !== 'ok') return pages;
-    const keys = pages.entries.filter(({ name }) => name === 'Contents').map((entry) => textOf(entry, 'Key'));
+    const keys = pages.entries.filter(({ name }) => name === 'Contents').map((entry) => getChildText(entry, 'Key'));
     return { kind: 'ok', keys };
   }
 
@@ -210,7 +215,7 @@ export class S3Client {
       const page = await this.#sendForXml(rootName, 'GET', '', { ...query, ...markers });
       if (page.kind !== 'ok') return page;
       entries.push(...page.root.children);
-      if (textOf(page.root, 'IsTruncated') !== 'true') return { kind: 'ok', entries };
+      if (getChildText(page.root, 'IsTruncated') !== 'true') return { kind: 'ok', entries };
       markers = nextMarkers(page.root);
     }
   }
@@ -227,7 +232,7 @@ export class S3Client {
     if (result.kind !== 'ok') return result;
     // CompleteMultipartUpload can report an error in the body of a 200 response.
     const root = parseXml(result.response.body);
-    return root?.name === rootName ? { ...result, root } : notS3(result.response);
+    return root?.name === rootName ? { ...result, root } : toUnexpectedResponse(result.response);
   }
 
   async #send(
@@ -253,18 +258,18 @@ export class S3Client {
     }
     if (response.status < 300) return { kind: 'ok', response };
     const root = parseXml(response.body);
-    const code = root?.name === 'Error' ? textOf(root, 'Code') : null;
+    const code = root?.name === 'Error' ? getChildText(root, 'Code') : null;
     const serverMs = Date.parse(response.headers.get('date') ?? '');
     if (code === 'RequestTimeTooSkewed' && !Number.isNaN(serverMs)) this.#clockOffsetMs = serverMs - wallNow();
-    // S3 errors do not say whether a write was applied, so every 5xx is unknown. OperationAborted is also the response
-    // to a CompleteMultipartUpload whose earlier attempt cannot be ruled out.
+    // S3 errors do not indicate whether a write was applied, so every 5xx is unknown. So is OperationAborted, which is
+    // returned for a CompleteMultipartUpload whose earlier attempt may have been applied.
     const kind = response.status >= 500 || code === 'OperationAborted' ? 'unknown' : 'rejected';
-    const detail = root === null || code === null ? 'without an S3 error' : `${code}: ${textOf(root, 'Message')}`;
+    const detail = root === null || code === null ? 'without an S3 error' : `${code}: ${getChildText(root, 'Message')}`;
     return { kind, code, reason: `${response.status} ${detail}`, response };
   }
 }
 
-/** Adds the authentication headers. The signature covers the body. `nowMs`: milliseconds since 1970. */
+/** Adds the authentication headers. The signature covers the body. `nowMs` is Unix time in milliseconds. */
 export function signRequest(request: S3Request, credential: S3Credential, nowMs: number): S3Request {
   if ('bearerToken' in credential)
     return { ...request, headers: { ...request.headers, authorization: `Bearer ${credential.bearerToken}` } };
@@ -284,37 +289,37 @@ export function signRequest(request: S3Request, credential: S3Credential, nowMs:
   return { ...request, headers: Object.fromEntries(entries) as Fields };
 }
 
-function written({ headers }: HttpResponse, etag: string | null): S3WriteResult {
+function toWriteSuccess({ headers }: HttpResponse, etag: string | null): S3WriteResult {
   return { kind: 'ok', etag, versionId: headers.get('x-amz-version-id') ?? null };
 }
 
 /** If-Match on a missing object fails with NoSuchKey instead of PreconditionFailed. */
-function writeFailure(failure: S3Failure): S3WriteResult {
+function toWriteFailure(failure: S3Failure): S3WriteResult {
   return failure.code === 'PreconditionFailed' || failure.code === 'NoSuchKey' ? { kind: 'conflict' } : failure;
 }
 
-/** A 2xx response without the expected result, such as a proxy's page, says nothing about the object. */
-function notS3({ status }: HttpResponse): S3Failure {
+/** A 2xx response without the expected result, such as a proxy's page, leaves the outcome unknown. */
+function toUnexpectedResponse({ status }: HttpResponse): S3Failure {
   return { kind: 'unknown', code: null, reason: `${status} without the expected S3 result` };
 }
 
-function textOf(element: XmlElement, childName: string): string {
+function getChildText(element: XmlElement, childName: string): string {
   return element.children.find(({ name }) => name === childName)?.text ?? '';
 }
 
 /** Returns the root element, or null if the body is not XML. */
 function parseXml(body: Buffer): XmlElement | null {
   const document: XmlElement = { name: '', children: [], text: '' };
-  const open = [document];
+  const openElements = [document];
   const parser = sax.parser(true);
   parser.onopentag = ({ name }) => {
     const element = { name, children: [], text: '' };
-    open.at(-1)?.children.push(element);
-    open.push(element);
+    openElements.at(-1)?.children.push(element);
+    openElements.push(element);
   };
-  parser.onclosetag = () => open.pop();
+  parser.onclosetag = () => openElements.pop();
   parser.ontext = (text) => {
-    (open.at(-1) ?? document).text += text;
+    (openElements.at(-1) ?? document).text += text;
   };
   parser.onerror = (error) => {
     throw error;

@@ -1,4 +1,4 @@
-/** The canary's requests over S3, in the same terms as its /v1 requests. */
+/** The canary's S3 requests, with the same result types as its /v1 requests. */
 import type { Clock } from '../../common/ports/clock.ts';
 import type { HttpClient } from '../../common/ports/http-client.ts';
 import type { Random } from '../../common/ports/random.ts';
@@ -44,9 +44,9 @@ export class S3Requests {
   }
 
   async put(key: string, body: Buffer, condition: Condition, isMultipart: boolean): Promise<WriteAnswer> {
-    if (!isMultipart) return toWriteAnswer(await this.client.putObject(key, body, headersOf(condition)));
+    if (!isMultipart) return toWriteResult(await this.client.putObject(key, body, headersOf(condition)));
     const upload = await this.client.stageUpload(key, body);
-    return toWriteAnswer(
+    return toWriteResult(
       upload.kind === 'ok' ? await this.client.completeUpload(upload, headersOf(condition)) : upload,
     );
   }
@@ -54,7 +54,7 @@ export class S3Requests {
   async remove(key: string, condition: Condition): Promise<WriteAnswer> {
     const result = await this.client.deleteObject(key, headersOf(condition));
     // Success without a delete marker means that there was nothing for the condition to match.
-    return result.kind === 'ok' && result.versionId === null ? { kind: 'conflict' } : toWriteAnswer(result);
+    return result.kind === 'ok' && result.versionId === null ? { kind: 'conflict' } : toWriteResult(result);
   }
 }
 
@@ -63,12 +63,12 @@ export function failureResult({ kind }: S3Failure): 'error' | 'unavailable' | 'u
   return ({ rejected: 'error', unsent: 'unavailable', unknown: 'unknown' } as const)[kind];
 }
 
-function toWriteAnswer(result: S3WriteResult): WriteAnswer {
+function toWriteResult(result: S3WriteResult): WriteAnswer {
   if (result.kind === 'ok' || result.kind === 'conflict') return result;
   return { kind: failureResult(result), reason: result.reason };
 }
 
-/** NAME:TOKEN and KEY:SECRET both sign. A ring with authentication disabled accepts any key. */
+/** Both NAME:TOKEN and KEY:SECRET can sign requests. A cluster with authentication disabled accepts any key. */
 function parseCredential(token: string | null): S3Credential {
   if (token === null) return { id: 'anonymous', secret: 'anonymous' };
   const colon = token.indexOf(':');

@@ -1,10 +1,9 @@
 /**
- * Keeps the canary's memory in the ring: one small object, written only over the version that this process knows. So of
- * two canaries with one set only the later one goes on; the other finds its save refused, and no write of it can leave.
- * Likewise when the memory was removed.
+ * Persists the canary's state as one object, using compare-and-swap on its ETag. This fences older instances: once
+ * another canary saves or deletes the state, this one's saves fail and it can no longer write.
  *
- * Saves that are asked for while one is under way share the next. A save without a known outcome counts as failed; when
- * the next one is refused the object says whether the earlier was ours.
+ * Saves requested while one is in flight are coalesced. A save with an unknown outcome counts as failed. If the next
+ * save then conflicts, the stored run ID shows whether the earlier save was applied.
  */
 import { parseState, stateText, type CanaryState } from './canary-state.ts';
 import type { CanaryRequests, Condition } from './canary-requests.ts';
@@ -13,7 +12,7 @@ import { digestHeader } from './payload.ts';
 export type Loaded =
   | { readonly kind: 'found'; readonly state: CanaryState }
   | { readonly kind: 'none' }
-  /** Other bytes than a canary writes. */
+  /** The object exists but is not a valid state. */
   | { readonly kind: 'unreadable' }
   | { readonly kind: 'unavailable'; readonly reason: string };
 
@@ -22,80 +21,81 @@ export type Saved = 'ok' | 'failed' | 'superseded';
 export class StateKeeper {
   readonly #requests: CanaryRequests;
   readonly #name: string;
-  readonly #run: string;
-  readonly #current: () => CanaryState;
+  readonly #runId: string;
+  readonly #getState: () => CanaryState;
   #condition: Condition = { kind: 'absent' };
-  #running: Promise<Saved> | null = null;
-  #waiting: Promise<Saved> | null = null;
+  #activeSave: Promise<Saved> | null = null;
+  #queuedSave: Promise<Saved> | null = null;
   #isSuperseded = false;
 
-  /** `current` is asked when a save begins. */
-  constructor(requests: CanaryRequests, name: string, run: string, current: () => CanaryState) {
+  /** @param getState - Called at the start of each save. */
+  constructor(requests: CanaryRequests, name: string, runId: string, getState: () => CanaryState) {
     this.#requests = requests;
     this.#name = name;
-    this.#run = run;
-    this.#current = current;
+    this.#runId = runId;
+    this.#getState = getState;
   }
 
-  /** What an earlier canary left; the first save after it takes the set over, if no other came between. */
+  /** Reads the stored state. The next save takes ownership, unless another canary saves first. */
   load(): Promise<Loaded> {
     this.#isSuperseded = false;
-    return this.#look();
+    return this.#read();
   }
 
-  async #look(): Promise<Loaded> {
-    const answer = await this.#requests.read(this.#name);
-    if (answer.kind === 'unavailable' || answer.kind === 'error') return { kind: 'unavailable', reason: answer.reason };
-    this.#condition = answer.kind === 'absent' ? { kind: 'absent' } : { kind: 'etag', etag: answer.etag };
-    if (answer.kind === 'absent') return { kind: 'none' };
-    const state = parseState(answer.body.toString('utf8'));
+  async #read(): Promise<Loaded> {
+    const response = await this.#requests.read(this.#name);
+    if (response.kind === 'unavailable' || response.kind === 'error')
+      return { kind: 'unavailable', reason: response.reason };
+    this.#condition = response.kind === 'absent' ? { kind: 'absent' } : { kind: 'etag', etag: response.etag };
+    if (response.kind === 'absent') return { kind: 'none' };
+    const state = parseState(response.body.toString('utf8'));
     return state === null ? { kind: 'unreadable' } : { kind: 'found', state };
   }
 
-  /** Resolves when what is true now is kept. */
+  /** Resolves after a save that started no earlier than this call. */
   save(): Promise<Saved> {
-    if (this.#running === null) return this.#begin();
+    if (this.#activeSave === null) return this.#startSave();
     const { promise, resolve } = Promise.withResolvers<Saved>();
-    if (this.#waiting === null) {
-      this.#waiting = promise;
-      void this.#running.then(() => {
-        this.#waiting = null;
-        void this.#begin().then(resolve);
+    if (this.#queuedSave === null) {
+      this.#queuedSave = promise;
+      void this.#activeSave.then(() => {
+        this.#queuedSave = null;
+        void this.#startSave().then(resolve);
       });
     }
-    return this.#waiting;
+    return this.#queuedSave;
   }
 
-  #begin(): Promise<Saved> {
-    this.#running = this.#write().then((saved) => {
-      this.#running = null;
-      return saved;
+  #startSave(): Promise<Saved> {
+    this.#activeSave = this.#write().then((result) => {
+      this.#activeSave = null;
+      return result;
     });
-    return this.#running;
+    return this.#activeSave;
   }
 
   async #write(): Promise<Saved> {
     if (this.#isSuperseded) return 'superseded';
-    const body = Buffer.from(stateText(this.#current()));
-    const saved = await this.#store(body);
-    if (saved !== 'conflict') return saved;
-    // An earlier save of ours without an answer, or another canary.
-    const hadOne = this.#condition.kind === 'etag';
-    const loaded = await this.#look();
-    if (loaded.kind === 'unavailable') return 'failed';
-    const isOurs = loaded.kind === 'found' ? loaded.state.run === this.#run : loaded.kind === 'none' && !hadOne;
-    this.#isSuperseded = !isOurs;
+    const body = Buffer.from(stateText(this.#getState()));
+    const result = await this.#store(body);
+    if (result !== 'conflict') return result;
+    // The conflict is caused either by this process's own unacknowledged save or by another canary.
+    const hadState = this.#condition.kind === 'etag';
+    const stored = await this.#read();
+    if (stored.kind === 'unavailable') return 'failed';
+    const isOwner = stored.kind === 'found' ? stored.state.run === this.#runId : stored.kind === 'none' && !hadState;
+    this.#isSuperseded = !isOwner;
     if (this.#isSuperseded) return 'superseded';
-    const again = await this.#store(body);
-    return again === 'conflict' ? 'failed' : again;
+    const retryResult = await this.#store(body);
+    return retryResult === 'conflict' ? 'failed' : retryResult;
   }
 
   async #store(body: Buffer): Promise<'ok' | 'failed' | 'conflict'> {
-    const answer = await this.#requests.store(this.#name, body, digestHeader(body), this.#condition);
-    if (answer.kind === 'conflict') return 'conflict';
-    if (answer.kind !== 'ok') return 'failed';
+    const response = await this.#requests.store(this.#name, body, digestHeader(body), this.#condition);
+    if (response.kind === 'conflict') return 'conflict';
+    if (response.kind !== 'ok') return 'failed';
     // An ETag that never matches, so the next save reads first.
-    this.#condition = { kind: 'etag', etag: answer.etag ?? '"unknown"' };
+    this.#condition = { kind: 'etag', etag: response.etag ?? '"unknown"' };
     return 'ok';
   }
 }

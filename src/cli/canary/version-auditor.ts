@@ -17,7 +17,7 @@ export interface AuditorDeps {
   readonly requests: S3Requests;
   /** Returns the version number in a body; null if it is corrupt. */
   readonly decode: (key: string, body: Buffer) => number | null;
-  readonly report: (finding: keyof Findings, what: string) => void;
+  readonly report: (finding: keyof Findings, subject: string) => void;
   /** Saves the canary's state. False if that failed or another canary has taken over. */
   readonly save: () => Promise<boolean>;
   readonly timed: <T>(op: Operation, send: () => Promise<T>, toResult: (response: T) => Result) => Promise<T>;
@@ -31,19 +31,20 @@ export class VersionAuditor {
   }
 
   /**
-   * Checks the known versions of `key`, then deletes all but the newest. No write of the key may be in flight.
+   * Checks the known versions of `key`, then deletes all but the newest two. No write to the key may be in flight.
    *
    * @param slot - Its `history` is updated as the audit proceeds, so that each save includes it.
-   * @returns Whether the audit ran to its end.
+   * @returns Whether the audit completed.
    */
   async audit(key: string, slot: { history: VersionHistory }): Promise<boolean> {
-    const listed = (await this.#listVersions(key))?.filter((version) => version.key === key);
-    if (listed === undefined) return false;
-    const ids = listed.map(({ versionId }) => versionId);
-    for (const known of slot.history.live) {
-      const verdict = await this.#checkLive(key, known, ids.includes(known.id));
-      if (verdict === 'unavailable') return false;
-      if (verdict === 'broken') slot.history = { ...slot.history, live: slot.history.live.filter((v) => v !== known) };
+    const listedVersions = (await this.#listVersions(key))?.filter((version) => version.key === key);
+    if (listedVersions === undefined) return false;
+    const ids = listedVersions.map(({ versionId }) => versionId);
+    for (const knownVersion of slot.history.live) {
+      const status = await this.#checkLive(key, knownVersion, ids.includes(knownVersion.id));
+      if (status === 'unavailable') return false;
+      if (status === 'broken')
+        slot.history = { ...slot.history, live: slot.history.live.filter((v) => v !== knownVersion) };
     }
     const { deleted, live } = slot.history;
     if (deleted !== null && !(await this.#checkDeleted(key, deleted, ids.includes(deleted)))) return false;
@@ -52,7 +53,9 @@ export class VersionAuditor {
     const expired = oldestRetained < 0 ? [] : ids.slice(oldestRetained + 1);
     // Save first: after a restart, a deleted version that is still in the state would count as lost.
     if (expired.length > 0 && !(await this.#deps.save())) return false;
-    for (const id of expired.filter((one) => !slot.history.live.some((known) => known.id === one))) {
+    for (const id of expired.filter(
+      (candidate) => !slot.history.live.some((knownVersion) => knownVersion.id === candidate),
+    )) {
       if (!(await this.#delete(() => this.#deps.requests.client.deleteVersion(key, id)))) return false;
       slot.history = { ...slot.history, deleted: id };
     }
@@ -60,16 +63,16 @@ export class VersionAuditor {
   }
 
   /**
-   * Deletes all versions of retired keys and aborts abandoned multipart uploads. The next call retries what fails.
+   * Deletes all versions of retired keys and aborts abandoned multipart uploads. The next call retries any failures.
    *
-   * @param statusOf - Returns 'ignore' for a key that is not this canary's or has a request in flight.
+   * @param classifyKey - Returns 'ignore' for a key that is not this canary's or has a request in flight.
    */
-  async collectGarbage(prefix: string, statusOf: (key: string) => 'current' | 'retired' | 'ignore'): Promise<void> {
+  async collectGarbage(prefix: string, classifyKey: (key: string) => 'current' | 'retired' | 'ignore'): Promise<void> {
     const { requests, timed, save } = this.#deps;
-    const retired = (await this.#listVersions(prefix))?.filter(({ key }) => statusOf(key) === 'retired') ?? [];
-    const listing = await timed('list', () => requests.client.listUploads(prefix), readResult);
-    const abandoned = listing.kind === 'ok' ? listing.uploads.filter(({ key }) => statusOf(key) !== 'ignore') : [];
-    // A save after the listings proves that no successor wrote anything in them.
+    const retired = (await this.#listVersions(prefix))?.filter(({ key }) => classifyKey(key) === 'retired') ?? [];
+    const listing = await timed('list', () => requests.client.listUploads(prefix), toReadLabel);
+    const abandoned = listing.kind === 'ok' ? listing.uploads.filter(({ key }) => classifyKey(key) !== 'ignore') : [];
+    // A successful save after the listings proves that they contain nothing written by a newer canary.
     if (retired.length + abandoned.length === 0 || !(await save())) return;
     // Oldest first, so that no deletion promotes a noncurrent version.
     for (const { key, versionId } of retired.toReversed())
@@ -77,19 +80,23 @@ export class VersionAuditor {
     for (const { key, uploadId } of abandoned) await this.#delete(() => requests.client.abortUpload(key, uploadId));
   }
 
-  async #checkLive(key: string, known: KnownVersion, isListed: boolean): Promise<'intact' | 'broken' | 'unavailable'> {
-    const read = await this.#readVersion(key, known.id);
+  async #checkLive(
+    key: string,
+    knownVersion: KnownVersion,
+    isListed: boolean,
+  ): Promise<'intact' | 'broken' | 'unavailable'> {
+    const read = await this.#readVersion(key, knownVersion.id);
     if (read === 'unavailable') return read;
-    const what = `${key} version ${known.id}`;
-    if (read !== 'missing' && read !== known.version) {
-      this.#deps.report('corrupt', what);
+    const subject = `${key} version ${knownVersion.id}`;
+    if (read !== 'missing' && read !== knownVersion.version) {
+      this.#deps.report('corrupt', subject);
       return 'broken';
     }
     if (read === 'missing' && !isListed) {
-      this.#deps.report('lost', what);
+      this.#deps.report('lost', subject);
       return 'broken';
     }
-    if (read === 'missing' || !isListed) this.#deps.report('stale', what);
+    if (read === 'missing' || !isListed) this.#deps.report('stale', subject);
     return 'intact';
   }
 
@@ -117,12 +124,14 @@ export class VersionAuditor {
   }
 
   async #listVersions(prefix: string): Promise<readonly ObjectVersion[] | null> {
-    const listing = await this.#deps.timed('list', () => this.#deps.requests.client.listVersions(prefix), readResult);
+    const listing = await this.#deps.timed('list', () => this.#deps.requests.client.listVersions(prefix), toReadLabel);
     return listing.kind === 'ok' ? listing.versions : null;
   }
 
   async #delete(send: () => Promise<S3Result<object>>): Promise<boolean> {
-    const result = await this.#deps.timed('delete', send, (one) => (one.kind === 'ok' ? 'ok' : failureResult(one)));
+    const result = await this.#deps.timed('delete', send, (candidate) =>
+      candidate.kind === 'ok' ? 'ok' : failureResult(candidate),
+    );
     return result.kind === 'ok';
   }
 }
@@ -130,11 +139,11 @@ export class VersionAuditor {
 /** Appends a version that was just written or read as the current one. */
 export function addVersion(history: VersionHistory, id: string | null, version: number): VersionHistory {
   // The "null" version exists only while versioning is suspended, and the next write replaces it.
-  if (id === null || id === 'null' || history.live.some((known) => known.id === id)) return history;
+  if (id === null || id === 'null' || history.live.some((knownVersion) => knownVersion.id === id)) return history;
   return { ...history, live: [...history.live, { id, version }] };
 }
 
-function readResult({ kind }: S3Result<object>): Result {
+function toReadLabel({ kind }: S3Result<object>): Result {
   if (kind === 'ok') return kind;
   return kind === 'rejected' ? 'error' : 'unavailable';
 }

@@ -1,193 +1,173 @@
-/** dht user and dht key: who may do what. For whoever has the root key. */
-import type { CommandContext, CommandFlags } from './command-context.ts';
-import { CommandFailure, EXIT, messageOf, usageFailure, type ExitCode } from './exit-code.ts';
+/** `dht user` and `dht key`: manage users, grants and access keys. */
+import type { Command } from 'commander';
+import { keyListSchema, newKeySchema, userListSchema, type GrantJson } from '../../common/domain/api-types.ts';
+import { fetchBucketNames } from './bucket-command.ts';
+import type { CommandContext } from './command-context.ts';
+import { CommandFailure, createUsageError, EXIT, getErrorMessage } from './exit-code.ts';
 import { NodeClient } from './node-client.ts';
-import { noteLine, printable } from './progress-bar.ts';
+import { collectValues } from './option-parsers.ts';
+import { printNotice, printResult } from './output.ts';
 
-interface GrantJson {
-  readonly resource: string;
-  readonly rights: readonly string[];
+const PERMISSIONS = ['list', 'read', 'write', 'delete', 'administer', 'backup'];
+/** Maps role names to their API values, which the CLI also accepts as deprecated aliases. */
+const API_ROLES = new Map([
+  ['viewer', 'see'],
+  ['operator', 'run'],
+  ['admin', 'own'],
+]);
+const MAX_KEY_FILE_BYTES = 4096;
+
+interface NewKeyFlags {
+  readonly expires?: string;
+  readonly keyFile?: string;
 }
 
-interface UserJson {
-  readonly name: string;
-  readonly grants: readonly GrantJson[];
-  readonly mayCreateBuckets: boolean;
-  readonly roles: readonly string[];
-}
+const toUserPath = (name: string): string => `/v1/users/${encodeURIComponent(name)}`;
 
-interface KeyJson {
-  readonly accessKey: string;
-  readonly user: string;
-  readonly created: string;
-  readonly expires: string | null;
-  readonly lastUsed: string | null;
-}
-
-export const USER_FLAGS: CommandFlags = { values: ['role'], switches: ['create-buckets'] };
-export const KEY_FLAGS: CommandFlags = { values: ['expires', 'key-file'] };
-
-const RIGHTS = ['list', 'read', 'write', 'delete', 'administer', 'backup'];
-const KEY_FILE_BYTES_MAX = 4096;
-
-export async function user(context: CommandContext): Promise<ExitCode> {
-  const { args } = context;
-  const [action, name, bucket, rights, more] = args.positionals;
-  const client = new NodeClient(context);
-  if (action === undefined || action === 'list') return await listUsers(context, client);
-  if (name === undefined) throw usageFailure(`dht user ${action} needs a NAME`);
-  const path = `/v1/users/${encodeURIComponent(name)}`;
-  switch (action) {
-    case 'add': {
-      if (bucket !== undefined) throw usageFailure('dht user add takes one NAME');
-      const created: unknown = {
+export function registerUserCommands(program: Command, context: CommandContext): void {
+  const list = (): Promise<void> => listUsers(context);
+  const user = program.command('user').description('manage users and their permissions').action(list);
+  user.command('list').description('list users with their roles and grants').action(list);
+  user
+    .command('add <name>')
+    .description('create a user and its first access key')
+    .option('--create-buckets', 'allow the user to create buckets; the creator owns the bucket')
+    .option('--role <role>', 'viewer, operator or admin (deprecated aliases: see, run, own); repeatable', collectValues)
+    .action(async (name: string, flags: { createBuckets?: boolean; role?: readonly string[] }) => {
+      await new NodeClient(context).callGateway('PUT', toUserPath(name), {
         mode: 'create',
-        mayCreateBuckets: args.has('create-buckets'),
-        roles: args.values('role'),
-      };
-      await client.manage('PUT', path, created);
-      // A user without a key could do nothing.
-      return await showKey(context, parse(await client.manage('POST', `${path}/keys`, {})));
-    }
-    case 'grant': {
-      if (bucket === undefined || rights === undefined || more !== undefined)
-        throw usageFailure(
-          'dht user grant needs NAME BUCKET[/PREFIX] RIGHTS, as in: dht user grant anna photos read,list',
-        );
-      const given = rights.split(',');
-      const wrong = given.find((right) => !RIGHTS.includes(right));
-      if (wrong !== undefined) throw usageFailure(`"${wrong}" is no right; there are ${RIGHTS.join(', ')}`);
-      const resource = resourceOf(bucket);
-      const code = await changeGrants(client, name, (grants) => [...grants, { resource, rights: given }]);
-      const [place = ''] = resource.split('/', 1);
-      if (place !== '' && !(await bucketsOf(client)).includes(place))
-        noteLine(
-          context.deps.terminal,
-          `there is no bucket ${place}: the rights count once there is one. ` +
-            `If it is misspelt: dht user revoke ${name} ${bucket}`,
-        );
-      else if (place !== '' && given.includes('backup') && !(await isVersioned(client, place)))
-        noteLine(context.deps.terminal, `backup is read-only until you enable versioning on bucket ${place}`);
-      return code;
-    }
-    case 'revoke': {
-      if (bucket === undefined || rights !== undefined)
-        throw usageFailure('dht user revoke needs NAME BUCKET[/PREFIX]');
-      return await changeGrants(client, name, (others, present) => {
-        if (others.length < present.length) return others;
-        throw new CommandFailure(EXIT.ABSENT, `${name} was given nothing for ${bucket}; dht user list shows what`);
+        mayCreateBuckets: flags.createBuckets ?? false,
+        roles: (flags.role ?? []).map((role) => API_ROLES.get(role) ?? role),
       });
-    }
-    case 'remove':
-      await client.manage('DELETE', path);
-      return EXIT.OK;
-    default:
-      throw usageFailure(`dht user has no "${action}"; it has list, add, grant, revoke and remove`);
-  }
-
-  async function changeGrants(
-    of: NodeClient,
-    userName: string,
-    change: (others: readonly GrantJson[], present: readonly GrantJson[]) => readonly GrantJson[],
-  ): Promise<ExitCode> {
-    const present = (await usersOf(of)).find((one) => one.name === userName);
-    if (present === undefined) throw new CommandFailure(EXIT.ABSENT, `there is no user ${userName}`);
-    const others = present.grants.filter(({ resource }) => resource !== resourceOf(bucket ?? ''));
-    await of.manage('PUT', path, { ...present, grants: change(others, present.grants) });
-    return EXIT.OK;
-  }
+      await addKey(context, name, {});
+    });
+  user
+    .command('grant <name> <resource> <permissions>')
+    .description(`set permissions (${PERMISSIONS.join(',')}) on BUCKET, BUCKET/PREFIX or "*"`)
+    .action((name: string, target: string, permissions: string) =>
+      grant(context, name, target, permissions.split(',')),
+    );
+  user
+    .command('revoke <name> <resource>')
+    .description('remove the grant on BUCKET, BUCKET/PREFIX or "*"')
+    .action((name: string, target: string) => replaceGrant(new NodeClient(context), name, target, null));
+  user
+    .command('remove <name>')
+    .description('delete a user and its access keys')
+    .action(async (name: string) => {
+      await new NodeClient(context).callGateway('DELETE', toUserPath(name));
+    });
 }
 
-/** A bucket's name stands for everything in it; "*" for all buckets. */
-function resourceOf(text: string): string {
-  if (text === '*') return '';
-  return text.includes('/') ? text : `${text}/`;
+export function registerKeyCommands(program: Command, context: CommandContext): void {
+  const key = program
+    .command('key')
+    .description('manage access keys')
+    .action(() => listKeys(context, undefined));
+  key
+    .command('list [user]')
+    .description('list access keys and when they were last used')
+    .action((user: string | undefined) => listKeys(context, user));
+  key
+    .command('add <user>')
+    .description('create or import an access key')
+    .option('--expires <time>', 'expiration time, such as 2027-01-31T00:00:00Z')
+    .option('--key-file <file>', 'import an existing key from a file containing ACCESS_KEY:SECRET_KEY')
+    .action((user: string, flags: NewKeyFlags) => addKey(context, user, flags));
+  key
+    .command('remove <access-key>')
+    .description('revoke an access key; takes effect on all nodes within seconds')
+    .action(async (accessKey: string) => {
+      await new NodeClient(context).callGateway('DELETE', `/v1/keys/${encodeURIComponent(accessKey)}`);
+    });
 }
 
-async function usersOf(client: NodeClient): Promise<readonly UserJson[]> {
-  return parse<{ readonly users: readonly UserJson[] }>(await client.manage('GET', '/v1/users')).users;
-}
-
-async function listUsers({ args, deps }: CommandContext, client: NodeClient): Promise<ExitCode> {
-  const users = await usersOf(client);
-  if (args.isJson) deps.terminal.print(`${JSON.stringify(users)}\n`);
-  else
-    for (const { name, grants, mayCreateBuckets, roles } of users) {
-      const may = [
-        ...roles.map((role) => `role ${role}`),
-        ...(mayCreateBuckets ? ['creates buckets'] : []),
-        ...grants.map(({ resource, rights }) => `${resource === '' ? '*' : resource}: ${rights.join(',')}`),
-      ];
-      deps.terminal.print(`${printable(name)}  ${printable(may.join('; ')) || 'may do nothing yet'}\n`);
-    }
-  return EXIT.OK;
-}
-
-export async function key(context: CommandContext): Promise<ExitCode> {
-  const { args, deps } = context;
-  const [action, name, more] = args.positionals;
-  if (more !== undefined) throw usageFailure(`dht key ${action ?? ''} takes one argument`);
-  const client = new NodeClient(context);
-  if (action === undefined || action === 'list') {
-    const { keys } = parse<{ readonly keys: readonly KeyJson[] }>(await client.manage('GET', '/v1/keys'));
-    const shown = keys.filter((one) => name === undefined || one.user === name);
-    if (args.isJson) deps.terminal.print(`${JSON.stringify(shown)}\n`);
-    else
-      for (const { accessKey, user: owner, expires, lastUsed } of shown)
-        deps.terminal.print(
-          `${accessKey}  ${owner}  ${lastUsed === null ? 'never used' : `last used ${lastUsed}`}` +
-            `${expires === null ? '' : `, until ${expires}`}\n`,
-        );
-    return EXIT.OK;
-  }
-  if (name === undefined)
-    throw usageFailure(`dht key ${action} needs ${action === 'add' ? 'a USER' : 'an ACCESS_KEY'}`);
-  if (action === 'remove') {
-    await client.manage('DELETE', `/v1/keys/${encodeURIComponent(name)}`);
-    return EXIT.OK;
-  }
-  if (action !== 'add') throw usageFailure(`dht key has no "${action}"; it has list, add and remove`);
-  const expires = args.value('expires');
-  const given = await givenKey(context);
-  const body = { ...given, ...(expires !== null && { expires }) };
-  return await showKey(context, parse(await client.manage('POST', `/v1/users/${encodeURIComponent(name)}/keys`, body)));
-}
-
-/** One that exists elsewhere, out of a file with KEY:SECRET: what stands on a command line can be seen by others. */
-async function givenKey({ args, deps }: CommandContext): Promise<Readonly<Record<string, string>>> {
-  const file = args.value('key-file');
-  if (file === null) return {};
-  const bytes = await deps.files.read(file, KEY_FILE_BYTES_MAX).catch((error: unknown) => {
-    throw new CommandFailure(EXIT.USAGE, `--key-file can't be read: ${messageOf(error)}`);
+async function listUsers(context: CommandContext): Promise<void> {
+  const { users } = await new NodeClient(context).callGatewayJson(userListSchema, 'GET', '/v1/users');
+  const lines = users.map(({ name, grants, mayCreateBuckets, roles }) => {
+    const permissions = [
+      ...roles.map((role) => `role ${[...API_ROLES].find(([, value]) => value === role)?.[0] ?? role}`),
+      ...(mayCreateBuckets ? ['can create buckets'] : []),
+      ...grants.map(({ resource, rights }) => `${resource || '*'}: ${rights.join(',')}`),
+    ];
+    return `${name}  ${permissions.join('; ') || 'no permissions'}`;
   });
-  const [, accessKey, secretKey] = /^\s*([^\s:]+):(\S+)\s*$/.exec(bytes.toString('utf8')) ?? [];
-  if (accessKey === undefined || secretKey === undefined)
-    throw usageFailure('--key-file has to be ACCESS_KEY:SECRET_KEY');
-  return { accessKey, secretKey };
+  printResult(context, users, lines);
 }
 
-function showKey(
-  { args, deps }: CommandContext,
-  made: { readonly user: string; readonly accessKey: string; readonly secretKey: string },
-): Promise<ExitCode> {
-  // An imported secret is already in use, and this output often ends up in a deployment log.
-  const secret =
-    args.value('key-file') === null ? `secret key  ${made.secretKey}\nThe secret is not shown again.\n` : '';
-  deps.terminal.print(args.isJson ? `${JSON.stringify(made)}\n` : `access key  ${made.accessKey}\n${secret}`);
-  return Promise.resolve(EXIT.OK);
+async function grant(context: CommandContext, user: string, target: string, permissions: string[]): Promise<void> {
+  const invalid = permissions.find((permission) => !PERMISSIONS.includes(permission));
+  if (invalid !== undefined)
+    throw createUsageError(`invalid permission "${invalid}"; expected ${PERMISSIONS.join(', ')}`);
+  const client = new NodeClient(context);
+  await replaceGrant(client, user, target, permissions);
+  const [bucket = ''] = toResource(target).split('/', 1);
+  if (bucket === '') return;
+  if (!(await fetchBucketNames(client)).includes(bucket))
+    printNotice(
+      context.deps.terminal,
+      `bucket ${bucket} does not exist; the grant applies once it is created. ` +
+        `To undo: dht user revoke ${user} ${target}`,
+    );
+  else if (permissions.includes('backup') && !(await isVersioned(client, bucket)))
+    printNotice(context.deps.terminal, `backup is read-only until you enable versioning on bucket ${bucket}`);
 }
 
-export async function bucketsOf(client: NodeClient): Promise<readonly string[]> {
-  const { body } = await client.manage('GET', '/');
-  // Names of buckets have no character that XML would write in another way.
-  return [...body.toString('utf8').matchAll(/<Name>([^<]*)<\/Name>/g)].map(([, found = '']) => found);
+/** Sets the user's permissions on `target`, or removes the grant if `permissions` is null. */
+async function replaceGrant(
+  client: NodeClient,
+  userName: string,
+  target: string,
+  permissions: GrantJson['rights'] | null,
+): Promise<void> {
+  const { users } = await client.callGatewayJson(userListSchema, 'GET', '/v1/users');
+  const user = users.find(({ name }) => name === userName);
+  if (user === undefined) throw new CommandFailure(EXIT.ABSENT, `user ${userName} does not exist`);
+  const resource = toResource(target);
+  const grants: GrantJson[] = user.grants.filter((existing) => existing.resource !== resource);
+  if (permissions !== null) grants.push({ resource, rights: permissions });
+  else if (grants.length === user.grants.length)
+    throw new CommandFailure(EXIT.ABSENT, `user ${userName} has no grant on ${target}; see "dht user list"`);
+  await client.callGateway('PUT', toUserPath(userName), { ...user, grants });
+}
+
+/** Converts BUCKET, BUCKET/PREFIX or "*" to the path prefix that a grant stores. */
+function toResource(target: string): string {
+  if (target === '*') return '';
+  return target.includes('/') ? target : `${target}/`;
 }
 
 async function isVersioned(client: NodeClient, bucket: string): Promise<boolean> {
-  const { body } = await client.manage('GET', `/${bucket}?versioning`);
+  const { body } = await client.callGateway('GET', `/${bucket}?versioning`);
   return body.includes('<Status>Enabled</Status>');
 }
 
-export function parse<T>({ body }: { readonly body: Buffer }): T {
-  return JSON.parse(body.toString('utf8')) as T;
+async function listKeys(context: CommandContext, owner: string | undefined): Promise<void> {
+  const response = await new NodeClient(context).callGatewayJson(keyListSchema, 'GET', '/v1/keys');
+  const keys = response.keys.filter(({ user }) => owner === undefined || user === owner);
+  const lines = keys.map(({ accessKey, user, expires, lastUsed }) => {
+    const usage = lastUsed === null ? 'never used' : `last used ${lastUsed}`;
+    return `${accessKey}  ${user}  ${usage}${expires === null ? '' : `, expires ${expires}`}`;
+  });
+  printResult(context, keys, lines);
+}
+
+async function addKey(context: CommandContext, user: string, { expires, keyFile }: NewKeyFlags): Promise<void> {
+  const imported = keyFile === undefined ? null : await readKeyFile(context, keyFile);
+  const path = `${toUserPath(user)}/keys`;
+  const key = await new NodeClient(context).callGatewayJson(newKeySchema, 'POST', path, { ...imported, expires });
+  // An imported secret is already in use, and this output often ends up in a deployment log.
+  const secretLines = imported === null ? [`secret key  ${key.secretKey}`, 'The secret is not shown again.'] : [];
+  printResult(context, key, [`access key  ${key.accessKey}`, ...secretLines]);
+}
+
+/** Keys are imported from a file because command-line arguments are visible to other local users. */
+async function readKeyFile({ deps }: CommandContext, file: string): Promise<{ accessKey: string; secretKey: string }> {
+  const bytes = await deps.files.read(file, MAX_KEY_FILE_BYTES).catch((error: unknown) => {
+    throw new CommandFailure(EXIT.USAGE, `cannot read --key-file: ${getErrorMessage(error)}`);
+  });
+  const [, accessKey, secretKey] = /^\s*([^\s:]+):(\S+)\s*$/.exec(bytes.toString('utf8')) ?? [];
+  if (accessKey === undefined || secretKey === undefined)
+    throw createUsageError('--key-file must contain ACCESS_KEY:SECRET_KEY');
+  return { accessKey, secretKey };
 }

@@ -1,72 +1,68 @@
-/** dht bucket: where objects are, and how many there may be. */
-import { bucketsOf, parse } from './access-commands.ts';
-import type { CommandContext, CommandFlags } from './command-context.ts';
-import { EXIT, usageFailure, type ExitCode } from './exit-code.ts';
+/** `dht bucket`: manages buckets and their quotas. */
+import type { Command } from 'commander';
+import { quotaSchema, type QuotaJson } from '../../common/domain/api-types.ts';
+import type { CommandContext } from './command-context.ts';
 import { NodeClient } from './node-client.ts';
-import { bytesText, printable } from './progress-bar.ts';
+import { createIntegerParser, parseByteSize } from './option-parsers.ts';
+import { formatBytes, printResult } from './output.ts';
 
-interface QuotaJson {
-  readonly bytes: number | null;
-  readonly objects: number | null;
-  readonly used: { readonly bytes: number; readonly objects: number; readonly counted: string } | null;
+interface QuotaFlags {
+  readonly size?: number;
+  readonly objects?: number;
+  readonly clear?: boolean;
 }
 
-export const BUCKET_FLAGS: CommandFlags = { values: ['size', 'objects'], switches: ['clear'] };
+export function registerBucketCommands(program: Command, context: CommandContext): void {
+  const list = async (): Promise<void> => {
+    const names = await fetchBucketNames(new NodeClient(context));
+    printResult(context, names, names);
+  };
+  const callBucket = async (method: 'PUT' | 'DELETE', name: string): Promise<void> => {
+    await new NodeClient(context).callGateway(method, `/${encodeURIComponent(name)}`);
+  };
+  const bucket = program.command('bucket').description('manage buckets and quotas').action(list);
+  bucket.command('list').description('list the buckets that you can access').action(list);
+  bucket
+    .command('add <name>')
+    .description('create a bucket')
+    .action((name: string) => callBucket('PUT', name));
+  bucket
+    .command('remove <name>')
+    .description('delete an empty bucket')
+    .action((name: string) => callBucket('DELETE', name));
+  bucket
+    .command('quota <name>')
+    .description('show or replace the quota; an omitted limit is unlimited')
+    .option('--size <size>', 'maximum total size, such as 10GiB', parseByteSize)
+    .option('--objects <count>', 'maximum number of objects', createIntegerParser(0, Number.MAX_SAFE_INTEGER))
+    .option('--clear', 'remove the quota')
+    .action((name: string, flags: QuotaFlags) => runQuota(context, name, flags));
+}
 
-export async function bucket(context: CommandContext): Promise<ExitCode> {
-  const { args, deps } = context;
-  const [action, name, more] = args.positionals;
+export async function fetchBucketNames(client: NodeClient): Promise<readonly string[]> {
+  const { body } = await client.callGateway('GET', '/');
+  // Bucket names contain no characters that XML escapes.
+  return [...body.toString('utf8').matchAll(/<Name>([^<]*)<\/Name>/g)].map(([, name = '']) => name);
+}
+
+async function runQuota(context: CommandContext, bucket: string, { size, objects, clear }: QuotaFlags): Promise<void> {
   const client = new NodeClient(context);
-  if (action === undefined || action === 'list') {
-    const names = await bucketsOf(client);
-    if (args.isJson) deps.terminal.print(`${JSON.stringify(names)}\n`);
-    else for (const found of names) deps.terminal.print(`${printable(found)}\n`);
-    return EXIT.OK;
+  const path = `/v1/buckets/${encodeURIComponent(bucket)}/quota`;
+  if (clear) {
+    await client.callGateway('DELETE', path);
+    return;
   }
-  if (name === undefined || more !== undefined) throw usageFailure(`dht bucket ${action} needs one NAME`);
-  const path = `/${encodeURIComponent(name)}`;
-  if (action === 'quota') return await quota(context, client, `/v1/buckets${path}/quota`);
-  if (action !== 'add' && action !== 'remove')
-    throw usageFailure(`dht bucket has no "${action}"; it has list, add, remove and quota`);
-  await client.manage(action === 'add' ? 'PUT' : 'DELETE', path);
-  return EXIT.OK;
+  const quota = await (size === undefined && objects === undefined
+    ? client.callGatewayJson(quotaSchema, 'GET', path)
+    : client.callGatewayJson(quotaSchema, 'PUT', path, { bytes: size ?? null, objects: objects ?? null }));
+  printResult(context, quota, [formatQuota(quota)]);
 }
 
-/** Sets it, takes it away, or shows it. */
-async function quota({ args, deps }: CommandContext, client: NodeClient, path: string): Promise<ExitCode> {
-  const [size, objects] = [args.value('size'), args.value('objects')];
-  if (args.has('clear')) {
-    await client.manage('DELETE', path);
-    return EXIT.OK;
-  }
-  const limits = { bytes: size === null ? null : bytesOf(size), objects: objects === null ? null : countOf(objects) };
-  const isSet = size !== null || objects !== null;
-  const shown = parse<QuotaJson>(await (isSet ? client.manage('PUT', path, limits) : client.manage('GET', path)));
-  deps.terminal.print(args.isJson ? `${JSON.stringify(shown)}\n` : quotaText(shown));
-  return EXIT.OK;
-}
-
-function quotaText({ bytes, objects, used }: QuotaJson): string {
-  if (bytes === null && objects === null) return 'no quota\n';
-  const of = (part: string | null, whole: string): string => (part === null ? whole : `${part} of ${whole}`);
+function formatQuota({ bytes, objects, used }: QuotaJson): string {
+  if (bytes === null && objects === null) return 'no quota';
   return [
-    ...(bytes === null ? [] : [of(used && bytesText(used.bytes), bytesText(bytes))]),
-    ...(objects === null ? [] : [`${of(used && String(used.objects), String(objects))} objects`]),
-    used === null ? 'not counted yet' : `counted ${used.counted}`,
-  ]
-    .join(', ')
-    .concat('\n');
-}
-
-/** 10GiB is 10 * 2^30, 10GB and 10G are 10 * 10^9: as `mc` has it. */
-function bytesOf(text: string): number {
-  const [, number = '', unit = '', end = ''] = /^(\d+(?:\.\d+)?) ?([KMGTP]?)(i?B?)$/i.exec(text) ?? [];
-  if (number === '') throw usageFailure(`--size is "${text}", which is no size such as 500MB or 10GiB`);
-  const base = /i/i.test(end) ? 1024 : 1000;
-  return Math.round(Number(number) * base ** ' KMGTP'.indexOf(unit === '' ? ' ' : unit.toUpperCase()));
-}
-
-function countOf(text: string): number {
-  if (!/^\d{1,15}$/.test(text)) throw usageFailure(`--objects is "${text}", which is no whole number`);
-  return Number(text);
+    ...(bytes === null ? [] : [`${used ? `${formatBytes(used.bytes)} of ` : ''}${formatBytes(bytes)}`]),
+    ...(objects === null ? [] : [`${used ? `${used.objects} of ` : ''}${objects} objects`]),
+    used === null ? 'usage not measured yet' : `as of ${used.counted}`,
+  ].join(', ');
 }

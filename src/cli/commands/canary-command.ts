@@ -1,119 +1,115 @@
-/** dht canary: stores, reads back and verifies objects until it is told to stop, and publishes what it finds. */
+/** `dht canary`: runs the durability canary and serves its metrics until it receives a termination signal. */
 import { hash } from 'node:crypto';
-import { CanaryRequests, type RequestOptions } from '../canary/canary-requests.ts';
+import { Option, type Command } from 'commander';
+import { CanaryRequests } from '../canary/canary-requests.ts';
 import { Canary, CANARY_APIS, type CanaryOptions } from '../canary/canary.ts';
 import { cleanUp, cleanUpBucket } from '../canary/clean-up.ts';
 import { S3Requests } from '../canary/s3-requests.ts';
-import type { CommandContext, CommandFlags } from './command-context.ts';
-import { gatewayToken, gatewayUrls } from './connection-settings.ts';
-import { CommandFailure, EXIT, messageOf, usageFailure, type ExitCode } from './exit-code.ts';
-import { printable } from './progress-bar.ts';
+import type { CommandContext } from './command-context.ts';
+import { resolveGatewayToken, resolveGatewayUrls } from './connection-settings.ts';
+import { CommandFailure, createUsageError, EXIT, getErrorMessage } from './exit-code.ts';
+import { createIntegerParser, MAX_PORT } from './option-parsers.ts';
+import { escapeControlCharacters, printResult } from './output.ts';
 
-export const CANARY_FLAGS: CommandFlags = {
-  values: ['api', 'bucket', 'listen', 'port', 'objects', 'rate', 'size-max', 'prefix', 'seed', 'timeout'],
-  switches: ['clean'],
-};
+/** Each object adds up to 150 bytes to the state, which is saved before every write. */
+const MAX_OBJECTS = 10_000;
+/** Above the inline limit, so that streamed bodies are covered too. */
+const DEFAULT_MAX_SIZE_BYTES = 256 * 1024;
+const SEED_HEX_DIGITS = 16;
 
-const PORT_DEFAULT = 9465;
-const PORT_MAX = 65_535;
-const OBJECTS_DEFAULT = 64;
-/** Each costs up to 150 bytes of what is saved before a write. */
-const OBJECTS_MAX = 10_000;
-/** Turns a second. */
-const RATE_DEFAULT = 5;
-const RATE_MAX = 1000;
-/** Bytes; above the inline limit, so that streamed bodies occur too. */
-const SIZE_MAX_DEFAULT = 256 * 1024;
-const SIZE_MAX_MAX = 16 * 1024 * 1024;
-/** Seconds. */
-const TIMEOUT_DEFAULT = 10;
-const TIMEOUT_MAX = 600;
-/** Lower-case hex digits of a seed. */
-const SEED_DIGITS = 16;
-
-export async function canary(context: CommandContext): Promise<ExitCode> {
-  const { args, deps } = context;
-  const options = await canaryOptions(context);
-  if (args.has('clean')) return await clean(context, options);
-  const port = args.integer('port', PORT_DEFAULT, 0, PORT_MAX);
-  const host = args.value('listen') ?? 'localhost';
-  const server = deps.metricsServer();
-  const note = (line: string): void => {
-    deps.terminal.note(`dht canary: ${printable(line)}\n`);
-  };
-  const running = new Canary(
-    { clock: deps.clock, random: deps.random.fork('canary'), http: deps.http, meter: server.meter, note },
-    options,
-  );
-  const listening = await server.listen({ host, port }).catch((error: unknown) => {
-    throw new CommandFailure(EXIT.ERROR, `port ${port} can not be used: ${messageOf(error)}`);
-  });
-  note(`publishes on port ${listening.port}`);
-  deps.terminal.onStop(() => {
-    running.stop();
-  });
-  running.start();
-  const end = await running.ended;
-  await listening.close();
-  deps.terminal.print(
-    args.isJson
-      ? `${JSON.stringify(running.findings)}\n`
-      : `${Object.entries(running.findings)
-          .map(([finding, count]) => `${finding} ${count}`)
-          .join('  ')}\n`,
-  );
-  if (end === 'superseded')
-    throw new CommandFailure(
-      EXIT.CONFLICT,
-      `another canary took over the objects below ${options.prefix}, or they were removed`,
-    );
-  return EXIT.OK;
+interface CanaryFlags extends Pick<CanaryOptions, 'api' | 'bucket' | 'prefix' | 'objects' | 'rate'> {
+  readonly listen: string;
+  readonly port: number;
+  readonly maxSize: number;
+  readonly sizeMax?: number;
+  readonly seed?: string;
+  readonly timeout: number;
+  readonly clean?: boolean;
 }
 
-async function clean({ args, deps }: CommandContext, options: CanaryOptions): Promise<ExitCode> {
-  const requestDeps = { ...deps, random: deps.random.fork('clean') };
-  // The state goes first, which stops a canary that is still running.
-  const steps = [() => cleanUp(new CanaryRequests(requestDeps, options), options.prefix)];
-  if (options.api !== 'v1')
-    steps.push(() => cleanUpBucket(new S3Requests(requestDeps, options).client, options.prefix));
+export function registerCanaryCommand(program: Command, context: CommandContext): void {
+  const parseSize = createIntegerParser(1, 16 * 1024 * 1024);
+  program
+    .command('canary')
+    .summary('continuously verify durability and export metrics')
+    .description('Continuously write, read and verify objects. Repeat --url to use several gateways.')
+    .addOption(new Option('--api <api>', 'auto uses S3 and falls back to /v1').choices(CANARY_APIS).default('auto'))
+    .option('--bucket <name>', 'versioned bucket, created if missing', 'dht-canary')
+    .option('--prefix <prefix>', 'key prefix of the canary objects', 'canary/')
+    .option('--listen <host>', 'address that serves /metrics and /livez', 'localhost')
+    .option('--port <port>', 'port that serves /metrics and /livez', createIntegerParser(0, MAX_PORT), 9465)
+    .option('--objects <count>', 'number of objects', createIntegerParser(1, MAX_OBJECTS), 64)
+    .option('--rate <count>', 'operations per second', createIntegerParser(1, 1000), 5)
+    .option('--max-size <bytes>', 'maximum object size', parseSize, DEFAULT_MAX_SIZE_BYTES)
+    .addOption(new Option('--size-max <bytes>', 'deprecated alias of --max-size').argParser(parseSize).hideHelp())
+    .option('--seed <text>', 'seed for the object contents (default: the prefix)')
+    .option('--timeout <seconds>', 'idle timeout per request', createIntegerParser(1, 600), 10)
+    .option('--clean', 'delete the canary objects and exit')
+    .action(async (flags: CanaryFlags) => {
+      const options = await resolveCanaryOptions(context, flags);
+      await (flags.clean ? runCleanup(context, options) : runCanary(context, options, flags));
+    });
+}
+
+async function runCanary(
+  context: CommandContext,
+  options: CanaryOptions,
+  { listen, port }: CanaryFlags,
+): Promise<void> {
+  const { deps } = context;
+  const server = deps.metricsServer();
+  const log = (line: string): void => deps.terminal.note(`dht canary: ${escapeControlCharacters(line)}\n`);
+  const canary = new Canary(
+    { clock: deps.clock, random: deps.random.fork('canary'), http: deps.http, meter: server.meter, note: log },
+    options,
+  );
+  const listener = await server.listen({ host: listen, port }).catch((error: unknown) => {
+    throw new CommandFailure(EXIT.ERROR, `cannot listen on port ${port}: ${getErrorMessage(error)}`);
+  });
+  log(`serving metrics on port ${listener.port}`);
+  deps.terminal.onStop(() => canary.stop());
+  canary.start();
+  const stopReason = await canary.ended;
+  await listener.close();
+  const totals = Object.entries(canary.findings).map(([finding, count]) => `${finding} ${count}`);
+  printResult(context, canary.findings, [totals.join('  ')]);
+  if (stopReason === 'superseded')
+    throw new CommandFailure(EXIT.CONFLICT, `another canary took over ${options.prefix}, or its state was deleted`);
+}
+
+async function runCleanup(context: CommandContext, options: CanaryOptions): Promise<void> {
+  const deps = { ...context.deps, random: context.deps.random.fork('clean') };
+  // Deleting the state first stops any canary that is still running.
+  const steps = [() => cleanUp(new CanaryRequests(deps, options), options.prefix)];
+  if (options.api !== 'v1') steps.push(() => cleanUpBucket(new S3Requests(deps, options).client, options.prefix));
   let removed = 0;
   for (const step of steps) {
     const outcome = await step();
     removed += outcome.removed;
     if (outcome.kind === 'incomplete')
-      throw new CommandFailure(EXIT.UNKNOWN, `${removed} objects removed, then: ${outcome.reason}`);
+      throw new CommandFailure(EXIT.UNKNOWN, `cleanup failed after removing ${removed} objects: ${outcome.reason}`);
   }
-  deps.terminal.print(args.isJson ? `${JSON.stringify({ removed })}\n` : `${removed} objects removed\n`);
-  return EXIT.OK;
+  printResult(context, { removed }, [`${removed} objects removed`]);
 }
 
-async function canaryOptions(context: CommandContext): Promise<CanaryOptions> {
-  const { args } = context;
-  const [extra] = args.positionals;
-  if (extra !== undefined) throw usageFailure(`dht canary takes no "${extra}"`);
-  const prefix = args.value('prefix') ?? 'canary/';
+async function resolveCanaryOptions(context: CommandContext, flags: CanaryFlags): Promise<CanaryOptions> {
+  const { api, bucket, prefix, objects, rate } = flags;
   if (!/^[\w.-]{1,64}(?:\/[\w.-]{1,64}){0,3}\/$/.test(prefix) || /(?:^|\/)\.{1,2}\//.test(prefix))
-    throw usageFailure(`--prefix is "${prefix}": allowed are letters, digits, dots and dashes with a slash at the end`);
-  const api = CANARY_APIS.find((name) => name === (args.value('api') ?? 'auto'));
-  if (api === undefined) throw usageFailure(`--api must be one of ${CANARY_APIS.join(', ')}`);
-  const bucket = args.value('bucket') ?? 'dht-canary';
-  if (!/^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$/.test(bucket)) throw usageFailure(`Invalid bucket name "${bucket}"`);
-  // The state is rewritten before every write, and would pile up versions.
+    throw createUsageError(`invalid --prefix "${prefix}"; use letters, digits, dots and dashes, and end with a slash`);
+  if (!/^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$/.test(bucket)) throw createUsageError(`invalid bucket name "${bucket}"`);
+  // The state is rewritten before every write, so its versions would accumulate.
   if (api !== 'v1' && prefix.startsWith(`${bucket}/`))
-    throw usageFailure(`--prefix must not start with "${bucket}/": the state cannot be in the versioned bucket`);
-  const requests: RequestOptions = {
-    gateways: gatewayUrls(context),
-    token: await gatewayToken(context),
-    timeoutMs: args.integer('timeout', TIMEOUT_DEFAULT, 1, TIMEOUT_MAX) * 1000,
-  };
+    throw createUsageError(`--prefix must not start with "${bucket}/": the state cannot be in the versioned bucket`);
   return {
-    ...requests,
+    gateways: resolveGatewayUrls(context),
+    token: await resolveGatewayToken(context),
+    timeoutMs: flags.timeout * 1000,
     api,
     bucket,
     prefix,
-    seed: hash('sha256', args.value('seed') ?? prefix, 'hex').slice(0, SEED_DIGITS),
-    objects: args.integer('objects', OBJECTS_DEFAULT, 1, OBJECTS_MAX),
-    rate: args.integer('rate', RATE_DEFAULT, 1, RATE_MAX),
-    sizeMax: args.integer('size-max', SIZE_MAX_DEFAULT, 1, SIZE_MAX_MAX),
+    seed: hash('sha256', flags.seed ?? prefix, 'hex').slice(0, SEED_HEX_DIGITS),
+    objects,
+    rate,
+    sizeMax: flags.sizeMax ?? flags.maxSize,
   };
 }

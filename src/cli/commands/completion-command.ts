@@ -1,46 +1,37 @@
-/**
- * dht completion: a script that lets a shell complete commands and flags. It is made of the same table that parses
- * them, so it can't know a flag that isn't there. Names of files complete as usual; `dht node` has the flags of its
- * settings.
- */
-import type { CommandFlags } from './command-context.ts';
-import { COMMON_FLAGS } from './command-context.ts';
-import { usageFailure } from './exit-code.ts';
+/** `dht completion`: generates shell completion scripts from the command tree. */
+import { Argument, type Command } from 'commander';
+import type { CommandContext } from './command-context.ts';
 
-export const SHELLS = ['bash', 'zsh', 'fish'] as const;
-type Shell = (typeof SHELLS)[number];
+const RENDERERS = { bash: renderBash, zsh: renderZsh, fish: renderFish };
 
-/** A command and its flags, without the dashes. */
-export interface CompletedCommand {
+interface CommandSpec {
   readonly name: string;
+  /** Long flags, without the leading dashes. */
   readonly flags: readonly string[];
 }
 
-/** The flags that a command takes; those with one letter are left out: they need no completion. */
-export function flagsOf({ values, switches = [], canRecurse = false }: CommandFlags): readonly string[] {
-  return [
-    ...new Set([...COMMON_FLAGS, ...values, ...switches, ...(canRecurse ? ['recursive'] : []), 'json', 'help']),
-  ].sort();
+export function registerCompletionCommand(program: Command, { deps, options }: CommandContext): void {
+  program
+    .command('completion')
+    .description('print a shell completion script')
+    .addArgument(new Argument('<shell>', 'target shell').choices(Object.keys(RENDERERS)))
+    .action((shell: keyof typeof RENDERERS) => {
+      const help = program.createHelp();
+      const commands = help.visibleCommands(program).map((command) => {
+        const name = command.name();
+        const flags = [program, command, ...command.commands]
+          .flatMap((scope) => help.visibleOptions(scope))
+          .map((option) => option.name());
+        return { name, flags: name === 'node' ? [...options.nodeFlags, 'help'] : [...new Set(flags)] };
+      });
+      deps.terminal.print(RENDERERS[shell](commands));
+    });
 }
 
-export function completionScript(shell: string | undefined, commands: readonly CompletedCommand[]): string {
-  const sorted = [...commands].sort((a, b) => (a.name < b.name ? -1 : 1));
-  switch (SHELLS.find((one) => one === shell) satisfies Shell | undefined) {
-    case 'bash':
-      return bash(sorted);
-    case 'zsh':
-      return zsh(sorted);
-    case 'fish':
-      return fish(sorted);
-    case undefined:
-      throw usageFailure(`dht completion needs one of ${SHELLS.join(', ')}`);
-  }
-}
+const formatFlags = (flags: readonly string[]): string => flags.map((flag) => `--${flag}`).join(' ');
 
-const words = (flags: readonly string[]): string => flags.map((flag) => `--${flag}`).join(' ');
-
-function bash(commands: readonly CompletedCommand[]): string {
-  return `# dht completion bash: put "source <(dht completion bash)" into ~/.bashrc
+function renderBash(commands: readonly CommandSpec[]): string {
+  return `# To enable, add "source <(dht completion bash)" to ~/.bashrc
 _dht() {
   local word="\${COMP_WORDS[COMP_CWORD]}" flags=""
   COMPREPLY=()
@@ -49,7 +40,7 @@ _dht() {
     return
   fi
   case "\${COMP_WORDS[1]}" in
-${commands.map(({ name, flags }) => `    ${name}) flags="${words(flags)}" ;;`).join('\n')}
+${commands.map(({ name, flags }) => `    ${name}) flags="${formatFlags(flags)}" ;;`).join('\n')}
   esac
   case "$word" in
     -*) COMPREPLY=($(compgen -W "$flags" -- "$word")) ;;
@@ -59,9 +50,9 @@ complete -o default -F _dht dht
 `;
 }
 
-function zsh(commands: readonly CompletedCommand[]): string {
+function renderZsh(commands: readonly CommandSpec[]): string {
   return `#compdef dht
-# dht completion zsh: put "source <(dht completion zsh)" into ~/.zshrc, behind compinit
+# To enable, add "source <(dht completion zsh)" to ~/.zshrc after compinit
 _dht() {
   local -a flags
   if (( CURRENT == 2 )); then
@@ -69,7 +60,7 @@ _dht() {
     return
   fi
   case "\${words[2]}" in
-${commands.map(({ name, flags }) => `    ${name}) flags=(${words(flags)}) ;;`).join('\n')}
+${commands.map(({ name, flags }) => `    ${name}) flags=(${formatFlags(flags)}) ;;`).join('\n')}
   esac
   if [[ "\${words[CURRENT]}" == -* ]]; then
     compadd -- "\${flags[@]}"
@@ -81,10 +72,10 @@ compdef _dht dht
 `;
 }
 
-function fish(commands: readonly CompletedCommand[]): string {
+function renderFish(commands: readonly CommandSpec[]): string {
   const lines = commands.flatMap(({ name, flags }) => [
     `complete -c dht -n __fish_use_subcommand -f -a ${name}`,
     ...flags.map((flag) => `complete -c dht -n "__fish_seen_subcommand_from ${name}" -l ${flag}`),
   ]);
-  return `# dht completion fish: dht completion fish > ~/.config/fish/completions/dht.fish\n${lines.join('\n')}\n`;
+  return `# To enable: dht completion fish > ~/.config/fish/completions/dht.fish\n${lines.join('\n')}\n`;
 }

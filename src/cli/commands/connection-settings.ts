@@ -1,100 +1,96 @@
 /**
- * Whom a command asks, and with which secrets: from flags, the environment, or files. What comes out of a mounted
- * Secret often ends with a line break, so white space around a value never counts.
+ * Resolves endpoints and credentials from flags, environment variables and files. Surrounding whitespace is ignored,
+ * because values from Kubernetes Secrets often end with a newline.
  */
 import type { CommandContext } from './command-context.ts';
-import { CommandFailure, EXIT, messageOf, usageFailure } from './exit-code.ts';
+import { CommandFailure, createUsageError, EXIT, getErrorMessage } from './exit-code.ts';
 
-const GATEWAY_DEFAULT = 'http://localhost:8080';
-const ADMIN_DEFAULT = 'http://localhost:9464';
-/** Of a file, which may be the one with the tokens of all users. */
-const FILE_BYTES_MAX = 1024 * 1024;
-/** A token, a line of the gateway's file of tokens, or an access key: its id and its secret. */
-const TOKEN = /^(?:([A-Za-z0-9._-]+):[ \t]*)?([\x21-\x39\x3b-\x7e]+)[ \t\r]*(\n|$)/;
+const DEFAULT_GATEWAY_URL = 'http://localhost:8080';
+const DEFAULT_ADMIN_URL = 'http://localhost:9464';
+/** Large enough for the gateway's token file, which lists all users. */
+const MAX_FILE_BYTES = 1024 * 1024;
+/** Matches TOKEN, ACCESS_KEY:SECRET_KEY, or the first NAME:TOKEN line of a token file. */
+const TOKEN_PATTERN = /^(?:([A-Za-z0-9._-]+):[ \t]*)?([\x21-\x39\x3b-\x7e]+)[ \t\r]*(\n|$)/;
 
-interface Given {
+interface Setting {
   readonly value: string;
-  /** The flag, the variable or the file that has it. */
-  readonly from: string;
+  /** The flag, variable or file name, for error messages. */
+  readonly source: string;
 }
 
-export function gatewayUrl(context: CommandContext): string {
-  return baseUrl(flag(context, 'url') ?? variable(context, 'DHT_URL'), GATEWAY_DEFAULT);
+export function resolveGatewayUrl(context: CommandContext): string {
+  const url = fromFlag('--url', context.flags.url?.at(-1)) ?? fromEnvironment(context, 'DHT_URL');
+  return url === null ? DEFAULT_GATEWAY_URL : parseBaseUrl(url);
 }
 
-/** All gateways that were named: each --url, or DHT_URL with commas between. */
-export function gatewayUrls(context: CommandContext): readonly string[] {
-  const flags = context.args.values('url').map((value) => ({ value, from: '--url' }));
-  const variables = (context.options.environment['DHT_URL'] ?? '')
-    .split(',')
-    .filter((url) => url.trim() !== '')
-    .map((value) => ({ value, from: 'DHT_URL' }));
-  const urls = flags.length > 0 ? flags : variables;
-  return urls.length === 0 ? [GATEWAY_DEFAULT] : urls.map((url) => baseUrl(url, GATEWAY_DEFAULT));
+/** Returns every `--url` value, or else the comma-separated entries of DHT_URL. */
+export function resolveGatewayUrls({ flags, options }: CommandContext): readonly string[] {
+  const source = flags.url === undefined ? 'DHT_URL' : '--url';
+  const urls = flags.url ?? (options.environment['DHT_URL'] ?? '').split(',').filter((url) => url.trim() !== '');
+  return urls.length === 0 ? [DEFAULT_GATEWAY_URL] : urls.map((value) => parseBaseUrl({ value, source }));
 }
 
-export function adminUrl(context: CommandContext): string {
-  return baseUrl(flag(context, 'admin-url') ?? variable(context, 'DHT_ADMIN_URL'), ADMIN_DEFAULT);
+export function resolveAdminUrl(context: CommandContext): string {
+  const url = fromFlag('--admin-url', context.flags.adminUrl) ?? fromEnvironment(context, 'DHT_ADMIN_URL');
+  return url === null ? DEFAULT_ADMIN_URL : parseBaseUrl(url);
 }
 
-/** Null: requests go without one. */
-export async function gatewayToken(context: CommandContext): Promise<string | null> {
+/** Returns the bearer token for the gateway, or null for anonymous requests. */
+export async function resolveGatewayToken(context: CommandContext): Promise<string | null> {
   const token =
-    flag(context, 'token') ??
-    (await contentOf(context, flag(context, 'token-file'))) ??
-    variable(context, 'DHT_TOKEN') ??
-    (await contentOf(context, variable(context, 'DHT_TOKEN_FILE'))) ??
-    rootKey(context);
+    fromFlag('--token', context.flags.token) ??
+    (await readSettingFile(context, fromFlag('--token-file', context.flags.tokenFile))) ??
+    fromEnvironment(context, 'DHT_TOKEN') ??
+    (await readSettingFile(context, fromEnvironment(context, 'DHT_TOKEN_FILE'))) ??
+    findRootKey(context);
   const text = token?.value.trim() ?? '';
   if (token === null || text === '') return null;
-  const [, name, value, end] = TOKEN.exec(text) ?? [];
-  // It isn't shown: whatever is wrong with it, it may be a secret.
-  if (value === undefined || (name === undefined && end !== ''))
-    throw usageFailure(
-      `${token.from} has a character that no token has; it takes a token, an access key as KEY:SECRET, or lines of ` +
-        'NAME:TOKEN',
+  const [, name, value, terminator] = TOKEN_PATTERN.exec(text) ?? [];
+  // Never print the value: even a malformed token may contain a secret.
+  if (value === undefined || (name === undefined && terminator !== ''))
+    throw createUsageError(
+      `invalid token in ${token.source}; expected TOKEN, ACCESS_KEY:SECRET_KEY or NAME:TOKEN lines`,
     );
   return name === undefined ? value : `${name}:${value}`;
 }
 
-/** The key that nodes take from the same environment. */
-function rootKey(context: CommandContext): Given | null {
-  const id = variable(context, 'DHT_ROOT_ACCESS_KEY');
-  const secret = variable(context, 'DHT_ROOT_SECRET_KEY');
-  return id === null || secret === null ? null : { value: `${id.value}:${secret.value}`, from: secret.from };
+export async function resolveClusterSecret(context: CommandContext): Promise<string | null> {
+  const file =
+    fromFlag('--cluster-secret-file', context.flags.clusterSecretFile) ??
+    fromEnvironment(context, 'DHT_CLUSTER_SECRET_FILE');
+  return ((await readSettingFile(context, file)) ?? fromEnvironment(context, 'DHT_CLUSTER_SECRET'))?.value ?? null;
 }
 
-/** Null: none is set. */
-export async function clusterSecret(context: CommandContext): Promise<string | null> {
-  const file = flag(context, 'cluster-secret-file') ?? variable(context, 'DHT_CLUSTER_SECRET_FILE');
-  return ((await contentOf(context, file)) ?? variable(context, 'DHT_CLUSTER_SECRET'))?.value ?? null;
+/** Reads the root key from the same variables as `dht node`. */
+function findRootKey(context: CommandContext): Setting | null {
+  const id = fromEnvironment(context, 'DHT_ROOT_ACCESS_KEY');
+  const secret = fromEnvironment(context, 'DHT_ROOT_SECRET_KEY');
+  return id === null || secret === null ? null : { value: `${id.value}:${secret.value}`, source: secret.source };
 }
 
-function flag({ args }: CommandContext, name: string): Given | null {
-  const value = args.value(name);
-  return value === null ? null : { value, from: `--${name}` };
+function fromFlag(source: string, value: string | undefined): Setting | null {
+  return value === undefined ? null : { value, source };
 }
 
-/** Null: it isn't set, or empty. */
-function variable({ options }: CommandContext, name: string): Given | null {
+function fromEnvironment({ options }: CommandContext, name: string): Setting | null {
   const value = options.environment[name]?.trim() ?? '';
-  return value === '' ? null : { value, from: name };
+  return value === '' ? null : { value, source: name };
 }
 
-async function contentOf({ deps }: CommandContext, file: Given | null): Promise<Given | null> {
+async function readSettingFile({ deps }: CommandContext, file: Setting | null): Promise<Setting | null> {
   if (file === null) return null;
-  const bytes = await deps.files.read(file.value, FILE_BYTES_MAX).catch((error: unknown) => {
-    throw new CommandFailure(EXIT.USAGE, `${file.from} names a file that can't be read: ${messageOf(error)}`);
+  const bytes = await deps.files.read(file.value, MAX_FILE_BYTES).catch((error: unknown) => {
+    throw new CommandFailure(EXIT.USAGE, `cannot read ${file.source}: ${getErrorMessage(error)}`);
   });
   const value = bytes.toString('utf8');
-  if (value.trim() === '') throw new CommandFailure(EXIT.USAGE, `${file.from} names an empty file: ${file.value}`);
-  return { value, from: file.value };
+  if (value.trim() === '')
+    throw new CommandFailure(EXIT.USAGE, `${file.source} refers to an empty file: ${file.value}`);
+  return { value, source: file.value };
 }
 
-function baseUrl(url: Given | null, fallback: string): string {
-  if (url === null) return fallback;
-  const value = url.value.trim();
-  if (!/^https?:\/\/[^/?#\s@]+\/?$/.test(value) || !URL.canParse(value))
-    throw usageFailure(`${url.from} is "${value}": allowed is http://HOST:PORT or https://HOST:PORT`);
-  return value.replace(/\/$/, '');
+function parseBaseUrl({ value, source }: Setting): string {
+  const url = value.trim();
+  if (!/^https?:\/\/[^/?#\s@]+\/?$/.test(url) || !URL.canParse(url))
+    throw createUsageError(`invalid ${source} "${url}"; expected http://HOST:PORT or https://HOST:PORT`);
+  return url.replace(/\/$/, '');
 }

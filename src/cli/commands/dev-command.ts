@@ -1,175 +1,169 @@
 /**
- * dht dev: a whole ring on this machine, each node a process of its own that speaks TLS with a secret of this ring. All
- * nodes get the same list of names, and found the ring together once each was seen empty; with data from an earlier run
- * they come back as themselves. That ring may have had more nodes than are wanted now; without the others a part of its
- * files can't be used, so those whose data is here too are started as well.
+ * `dht dev`: runs a local cluster with one process per node and a generated cluster secret.
  *
- * It only starts, watches and ends the processes. A node that was killed stays down until someone starts it again, so
- * that the ring's own repair can be watched. Before it starts any it looks whether their ports are free: the nodes of
- * another ring would answer in their place.
+ * All nodes get the same seed list and bootstrap the cluster together. If the data directory holds an earlier cluster,
+ * all of its nodes are restarted, even if fewer were requested, because some data would otherwise be unavailable.
+ *
+ * A node that exits is deliberately not restarted, so that failover and repair can be observed.
  */
+import type { Command } from 'commander';
 import type { BusyPort } from '../../common/ports/local-ports.ts';
-import type { CommandContext, CommandFlags } from './command-context.ts';
-import { CommandFailure, EXIT, type ExitCode } from './exit-code.ts';
+import type { CommandContext } from './command-context.ts';
 import {
-  directoryOf,
-  earlierPorts,
-  NODES_DEFAULT,
-  NODES_MAX,
-  othersOf,
+  findExtraMembers,
+  findPreviousPorts,
+  getSecretPath,
+  MAX_DEV_NODES,
   planNodes,
-  secretFile,
+  type DevContext,
+  type DevFlags,
   type DevNode,
 } from './dev-plan.ts';
 import { DevProcesses, shellText } from './dev-processes.ts';
-import { READY_TIMEOUT_MS, signInLink, whenReady } from './dev-readiness.ts';
-import { noteLine } from './progress-bar.ts';
+import { fetchSignInLink, READY_TIMEOUT_MS, waitUntilReady } from './dev-readiness.ts';
+import { CommandFailure, createUsageError, EXIT } from './exit-code.ts';
+import { createIntegerParser, MAX_PORT } from './option-parsers.ts';
+import { formatTable, printNotice } from './output.ts';
 
-export const DEV_FLAGS: CommandFlags = {
-  values: ['nodes', 'port', 'http-port', 'admin-port', 'console-port', 'data-dir'],
-};
-
-/** Bytes of the ring's secret. */
 const SECRET_BYTES = 32;
-/** Busy ports that are named. */
-const PORTS_SHOWN = 5;
+const MAX_REPORTED_PORTS = 5;
+const PORT_FLAGS = '--port, --http-port, --admin-port and --console-port';
 
-/** A node as `dht dev --json` names it. */
-function jsonOf({ name, gateway, admin, console: page }: DevNode, pid: number | null): object {
-  return { name, gateway, admin, console: page, pid };
+export function registerDevCommand(program: Command, context: CommandContext): void {
+  const parsePort = createIntegerParser(1, MAX_PORT);
+  program
+    .command('dev')
+    .description('start a local cluster')
+    .usage('[options] [-- settings...]')
+    .argument('[settings...]', 'additional "dht node" settings for every node')
+    .option('--nodes <count>', 'number of nodes', createIntegerParser(1, MAX_DEV_NODES), 5)
+    .option('--port <port>', 'first peer port', parsePort, 7400)
+    .option('--http-port <port>', 'first gateway port', parsePort, 8080)
+    .option('--admin-port <port>', 'first admin port', parsePort, 9464)
+    .option('--console-port <port>', 'first console port', parsePort, 9080)
+    .option('--data-dir <directory>', 'directory for data, logs and the cluster secret', './data')
+    .action((nodeArgs: string[], flags: DevFlags) => {
+      if (nodeArgs[0]?.startsWith('--') === false)
+        throw createUsageError(`unexpected argument "${nodeArgs[0]}"; put node settings after "--"`);
+      return runDevCluster({ ...context, dev: flags, nodeArgs });
+    });
 }
 
-export async function dev(context: CommandContext): Promise<ExitCode> {
-  const { deps, args } = context;
-  const nodes = [...planNodes(context, args.integer('nodes', NODES_DEFAULT, 1, NODES_MAX))];
-  const busy = await deps.ports.busy(nodes.flatMap(({ ports }) => ports));
-  if (busy.length > 0) throw new CommandFailure(EXIT.ERROR, busyText(busy));
-  const dataDirectory = directoryOf(context);
-  await deps.files.makeDirectory(`${dataDirectory}/logs`);
-  await deps.files.createSecret(secretFile(dataDirectory), `${deps.random.hex(SECRET_BYTES)}\n`);
-  const earlier = await earlierPorts(context);
-  if (earlier.length > 0 && !nodes.some(({ ports: [port = 0] }) => earlier.includes(port)))
-    noteLine(
-      deps.terminal,
-      `this ring is new and empty. ${dataDirectory} also has the files of another one, with ${earlier.length} nodes: ` +
-        `--port ${earlier[0] ?? 0} is that ring`,
-    );
-
+async function runDevCluster(context: DevContext): Promise<void> {
+  const { deps, dev } = context;
+  const nodes = [...planNodes(context, dev.nodes)];
+  await prepareCluster(context, nodes);
   const processes = new DevProcesses(context);
   deps.terminal.onStop(() => processes.stop());
   processes.start(nodes);
   let absent: readonly string[] = [];
-  const startOthers = async (members: readonly string[]): Promise<void> => {
-    const missing = await othersOf(context, nodes, members);
-    ({ absent } = missing);
-    const { others } = missing;
-    if (others.length === 0 || processes.isOver) return;
-    deps.terminal.note(
-      `dht: the ring in ${dataDirectory} has ${members.length} nodes, so ` +
-        `${others.map(({ name }) => name).join(', ')} ${others.length === 1 ? 'is' : 'are'} started too. ` +
-        'For a new ring choose another --data-dir\n',
+  const startExtraMembers = async (members: readonly string[]): Promise<void> => {
+    const extra = await findExtraMembers(context, nodes, members);
+    ({ absent } = extra);
+    if (extra.startable.length === 0 || processes.isInterrupted) return;
+    printNotice(
+      deps.terminal,
+      `the cluster in ${dev.dataDir} has ${members.length} nodes; also starting ` +
+        `${extra.startable.map(({ name }) => name).join(', ')}. Use a different --data-dir for a new cluster.`,
     );
-    nodes.push(...others);
-    processes.start(others);
+    nodes.push(...extra.startable);
+    processes.start(extra.startable);
   };
-  const isReady = (await whenReady(context, nodes, startOthers, () => processes.isOver)) === 'ready';
+  const isReady = await waitUntilReady(context, nodes, startExtraMembers, () => processes.isInterrupted);
   if (isReady) {
-    processes.tellEnds();
-    const pidOf = (node: DevNode): number | null => processes.pidOf(node);
-    deps.terminal.print(
-      args.isJson
-        ? `${JSON.stringify({ nodes: nodes.map((node) => jsonOf(node, pidOf(node))), absent })}\n`
-        : readyText(context, { nodes, pidOf, absent, entrance: await entranceOf(context, nodes[0]) }),
-    );
+    processes.reportExits();
+    await printReadyMessage(context, nodes, processes, absent);
   }
-  const wasAsked = processes.isStopping;
+  const wasStopRequested = processes.isStopping;
   if (!isReady) processes.stop();
-  await processes.ended();
-  if (wasAsked || (isReady && processes.isStopping)) return EXIT.OK;
-  const { firstEnd } = processes;
-  if (isReady) throw new CommandFailure(EXIT.ERROR, `all nodes have ended, first ${firstEnd ?? ''}`);
-  throw new CommandFailure(
-    EXIT.ERROR,
-    'the ring did not start: ' +
-      `${firstEnd ?? `not ready within ${READY_TIMEOUT_MS / 1000} s; the logs are in ${dataDirectory}/logs`}` +
-      `${absent.length === 0 ? '' : `. ${absentText(absent, dataDirectory)}`}`,
-  );
+  await processes.waitForExit();
+  if (wasStopRequested || (isReady && processes.isStopping)) return;
+  const { firstExit } = processes;
+  if (isReady) throw new CommandFailure(EXIT.ERROR, `all nodes have exited; first, ${firstExit ?? ''}`);
+  const reason = firstExit ?? `not ready after ${READY_TIMEOUT_MS / 1000} s; see ${dev.dataDir}/logs`;
+  const hint = absent.length === 0 ? '' : `. ${formatAbsentMembers(absent, dev.dataDir)}`;
+  throw new CommandFailure(EXIT.ERROR, `the cluster failed to start: ${reason}${hint}`);
 }
 
-/** What is wrong without them, and what to do. */
-function absentText(absent: readonly string[], dataDirectory: string): string {
+async function prepareCluster(context: DevContext, nodes: readonly DevNode[]): Promise<void> {
+  const { deps, dev } = context;
+  // Without this check, the nodes of another cluster could pass the readiness probes.
+  const busyPorts = await deps.ports.busy(nodes.flatMap(({ ports }) => ports));
+  if (busyPorts.length > 0) throw new CommandFailure(EXIT.ERROR, formatBusyPorts(busyPorts));
+  await deps.files.makeDirectory(`${dev.dataDir}/logs`);
+  await deps.files.createSecret(getSecretPath(context), `${deps.random.hex(SECRET_BYTES)}\n`);
+  const previousPorts = await findPreviousPorts(context);
+  if (previousPorts.length > 0 && !nodes.some(({ ports: [port = 0] }) => previousPorts.includes(port)))
+    printNotice(
+      deps.terminal,
+      `starting a new, empty cluster. ${dev.dataDir} also contains a cluster of ${previousPorts.length} nodes; ` +
+        `use --port ${previousPorts[0] ?? 0} to start that one.`,
+    );
+}
+
+function formatAbsentMembers(absent: readonly string[], dataDir: string): string {
   return (
-    `The ring of the data in ${dataDirectory} has more nodes, which are not running: ${absent.join(', ')}. ` +
-    'Start them too, with the --port, --http-port, --admin-port and --console-port that the ring had; ' +
-    'or choose another --data-dir for a new ring'
+    `These members of the cluster in ${dataDir} are not running: ${absent.join(', ')}. ` +
+    `Start them with the original ${PORT_FLAGS}, or use a different --data-dir for a new cluster.`
   );
 }
 
-/** Who has the ports, and what to do. */
-function busyText(busy: readonly BusyPort[]): string {
-  const shown = busy.slice(0, PORTS_SHOWN).map(({ port, code, holder }) => {
-    if (code === 'EACCES') return `${port} (only root may use it)`;
-    return holder === null ? `${port}` : `${port} (${holder.program}, process ${holder.pid})`;
+function formatBusyPorts(busyPorts: readonly BusyPort[]): string {
+  const descriptions = busyPorts.slice(0, MAX_REPORTED_PORTS).map(({ port, code, holder }) => {
+    if (code === 'EACCES') return `${port} (requires root)`;
+    return holder === null ? `${port}` : `${port} (${holder.program}, PID ${holder.pid})`;
   });
-  const more = busy.length > shown.length ? ` and ${busy.length - shown.length} more` : '';
-  const pids = [...new Set(busy.flatMap(({ holder }) => (holder === null ? [] : [holder.pid])))];
-  const kill = pids.length === 0 ? '' : `, or with: kill ${pids.join(' ')}`;
+  const overflow = busyPorts.length > MAX_REPORTED_PORTS ? ` and ${busyPorts.length - MAX_REPORTED_PORTS} more` : '';
+  const pids = new Set(busyPorts.flatMap(({ holder }) => (holder === null ? [] : [holder.pid])));
+  const killHint = pids.size === 0 ? '' : ` or "kill ${[...pids].join(' ')}"`;
   return (
-    `nothing was started, because ports are in use: ${shown.join(', ')}${more}. If a ring runs already, use it, or ` +
-    `end it with Ctrl-C where it was started${kill}. For a second ring choose others with --port, --http-port, ` +
-    '--admin-port and --console-port'
+    `ports are in use: ${descriptions.join(', ')}${overflow}. If a cluster is already running, stop it with ` +
+    `Ctrl-C${killHint}. To run a second cluster, set ${PORT_FLAGS}.`
   );
 }
 
-/** The one address to open, and how to get in. */
-interface Entrance {
-  readonly address: string;
-  /** "": nobody is asked for anything. */
-  readonly hint: string;
-}
-
-async function entranceOf(context: CommandContext, node: DevNode | undefined): Promise<Entrance> {
-  if (node === undefined) return { address: '', hint: '' };
-  const link = await signInLink(context, node);
-  if (link === null) return { address: node.console, hint: 'Sign in there with your access key.' };
-  if (link === node.console) return { address: link, hint: '' };
-  return { address: link, hint: 'It signs you in once, within 10 minutes. Later use your access key.' };
-}
-
-interface ReadyRing {
-  readonly nodes: readonly DevNode[];
-  readonly pidOf: (node: DevNode) => number | null;
-  readonly absent: readonly string[];
-  readonly entrance: Entrance;
-}
-
-function readyText(context: CommandContext, { nodes, pidOf, absent, entrance }: ReadyRing): string {
-  const dataDirectory = directoryOf(context);
-  const dht = shellText(context.options.program);
-  const { address, hint } = entrance;
-  const [first, last] = [nodes[0], nodes.at(-1)];
-  const rows = nodes.map(
-    (node) => `  ${node.name.padEnd(16)}  ${node.gateway.padEnd(22)}  ${node.admin.padEnd(22)}  ${pidOf(node) ?? ''}`,
-  );
-  const count = nodes.length + absent.length;
-  const head =
+async function printReadyMessage(
+  context: DevContext,
+  nodes: readonly DevNode[],
+  processes: DevProcesses,
+  absent: readonly string[],
+): Promise<void> {
+  const { deps, dev } = context;
+  const rows = nodes.map((node) => {
+    const { name, gateway, admin } = node;
+    return { name, gateway, admin, console: node.console, pid: processes.getPid(node) };
+  });
+  if (context.flags.json) return deps.terminal.print(`${JSON.stringify({ nodes: rows, absent })}\n`);
+  const [first] = nodes;
+  if (first === undefined) return;
+  const link = await fetchSignInLink(context, first);
+  const requiresAuth = link !== first.console;
+  const signInHint =
+    link === null
+      ? 'Sign in with your access key.'
+      : 'This sign-in link works once and expires in 10 minutes. After that, use your access key.';
+  const headline =
     absent.length === 0
-      ? `A ring of ${count} nodes is ready.`
-      : `${nodes.length} of the ring's ${count} nodes are ready. Files that belong to the others may be out of ` +
-        `reach.\n${absentText(absent, dataDirectory)}.`;
-  return `${head} Open it in your browser:
+      ? `A cluster of ${nodes.length} nodes is ready.`
+      : `${nodes.length} of ${nodes.length + absent.length} nodes are ready, so some objects may be unavailable.\n` +
+        formatAbsentMembers(absent, dev.dataDir);
+  const table = formatTable([
+    ['  NODE', 'GATEWAY', 'ADMIN', 'PID'],
+    ...rows.map(({ name, gateway, admin, pid }) => [`  ${name}`, gateway, admin, String(pid ?? '')]),
+  ]);
+  const dht = shellText(context.options.program);
+  deps.terminal.print(`${headline} Open the console:
 
-  ${address}
-${hint === '' ? '' : `\n${hint}\n`}
-Or put a file through one node, and get it through another:
-${hint === '' ? '' : '\n  export DHT_TOKEN=ACCESS_KEY:SECRET_KEY'}
+  ${link ?? first.console}
+${requiresAuth ? `\n${signInHint}\n` : ''}
+Or upload a file through one node and download it through another:
+${requiresAuth ? '\n  export DHT_TOKEN=ACCESS_KEY:SECRET_KEY' : ''}
   echo 'hello, ring' > hello.txt
-  ${dht} put hello.txt --url ${first?.gateway ?? ''}
-  ${dht} get hello.txt -o - --url ${last?.gateway ?? ''}
+  ${dht} put hello.txt --url ${first.gateway}
+  ${dht} get hello.txt -o - --url ${nodes.at(-1)?.gateway ?? ''}
 
-  ${'node'.padEnd(16)}  ${'gateway'.padEnd(22)}  ${'admin'.padEnd(22)}  process
-${rows.join('\n')}
+${table.join('\n')}
 
-Kill any node (kill -9 PROCESS) to see the ring close; Ctrl-C ends all. Data, secret and logs are in ${dataDirectory}.
-`;
+Kill any node (kill -9 PID) to test failover. Ctrl-C stops all nodes. Data and logs are in ${dev.dataDir}.
+`);
 }

@@ -1,16 +1,14 @@
-/** The nodes that `dht dev` runs: processes that are started and stopped together, and what is said when one ends. */
 import type { ChildProcess } from '../../common/ports/child-processes.ts';
 import type { Timer } from '../../common/ports/clock.ts';
 import type { CommandContext } from './command-context.ts';
 import type { DevNode } from './dev-plan.ts';
 
-/** Milliseconds for a node to end after SIGTERM before it is killed. */
+/** Grace period between SIGTERM and SIGKILL. */
 const STOP_TIMEOUT_MS = 10_000;
-/** Bytes of a node's log that are looked through for why it ended. */
-const LOG_BYTES_MAX = 64 * 1024 * 1024;
+const MAX_LOG_BYTES = 64 * 1024 * 1024;
 
-/** Settings of the environment that are meant for a ring, whatever its nodes are. */
-const OF_A_RING: readonly string[] = [
+/** The cluster-wide settings that nodes inherit. All other `DHT_*` variables are removed from their environment. */
+const INHERITED_SETTINGS: readonly string[] = [
   'DHT_ROOT_ACCESS_KEY',
   'DHT_ROOT_SECRET_KEY',
   'DHT_ROOT_KEY_FILE',
@@ -21,22 +19,23 @@ const OF_A_RING: readonly string[] = [
   'DHT_TRUSTED_PROXIES',
 ];
 
+/** Starts, monitors and stops the node processes of `dht dev`. */
 export class DevProcesses {
   readonly #context: CommandContext;
   readonly #environment: Readonly<Record<string, string | undefined>>;
   readonly #running = new Map<DevNode, ChildProcess>();
-  readonly #ends: Promise<void>[] = [];
+  readonly #exits: Promise<void>[] = [];
   #isStopping = false;
-  #hasOneEnded = false;
-  #firstEnd: string | null = null;
-  #tellsEnds = false;
+  #hasUnexpectedExit = false;
+  #firstExit: string | null = null;
+  #isReportingExits = false;
   #killTimer: Timer | null = null;
 
   constructor(context: CommandContext) {
     this.#context = context;
     this.#environment = Object.fromEntries(
       Object.entries(context.options.environment).filter(
-        ([name]) => !name.startsWith('DHT_') || OF_A_RING.includes(name),
+        ([name]) => !name.startsWith('DHT_') || INHERITED_SETTINGS.includes(name),
       ),
     );
   }
@@ -45,27 +44,27 @@ export class DevProcesses {
     return this.#isStopping;
   }
 
-  /** One has ended, or all were told to. */
-  get isOver(): boolean {
-    return this.#isStopping || this.#hasOneEnded;
+  /** Whether a node has exited or `stop` was called. */
+  get isInterrupted(): boolean {
+    return this.#isStopping || this.#hasUnexpectedExit;
   }
 
-  /** In words, which node ended first without being told to, and why. */
-  get firstEnd(): string | null {
-    return this.#firstEnd;
+  /** A description of the first unexpected exit. */
+  get firstExit(): string | null {
+    return this.#firstExit;
   }
 
-  pidOf(node: DevNode): number | null {
+  getPid(node: DevNode): number | null {
     return this.#running.get(node)?.pid ?? null;
   }
 
   start(nodes: readonly DevNode[]): void {
-    this.#ends.push(...nodes.map((node) => this.#run(node)));
+    this.#exits.push(...nodes.map((node) => this.#run(node)));
   }
 
-  /** From now on each end is told at once. */
-  tellEnds(): void {
-    this.#tellsEnds = true;
+  /** Prints every subsequent unexpected exit, with the command that restarts the node. */
+  reportExits(): void {
+    this.#isReportingExits = true;
   }
 
   stop(): void {
@@ -77,8 +76,8 @@ export class DevProcesses {
     });
   }
 
-  async ended(): Promise<void> {
-    await Promise.all(this.#ends);
+  async waitForExit(): Promise<void> {
+    await Promise.all(this.#exits);
     this.#killTimer?.cancel();
   }
 
@@ -87,33 +86,31 @@ export class DevProcesses {
     const [command = '', ...args] = node.command;
     const child = deps.processes.start({ command, args, environment: this.#environment, outputFile: node.logFile });
     this.#running.set(node, child);
-    const end = await child.ended;
+    const status = await child.ended;
     this.#running.delete(node);
     if (this.#isStopping) return;
-    this.#hasOneEnded = true;
-    const how = `${end}${await lastWords(this.#context, node)}`;
-    this.#firstEnd ??= `${node.name} ended (${how}); its log is ${node.logFile}`;
-    if (this.#tellsEnds) deps.terminal.note(endText(node, how, this.#running.size, this.#ends.length));
+    this.#hasUnexpectedExit = true;
+    const error = await readFatalError(this.#context, node);
+    const summary = `${node.name} exited (${status}${error === null ? '' : `: ${error}`})`;
+    this.#firstExit ??= `${summary}; see ${node.logFile}`;
+    if (this.#isReportingExits)
+      deps.terminal.note(
+        `\n${summary}; ${this.#running.size} of ${this.#exits.length} nodes are running. Restart it with:\n\n` +
+          `  ${shellText(node.command)}\n\n`,
+      );
   }
 }
 
-/** What a node that has ended said last, when that is an error. */
-async function lastWords({ deps: { files } }: CommandContext, node: DevNode): Promise<string> {
-  const text = await files.read(node.logFile, LOG_BYTES_MAX).then(String, () => '');
-  const line = text.trimEnd().split('\n').at(-1) ?? '';
-  if (line.startsWith('dht node: ')) return `: ${line.slice('dht node: '.length)}`;
+/** Returns the error on the last line of a node's log, if any. */
+async function readFatalError({ deps: { files } }: CommandContext, node: DevNode): Promise<string | null> {
+  const log = await files.read(node.logFile, MAX_LOG_BYTES).then(String, () => '');
+  const line = log.trimEnd().split('\n').at(-1) ?? '';
+  if (line.startsWith('dht node: ')) return line.slice('dht node: '.length);
   const detail = /"level":"error".*"detail":("(?:[^"\\]|\\.)*")/.exec(line)?.[1];
-  return detail === undefined ? '' : `: ${String(JSON.parse(detail))}`;
+  return detail === undefined ? null : String(JSON.parse(detail));
 }
 
-/** A command line that a POSIX shell takes as it is. */
-export function shellText(words: readonly string[]): string {
-  return words.map((word) => (/^[\w./:=,@%+-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`)).join(' ');
-}
-
-function endText(node: DevNode, end: string, upCount: number, count: number): string {
-  return (
-    `\n${node.name} ended (${end}); ${upCount} of the ${count} nodes started here are running. Start it ` +
-    `again with:\n\n  ${shellText(node.command)}\n\n`
-  );
+/** Joins arguments into a command line, quoted for a POSIX shell. */
+export function shellText(args: readonly string[]): string {
+  return args.map((arg) => (/^[\w./:=,@%+-]+$/.test(arg) ? arg : `'${arg.replaceAll("'", "'\\''")}'`)).join(' ');
 }

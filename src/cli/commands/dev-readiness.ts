@@ -1,70 +1,72 @@
-/** When the ring that `dht dev` started is ready: what its nodes say about themselves and about their ring. */
-import { sleep, type CommandContext } from './command-context.ts';
-import { directoryOf, secretFile, type DevNode } from './dev-plan.ts';
-import type { RingJson } from './ring-view.ts';
+/** Readiness checks for the nodes that `dht dev` starts. */
+import { z } from 'zod';
+import { ringSchema, signInLinkSchema } from '../../common/domain/api-types.ts';
+import { sleep } from './command-context.ts';
+import { getSecretPath, type DevContext, type DevNode } from './dev-plan.ts';
 
-/** Milliseconds until all nodes have to be ready. */
 export const READY_TIMEOUT_MS = 60_000;
-const POLL_MS = 100;
+const POLL_INTERVAL_MS = 100;
 const POLL_TIMEOUT_MS = 1000;
-const SECRET_FILE_BYTES_MAX = 4096;
+const MAX_SECRET_FILE_BYTES = 4096;
+
+const memberListSchema = z.object({ members: z.array(ringSchema.shape.members.element.pick({ name: true })) });
 
 /**
- * Polls until every node is ready and a member of the one ring, or `isOver`, or the time is up. `onMembers` hears who
- * the ring's members are as soon as a node knows it, and may add to the nodes.
+ * Polls until every node is ready and is a member of the cluster.
+ *
+ * @param onMembers - Called once, as soon as a node reports the member list. It may append to `nodes`.
+ * @returns False on timeout or interruption.
  */
-export async function whenReady(
-  context: CommandContext,
+export async function waitUntilReady(
+  context: DevContext,
   nodes: readonly DevNode[],
   onMembers: (names: readonly string[]) => Promise<void>,
-  isOver: () => boolean,
-): Promise<'ready' | 'not-ready'> {
-  const { clock } = context.deps;
-  const ready = new Set<DevNode>();
-  let isRingKnown = false;
-  for (let waitedMs = 0; waitedMs < READY_TIMEOUT_MS && !isOver(); waitedMs += POLL_MS) {
+  isInterrupted: () => boolean,
+): Promise<boolean> {
+  const readyNodes = new Set<DevNode>();
+  let hasMembers = false;
+  for (let waitedMs = 0; waitedMs < READY_TIMEOUT_MS && !isInterrupted(); waitedMs += POLL_INTERVAL_MS) {
     for (const node of nodes)
-      if (!ready.has(node) && (await answerOf(context, node, '/readyz')) !== null) ready.add(node);
-    if (!isRingKnown || ready.size === nodes.length) {
-      const members = await membersOf(context, nodes);
-      if (!isRingKnown && members.length > 0) await onMembers(members);
-      isRingKnown = members.length > 0;
-      const areIn = nodes.every(({ name }) => members.includes(name));
-      if (areIn && ready.size === nodes.length) return isOver() ? 'not-ready' : 'ready';
+      if (!readyNodes.has(node) && (await queryAdmin(context, node, z.unknown(), '/readyz')) !== null)
+        readyNodes.add(node);
+    if (!hasMembers || readyNodes.size === nodes.length) {
+      const members = await fetchMemberNames(context, nodes);
+      if (!hasMembers && members.length > 0) await onMembers(members);
+      hasMembers = members.length > 0;
+      if (readyNodes.size === nodes.length && nodes.every(({ name }) => members.includes(name)))
+        return !isInterrupted();
     }
-    await sleep(clock, POLL_MS);
+    await sleep(context.deps.clock, POLL_INTERVAL_MS);
   }
-  return 'not-ready';
+  return false;
 }
 
-/** The names of the ring's members, from the first node that is in one; none: no node is yet. */
-async function membersOf(context: CommandContext, nodes: readonly DevNode[]): Promise<readonly string[]> {
+/** Returns the first non-empty member list that any node reports. */
+async function fetchMemberNames(context: DevContext, nodes: readonly DevNode[]): Promise<readonly string[]> {
   for (const node of nodes) {
-    const { members } = ((await answerOf(context, node, '/v1/ring')) ?? {}) as Partial<RingJson>;
-    if (members !== undefined && members.length > 0) return members.map(({ name }) => name);
+    const ring = await queryAdmin(context, node, memberListSchema, '/v1/ring');
+    if (ring !== null && ring.members.length > 0) return ring.members.map(({ name }) => name);
   }
   return [];
 }
 
-/**
- * The address of the node's console; where the ring has keys, one that signs in whoever opens it first. Null: sign in
- * with a key.
- */
-export async function signInLink(context: CommandContext, node: DevNode): Promise<string | null> {
-  const { path } = ((await answerOf(context, node, '/v1/sign-in-link', 'POST')) ?? {}) as { readonly path?: string };
-  return typeof path === 'string' ? node.console + (path === '/' ? '' : path) : null;
+/** Returns a single-use sign-in link, the plain console URL if authentication is disabled, or null on failure. */
+export async function fetchSignInLink(context: DevContext, node: DevNode): Promise<string | null> {
+  const link = await queryAdmin(context, node, signInLinkSchema, '/v1/sign-in-link', 'POST');
+  return link === null ? null : node.console + (link.path === '/' ? '' : link.path);
 }
 
-/** Null: the node doesn't listen yet, or says no. */
-async function answerOf(
-  context: CommandContext,
+/** Returns null if the node is not listening yet or does not return a valid 200 response. */
+async function queryAdmin<T>(
+  context: DevContext,
   node: DevNode,
+  schema: z.ZodType<T>,
   path: string,
   method: 'GET' | 'POST' = 'GET',
-): Promise<unknown> {
+): Promise<T | null> {
   const { files, http, adminToken } = context.deps;
-  // Nodes with tokens tell about the ring only to who shows one.
-  const secret = await files.read(secretFile(directoryOf(context)), SECRET_FILE_BYTES_MAX).then(String, () => null);
+  // With authentication enabled, these routes require a token.
+  const secret = await files.read(getSecretPath(context), MAX_SECRET_FILE_BYTES).then(String, () => null);
   try {
     const { status, body } = await http.send({
       method,
@@ -73,7 +75,7 @@ async function answerOf(
       body: null,
       idleTimeoutMs: POLL_TIMEOUT_MS,
     });
-    return status === 200 ? (JSON.parse(body.toString('utf8')) as unknown) : null;
+    return status === 200 ? schema.parse(JSON.parse(body.toString('utf8'))) : null;
   } catch {
     return null;
   }

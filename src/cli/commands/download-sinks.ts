@@ -1,81 +1,73 @@
-/**
- * Where an object that is fetched goes: into a file, through an unfinished one that a later command can go on with, or
- * into a stream.
- */
+/** Download destinations: a regular file or a stream. */
 import type { FilePlace, OpenFile, PartFile } from '../../common/ports/local-files.ts';
 import type { DownloadSink } from './download.ts';
-import { CommandFailure, EXIT, messageOf } from './exit-code.ts';
+import { CommandFailure, EXIT, getErrorMessage } from './exit-code.ts';
 
-/** Bytes from which on an unfinished file is kept: less comes again before anyone notices. */
-const KEPT_BYTES_MIN = 1024 * 1024;
+/** Smaller partial files are deleted on failure, because downloading them again is cheap. */
+const MIN_RESUMABLE_BYTES = 1024 * 1024;
 
+/** Writes to a partial file that replaces the target on success. A later command can resume a partial file. */
 export class FileSink implements DownloadSink {
-  readonly #place: FilePlace;
-  #part: PartFile | null = null;
-  #bytes = 0;
+  readonly #target: FilePlace;
+  #partial: PartFile | null = null;
+  #size = 0;
 
-  constructor(place: FilePlace) {
-    this.#place = place;
+  constructor(target: FilePlace) {
+    this.#target = target;
   }
 
-  async resume(): Promise<{ readonly etag: string; readonly kept: OpenFile } | null> {
-    return await saved(async () => {
-      const tag = await this.#place.unfinished();
+  resume(): Promise<{ readonly etag: string; readonly file: OpenFile } | null> {
+    return wrapSaveErrors(async () => {
+      const tag = await this.#target.unfinished();
       if (tag === null) return null;
-      this.#part = await this.#place.begin(tag);
-      this.#bytes = this.#part.size;
-      const kept = await this.#part.kept();
-      return {
-        etag: `"${tag}"`,
-        kept: { size: kept.size, next: () => saved(() => kept.next()), close: () => saved(() => kept.close()) },
-      };
+      this.#partial = await this.#target.begin(tag);
+      this.#size = this.#partial.size;
+      const file = await this.#partial.kept();
+      const next = () => file.next().catch(throwSaveError);
+      return { etag: `"${tag}"`, file: { size: file.size, next, close: () => file.close().catch(throwSaveError) } };
     });
   }
 
-  async begin(etag: string): Promise<void> {
-    await saved(async () => {
-      await this.#part?.abandon('drop');
-      this.#part = null;
+  begin(etag: string): Promise<void> {
+    return wrapSaveErrors(async () => {
+      await this.#partial?.abandon('drop');
+      this.#partial = null;
       const tag = /^"([^"]*)"$/.exec(etag)?.[1] ?? '';
-      let part = await this.#place.begin(tag);
-      if (part.size > 0) {
-        await part.abandon('drop');
-        part = await this.#place.begin(tag);
+      let partial = await this.#target.begin(tag);
+      if (partial.size > 0) {
+        await partial.abandon('drop');
+        partial = await this.#target.begin(tag);
       }
-      this.#part = part;
-      this.#bytes = 0;
+      this.#partial = partial;
+      this.#size = 0;
     });
   }
 
   async append(bytes: Buffer): Promise<void> {
-    await saved(async () => {
-      await this.#part?.append(bytes);
-    });
-    this.#bytes += bytes.length;
+    await this.#partial?.append(bytes).catch(throwSaveError);
+    this.#size += bytes.length;
   }
 
   async finish(): Promise<void> {
-    const part = this.#part;
-    this.#part = null;
-    await saved(async () => {
-      await part?.finish();
-    });
+    const partial = this.#partial;
+    this.#partial = null;
+    await partial?.finish().catch(throwSaveError);
   }
 
-  async fail(how: 'keep' | 'drop'): Promise<void> {
-    const part = this.#part;
-    this.#part = null;
-    await part?.abandon(this.#bytes < KEPT_BYTES_MIN ? 'drop' : how).catch(() => undefined);
+  async abort(partialData: 'keep' | 'drop'): Promise<void> {
+    const partial = this.#partial;
+    this.#partial = null;
+    await partial?.abandon(this.#size < MIN_RESUMABLE_BYTES ? 'drop' : partialData).catch(() => undefined);
   }
 }
 
-/** What a pipe has taken can't be taken back: another version can't begin once bytes of one are out. */
+/** Writes to a pipe or device. It cannot rewind, so restarting the download fails once any bytes were written. */
 export class StreamSink implements DownloadSink {
-  readonly #append: (bytes: Buffer) => Promise<void>;
-  #isDirty = false;
+  readonly #write: (bytes: Buffer) => Promise<void>;
+  #hasWritten = false;
 
-  constructor(append: (bytes: Buffer) => Promise<void>) {
-    this.#append = append;
+  constructor(write: (bytes: Buffer) => Promise<void>) {
+    this.#write = write;
   }
 
   resume(): Promise<null> {
@@ -83,29 +75,33 @@ export class StreamSink implements DownloadSink {
   }
 
   begin(): Promise<void> {
-    return this.#isDirty
-      ? Promise.reject(new CommandFailure(EXIT.CONFLICT, 'the object was replaced while it was printed'))
+    return this.#hasWritten
+      ? Promise.reject(new CommandFailure(EXIT.CONFLICT, 'the object was overwritten during the download'))
       : Promise.resolve();
   }
 
-  async append(bytes: Buffer): Promise<void> {
-    this.#isDirty = true;
-    await saved(() => this.#append(bytes));
+  append(bytes: Buffer): Promise<void> {
+    this.#hasWritten = true;
+    return wrapSaveErrors(() => this.#write(bytes));
   }
 
   finish(): Promise<void> {
     return Promise.resolve();
   }
 
-  fail(): Promise<void> {
+  abort(): Promise<void> {
     return Promise.resolve();
   }
 }
 
-async function saved<T>(work: () => Promise<T>): Promise<T> {
+export function throwSaveError(error: unknown): never {
+  throw new CommandFailure(EXIT.ERROR, `cannot save the download: ${getErrorMessage(error)}`);
+}
+
+async function wrapSaveErrors<T>(operation: () => Promise<T>): Promise<T> {
   try {
-    return await work();
+    return await operation();
   } catch (error) {
-    throw new CommandFailure(EXIT.ERROR, `not saved: ${messageOf(error)}`);
+    return throwSaveError(error);
   }
 }

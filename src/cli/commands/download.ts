@@ -1,35 +1,32 @@
 /**
- * One object on its way here. When the answer breaks off, the rest is asked for, of the same version only (Range with
- * If-Range): if it was replaced meanwhile, the new version comes whole. The same goes for what an earlier command left.
- * Nothing is finished unless the digest of the whole is the announced one, where one is announced.
+ * Resumable download of one object.
  *
- *   ask --206, same version--> go on        --whole, digest right--> finish
- *       `--200, other version-> begin again --broke off------------> ask for the rest, a few times without progress
- *                                           `-digest wrong---------> once more if parts were older; else fail
+ * An interrupted download, including one left by an earlier command, resumes with Range and If-Range. If the object was
+ * overwritten in the meantime, the server returns the new version in full and the download restarts. The result is
+ * verified against Repr-Digest when that header is present. On a mismatch, a download that reused a partial file
+ * restarts once; any other download fails.
  */
 import { createHash, type Hash } from 'node:crypto';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { HttpDownload } from '../../common/ports/http-client.ts';
 import type { OpenFile } from '../../common/ports/local-files.ts';
 import { sleep } from './command-context.ts';
-import { CommandFailure, EXIT, messageOf } from './exit-code.ts';
-import { Refusal } from './node-answer.ts';
+import { CommandFailure, EXIT, getErrorMessage } from './exit-code.ts';
+import { HttpStatusError } from './node-response.ts';
 import type { NodeClient } from './node-client.ts';
-import { printable } from './progress-bar.ts';
 
-/** Where the bytes go. Methods reject with a CommandFailure. */
+/** The destination of a download. Methods throw CommandFailure. */
 export interface DownloadSink {
-  /** What an earlier attempt left, and the ETag it is of. */
-  resume(): Promise<{ readonly etag: string; readonly kept: OpenFile } | null>;
-  /** The bytes of this version follow from the start. */
+  /** Returns the partial file left by an earlier command, and the ETag of its object version. */
+  resume(): Promise<{ readonly etag: string; readonly file: OpenFile } | null>;
+  /** Starts writing the given object version at offset 0. */
   begin(etag: string): Promise<void>;
   append(bytes: Buffer): Promise<void>;
   finish(): Promise<void>;
-  /** It ends without the whole. */
-  fail(how: 'keep' | 'drop'): Promise<void>;
+  abort(partialData: 'keep' | 'drop'): Promise<void>;
 }
 
-export interface Downloaded {
+export interface DownloadResult {
   readonly size: number;
   readonly sha256: string;
   readonly etag: string | null;
@@ -38,14 +35,14 @@ export interface Downloaded {
 export interface DownloadDeps {
   readonly client: NodeClient;
   readonly clock: Clock;
-  /** Bytes of the whole, each time they become known. */
-  readonly onTotal: (bytes: number) => void;
-  /** Bytes that came, or, below 0, that have to come again. */
+  /** Receives the object size in bytes for each response. */
+  readonly onTotal?: (bytes: number) => void;
+  /** Reports progress. The count is negative when the download restarts. */
   readonly onBytes: (bytes: number) => void;
 }
 
-/** Attempts in a row that bring nothing. */
-const ATTEMPTS_MAX = 3;
+/** Consecutive attempts without progress. */
+const MAX_ATTEMPTS = 3;
 const RETRY_DELAY_MS = 1000;
 
 export class Download {
@@ -53,9 +50,9 @@ export class Download {
   readonly #name: string;
   readonly #sink: DownloadSink;
   #etag = '';
-  #at = 0;
+  #offset = 0;
   #hash: Hash = createHash('sha256');
-  /** Bytes that an earlier command left are among these. */
+  /** Whether the data includes a partial file from an earlier command. */
   #isResumed = false;
 
   constructor(deps: DownloadDeps, name: string, sink: DownloadSink) {
@@ -64,87 +61,86 @@ export class Download {
     this.#sink = sink;
   }
 
-  async run(): Promise<Downloaded> {
+  async run(): Promise<DownloadResult> {
     try {
       await this.#resume();
       for (let attempt = 1; ; attempt++) {
-        const before = this.#at;
+        const startOffset = this.#offset;
         const outcome = await this.#attempt();
         if (outcome === 'done') break;
-        if (this.#at > before) attempt = 0;
-        if (outcome !== 'again' && attempt >= ATTEMPTS_MAX) throw outcome;
-        if (outcome !== 'again') await sleep(this.#deps.clock, RETRY_DELAY_MS);
+        if (this.#offset > startOffset) attempt = 0;
+        if (outcome !== 'restart' && attempt >= MAX_ATTEMPTS) throw outcome;
+        if (outcome !== 'restart') await sleep(this.#deps.clock, RETRY_DELAY_MS);
       }
       await this.#sink.finish();
     } catch (error) {
-      await this.#sink.fail(error instanceof DamagedDownload || this.#etag === '' ? 'drop' : 'keep');
+      await this.#sink.abort(error instanceof ChecksumMismatchError || this.#etag === '' ? 'drop' : 'keep');
       throw error;
     }
-    return { size: this.#at, sha256: this.#hash.digest('hex'), etag: this.#etag === '' ? null : this.#etag };
+    return { size: this.#offset, sha256: this.#hash.digest('hex'), etag: this.#etag === '' ? null : this.#etag };
   }
 
   async #resume(): Promise<void> {
-    const earlier = await this.#sink.resume();
-    if (earlier === null) return;
-    const { etag, kept } = earlier;
+    const partial = await this.#sink.resume();
+    if (partial === null) return;
+    const { etag, file } = partial;
     try {
-      for (let bytes = await kept.next(); bytes !== null; bytes = await kept.next()) this.#count(bytes);
+      for (let bytes = await file.next(); bytes !== null; bytes = await file.next()) this.#recordChunk(bytes);
     } finally {
-      await kept.close();
+      await file.close();
     }
     this.#etag = etag;
-    this.#isResumed = this.#at > 0;
+    this.#isResumed = this.#offset > 0;
   }
 
-  /** One answer; a failure that another attempt may get over is returned. */
-  async #attempt(): Promise<'done' | 'again' | CommandFailure> {
+  /** Sends one request. Retryable failures are returned instead of thrown. */
+  async #attempt(): Promise<'done' | 'restart' | CommandFailure> {
     let response: HttpDownload;
     try {
       response = await this.#deps.client.get(
         this.#name,
-        this.#at === 0 ? {} : { range: `bytes=${this.#at}-`, 'if-range': this.#etag },
+        this.#offset === 0 ? {} : { range: `bytes=${this.#offset}-`, 'if-range': this.#etag },
       );
     } catch (error) {
-      if (error instanceof Refusal && error.problem !== null && error.response.status === 416 && this.#at > 0)
-        return this.#startOver();
-      if (error instanceof Refusal ? error.isRetryable : error instanceof CommandFailure && this.#at > 0)
+      if (
+        error instanceof HttpStatusError &&
+        error.problem !== null &&
+        error.response.status === 416 &&
+        this.#offset > 0
+      )
+        return this.#restart();
+      if (error instanceof HttpStatusError ? error.isRetryable : error instanceof CommandFailure && this.#offset > 0)
         return error as CommandFailure;
       throw error;
     }
     const etag = response.headers.get('etag') ?? '';
     const digest = /sha-256=:([^:]+):/.exec(response.headers.get('repr-digest') ?? '')?.[1];
-    // Nobody has hashed the whole of an object that is in parts, or encrypted.
+    // Multipart and encrypted objects have no full-object digest, but nodes always send the version header.
     if (digest === undefined && !response.headers.has('x-dht-version')) {
       response.body.cancel();
-      throw new CommandFailure(
-        EXIT.ERROR,
-        `${printable(this.#name)}: the answer has no digest, so it is not that of a dht node: check the URL`,
-      );
+      throw new CommandFailure(EXIT.ERROR, `${this.#name}: the response did not come from a dht node; check the URL`);
     }
-    const isRest =
+    const isContinuation =
       response.status === 206 &&
       etag === this.#etag &&
-      response.headers.get('content-range')?.startsWith(`bytes ${this.#at}-`) === true;
-    if (!isRest) {
+      response.headers.get('content-range')?.startsWith(`bytes ${this.#offset}-`) === true;
+    if (!isContinuation) {
       if (response.status === 206) {
         response.body.cancel();
-        if (this.#at > 0) return this.#startOver();
-        throw new CommandFailure(EXIT.ERROR, `${printable(this.#name)}: a part came that was not asked for`);
+        if (this.#offset > 0) return this.#restart();
+        throw new CommandFailure(EXIT.ERROR, `${this.#name}: unexpected 206 response to a request without Range`);
       }
-      if (this.#at > 0) this.#startOver();
+      if (this.#offset > 0) this.#restart();
       this.#etag = etag;
       await this.#sink.begin(etag);
     }
-    this.#deps.onTotal(this.#at + Number(response.headers.get('content-length') ?? 0));
-    const broke = await this.#receive(response);
-    if (broke !== null) return broke;
+    this.#deps.onTotal?.(this.#offset + Number(response.headers.get('content-length') ?? 0));
+    const failure = await this.#receive(response);
+    if (failure !== null) return failure;
     const actual = this.#hash.copy().digest('base64');
     if (digest === undefined || digest === actual) return 'done';
-    if (this.#isResumed) return this.#startOver();
-    throw new DamagedDownload(
-      EXIT.ERROR,
-      `${printable(this.#name)} arrived damaged: its digest is ${actual}, announced was ${digest}`,
-    );
+    if (this.#isResumed) return this.#restart();
+    throw new ChecksumMismatchError(EXIT.ERROR, `${this.#name}: checksum mismatch; expected ${digest}, got ${actual}`);
   }
 
   async #receive({ body }: HttpDownload): Promise<CommandFailure | null> {
@@ -153,7 +149,7 @@ export class Download {
       try {
         bytes = await body.next();
       } catch (error) {
-        return new CommandFailure(EXIT.UNAVAILABLE, messageOf(error));
+        return new CommandFailure(EXIT.UNAVAILABLE, getErrorMessage(error));
       }
       if (bytes === null) return null;
       try {
@@ -162,25 +158,25 @@ export class Download {
         body.cancel();
         throw error;
       }
-      this.#count(bytes);
+      this.#recordChunk(bytes);
     }
   }
 
-  #count(bytes: Buffer): void {
+  #recordChunk(bytes: Buffer): void {
     this.#hash.update(bytes);
-    this.#at += bytes.length;
+    this.#offset += bytes.length;
     this.#deps.onBytes(bytes.length);
   }
 
-  #startOver(): 'again' {
-    this.#deps.onBytes(-this.#at);
-    this.#at = 0;
+  #restart(): 'restart' {
+    this.#deps.onBytes(-this.#offset);
+    this.#offset = 0;
     this.#etag = '';
     this.#hash = createHash('sha256');
     this.#isResumed = false;
-    return 'again';
+    return 'restart';
   }
 }
 
-/** What came isn't what was sent: of no use for a later attempt either. */
-class DamagedDownload extends CommandFailure {}
+/** The downloaded data is corrupt, so the partial file must not be kept. */
+class ChecksumMismatchError extends CommandFailure {}

@@ -1,41 +1,37 @@
-import { inWords } from './system-words.ts';
-
-/** How a command ends. Documented in docs/reference/cli.md; scripts rely on the numbers. */
+/** Process exit codes. Scripts depend on these values; see docs/reference/cli.md. */
 export const EXIT = {
   OK: 0,
-  /** Anything without a number of its own. */
+  /** Any error without a more specific code. */
   ERROR: 1,
-  /** The command line or a setting is wrong. */
+  /** Invalid arguments or settings. */
   USAGE: 2,
-  /** A condition doesn't hold, or the node is in a state that doesn't allow it. */
+  /** A precondition failed, or the node's state does not allow the operation. */
   CONFLICT: 3,
-  /** There is no such object. */
+  /** The object, bucket or user does not exist. */
   ABSENT: 4,
-  /** No node answered, or too few; nothing was changed. A retry may help. */
+  /** No response or no quorum. Nothing was changed, and a retry may succeed. */
   UNAVAILABLE: 5,
   /** A write may or may not have been applied. */
   UNKNOWN: 6,
-  /** A bug: the program met an error of its own. */
+  /** A bug in this program. */
   INTERNAL: 70,
 } as const;
 
 export type ExitCode = (typeof EXIT)[keyof typeof EXIT];
 
-/** What went wrong with one of several files or objects. */
+/** The failure of one file or object in a batch. */
 export interface ItemFailure {
   readonly name: string;
   readonly message: string;
   readonly code: string | null;
 }
 
-/** Ends a command with a message and an exit code. */
+/** An expected error that terminates a command with a message and an exit code. */
 export class CommandFailure extends Error {
   readonly exitCode: ExitCode;
-  /** The catalogue's code, when a node gave one. */
+  /** The `DHT_ERR_*` code, if the node returned one. */
   readonly code: string | null;
-  /** Whether the same request may succeed in a moment. */
   readonly isRetryable: boolean;
-  /** Of a command for several: each that failed. */
   readonly failures: readonly ItemFailure[];
 
   constructor(
@@ -53,10 +49,10 @@ export class CommandFailure extends Error {
   }
 }
 
-export function usageFailure(message: string): CommandFailure {
-  return new CommandFailure(EXIT.USAGE, `${message}; see dht help`);
+export function createUsageError(message: string): CommandFailure {
+  return new CommandFailure(EXIT.USAGE, `${message} (see "dht help")`);
 }
 
-export function messageOf(error: unknown): string {
-  return inWords(error instanceof Error ? error.message : String(error));
+export function getErrorMessage(error: unknown): string {
+  return error instanceof Error ? error.message : String(error);
 }

@@ -1,58 +1,41 @@
-/** dht ls: the names that begin with a prefix, over the whole ring, page by page as they come. */
+/** `dht ls`: lists objects by prefix, printing each page as it arrives. */
+import type { Command } from 'commander';
 import { compareNames } from '../../common/domain/name-order.ts';
-import type { CommandContext, CommandFlags } from './command-context.ts';
-import { EXIT, usageFailure, type ExitCode } from './exit-code.ts';
-import { JsonOutput } from './json-output.ts';
-import { NodeClient, type ListPageJson } from './node-client.ts';
-import { bytesText, printable } from './progress-bar.ts';
+import type { CommandContext } from './command-context.ts';
+import { NodeClient } from './node-client.ts';
+import { parseNonEmpty } from './option-parsers.ts';
+import { formatBytes, ResultWriter } from './output.ts';
 
-export const LS_FLAGS: CommandFlags = { values: ['delimiter'] };
+const SIZE_WIDTH = '1023.9 KiB'.length;
+const TIME_WIDTH = '2026-01-01T00:00:00Z'.length;
 
-/** Columns of `1023.9 KiB` and of a time. */
-const SIZE_WIDTH = 10;
-const TIME_WIDTH = 20;
+export function registerLsCommand(program: Command, context: CommandContext): void {
+  program
+    .command('ls [prefix]')
+    .description('list objects')
+    .option('--delimiter <text>', 'group keys into common prefixes, usually at "/"', parseNonEmpty)
+    .action((prefix: string | undefined, { delimiter }: { delimiter?: string }) =>
+      listObjects(context, prefix ?? '', delimiter),
+    );
+}
 
-type Row = ListPageJson['objects'][number] | { readonly prefix: string };
-
-export async function list(context: CommandContext): Promise<ExitCode> {
-  const {
-    args,
-    deps: { terminal },
-  } = context;
-  const [prefix = '', more] = args.positionals;
-  if (more !== undefined) throw usageFailure('dht ls takes one PREFIX');
-  const delimiter = args.value('delimiter');
-  if (delimiter === '') throw usageFailure('--delimiter is empty');
-  const json = args.isJson
-    ? new JsonOutput((text) => {
-        terminal.print(text);
-      }, 'array')
-    : null;
+async function listObjects(context: CommandContext, prefix: string, delimiter: string | undefined): Promise<void> {
+  const results = new ResultWriter(context.deps.terminal, context.flags.json, true);
   try {
-    for await (const page of new NodeClient(context).list(prefix, delimiter)) {
-      for (const row of rowsOf(page)) {
-        if (json === null) terminal.print(rowText(row));
-        else json.add(row);
-      }
+    for await (const { objects, commonPrefixes } of new NodeClient(context).list(prefix, delimiter)) {
+      const rows = [
+        ...objects.map((object) => ({
+          json: object,
+          name: object.name,
+          size: formatBytes(object.size),
+          time: `${object.modified.slice(0, 19)}Z`,
+        })),
+        ...commonPrefixes.map((name) => ({ json: { prefix: name }, name, size: '', time: '' })),
+      ];
+      for (const { json, name, size, time } of rows.sort((a, b) => compareNames(a.name, b.name)))
+        results.write(json, `${size.padStart(SIZE_WIDTH)}  ${time.padEnd(TIME_WIDTH)}  ${name}`);
     }
   } finally {
-    json?.end();
+    results.end();
   }
-  return EXIT.OK;
-}
-
-/** Objects and common prefixes in the order of names. */
-function rowsOf({ objects, commonPrefixes }: ListPageJson): readonly Row[] {
-  return [...objects, ...commonPrefixes.map((prefix) => ({ prefix }))].sort((a, b) =>
-    compareNames(nameOf(a), nameOf(b)),
-  );
-}
-
-function nameOf(row: Row): string {
-  return 'prefix' in row ? row.prefix : row.name;
-}
-
-function rowText(row: Row): string {
-  const [size, time] = 'prefix' in row ? ['', ''] : [bytesText(row.size), `${row.modified.slice(0, 19)}Z`];
-  return `${size.padStart(SIZE_WIDTH)}  ${time.padEnd(TIME_WIDTH)}  ${printable(nameOf(row))}\n`;
 }

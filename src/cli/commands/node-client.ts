@@ -1,307 +1,275 @@
-/** Requests of a command to a node. What isn't a success becomes a failure with an exit code. */
-import type { Receipt } from '../../common/domain/object-operation.ts';
+import type { z } from 'zod';
+import { listPageSchema, receiptSchema, type ListPageJson } from '../../common/domain/api-types.ts';
 import { OperationKeys } from '../../common/domain/operation-key.ts';
 import { hasDotSegment } from '../../common/domain/url-path.ts';
 import { NoAnswer, type HttpDownload, type HttpRequest, type HttpResponse } from '../../common/ports/http-client.ts';
 import { FileChanged, type OpenFile } from '../../common/ports/local-files.ts';
-import { readWithRetries, writeWithRetries } from './attempts.ts';
 import type { CommandContext } from './command-context.ts';
-import { adminUrl, clusterSecret, gatewayToken, gatewayUrl } from './connection-settings.ts';
-import { CommandFailure, EXIT, messageOf } from './exit-code.ts';
-import { refusalOf, valueOf } from './node-answer.ts';
-import { SlowAnswer } from './slow-answer.ts';
+import {
+  resolveAdminUrl,
+  resolveClusterSecret,
+  resolveGatewayToken,
+  resolveGatewayUrl,
+} from './connection-settings.ts';
+import { CommandFailure, EXIT, getErrorMessage } from './exit-code.ts';
+import { parseJsonResponse, toStatusError } from './node-response.ts';
+import { printNotice } from './output.ts';
+import { readWithRetries, writeWithRetries } from './retries.ts';
 
-/** Milliseconds without a byte: above the deadline of any operation (30 s). */
+/** Longer than the server's deadline for any operation (30 s). */
 const IDLE_TIMEOUT_MS = 45_000;
-/** The same for an upload: the replicas make a large body durable before they answer. */
+/** Replicas sync a large body to disk before the node responds. */
 const UPLOAD_IDLE_TIMEOUT_MS = 120_000;
-/** Bytes of a problem. */
-const PROBLEM_BYTES_MAX = 64 * 1024;
+const SLOW_RESPONSE_WARNING_MS = 5_000;
+const MAX_ERROR_BODY_BYTES = 64 * 1024;
 
-type Headers = Readonly<Record<string, string>>;
+const putResultSchema = receiptSchema.pick({
+  name: true,
+  size: true,
+  sha256: true,
+  owner: true,
+  replicationFactor: true,
+  durableCopies: true,
+});
+export type PutResultJson = z.infer<typeof putResultSchema>;
 
-/** One page of a listing, as a node sends it. */
-export interface ListPageJson {
-  readonly objects: readonly {
-    readonly name: string;
-    readonly size: number;
-    readonly etag: string;
-    readonly modified: string;
-  }[];
-  readonly commonPrefixes: readonly string[];
-  readonly cursor?: string;
+type Headers = HttpRequest['headers'];
+type Method = HttpRequest['method'];
+
+export interface FileUpload {
+  readonly contentType: string;
+  /** Called once per attempt. */
+  readonly open: () => Promise<OpenFile>;
+  /** Reports progress. The count is negative after a failed attempt. */
+  readonly onBytes: (bytes: number) => void;
 }
 
+/** Client for a node's gateway and admin APIs. All methods throw CommandFailure. */
 export class NodeClient {
   readonly #context: CommandContext;
   readonly #keys: OperationKeys;
-  readonly #slow: SlowAnswer;
   #token: Promise<string | null> | null = null;
+  #hasWarnedSlow = false;
 
   constructor(context: CommandContext) {
     this.#context = context;
     this.#keys = new OperationKeys(context.deps);
-    this.#slow = new SlowAnswer(context.deps);
   }
 
-  /** Stores a file; `open` is called for each attempt, `onBytes` with what moved, below 0 when it has to move again. */
-  async put(name: string, open: () => Promise<OpenFile>, onBytes: (bytes: number) => void): Promise<Receipt> {
-    const url = this.#objectUrl(name);
-    const response = await this.#write((headers) => this.#upload(url, headers, open, onBytes));
-    return valueOf<Receipt>(
-      response,
-      this.#gateway(),
-      ({ name: stored, sha256 }) => typeof stored === 'string' && typeof sha256 === 'string',
-    );
+  get #gatewayUrl(): string {
+    return resolveGatewayUrl(this.#context);
   }
 
-  /** Begins to read an object; tried once. */
+  async put(name: string, upload: FileUpload): Promise<PutResultJson> {
+    const url = this.#toObjectUrl(name);
+    const response = await this.#write((headers) => this.#upload(url, headers, upload));
+    return parseJsonResponse(putResultSchema, response, this.#gatewayUrl);
+  }
+
+  /** Starts a download. Does not retry. */
   async get(name: string, headers: Headers): Promise<HttpDownload> {
-    const request = {
-      method: 'GET',
-      url: this.#objectUrl(name),
-      headers: { ...(await this.#authorization()), ...headers },
-      body: null,
-      idleTimeoutMs: IDLE_TIMEOUT_MS,
-    } as const;
-    return await this.#answered(
-      request,
-      () => this.#context.deps.http.download(request),
-      async (download) => ({ ...download, body: await collect(download) }),
-    );
+    const request = createRequest('GET', this.#toObjectUrl(name), { ...(await this.#getUserAuth()), ...headers });
+    return await this.#execute(request, () => this.#context.deps.http.download(request));
   }
 
-  /** Whether it was there. */
+  /** Deletes an object and returns whether it existed. */
   async remove(name: string): Promise<boolean> {
-    const url = this.#objectUrl(name);
-    const response = await this.#write((headers) =>
-      this.#send({
-        method: 'DELETE',
-        url,
-        headers: { ...headers, 'if-match': '*' },
-        body: null,
-        idleTimeoutMs: IDLE_TIMEOUT_MS,
-      }),
-    ).catch((error: unknown) => {
+    const url = this.#toObjectUrl(name);
+    let response: HttpResponse;
+    try {
+      response = await this.#write((headers) => this.#send('DELETE', url, { ...headers, 'if-match': '*' }));
+    } catch (error) {
       if (!(error instanceof CommandFailure && error.code === 'DHT_ERR_PRECONDITION_FAILED')) throw error;
-      // It isn't there now. When an earlier try may have been applied, that one removed it.
+      // The object does not exist. If an earlier attempt had an unknown outcome, assume that it deleted the object.
       return error.exitCode === EXIT.UNKNOWN;
-    });
-    if (typeof response === 'boolean') return response;
-    // Other servers have a page with status 200 for whatever is asked.
-    if (response.status !== 204) throw refusalOf(response, this.#gateway(), true);
+    }
+    // Some web servers return 200 for any request.
+    if (response.status !== 204) throw toStatusError(response, this.#gatewayUrl, true);
     return true;
   }
 
-  /** All pages of a listing, one after the other. */
-  async *list(prefix: string, delimiter: string | null): AsyncGenerator<ListPageJson> {
+  async *list(prefix: string, delimiter = ''): AsyncGenerator<ListPageJson> {
     for (let cursor: string | undefined = ''; cursor !== undefined;) {
-      const query = [
-        ['prefix', prefix],
-        ['delimiter', delimiter ?? ''],
-        ['cursor', cursor],
-      ]
+      const query = Object.entries({ prefix, delimiter, cursor })
         .filter(([, value]) => value !== '')
-        .map(([key, value]) => `${key}=${encodeURIComponent((value ?? '').toWellFormed())}`)
+        .map(([key, value]) => `${key}=${encodeURIComponent(value.toWellFormed())}`)
         .join('&');
-      const response = await this.#read(
-        `${this.#gateway()}/v1/objects${query === '' ? '' : `?${query}`}`,
-        await this.#authorization(),
-      );
-      const page: ListPageJson = valueOf<ListPageJson>(
-        response,
-        this.#gateway(),
-        ({ objects, commonPrefixes }) => Array.isArray(objects) && Array.isArray(commonPrefixes),
-      );
+      const url = `${this.#gatewayUrl}/v1/objects${query === '' ? '' : `?${query}`}`;
+      const response = await this.#read(url, await this.#getUserAuth());
+      const page: ListPageJson = parseJsonResponse(listPageSchema, response, this.#gatewayUrl);
       yield page;
       cursor = page.cursor;
     }
   }
 
-  /** Of buckets, users and keys. What can be sent again without harm is, after a refusal that says so. */
-  async manage(method: 'GET' | 'PUT' | 'POST' | 'DELETE', path: string, value: unknown = null): Promise<HttpResponse> {
-    const request = {
-      method,
-      url: this.#gateway() + path,
-      headers: await this.#authorization(),
-      body: value === null ? null : Buffer.from(JSON.stringify(value)),
-      idleTimeoutMs: IDLE_TIMEOUT_MS,
-    } as const;
-    return await this.#send(request);
+  /** Sends a bucket, user or key management request with an optional JSON body. Does not retry. */
+  async callGateway(method: Method, path: string, body?: object): Promise<HttpResponse> {
+    return await this.#send(method, this.#gatewayUrl + path, await this.#getUserAuth(), body);
   }
 
-  /** GET on the admin port. The admin token, which may do everything, is only shown where nothing else helps. */
-  async read<T>(path: string, isIntact: (value: Partial<T>) => boolean): Promise<T> {
-    const server = adminUrl(this.#context);
-    const response = await this.#read(server + path, await this.#authorization()).catch(async (error: unknown) => {
-      const admin = isUnauthorized(error) ? await this.#adminAuthorization() : null;
-      if (admin === null) throw error;
-      return await this.#read(server + path, admin);
+  async callGatewayJson<T>(schema: z.ZodType<T>, method: Method, path: string, body?: object): Promise<T> {
+    return parseJsonResponse(schema, await this.callGateway(method, path, body), this.#gatewayUrl);
+  }
+
+  /** Sends a GET to the admin port. The privileged admin token is sent only if the user's token is rejected. */
+  async getAdmin<T>(schema: z.ZodType<T>, path: string): Promise<T> {
+    const origin = resolveAdminUrl(this.#context);
+    const response = await this.#read(origin + path, await this.#getUserAuth()).catch(async (error: unknown) => {
+      const isUnauthorized = error instanceof CommandFailure && error.code === 'DHT_ERR_UNAUTHORIZED';
+      const adminAuth = isUnauthorized ? await this.#getAdminAuth() : null;
+      if (adminAuth === null) throw error;
+      return await this.#read(origin + path, adminAuth);
     });
-    return valueOf<T>(response, server, isIntact);
+    return parseJsonResponse(schema, response, origin);
   }
 
-  /** POST on the admin port. */
-  async command<T>(path: string, value: unknown, isIntact: (value: Partial<T>) => boolean): Promise<T> {
-    const server = adminUrl(this.#context);
-    const headers = {
-      'content-type': 'application/json',
-      ...((await this.#adminAuthorization()) ?? (await this.#authorization())),
-    };
-    return valueOf<T>(
-      await this.#send({
-        method: 'POST',
-        url: server + path,
-        headers,
-        body: Buffer.from(JSON.stringify(value)),
-        idleTimeoutMs: IDLE_TIMEOUT_MS,
-      }),
-      server,
-      isIntact,
-    );
+  async postAdmin<T>(schema: z.ZodType<T>, path: string, body: object): Promise<T> {
+    const origin = resolveAdminUrl(this.#context);
+    const auth = (await this.#getAdminAuth()) ?? (await this.#getUserAuth());
+    const response = await this.#send('POST', origin + path, { 'content-type': 'application/json', ...auth }, body);
+    return parseJsonResponse(schema, response, origin);
   }
 
-  async #authorization(): Promise<Headers> {
-    const token = await (this.#token ??= gatewayToken(this.#context));
+  async #getUserAuth(): Promise<Headers> {
+    const token = await (this.#token ??= resolveGatewayToken(this.#context));
     return token === null ? {} : { authorization: `Bearer ${token}` };
   }
 
-  /** Null when no cluster secret is at hand. */
-  async #adminAuthorization(): Promise<Headers | null> {
-    const secret = await clusterSecret(this.#context);
+  /** Returns null if no cluster secret is configured. */
+  async #getAdminAuth(): Promise<Headers | null> {
+    const secret = await resolveClusterSecret(this.#context);
     return secret === null ? null : { authorization: `Bearer ${this.#context.deps.adminToken(secret)}` };
   }
 
-  #gateway(): string {
-    return gatewayUrl(this.#context);
-  }
-
-  #objectUrl(name: string): string {
+  #toObjectUrl(name: string): string {
     // The node rejects these too, but a proxy may resolve the dots first. `rm -r` would then delete another object.
     if (hasDotSegment(name))
-      throw new CommandFailure(EXIT.USAGE, 'Names with a "." or ".." segment require an S3 client or the console.');
-    return `${this.#gateway()}/v1/objects/${encodeName(name)}`;
+      throw new CommandFailure(EXIT.USAGE, 'keys with a "." or ".." segment require an S3 client or the console');
+    return `${this.#gatewayUrl}/v1/objects/${encodeObjectPath(name)}`;
   }
 
   #read(url: string, headers: Headers): Promise<HttpResponse> {
-    return readWithRetries(this.#context.deps.clock, () =>
-      this.#send({ method: 'GET', url, headers, body: null, idleTimeoutMs: IDLE_TIMEOUT_MS }),
-    );
+    return readWithRetries(this.#context.deps.clock, () => this.#send('GET', url, headers));
   }
 
-  async #write(attempt: (headers: Headers) => Promise<HttpResponse>): Promise<HttpResponse> {
-    const authorization = await this.#authorization();
+  async #write(send: (headers: Headers) => Promise<HttpResponse>): Promise<HttpResponse> {
+    const auth = await this.#getUserAuth();
     return await writeWithRetries({ clock: this.#context.deps.clock, keys: this.#keys }, (key) =>
-      attempt(key === null ? authorization : { ...authorization, 'idempotency-key': key }),
+      send(key === null ? auth : { ...auth, 'idempotency-key': key }),
     );
   }
 
-  async #upload(
-    url: string,
-    headers: Headers,
-    open: () => Promise<OpenFile>,
-    onBytes: (bytes: number) => void,
-  ): Promise<HttpResponse> {
+  async #upload(url: string, headers: Headers, { contentType, open, onBytes }: FileUpload): Promise<HttpResponse> {
     const file = await open();
-    let moved = 0;
-    let onSent = (): void => undefined;
-    let isIntact = file.size === 0;
-    let failure: CommandFailure | null = null;
-    const next = async (): Promise<Buffer | null> => {
+    let sentBytes = 0;
+    let isFullySent = file.size === 0;
+    let readError: CommandFailure | null = null;
+    const readChunk = async (onActivity: () => void): Promise<Buffer | null> => {
       try {
-        const bytes = await file.next();
-        onSent();
-        moved += bytes?.length ?? 0;
-        isIntact = bytes === null || moved === file.size;
-        onBytes(bytes?.length ?? 0);
-        return bytes;
+        const chunk = await file.next();
+        onActivity();
+        sentBytes += chunk?.length ?? 0;
+        isFullySent = chunk === null || sentBytes === file.size;
+        onBytes(chunk?.length ?? 0);
+        return chunk;
       } catch (error) {
-        failure = new CommandFailure(EXIT.ERROR, messageOf(error), null, error instanceof FileChanged);
-        throw failure;
+        readError = new CommandFailure(EXIT.ERROR, getErrorMessage(error), null, error instanceof FileChanged);
+        throw readError;
       }
     };
+    const request = {
+      method: 'PUT',
+      url,
+      headers: { ...headers, 'content-type': contentType },
+      size: file.size,
+      idleTimeoutMs: UPLOAD_IDLE_TIMEOUT_MS,
+    } as const;
     try {
-      const request = {
-        method: 'PUT',
-        url,
-        headers,
-        source: { next },
-        size: file.size,
-        idleTimeoutMs: UPLOAD_IDLE_TIMEOUT_MS,
-      } as const;
-      return await this.#answered(
+      return await this.#execute(
         request,
-        (sent) => {
-          onSent = sent;
-          return this.#context.deps.http.upload(request);
-        },
-        (response) => response,
-        () => isIntact,
+        (onActivity) => this.#context.deps.http.upload({ ...request, source: { next: () => readChunk(onActivity) } }),
+        () => isFullySent,
       );
     } catch (error) {
-      onBytes(-moved);
-      throw failure ?? error;
+      onBytes(-sentBytes);
+      throw readError ?? error;
     } finally {
-      // It was only read.
+      // The file is read-only, so a failed close loses nothing.
       await file.close().catch(() => undefined);
     }
   }
 
-  #send(request: HttpRequest): Promise<HttpResponse> {
-    return this.#answered(
-      request,
-      () => this.#context.deps.http.send(request),
-      (response) => response,
+  #send(method: Method, url: string, headers: Headers, body?: object): Promise<HttpResponse> {
+    const request = createRequest(method, url, headers, body);
+    return this.#execute(request, () => this.#context.deps.http.send(request));
+  }
+
+  /**
+   * Sends one request and returns its 2xx response.
+   *
+   * @param send - Calls `onActivity` whenever it sends data, which postpones the slow-response warning.
+   * @param isFullySent - A write whose body was not sent completely cannot have been applied.
+   */
+  async #execute<T extends HttpResponse | HttpDownload>(
+    { method, url }: Pick<HttpRequest, 'method' | 'url'>,
+    send: (onActivity: () => void) => Promise<T>,
+    isFullySent = () => true,
+  ): Promise<T> {
+    const { origin } = new URL(url);
+    const isWrite = method !== 'GET';
+    const startTimer = () => this.#context.deps.clock.after(SLOW_RESPONSE_WARNING_MS, () => this.#warnSlow(origin));
+    let timer = startTimer();
+    let isPending = true;
+    let response: T;
+    try {
+      response = await send(() => {
+        timer.cancel();
+        if (isPending) timer = startTimer();
+      });
+    } catch (error) {
+      const isWriteSent = isWrite && (!(error instanceof NoAnswer) || error.mayHaveArrived);
+      const isUnknown = isWriteSent && isFullySent();
+      const message = `${getErrorMessage(error)}${isUnknown ? '; the write may or may not have been applied' : ''}`;
+      throw new CommandFailure(isUnknown ? EXIT.UNKNOWN : EXIT.UNAVAILABLE, message, null, isWriteSent);
+    } finally {
+      isPending = false;
+      timer.cancel();
+    }
+    const { status, headers, body } = response;
+    if (status >= 200 && status < 300) return response;
+    throw toStatusError({ status, headers, body: await readErrorBody(body) }, origin, isWrite && isFullySent());
+  }
+
+  #warnSlow(origin: string): void {
+    if (this.#hasWarnedSlow) return;
+    this.#hasWarnedSlow = true;
+    printNotice(
+      this.#context.deps.terminal,
+      `still waiting for ${origin} after ${SLOW_RESPONSE_WARNING_MS / 1000} s; "dht status" shows cluster health`,
     );
   }
-
-  /** A success. A write of which a part never left (`hasLeft`) was certainly not applied. */
-  async #answered<T extends { readonly status: number }>(
-    { method, url }: Pick<HttpRequest, 'method' | 'url'>,
-    send: (moved: () => void) => Promise<T>,
-    collected: (answer: T) => HttpResponse | Promise<HttpResponse>,
-    hasLeft = () => true,
-  ): Promise<T> {
-    const isWrite = method !== 'GET';
-    let answer: T;
-    try {
-      answer = await this.#slow.waitFor(new URL(url).origin, send);
-    } catch (error) {
-      const hasArrived = !(error instanceof NoAnswer) || error.mayHaveArrived;
-      const isUnknown = isWrite && hasArrived && hasLeft();
-      throw new CommandFailure(
-        isUnknown ? EXIT.UNKNOWN : EXIT.UNAVAILABLE,
-        `${messageOf(error)}${isUnknown ? '; the write may or may not have been applied' : ''}`,
-        null,
-        isWrite && hasArrived,
-      );
-    }
-    if (answer.status >= 200 && answer.status < 300) return answer;
-    throw refusalOf(await collected(answer), new URL(url).origin, isWrite && hasLeft());
-  }
 }
 
-function isUnauthorized(error: unknown): boolean {
-  return error instanceof CommandFailure && error.code === 'DHT_ERR_UNAUTHORIZED';
+function createRequest(method: Method, url: string, headers: Headers, json?: object): HttpRequest {
+  const body = json === undefined ? null : Buffer.from(JSON.stringify(json));
+  return { method, url, headers, body, idleTimeoutMs: IDLE_TIMEOUT_MS };
 }
 
-/** The bytes of a problem; what breaks off or never ends is cut. */
-async function collect({ body }: HttpDownload): Promise<Buffer> {
-  const pieces: Buffer[] = [];
-  let bytes = 0;
-  try {
-    for (let piece = await body.next(); piece !== null && bytes < PROBLEM_BYTES_MAX; piece = await body.next()) {
-      pieces.push(piece);
-      bytes += piece.length;
-    }
-  } catch {
-    // The status is enough.
+/** Buffers an error body. The result is truncated if the body is too long or the connection fails. */
+async function readErrorBody(body: Buffer | HttpDownload['body']): Promise<Buffer> {
+  if (Buffer.isBuffer(body)) return body;
+  const chunks: Buffer[] = [];
+  for (let size = 0; size < MAX_ERROR_BODY_BYTES;) {
+    const chunk = await body.next().catch(() => null);
+    if (chunk === null) break;
+    chunks.push(chunk);
+    size += chunk.length;
   }
   body.cancel();
-  return Buffer.concat(pieces);
+  return Buffer.concat(chunks);
 }
 
-/** Percent-encoded once, with slashes as they are. */
-export function encodeName(name: string): string {
+/** Percent-encodes an object key, except for its slashes. */
+export function encodeObjectPath(name: string): string {
   return encodeURIComponent(name.toWellFormed()).replaceAll('%2F', '/');
 }

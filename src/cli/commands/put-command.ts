@@ -1,191 +1,162 @@
 /**
- * dht put: stores files, several side by side, each read while it is sent. `dht put dir/a` stores `a`; with -r, `dir`
- * gives all files below it under `dir/...`. What a receipt says arrived is compared with what was read.
+ * `dht put`: streams files to the gateway concurrently and verifies the SHA-256 that the node returns for each.
  *
- * Nothing is left out silently: what can't be stored is told and makes the command fail, after everything else was
- * stored.
+ * Files that cannot be uploaded are reported, and the command fails after it has uploaded the rest.
  */
 import { createHash } from 'node:crypto';
-import { basename, normalize } from 'node:path';
-import type { SkippedFile } from '../../common/ports/local-files.ts';
-import type { CommandContext, CommandFlags } from './command-context.ts';
-import { CommandFailure, EXIT, messageOf, usageFailure, type ExitCode, type ItemFailure } from './exit-code.ts';
-import { JsonOutput } from './json-output.ts';
-import { NodeClient } from './node-client.ts';
-import { bytesText, noteLine, printable } from './progress-bar.ts';
-import { sideBySide } from './side-by-side.ts';
-import { StandardInput } from './standard-input.ts';
-import { inWords } from './system-words.ts';
+import { basename, extname, normalize } from 'node:path';
+import type { Command } from 'commander';
+import { lookup } from 'mime-types';
+import type { LocalFiles, OpenFile, SkippedFile } from '../../common/ports/local-files.ts';
+import { runBatch } from './batch.ts';
+import type { CommandContext } from './command-context.ts';
+import { CommandFailure, createUsageError, EXIT, getErrorMessage, type ItemFailure } from './exit-code.ts';
+import { NodeClient, type PutResultJson } from './node-client.ts';
+import { parseNonEmpty } from './option-parsers.ts';
+import { formatBytes, printNotice, ResultWriter } from './output.ts';
+import { ReplayableStdin } from './replayable-stdin.ts';
 import { TransferProgress } from './transfer-progress.ts';
 
-export const PUT_FLAGS: CommandFlags = { values: ['name'], canRecurse: true };
+/** A file that is literally named "-" can be given as `./-`. */
+const STDIN_PATH = '-';
 
-/** As a path. A file of that name is `./-`. */
-const STANDARD_INPUT = '-';
-
-interface Item {
-  readonly path: string;
-  readonly name: string;
+interface PutFlags {
+  readonly name?: string;
+  readonly recursive?: boolean;
 }
 
-export async function put(context: CommandContext): Promise<ExitCode> {
-  const { args, deps } = context;
-  checkNames(args.positionals, args.value('name'));
-  const paths = withNamesOfTheirOwn(args.positionals);
+interface SourceFile {
+  readonly path: string;
+  /** The object key. */
+  readonly name: string;
+  /** Used only for the progress bar; 0 if unknown. */
+  readonly size: number;
+}
+
+export function registerPutCommand(program: Command, context: CommandContext): void {
+  program
+    .command('put <files...>')
+    .description('upload files, using each base name as the key; "-" reads stdin')
+    .option('--name <key>', 'object key for a single file, or key prefix for a directory', parseNonEmpty)
+    .option('-r, --recursive', 'upload directories recursively')
+    .action((paths: string[], flags: PutFlags) => {
+      validatePaths(paths, flags);
+      return uploadAll(context, deduplicatePaths(paths), flags);
+    });
+}
+
+async function uploadAll(context: CommandContext, paths: readonly string[], flags: PutFlags): Promise<void> {
+  const { deps } = context;
   const client = new NodeClient(context);
-  const missing: ItemFailure[] = [];
-  let begunCount = 0;
-  const leaveOut = ({ path, skipped, isMissing }: SkippedFile): void => {
-    const message = `${path} is left out: ${inWords(skipped).replace(`${path}: `, '')}`;
-    noteLine(deps.terminal, message);
-    if (isMissing) missing.push({ name: path, message, code: null });
-  };
   const progress = new TransferProgress(deps);
-  const json = args.isJson
-    ? new JsonOutput(
-        (text) => {
-          progress.print(text);
-        },
-        paths.length === 1 && !args.isRecursive ? 'one' : 'array',
-      )
-    : null;
+  const results = new ResultWriter(progress, context.flags.json, paths.length > 1 || flags.recursive === true);
+  const failures: ItemFailure[] = [];
+  let fileCount = 0;
+  const onSkip = ({ path, skipped, isMissing }: SkippedFile): void => {
+    const message = `skipped ${path}: ${skipped}`;
+    printNotice(deps.terminal, message);
+    if (isMissing) failures.push({ name: path, message, code: null });
+  };
   try {
-    // Only a person wants to know how much is to come, which costs a walk of its own.
+    // Computing the total takes an extra directory walk, so do it only for the progress bar.
     if (deps.terminal.isInteractive)
-      for await (const { size } of files(context, paths, () => undefined)) progress.expect(size);
-    const items = { items: files(context, paths, leaveOut), nameOf: ({ path }: Item) => path };
-    await sideBySide(deps.terminal, items, async ({ path, name: ownName }) => {
-      begunCount += 1;
-      const receipt = await putFile(context, client, { path, name: ownName }, (bytes) => {
-        progress.moved(bytes, ownName);
-      });
-      if (json === null)
-        progress.print(
-          `${printable(receipt.name)}  ${bytesText(receipt.size)}  ${receipt.durableCopies} of ` +
-            `${receipt.replicationFactor} copies durable  owner ${receipt.owner}\n`,
-        );
-      else json.add(receipt);
+      for await (const { size } of findFiles(context, paths, flags, () => undefined)) progress.addToTotal(size);
+    const items = findFiles(context, paths, flags, onSkip);
+    await runBatch(deps.terminal, { items, getName: ({ path }) => path }, async (file) => {
+      fileCount += 1;
+      const result = await uploadFile(context, client, file, (bytes) => progress.advance(bytes, file.name));
+      const durability = `${result.durableCopies} of ${result.replicationFactor} replicas durable`;
+      results.write(result, `${result.name}  ${formatBytes(result.size)}  ${durability}  owner ${result.owner}`);
     });
   } finally {
-    progress.clear();
-    json?.end();
+    progress.stop();
+    results.end();
   }
-  if (missing.length > 0)
-    throw new CommandFailure(
-      EXIT.ERROR,
-      `${missing.length} left out, ${begunCount === 0 ? 'nothing' : 'everything else'} is stored`,
-      null,
-      false,
-      missing,
-    );
-  if (begunCount === 0) noteLine(deps.terminal, `nothing is stored: there is no file below ${paths.join(', ')}`);
-  return EXIT.OK;
+  if (failures.length > 0)
+    throw new CommandFailure(EXIT.ERROR, `${failures.length} skipped, ${fileCount} uploaded`, null, false, failures);
+  if (fileCount === 0) printNotice(deps.terminal, `no files found in ${paths.join(', ')}`);
 }
 
-function checkNames(paths: readonly string[], name: string | null): void {
-  if (paths.length === 0) throw usageFailure('dht put needs a FILE');
-  if (name !== null && paths.length > 1) throw usageFailure(`--name is for one file, not for ${paths.length}`);
-  if (name === '') throw usageFailure('--name is empty');
-  if (name === null && paths.includes(STANDARD_INPUT))
-    throw usageFailure('dht put - needs a name for what comes on the standard input: --name NAME');
-  for (const path of paths)
-    if (name === null && ['..', ''].includes(lastName(path)))
-      throw usageFailure(`"${printable(path)}" has no name to store it under: give one with --name`);
+function validatePaths(paths: readonly string[], { name }: PutFlags): void {
+  if (name !== undefined) {
+    if (paths.length > 1) throw createUsageError(`--name requires exactly one file, got ${paths.length}`);
+    return;
+  }
+  if (paths.includes(STDIN_PATH)) throw createUsageError('reading from stdin requires --name');
+  const unnamed = paths.find((path) => ['..', ''].includes(basename(path)));
+  if (unnamed !== undefined) throw createUsageError(`cannot derive a key from "${unnamed}"; use --name`);
 }
 
-/** Each path once. Of two files with one name the second would replace the first. */
-function withNamesOfTheirOwn(paths: readonly string[]): readonly string[] {
-  const known = new Map<string, string>();
+/** Drops repeated paths, and rejects different paths that would map to the same key. */
+function deduplicatePaths(paths: readonly string[]): readonly string[] {
+  const pathsByName = new Map<string, string>();
   for (const path of paths) {
-    const name = lastName(path);
-    const other = known.get(name) ?? path;
-    if (pathOf(other) !== pathOf(path))
-      throw usageFailure(
-        `${printable(other)} and ${printable(path)} would both be stored as "${name}": store each by itself, ` +
-          'with --name',
-      );
-    known.set(name, path);
+    const name = basename(path);
+    const previous = pathsByName.get(name) ?? path;
+    if (normalize(`${previous}/`) !== normalize(`${path}/`))
+      throw createUsageError(`${previous} and ${path} both map to key "${name}"; upload them separately with --name`);
+    pathsByName.set(name, path);
   }
-  if (known.has('.') && known.size > 1)
-    throw usageFailure('files below "." may have the names of the others: store "." by itself');
-  return [...known.values()];
+  if (pathsByName.has('.') && pathsByName.size > 1)
+    throw createUsageError('"." cannot be combined with other paths, because their keys could collide');
+  return [...pathsByName.values()];
 }
 
-async function putFile(
+async function uploadFile(
   { deps }: CommandContext,
   client: NodeClient,
-  { path, name }: Item,
+  { path, name }: SourceFile,
   onBytes: (bytes: number) => void,
-): ReturnType<NodeClient['put']> {
-  const input = new StandardInput(deps.input);
+): Promise<PutResultJson> {
+  const stdin = new ReplayableStdin(deps.input);
   let digest = createHash('sha256');
-  const open = async () => {
-    const file = path === STANDARD_INPUT ? input.open() : await deps.files.open(path).catch(fail);
+  const open = async (): Promise<OpenFile> => {
+    const file = path === STDIN_PATH ? stdin.open() : await deps.files.open(path).catch(throwOpenError);
     digest = createHash('sha256');
     const next = async (): Promise<Buffer | null> => {
-      const bytes = await file.next();
-      if (bytes !== null) digest.update(bytes);
-      return bytes;
+      const chunk = await file.next();
+      if (chunk !== null) digest.update(chunk);
+      return chunk;
     };
     return { size: file.size, next, close: () => file.close() };
   };
-  const receipt = await client.put(name, open, onBytes);
-  if (receipt.sha256 !== digest.digest('hex'))
-    throw new CommandFailure(EXIT.ERROR, `${path} arrived damaged: its receipt has the digest ${receipt.sha256}`);
-  return receipt;
+  const contentType = lookup(extname(path)) || lookup(extname(name)) || 'application/octet-stream';
+  const result = await client.put(name, { contentType, open, onBytes });
+  if (result.sha256 !== digest.digest('hex'))
+    throw new CommandFailure(EXIT.ERROR, `${path}: checksum mismatch; the node stored SHA-256 ${result.sha256}`);
+  return result;
 }
 
-/** What is to be stored, in order. */
-async function* files(
-  { args, deps }: CommandContext,
+/** Expands the path arguments into files and their object keys. */
+async function* findFiles(
+  { deps: { files, terminal } }: CommandContext,
   paths: readonly string[],
-  leaveOut: (file: SkippedFile) => void,
-): AsyncGenerator<Item & { readonly size: number }> {
-  const ownName = args.value('name');
+  flags: PutFlags,
+  onSkip: (file: SkippedFile) => void,
+): AsyncGenerator<SourceFile> {
   for (const path of paths) {
-    const last = lastName(path);
-    if (path === STANDARD_INPUT) {
-      yield { path, name: ownName ?? last, size: 0 };
-      continue;
-    }
-    // What can't be looked at fails like a file that can't be read, and the others go on.
-    if (!args.isRecursive || !(await deps.files.isDirectory(path).catch(() => false))) {
-      yield { path, name: ownName ?? last, size: deps.terminal.isInteractive ? await sizeOf(deps.files, path) : 0 };
-      continue;
-    }
-    const above = ownName ?? (last === '.' ? null : last);
-    for await (const file of deps.files.walk(path)) {
-      if ('size' in file)
-        yield {
-          path: file.path,
-          name: [...(above === null ? [] : [above]), ...file.segments].join('/'),
-          size: file.size,
-        };
-      else leaveOut(file);
+    const name = flags.name ?? basename(path);
+    if (path === STDIN_PATH) {
+      yield { path, name, size: 0 };
+    } else if (flags.recursive && (await files.isDirectory(path).catch(() => false))) {
+      const prefix = flags.name === undefined && name === '.' ? [] : [name];
+      for await (const file of files.walk(path)) {
+        if ('size' in file) yield { path: file.path, name: [...prefix, ...file.segments].join('/'), size: file.size };
+        else onSkip(file);
+      }
+    } else {
+      // An inaccessible path fails later, when it is opened, without stopping the other uploads.
+      yield { path, name, size: terminal.isInteractive ? await readFileSize(files, path).catch(() => 0) : 0 };
     }
   }
 }
 
-/** 0 for what will fail when it is read. */
-async function sizeOf(local: CommandContext['deps']['files'], path: string): Promise<number> {
-  try {
-    const file = await local.open(path);
-    await file.close();
-    return file.size ?? 0;
-  } catch {
-    return 0;
-  }
+async function readFileSize(files: LocalFiles, path: string): Promise<number> {
+  const file = await files.open(path);
+  await file.close();
+  return file.size ?? 0;
 }
 
-function lastName(path: string): string {
-  return basename(path);
-}
-
-/** The same for each way to write a path. */
-function pathOf(path: string): string {
-  return normalize(`${path}/`);
-}
-
-function fail(error: unknown): never {
-  throw new CommandFailure(EXIT.ERROR, messageOf(error));
+function throwOpenError(error: unknown): never {
+  throw new CommandFailure(EXIT.ERROR, getErrorMessage(error));
 }

@@ -1,65 +1,53 @@
-/** dht rm: removes objects, or with -r all below a prefix; it is no error when one isn't there. */
-import type { CommandContext, CommandFlags } from './command-context.ts';
-import { EXIT, usageFailure, type ExitCode } from './exit-code.ts';
+/** `dht rm`: deletes objects by key or by prefix. Deleting a missing object is not an error. */
+import type { Command } from 'commander';
+import { runBatch } from './batch.ts';
+import type { CommandContext } from './command-context.ts';
+import { createUsageError } from './exit-code.ts';
 import { NodeClient } from './node-client.ts';
-import { printable } from './progress-bar.ts';
-import { sideBySide } from './side-by-side.ts';
+import { printResult } from './output.ts';
 
-export const RM_FLAGS: CommandFlags = { values: [], switches: ['all'], canRecurse: true };
-
-export async function remove(context: CommandContext): Promise<ExitCode> {
-  const { args, deps } = context;
-  const isAll = args.has('all');
-  if (isAll && !args.isRecursive) throw usageFailure('--all is for dht rm -r');
-  if (args.isRecursive) return await removeAll(context, prefixOf(args.positionals, isAll));
-  if (args.positionals.length === 0) throw usageFailure('dht rm needs a NAME');
-  const client = new NodeClient(context);
-  const names = { items: args.positionals, nameOf: (name: string) => name, atOnceMax: 1 };
-  await sideBySide(deps.terminal, names, async (name) => {
-    tell(context, name, await client.remove(name));
-  });
-  return EXIT.OK;
+export function registerRmCommand(program: Command, context: CommandContext): void {
+  program
+    .command('rm [keys...]')
+    .description('delete objects')
+    .option('-r, --recursive', 'treat the argument as a prefix, which must end with a slash')
+    .option('--all', 'with -r, allow any prefix; without a prefix, delete every object')
+    .action(async (names: string[], { recursive, all = false }: { recursive?: boolean; all?: boolean }) => {
+      if (recursive) return await removeByPrefix(context, parsePrefix(names, all));
+      if (all) throw createUsageError('--all requires -r');
+      if (names.length === 0) throw createUsageError("missing required argument 'keys'");
+      const client = new NodeClient(context);
+      await runBatch(context.deps.terminal, { items: names, getName: String, concurrency: 1 }, async (name) => {
+        await removeObject(context, client, name);
+      });
+    });
 }
 
-/** What can't be taken back needs a prefix that means what it says: "photos" would take photos-of-anna/ too. */
-function prefixOf(positionals: readonly string[], isAll: boolean): string {
-  const [prefix = '', more] = positionals;
-  if (more !== undefined) throw usageFailure('dht rm -r needs one PREFIX');
-  if (isAll || prefix.endsWith('/')) return prefix;
-  if (prefix === '') throw usageFailure('dht rm -r needs a PREFIX; dht rm -r --all removes every object');
-  throw usageFailure(
-    `"${prefix}" has no slash at its end: say "${prefix}/" for the objects below it, or add --all for every name ` +
-      'that begins so',
-  );
+/** Requires a trailing slash by default, because "photos" would also match "photos-backup/". */
+function parsePrefix([prefix = '', ...extra]: readonly string[], allowAny: boolean): string {
+  if (extra.length > 0) throw createUsageError('-r accepts only one prefix');
+  if (allowAny || prefix.endsWith('/')) return prefix;
+  if (prefix === '') throw createUsageError('-r requires a prefix; use -r --all to delete every object');
+  throw createUsageError(`prefix "${prefix}" does not end with a slash; use "${prefix}/" or add --all`);
 }
 
-async function removeAll(context: CommandContext, prefix: string): Promise<ExitCode> {
-  const { args, deps } = context;
+async function removeByPrefix(context: CommandContext, prefix: string): Promise<void> {
   const client = new NodeClient(context);
-  let count = 0;
-  async function* names(): AsyncGenerator<string> {
-    for await (const { objects } of client.list(prefix, null)) yield* objects.map(({ name }) => name);
+  let removedCount = 0;
+  async function* listNames(): AsyncGenerator<string> {
+    for await (const { objects } of client.list(prefix)) yield* objects.map(({ name }) => name);
   }
   try {
-    await sideBySide(deps.terminal, { items: names(), nameOf: (name) => name }, async (name) => {
-      const wasThere = await client.remove(name);
-      if (wasThere) count += 1;
-      tell(context, name, wasThere);
+    await runBatch(context.deps.terminal, { items: listNames(), getName: String }, async (name) => {
+      if (await removeObject(context, client, name)) removedCount += 1;
     });
   } finally {
-    deps.terminal.print(
-      args.isJson
-        ? `${JSON.stringify({ prefix, removedCount: count })}\n`
-        : `${count} ${count === 1 ? 'object' : 'objects'} removed\n`,
-    );
+    printResult(context, { prefix, removedCount }, [`${removedCount} object${removedCount === 1 ? '' : 's'} removed`]);
   }
-  return EXIT.OK;
 }
 
-function tell({ args, deps }: CommandContext, name: string, removed: boolean): void {
-  deps.terminal.print(
-    args.isJson
-      ? `${JSON.stringify({ name, removed })}\n`
-      : `${printable(name)}  ${removed ? 'removed' : 'was not there'}\n`,
-  );
+async function removeObject(context: CommandContext, client: NodeClient, name: string): Promise<boolean> {
+  const removed = await client.remove(name);
+  printResult(context, { name, removed }, [`${name}  ${removed ? 'removed' : 'not found'}`]);
+  return removed;
 }

@@ -1,37 +1,68 @@
-/** The progress of several transfers as one bar: bytes of all of them, and the name that moved last. */
-import type { Clock } from '../../common/ports/clock.ts';
-import type { Terminal } from '../../common/ports/terminal.ts';
-import { ProgressBar } from './progress-bar.ts';
+import cliProgress from 'cli-progress';
+import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import type { CommandDeps } from './command-context.ts';
+import { CLEAR_LINE, escapeControlCharacters, formatBytes } from './output.ts';
 
+/** A single progress bar for all transfers of a command. It is displayed only if stderr is a terminal. */
 export class TransferProgress {
-  readonly #terminal: Terminal;
-  readonly #bar: ProgressBar;
-  #total = 0;
-  #done = 0;
+  readonly #deps: CommandDeps;
+  readonly #startedAt: MonotonicMs;
+  // SingleBar restores its initial cursor position on stop, which would overwrite lines printed in the meantime.
+  #display: cliProgress.MultiBar | null = null;
+  #bar: cliProgress.SingleBar | null = null;
+  #totalBytes = 0;
+  #transferredBytes = 0;
 
-  constructor(deps: { readonly terminal: Terminal; readonly clock: Clock }) {
-    this.#terminal = deps.terminal;
-    this.#bar = new ProgressBar(deps);
+  constructor(deps: CommandDeps) {
+    this.#deps = deps;
+    this.#startedAt = deps.clock.monotonicNow();
   }
 
-  /** Bytes that are to come. */
-  expect(bytes: number): void {
-    this.#total += bytes;
+  addToTotal(bytes: number): void {
+    this.#totalBytes += bytes;
   }
 
-  /** Bytes that came, or, below 0, that have to come again. */
-  moved(bytes: number, name: string): void {
-    this.#done += bytes;
-    this.#bar.show(this.#done, this.#total, name);
+  /** @param bytes - Negative if a transfer restarts. */
+  advance(bytes: number, name: string): void {
+    if (!this.#deps.terminal.isInteractive) return;
+    this.#transferredBytes += bytes;
+    const seconds = elapsedMs(this.#startedAt, this.#deps.clock.monotonicNow()) / 1000;
+    const rate = formatBytes(seconds > 0 ? this.#transferredBytes / seconds : 0);
+    const payload = { rate, name: escapeControlCharacters(name) };
+    if (this.#bar === null) {
+      this.#display = this.#createDisplay();
+      this.#bar = this.#display.create(this.#totalBytes, this.#transferredBytes, payload);
+      this.#display.update();
+    }
+    this.#bar.setTotal(this.#totalBytes);
+    this.#bar.update(this.#transferredBytes, payload);
   }
 
-  /** A line of results above the bar. */
+  /** Prints to stdout above the bar. */
   print(text: string): void {
-    this.#bar.clear();
-    this.#terminal.print(text);
+    if (this.#bar !== null) this.#deps.terminal.note(CLEAR_LINE);
+    this.#deps.terminal.print(text);
   }
 
-  clear(): void {
-    this.#bar.clear();
+  stop(): void {
+    this.#display?.stop();
+    this.#display = this.#bar = null;
+  }
+
+  #createDisplay(): cliProgress.MultiBar {
+    const { terminal } = this.#deps;
+    const stream = { isTTY: true, columns: terminal.columns - 1, write: (text: string) => terminal.note(text) };
+    return new cliProgress.MultiBar({
+      stream: stream as unknown as NodeJS.WritableStream,
+      format: '[{bar}] {percentage}%  {rate}/s  ETA {eta_formatted}  {name}',
+      formatTime: (seconds, ...rest) =>
+        Number.isFinite(seconds) ? cliProgress.Format.TimeFormat(seconds, ...rest) : '?',
+      barsize: 30,
+      etaBuffer: 1000,
+      // Truncate long lines. The default disables wrapping in the terminal, which would persist after Ctrl-C.
+      linewrap: true,
+      forceRedraw: true,
+      clearOnComplete: true,
+    });
   }
 }

@@ -1,28 +1,26 @@
-/**
- * The port through which a command asks a node. Bodies of any length pass piece by piece; whoever reads sets the pace.
- */
+/** The HTTP client port used by the CLI and the canary. Uploads and downloads are streamed with backpressure. */
 import type { BodyReader, BodySource } from '../domain/object-operation.ts';
 
 export interface HttpRequest {
   readonly method: 'GET' | 'PUT' | 'POST' | 'DELETE';
-  /** The path goes out as it is written: nothing is normalised. */
+  /** The path is sent verbatim, without normalization. */
   readonly url: string;
   readonly headers: Readonly<Record<string, string>>;
   readonly body: Uint8Array | null;
-  /** Milliseconds without any byte after which it fails. */
+  /** The request fails if the server neither accepts nor sends data for this long. */
   readonly idleTimeoutMs: number;
 }
 
-/** A request whose body is read while it is sent. */
+/** A request with a streamed body. */
 export interface HttpUpload extends Omit<HttpRequest, 'body'> {
   readonly source: BodySource;
-  /** Bytes of the body; null: as many as the source has. */
+  /** Content length in bytes, or null for chunked transfer encoding. */
   readonly size: number | null;
 }
 
 interface HttpHead {
   readonly status: number;
-  /** Names in lower case. */
+  /** Header names are lowercase. */
   readonly headers: ReadonlyMap<string, string>;
 }
 
@@ -30,14 +28,14 @@ export interface HttpResponse extends HttpHead {
   readonly body: Buffer;
 }
 
-/** `next` rejects when the answer breaks off. */
 export interface HttpDownload extends HttpHead {
+  /** `next` throws NoResponseError if the connection fails before the body is complete. */
   readonly body: BodyReader;
 }
 
-/** Why there is no answer, in words that can be shown. */
+/** No complete response was received. The message is suitable for users. */
 export class NoAnswer extends Error {
-  /** Whether a part of the request may have reached the server. False: there was no connection yet. */
+  /** False only if the server cannot have received any part of the request. */
   readonly mayHaveArrived: boolean;
 
   constructor(message: string, mayHaveArrived: boolean, options?: { readonly cause: unknown }) {
@@ -46,12 +44,12 @@ export class NoAnswer extends Error {
   }
 }
 
-/** All reject with NoAnswer when there is none; `upload` also with what its source rejects with. */
+/** All methods throw NoResponseError on network errors and timeouts. Requests are never retried. */
 export interface HttpClient {
-  /** The whole answer; rejects also when it is longer than the client takes. */
+  /** Buffers the response. Throws if it exceeds the client's size limit. */
   send(request: HttpRequest): Promise<HttpResponse>;
-  /** The same. An answer that comes early ends the sending. */
+  /** Like `send`, but stops sending if the server responds early. Errors from the source are rethrown unchanged. */
   upload(request: HttpUpload): Promise<HttpResponse>;
-  /** Resolves with the head; the body waits to be read, or cancelled. */
+  /** Resolves when the headers arrive. The caller must read or cancel the body. */
   download(request: HttpRequest): Promise<HttpDownload>;
 }

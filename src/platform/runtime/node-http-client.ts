@@ -1,7 +1,5 @@
-/** The HttpClient port on node:http and node:https: not fetch, which rewrites paths with dot segments. */
-import type * as http from 'node:http';
-import * as https from 'node:https';
-import type { BodyReader } from '../../common/domain/object-operation.ts';
+import type { Readable } from 'node:stream';
+import type { Agent, buildConnector } from 'undici';
 import {
   NoAnswer,
   type HttpClient,
@@ -10,232 +8,130 @@ import {
   type HttpResponse,
   type HttpUpload,
 } from '../../common/ports/http-client.ts';
-import { nodeHttp } from './node-http.ts';
 
 export interface NodeHttpClientOptions {
-  /** Of an answer that is collected. */
+  /** Size limit for buffered response bodies. */
   readonly bytesMax: number;
-  /** Bytes of a body from which on the node is asked first whether it takes it. */
-  readonly expectBytesMin: number;
-  /** Milliseconds until the body is sent without an answer to that: not every server knows the question. */
-  readonly expectTimeoutMs: number;
+  /** Socket and TLS options for new connections. */
+  readonly connect?: buildConnector.BuildOptions;
 }
 
-type Fail = (error: Error) => void;
-
+/** HttpClient on undici's dispatcher API. Unlike `fetch`, that API does not normalize dot segments in paths. */
 export class NodeHttpClient implements HttpClient {
   readonly #options: NodeHttpClientOptions;
+  /** Errors that occurred while connecting, before any request was sent. */
+  readonly #connectErrors = new WeakSet<Error>();
+  #agent: Promise<Agent> | null = null;
 
   constructor(options: NodeHttpClientOptions) {
     this.#options = options;
   }
 
-  send(request: HttpRequest): Promise<HttpResponse> {
-    return new Promise((resolve, reject) => {
-      const { body } = request;
-      const sent = open(
-        request,
-        body === null ? {} : { 'content-length': String(body.length) },
-        reject,
-        (response, fail) => {
-          this.#collect(response, resolve, fail);
-        },
-      );
-      sent?.end(body ?? undefined);
-    });
+  async send(request: HttpRequest): Promise<HttpResponse> {
+    return await this.#buffer(request.url, await this.download(request));
   }
 
-  upload(upload: HttpUpload): Promise<HttpResponse> {
-    return new Promise((resolve, reject) => {
-      const { size } = upload;
-      const isAskedFirst = size === null || size >= this.#options.expectBytesMin;
-      const length = size === null ? { 'transfer-encoding': 'chunked' } : { 'content-length': String(size) };
-      const extra = { ...length, ...(isAskedFirst && { expect: '100-continue' }) };
-      let isAnswered = false;
-      const sent = open(upload, extra, reject, (response, fail) => {
-        isAnswered = true;
-        this.#collect(
-          response,
-          (answer) => {
-            resolve(answer);
-            // What was not sent yet never will be, so this connection is of no more use.
-            if (!sent?.writableFinished) sent?.destroy();
-          },
-          fail,
-        );
-      });
-      if (sent === null) return;
-      const begin = (): void =>
-        void pump(upload, sent, () => isAnswered).catch((error: unknown) => {
-          reject(error as Error);
-          sent.destroy();
-        });
-      if (isAskedFirst) whenContinued(sent, this.#options.expectTimeoutMs, begin);
-      else begin();
-    });
+  async upload({ source, size, ...request }: HttpUpload): Promise<HttpResponse> {
+    // undici sends the headers with the first chunk. Read it before connecting, or a slow source could time out.
+    const firstChunk = await source.next();
+    let sourceError: unknown = null;
+    async function* readChunks(): AsyncGenerator<Uint8Array> {
+      let sentBytes = 0;
+      try {
+        for (let chunk = firstChunk; chunk !== null; chunk = await source.next()) {
+          sentBytes += chunk.length;
+          if (size !== null && sentBytes > size) break;
+          yield chunk;
+        }
+        if (size !== null && sentBytes !== size) throw new Error(`body length does not match Content-Length ${size}`);
+      } catch (error) {
+        sourceError = error;
+        throw error;
+      }
+    }
+    const headers = size === null ? request.headers : { ...request.headers, 'content-length': String(size) };
+    try {
+      return await this.#buffer(request.url, await this.#request({ ...request, headers }, readChunks()));
+    } catch (error) {
+      throw sourceError ?? error;
+    }
   }
 
   download(request: HttpRequest): Promise<HttpDownload> {
-    return new Promise((resolve, reject) => {
-      open(request, {}, reject, (response) => {
-        resolve({
-          status: response.statusCode ?? 0,
-          headers: headersOf(response),
-          body: readerOf(response, new URL(request.url).origin),
-        });
-      })?.end();
-    });
+    return this.#request(request, request.body);
   }
 
-  #collect(response: http.IncomingMessage, resolve: (response: HttpResponse) => void, fail: Fail): void {
-    const chunks: Buffer[] = [];
-    let byteCount = 0;
-    response.on('data', (chunk: Buffer) => {
-      byteCount += chunk.length;
-      if (byteCount <= this.#options.bytesMax) {
-        chunks.push(chunk);
-        return;
-      }
-      fail(new Error(`the answer is longer than ${this.#options.bytesMax} bytes`));
-      response.destroy();
-    });
-    response.on('error', fail);
-    response.on('end', () => {
-      if (!response.complete) return fail(new Error('the answer broke off'));
-      resolve({ status: response.statusCode ?? 0, headers: headersOf(response), body: Buffer.concat(chunks) });
-    });
-  }
-}
-
-/** The request with its head; null: it can't be sent. `reject` gets what can be shown. */
-function open(
-  { method, url, headers, idleTimeoutMs }: Omit<HttpRequest, 'body'>,
-  extra: Record<string, string>,
-  reject: Fail,
-  onResponse: (response: http.IncomingMessage, fail: Fail) => void,
-): http.ClientRequest | null {
-  const [, origin = '', path = ''] = /^(https?:\/\/[^/?#]+)(.*)$/.exec(url) ?? [];
-  const server = URL.parse(origin);
-  if (server === null) {
-    reject(new NoAnswer(`${url} is no http URL`, false));
-    return null;
-  }
-  const isSecure = server.protocol === 'https:';
-  let isConnected = false;
-  const fail: Fail = (error) => {
-    reject(noAnswer(origin, error, isConnected && !isCertificateRefusal(error)));
-  };
-  try {
-    const request = (isSecure ? https : nodeHttp).request(
-      {
-        method,
-        hostname: server.hostname.replace(/^\[|\]$/g, ''),
-        port: server.port === '' ? undefined : server.port,
-        path: path === '' ? '/' : path,
-        headers: { ...headers, ...extra },
-        timeout: idleTimeoutMs,
-      },
-      (response) => {
-        onResponse(response, fail);
-      },
-    );
-    request.on('socket', (socket) => {
-      if (request.reusedSocket) isConnected = true;
-      else
-        socket.once(isSecure ? 'secureConnect' : 'connect', () => {
-          isConnected = true;
-        });
-    });
-    request.on('timeout', () => request.destroy(new Error(`nothing came for ${idleTimeoutMs / 1000} s`)));
-    request.on('error', fail);
-    return request;
-  } catch (error) {
-    // A header or a path with characters that can't be sent.
-    fail(error as Error);
-    return null;
-  }
-}
-
-/** A server that wants a certificate says so after the handshake, and has read no request by then. */
-function isCertificateRefusal({ code }: NodeJS.ErrnoException): boolean {
-  return /^ERR_SSL_.*CERTIFICATE/.test(code ?? '');
-}
-
-/** Sends the source's bytes, no faster than they are taken; rejects with what the source rejects with. */
-async function pump(
-  { source, size }: HttpUpload,
-  request: http.ClientRequest,
-  isAnswered: () => boolean,
-): Promise<void> {
-  let sentBytes = 0;
-  for (;;) {
-    const piece = await source.next();
-    if (request.destroyed || isAnswered()) return;
-    if (piece === null) break;
-    sentBytes += piece.length;
-    if (size !== null && sentBytes > size) break;
-    if (!request.write(piece))
-      await new Promise<void>((resolve) => {
-        whenRoom(request, resolve);
+  async #request(
+    { method, url, headers, idleTimeoutMs }: Omit<HttpRequest, 'body'>,
+    body: Uint8Array | AsyncIterable<Uint8Array> | null,
+  ): Promise<HttpDownload> {
+    const [, origin = '', path = ''] = /^(https?:\/\/[^/?#]+)(.*)$/.exec(url) ?? [];
+    if (!URL.canParse(origin)) throw new NoAnswer(`invalid HTTP URL: ${url}`, false);
+    const rethrow = (error: Error): never => {
+      throw new NoAnswer(`no response from ${origin} (${describeError(error)})`, this.#mayHaveArrived(error), {
+        cause: error,
       });
+    };
+    const agent = await (this.#agent ??= this.#createAgent());
+    const timeouts = { headersTimeout: idleTimeoutMs, bodyTimeout: idleTimeoutMs };
+    // undici accepts async iterables as bodies, although its types omit them.
+    const response = await agent
+      .request({ origin, path: path || '/', method, headers, body: body as Readable | null, ...timeouts })
+      .catch(rethrow);
+    const chunks: AsyncIterator<Buffer, undefined> = response.body[Symbol.asyncIterator]();
+    // Errors surface in `next`. Without a listener, an error on an unread body would crash the process.
+    response.body.on('error', () => undefined);
+    return {
+      status: response.statusCode,
+      headers: new Map(Object.entries(response.headers).map(([name, value]) => [name, String(value)])),
+      body: {
+        next: () => chunks.next().then(({ value }) => value ?? null, rethrow),
+        cancel: () => void response.body.destroy(),
+      },
+    };
   }
-  if (size !== null && sentBytes !== size)
-    throw new Error(`the body has another length than the ${size} bytes announced`);
-  request.end();
-}
 
-function whenRoom(request: http.ClientRequest, fn: () => void): void {
-  const go = (): void => {
-    for (const event of ['drain', 'close', 'response']) request.off(event, go);
-    fn();
-  };
-  for (const event of ['drain', 'close', 'response']) request.on(event, go);
-}
-
-/** Runs `fn` once, when the server wants the body or has said nothing for a while; not when it answers otherwise. */
-function whenContinued(request: http.ClientRequest, timeoutMs: number, fn: () => void): void {
-  const go = (): void => {
-    clearTimeout(timer);
-    // The server may still ask after that: two that read one source would mix its pieces.
-    request.off('continue', go);
-    fn();
-  };
-  const timer = setTimeout(go, timeoutMs);
-  request.on('continue', go);
-  for (const event of ['response', 'close'])
-    request.on(event, () => {
-      clearTimeout(timer);
+  /** Imports undici on first use, so that `dht node` never loads it. */
+  async #createAgent(): Promise<Agent> {
+    const undici = await import('undici');
+    const connector = undici.buildConnector(this.#options.connect ?? {});
+    return new undici.Agent({
+      connect: (target, callback) =>
+        connector(target, (...result) => {
+          const [error, socket] = result;
+          if (error !== null) this.#connectErrors.add(error);
+          // Preserve TLS alerts, which undici would otherwise replace with "other side closed".
+          else socket.once('error', (socketError: Error) => socket.destroy(socketError));
+          callback(...result);
+        }),
     });
-  request.flushHeaders();
-}
+  }
 
-function readerOf(response: http.IncomingMessage, server: string): BodyReader {
-  const pieces = response[Symbol.asyncIterator]();
-  return {
-    next: async () => {
-      try {
-        const { value, done } = (await pieces.next()) as IteratorResult<Buffer, undefined>;
-        return done === true ? null : value;
-      } catch (error) {
-        throw noAnswer(server, error as Error);
+  async #buffer(url: string, { body, ...head }: HttpDownload): Promise<HttpResponse> {
+    const { bytesMax } = this.#options;
+    const chunks: Buffer[] = [];
+    let size = 0;
+    for (let chunk = await body.next(); chunk !== null; chunk = await body.next()) {
+      size += chunk.length;
+      if (size > bytesMax) {
+        body.cancel();
+        throw new NoAnswer(`response from ${new URL(url).origin} exceeds ${bytesMax} bytes`, true);
       }
-    },
-    cancel: () => {
-      response.destroy();
-    },
-  };
+      chunks.push(chunk);
+    }
+    return { ...head, body: Buffer.concat(chunks) };
+  }
+
+  #mayHaveArrived(error: NodeJS.ErrnoException): boolean {
+    // In TLS 1.3 a server rejects a missing client certificate after the handshake, but before it reads the request.
+    return !this.#connectErrors.has(error) && !/^UND_ERR_INVALID_ARG$|^ERR_SSL_.*CERTIFICATE/.test(error.code ?? '');
+  }
 }
 
-function headersOf(response: http.IncomingMessage): ReadonlyMap<string, string> {
-  return new Map(Object.entries(response.headers).map(([name, value]) => [name, String(value)]));
-}
-
-function noAnswer(server: string, error: Error, mayHaveArrived = true): NoAnswer {
-  return new NoAnswer(`no answer from ${server} (${reasonOf(error)})`, mayHaveArrived, { cause: error });
-}
-
-function reasonOf(error: Error): string {
-  if (error instanceof AggregateError)
-    return error.errors.map((one: unknown) => (one instanceof Error ? one.message : String(one))).join(', ');
+function describeError(error: Error): string {
+  // A host with several addresses fails with an AggregateError that has no message of its own.
+  if ('errors' in error && Array.isArray(error.errors)) return (error.errors as Error[]).map(describeError).join(', ');
+  if (/wrong version number|packet length too long/.test(error.message))
+    return 'the port does not use TLS; try http://';
   return error.message;
 }

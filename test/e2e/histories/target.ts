@@ -28,7 +28,7 @@ const BUCKET = 'workload';
 const REQUEST_TIMEOUT_MS = 30_000;
 const SETUP_TIMEOUT_MS = 120_000;
 
-const http = new NodeHttpClient({ bytesMax: 2 ** 26, expectBytesMin: Infinity, expectTimeoutMs: 0 });
+const http = new NodeHttpClient({ bytesMax: 2 ** 26 });
 
 /** Sends one request. Rejects if no response arrives. */
 export function sendRequest(request: S3Request, idleTimeoutMs = REQUEST_TIMEOUT_MS): Promise<HttpResponse> {

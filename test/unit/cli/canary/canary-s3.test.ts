@@ -27,7 +27,7 @@ let gateway: S3Gateway;
 let client: S3Client;
 let running: Canary[];
 let requests: HttpRequest[];
-let notes: string[];
+let logLines: string[];
 /** Replaces the network for the canary's requests. */
 let intercept: (request: HttpRequest) => Promise<HttpResponse>;
 
@@ -35,7 +35,7 @@ beforeEach(async () => {
   gateway = await S3Gateway.start();
   const endpoint = (): string => `http://${gateway.host}`;
   client = new S3Client({ bucket: BUCKET, credential: ROOT_KEY, endpoint, send: sendRequest, wallNow: Date.now });
-  [running, requests, notes] = [[], [], []];
+  [running, requests, logLines] = [[], [], []];
   intercept = (request) => sendRequest(request);
 });
 
@@ -52,7 +52,7 @@ function start(options: Partial<CanaryOptions> = {}): { readonly canary: Canary;
   const meter = new PromMeter({ version: '1', revision: '1', nodeVersion: '1' });
   const [clock, random, http] = [new NodeClock(), new NodeRandom(), { send } as HttpClient];
   const canary = new Canary(
-    { clock, random, http, meter, note: (line) => notes.push(line) },
+    { clock, random, http, meter, note: (line) => logLines.push(line) },
     {
       ...{ api: 'auto', bucket: BUCKET, prefix: 'canary/', seed: 'abc', objects: OBJECTS, rate: 1000, sizeMax: 2000 },
       ...{ gateways: [`http://${gateway.host}`], token: `${ROOT_KEY.id}:${ROOT_KEY.secret}`, timeoutMs: 60_000 },
@@ -72,31 +72,31 @@ async function stop(canary: Canary): Promise<void> {
 async function until(condition: () => boolean): Promise<void> {
   const deadline = performance.now() + 100_000;
   while (!condition()) {
-    if (performance.now() > deadline) throw new Error(`Timed out; the canary logged: ${notes.join('\n')}`);
+    if (performance.now() > deadline) throw new Error(`Timed out; the canary logged: ${logLines.join('\n')}`);
     await sleep(5);
   }
 }
 
-const count = (method: string, url: RegExp): number =>
+const countRequests = (method: string, url: RegExp): number =>
   requests.filter((request) => request.method === method && url.test(request.url)).length;
 
-async function untilVersionsDeleted(more: number): Promise<void> {
-  const target = count('DELETE', /versionId=/) + more;
-  await until(() => count('DELETE', /versionId=/) >= target);
+async function untilVersionsDeleted(additional: number): Promise<void> {
+  const target = countRequests('DELETE', /versionId=/) + additional;
+  await until(() => countRequests('DELETE', /versionId=/) >= target);
 }
 
-const registers = (prefix: string): readonly string[] =>
+const listRegisters = (prefix: string): readonly string[] =>
   gateway.registers.names().filter((name) => name.startsWith(prefix));
 
 test('signs its requests, uses multipart uploads and keeps few versions', async () => {
   const { canary, meter } = start();
-  await until(() => count('PUT', /partNumber=2/) > 0);
+  await until(() => countRequests('PUT', /partNumber=2/) > 0);
   await untilVersionsDeleted(20);
   await stop(canary);
   expect(canary.findings).toEqual(NO_FINDINGS);
   const s3Requests = requests.filter(({ url }) => !url.endsWith('/v1/objects/canary/state'));
   expect(s3Requests.filter(({ headers }) => !headers['authorization']?.startsWith('AWS4-HMAC-SHA256'))).toEqual([]);
-  expect(registers(VERSION_PREFIX).length).toBeLessThanOrEqual(4 * OBJECTS);
+  expect(listRegisters(VERSION_PREFIX).length).toBeLessThanOrEqual(4 * OBJECTS);
   expect(await meter.text()).toContain('dht_canary_s3_enabled 1\n');
   expect(await meter.text()).not.toMatch(/result="(error|conflict|unknown|unavailable)"} [1-9]/);
 });
@@ -129,27 +129,27 @@ test('does not abort an upload that is in flight', async () => {
     return await sendRequest(request);
   };
   start({ objects: 1 });
-  await until(() => count('POST', /uploadId=/) + count('DELETE', /uploadId=/) > 0);
-  expect(count('DELETE', /uploadId=/)).toBe(0);
+  await until(() => countRequests('POST', /uploadId=/) + countRequests('DELETE', /uploadId=/) > 0);
+  expect(countRequests('DELETE', /uploadId=/)).toBe(0);
 });
 
 test('reports nothing when requests fail, lose their response or apply late, across restarts', async () => {
-  const late: Promise<unknown>[] = [];
-  let sent = 0;
+  const delayedRequests: Promise<unknown>[] = [];
+  let requestCount = 0;
   intercept = async (request) => {
-    // Startup retries only after a second, so it is spared.
-    if (/state$|versioning|canary$/.test(request.url) || ++sent % 7 !== 0) return await sendRequest(request);
-    if (sent % 3 === 0) await sendRequest(request);
-    if (sent % 3 === 1) late.push(sleep(sent % 50).then(() => sendRequest(request)));
-    throw new NoAnswer('planted', true);
+    // Do not inject faults into startup, which waits a second before each retry.
+    if (/state$|versioning|canary$/.test(request.url) || ++requestCount % 7 !== 0) return await sendRequest(request);
+    if (requestCount % 3 === 0) await sendRequest(request);
+    if (requestCount % 3 === 1) delayedRequests.push(sleep(requestCount % 50).then(() => sendRequest(request)));
+    throw new NoAnswer('injected', true);
   };
   for (let i = 0; i < 4; i++) {
     const { canary } = start();
     await untilVersionsDeleted(10);
     await stop(canary);
   }
-  await Promise.all(late);
-  expect(notes.filter((note) => note.startsWith('FOUND'))).toEqual([]);
+  await Promise.all(delayedRequests);
+  expect(logLines.filter((line) => line.startsWith('FOUND'))).toEqual([]);
 });
 
 test.each<[keyof Findings, string, () => void]>([
@@ -158,7 +158,7 @@ test.each<[keyof Findings, string, () => void]>([
     'a noncurrent version is dropped',
     () => {
       gateway.registers.before = () => {
-        for (const name of registers(VERSION_PREFIX)) gateway.registers.registers.delete(name);
+        for (const name of listRegisters(VERSION_PREFIX)) gateway.registers.registers.delete(name);
         return Promise.resolve();
       };
     },
@@ -201,8 +201,8 @@ test.each<[keyof Findings, string, () => void]>([
       };
     },
   ],
-])('counts as %s: %s', async (finding, _fault, plant) => {
-  plant();
+])('reports %s when %s', async (finding, _fault, injectFault) => {
+  injectFault();
   const { canary } = start();
   await until(() => canary.findings[finding] > 0);
   expect({ ...canary.findings, [finding]: 0 }).toEqual(NO_FINDINGS);
@@ -212,7 +212,7 @@ test('detects noncurrent versions that were lost while it was stopped', async ()
   const first = start().canary;
   await untilVersionsDeleted(10);
   await stop(first);
-  for (const name of registers(VERSION_PREFIX)) gateway.registers.registers.delete(name);
+  for (const name of listRegisters(VERSION_PREFIX)) gateway.registers.registers.delete(name);
   const second = start().canary;
   await until(() => second.findings.lost > 0);
 });
@@ -225,38 +225,38 @@ test('deletes its retired keys and abandoned uploads, and nothing else', async (
     await client.putObject(key, body);
     await client.stageUpload(key, body);
   }
-  const keysOf = async (): Promise<readonly string[]> => {
+  const listKeys = async (): Promise<readonly string[]> => {
     const listing = await client.listVersions('');
     return listing.kind === 'ok' ? listing.versions.map(({ key }) => key) : [];
   };
   const { canary } = start({ rate: 0.01 });
-  await until(() => count('DELETE', /uploadId=/) > 0);
+  await until(() => countRequests('DELETE', /uploadId=/) > 0);
   await stop(canary);
   const foreign = ['canary/1-not-ours', 'canary/1-not-ours', 'canary/other/1', 'canary/other/1'];
-  expect(await keysOf()).toEqual(foreign);
-  expect(registers(UPLOAD_PREFIX)).toHaveLength(2);
+  expect(await listKeys()).toEqual(foreign);
+  expect(listRegisters(UPLOAD_PREFIX)).toHaveLength(2);
 
-  const again = start().canary;
+  const restarted = start().canary;
   await untilVersionsDeleted(5);
-  await stop(again);
+  await stop(restarted);
   await client.stageUpload('canary/0', body);
   expect(await cleanUpBucket(client, 'canary/')).toMatchObject({ kind: 'clean' });
-  expect(await keysOf()).toEqual(foreign);
-  expect(registers(UPLOAD_PREFIX)).toHaveLength(2);
+  expect(await listKeys()).toEqual(foreign);
+  expect(listRegisters(UPLOAD_PREFIX)).toHaveLength(2);
 });
 
 test('deletes nothing when it cannot save its state', async () => {
   await client.ensureVersionedBucket();
   await client.putObject('canary/1.7', Buffer.from('x'));
   const first = start({ rate: 1000, api: 's3' }).canary;
-  const isListing = (): boolean => count('GET', /\?versions/) > 0;
+  const isListing = (): boolean => countRequests('GET', /\?versions/) > 0;
   intercept = (request) =>
     request.url.endsWith('/state') && isListing()
-      ? Promise.reject(new NoAnswer('planted', false))
+      ? Promise.reject(new NoAnswer('injected', false))
       : sendRequest(request);
-  await until(() => count('GET', /\?uploads/) > 0 && count('PUT', /state$/) > 20);
+  await until(() => countRequests('GET', /\?uploads/) > 0 && countRequests('PUT', /state$/) > 20);
   await stop(first);
-  expect(count('DELETE', /./)).toBe(0);
+  expect(countRequests('DELETE', /./)).toBe(0);
 });
 
 test('keeps its state when it switches between /v1 and S3', async () => {
@@ -266,35 +266,35 @@ test('keeps its state when it switches between /v1 and S3', async () => {
     await until(() => requests.length > target);
     await stop(canary);
   }
-  expect(notes.map((note) => note.split(' ')[0])).toEqual(['starts', 'starts', 'resumes', 'resumes']);
+  expect(logLines.map((line) => line.split(' ')[0])).toEqual(['starting', 'starting', 'resuming', 'resuming']);
 });
 
 test('falls back to /v1 with a warning if it may not create the bucket, unless S3 is required', async () => {
   const key = await gateway.addUser('limited', [{ resource: 'canary/', rights: ['read', 'write', 'delete'] }]);
   const token = `${key.id}:${key.secret}`;
   const { canary, meter } = start({ token });
-  await until(() => count('PUT', /v1\/objects\/canary\/\d/) > 0);
+  await until(() => countRequests('PUT', /v1\/objects\/canary\/\d/) > 0);
   await stop(canary);
-  expect(notes[0]).toMatch(/^WARNING: .*AccessDenied.*falling back to \/v1/);
+  expect(logLines[0]).toMatch(/^WARNING: .*AccessDenied.*falling back to \/v1/);
   expect(await meter.text()).toContain('dht_canary_s3_enabled 0\n');
 
-  notes = [];
+  logLines = [];
   start({ token, api: 's3' });
-  await until(() => notes.length > 0);
-  expect(notes[0]).toMatch(/^waits for the ring: .*AccessDenied/);
+  await until(() => logLines.length > 0);
+  expect(logLines[0]).toMatch(/^waiting for the cluster: .*AccessDenied/);
 });
 
 test('names the settings to check when its credential is rejected', async () => {
   start({ token: `${ROOT_KEY.id}:wrong-secret` });
-  await until(() => notes.length > 0);
-  expect(notes[0]).toMatch(/DHT_ERR_UNAUTHORIZED.*DHT_TOKEN/);
+  await until(() => logLines.length > 0);
+  expect(logLines[0]).toMatch(/DHT_ERR_UNAUTHORIZED.*DHT_TOKEN/);
 });
 
-test('sends a token without a name as a bearer token, and says so', async () => {
+test('sends a token without a name as a bearer token and logs that requests are unsigned', async () => {
   const authorization = `Bearer ${ROOT_KEY.id}:${ROOT_KEY.secret}`;
   intercept = (request) => sendRequest({ ...request, headers: { ...request.headers, authorization } });
   start({ token: 'bare' });
   await untilVersionsDeleted(1);
   expect(new Set(requests.map(({ headers }) => headers['authorization']))).toEqual(new Set(['Bearer bare']));
-  expect(notes[0]).toContain('unsigned');
+  expect(logLines[0]).toContain('unsigned');
 });

@@ -1,4 +1,4 @@
-/** The canary against a ring in virtual time: honest trouble is never a finding, and everything planted is one. */
+/** The canary against a fake cluster in virtual time. It must tolerate legal faults and detect every injected bug. */
 import { describe, expect, test } from '@jest/globals';
 import { Canary, type CanaryOptions } from '../../../../src/cli/canary/canary.ts';
 import { CanaryRequests } from '../../../../src/cli/canary/canary-requests.ts';
@@ -30,29 +30,29 @@ interface World {
   minutes(count: number): Promise<void>;
 }
 
-async function inWorld(seed: number, play: (world: World) => Promise<void>): Promise<void> {
+async function runInWorld(seed: number, scenario: (world: World) => Promise<void>): Promise<void> {
   const simulation = new Simulation({ seed, durationMsMax: 100 * 3_600_000, eventsMax: 10_000_000, linesMax: 100 });
-  const ring = new FakeRing(simulation.clock, simulation.random.fork('ring'));
+  const cluster = new FakeRing(simulation.clock, simulation.random.fork('ring'));
   const notes: string[] = [];
   let starts = 0;
   let failure: unknown = null;
-  const failed = (what: string): never => {
-    failure = new Error(what);
+  const fail = (message: string): never => {
+    failure = new Error(message);
     throw failure as Error;
   };
   const { violations } = await simulation.run(async () => {
     try {
-      await play({
+      await scenario({
         simulation,
-        ring,
+        ring: cluster,
         notes,
-        start: (options = {}, http = ring) => {
+        start: (options = {}, http = cluster) => {
           const meter = new PromMeter({ version: '1', revision: '1', nodeVersion: '1' });
           const random = simulation.random.fork(`canary ${(starts += 1)}`);
           const below = random.below.bind(random);
-          // As the real source of chance has it.
+          // Enforce the same precondition as the production Random.
           random.below = (bound) =>
-            Number.isInteger(bound) && bound > 0 ? below(bound) : failed(`a bound of ${bound}`);
+            Number.isInteger(bound) && bound > 0 ? below(bound) : fail(`Invalid bound ${bound}`);
           const canary = new Canary(
             { clock: simulation.clock, random, http, meter, note: (line) => notes.push(line) },
             { ...OPTIONS, ...options },
@@ -70,13 +70,13 @@ async function inWorld(seed: number, play: (world: World) => Promise<void>): Pro
   expect(violations).toEqual([]);
 }
 
-/** Minutes of peace, the planted bug, minutes until it has to be seen. */
-async function findingsOf(seed: number, plant: (ring: FakeRing) => void): Promise<Findings> {
+/** Runs for five minutes, injects the bug, and returns the findings after five more minutes. */
+async function collectFindings(seed: number, injectBug: (cluster: FakeRing) => void): Promise<Findings> {
   let findings = NO_FINDINGS;
-  await inWorld(seed, async ({ ring, start, minutes }) => {
+  await runInWorld(seed, async ({ ring: cluster, start, minutes }) => {
     const { canary } = start();
     await minutes(5);
-    plant(ring);
+    injectBug(cluster);
     await minutes(5);
     findings = canary.findings;
     canary.stop();
@@ -84,147 +84,147 @@ async function findingsOf(seed: number, plant: (ring: FakeRing) => void): Promis
   return findings;
 }
 
-function someObject(ring: FakeRing): readonly [string, Stored] {
-  const found = [...ring.objects].find(([name]) => name !== stateName('canary/'));
-  if (found === undefined) throw new Error('nothing is stored');
-  return found;
+function pickObject(cluster: FakeRing): readonly [string, Stored] {
+  const entry = [...cluster.objects].find(([name]) => name !== stateName('canary/'));
+  if (entry === undefined) throw new Error('No objects are stored');
+  return entry;
 }
 
 describe('a canary', () => {
-  test.each([1, 2, 3, 4])(
-    'finds nothing in a ring that only refuses, is silent, and applies late (seed %d)',
-    async (seed) => {
-      await inWorld(seed, async ({ ring, start, minutes }) => {
-        ring.troubleRate = [0, 0.05, 0.2, 0.5][seed % 4] ?? 0;
-        const { canary, meter } = start();
-        for (let i = 0; i < 3; i++) {
-          ring.troubleRate = i % 2 === 0 ? ring.troubleRate : 0.1;
-          await minutes(15);
-        }
-        expect(canary.findings).toEqual(NO_FINDINGS);
-        const text = await meter.text();
-        expect(/dht_canary_acknowledged_writes_total (\d+)/.exec(text)?.[1]).toMatch(/^\d{3,}$/);
-        expect(ring.objects.size).toBeLessThan(3 * OPTIONS.objects);
-        canary.stop();
-      });
-    },
-  );
+  test.each([1, 2, 3, 4])('reports nothing for rejections, timeouts and delayed writes (seed %d)', async (seed) => {
+    await runInWorld(seed, async ({ ring: cluster, start, minutes }) => {
+      cluster.troubleRate = [0, 0.05, 0.2, 0.5][seed % 4] ?? 0;
+      const { canary, meter } = start();
+      for (let i = 0; i < 3; i++) {
+        cluster.troubleRate = i % 2 === 0 ? cluster.troubleRate : 0.1;
+        await minutes(15);
+      }
+      expect(canary.findings).toEqual(NO_FINDINGS);
+      const text = await meter.text();
+      expect(/dht_canary_acknowledged_writes_total (\d+)/.exec(text)?.[1]).toMatch(/^\d{3,}$/);
+      expect(cluster.objects.size).toBeLessThan(3 * OPTIONS.objects);
+      canary.stop();
+    });
+  });
 
-  test('finds nothing when it is killed and started again and again, in the middle of whatever it does', async () => {
-    await inWorld(7, async ({ simulation, ring, start, minutes, notes }) => {
-      ring.troubleRate = 0.1;
+  test('reports nothing across restarts at random times', async () => {
+    await runInWorld(7, async ({ simulation, ring: cluster, start, minutes, notes }) => {
+      cluster.troubleRate = 0.1;
       for (let i = 0; i < 25; i++) {
         const { canary } = start();
         await simulation.clock.sleep(1000 + simulation.random.below(90_000));
         expect(canary.findings).toEqual(NO_FINDINGS);
         canary.stop();
-        // What is under way goes on without it.
+        // In-flight requests may still apply after the stop.
         if (i % 3 === 0) await minutes(2);
       }
-      expect(notes.filter((note) => note.startsWith('FOUND'))).toEqual([]);
+      expect(notes.filter((line) => line.startsWith('FOUND'))).toEqual([]);
     });
   });
 
-  test.each([1, 2, 3])('finds nothing when it is killed right after a write was applied (seed %d)', async (seed) => {
-    await inWorld(seed, async ({ simulation, ring, start, notes }) => {
-      ring.troubleRate = 0.4;
+  test.each([1, 2, 3])('reports nothing when killed right after a write was applied (seed %d)', async (seed) => {
+    await runInWorld(seed, async ({ simulation, ring: cluster, start, notes }) => {
+      cluster.troubleRate = 0.4;
       for (let i = 0; i < 60; i++) {
         let isKilled = false;
         let writesLeft = 1 + simulation.random.below(30);
         const send: HttpClient['send'] = async (request) => {
-          const answer = isKilled ? null : await ring.send(request);
-          return isKilled || answer === null ? await new Promise<never>(() => undefined) : answer;
+          const response = isKilled ? null : await cluster.send(request);
+          return isKilled || response === null ? await new Promise<never>(() => undefined) : response;
         };
-        ring.keeps = (name) => {
+        cluster.keeps = (name) => {
           if (!name.endsWith('state') && --writesLeft === 0) isKilled = true;
           return true;
         };
-        const { canary } = start({ objects: 2 }, { ...ring, send, upload: ring.upload, download: ring.download });
+        const { canary } = start(
+          { objects: 2 },
+          { ...cluster, send, upload: cluster.upload, download: cluster.download },
+        );
         while (!isKilled) await simulation.clock.sleep(1000);
         canary.stop();
       }
-      expect(notes.filter((note) => note.startsWith('FOUND'))).toEqual([]);
+      expect(notes.filter((line) => line.startsWith('FOUND'))).toEqual([]);
     });
   });
 
-  test('sees an acknowledged write that the ring forgot', async () => {
-    let isForgotten = false;
-    const findings = await findingsOf(8, (ring) => {
-      ring.keeps = (name, { method }) => {
-        if (isForgotten || name.endsWith('state') || method !== 'PUT' || !ring.objects.has(name)) return true;
-        isForgotten = true;
+  test('detects a lost acknowledged write', async () => {
+    let isDropped = false;
+    const findings = await collectFindings(8, (cluster) => {
+      cluster.keeps = (name, { method }) => {
+        if (isDropped || name.endsWith('state') || method !== 'PUT' || !cluster.objects.has(name)) return true;
+        isDropped = true;
         return false;
       };
     });
     expect(findings).toEqual({ ...NO_FINDINGS, lost: 1 });
   });
 
-  test('sees an object that is gone', async () => {
-    const findings = await findingsOf(9, (ring) => ring.objects.delete(someObject(ring)[0]));
+  test('detects a missing object', async () => {
+    const findings = await collectFindings(9, (cluster) => cluster.objects.delete(pickObject(cluster)[0]));
     expect(findings).toEqual({ ...NO_FINDINGS, lost: 1 });
   });
 
-  test('sees stale answers, and does not call them a loss when the right ones come', async () => {
-    const old = new Map<string, Stored>();
+  test('reports transient old reads as stale, not as lost', async () => {
+    const previousVersions = new Map<string, Stored>();
     let staleCount = 0;
-    const findings = await findingsOf(10, (ring) => {
-      const random = { float: () => (((staleCount + old.size) * 7) % 10) / 10 };
-      ring.keeps = (name) => {
-        const stored = ring.objects.get(name);
-        if (stored !== undefined && !name.endsWith('state')) old.set(name, stored);
+    const findings = await collectFindings(10, (cluster) => {
+      const random = { float: () => (((staleCount + previousVersions.size) * 7) % 10) / 10 };
+      cluster.keeps = (name) => {
+        const stored = cluster.objects.get(name);
+        if (stored !== undefined && !name.endsWith('state')) previousVersions.set(name, stored);
         return true;
       };
-      ring.shows = (name, stored) => {
-        const before = old.get(name);
+      cluster.shows = (name, stored) => {
+        const previous = previousVersions.get(name);
         const isStale =
-          before !== undefined &&
+          previous !== undefined &&
           stored !== null &&
-          before.etag !== stored.etag &&
+          previous.etag !== stored.etag &&
           staleCount < 3 &&
           random.float() < 0.5;
         if (isStale) staleCount += 1;
-        return isStale ? before : stored;
+        return isStale ? previous : stored;
       };
     });
     expect(findings).toEqual({ ...NO_FINDINGS, stale: 3 });
   });
 
-  test('sees a flipped byte, and counts it once while it stays so', async () => {
-    const shown = new Set<string>();
-    const findings = await findingsOf(11, (ring) => {
-      ring.shows = (name, stored) => {
+  test('detects a bit flip and counts each corrupt version at most once', async () => {
+    const corruptEtags = new Set<string>();
+    const findings = await collectFindings(11, (cluster) => {
+      cluster.shows = (name, stored) => {
         if (stored === null || name !== 'canary/3') return stored;
         const flipped = Buffer.from(stored.body);
         flipped.writeUInt8(flipped.readUInt8(flipped.length >> 1) ^ 4, flipped.length >> 1);
-        shown.add(stored.etag);
+        corruptEtags.add(stored.etag);
         return { ...stored, body: flipped };
       };
     });
     expect(findings).toEqual({ ...NO_FINDINGS, corrupt: findings.corrupt });
     expect(findings.corrupt).toBeGreaterThan(0);
-    expect(findings.corrupt).toBeLessThanOrEqual(shown.size);
+    expect(findings.corrupt).toBeLessThanOrEqual(corruptEtags.size);
   });
 
-  test('sees a deleted object that is back', async () => {
-    let isBack = false;
-    const findings = await findingsOf(12, (ring) => {
-      ring.keeps = (_name, { method }) => {
-        if (method !== 'DELETE' || isBack) return true;
-        isBack = true;
+  test('detects a resurrected object', async () => {
+    let isResurrected = false;
+    const findings = await collectFindings(12, (cluster) => {
+      cluster.keeps = (_name, { method }) => {
+        if (method !== 'DELETE' || isResurrected) return true;
+        isResurrected = true;
         return false;
       };
     });
     expect(findings).toEqual({ ...NO_FINDINGS, resurrected: 1 });
   });
 
-  test('sees what was lost while it did not run, and keeps its count over restarts', async () => {
-    await inWorld(13, async ({ simulation, ring, start, minutes }) => {
+  test('detects a loss during its downtime and keeps the count across restarts', async () => {
+    await runInWorld(13, async ({ simulation, ring: cluster, start, minutes }) => {
       const first = start();
       await minutes(5);
       first.canary.stop();
       await first.canary.ended;
-      // Absence may have been left by the last write, if its outcome was not saved: only objects that are there count.
-      ring.objects.delete(someObject(ring)[0]);
+      // Pick an object that exists, because the last write may have been a delete.
+      cluster.objects.delete(pickObject(cluster)[0]);
       const second = start();
       await minutes(5);
       expect(second.canary.findings).toEqual({ ...NO_FINDINGS, lost: 1 });
@@ -238,8 +238,8 @@ describe('a canary', () => {
     });
   });
 
-  test('ends when another one takes its set over, without a further write', async () => {
-    await inWorld(14, async ({ ring, start, minutes }) => {
+  test('stops writing when another canary takes over', async () => {
+    await runInWorld(14, async ({ ring: cluster, start, minutes }) => {
       const first = start();
       await minutes(2);
       const second = start();
@@ -248,28 +248,28 @@ describe('a canary', () => {
       expect([first.canary.findings, second.canary.findings]).toEqual([NO_FINDINGS, NO_FINDINGS]);
       second.canary.stop();
       await second.canary.ended;
-      const count = ring.requests.length;
+      const count = cluster.requests.length;
       await minutes(1);
-      expect(ring.requests.length).toBe(count);
+      expect(cluster.requests.length).toBe(count);
     });
   });
 
-  test('keeps to its rate and to its number of objects, and sends its token', async () => {
-    await inWorld(15, async ({ ring, start, minutes }) => {
+  test('respects its rate and object count, and sends its token', async () => {
+    await runInWorld(15, async ({ ring: cluster, start, minutes }) => {
       const { canary } = start({ rate: 2, objects: 3 });
       await minutes(10);
       canary.stop();
-      const turns = ring.requests.filter(({ url }) => !url.endsWith('/state'));
-      expect(turns.length).toBeGreaterThan(1000);
-      expect(turns.length).toBeLessThanOrEqual(1200);
-      expect(new Set(turns.map(({ url }) => new URL(url).pathname)).size).toBe(3);
-      expect(new Set(turns.map(({ url }) => new URL(url).host))).toEqual(new Set(['a', 'b']));
-      expect(ring.requests.every(({ headers }) => headers['authorization'] === 'Bearer secret')).toBe(true);
+      const operations = cluster.requests.filter(({ url }) => !url.endsWith('/state'));
+      expect(operations.length).toBeGreaterThan(1000);
+      expect(operations.length).toBeLessThanOrEqual(1200);
+      expect(new Set(operations.map(({ url }) => new URL(url).pathname)).size).toBe(3);
+      expect(new Set(operations.map(({ url }) => new URL(url).host))).toEqual(new Set(['a', 'b']));
+      expect(cluster.requests.every(({ headers }) => headers['authorization'] === 'Bearer secret')).toBe(true);
     });
   });
 
-  test('publishes what it does with every label set from the start', async () => {
-    await inWorld(16, async ({ start }) => {
+  test('initializes all metrics and label sets at startup', async () => {
+    await runInWorld(16, async ({ start }) => {
       const { canary, meter } = start();
       const text = await meter.text();
       for (const line of [
@@ -285,20 +285,20 @@ describe('a canary', () => {
     });
   });
 
-  test('its set is removed when told, and a canary that still runs then ends', async () => {
-    await inWorld(17, async ({ simulation, ring, start, minutes }) => {
-      ring.objects.set('other', { body: Buffer.from('x'), etag: '"x"' });
+  test('exits when cleanup deletes its objects', async () => {
+    await runInWorld(17, async ({ simulation, ring: cluster, start, minutes }) => {
+      cluster.objects.set('other', { body: Buffer.from('x'), etag: '"x"' });
       const { canary } = start();
       await minutes(2);
       const requests = new CanaryRequests(
-        { http: ring, random: simulation.random.fork('clean'), clock: simulation.clock },
+        { http: cluster, random: simulation.random.fork('clean'), clock: simulation.clock },
         OPTIONS,
       );
       expect((await cleanUp(requests, OPTIONS.prefix)).kind).toBe('clean');
       expect(await canary.ended).toBe('superseded');
       await minutes(1);
       await cleanUp(requests, OPTIONS.prefix);
-      expect([...ring.objects.keys()]).toEqual(['other']);
+      expect([...cluster.objects.keys()]).toEqual(['other']);
       expect(canary.findings.lost).toBe(0);
     });
   });

@@ -2,18 +2,18 @@ import { expect, test } from '@jest/globals';
 import type { CanaryRequests } from '../../../../src/cli/canary/canary-requests.ts';
 import { cleanUp } from '../../../../src/cli/canary/clean-up.ts';
 
-test('sends no DELETE for a listed name that a proxy could resolve to another', async () => {
-  const planted = 'canary/../payroll/a';
+test('does not delete a listed key that contains a dot segment', async () => {
+  const traversalKey = 'canary/../payroll/a';
   const removed: string[] = [];
   const requests = {
-    names: () => Promise.resolve(removed.includes(planted) ? [] : [planted]),
+    names: () => Promise.resolve(removed.includes(traversalKey) ? [] : [traversalKey]),
     remove: (name: string) => Promise.resolve({ kind: 'ok', count: removed.push(name) }),
   };
   expect(await cleanUp(requests as unknown as CanaryRequests, 'canary/')).toMatchObject({ kind: 'incomplete' });
-  expect(removed).not.toContain(planted);
+  expect(removed).not.toContain(traversalKey);
 });
 
-test('keeps objects below the prefix that a canary would not have written', async () => {
+test('keeps objects under the prefix that do not belong to the canary', async () => {
   const foreign = ['canary/1.jpg', 'canary/other/0', 'canary/release.tar'];
   const stored = new Set([...foreign, 'canary/0', 'canary/7.2', 'canary/state']);
   const requests = {

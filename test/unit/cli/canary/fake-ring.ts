@@ -1,6 +1,6 @@
 /**
- * A ring as its clients see it, in virtual time: one linearizable register a name, with refusals, answers that never
- * come and writes that apply long after. All of that is allowed. What isn't is planted by a test.
+ * A fake cluster in virtual time, with one linearizable register per key. It injects legal faults: rejections, timeouts
+ * and delayed writes. Tests inject consistency bugs through the hooks.
  */
 import {
   NoAnswer,
@@ -20,11 +20,11 @@ export interface Stored {
 export class FakeRing implements HttpClient {
   readonly objects = new Map<string, Stored>();
   readonly requests: HttpRequest[] = [];
-  /** Of a request: refused, or without an answer. */
+  /** Probability that a request is rejected or times out. */
   troubleRate = 0;
-  /** Looks at a write that is about to apply; false: it is acknowledged and forgotten. */
+  /** Hook called before each write. If it returns false, the write is acknowledged but dropped. */
   keeps: (name: string, request: HttpRequest) => boolean = () => true;
-  /** Changes what a read is answered. */
+  /** Hook that replaces the result of a read. */
   shows: (name: string, stored: Stored | null) => Stored | null = (_name, stored) => stored;
   readonly #clock: SimClock;
   readonly #random: Random;
@@ -38,21 +38,21 @@ export class FakeRing implements HttpClient {
   async send(request: HttpRequest): Promise<HttpResponse> {
     this.requests.push(request);
     await this.#clock.sleep(1 + this.#random.below(40));
-    if (!chance(this.#random, this.troubleRate)) return this.#answer(request);
+    if (!chance(this.#random, this.troubleRate)) return this.#handle(request);
     const isLate = chance(this.#random, 0.5);
     switch (this.#random.below(4)) {
       case 0:
-        throw new NoAnswer('no answer from http://x (connect ECONNREFUSED)', false);
+        throw new NoAnswer('no response from http://x (connect ECONNREFUSED)', false);
       case 1:
-        return problem(503, { code: 'DHT_ERR_NO_QUORUM', outcome: 'not-applied' });
+        return problemResponse(503, { code: 'DHT_ERR_NO_QUORUM', outcome: 'not-applied' });
       case 2:
         await this.#clock.sleep(request.idleTimeoutMs);
-        throw new NoAnswer('no answer from http://x (nothing came for 10 s)', true);
+        throw new NoAnswer('no response from http://x (Headers Timeout Error)', true);
       default:
-        // It applies, at once or long after the client gave up.
-        this.#clock.after(isLate ? this.#random.below(120_000) : 0, () => void this.#answer(request));
+        // Apply the request, either immediately or long after the client has timed out.
+        this.#clock.after(isLate ? this.#random.below(120_000) : 0, () => void this.#handle(request));
         await this.#clock.sleep(request.idleTimeoutMs);
-        throw new NoAnswer('no answer from http://x (nothing came for 10 s)', true);
+        throw new NoAnswer('no response from http://x (Headers Timeout Error)', true);
     }
   }
 
@@ -64,41 +64,41 @@ export class FakeRing implements HttpClient {
     return Promise.reject(new Error('not used'));
   }
 
-  #answer(request: HttpRequest): HttpResponse {
+  #handle(request: HttpRequest): HttpResponse {
     const { method, headers } = request;
     const target = new URL(request.url);
     const name = decodeURIComponent(target.pathname.slice('/v1/objects/'.length));
     if (name === '')
-      return answer(
+      return response(
         200,
         {},
         Buffer.from(
           JSON.stringify({
             objects: [...this.objects.keys()]
-              .filter((one) => one.startsWith(target.searchParams.get('prefix') ?? ''))
+              .filter((key) => key.startsWith(target.searchParams.get('prefix') ?? ''))
               .slice(0, 10)
-              .map((one) => ({ name: one })),
+              .map((key) => ({ name: key })),
             commonPrefixes: [],
           }),
         ),
       );
     const stored = this.objects.get(name) ?? null;
     if (method === 'GET') {
-      const shown = this.shows(name, stored);
-      return shown === null
-        ? problem(404, { code: 'DHT_ERR_NOT_FOUND' })
-        : answer(200, { etag: shown.etag, 'x-dht-version': shown.etag }, shown.body);
+      const visible = this.shows(name, stored);
+      return visible === null
+        ? problemResponse(404, { code: 'DHT_ERR_NOT_FOUND' })
+        : response(200, { etag: visible.etag, 'x-dht-version': visible.etag }, visible.body);
     }
     const mayApply =
       (headers['if-match'] === undefined || headers['if-match'] === stored?.etag) &&
       (headers['if-none-match'] === undefined || stored === null);
-    if (!mayApply) return problem(412, { code: 'DHT_ERR_PRECONDITION_FAILED', outcome: 'not-applied' });
+    if (!mayApply) return problemResponse(412, { code: 'DHT_ERR_PRECONDITION_FAILED', outcome: 'not-applied' });
     const etag = `"${(this.#writes += 1)}"`;
     if (this.keeps(name, request)) {
       if (method === 'DELETE') this.objects.delete(name);
       else this.objects.set(name, { body: Buffer.from(request.body ?? []), etag });
     }
-    return answer(
+    return response(
       method === 'DELETE' ? 204 : 200,
       method === 'DELETE' ? {} : { etag, 'x-dht-version': etag },
       Buffer.alloc(0),
@@ -106,10 +106,10 @@ export class FakeRing implements HttpClient {
   }
 }
 
-function answer(status: number, headers: Readonly<Record<string, string>>, body: Buffer): HttpResponse {
+function response(status: number, headers: Readonly<Record<string, string>>, body: Buffer): HttpResponse {
   return { status, headers: new Map(Object.entries(headers)), body };
 }
 
-function problem(status: number, value: unknown): HttpResponse {
-  return answer(status, {}, Buffer.from(JSON.stringify(value)));
+function problemResponse(status: number, value: unknown): HttpResponse {
+  return response(status, {}, Buffer.from(JSON.stringify(value)));
 }

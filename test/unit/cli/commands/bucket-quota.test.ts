@@ -1,18 +1,18 @@
-/** dht bucket quota: sizes as people write them, and what a node says of its buckets as they read it. */
+/** `dht bucket quota`: size parsing and output. */
 import { expect, test } from '@jest/globals';
 import { runCommandLine } from '../../../../src/cli/commands/command-line.ts';
 import { EXIT } from '../../../../src/cli/commands/exit-code.ts';
 import { FakeAdapters, jsonResponse } from './fake-adapters.ts';
 
-const ANSWER = {
+const QUOTA = {
   bytes: 10 * 2 ** 30,
   objects: 5,
   used: { bytes: 2 ** 29, objects: 3, counted: '2026-12-20T10:00:00Z' },
 };
 
-async function run(answer: object, ...args: string[]): Promise<{ code: number; printed: string; sent: unknown }> {
+async function run(response: object, ...args: string[]): Promise<{ code: number; printed: string; sent: unknown }> {
   const adapters = new FakeAdapters();
-  adapters.answers = [jsonResponse(200, answer)];
+  adapters.answers = [jsonResponse(200, response)];
   const options = { environment: {}, program: ['dht'], version: '1', nodeFlags: [] };
   const code = await runCommandLine(['bucket', 'quota', 'photos', ...args], adapters.deps(), options);
   const [request] = adapters.requests;
@@ -27,7 +27,7 @@ test.each([
   ['2 TiB', 2 * 2 ** 40],
   ['4096', 4096],
 ])('--size %s is %d bytes', async (size, bytes) => {
-  const { code, sent } = await run(ANSWER, '--size', size);
+  const { code, sent } = await run(QUOTA, '--size', size);
   expect([code, sent]).toEqual([EXIT.OK, ['PUT', '/v1/buckets/photos/quota', { bytes, objects: null }]]);
 });
 
@@ -35,16 +35,16 @@ test.each([
   ['--size', '10 apples'],
   ['--size', '-1'],
   ['--objects', '1.5'],
-])('%s %s is refused', async (flag, value) => {
-  expect(await run(ANSWER, `${flag}=${value}`)).toMatchObject({ code: EXIT.USAGE, sent: undefined });
+])('rejects %s %s', async (flag, value) => {
+  expect(await run(QUOTA, `${flag}=${value}`)).toMatchObject({ code: EXIT.USAGE, sent: undefined });
 });
 
-test('it is shown with what is used, and taken away', async () => {
-  expect(await run(ANSWER)).toMatchObject({
-    printed: '512.0 MiB of 10.0 GiB, 3 of 5 objects, counted 2026-12-20T10:00:00Z\n',
+test('shows the quota with its usage, and clears it', async () => {
+  expect(await run(QUOTA)).toMatchObject({
+    printed: '512.0 MiB of 10.0 GiB, 3 of 5 objects, as of 2026-12-20T10:00:00Z\n',
     sent: ['GET', '/v1/buckets/photos/quota', null],
   });
-  expect((await run({ ...ANSWER, objects: null, used: null })).printed).toBe('10.0 GiB, not counted yet\n');
+  expect((await run({ ...QUOTA, objects: null, used: null })).printed).toBe('10.0 GiB, usage not measured yet\n');
   expect((await run({ bytes: null, objects: null, used: null })).printed).toBe('no quota\n');
   expect((await run({}, '--clear')).sent).toEqual(['DELETE', '/v1/buckets/photos/quota', null]);
 });

@@ -3,11 +3,10 @@ import { createHash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { beforeEach, describe, expect, test } from '@jest/globals';
-import { runCommandLine } from '../../../../src/cli/commands/command-line.ts';
+import { createProgram, runCommandLine } from '../../../../src/cli/commands/command-line.ts';
 import { EXIT } from '../../../../src/cli/commands/exit-code.ts';
-import { HELP } from '../../../../src/cli/commands/help-text.ts';
-import { encodeName } from '../../../../src/cli/commands/node-client.ts';
-import { bytesText, durationText, printable, progressLine } from '../../../../src/cli/commands/progress-bar.ts';
+import { encodeObjectPath } from '../../../../src/cli/commands/node-client.ts';
+import { escapeControlCharacters, formatBytes } from '../../../../src/cli/commands/output.ts';
 import { NoAnswer, type HttpResponse } from '../../../../src/common/ports/http-client.ts';
 import { FakeAdapters, jsonResponse } from './fake-adapters.ts';
 
@@ -25,9 +24,12 @@ const run = (args: readonly string[], environment: Record<string, string> = {}):
     nodeFlags: ['host', 'port'],
   });
 
+const PROGRAM = createProgram(new FakeAdapters().deps(), { environment: {}, program: [], version: '', nodeFlags: [] });
+const COMMAND_NAMES = PROGRAM.commands.map((command) => command.name());
+
 const sha256 = (text: string, encoding: 'hex' | 'base64' = 'hex'): string =>
   createHash('sha256').update(text).digest(encoding);
-const receipt = (name: string, text: string): Record<string, unknown> => ({
+const putResult = (name: string, text: string): Record<string, unknown> => ({
   name,
   size: text.length,
   sha256: sha256(text),
@@ -35,7 +37,7 @@ const receipt = (name: string, text: string): Record<string, unknown> => ({
   replicationFactor: 3,
   owner: 'localhost:7401',
 });
-const found = (text: string): { status: number; headers: Map<string, string>; body: Buffer } => ({
+const objectResponse = (text: string): { status: number; headers: Map<string, string>; body: Buffer } => ({
   status: 200,
   headers: new Map([
     ['repr-digest', `sha-256=:${sha256(text, 'base64')}:`],
@@ -43,21 +45,22 @@ const found = (text: string): { status: number; headers: Map<string, string>; bo
   ]),
   body: Buffer.from(text),
 });
-const absent = jsonResponse(404, {
+const NOT_FOUND = jsonResponse(404, {
   code: 'DHT_ERR_NOT_FOUND',
-  title: 'There is no such object',
-  detail: 'No object has this name.',
+  title: 'Object not found',
+  detail: 'The key does not exist.',
   retryable: false,
   requestId: 'r',
 });
 
 describe('dht', () => {
-  test('without a command shows the help and is a usage error', async () => {
+  test('prints the help and exits with a usage error when no command is given', async () => {
     expect(await run([])).toBe(EXIT.USAGE);
-    expect(adapters.printed).toBe(HELP);
+    const help = adapters.printed;
+    expect(help).toMatch(/^Usage: dht [^]*Exit codes:/);
     expect(await run(['help'])).toBe(EXIT.OK);
     expect(await run(['--help'])).toBe(EXIT.OK);
-    expect(adapters.printed).toBe(HELP.repeat(3));
+    expect(adapters.printed).toBe(help.repeat(3));
   });
 
   test.each([
@@ -66,18 +69,18 @@ describe('dht', () => {
     ['--json', 'put', '--help'],
     ['help', 'put'],
     ['--url', 'http://h:1', 'help', 'put'],
-  ])('%s %s shows the help of that command alone', async (...args) => {
+  ])("%s %s prints only that command's help", async (...args) => {
     expect(await run(args)).toBe(EXIT.OK);
-    expect(adapters.printed).toContain('dht put FILE...');
-    expect(adapters.printed).toContain('-r DIR');
+    expect(adapters.printed).toContain('Usage: dht put [options] <files...>');
+    expect(adapters.printed).toContain('-r, --recursive');
     expect(adapters.printed).not.toMatch(/dht get|dht dev/);
   });
 
   test('has help for each command', async () => {
-    for (const [, command = ''] of HELP.matchAll(/\bdht ([a-z]+)/g)) expect(await run(['help', command])).toBe(EXIT.OK);
+    for (const command of COMMAND_NAMES) expect(await run(['help', command])).toBe(EXIT.OK);
   });
 
-  test('takes the flags of every command before it too', async () => {
+  test('accepts global flags before the command', async () => {
     adapters.answers = [jsonResponse(200, { objects: [], commonPrefixes: [] })];
     expect(await run(['--url', 'http://h:1', '--token=t', '--json', 'ls', 'p'])).toBe(EXIT.OK);
     expect(adapters.requests[0]).toMatchObject({
@@ -87,61 +90,66 @@ describe('dht', () => {
     expect(adapters.printed).toBe('[]\n');
   });
 
-  test('version prints it, as JSON too', async () => {
+  test('prints the version as text or JSON', async () => {
     await run(['version']);
     await run(['version', '--json']);
-    expect(adapters.printed).toBe('dht 1.2.3\n{"version":"1.2.3"}\n');
+    await run(['--version']);
+    await run(['--json', '--version']);
+    expect(adapters.printed).toBe('dht 1.2.3\n{"version":"1.2.3"}\n'.repeat(2));
   });
 
   test.each([
-    [['frobnicate'], 'there is no command "frobnicate"'],
-    [['frobnicate', '--help'], 'there is no command "frobnicate"'],
-    [['help', 'frobnicate'], 'there is no command "frobnicate"'],
-    [['--url', 'http://h:1'], 'there is no command'],
-    [['--name', 'a', 'put'], "--name can't stand before the command"],
-    [['--json', 'node'], 'the settings of a node stand behind it'],
-    [['put'], 'dht put needs a FILE'],
-    [['put', 'a', 'b', '--name', 'c'], '--name is for one file, not for 2'],
-    [['put', 'a', '--nmae', 'c'], 'dht put has no --nmae'],
-    [['rm', '-r'], 'dht rm -r needs a PREFIX; dht rm -r --all removes every object'],
-    [['rm', '-r', ''], 'dht rm -r needs a PREFIX'],
-    [['rm', '-r', 'a'], '"a" has no slash at its end: say "a/"'],
-    [['rm', '-r', 'a/', 'b/'], 'dht rm -r needs one PREFIX'],
-    [['rm', 'a', '--all'], '--all is for dht rm -r'],
-    [['put', '-'], 'dht put - needs a name for what comes on the standard input'],
-    [['put', '-r', '..'], '".." has no name to store it under'],
-    [['get', '-r', 'a', 'b'], 'dht get -r needs one PREFIX'],
-    [['get', '-r', 'a', '-o', 'b'], '-o is for one object'],
-    [['ls', 'a', 'b'], 'dht ls takes one PREFIX'],
-    [['ls', '--delimiter', ''], '--delimiter is empty'],
-    [['get'], 'dht get needs one NAME'],
-    [['get', 'a', '-o'], '-o has no value'],
-    [['get', 'a/'], '"a/" has no file name at its end'],
-    [['rm'], 'dht rm needs a NAME'],
-    [['join'], 'dht join needs a HOST:PORT'],
-    [['status', 'x'], 'dht status takes no "x"'],
-    [['get', 'a', '--url', 'localhost:8080'], '--url is "localhost:8080": allowed is http://HOST:PORT'],
-    [['dev', '--nodes', '0'], '--nodes is "0": allowed is an integer from 1 to 50'],
-    [['dev', '--port', '8078'], '5 ring ports from 8078 run into the http ports from 8080'],
-    [['dev', 'five'], 'dht dev takes no "five"'],
-  ])('%j is a usage error that says what is wrong', async (args, message) => {
+    [['frobnicate'], "unknown command 'frobnicate'"],
+    [['frobnicate', '--help'], "unknown command 'frobnicate'"],
+    [['help', 'frobnicate'], 'unknown command'],
+    [['--url', 'http://h:1'], 'missing or unknown command'],
+    [['--name', 'a', 'put'], "unknown option '--name'"],
+    [['--json', 'node'], '"node" must be the first argument'],
+    [['put'], "missing required argument 'files'"],
+    [['put', 'a', 'b', '--name', 'c'], '--name requires exactly one file, got 2'],
+    [['put', 'a', '--nmae', 'c'], "unknown option '--nmae'"],
+    [['rm', '-r'], '-r requires a prefix; use -r --all to delete every object'],
+    [['rm', '-r', ''], '-r requires a prefix'],
+    [['rm', '-r', 'a'], 'prefix "a" does not end with a slash; use "a/"'],
+    [['rm', '-r', 'a/', 'b/'], '-r accepts only one prefix'],
+    [['rm', 'a', '--all'], '--all requires -r'],
+    [['put', '-'], 'reading from stdin requires --name'],
+    [['put', '-r', '..'], 'cannot derive a key from ".."'],
+    [['get', '-r', 'a', 'b'], "too many arguments for 'get'"],
+    [['get', '-r', 'a', '-o', 'b'], "cannot be used with option '-r, --recursive'"],
+    [['ls', 'a', 'b'], "too many arguments for 'ls'"],
+    [['ls', '--delimiter', ''], 'must not be empty'],
+    [['get'], "missing required argument 'key'"],
+    [['get', 'a', '-o'], 'argument missing'],
+    [['get', 'a', '--version'], "unknown option '--version'"],
+    [['get', 'a/'], 'key "a/" ends with a slash'],
+    [['rm'], "missing required argument 'keys'"],
+    [['join'], "missing required argument 'seeds'"],
+    [['status', 'x'], "too many arguments for 'status'"],
+    [['key', 'x'], "too many arguments for 'key'"],
+    [['get', 'a', '--url', 'localhost:8080'], 'invalid --url "localhost:8080"; expected http://HOST:PORT'],
+    [['dev', '--nodes', '0'], 'Expected an integer from 1 to 50'],
+    [['dev', '--port', '8078'], 'peer ports 8078-8082 overlap the http ports starting at 8080'],
+    [['dev', 'five'], 'unexpected argument "five"'],
+  ])('rejects %j with a usage error', async (args, message) => {
     expect(await run(args)).toBe(EXIT.USAGE);
     expect(adapters.noted).toContain(message);
     expect(adapters.requests).toEqual([]);
   });
 
-  test('docs/reference/cli.md has every exit code and command of the help', () => {
+  test('docs/reference/cli.md documents every exit code, command and flag', () => {
     const page = readFileSync(path.resolve(import.meta.dirname, '../../../../docs/reference/cli.md'), 'utf8');
-    for (const code of Object.values(EXIT)) expect(page).toContain(`| ${code} |`);
-    for (const [, command] of HELP.matchAll(/^ {2}dht (\w+)/gm)) expect(page).toContain(`dht ${command ?? ''}`);
-    for (const [flag] of HELP.matchAll(/--[a-z-]+/g)) expect(page).toContain(flag);
+    for (const exitCode of Object.values(EXIT)) expect(page).toContain(`| ${exitCode} |`);
+    for (const command of COMMAND_NAMES) expect(page).toContain(`dht ${command}`);
+    const commands = [PROGRAM, ...PROGRAM.commands.flatMap((command) => [command, ...command.commands])];
+    for (const { long } of commands.flatMap(({ options }) => options)) expect(page).toContain(long);
   });
 });
 
 describe('dht put', () => {
-  test('stores a file under its base name, with a key that makes a retry safe', async () => {
+  test('uploads a file under its base name with an idempotency key', async () => {
     adapters.stored.set('dir/ä b.txt', Buffer.from('hello'));
-    adapters.answers = [jsonResponse(201, receipt('ä b.txt', 'hello'))];
+    adapters.answers = [jsonResponse(201, putResult('ä b.txt', 'hello'))];
     expect(await run(['put', 'dir/ä b.txt'], { DHT_URL: 'http://h:1/', DHT_TOKEN: 't' })).toBe(EXIT.OK);
     expect(adapters.requests[0]).toMatchObject({
       method: 'PUT',
@@ -149,14 +157,14 @@ describe('dht put', () => {
       headers: { authorization: 'Bearer t' },
     });
     expect(adapters.requests[0]?.headers['idempotency-key']).toMatch(/^[0-9a-f]{8}-[0-9a-f]{4}-7[0-9a-f]{3}-/);
-    expect(adapters.printed).toBe('ä b.txt  5 B  3 of 3 copies durable  owner localhost:7401\n');
+    expect(adapters.printed).toBe('ä b.txt  5 B  3 of 3 replicas durable  owner localhost:7401\n');
   });
 
-  test('retries what may be retried under the same key', async () => {
+  test('retries with the same idempotency key', async () => {
     adapters.stored.set('a', Buffer.from('x'));
     adapters.answers = [
       jsonResponse(503, { code: 'DHT_ERR_OUTCOME_UNKNOWN', outcome: 'unknown', retryable: true }),
-      jsonResponse(200, receipt('a', 'x')),
+      jsonResponse(200, putResult('a', 'x')),
     ];
     expect(await run(['put', 'a'])).toBe(EXIT.OK);
     expect(new Set(adapters.requests.map((request) => request.headers['idempotency-key'])).size).toBe(1);
@@ -170,35 +178,35 @@ describe('dht put', () => {
     [jsonResponse(413, { code: 'DHT_ERR_TOO_LARGE', retryable: false }), EXIT.ERROR],
     [{ status: 502, headers: new Map<string, string>(), body: Buffer.from('<html>') }, EXIT.UNKNOWN],
     [{ status: 404, headers: new Map<string, string>(), body: Buffer.from('<html>') }, EXIT.ERROR],
-    [new NoAnswer('no answer from http://x (connect ECONNREFUSED 127.0.0.1:1)', false), EXIT.UNAVAILABLE],
-    [new NoAnswer('no answer from http://x (socket hang up)', true), EXIT.UNKNOWN],
-  ])('answered %j ends with its exit code', async (answer, exitCode) => {
+    [new NoAnswer('no response from http://x (connect ECONNREFUSED 127.0.0.1:1)', false), EXIT.UNAVAILABLE],
+    [new NoAnswer('no response from http://x (socket hang up)', true), EXIT.UNKNOWN],
+  ])('maps %j to its exit code', async (response, exitCode) => {
     adapters.stored.set('a', Buffer.from('x'));
-    adapters.answers = [answer];
+    adapters.answers = [response];
     expect(await run(['put', 'a'])).toBe(exitCode);
     expect(adapters.noted).toMatch(/^dht: .+\n$/);
   });
 
-  test('of a file that is not there sends nothing', async () => {
+  test('sends no request for a missing file', async () => {
     expect(await run(['put', 'none'])).toBe(EXIT.ERROR);
-    expect(adapters.noted).toBe('dht: none: there is no such file or directory\n');
+    expect(adapters.noted).toBe("dht: none: ENOENT: no such file or directory, open 'none'\n");
     expect(adapters.requests).toEqual([]);
   });
 
-  test('draws a bar only for a person', async () => {
+  test('shows a progress bar only on a terminal', async () => {
     adapters.stored.set('a', Buffer.from('x'));
-    adapters.answers = [jsonResponse(201, receipt('a', 'x'))];
+    adapters.answers = [jsonResponse(201, putResult('a', 'x'))];
     await run(['put', 'a']);
     expect(adapters.noted).toBe('');
     adapters.isInteractive = true;
     await run(['put', 'a']);
-    expect(adapters.noted).toContain('100 %');
+    expect(adapters.noted).toContain('100%');
   });
 });
 
 describe('dht get', () => {
-  test('saves under the name below the current directory', async () => {
-    adapters.answers = [found('hello')];
+  test('uses the key as a path relative to the current directory', async () => {
+    adapters.answers = [objectResponse('hello')];
     expect(await run(['get', 'etc/passwd'])).toBe(EXIT.OK);
     expect([...adapters.saved.keys()]).toEqual(['etc/passwd']);
   });
@@ -210,19 +218,19 @@ describe('dht get', () => {
   });
 
   test.each(['/etc/passwd', 'etc//passwd'])(
-    'saves %j only where -o says: its file may be that of another object',
+    'requires -o for %j, whose path could collide with another key',
     async (name) => {
-      adapters.answers = [found('hello')];
+      adapters.answers = [objectResponse('hello')];
       expect(await run(['get', name])).toBe(EXIT.ERROR);
       expect([adapters.saved.size, adapters.requests.length]).toEqual([0, 0]);
-      expect(adapters.noted).toContain(`${name}: not saved, because no file can have this name: say where with`);
+      expect(adapters.noted).toContain(`${name}: the key is not a valid relative path`);
       expect(await run(['get', name, '-o', 'x'])).toBe(EXIT.OK);
       expect(adapters.requests[0]?.url).toBe(`http://localhost:8080/v1/objects/${name}`);
     },
   );
 
-  test('saves as -o says, prints with -o -, and tells about it in JSON', async () => {
-    adapters.answers = [found('hello')];
+  test('supports -o FILE, -o - and --json', async () => {
+    adapters.answers = [objectResponse('hello')];
     expect(await run(['get', 'a', '-o', '../b'])).toBe(EXIT.OK);
     expect(adapters.saved.get('../b')?.toString()).toBe('hello');
     adapters.printed = '';
@@ -239,36 +247,36 @@ describe('dht get', () => {
     });
   });
 
-  test('saves an object in parts, of which no node knows a digest, and not what another server sends', async () => {
+  test('accepts a response without a digest only if it comes from a node', async () => {
     const headers = new Map([
       ['etag', '"1"'],
       ['x-dht-version', '1'],
     ]);
-    adapters.answers = [{ ...found('hello'), headers }];
+    adapters.answers = [{ ...objectResponse('hello'), headers }];
     expect(await run(['get', 'photos/a'])).toBe(EXIT.OK);
     expect(adapters.saved.get('photos/a')?.toString()).toBe('hello');
     headers.delete('x-dht-version');
     expect(await run(['get', 'photos/b'])).toBe(EXIT.ERROR);
-    expect(adapters.noted).toContain('not that of a dht node');
+    expect(adapters.noted).toContain('did not come from a dht node');
   });
 
-  test('of an absent object saves nothing and ends with 4', async () => {
-    adapters.answers = [absent];
+  test('exits with 4 and saves nothing if the object does not exist', async () => {
+    adapters.answers = [NOT_FOUND];
     expect(await run(['get', 'a', '--json'])).toBe(EXIT.ABSENT);
     expect(adapters.saved.size).toBe(0);
-    expect(adapters.noted).toContain('There is no such object');
+    expect(adapters.noted).toContain('Object not found');
     expect(JSON.parse(adapters.printed)).toMatchObject({ error: { code: 'DHT_ERR_NOT_FOUND', exitCode: 4 } });
   });
 
-  test('of a body without its digest saves nothing', async () => {
-    adapters.answers = [{ ...found('hello'), body: Buffer.from('hellO') }];
+  test('saves nothing on a checksum mismatch', async () => {
+    adapters.answers = [{ ...objectResponse('hello'), body: Buffer.from('hellO') }];
     expect(await run(['get', 'a'])).toBe(EXIT.ERROR);
     expect(adapters.saved.size).toBe(0);
   });
 });
 
-describe('commands for the ring', () => {
-  test('join and leave carry the admin token of the secret file', async () => {
+describe('cluster commands', () => {
+  test('join and leave send the admin token only if a cluster secret is configured', async () => {
     adapters.stored.set('s', Buffer.from('secret'));
     adapters.answers = [jsonResponse(200, { host: 'h', port: 1, state: 'serving', epoch: 2 })];
     expect(await run(['join', 'a:1', 'b:2', '--cluster-secret-file', 's'])).toBe(EXIT.OK);
@@ -283,7 +291,7 @@ describe('commands for the ring', () => {
     expect(adapters.requests[1]).toMatchObject({ url: 'http://x:5/v1/node/leave', headers: {} });
   });
 
-  test('leave takes another member, and says before what that would do', async () => {
+  test('leave accepts a member name and supports --dry-run', async () => {
     const preview = {
       name: 'b:2',
       refusal: null,
@@ -291,20 +299,20 @@ describe('commands for the ring', () => {
       bytes: 2048,
       receivers: [{ name: 'a:1', arcs: 3, bytes: 2048 }],
       seconds: 1.5,
-      risks: ['Each file keeps 3 copies.'],
+      risks: ['Each object keeps 3 replicas.'],
     };
     adapters.answers = [
       jsonResponse(200, preview),
-      jsonResponse(200, { ...preview, refusal: 'Too few.' }),
+      jsonResponse(200, { ...preview, refusal: 'Too few nodes.' }),
       jsonResponse(202, { members: [] }),
     ];
     expect(await run(['leave', 'b:2', '--dry-run'])).toBe(EXIT.OK);
     expect(adapters.printed).toBe(
-      'If b:2 leaves, about 2.0 KiB in 3 arcs move, for about 2 s:\n' +
-        '  to a:1  2.0 KiB  in 3 arcs\nEach file keeps 3 copies.\n',
+      'Removing b:2 would move about 2.0 KiB in 3 token ranges and take about 2 s:\n' +
+        '  to a:1  2.0 KiB  3 token ranges\nEach object keeps 3 replicas.\n',
     );
     await run(['leave', 'b:2', '--dry-run']);
-    expect(adapters.printed).toContain('b:2 can not leave now. Too few.\n');
+    expect(adapters.printed).toContain('b:2 cannot leave now. Too few nodes.\n');
     await run(['leave', 'b:2']);
     expect(adapters.requests.map(({ method, url }) => [method, url.replace(/.*9464/, '')])).toEqual([
       ['GET', '/v1/ring/preview?remove=b%3A2'],
@@ -314,34 +322,34 @@ describe('commands for the ring', () => {
     expect(await run(['leave', 'b:2', 'c:3'])).toBe(EXIT.USAGE);
   });
 
-  test('status and explain show the gateway token, and the admin token only to who wants that', async () => {
-    const refused = jsonResponse(401, {
+  test('status and explain send the admin token only after the user token is rejected', async () => {
+    const unauthorized = jsonResponse(401, {
       code: 'DHT_ERR_UNAUTHORIZED',
-      title: 'A bearer token is needed',
-      detail: 'The token is not known here.',
+      title: 'Unauthorized',
+      detail: 'Unknown token.',
       retryable: false,
       requestId: 'r',
     });
-    const environment = { DHT_TOKEN: 'of-the-gateway', DHT_CLUSTER_SECRET: 'secret' };
-    adapters.answers = [refused];
+    const environment = { DHT_TOKEN: 'gateway-token', DHT_CLUSTER_SECRET: 'secret' };
+    adapters.answers = [unauthorized];
     for (const command of [['status'], ['explain', 'a']]) {
       adapters.requests.length = 0;
       expect(await run(command, environment)).toBe(EXIT.ERROR);
       expect(adapters.requests.map(({ headers }) => headers)).toEqual([
-        { authorization: 'Bearer of-the-gateway' },
+        { authorization: 'Bearer gateway-token' },
         { authorization: 'Bearer token-of-secret' },
       ]);
     }
     adapters.requests.length = 0;
     expect(await run(['status'])).toBe(EXIT.ERROR);
     expect(adapters.requests.map(({ headers }) => headers)).toEqual([{}]);
-    // A Secret that is mounted and not filled yet keeps nobody from looking where no token is needed.
+    // A missing secret file must not matter when the request needs no admin token.
     adapters.answers = [jsonResponse(200, { members: [], arcs: {} })];
     await run(['status'], { DHT_CLUSTER_SECRET_FILE: 'none' });
     expect(adapters.noted).not.toContain('DHT_CLUSTER_SECRET_FILE');
   });
 
-  test('status shows a table in ring order, what moves, and the warnings', async () => {
+  test('status prints health, members in ring order, rebalance progress and warnings', async () => {
     const member = {
       key: 9,
       zone: '',
@@ -363,26 +371,27 @@ describe('commands for the ring', () => {
         ],
         arcs: { total: 8, healthy: 7, degraded: 1, unavailable: 0 },
         moves: { arcs: 2, keysLeft: 10, bytesLeft: 2048, estimatedSeconds: 1.5 },
-        safety: 'Not yet.',
-        warnings: ['Two members tolerate no failure.'],
+        safety: 'Degraded: 1 of 2 nodes is down.',
+        warnings: ['A two-node cluster cannot tolerate a failure.'],
       }),
     ];
     expect(await run(['status'])).toBe(EXIT.OK);
     expect(adapters.printed).toBe(
-      `NODE  STATE   SEEN AS  KEY  OWNS    HOLDS    VOTER  ZONE
-a:1   member  down     3    25.0 %  100.0 %
-b:1   member  alive    9    25.0 %  100.0 %  yes
+      `Degraded: 1 of 2 nodes is down.
 
-Layout 4 (moving), 2 nodes, 2 copies, M = 48.
-Arcs: 7 of 8 healthy, 1 degraded, 0 unavailable.
-Moving: 2 arcs, 10 keys and 2.0 KiB left, about 2 s.
-Status: Not yet.
-Warning: Two members tolerate no failure.
+NODE  STATE   LIVENESS  KEY  OWNS   STORES  VOTER  ZONE
+a:1   member  down      3    25.0%  100.0%
+b:1   member  alive     9    25.0%  100.0%  yes
+
+Layout 4 (moving), 2 nodes, replication factor 2, M = 48.
+Token ranges: 7 of 8 healthy, 1 degraded, 0 unavailable.
+Rebalancing: 2 token ranges, 10 keys and 2.0 KiB remaining, about 2 s.
+Warning: A two-node cluster cannot tolerate a failure.
 `,
     );
   });
 
-  test('explain shows who holds what and why', async () => {
+  test('explain prints each replica with its version and placement reason', async () => {
     const holds = { version: 'a-b-c', kind: 'object', size: 5, sha256: 'f'.repeat(64), durable: true };
     adapters.answers = [
       jsonResponse(200, {
@@ -393,8 +402,8 @@ Warning: Two members tolerate no failure.
         epoch: 4,
         owner: 'x:1',
         preferenceList: [
-          { node: 'x:1', reason: 'first token clockwise', liveness: 'alive', holds },
-          { node: 'y:1', reason: 'next node', liveness: 'down', holds: null },
+          { node: 'x:1', nodeId: 'x', reason: 'first token clockwise', liveness: 'alive', holds },
+          { node: 'y:1', nodeId: 'y', reason: 'next node', liveness: 'down', holds: null },
         ],
         nextOwner: 'y:1',
         repairsPending: 0,
@@ -402,24 +411,24 @@ Warning: Two members tolerate no failure.
     ];
     expect(await run(['explain', 'a b&c'])).toBe(EXIT.OK);
     expect(adapters.requests[0]?.url).toBe('http://localhost:9464/v1/ring/lookup?name=a%20b%26c');
-    expect(adapters.printed).toContain('position             7, in the arc (5, 9] of layout 4');
+    expect(adapters.printed).toContain('ring position       7, in token range (5, 9] of layout 4');
     expect(adapters.printed).toMatch(/1 {2}x:1 +alive +5 B, sha256 ffffffffffff, version a-b +first token clockwise/);
-    expect(adapters.printed).toMatch(/2 {2}y:1 +down +no answer +next node/);
+    expect(adapters.printed).toMatch(/2 {2}y:1 +down +no response +next node/);
   });
 });
 
 describe('dht dev', () => {
-  const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
+  const nextTick = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
   async function until(condition: () => boolean): Promise<void> {
-    for (let i = 0; i < 1000 && !condition(); i++) await turn();
+    for (let i = 0; i < 1000 && !condition(); i++) await nextTick();
     expect(condition()).toBe(true);
   }
 
-  /** What the first node answers to who wants to sign in. */
+  /** The path that /v1/sign-in-link returns. */
   let signInPath: string | null = '/';
 
-  /** Nodes that are ready, of a ring with these ports. */
-  const ringOf =
+  /** Returns a handler that simulates a ready cluster with these peer ports. */
+  const fakeCluster =
     (...ports: readonly number[]) =>
     ({ url }: { readonly url: string }) =>
       jsonResponse(
@@ -429,14 +438,14 @@ describe('dht dev', () => {
           : { path: url.endsWith('/v1/sign-in-link') ? signInPath : '/' },
       );
 
-  test('starts every node with the same names and secret, prints the ring, and ends all on a signal', async () => {
+  test('starts all nodes with the same seeds and secret, and stops them on a signal', async () => {
     let isFirst = true;
     adapters.answer = (request) => {
-      if (!isFirst) return ringOf(7400, 7401, 7402)(request);
+      if (!isFirst) return fakeCluster(7400, 7401, 7402)(request);
       isFirst = false;
       return jsonResponse(503, {});
     };
-    const code = run(['dev', '--nodes', '3', '--', '--key-bits', '16'], { DHT_PORT: '1', PATH: '/bin' });
+    const exitCode = run(['dev', '--nodes', '3', '--', '--key-bits', '16'], { DHT_PORT: '1', PATH: '/bin' });
     await until(() => adapters.printed !== '');
     expect(adapters.children).toHaveLength(3);
     const second = adapters.children[1]?.options;
@@ -453,49 +462,49 @@ describe('dht dev', () => {
     expect(adapters.saved.get('./data/cluster-secret')?.toString()).toMatch(/^[0-9a-f]{64}\n$/);
     expect(adapters.printed).toContain('http://localhost:8082');
     expect(adapters.printed).toContain(
-      'A ring of 3 nodes is ready. Open it in your browser:\n\n  http://localhost:9080\n\nOr put',
+      'A cluster of 3 nodes is ready. Open the console:\n\n  http://localhost:9080\n\nOr upload',
     );
 
     adapters.children[1]?.end('SIGKILL');
     await until(() => adapters.noted !== '');
     expect(adapters.noted).toContain(
-      'localhost:7401 ended (SIGKILL); 2 of the 3 nodes started here are running. Start it again with:\n\n  node ' +
+      'localhost:7401 exited (SIGKILL); 2 of 3 nodes are running. Restart it with:\n\n  node ' +
         './bin/dht.js node --host localhost --port 7401',
     );
 
     adapters.stop();
     expect(adapters.children.map((child) => child.signals[0])).toEqual(['SIGTERM', undefined, 'SIGTERM']);
     for (const child of adapters.children) child.end('exit code 0');
-    expect(await code).toBe(EXIT.OK);
+    expect(await exitCode).toBe(EXIT.OK);
   });
 
   test.each([
-    ['/#/sign-in/abc', 'http://localhost:9080/#/sign-in/abc\n\nIt signs you in once'],
-    [null, 'http://localhost:9080\n\nSign in there with your access key.\n'],
-  ])('prints how to get into a ring with keys (%j)', async (path, text) => {
+    ['/#/sign-in/abc', 'http://localhost:9080/#/sign-in/abc\n\nThis sign-in link works once'],
+    [null, 'http://localhost:9080\n\nSign in with your access key.\n'],
+  ])('prints sign-in instructions when authentication is enabled (%j)', async (path, text) => {
     signInPath = path;
-    adapters.answer = ringOf(7400, 7401);
-    const code = run(['dev', '--nodes', '2']);
+    adapters.answer = fakeCluster(7400, 7401);
+    const exitCode = run(['dev', '--nodes', '2']);
     await until(() => adapters.printed !== '');
     expect(adapters.printed).toContain(text);
     signInPath = '/';
     adapters.stop();
     for (const child of adapters.children) child.end('exit code 0');
-    expect(await code).toBe(EXIT.OK);
+    expect(await exitCode).toBe(EXIT.OK);
   });
 
-  test('gives up with the reason when a node does not start, and takes the others down', async () => {
+  test('stops the other nodes and reports the cause when a node fails to start', async () => {
     adapters.answers = [jsonResponse(503, {})];
-    const code = run(['dev', '--nodes', '2']);
+    const exitCode = run(['dev', '--nodes', '2']);
     await until(() => adapters.children.length === 2);
     adapters.children[0]?.end('exit code 1');
     await until(() => (adapters.children[1]?.signals.length ?? 0) > 0);
     adapters.children[1]?.end('exit code 0');
-    expect(await code).toBe(EXIT.ERROR);
-    expect(adapters.noted).toContain('localhost:7400 ended (exit code 1); its log is ./data/logs/localhost_7400.log');
+    expect(await exitCode).toBe(EXIT.ERROR);
+    expect(adapters.noted).toContain('localhost:7400 exited (exit code 1); see ./data/logs/localhost_7400.log');
   });
 
-  test('starts nothing when others listen on its ports, and says who does and what to do', async () => {
+  test('starts nothing if ports are in use, and reports the owning processes', async () => {
     adapters.answers = [jsonResponse(200, {})];
     adapters.busyPorts = [
       { port: 7400, code: 'EADDRINUSE', holder: { pid: 41, program: 'node' } },
@@ -505,125 +514,118 @@ describe('dht dev', () => {
     expect(await run(['dev', '--nodes', '2'])).toBe(EXIT.ERROR);
     expect([adapters.children, adapters.printed, adapters.saved.size]).toEqual([[], '', 0]);
     expect(adapters.noted).toContain(
-      'ports are in use: 7400 (node, process 41), 8080 (node, process 41), 9465. If a ring runs already',
+      'ports are in use: 7400 (node, PID 41), 8080 (node, PID 41), 9465. If a cluster is already running',
     );
-    expect(adapters.noted).toContain('kill 41. For a second ring');
+    expect(adapters.noted).toContain('"kill 41". To run a second cluster');
   });
 
-  test('is no success when all nodes end by themselves after they were ready', async () => {
-    adapters.answer = ringOf(7400, 7401);
-    const code = run(['dev', '--nodes', '2']);
+  test('fails if all nodes exit after startup', async () => {
+    adapters.answer = fakeCluster(7400, 7401);
+    const exitCode = run(['dev', '--nodes', '2']);
     await until(() => adapters.printed !== '');
     adapters.stored.set(
       './data/logs/localhost_7400.log',
       Buffer.from('{"level":"error","message":"The node failed","detail":"the disk \\"x\\" is gone"}\n'),
     );
     for (const child of adapters.children) child.end('exit code 1');
-    expect(await code).toBe(EXIT.ERROR);
-    expect(adapters.noted).toContain('localhost:7400 ended (exit code 1: the disk "x" is gone); 0 of the 2 nodes');
+    expect(await exitCode).toBe(EXIT.ERROR);
+    expect(adapters.noted).toContain('localhost:7400 exited (exit code 1: the disk "x" is gone); 0 of 2 nodes');
   });
 
-  test('kills a node that does not end when asked', async () => {
-    adapters.answer = ringOf(7400);
-    const code = run(['dev', '--nodes', '1']);
+  test('sends SIGKILL to a node that ignores SIGTERM', async () => {
+    adapters.answer = fakeCluster(7400);
+    const exitCode = run(['dev', '--nodes', '1']);
     await until(() => adapters.printed !== '');
     adapters.stop();
     await until(() => adapters.children[0]?.signals.includes('SIGKILL') === true);
     adapters.children[0]?.end('SIGKILL');
-    expect(await code).toBe(EXIT.OK);
+    expect(await exitCode).toBe(EXIT.OK);
   });
 
-  const ended = async (code: Promise<number>): Promise<number> => {
+  const stopCluster = async (exitCode: Promise<number>): Promise<number> => {
     adapters.stop();
     for (const child of adapters.children) child.end('exit code 0');
-    return await code;
+    return await exitCode;
   };
 
-  test('starts the other nodes of the ring too whose data is there, and says so', async () => {
+  test('also starts existing members beyond --nodes', async () => {
     for (const port of [7400, 7401, 7402, 7403])
       adapters.stored.set(`./data/localhost_${port}/node.json`, Buffer.from('{}'));
-    adapters.answer = ringOf(7400, 7401, 7402, 7403);
-    const code = run(['dev', '--nodes', '2']);
+    adapters.answer = fakeCluster(7400, 7401, 7402, 7403);
+    const exitCode = run(['dev', '--nodes', '2']);
     await until(() => adapters.printed !== '');
-    expect(adapters.noted).toContain(
-      'the ring in ./data has 4 nodes, so localhost:7402, localhost:7403 are started too',
-    );
+    expect(adapters.noted).toContain('the cluster in ./data has 4 nodes; also starting localhost:7402, localhost:7403');
     expect(adapters.children.map(({ options }) => options.outputFile)).toEqual(
       [7400, 7401, 7402, 7403].map((port) => `./data/logs/localhost_${port}.log`),
     );
-    expect(adapters.printed).toContain('A ring of 4 nodes is ready');
-    expect(await ended(code)).toBe(EXIT.OK);
+    expect(adapters.printed).toContain('A cluster of 4 nodes is ready');
+    expect(await stopCluster(exitCode)).toBe(EXIT.OK);
   });
 
-  test('at other ports says that the directory also has the files of another ring', async () => {
+  test('warns if the data directory contains a cluster on other ports', async () => {
     for (const port of [7400, 7401]) {
       adapters.stored.set(`./data/localhost_${port}/node.json`, Buffer.from('{}'));
       adapters.stored.set(`./data/logs/localhost_${port}.log`, Buffer.from('x'));
     }
-    adapters.answer = ringOf(7500);
-    const code = run(['dev', '--nodes', '1', '--port', '7500']);
+    adapters.answer = fakeCluster(7500);
+    const exitCode = run(['dev', '--nodes', '1', '--port', '7500']);
     await until(() => adapters.printed !== '');
     expect(adapters.noted).toBe(
-      'dht: this ring is new and empty. ./data also has the files of another one, with 2 nodes: ' +
-        '--port 7400 is that ring\n',
+      'dht: starting a new, empty cluster. ./data also contains a cluster of 2 nodes; ' +
+        'use --port 7400 to start that one.\n',
     );
-    expect(await ended(code)).toBe(EXIT.OK);
+    expect(await stopCluster(exitCode)).toBe(EXIT.OK);
   });
 
-  test('says which nodes of the ring it can not start, and what to do', async () => {
-    adapters.answer = ringOf(7399, 7400, 7401, 9000);
-    const code = run(['dev', '--nodes', '2']);
+  test('reports members that it cannot start', async () => {
+    adapters.answer = fakeCluster(7399, 7400, 7401, 9000);
+    const exitCode = run(['dev', '--nodes', '2']);
     await until(() => adapters.printed !== '');
-    expect(adapters.printed).toContain("2 of the ring's 4 nodes are ready");
-    expect(adapters.printed).toContain('not running: localhost:7399, localhost:9000. Start them too');
+    expect(adapters.printed).toContain('2 of 4 nodes are ready');
+    expect(adapters.printed).toContain('not running: localhost:7399, localhost:9000. Start them with');
     expect(adapters.children).toHaveLength(2);
-    expect(await ended(code)).toBe(EXIT.OK);
+    expect(await stopCluster(exitCode)).toBe(EXIT.OK);
   });
 
-  test('is ready only when all of its nodes are in the ring', async () => {
+  test('waits until all nodes have joined', async () => {
     const members = [7400];
-    adapters.answer = (request) => ringOf(...members)(request);
-    const code = run(['dev', '--nodes', '2']);
+    adapters.answer = (request) => fakeCluster(...members)(request);
+    const exitCode = run(['dev', '--nodes', '2']);
     await until(() => adapters.requests.filter(({ url }) => url.endsWith('/v1/ring')).length > 3);
     expect(adapters.printed).toBe('');
     members.push(7401);
     await until(() => adapters.printed !== '');
-    expect(await ended(code)).toBe(EXIT.OK);
+    expect(await stopCluster(exitCode)).toBe(EXIT.OK);
   });
 });
 
-describe('texts', () => {
-  test('names are encoded once, with slashes as they are', () => {
-    expect(encodeName('a/b c%2F?#ä..')).toBe('a/b%20c%252F%3F%23%C3%A4..');
+describe('formatting', () => {
+  test('percent-encodes keys except for slashes', () => {
+    expect(encodeObjectPath('a/b c%2F?#ä..')).toBe('a/b%20c%252F%3F%23%C3%A4..');
   });
 
-  test('sizes and progress are short', () => {
-    expect([0, 1023, 1024, 1536, 5 * 1024 ** 3].map(bytesText)).toEqual([
+  test('formats sizes in binary units', () => {
+    expect([0, 1023, 1024, 1536, 5 * 1024 ** 3].map(formatBytes)).toEqual([
       '0 B',
       '1023 B',
       '1.0 KiB',
       '1.5 KiB',
       '5.0 GiB',
     ]);
-    expect([0, 0.1, 99, 150, 7200 * 2].map(durationText)).toEqual(['0 s', '1 s', '99 s', '3 min', '4 h']);
-    expect(progressLine(512, 1024, 1, 80, 'file')).toBe(
-      '[===============               ]  50 %  512 B/s  1 s left  file',
-    );
-    expect(progressLine(0, 0, 0, 20, 'file').length).toBeLessThan(20);
   });
 
-  test('names can not steer the terminal', () => {
-    expect(printable('a\x1b[2Jb\u202e')).toBe('a\\u{1b}[2Jb\\u{202e}');
+  test('escapes control characters', () => {
+    expect(escapeControlCharacters('a\x1b[2Jb\u202e')).toBe('a\\u{1b}[2Jb\\u{202e}');
   });
 });
 
 describe('dht canary', () => {
-  const noObjects = jsonResponse(200, { objects: [], commonPrefixes: [] });
+  const emptyListing = jsonResponse(200, { objects: [], commonPrefixes: [] });
 
-  test('publishes on its port while it runs, uses every gateway, and ends with what it found', async () => {
+  test('serves metrics, uses every gateway and prints its findings on exit', async () => {
     adapters.answer = ({ method, url }) => {
       if (adapters.requests.length > 60) adapters.stop();
-      if (method === 'GET') return absent;
+      if (method === 'GET') return NOT_FOUND;
       return {
         ...jsonResponse(201, {}),
         headers: new Map([
@@ -649,13 +651,13 @@ describe('dht canary', () => {
       ]),
     ).toBe(EXIT.OK);
     expect(new Set(adapters.requests.map(({ url }) => new URL(url).host))).toEqual(new Set(['a:1', 'b:2']));
-    expect(adapters.noted).toContain('publishes on port 7');
+    expect(adapters.noted).toContain('serving metrics on port 7');
     expect(adapters.published).toEqual([]);
     expect(JSON.parse(adapters.printed)).toMatchObject({ stale: 0, corrupt: 0 });
   });
 
-  test('takes gateways and token from the environment', async () => {
-    adapters.answer = ({ method }) => (method === 'DELETE' ? { ...noObjects, status: 204 } : noObjects);
+  test('reads the gateways and token from the environment', async () => {
+    adapters.answer = ({ method }) => (method === 'DELETE' ? { ...emptyListing, status: 204 } : emptyListing);
     expect(await run(['canary', '--clean', '--api', 'v1'], { DHT_URL: 'http://a:1, http://b:2', DHT_TOKEN: 't' })).toBe(
       EXIT.OK,
     );
@@ -664,15 +666,17 @@ describe('dht canary', () => {
   });
 
   test.each([
-    [['canary', 'x'], 'dht canary takes no "x"'],
-    [['canary', '--url', 'a'], '--url is "a"'],
-    [['canary', '--api', 'v2'], '--api must be one of'],
-    [['canary', '--bucket', 'A'], 'Invalid bucket name'],
+    [['canary', 'x'], 'too many arguments'],
+    [['canary', '--url', 'a'], 'invalid --url "a"'],
+    [['canary', '--api', 'v2'], 'Allowed choices are auto, s3, v1'],
+    [['canary', '--bucket', 'A'], 'invalid bucket name'],
     [['canary', '--bucket', 'canary'], '--prefix must not start with'],
-    [['canary', '--rate', '0'], '--rate is "0"'],
-    [['canary', '--prefix', 'canary'], '--prefix is "canary"'],
-    [['canary', '--prefix', '../x/'], '--prefix is "../x/"'],
-  ])('%j is a usage error that says what is wrong', async (args, message) => {
+    [['canary', '--rate', '0'], 'Expected an integer from 1 to 1000'],
+    [['canary', '--max-size', '0'], 'Expected an integer from 1 to 16777216'],
+    [['canary', '--size-max', '0'], 'Expected an integer from 1 to 16777216'],
+    [['canary', '--prefix', 'canary'], 'invalid --prefix "canary"'],
+    [['canary', '--prefix', '../x/'], 'invalid --prefix "../x/"'],
+  ])('rejects %j with a usage error', async (args, message) => {
     expect(await run(args)).toBe(EXIT.USAGE);
     expect(adapters.noted).toContain(message);
     expect(adapters.requests).toEqual([]);
@@ -680,8 +684,8 @@ describe('dht canary', () => {
 });
 
 describe('dht completion', () => {
-  /** What bash offers for the words so far. */
-  const offered = (script: string, words: readonly string[]): readonly string[] => {
+  /** Returns the completions that bash offers for a partial command line. */
+  const getCompletions = (script: string, words: readonly string[]): readonly string[] => {
     const { stdout } = spawnSync(
       'bash',
       [
@@ -697,20 +701,19 @@ describe('dht completion', () => {
       .sort();
   };
 
-  test('lets bash complete commands, and flags of the command that stands there', async () => {
+  test('completes commands and their flags in bash', async () => {
     expect(await run(['completion', 'bash'])).toBe(EXIT.OK);
-    expect(offered(adapters.printed, ['dht', 'l'])).toEqual(['leave', 'ls']);
-    expect(offered(adapters.printed, ['dht', 'ls', '--d'])).toEqual(['--delimiter']);
-    expect(offered(adapters.printed, ['dht', 'get', '--d'])).toEqual([]);
-    expect(offered(adapters.printed, ['dht', 'get', '--re'])).toEqual(['--recursive']);
-    expect(offered(adapters.printed, ['dht', 'node', '--'])).toEqual(['--help', '--host', '--port']);
-    expect(offered(adapters.printed, ['dht', 'put', 'fi'])).toEqual([]);
+    expect(getCompletions(adapters.printed, ['dht', 'l'])).toEqual(['leave', 'ls']);
+    expect(getCompletions(adapters.printed, ['dht', 'ls', '--d'])).toEqual(['--delimiter']);
+    expect(getCompletions(adapters.printed, ['dht', 'get', '--d'])).toEqual([]);
+    expect(getCompletions(adapters.printed, ['dht', 'get', '--re'])).toEqual(['--recursive']);
+    expect(getCompletions(adapters.printed, ['dht', 'node', '--'])).toEqual(['--help', '--host', '--port']);
+    expect(getCompletions(adapters.printed, ['dht', 'put', 'fi'])).toEqual([]);
   });
 
-  test.each(['bash', 'zsh', 'fish'])('knows every command of the help in %s', async (shell) => {
+  test.each(['bash', 'zsh', 'fish'])('includes every command in the %s script', async (shell) => {
     expect(await run(['completion', shell])).toBe(EXIT.OK);
-    for (const [, command] of HELP.matchAll(/^ {2}dht (\w+)/gm))
-      expect(adapters.printed).toMatch(new RegExp(`\\b${command ?? ''}\\b`));
+    for (const command of COMMAND_NAMES) expect(adapters.printed).toMatch(new RegExp(`\\b${command}\\b`));
     expect(adapters.printed).toContain('accept-data-loss');
   });
 
@@ -718,7 +721,7 @@ describe('dht completion', () => {
     '%j is a usage error',
     async (args) => {
       expect(await run(args)).toBe(EXIT.USAGE);
-      expect(adapters.noted).toContain('dht completion needs one of bash, zsh, fish');
+      expect(adapters.noted).toMatch(/missing required argument|bash, zsh, fish|too many arguments/);
     },
   );
 });
@@ -746,19 +749,25 @@ describe('dht user', () => {
       url.endsWith('/') ? { status: 200, headers: new Map(), body: buckets } : jsonResponse(200, { users: [anna] });
   });
 
-  test('grant says when there is no such bucket', async () => {
+  test('add accepts role names and their deprecated aliases', async () => {
+    adapters.answer = () => jsonResponse(200, { user: 'bob', accessKey: 'id', secretKey: 'secret' });
+    expect(await run(['user', 'add', 'bob', '--role', 'viewer', '--role', 'own'])).toBe(EXIT.OK);
+    expect(JSON.parse(String(adapters.requests[0]?.body))).toMatchObject({ roles: ['see', 'own'] });
+  });
+
+  test('grant warns if the bucket does not exist', async () => {
     expect(await run(['user', 'grant', 'anna', 'photos/2026/', 'read'])).toBe(EXIT.OK);
     expect(await run(['user', 'grant', 'anna', '*', 'read'])).toBe(EXIT.OK);
     expect(adapters.noted).toBe('');
     expect(await run(['user', 'grant', 'anna', 'photso', 'read'])).toBe(EXIT.OK);
-    expect(adapters.noted).toMatch(/there is no bucket photso.*dht user revoke anna photso/);
+    expect(adapters.noted).toMatch(/bucket photso does not exist.*dht user revoke anna photso/);
   });
 
   test.each([
     ['', true],
     ['<Status>Suspended</Status>', true],
     ['<Status>Enabled</Status>', false],
-  ])('grant of backup with versioning "%s" warns: %s', async (status, warns) => {
+  ])('grant of backup with versioning status "%s" (warns: %s)', async (status, warns) => {
     const xml = (text: string): HttpResponse => ({ status: 200, headers: new Map(), body: Buffer.from(text) });
     adapters.answer = ({ url }) => {
       if (url.endsWith('/photos?versioning'))
@@ -769,7 +778,7 @@ describe('dht user', () => {
     expect(adapters.noted.includes('read-only until you enable versioning')).toBe(warns);
   });
 
-  test('revoke says when there is nothing to take back', async () => {
+  test('revoke exits with 4 if there is no such grant', async () => {
     expect(await run(['user', 'revoke', 'anna', 'photso'])).toBe(EXIT.ABSENT);
     expect(await run(['user', 'revoke', 'anna', 'photos'])).toBe(EXIT.OK);
     expect(adapters.requests.map(({ method }) => method)).toEqual(['GET', 'GET', 'PUT']);

@@ -1,4 +1,4 @@
-/** Tokens, secrets and addresses, wherever they come from. */
+/** Resolution of tokens, secrets and URLs from flags, environment variables and files. */
 import { beforeEach, describe, expect, test } from '@jest/globals';
 import { runCommandLine } from '../../../../src/cli/commands/command-line.ts';
 import { EXIT } from '../../../../src/cli/commands/exit-code.ts';
@@ -14,53 +14,53 @@ beforeEach(() => {
 
 const run = (args: readonly string[], environment: Record<string, string> = {}): Promise<number> =>
   runCommandLine(args, adapters.deps(), { environment, program: ['dht'], version: '1', nodeFlags: [] });
-const sent = (): string | undefined => adapters.requests.at(-1)?.headers['authorization'];
+const getLastAuthorization = (): string | undefined => adapters.requests.at(-1)?.headers['authorization'];
 
 describe.each([['ls'], ['canary', '--clean', '--api=v1']])('the token of dht %s %s', (...command) => {
   const args = command.filter((word) => word !== undefined);
 
   test.each([`${TOKEN}\n`, `${TOKEN}\r\n`, ` ${TOKEN} \n\n`, `\ufeff${TOKEN}`])(
-    'is the same with white space around it: %j',
+    'ignores surrounding whitespace in %j',
     async (text) => {
       adapters.stored.set('t', Buffer.from(text));
       for (const environment of [{ DHT_TOKEN: text }, { DHT_TOKEN_FILE: 't' }, { DHT_TOKEN_FILE: 't\n' }]) {
         expect(await run(args, environment)).toBe(EXIT.OK);
-        expect(sent()).toBe(`Bearer ${TOKEN}`);
+        expect(getLastAuthorization()).toBe(`Bearer ${TOKEN}`);
       }
       for (const flags of [
         ['--token', text],
         ['--token-file', 't'],
       ]) {
         expect(await run([...args, ...flags], { DHT_TOKEN: 'other' })).toBe(EXIT.OK);
-        expect(sent()).toBe(`Bearer ${TOKEN}`);
+        expect(getLastAuthorization()).toBe(`Bearer ${TOKEN}`);
       }
     },
   );
 
   test.each([`ci:${TOKEN}\n`, `ci: ${TOKEN}\r\nweb:another-token-of-a-file`])(
-    'is the first one of a file of tokens, however many follow: %j',
+    'is the first entry of a large token file starting with %j',
     async (first) => {
       const text = `${first}\n`.padEnd(60_000, 'web:one-of-many-tokens-of-a-file\n');
       adapters.stored.set('t', Buffer.from(text));
       for (const environment of [{ DHT_TOKEN: text }, { DHT_TOKEN_FILE: 't' }]) {
         expect(await run(args, environment)).toBe(EXIT.OK);
-        expect(sent()).toBe(`Bearer ci:${TOKEN}`);
+        expect(getLastAuthorization()).toBe(`Bearer ci:${TOKEN}`);
       }
     },
   );
 
   test.each([`${TOKEN}\n${TOKEN}`, `ci:${TOKEN}ä`, 'two words', 'naïve', 'a\0b'])(
-    'is refused before anything is sent, and never shown, when it is %j',
+    'is rejected without being sent or printed if it is %j',
     async (text) => {
       adapters.stored.set('t', Buffer.from(text));
-      for (const [flags, environment, from] of [
+      for (const [flags, environment, source] of [
         [['--token', text], {}, '--token'],
         [[], { DHT_TOKEN: text }, 'DHT_TOKEN'],
         [['--token-file', 't'], {}, 't'],
       ] as const) {
         adapters.noted = '';
         expect(await run([...args, ...flags], environment)).toBe(EXIT.USAGE);
-        expect(adapters.noted).toContain(`dht: ${from} has a character that no token has`);
+        expect(adapters.noted).toContain(`dht: invalid token in ${source};`);
         expect(adapters.noted).not.toContain(text.slice(0, 4));
       }
       expect(adapters.requests).toEqual([]);
@@ -68,9 +68,9 @@ describe.each([['ls'], ['canary', '--clean', '--api=v1']])('the token of dht %s 
   );
 });
 
-test('an empty variable counts as not set', async () => {
+test('treats an empty variable as unset', async () => {
   expect(await run(['ls'], { DHT_TOKEN: '\n', DHT_URL: ' ', DHT_TOKEN_FILE: '' })).toBe(EXIT.OK);
-  expect([sent(), adapters.requests[0]?.url]).toEqual([undefined, 'http://localhost:8080/v1/objects']);
+  expect([getLastAuthorization(), adapters.requests[0]?.url]).toEqual([undefined, 'http://localhost:8080/v1/objects']);
 });
 
 test.each([
@@ -80,19 +80,14 @@ test.each([
   [['join', 'a:1', '--cluster-secret-file', 'none'], {}, '--cluster-secret-file'],
   [['leave'], { DHT_CLUSTER_SECRET_FILE: 'none' }, 'DHT_CLUSTER_SECRET_FILE'],
   [['recover', '--cluster-secret-file', 'none'], {}, '--cluster-secret-file'],
-])(
-  '%j with %j says which setting names a file that is not there, and which file is empty',
-  async (args, environment, from) => {
-    expect(await run(args, environment as Record<string, string>)).toBe(EXIT.USAGE);
-    expect(adapters.noted).toContain(
-      `dht: ${from} names a file that can't be read: none: there is no such file or directory`,
-    );
-    adapters.stored.set('none', Buffer.from('\n'));
-    expect(await run(args, environment as Record<string, string>)).toBe(EXIT.USAGE);
-    expect(adapters.noted).toContain(`dht: ${from} names an empty file: none`);
-    expect(adapters.requests).toEqual([]);
-  },
-);
+])('%j with %j names the setting whose file is missing or empty', async (args, environment, source) => {
+  expect(await run(args, environment as Record<string, string>)).toBe(EXIT.USAGE);
+  expect(adapters.noted).toContain(`dht: cannot read ${source}: ENOENT: no such file or directory, open 'none'`);
+  adapters.stored.set('none', Buffer.from('\n'));
+  expect(await run(args, environment as Record<string, string>)).toBe(EXIT.USAGE);
+  expect(adapters.noted).toContain(`dht: ${source} refers to an empty file: none`);
+  expect(adapters.requests).toEqual([]);
+});
 
 test.each([
   'localhost:8080',
@@ -103,7 +98,7 @@ test.each([
   'http://a/b',
   'http://a b',
   '',
-])('the URL %j is refused before anything is sent', async (url) => {
+])('rejects the URL %j before sending a request', async (url) => {
   for (const args of [
     ['ls', '--url', url],
     ['put', 'a', '--url', url],
@@ -114,7 +109,7 @@ test.each([
   expect(adapters.requests).toEqual([]);
 });
 
-test('a URL may have a line break at its end too', async () => {
+test('ignores a trailing newline in a URL', async () => {
   expect(await run(['ls'], { DHT_URL: 'https://a:1/\n' })).toBe(EXIT.OK);
   expect(adapters.requests[0]?.url).toBe('https://a:1/v1/objects');
 });

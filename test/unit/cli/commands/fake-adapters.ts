@@ -1,4 +1,4 @@
-/** Adapters of a command that only remember what came through them. */
+/** In-memory CommandDeps that record all calls. */
 import type { CommandDeps } from '../../../../src/cli/commands/command-context.ts';
 import type { MonotonicMs, WallMs } from '../../../../src/common/domain/instant.ts';
 import type { ChildEnd, ChildProcessOptions } from '../../../../src/common/ports/child-processes.ts';
@@ -18,63 +18,61 @@ import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
 export interface FakeChild {
   readonly options: ChildProcessOptions;
   readonly signals: string[];
-  end(how: ChildEnd): void;
+  end(mode: ChildEnd): void;
 }
 
-/** An answer; a body that breaks off after some bytes. */
-export type FakeAnswer = HttpResponse & { readonly breaksAfter?: number };
+/** If `failAfterBytes` is set, the download fails after that many bytes of the body. */
+export type FakeAnswer = HttpResponse & { readonly failAfterBytes?: number };
 
-/** Bytes of a piece of a body. */
-const PIECE_BYTES = 256 * 1024;
+const CHUNK_BYTES = 256 * 1024;
 
 export class FakeAdapters {
   printed = '';
   noted = '';
   readonly stored = new Map<string, Buffer>();
   readonly saved = new Map<string, Buffer>();
-  /** Unfinished files: path and tag. */
+  /** Partial downloads, keyed by "PATH TAG". */
   readonly parts = new Map<string, Buffer>();
-  /** Pipes: what was written to them. */
+  /** Data written to pipes, by path. */
   readonly streams = new Map<string, Buffer>();
   readonly requests: HttpRequest[] = [];
   readonly children: FakeChild[] = [];
-  /** What comes on the standard input. */
   input: AsyncIterable<Uint8Array> = (async function* () {})();
   busyPorts: readonly BusyPort[] = [];
-  /** Where numbers are published now. */
+  /** Addresses on which a metrics server is listening. */
   readonly published: { readonly host: string; readonly port: number }[] = [];
   isInteractive = false;
   stop: () => void = () => undefined;
-  /** What the next requests are answered; the last one stays. An Error is thrown. */
+  /** Queued responses. The last one repeats, and an Error is thrown. */
   answers: (FakeAnswer | Error)[] = [];
-  /** Instead of `answers`. */
+  /** Overrides `responses`. */
   answer: ((request: HttpRequest) => FakeAnswer | Error) | null = null;
 
   readonly http: HttpClient = {
-    send: async (request) => await this.#answer(request),
+    send: async (request) => await this.#respond(request),
     upload: async ({ source, size, ...head }) => {
-      const pieces: Buffer[] = [];
-      for (let piece = await source.next(); piece !== null; piece = await source.next()) pieces.push(piece);
-      const body = Buffer.concat(pieces);
+      const chunks: Buffer[] = [];
+      for (let chunk = await source.next(); chunk !== null; chunk = await source.next()) chunks.push(chunk);
+      const body = Buffer.concat(chunks);
       return size === null || body.length === size
-        ? await this.#answer({ ...head, body })
+        ? await this.#respond({ ...head, body })
         : await Promise.reject(new Error(`${body.length} of ${size} bytes`));
     },
     download: async (request) => {
-      const { status, headers, body, breaksAfter } = await this.#answer(request);
-      const end = breaksAfter ?? body.length;
-      let at = 0;
+      const { status, headers, body, failAfterBytes } = await this.#respond(request);
+      const end = failAfterBytes ?? body.length;
+      let offset = 0;
       return {
         status,
         headers: new Map([['content-length', String(body.length)], ...headers]),
         body: {
           next: () => {
-            const piece = body.subarray(at, Math.min(at + PIECE_BYTES, end));
-            at += piece.length;
-            if (piece.length > 0) return Promise.resolve(piece);
-            return breaksAfter === undefined
+            const chunk = body.subarray(offset, Math.min(offset + CHUNK_BYTES, end));
+            offset += chunk.length;
+            if (chunk.length > 0) return Promise.resolve(chunk);
+            return failAfterBytes === undefined
               ? Promise.resolve(null)
-              : Promise.reject(new Error('no answer from http://x (aborted)'));
+              : Promise.reject(new Error('no response from http://x (aborted)'));
           },
           cancel: () => undefined,
         },
@@ -82,30 +80,31 @@ export class FakeAdapters {
     },
   };
 
-  #answer(request: HttpRequest): Promise<FakeAnswer> {
+  #respond(request: HttpRequest): Promise<FakeAnswer> {
     this.requests.push(request);
-    const answer =
+    const response =
       this.answer !== null ? this.answer(request) : this.answers.length > 1 ? this.answers.shift() : this.answers[0];
-    return answer === undefined || answer instanceof Error
-      ? Promise.reject(answer ?? new Error('no answer prepared'))
-      : Promise.resolve(answer);
+    return response === undefined || response instanceof Error
+      ? Promise.reject(response ?? new Error('No response configured'))
+      : Promise.resolve(response);
   }
 
-  #place(path: string): FilePlace {
-    const tagOf = (key: string): string | null => (key.startsWith(`${path} `) ? key.slice(path.length + 1) : null);
+  #createPlace(path: string): FilePlace {
+    const parseTag = (key: string): string | null => (key.startsWith(`${path} `) ? key.slice(path.length + 1) : null);
     return {
       path,
-      unfinished: () => Promise.resolve([...this.parts.keys()].map(tagOf).find((tag) => tag !== null) ?? null),
+      unfinished: () => Promise.resolve([...this.parts.keys()].map(parseTag).find((tag) => tag !== null) ?? null),
       begin: (tag): Promise<PartFile> => {
-        for (const key of this.parts.keys()) if (tagOf(key) !== null && tagOf(key) !== tag) this.parts.delete(key);
+        for (const key of this.parts.keys())
+          if (parseTag(key) !== null && parseTag(key) !== tag) this.parts.delete(key);
         const key = `${path} ${tag}`;
         let bytes = this.parts.get(key) ?? Buffer.alloc(0);
         const size = bytes.length;
         return Promise.resolve({
           size,
           kept: () => Promise.resolve(openFile(bytes)),
-          append: (more) => {
-            bytes = Buffer.concat([bytes, more]);
+          append: (chunk) => {
+            bytes = Buffer.concat([bytes, chunk]);
             this.parts.set(key, bytes);
             return Promise.resolve();
           },
@@ -114,13 +113,13 @@ export class FakeAdapters {
             this.saved.set(path, bytes);
             return Promise.resolve();
           },
-          abandon: (how) => Promise.resolve(how === 'drop' ? void this.parts.delete(key) : undefined),
+          abandon: (mode) => Promise.resolve(mode === 'drop' ? void this.parts.delete(key) : undefined),
         });
       },
     };
   }
 
-  #stream(path: string): OutputStream {
+  #createStream(path: string): OutputStream {
     return {
       append: (bytes) =>
         Promise.resolve(void this.streams.set(path, Buffer.concat([this.streams.get(path) ?? Buffer.alloc(0), bytes]))),
@@ -131,8 +130,8 @@ export class FakeAdapters {
   async *#walk(directory: string): AsyncGenerator<FoundFile | SkippedFile> {
     for (const [path, bytes] of this.stored) {
       if (!path.startsWith(`${directory}/`)) continue;
-      if (bytes.toString() === 'pipe') yield { path, skipped: 'it is no regular file', isMissing: true };
-      else if (bytes.toString() === 'of a node') yield { path, skipped: 'it belongs to a node', isMissing: false };
+      if (bytes.toString() === 'pipe') yield { path, skipped: 'not a regular file', isMissing: true };
+      else if (bytes.toString() === 'node data') yield { path, skipped: 'node data', isMissing: false };
       else yield { path, segments: path.slice(directory.length + 1).split('/'), size: bytes.length };
     }
   }
@@ -172,27 +171,27 @@ export class FakeAdapters {
         destination: (path) =>
           Promise.resolve(
             this.streams.has(path)
-              ? { kind: 'stream', open: () => Promise.resolve(this.#stream(path)) }
-              : { kind: 'file', place: this.#place(path) },
+              ? { kind: 'stream', open: () => Promise.resolve(this.#createStream(path)) }
+              : { kind: 'file', place: this.#createPlace(path) },
           ),
         placeBelow: (segments) =>
           segments.some((segment) => ['', '.', '..'].includes(segment))
-            ? Promise.reject(new Error(`"${segments.join('/')}" can't be a file name here`))
-            : Promise.resolve(this.#place(segments.join('/'))),
+            ? Promise.reject(new Error(`"${segments.join('/')}" is not a valid path`))
+            : Promise.resolve(this.#createPlace(segments.join('/'))),
         makeDirectory: () => Promise.resolve(),
         createSecret: (path, text) => Promise.resolve(void this.saved.set(path, Buffer.from(text))),
       },
       ports: { busy: () => Promise.resolve(this.busyPorts) },
       processes: {
         start: (options) => {
-          let end: (how: ChildEnd) => void = () => undefined;
+          let end: (mode: ChildEnd) => void = () => undefined;
           const ended = new Promise<ChildEnd>((resolve) => (end = resolve));
           const child: FakeChild = { options, signals: [], end };
           this.children.push(child);
           return { pid: 100 + this.children.length, ended, signal: (name) => void child.signals.push(name) };
         },
       },
-      // Time passes as soon as someone waits for it.
+      // Timers fire on the next event-loop tick and advance the fake time.
       clock: {
         monotonicNow: () => nowMs as MonotonicMs,
         wallNow: () => nowMs as WallMs,
@@ -209,9 +208,9 @@ export class FakeAdapters {
       random: new NodeRandom(),
       metricsServer: () => ({
         meter: SIM_METER,
-        listen: (at) => {
-          this.published.push(at);
-          return Promise.resolve({ port: at.port, close: () => Promise.resolve(void this.published.pop()) });
+        listen: (offset) => {
+          this.published.push(offset);
+          return Promise.resolve({ port: offset.port, close: () => Promise.resolve(void this.published.pop()) });
         },
       }),
       adminToken: (secret) => `token-of-${secret}`,
@@ -220,13 +219,13 @@ export class FakeAdapters {
 }
 
 function openFile(bytes: Buffer): OpenFile {
-  let at = 0;
+  let offset = 0;
   return {
     size: bytes.length,
     next: () => {
-      const piece = bytes.subarray(at, at + PIECE_BYTES);
-      at += piece.length;
-      return Promise.resolve(piece.length === 0 ? null : piece);
+      const chunk = bytes.subarray(offset, offset + CHUNK_BYTES);
+      offset += chunk.length;
+      return Promise.resolve(chunk.length === 0 ? null : chunk);
     },
     close: () => Promise.resolve(),
   };

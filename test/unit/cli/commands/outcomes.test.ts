@@ -1,4 +1,4 @@
-/** What a command concludes from an answer, from none, and from several tries. */
+/** How responses, network errors and retries map to exit codes. */
 import { beforeEach, describe, expect, test } from '@jest/globals';
 import { runCommandLine } from '../../../../src/cli/commands/command-line.ts';
 import { EXIT } from '../../../../src/cli/commands/exit-code.ts';
@@ -15,14 +15,14 @@ beforeEach(() => {
 
 const run = (...args: string[]): Promise<number> =>
   runCommandLine(args, adapters.deps(), { environment: {}, program: ['dht'], version: '1', nodeFlags: [] });
-const page = (status: number): FakeAnswer => ({
+const htmlResponse = (status: number): FakeAnswer => ({
   status,
   headers: new Map([['content-type', 'text/html']]),
   body: Buffer.from('<html>'),
 });
 const json = (status: number, value: unknown): FakeAnswer => jsonResponse(status, value);
 
-const RECEIPT = json(201, {
+const CREATED = json(201, {
   name: 'a',
   size: 1,
   sha256: '2d711642b726b04401627ca9fbac32f5c8530fb1903cc4db02258717921a4881',
@@ -33,19 +33,17 @@ const RECEIPT = json(201, {
 const UNKNOWN = json(503, { code: 'DHT_ERR_OUTCOME_UNKNOWN', outcome: 'unknown', retryable: true });
 const NOT_APPLIED = json(503, { code: 'DHT_ERR_NO_QUORUM', outcome: 'not-applied', retryable: true });
 const FULL = json(507, { code: 'DHT_ERR_DISK_FULL', outcome: 'not-applied', retryable: false });
-const BROKEN = new NoAnswer('no answer from http://x (socket hang up)', true);
-const REFUSED = new NoAnswer('no answer from http://x (connect ECONNREFUSED)', false);
-const keys = (): readonly (string | undefined)[] => adapters.requests.map(({ headers }) => headers['idempotency-key']);
+const CONNECTION_RESET = new NoAnswer('no response from http://x (socket hang up)', true);
+const REFUSED = new NoAnswer('no response from http://x (connect ECONNREFUSED)', false);
+const getIdempotencyKeys = (): readonly (string | undefined)[] =>
+  adapters.requests.map(({ headers }) => headers['idempotency-key']);
 
-test.each(['get', 'rm'])(
-  'dht %s sends no request for a name that a proxy could resolve to another',
-  async (command) => {
-    expect(await run(command, 'inbox/../payroll/a')).not.toBe(EXIT.OK);
-    expect(adapters.requests).toEqual([]);
-  },
-);
+test.each(['get', 'rm'])('dht %s sends no request for a key with a dot segment', async (command) => {
+  expect(await run(command, 'inbox/../payroll/a')).not.toBe(EXIT.OK);
+  expect(adapters.requests).toEqual([]);
+});
 
-describe('an answer that comes from no node', () => {
+describe('an unexpected response', () => {
   test.each([
     [404, 'get', EXIT.ERROR],
     [404, 'rm', EXIT.ERROR],
@@ -67,15 +65,15 @@ describe('an answer that comes from no node', () => {
     [200, 'rm', EXIT.ERROR],
     [200, 'ls', EXIT.ERROR],
     [200, 'put', EXIT.ERROR],
-  ])('with status %d to dht %s is told as that, and ends with %d', async (status, command, exitCode) => {
-    adapters.answers = [page(status)];
+  ])('with status %d makes dht %s exit with %d', async (status, command, exitCode) => {
+    adapters.answers = [htmlResponse(status)];
     expect(await run(command, 'a')).toBe(exitCode);
     expect(adapters.noted).toContain('check the URL');
     expect([adapters.printed, adapters.saved.size]).toEqual(['', 0]);
   });
 
   test.each([null, [], 'text', 5, {}, { code: 404 }, { code: 'NOT_FOUND' }, { status: 404, message: 'x' }])(
-    'is not mistaken for one when it is the JSON %j',
+    'with the JSON body %j is an error',
     async (value) => {
       for (const command of ['get', 'rm', 'put', 'ls']) {
         adapters.answers = [json(404, value)];
@@ -97,58 +95,58 @@ describe('an answer that comes from no node', () => {
     },
   );
 
-  test('is no absent object when it comes from another port of a node', async () => {
-    adapters.answers = [json(404, { code: 'DHT_ERR_ROUTE_NOT_FOUND', title: 'There is no such route' })];
+  test('for an unknown route is not reported as a missing object', async () => {
+    adapters.answers = [json(404, { code: 'DHT_ERR_ROUTE_NOT_FOUND', title: 'Route not found' })];
     expect(await run('get', 'a')).toBe(EXIT.ERROR);
   });
 
-  test('of another version of the program is told, not a trace of its own', async () => {
+  test('from an incompatible version is reported without a stack trace', async () => {
     adapters.answers = [json(200, { members: [{}] })];
     expect(await run('status')).toBe(EXIT.ERROR);
-    expect(adapters.noted).toContain('not that of a dht node of this version');
+    expect(adapters.noted).toContain("check the URL and the node's version");
   });
 });
 
 describe('a write', () => {
   test.each<readonly [string, readonly (FakeAnswer | Error)[], number]>([
-    ['unknown, then certainly not applied', [UNKNOWN, NOT_APPLIED], EXIT.UNKNOWN],
-    ['unknown, then refused for good', [UNKNOWN, FULL], EXIT.UNKNOWN],
-    ['unknown, then nobody listens', [UNKNOWN, REFUSED], EXIT.UNKNOWN],
-    ['a broken connection, then not applied', [BROKEN, NOT_APPLIED], EXIT.UNKNOWN],
-    ['a proxy without an answer, then not applied', [page(504), NOT_APPLIED], EXIT.UNKNOWN],
+    ['unknown, then not applied', [UNKNOWN, NOT_APPLIED], EXIT.UNKNOWN],
+    ['unknown, then a permanent rejection', [UNKNOWN, FULL], EXIT.UNKNOWN],
+    ['unknown, then connection refused', [UNKNOWN, REFUSED], EXIT.UNKNOWN],
+    ['a broken connection, then not applied', [CONNECTION_RESET, NOT_APPLIED], EXIT.UNKNOWN],
+    ['a proxy timeout, then not applied', [htmlResponse(504), NOT_APPLIED], EXIT.UNKNOWN],
     ['not applied, then unknown', [NOT_APPLIED, UNKNOWN], EXIT.UNKNOWN],
-    ['not applied, each time', [NOT_APPLIED], EXIT.UNAVAILABLE],
-    ['nobody listens', [REFUSED], EXIT.UNAVAILABLE],
-    ['unknown, then stored', [UNKNOWN, RECEIPT], EXIT.OK],
-    ['a broken connection, then stored', [BROKEN, RECEIPT], EXIT.OK],
-  ])('whose tries end so: %s, has one key and one true outcome', async (_what, answers, exitCode) => {
-    adapters.answers = [...answers];
+    ['never applied', [NOT_APPLIED], EXIT.UNAVAILABLE],
+    ['connection refused', [REFUSED], EXIT.UNAVAILABLE],
+    ['unknown, then stored', [UNKNOWN, CREATED], EXIT.OK],
+    ['a broken connection, then stored', [CONNECTION_RESET, CREATED], EXIT.OK],
+  ])('reuses its idempotency key and reports the overall outcome: %s', async (_scenario, responses, exitCode) => {
+    adapters.answers = [...responses];
     expect(await run('put', 'a')).toBe(exitCode);
-    expect(new Set(keys()).size).toBe(1);
-    adapters.answers = answers.map((answer) => (answer === RECEIPT ? { ...RECEIPT, status: 204 } : answer));
+    expect(new Set(getIdempotencyKeys()).size).toBe(1);
+    adapters.answers = responses.map((response) => (response === CREATED ? { ...CREATED, status: 204 } : response));
     expect(await run('rm', 'a')).toBe(exitCode);
   });
 
-  test('that may have been applied stays so when its file is gone before the next try', async () => {
+  test('remains unknown if the file is deleted before the retry', async () => {
     adapters.answer = () => {
       adapters.stored.delete('a');
       return UNKNOWN;
     };
     expect(await run('put', 'a')).toBe(EXIT.UNKNOWN);
-    expect(adapters.noted).toMatch(/there is no such file.*an earlier try may have been applied/);
+    expect(adapters.noted).toMatch(/no such file.*an earlier attempt may have been applied/);
   });
 
   test.each<readonly [string, FakeAnswer | Error, boolean, number]>([
-    ['a broken connection', BROKEN, false, EXIT.UNAVAILABLE],
-    ['a broken connection', BROKEN, true, EXIT.UNKNOWN],
-    ["a proxy's 502", page(502), false, EXIT.UNAVAILABLE],
-    ["a proxy's 502", page(502), true, EXIT.UNKNOWN],
-  ])('of which not all had left was not applied: %s, whole: %j', async (_what, end, isIntact, exitCode) => {
+    ['a broken connection', CONNECTION_RESET, false, EXIT.UNAVAILABLE],
+    ['a broken connection', CONNECTION_RESET, true, EXIT.UNKNOWN],
+    ["a proxy's 502", htmlResponse(502), false, EXIT.UNAVAILABLE],
+    ["a proxy's 502", htmlResponse(502), true, EXIT.UNKNOWN],
+  ])('is unknown only if fully sent: %s, fully sent: %j', async (_scenario, outcome, isFullySent, exitCode) => {
     adapters.stored.set('large', Buffer.alloc(1_000_000));
     const upload: typeof adapters.http.upload = async ({ source }) => {
-      for (let bytes = 0; bytes < (isIntact ? 1_000_000 : 1);) bytes += (await source.next())?.length ?? 0;
-      if (end instanceof Error) throw end;
-      return end;
+      for (let bytes = 0; bytes < (isFullySent ? 1_000_000 : 1);) bytes += (await source.next())?.length ?? 0;
+      if (outcome instanceof Error) throw outcome;
+      return outcome;
     };
     const deps = adapters.deps({ ...adapters.http, upload });
     expect(
@@ -157,60 +155,60 @@ describe('a write', () => {
   });
 });
 
-describe('a key that is ahead of the clock of a node', () => {
-  const AHEAD: FakeAnswer = jsonResponse(
+describe("an idempotency key that is ahead of the node's clock", () => {
+  const KEY_AHEAD: FakeAnswer = jsonResponse(
     400,
     { code: 'DHT_ERR_KEY_TIME_AHEAD', outcome: 'not-applied', retryable: false },
     { date: 'Thu, 01 Jan 1970 00:01:00 GMT' },
   );
-  const secondsOf = (key: string | undefined): number =>
+  const getKeySeconds = (key: string | undefined): number =>
     Math.floor(Number.parseInt(key?.replace('-', '').slice(0, 12) ?? '', 16) / 1000);
 
-  test('is replaced by one of that time, also for the files that follow', async () => {
+  test("is regenerated from the node's time, as are later keys", async () => {
     for (const name of ['b', 'c']) adapters.stored.set(name, Buffer.from('x'));
     const deps = {
       ...adapters.deps(),
       clock: { ...adapters.deps().clock, wallNow: () => Date.UTC(2100, 0, 1) as WallMs },
     };
     adapters.answer = ({ headers }) =>
-      secondsOf(headers['idempotency-key']) > 65 ? AHEAD : { ...RECEIPT, status: 204 };
+      getKeySeconds(headers['idempotency-key']) > 65 ? KEY_AHEAD : { ...CREATED, status: 204 };
     expect(
       await runCommandLine(['rm', 'a', 'b', 'c'], deps, { environment: {}, program: [], version: '', nodeFlags: [] }),
     ).toBe(EXIT.OK);
-    expect(keys().map(secondsOf)).toEqual([Date.UTC(2100, 0, 1) / 1000, 60, 60, 60]);
+    expect(getIdempotencyKeys().map(getKeySeconds)).toEqual([Date.UTC(2100, 0, 1) / 1000, 60, 60, 60]);
   });
 
-  test('stays after a try that may have been applied, and the write ends as unknown', async () => {
-    adapters.answers = [UNKNOWN, AHEAD];
+  test('is kept after an attempt with an unknown outcome', async () => {
+    adapters.answers = [UNKNOWN, KEY_AHEAD];
     expect(await run('put', 'a')).toBe(EXIT.UNKNOWN);
-    expect(new Set(keys()).size).toBe(1);
+    expect(new Set(getIdempotencyKeys()).size).toBe(1);
   });
 
-  test('is told when no time comes with the refusal, or none helps', async () => {
-    for (const answer of [AHEAD, { ...AHEAD, headers: new Map<string, string>() }]) {
-      adapters.answers = [answer];
+  test('fails if the response has no Date header or the new key is also rejected', async () => {
+    for (const response of [KEY_AHEAD, { ...KEY_AHEAD, headers: new Map<string, string>() }]) {
+      adapters.answers = [response];
       expect(await run('put', 'a')).toBe(EXIT.ERROR);
     }
     expect(adapters.requests).toHaveLength(4);
   });
 });
 
-describe('a key of a time for which earlier tries may be forgotten', () => {
+describe('an idempotency key rejected with DHT_ERR_EARLIER_TRY_UNKNOWN', () => {
   const REFUSED = jsonResponse(409, { code: 'DHT_ERR_EARLIER_TRY_UNKNOWN', outcome: 'unknown', retryable: false });
 
-  test('is left out when there was no earlier try', async () => {
-    adapters.answer = ({ headers }) => (headers['idempotency-key'] === undefined ? RECEIPT : REFUSED);
+  test('is omitted on retry if there was no earlier attempt', async () => {
+    adapters.answer = ({ headers }) => (headers['idempotency-key'] === undefined ? CREATED : REFUSED);
     expect(await run('put', 'a')).toBe(EXIT.OK);
     expect(adapters.requests).toHaveLength(2);
   });
 
-  test('stays after a try that may have been applied, and the write ends as unknown', async () => {
+  test('is kept after an attempt with an unknown outcome', async () => {
     adapters.answers = [UNKNOWN, REFUSED];
     expect(await run('put', 'a')).toBe(EXIT.UNKNOWN);
-    expect(new Set(keys()).size).toBe(1);
+    expect(new Set(getIdempotencyKeys()).size).toBe(1);
   });
 
-  test('is followed by one try at most that may have been applied', async () => {
+  test('is followed by at most one attempt with an unknown outcome', async () => {
     adapters.answers = [REFUSED, UNKNOWN];
     expect(await run('put', 'a')).toBe(EXIT.UNKNOWN);
     expect(adapters.requests).toHaveLength(2);

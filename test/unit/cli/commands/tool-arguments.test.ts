@@ -1,4 +1,4 @@
-/** The tools for builders say how they are used, and never end in a stack trace for a wrong argument. */
+/** Development scripts print their usage for --help, and reject unknown options without a stack trace. */
 import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
@@ -31,10 +31,10 @@ test.each(TOOLS)(
     const help = run('--help');
     expect([help.status, help.stderr]).toEqual([0, '']);
     expect(help.stdout).toContain(`Usage: npm run ${tool} -- `);
-    const wrong = run('--nonsense');
-    expect([wrong.status, wrong.stdout]).toEqual([2, '']);
-    expect(wrong.stderr).toMatch(/^Unknown option '--nonsense'[^]*Usage: /);
-    expect(wrong.stderr).not.toMatch(/\n +at /);
+    const invalid = run('--nonsense');
+    expect([invalid.status, invalid.stdout]).toEqual([2, '']);
+    expect(invalid.stderr).toMatch(/^Unknown option '--nonsense'[^]*Usage: /);
+    expect(invalid.stderr).not.toMatch(/\n +at /);
   },
   60_000,
 );

@@ -15,14 +15,14 @@ const run = (...args: string[]): Promise<number> =>
   runCommandLine(args, adapters.deps(), { environment: {}, program: ['dht'], version: '1', nodeFlags: [] });
 const sha256 = (bytes: Uint8Array, encoding: 'hex' | 'base64'): string =>
   createHash('sha256').update(bytes).digest(encoding);
-const nameOf = (request: HttpRequest): string =>
+const getObjectKey = (request: HttpRequest): string =>
   decodeURIComponent(request.url.slice('http://localhost:8080/v1/objects/'.length));
 
-/** A node that keeps nothing and gives the right receipt. */
-function takeAll(request: HttpRequest): FakeAnswer {
+/** Accepts any upload and returns its correct SHA-256. */
+function acceptUpload(request: HttpRequest): FakeAnswer {
   const body = request.body ?? new Uint8Array();
   return jsonResponse(201, {
-    name: nameOf(request),
+    name: getObjectKey(request),
     size: body.length,
     sha256: sha256(body, 'hex'),
     durableCopies: 3,
@@ -31,138 +31,150 @@ function takeAll(request: HttpRequest): FakeAnswer {
   });
 }
 
-/** An object as a node gives it, whole or from an offset on. */
-function giving(
+/** Returns a handler that serves an object, with support for Range and If-Range. */
+function serveObject(
   body: Buffer,
   etag: string,
-  options: { readonly breaksAfter?: number; readonly digestOf?: Buffer } = {},
+  options: { readonly failAfterBytes?: number; readonly digestSource?: Buffer } = {},
 ): (request: HttpRequest) => FakeAnswer {
   return ({ headers }) => {
-    const isRest = headers['range'] !== undefined && headers['if-range'] === etag;
-    const from = isRest ? Number(/^bytes=(\d+)-$/.exec(headers['range'] ?? '')?.[1]) : 0;
-    if (from >= body.length && isRest)
+    const isRange = headers['range'] !== undefined && headers['if-range'] === etag;
+    const from = isRange ? Number(/^bytes=(\d+)-$/.exec(headers['range'] ?? '')?.[1]) : 0;
+    if (from >= body.length && isRange)
       return jsonResponse(416, { code: 'DHT_ERR_RANGE_NOT_SATISFIABLE', retryable: false });
-    const head = new Map([
+    const responseHeaders = new Map([
       ['etag', etag],
-      ['repr-digest', `sha-256=:${sha256(options.digestOf ?? body, 'base64')}:`],
+      ['repr-digest', `sha-256=:${sha256(options.digestSource ?? body, 'base64')}:`],
     ]);
-    if (isRest) head.set('content-range', `bytes ${from}-${body.length - 1}/${body.length}`);
+    if (isRange) responseHeaders.set('content-range', `bytes ${from}-${body.length - 1}/${body.length}`);
     return {
-      status: isRest ? 206 : 200,
-      headers: head,
+      status: isRange ? 206 : 200,
+      headers: responseHeaders,
       body: body.subarray(from),
-      ...(options.breaksAfter !== undefined && { breaksAfter: options.breaksAfter }),
+      ...(options.failAfterBytes !== undefined && { failAfterBytes: options.failAfterBytes }),
     };
   };
 }
 
 const LARGE = Buffer.from(Array.from({ length: 3 * 1024 * 1024 }, (_, i) => i % 251));
-const ABSENT = jsonResponse(404, { code: 'DHT_ERR_NOT_FOUND', title: 'There is no such object', retryable: false });
+const NOT_FOUND = jsonResponse(404, { code: 'DHT_ERR_NOT_FOUND', title: 'Object not found', retryable: false });
 
 describe('dht put', () => {
-  test('-r stores all files below a directory under its name', async () => {
-    for (const path of ['x/dir/a', 'x/dir/sub/b', 'x/dir/sub/ü']) adapters.stored.set(path, Buffer.from(path));
-    adapters.answer = takeAll;
-    expect(await run('put', '-r', 'x/dir')).toBe(EXIT.OK);
-    expect(adapters.requests.map(nameOf).sort()).toEqual(['dir/a', 'dir/sub/b', 'dir/sub/ü']);
-    expect(adapters.requests.find((request) => nameOf(request) === 'dir/sub/b')?.body?.toString()).toBe('x/dir/sub/b');
+  test.each([
+    [['a.JPG'], 'image/jpeg'],
+    [['a.JPG', '--name', 'b.txt'], 'image/jpeg'],
+    [['-', '--name', 'b.json'], 'application/json'],
+    [['json'], 'application/octet-stream'],
+  ])('%j sets Content-Type to %s', async (args, contentType) => {
+    for (const path of ['a.JPG', 'json']) adapters.stored.set(path, Buffer.from('x'));
+    adapters.answer = acceptUpload;
+    expect(await run('put', ...args)).toBe(EXIT.OK);
+    expect(adapters.requests[0]?.headers['content-type']).toBe(contentType);
   });
 
-  test('-r stores under --name, and what is below "." under no name', async () => {
+  test('-r uploads a directory with its name as the prefix', async () => {
+    for (const path of ['x/dir/a', 'x/dir/sub/b', 'x/dir/sub/ü']) adapters.stored.set(path, Buffer.from(path));
+    adapters.answer = acceptUpload;
+    expect(await run('put', '-r', 'x/dir')).toBe(EXIT.OK);
+    expect(adapters.requests.map(getObjectKey).sort()).toEqual(['dir/a', 'dir/sub/b', 'dir/sub/ü']);
+    expect(adapters.requests.find((request) => getObjectKey(request) === 'dir/sub/b')?.body?.toString()).toBe(
+      'x/dir/sub/b',
+    );
+  });
+
+  test('-r uses --name as the prefix, and no prefix for "."', async () => {
     adapters.stored.set('dir/a', Buffer.from('1'));
     adapters.stored.set('./b', Buffer.from('2'));
-    adapters.answer = takeAll;
+    adapters.answer = acceptUpload;
     await run('put', '-r', 'dir', '--name', 'other');
     await run('put', '-r', '.');
-    expect(adapters.requests.map(nameOf)).toEqual(['other/a', 'b']);
+    expect(adapters.requests.map(getObjectKey)).toEqual(['other/a', 'b']);
   });
 
-  test('stores everything else when a part can not be stored, and fails', async () => {
+  test('uploads the remaining files and fails if one is skipped', async () => {
     adapters.stored.set('dir/a', Buffer.from('1'));
     adapters.stored.set('dir/p', Buffer.from('pipe'));
-    adapters.answer = takeAll;
+    adapters.answer = acceptUpload;
     expect(await run('put', '-r', 'dir')).toBe(EXIT.ERROR);
-    expect(adapters.noted).toBe(
-      'dht: dir/p is left out: it is no regular file\ndht: 1 left out, everything else is stored\n',
-    );
+    expect(adapters.noted).toBe('dht: skipped dir/p: not a regular file\ndht: 1 skipped, 1 uploaded\n');
     expect(adapters.requests).toHaveLength(1);
   });
 
-  test('leaves out the files of nodes, which nobody wants stored', async () => {
+  test('skips node data directories without failing', async () => {
     adapters.stored.set('dir/a', Buffer.from('1'));
-    adapters.stored.set('dir/data', Buffer.from('of a node'));
-    adapters.answer = takeAll;
+    adapters.stored.set('dir/data', Buffer.from('node data'));
+    adapters.answer = acceptUpload;
     expect(await run('put', '-r', 'dir')).toBe(EXIT.OK);
-    expect(adapters.noted).toBe('dht: dir/data is left out: it belongs to a node\n');
-    expect(adapters.requests.map(nameOf)).toEqual(['dir/a']);
+    expect(adapters.noted).toBe('dht: skipped dir/data: node data\n');
+    expect(adapters.requests.map(getObjectKey)).toEqual(['dir/a']);
   });
 
   test.each([
-    [['a/x', 'b/x'], 'a/x and b/x would both be stored as "x": store each by itself, with --name'],
-    [['-r', 'a/dir', 'b/dir'], 'a/dir and b/dir would both be stored as "dir"'],
-    [['-r', 'a/dir', 'b/dir/'], 'a/dir and b/dir/ would both be stored as "dir"'],
-    [['-r', 'a/.', 'b/.'], 'a/. and b/. would both be stored as "."'],
-    [['-r', '.', 'a/dir'], 'store "." by itself'],
-  ])('%j would lose a file, and stores nothing', async (args, message) => {
+    [['a/x', 'b/x'], 'a/x and b/x both map to key "x"; upload them separately with --name'],
+    [['-r', 'a/dir', 'b/dir'], 'a/dir and b/dir both map to key "dir"'],
+    [['-r', 'a/dir', 'b/dir/'], 'a/dir and b/dir/ both map to key "dir"'],
+    [['-r', 'a/.', 'b/.'], 'a/. and b/. both map to key "."'],
+    [['-r', '.', 'a/dir'], '"." cannot be combined with other paths'],
+  ])('rejects the key collision in %j before uploading', async (args, message) => {
     for (const path of ['a/x', 'b/x', 'a/dir/x', 'b/dir/x', './dir/x']) adapters.stored.set(path, Buffer.from(path));
     expect(await run('put', ...args)).toBe(EXIT.USAGE);
     expect(adapters.noted).toContain(message);
     expect(adapters.requests).toEqual([]);
   });
 
-  test('stores a file once that is named twice', async () => {
+  test('uploads a repeated path once', async () => {
     adapters.stored.set('a/x', Buffer.from('1'));
-    adapters.answer = takeAll;
+    adapters.answer = acceptUpload;
     expect(await run('put', 'a/x', 'a//x', 'a/x')).toBe(EXIT.OK);
     expect(adapters.requests).toHaveLength(1);
   });
 
-  test('-r stores what it can when one of its paths is missing', async () => {
+  test('-r uploads the other paths if one is missing', async () => {
     for (const path of ['a/x', 'c/x']) adapters.stored.set(path, Buffer.from(path));
-    adapters.answer = takeAll;
+    adapters.answer = acceptUpload;
     expect(await run('put', '-r', 'a', 'b', 'c')).toBe(EXIT.ERROR);
-    expect(adapters.requests.map(nameOf).sort()).toEqual(['a/x', 'c/x']);
+    expect(adapters.requests.map(getObjectKey).sort()).toEqual(['a/x', 'c/x']);
   });
 
-  test('of several files goes on when one fails, and ends as that one did', async () => {
+  test('continues after a failed file and reports every failure', async () => {
     for (const name of ['a', 'c']) adapters.stored.set(name, Buffer.from(name));
     adapters.answer = (request) =>
-      nameOf(request) === 'c'
+      getObjectKey(request) === 'c'
         ? jsonResponse(507, { code: 'DHT_ERR_DISK_FULL', title: 'Full', retryable: false })
-        : takeAll(request);
+        : acceptUpload(request);
     expect(await run('put', 'a', 'b', 'c', '--json')).toBe(EXIT.ERROR);
     expect(adapters.printed).toMatch(/^\[\{"name":"a".*\}\]\n\{"error":\{"message":"2 of 3 failed".*\}\n$/);
-    expect(adapters.noted).toContain('dht: b: there is no such file or directory\n');
+    expect(adapters.noted).toContain("dht: b: ENOENT: no such file or directory, open 'b'\n");
     expect(adapters.noted).toContain('dht: c: Full');
     const { error } = JSON.parse(adapters.printed.split('\n')[1] ?? '') as { error: { failures: { name: string }[] } };
     expect(error.failures.map(({ name }) => name).sort()).toEqual(['b', 'c']);
   });
 
-  test('prints every receipt of several files as one array', async () => {
+  test('prints the results for several files as one JSON array', async () => {
     for (let i = 0; i < 20; i++) adapters.stored.set(`d/${i}`, Buffer.from(`${i}`));
-    adapters.answer = takeAll;
+    adapters.answer = acceptUpload;
     expect(await run('put', '-r', 'd', '--json')).toBe(EXIT.OK);
     expect((JSON.parse(adapters.printed) as { name: string }[]).map(({ name }) => name).sort()).toEqual(
       [...Array(20).keys()].map((i) => `d/${i}`).sort(),
     );
   });
 
-  test('never has more than eight under way', async () => {
+  test('runs at most eight uploads concurrently', async () => {
     for (let i = 0; i < 50; i++) adapters.stored.set(`d/${i}`, Buffer.from(`${i}`));
-    let underWay = 0;
-    let most = 0;
+    let inFlight = 0;
+    let maxInFlight = 0;
     const http = {
       ...adapters.http,
       upload: async (request: Parameters<typeof adapters.http.upload>[0]) => {
-        most = Math.max(most, ++underWay);
+        maxInFlight = Math.max(maxInFlight, ++inFlight);
         await new Promise((resolve) => {
           setImmediate(resolve);
         });
-        underWay -= 1;
+        inFlight -= 1;
         return await adapters.http.upload(request);
       },
     };
-    adapters.answer = takeAll;
+    adapters.answer = acceptUpload;
     expect(
       await runCommandLine(['put', '-r', 'd'], adapters.deps(http), {
         environment: {},
@@ -171,30 +183,28 @@ describe('dht put', () => {
         nodeFlags: [],
       }),
     ).toBe(EXIT.OK);
-    expect([most, adapters.requests.length]).toEqual([8, 50]);
+    expect([maxInFlight, adapters.requests.length]).toEqual([8, 50]);
   });
 
-  test('reads the file again for a second attempt', async () => {
+  test('rereads the file on retry', async () => {
     adapters.stored.set('a', LARGE);
     let count = 0;
     adapters.answer = (request) =>
       count++ === 0
         ? jsonResponse(503, { code: 'DHT_ERR_OVERLOADED', retryable: true, outcome: 'not-applied' })
-        : takeAll(request);
+        : acceptUpload(request);
     expect(await run('put', 'a')).toBe(EXIT.OK);
     expect(adapters.requests.map(({ body }) => body?.length)).toEqual([LARGE.length, LARGE.length]);
   });
 
-  test('says so when other bytes arrived than were sent', async () => {
+  test('reports a checksum mismatch', async () => {
     adapters.stored.set('a', Buffer.from('x'));
-    adapters.answer = () => jsonResponse(201, { name: 'a', size: 1, sha256: sha256(Buffer.from('y'), 'hex') });
+    adapters.answer = (request) => acceptUpload({ ...request, body: Buffer.from('y') });
     expect(await run('put', 'a')).toBe(EXIT.ERROR);
-    expect(adapters.noted).toContain('arrived damaged');
+    expect(adapters.noted).toContain('checksum mismatch');
   });
-});
 
-describe('dht put', () => {
-  test('-r of a directory without files says that nothing is stored', async () => {
+  test('-r reports an empty directory', async () => {
     const deps = adapters.deps();
     const files = { ...deps.files, isDirectory: () => Promise.resolve(true) };
     expect(
@@ -204,10 +214,10 @@ describe('dht put', () => {
         { environment: {}, program: [], version: '', nodeFlags: [] },
       ),
     ).toBe(EXIT.OK);
-    expect(adapters.noted).toBe('dht: nothing is stored: there is no file below empty\n');
+    expect(adapters.noted).toBe('dht: no files found in empty\n');
   });
 
-  test('- stores what comes on the standard input, also at the second try', async () => {
+  test('uploads stdin and replays it on retry', async () => {
     adapters.input = (async function* () {
       yield Buffer.from('one ');
       yield Buffer.from('two');
@@ -215,59 +225,59 @@ describe('dht put', () => {
     adapters.answer = (request) =>
       adapters.requests.length === 1
         ? jsonResponse(503, { code: 'DHT_ERR_OVERLOADED', retryable: true, outcome: 'not-applied' })
-        : takeAll(request);
+        : acceptUpload(request);
     expect(await run('put', '-', '--name', 'n')).toBe(EXIT.OK);
-    expect(adapters.requests.map((request) => [nameOf(request), String(request.body)])).toEqual([
+    expect(adapters.requests.map((request) => [getObjectKey(request), String(request.body)])).toEqual([
       ['n', 'one two'],
       ['n', 'one two'],
     ]);
   });
 
-  test('says once that no answer comes, and goes on waiting', async () => {
+  test('warns once about a slow response and keeps waiting', async () => {
     for (const name of ['a', 'b']) adapters.stored.set(name, Buffer.from(name));
     const { upload } = adapters.http;
     const slow: typeof upload = async (request) => {
-      for (let turns = 0; turns < 3; turns++)
+      for (let ticks = 0; ticks < 3; ticks++)
         await new Promise((resolve) => {
           setImmediate(resolve);
         });
       return await upload(request);
     };
-    adapters.answer = takeAll;
+    adapters.answer = acceptUpload;
     const deps = adapters.deps({ ...adapters.http, upload: slow });
     expect(
       await runCommandLine(['put', 'a', 'b'], deps, { environment: {}, program: [], version: '', nodeFlags: [] }),
     ).toBe(EXIT.OK);
-    expect(adapters.noted).toMatch(/^dht: http:\/\/localhost:8080 has not answered for 5 s\. [^\n]+\n$/);
+    expect(adapters.noted).toMatch(/^dht: still waiting for http:\/\/localhost:8080 after 5 s; [^\n]+\n$/);
   });
 });
 
 describe('dht rm', () => {
-  const GONE = jsonResponse(204, null);
-  const NOT_THERE = jsonResponse(412, { code: 'DHT_ERR_PRECONDITION_FAILED', outcome: 'not-applied' });
-  const FULL = jsonResponse(500, { code: 'DHT_ERR_INTERNAL', title: 'Broken', outcome: 'not-applied' });
+  const DELETED = jsonResponse(204, null);
+  const PRECONDITION_FAILED = jsonResponse(412, { code: 'DHT_ERR_PRECONDITION_FAILED', outcome: 'not-applied' });
+  const INTERNAL_ERROR = jsonResponse(500, { code: 'DHT_ERR_INTERNAL', title: 'Broken', outcome: 'not-applied' });
 
-  test('tells what was not there, which is no error', async () => {
-    adapters.answer = (request) => (nameOf(request) === 'a' ? GONE : NOT_THERE);
+  test('reports a missing object without failing', async () => {
+    adapters.answer = (request) => (getObjectKey(request) === 'a' ? DELETED : PRECONDITION_FAILED);
     expect(await run('rm', 'a', 'b')).toBe(EXIT.OK);
-    expect(adapters.printed).toBe('a  removed\nb  was not there\n');
+    expect(adapters.printed).toBe('a  removed\nb  not found\n');
     expect(adapters.requests.map(({ headers }) => headers['if-match'])).toEqual(['*', '*']);
     adapters.printed = '';
     await run('rm', 'b', '--json');
     expect(adapters.printed).toBe('{"name":"b","removed":false}\n');
   });
 
-  test('names what failed, and goes on with the others', async () => {
-    adapters.answer = (request) => (nameOf(request) === 'b' ? FULL : GONE);
+  test('continues after a failed delete and names the key', async () => {
+    adapters.answer = (request) => (getObjectKey(request) === 'b' ? INTERNAL_ERROR : DELETED);
     expect(await run('rm', 'a', 'b', 'c')).toBe(EXIT.ERROR);
     expect(adapters.printed).toBe('a  removed\nc  removed\n');
     expect(adapters.noted).toMatch(/^dht: b: Broken.*\ndht: 1 of 3 failed\n$/);
   });
 
-  test('counts as removed what an earlier try may have removed', async () => {
+  test('reports an object as removed if an earlier attempt may have deleted it', async () => {
     adapters.answers = [
       jsonResponse(503, { code: 'DHT_ERR_OUTCOME_UNKNOWN', outcome: 'unknown', retryable: true }),
-      NOT_THERE,
+      PRECONDITION_FAILED,
     ];
     expect(await run('rm', 'a')).toBe(EXIT.OK);
     expect(adapters.printed).toBe('a  removed\n');
@@ -277,24 +287,30 @@ describe('dht rm', () => {
     [['p/'], 'http://localhost:8080/v1/objects?prefix=p%2F'],
     [['--all', 'p'], 'http://localhost:8080/v1/objects?prefix=p'],
     [['--all'], 'http://localhost:8080/v1/objects'],
-  ])('-r %j removes what the listing has, and counts it', async (args, url) => {
-    const objects = ['p/a', 'p/b', 'p/c'].map((name) => ({ name, size: 1, etag: '"1"', modified: '' }));
+  ])('-r %j deletes and counts the listed objects', async (args, url) => {
+    const objects = ['p/a', 'p/b', 'p/c'].map((name) => ({
+      name,
+      size: 1,
+      etag: '"1"',
+      modified: '2024-01-01T00:00:00Z',
+    }));
     adapters.answer = (request) =>
       request.method === 'GET'
         ? jsonResponse(200, { objects, commonPrefixes: [] })
-        : nameOf(request) === 'p/b'
-          ? NOT_THERE
-          : GONE;
+        : getObjectKey(request) === 'p/b'
+          ? PRECONDITION_FAILED
+          : DELETED;
     expect(await run('rm', '-r', ...args)).toBe(EXIT.OK);
     expect(adapters.requests[0]?.url).toBe(url);
-    expect(adapters.printed).toBe('p/a  removed\np/b  was not there\np/c  removed\n2 objects removed\n');
+    expect(adapters.printed).toBe('p/a  removed\np/b  not found\np/c  removed\n2 objects removed\n');
   });
 });
 
 describe('dht get', () => {
-  test('asks for the rest when the answer breaks off', async () => {
+  test('resumes an interrupted download with a range request', async () => {
     let count = 0;
-    adapters.answer = (request) => giving(LARGE, '"1-a"', count++ < 2 ? { breaksAfter: 1_000_000 } : {})(request);
+    adapters.answer = (request) =>
+      serveObject(LARGE, '"1-a"', count++ < 2 ? { failAfterBytes: 1_000_000 } : {})(request);
     expect(await run('get', 'a')).toBe(EXIT.OK);
     expect(adapters.saved.get('a')?.equals(LARGE)).toBe(true);
     expect(adapters.requests.map(({ headers }) => headers['range'])).toEqual([
@@ -305,102 +321,103 @@ describe('dht get', () => {
     expect(adapters.requests[1]?.headers['if-range']).toBe('"1-a"');
   });
 
-  test('gives up after some answers without progress, and keeps a large part', async () => {
+  test('fails after three attempts without progress and keeps a large partial file', async () => {
     let count = 0;
-    adapters.answer = (request) => giving(LARGE, '"1-a"', { breaksAfter: count++ === 0 ? 2_000_000 : 0 })(request);
+    adapters.answer = (request) =>
+      serveObject(LARGE, '"1-a"', { failAfterBytes: count++ === 0 ? 2_000_000 : 0 })(request);
     expect(await run('get', 'a')).toBe(EXIT.UNAVAILABLE);
     expect(adapters.requests).toHaveLength(4);
     expect(adapters.saved.size).toBe(0);
     expect(adapters.parts.get('a 1-a')?.length).toBe(2_000_000);
   });
 
-  test('goes on with what an earlier command left of the same version', async () => {
+  test('resumes a partial file left by an earlier command', async () => {
     adapters.parts.set('a 1-a', LARGE.subarray(0, 2_000_000));
-    adapters.answer = giving(LARGE, '"1-a"');
+    adapters.answer = serveObject(LARGE, '"1-a"');
     expect(await run('get', 'a')).toBe(EXIT.OK);
     expect(adapters.requests.map(({ headers }) => headers['range'])).toEqual(['bytes=2000000-']);
     expect(adapters.saved.get('a')?.equals(LARGE)).toBe(true);
     expect(adapters.parts.size).toBe(0);
   });
 
-  test('begins again when the object was replaced since', async () => {
+  test('restarts if the object was overwritten', async () => {
     adapters.parts.set('a 1-a', LARGE.subarray(0, 2_000_000));
     const other = Buffer.from(LARGE).reverse();
-    adapters.answer = giving(other, '"2-b"');
+    adapters.answer = serveObject(other, '"2-b"');
     expect(await run('get', 'a')).toBe(EXIT.OK);
     expect(adapters.saved.get('a')?.equals(other)).toBe(true);
     expect(adapters.parts.size).toBe(0);
   });
 
   test.each([
-    ['has rotted', Buffer.alloc(2_000_000)],
+    ['is corrupt', Buffer.alloc(2_000_000)],
     ['is longer than the object', Buffer.concat([LARGE, LARGE])],
-  ])('begins again when what an earlier command left %s', async (_what, left) => {
-    adapters.parts.set('a 1-a', left);
-    adapters.answer = giving(LARGE, '"1-a"');
+  ])('restarts if the partial file %s', async (_scenario, partial) => {
+    adapters.parts.set('a 1-a', partial);
+    adapters.answer = serveObject(LARGE, '"1-a"');
     expect(await run('get', 'a')).toBe(EXIT.OK);
     expect(adapters.saved.get('a')?.equals(LARGE)).toBe(true);
     expect(adapters.requests).toHaveLength(2);
   });
 
-  test('keeps nothing of a body that has another digest than announced', async () => {
-    adapters.answer = giving(LARGE, '"1-a"', { digestOf: Buffer.from('other') });
+  test('discards the partial file on a checksum mismatch', async () => {
+    adapters.answer = serveObject(LARGE, '"1-a"', { digestSource: Buffer.from('other') });
     expect(await run('get', 'a')).toBe(EXIT.ERROR);
     expect([adapters.saved.size, adapters.parts.size, adapters.requests.length]).toEqual([0, 0, 1]);
   });
 
-  test('keeps no small part', async () => {
+  test('discards a small partial file', async () => {
     let count = 0;
-    adapters.answer = (request) => giving(LARGE, '"1-a"', { breaksAfter: count++ === 0 ? 1000 : 0 })(request);
+    adapters.answer = (request) => serveObject(LARGE, '"1-a"', { failAfterBytes: count++ === 0 ? 1000 : 0 })(request);
     expect(await run('get', 'a')).toBe(EXIT.UNAVAILABLE);
     expect(adapters.parts.size).toBe(0);
   });
 
-  test('of an absent object, or where no node is, tries once and makes nothing', async () => {
-    adapters.answers = [ABSENT];
+  test('does not retry or create a file after a 404 or a refused connection', async () => {
+    adapters.answers = [NOT_FOUND];
     expect(await run('get', 'a')).toBe(EXIT.ABSENT);
-    adapters.answers = [new NoAnswer('no answer from http://localhost:8080 (connect ECONNREFUSED)', false)];
+    adapters.answers = [new NoAnswer('no response from http://localhost:8080 (connect ECONNREFUSED)', false)];
     expect(await run('get', 'a')).toBe(EXIT.UNAVAILABLE);
     expect([adapters.requests.length, adapters.saved.size, adapters.parts.size]).toEqual([2, 0, 0]);
   });
 
-  test('tries again what a node refuses for the moment', async () => {
+  test('retries a retryable error', async () => {
     let count = 0;
     adapters.answer = (request) =>
       count++ === 0
         ? jsonResponse(503, { code: 'DHT_ERR_NO_QUORUM', retryable: true })
-        : giving(Buffer.from('x'), '"1"')(request);
+        : serveObject(Buffer.from('x'), '"1"')(request);
     expect(await run('get', 'a')).toBe(EXIT.OK);
     expect(adapters.saved.get('a')?.toString()).toBe('x');
   });
 
-  test('-o - goes on with the same version, but never prints two', async () => {
+  test('-o - resumes the same version but never mixes two versions', async () => {
     let count = 0;
     const text = Buffer.from('0123456789');
-    adapters.answer = (request) => giving(text, '"1-a"', count++ === 0 ? { breaksAfter: 4 } : {})(request);
+    adapters.answer = (request) => serveObject(text, '"1-a"', count++ === 0 ? { failAfterBytes: 4 } : {})(request);
     expect(await run('get', 'a', '-o', '-')).toBe(EXIT.OK);
     expect(adapters.printed).toBe('0123456789');
     adapters.printed = '';
     count = 0;
-    adapters.answer = (request) => giving(text, `"${count++}-a"`, { breaksAfter: 4 })(request);
+    adapters.answer = (request) => serveObject(text, `"${count++}-a"`, { failAfterBytes: 4 })(request);
     expect(await run('get', 'a', '-o', '-')).toBe(EXIT.CONFLICT);
     expect(adapters.printed).toBe('0123');
   });
 
-  test('-o PIPE writes to it, and says so elsewhere', async () => {
+  test('-o PIPE writes the object to the pipe and the summary to stdout', async () => {
     adapters.streams.set('pipe', Buffer.alloc(0));
-    adapters.answer = giving(LARGE, '"1"');
+    adapters.answer = serveObject(LARGE, '"1"');
     expect(await run('get', 'a', '-o', 'pipe')).toBe(EXIT.OK);
     expect([adapters.streams.get('pipe')?.equals(LARGE), adapters.printed]).toEqual([true, 'pipe  3.0 MiB\n']);
   });
 
-  test('refuses a part that it did not ask for', async () => {
-    adapters.answer = (request) => ({ ...giving(Buffer.from('x'), '"1"')(request), status: 206 });
+  test('rejects an unrequested 206 response', async () => {
+    adapters.answer = (request) => ({ ...serveObject(Buffer.from('x'), '"1"')(request), status: 206 });
     expect(await run('get', 'a')).toBe(EXIT.ERROR);
     expect(adapters.saved.size).toBe(0);
   });
 
-  test('-r saves every object of every page into sub-directories', async () => {
+  test('-r downloads all pages into subdirectories', async () => {
     const page = (names: readonly string[], cursor?: string): FakeAnswer =>
       jsonResponse(200, {
         objects: names.map((name) => ({ name, size: 1, etag: '"1"', modified: '2024-01-01T00:00:00.000Z' })),
@@ -408,7 +425,7 @@ describe('dht get', () => {
         cursor,
       });
     adapters.answer = (request) => {
-      if (!request.url.includes('/v1/objects?')) return giving(Buffer.from(nameOf(request)), '"1"')(request);
+      if (!request.url.includes('/v1/objects?')) return serveObject(Buffer.from(getObjectKey(request)), '"1"')(request);
       return request.url.endsWith('cursor=C') ? page(['p/b/c', 'p//d']) : page(['p/a', 'p/b/../e'], 'C');
     };
     expect(await run('get', '-r', 'p/')).toBe(EXIT.ERROR);
@@ -420,16 +437,16 @@ describe('dht get', () => {
     expect(adapters.noted).toContain('2 of 4 failed');
   });
 
-  test('-r of a prefix that no name has ends with 4', async () => {
+  test('-r exits with 4 if no key matches', async () => {
     adapters.answers = [jsonResponse(200, { objects: [], commonPrefixes: [] })];
     expect(await run('get', '-r', 'p/')).toBe(EXIT.ABSENT);
   });
 
-  test('draws how much is left for a person', async () => {
+  test('shows a progress bar on a terminal', async () => {
     adapters.isInteractive = true;
-    adapters.answer = giving(LARGE, '"1"');
+    adapters.answer = serveObject(LARGE, '"1"');
     await run('get', 'a');
-    expect(adapters.noted).toMatch(/\[=== +\] {3}8 %/);
+    expect(adapters.noted).toMatch(/\[===-+\] 8%/);
   });
 });
 
@@ -459,7 +476,7 @@ describe('dht ls', () => {
     ]);
   });
 
-  test('prints one array with --json, of nothing too', async () => {
+  test('--json prints one array, even if it is empty', async () => {
     adapters.answers = [jsonResponse(200, first), jsonResponse(200, second)];
     await run('ls', '--json');
     expect(JSON.parse(adapters.printed)).toEqual([
@@ -475,7 +492,7 @@ describe('dht ls', () => {
   });
 
   test('closes the array when a later page fails', async () => {
-    adapters.answers = [jsonResponse(200, first), ABSENT];
+    adapters.answers = [jsonResponse(200, first), NOT_FOUND];
     expect(await run('ls', '--json')).toBe(EXIT.ABSENT);
     expect(adapters.printed).toMatch(/^\[[^]*\]\n\{"error":/);
   });

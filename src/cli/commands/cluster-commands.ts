@@ -1,0 +1,171 @@
+/** `dht status`, `explain`, `join`, `leave` and `recover`, which use the admin port. */
+import type { Command } from 'commander';
+import { z } from 'zod';
+import { explanationSchema, nodeSchema, previewSchema, ringSchema } from '../../common/domain/api-types.ts';
+import type { ExplanationJson } from '../../common/domain/api-types.ts';
+import type { CommandContext } from './command-context.ts';
+import { NodeClient } from './node-client.ts';
+import { formatBytes, formatTable, printResult } from './output.ts';
+
+// Only the displayed fields are required, so that the CLI also works with nodes of other versions.
+const nodeStateSchema = nodeSchema.pick({ host: true, port: true, state: true, epoch: true });
+const neighborsSchema = nodeSchema.pick({ host: true, port: true, successor: true, predecessor: true });
+const removalPreviewSchema = previewSchema.omit({ command: true, bytesPerSecond: true, isPaceMeasured: true });
+const memberSchema = ringSchema.shape.members.element
+  .pick({ name: true, state: true, liveness: true, key: true, zone: true, trouble: true })
+  .partial({ trouble: true })
+  .extend({ isVoter: z.boolean(), ownedShare: z.number(), heldShare: z.number() });
+const statusSchema = ringSchema
+  .pick({ epoch: true, phase: true, M: true, replicationFactor: true, arcs: true, moves: true })
+  .extend({
+    members: z.array(memberSchema),
+    safety: z.string(),
+    removal: z.string().optional(),
+    warnings: z.array(z.string()),
+  });
+
+export function registerClusterCommands(program: Command, context: CommandContext): void {
+  program
+    .command('status')
+    .description('show cluster health and membership')
+    .action(() => showStatus(context));
+  program
+    .command('explain <key>')
+    .description('show which replicas store an object and why')
+    .action(async (name: string) => {
+      const path = `/v1/ring/lookup?name=${encodeURIComponent(name.toWellFormed())}`;
+      const explanation = await new NodeClient(context).getAdmin(explanationSchema, path);
+      printResult(context, explanation, formatExplanation(explanation));
+    });
+  program
+    .command('join <seeds...>')
+    .description('join the node to the cluster at the given HOST:PORT addresses')
+    .action(async (seeds: string[]) => {
+      const node = await new NodeClient(context).postAdmin(nodeStateSchema, '/v1/node/join', { seeds });
+      printResult(context, node, [`${formatAddress(node)} is ${node.state} in layout ${node.epoch}.`]);
+    });
+  program
+    .command('leave [member]')
+    .description('decommission the node, or the member at HOST:PORT')
+    .option('--dry-run', 'only estimate the data movement, duration and risks')
+    .action((member: string | undefined, { dryRun }: { dryRun?: boolean }) =>
+      dryRun ? previewLeave(context, member) : leave(context, member),
+    );
+  program
+    .command('recover')
+    .description('report the data at risk from removing permanently lost nodes')
+    .option('--accept-data-loss', 'remove those nodes')
+    .action(async ({ acceptDataLoss = false }: { acceptDataLoss?: boolean }) => {
+      const ring = await new NodeClient(context).postAdmin(statusSchema, '/v1/ring/recover', { acceptDataLoss });
+      printResult(context, ring, ['Recovery complete.', '', ...formatStatus(ring)]);
+    });
+}
+
+async function showStatus(context: CommandContext): Promise<void> {
+  const client = new NodeClient(context);
+  const ring = await client.getAdmin(statusSchema, '/v1/ring');
+  const node = context.flags.json ? null : await client.getAdmin(neighborsSchema, '/v1/node').catch(() => null);
+  const lines = formatStatus(ring);
+  if (node !== null) {
+    const neighbors = `successor ${formatAddress(node.successor)}, predecessor ${formatAddress(node.predecessor)}`;
+    lines.push(`Reported by ${formatAddress(node)} (${neighbors}).`);
+  }
+  printResult(context, ring, lines);
+}
+
+async function leave(context: CommandContext, member: string | undefined): Promise<void> {
+  const client = new NodeClient(context);
+  const report = (response: unknown, name: string): void =>
+    printResult(context, response, [`${name} is leaving and exits after streaming its data. See "dht status".`]);
+  if (member !== undefined)
+    return report(await client.postAdmin(statusSchema.pick({ members: true }), '/v1/ring/remove', { member }), member);
+  const node = await client.postAdmin(nodeStateSchema, '/v1/node/leave', {});
+  report(node, formatAddress(node));
+}
+
+async function previewLeave(context: CommandContext, member: string | undefined): Promise<void> {
+  const client = new NodeClient(context);
+  const name = member ?? formatAddress(await client.getAdmin(nodeStateSchema, '/v1/node'));
+  const preview = await client.getAdmin(removalPreviewSchema, `/v1/ring/preview?remove=${encodeURIComponent(name)}`);
+  if (preview.refusal !== null)
+    return printResult(context, preview, [`${preview.name} cannot leave now. ${preview.refusal}`]);
+  printResult(context, preview, [
+    `Removing ${preview.name} would move about ${formatBytes(preview.bytes)} in ${preview.arcs} token ranges and ` +
+      `take about ${Math.ceil(preview.seconds)} s:`,
+    ...formatTable(
+      preview.receivers.map((target) => [
+        `  to ${target.name}`,
+        formatBytes(target.bytes),
+        `${target.arcs} token ranges`,
+      ]),
+    ),
+    ...preview.risks,
+  ]);
+}
+
+const formatAddress = ({ host, port }: { readonly host: string; readonly port: number }): string => `${host}:${port}`;
+const formatPercent = (fraction: number): string => `${(fraction * 100).toFixed(1)}%`;
+
+function formatStatus(ring: z.infer<typeof statusSchema>): string[] {
+  const { members, arcs: ranges, moves } = ring;
+  const rows = members
+    .toSorted((a, b) => a.key - b.key)
+    .map((member) => [
+      member.name,
+      member.state,
+      member.liveness,
+      String(member.key),
+      formatPercent(member.ownedShare),
+      formatPercent(member.heldShare),
+      member.isVoter ? 'yes' : '',
+      member.zone,
+    ]);
+  const lines = [
+    ring.safety,
+    '',
+    ...formatTable([['NODE', 'STATE', 'LIVENESS', 'KEY', 'OWNS', 'STORES', 'VOTER', 'ZONE'], ...rows]),
+    '',
+    `Layout ${ring.epoch} (${ring.phase}), ${members.length} nodes, replication factor ${ring.replicationFactor}, ` +
+      `M = ${ring.M}.`,
+    `Token ranges: ${ranges.healthy} of ${ranges.total} healthy, ${ranges.degraded} degraded, ` +
+      `${ranges.unavailable} unavailable.`,
+  ];
+  if (moves.arcs > 0) {
+    const eta = moves.estimatedSeconds === null ? '' : `, about ${Math.ceil(moves.estimatedSeconds)} s`;
+    const remaining = `${moves.keysLeft} keys and ${formatBytes(moves.bytesLeft)} remaining`;
+    lines.push(`Rebalancing: ${moves.arcs} token ranges, ${remaining}${eta}.`);
+  }
+  for (const { name, trouble } of members) if (typeof trouble === 'string') lines.push(`${name}: ${trouble}.`);
+  if (ring.removal !== undefined) lines.push(`Can this node be removed? ${ring.removal}`);
+  return [...lines, ...ring.warnings.map((warning) => `Warning: ${warning}`)];
+}
+
+function formatExplanation(explanation: ExplanationJson): string[] {
+  const { name, hash, key, arc: range, epoch, owner, preferenceList, nextOwner, repairsPending } = explanation;
+  const rows = preferenceList.map(({ node, liveness, reason, holds }, index) => [
+    String(index + 1),
+    node,
+    liveness,
+    formatReplica(holds),
+    reason,
+  ]);
+  return [
+    `"${name}"`,
+    `  SHA-256 of the key  ${hash}`,
+    `  ring position       ${key}, in token range (${range.from}, ${range.to}] of layout ${epoch}`,
+    `  current owner       ${owner ?? 'none (no replica is reachable)'}`,
+    `  next owner          ${nextOwner ?? 'none'}`,
+    `  pending repairs     ${repairsPending}`,
+    '',
+    ...formatTable([['', 'NODE', 'LIVENESS', 'STORED VERSION', 'PLACEMENT'], ...rows]),
+  ];
+}
+
+function formatReplica(replica: ExplanationJson['preferenceList'][number]['holds']): string {
+  if (replica === null) return 'no response';
+  if (replica.kind === 'none') return 'none';
+  const shortVersion = replica.version?.split('-', 2).join('-') ?? '?';
+  const version = `version ${shortVersion}${replica.durable ? '' : ', not durable yet'}`;
+  if (replica.kind === 'tombstone') return `tombstone, ${version}`;
+  return `${formatBytes(replica.size)}, sha256 ${replica.sha256?.slice(0, 12) ?? '?'}, ${version}`;
+}

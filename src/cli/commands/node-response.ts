@@ -1,0 +1,83 @@
+/** Converts HTTP responses to validated values or to errors with an exit code. */
+import type { z } from 'zod';
+import { parseProblem, type ProblemDocument } from '../../common/domain/problem-document.ts';
+import type { HttpResponse } from '../../common/ports/http-client.ts';
+import { CommandFailure, EXIT, type ExitCode } from './exit-code.ts';
+
+/** An error response. */
+export class HttpStatusError extends CommandFailure {
+  /** Null unless the body is a node's problem document. */
+  readonly problem: ProblemDocument | null;
+  readonly response: HttpResponse;
+
+  constructor(
+    exitCode: ExitCode,
+    message: string,
+    isRetryable: boolean,
+    problem: ProblemDocument | null,
+    response: HttpResponse,
+  ) {
+    super(exitCode, message, problem?.code ?? null, isRetryable);
+    this.problem = problem;
+    this.response = response;
+  }
+}
+
+/** @param mayHaveApplied - Whether the request was a write and was sent completely. */
+export function toStatusError(response: HttpResponse, origin: string, mayHaveApplied: boolean): HttpStatusError {
+  const problem = parseProblem(response.body);
+  if (problem === null) return parseS3Error(response) ?? toProxyError(response, origin, mayHaveApplied);
+  const { code, title, detail, requestId, retryable } = problem;
+  const summary = [title, detail].filter((part) => part !== '').join(': ') || `HTTP status ${response.status}`;
+  const message = `${summary} (${code}, request ${requestId || '?'})`;
+  return new HttpStatusError(toExitCode(response.status, problem), message, retryable, problem, response);
+}
+
+function toExitCode(status: number, { code, outcome }: ProblemDocument): ExitCode {
+  if (outcome === 'unknown') return EXIT.UNKNOWN;
+  if (code === 'DHT_ERR_NOT_FOUND') return EXIT.ABSENT;
+  if (status === 409 || status === 412) return EXIT.CONFLICT;
+  if (status === 503) return EXIT.UNAVAILABLE;
+  return EXIT.ERROR;
+}
+
+/** Bucket commands use the S3 API, whose errors are XML. Returns null for any other body. */
+function parseS3Error(response: HttpResponse): HttpStatusError | null {
+  const [, code, message = ''] =
+    /<Error\b[^>]*><Code>(\w+)<\/Code><Message>([^<]*)/.exec(response.body.toString('utf8')) ?? [];
+  if (code === undefined) return null;
+  const { status } = response;
+  const exitCode = { 404: EXIT.ABSENT, 409: EXIT.CONFLICT, 503: EXIT.UNAVAILABLE }[status] ?? EXIT.ERROR;
+  return new HttpStatusError(exitCode, `${message} (${code})`, status === 503, null, response);
+}
+
+/** Handles a response from a proxy or an unrelated server. After a 5xx, a forwarded write may have been applied. */
+function toProxyError(response: HttpResponse, origin: string, mayHaveApplied: boolean): HttpStatusError {
+  const { status } = response;
+  const message = `HTTP status ${status} from ${origin} did not come from a dht node; check the URL and any proxy`;
+  if (status >= 500 && mayHaveApplied)
+    return new HttpStatusError(
+      EXIT.UNKNOWN,
+      `${message}; the write may or may not have been applied`,
+      true,
+      null,
+      response,
+    );
+  const isTransient = status >= 502 && status <= 504;
+  return new HttpStatusError(isTransient ? EXIT.UNAVAILABLE : EXIT.ERROR, message, isTransient, null, response);
+}
+
+/**
+ * Validates a JSON response. The result keeps fields that are not in `schema`, so that `--json` prints them too.
+ *
+ * @throws CommandFailure if the body is not JSON or does not match the schema.
+ */
+export function parseJsonResponse<T>(schema: z.ZodType<T>, { body }: HttpResponse, origin: string): T {
+  try {
+    const value: unknown = JSON.parse(body.toString('utf8'));
+    schema.parse(value);
+    return value as T;
+  } catch {
+    throw new CommandFailure(EXIT.ERROR, `unexpected response from ${origin}; check the URL and the node's version`);
+  }
+}

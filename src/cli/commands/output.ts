@@ -1,0 +1,64 @@
+/** Formatting and printing of command output. */
+import type { Terminal } from '../../common/ports/terminal.ts';
+import type { CommandContext } from './command-context.ts';
+
+export const CLEAR_LINE = '\r\x1b[2K';
+const BYTE_UNITS = ['B', 'KiB', 'MiB', 'GiB', 'TiB'] as const;
+
+/** Prints `value` with `--json`, otherwise `lines` with control characters escaped. */
+export function printResult({ flags, deps }: CommandContext, value: unknown, lines: readonly string[]): void {
+  const text = flags.json ? [JSON.stringify(value)] : lines.map(escapeControlCharacters);
+  deps.terminal.print(text.map((line) => `${line}\n`).join(''));
+}
+
+/** Prints a line to stderr, overwriting the progress bar if one is displayed. */
+export function printNotice(terminal: Terminal, message: string): void {
+  terminal.note(`${terminal.isInteractive ? CLEAR_LINE : ''}dht: ${escapeControlCharacters(message)}\n`);
+}
+
+export function formatBytes(bytes: number): string {
+  const exponent = bytes < 1 ? 0 : Math.min(BYTE_UNITS.length - 1, Math.floor(Math.log2(bytes) / 10));
+  return `${(bytes / 1024 ** exponent).toFixed(exponent === 0 ? 0 : 1)} ${BYTE_UNITS[exponent] ?? ''}`;
+}
+
+/** Returns one line per row, with each column padded to its widest cell. */
+export function formatTable(rows: readonly (readonly string[])[]): string[] {
+  const widths = rows[0]?.map((_, column) => Math.max(...rows.map((row) => row[column]?.length ?? 0))) ?? [];
+  return rows.map((row) =>
+    row
+      .map((cell, column) => cell.padEnd(widths[column] ?? 0))
+      .join('  ')
+      .trimEnd(),
+  );
+}
+
+/** Prevents untrusted text, such as an object key, from injecting terminal escape sequences. */
+export function escapeControlCharacters(text: string): string {
+  return text.replaceAll(
+    /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu,
+    (character) => `\\u{${(character.codePointAt(0) ?? 0).toString(16)}}`,
+  );
+}
+
+/** Streams results as text lines, as one JSON value per line, or as a JSON array that need not fit in memory. */
+export class ResultWriter {
+  readonly #output: Pick<Terminal, 'print'>;
+  readonly #format: 'text' | 'json-lines' | 'json-array';
+  #count = 0;
+
+  constructor(output: Pick<Terminal, 'print'>, isJson: boolean | undefined, isArray: boolean) {
+    this.#output = output;
+    this.#format = isJson ? (isArray ? 'json-array' : 'json-lines') : 'text';
+  }
+
+  write(value: unknown, line: string): void {
+    if (this.#format === 'json-array')
+      this.#output.print(`${this.#count++ === 0 ? '[' : ',\n'}${JSON.stringify(value)}`);
+    else this.#output.print(`${this.#format === 'text' ? escapeControlCharacters(line) : JSON.stringify(value)}\n`);
+  }
+
+  /** Closes the array. Call this on failure too, so that the output remains valid JSON. */
+  end(): void {
+    if (this.#format === 'json-array') this.#output.print(this.#count === 0 ? '[]\n' : ']\n');
+  }
+}
