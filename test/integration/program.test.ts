@@ -334,7 +334,7 @@ describe('dht dev', () => {
     );
     const gateway = (index: number): string => `http://localhost:${base + 3 + index}`;
     const admin = (index: number): string => `http://localhost:${base + 6 + index}`;
-    expect(dev.output).toContain(`get hello.txt -o - --url ${gateway(2)}\n`);
+    expect(dev.output).toContain(`get demo/hello.txt -o - --url ${gateway(2)}\n`);
     expect(fs.statSync(path.join(directory, 'data/cluster-secret')).mode & 0o777).toBe(0o600);
     expect(await (await fetch(`${admin(0)}/v1/node`)).json()).toMatchObject({
       transport: 'tls-psk',

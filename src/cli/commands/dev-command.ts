@@ -158,9 +158,10 @@ async function printReadyMessage(
 ${requiresAuth ? `\n${signInHint}\n` : ''}
 Or upload a file through one node and download it through another:
 ${requiresAuth ? '\n  export DHT_TOKEN=ACCESS_KEY:SECRET_KEY' : ''}
-  echo 'hello, ring' > hello.txt
-  ${dht} put hello.txt --url ${first.gateway}
-  ${dht} get hello.txt -o - --url ${nodes.at(-1)?.gateway ?? ''}
+  ${dht} bucket add demo --url ${first.gateway}
+  echo 'Hello, world' > hello.txt
+  ${dht} put hello.txt --name demo/hello.txt --url ${first.gateway}
+  ${dht} get demo/hello.txt -o - --url ${nodes.at(-1)?.gateway ?? ''}
 
 ${table.join('\n')}
 
