@@ -175,7 +175,7 @@ describe('the rules in docs/internals/protocol.md', () => {
     '%s lists the same rule flags and tests as the must-fail table',
     (heading) => {
       const section = PROTOCOL.slice(PROTOCOL.indexOf(heading)).split('\n### ')[0] as string;
-      const [, flags = '', tests = ''] = /Switch(?:es)?: (.*?) Tests? that turns? it off: (.*)$/m.exec(section) ?? [];
+      const [, flags = '', tests = ''] = /^Flags: (.*?) Must-fail tests: (.*)$/m.exec(section) ?? [];
       const names = findMatches(flags, /`(\w+)`/g);
       const flagRows = rows.filter((cells) => names.some((name) => cells[3] === `\`${name}\``));
       expect(new Set(flagRows.map((cells) => cells[3])).size).toBe(names.length);
