@@ -2,7 +2,7 @@
  * Durable node state other than registers: the layout, the layout acceptor slot, caught-up token ranges, the promised
  * bootstrap node, and the last known log position of each peer. Mutated by log records.
  *
- * Source: protocol#layouts, protocol#founding, R16.
+ * Source: protocol#layouts, protocol#bootstrap, R16.
  */
 import { isZeroBallot, ZERO_BALLOT, type Ballot } from '../common/domain/ballot.ts';
 import type { ClusterId, Epoch, NodeId } from '../common/domain/ids.ts';

@@ -59,7 +59,7 @@ test('object-test writes, reads and deletes an object using the first token in t
   const environment = { TOKENS_FILE: filePath('tokens'), CERTIFICATE_FILE: filePath('tls.crt') };
   expect(await run('object-test.mjs', [node.url], environment)).toEqual({
     isOk: true,
-    output: expect.stringContaining('stored, read back'),
+    output: expect.stringContaining('Object write, read and delete succeeded'),
   });
 });
 
@@ -74,7 +74,7 @@ test('object-test fails if the gateway presents an untrusted certificate', async
 test('ring-test checks the member count without a token', async () => {
   expect(await run('ring-test.mjs', ['127.0.0.1', String(node.adminPort), '1'], {})).toEqual({
     isOk: true,
-    output: expect.stringContaining('1 pods share one ring'),
+    output: expect.stringContaining('All 1 pods belong to one cluster'),
   });
   expect(await run('ring-test.mjs', ['127.0.0.1', String(node.adminPort), '2'], {})).toEqual({
     isOk: false,

@@ -1,5 +1,5 @@
 /**
- * The founding layout: epoch 1, stable, decided by the founding rules (protocol#founding) instead of by voters. Members
+ * The founding layout: epoch 1, stable, decided by the founding rules (protocol#bootstrap) instead of by voters. Members
  * take their tokens one after the other in the given order, so it is the same ring that joins in that order would have
  * made.
  */

@@ -12,7 +12,7 @@
  *
  * Rejected: founding with a majority of the initial nodes. With one disk wiped and one node cut off a second majority
  * of empty nodes can be found, and with it a second ring.
- * Source: protocol#founding, I2.
+ * Source: protocol#bootstrap, I2.
  */
 import type { ClusterId, NodeId } from '../../common/domain/ids.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';

@@ -14,7 +14,7 @@
  * was started again and finds the other registered at its own address takes the name back, because a process that
  * listens there shows that the other has gone. So a disk that was missing at one start serves again at the next. It
  * does so once: should the other live after all, the second one to lose the name gives way.
- * Source: [Chord] "Node Joins"; protocol#liveness, protocol#founding.
+ * Source: [Chord] "Node Joins"; protocol#liveness, protocol#bootstrap.
  */
 import type { ErrorCode } from '../../common/domain/error-catalogue.ts';
 import type { NodeId } from '../../common/domain/ids.ts';

@@ -25,7 +25,7 @@ export interface LayoutKeeperDeps {
   readonly self: NodeId;
   readonly exchange: Exchange;
   /**
-   * Whether this node without a layout takes its first one from this sender (protocol#founding); null: nobody in
+   * Whether this node without a layout takes its first one from this sender (protocol#bootstrap); null: nobody in
    * particular.
    */
   readonly mayTakeFirst: (layout: Layout, from: NodeId | null) => boolean;

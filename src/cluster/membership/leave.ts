@@ -8,7 +8,7 @@
  * layout it stays until a majority of its newest layout's voters has persisted that layout: otherwise it could be the
  * last that knows it. Then it tells its predecessor, as a hint, and may stop. The last member just stops, with its
  * data. Whoever is a member again before it has stopped begins anew.
- * Source: protocol#release, L9; `leave` of the original Chord exercise.
+ * Source: protocol#cleanup, L9; `leave` of the original Chord exercise.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, isAtOrAfter, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';

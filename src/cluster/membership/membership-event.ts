@@ -80,7 +80,7 @@ export type MembershipEvent =
   | ({ readonly kind: 'health' } & HealthSample)
   /**
    * Become a member through any of the seeds (`host:port`). With `initialNames`, and itself among them, it takes part
-   * in founding when no seed knows a ring (protocol#founding). `whenMember` says what to do in a ring already: `stay`
+   * in founding when no seed knows a ring (protocol#bootstrap). `whenMember` says what to do in a ring already: `stay`
    * (a restart), `compare` with the seeds' ring and fail if it is another, or `abandon` a ring of one that never stored
    * anything for theirs. `timeoutMs`: how long to look for a seed that knows a ring; null: for ever.
    */

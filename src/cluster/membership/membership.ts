@@ -14,7 +14,7 @@
  * Liveness chooses whom to ask and what to propose; only a decided layout says who owns what. Nothing here waits, reads
  * a clock or draws but from the given stream, so a ring of machines can be run on a seed
  * (test/simulation/harness/membership).
- * Source: protocol#identities, protocol#liveness, protocol#layouts, protocol#founding.
+ * Source: protocol#identities, protocol#liveness, protocol#layouts, protocol#bootstrap.
  */
 import { assertNever } from '../../common/domain/assert.ts';
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';

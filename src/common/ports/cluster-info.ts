@@ -2,7 +2,7 @@
  * What an orchestrator (Kubernetes) knows and a node may ask: how many nodes are wanted, and the record that all nodes
  * of one installation share. Nothing here is ever truth about ownership or liveness, and nothing waits for it but
  * founding a ring: an orchestrator that doesn't answer is "unknown", and doubt is harmless.
- * Source: protocol#founding; [K8s StatefulSet] "Deployment and Scaling Guarantees".
+ * Source: protocol#bootstrap; [K8s StatefulSet] "Deployment and Scaling Guarantees".
  */
 
 /** How many nodes are wanted, by a fresh read. */

@@ -1,7 +1,7 @@
 /**
  * Serves repair requests for register pages, full records and acknowledgments. Repair is pull-only and confined to one
  * epoch, because a previous replica that pushed its data could resurrect deleted objects. A reply exposes many
- * registers, so it waits until all earlier changes are durable (R1). Source: protocol#release, R1, R3, R15; [Dynamo07]
+ * registers, so it waits until all earlier changes are durable (R1). Source: protocol#cleanup, R1, R3, R15; [Dynamo07]
  * "Adding/Removing Storage Nodes".
  */
 import { compareBallots, maxBallot, ZERO_BALLOT } from '../../common/domain/ballot.ts';

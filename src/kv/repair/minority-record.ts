@@ -16,7 +16,7 @@
  *
  * The proof does not hold after a forced recovery (`layout.recoveries`), when a majority may be lost and this may be
  * the last replica. The record is then kept on disk but never served, and it does not block the node from leaving.
- * Source: protocol#release, R11, R13, R15.
+ * Source: protocol#cleanup, R11, R13, R15.
  */
 import type { Layout } from '../../common/domain/layout.ts';
 import type { RegisterStore, ScanEntry } from '../../storage/register-store.ts';

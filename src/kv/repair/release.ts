@@ -8,7 +8,7 @@
  * only if all replicas report it purged, because a watermark covers a whole index bucket and may come from another key.
  * If all replicas reply but no majority holds the record, a write-back resolves it (minority-record.ts).
  *
- * A leaving node exits once cleanup is complete. Source: protocol#release, R15, I19.
+ * A leaving node exits once cleanup is complete. Source: protocol#cleanup, R15, I19.
  */
 import { isZeroBallot } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalogue.ts';

@@ -10,7 +10,7 @@
  * Renewal creates a new node ID with an empty log, which replaces the lost member through a normal join. The old log
  * and the body files are kept. A cluster of one or two nodes needs every member, so it never renews automatically.
  *
- * Source: protocol#damaged-starts, R11, R16; [ProtocolAware18] "Safety"; [Amnesia17].
+ * Source: protocol#log-recovery, R11, R16; [ProtocolAware18] "Safety"; [Amnesia17].
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';

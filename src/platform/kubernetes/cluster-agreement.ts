@@ -14,7 +14,7 @@
  * `tokens`: every node ensures that this is set before bootstrapping. A cluster ID without tokens therefore means that
  * the cluster predates authentication and its clients have no token.
  *
- * Reads and writes of the Secret are retried indefinitely. Source: protocol#founding, I2.
+ * Reads and writes of the Secret are retried indefinitely. Source: protocol#bootstrap, I2.
  */
 import type { Clock } from '../../common/ports/clock.ts';
 import {

@@ -4,7 +4,7 @@
  *
  * Type numbers are permanent. Recovery fails on an unknown type instead of skipping it.
  *
- * Source: protocol#layouts, protocol#founding, protocol#registers, R16.
+ * Source: protocol#layouts, protocol#bootstrap, protocol#registers, R16.
  */
 import type { Ballot } from '../../common/domain/ballot.ts';
 import type { BodyId, ClusterId, Epoch, NodeId } from '../../common/domain/ids.ts';

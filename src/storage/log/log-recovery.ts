@@ -17,7 +17,7 @@
  *
  * This module only reads. The caller truncates and rewrites the tail after all checks have passed.
  *
- * Source: protocol#damaged-starts; [ProtocolAware18] "Crash-corruption disentanglement"; [FsyncFailures] "Can
+ * Source: protocol#log-recovery; [ProtocolAware18] "Crash-corruption disentanglement"; [FsyncFailures] "Can
  * applications recover from fsync failures?".
  */
 import { crc32 } from '../../common/encoding/crc32.ts';

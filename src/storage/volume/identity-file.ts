@@ -8,7 +8,7 @@
  * A missing identity means a new node only if there is no log, and a missing log only if `hasLog` is unset. Any other
  * missing or unreadable state is corruption.
  *
- * Source: protocol#identities, protocol#damaged-starts.
+ * Source: protocol#identities, protocol#log-recovery.
  */
 import { crc32 } from 'node:zlib';
 import { isIdText, type NodeId } from '../../common/domain/ids.ts';

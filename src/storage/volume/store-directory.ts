@@ -10,7 +10,7 @@
  *
  * Unrecoverable data fails startup. The store never starts empty in a directory that had data.
  *
- * Source: protocol#identities, protocol#damaged-starts.
+ * Source: protocol#identities, protocol#log-recovery.
  */
 import { hash } from 'node:crypto';
 import { DhtError } from '../../common/domain/error-catalogue.ts';

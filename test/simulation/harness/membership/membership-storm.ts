@@ -113,7 +113,7 @@ class MembershipStress {
         this.#start(name);
       });
     }
-    // A disk loss during bootstrap must not create two clusters (protocol#founding). A two-node cluster tolerates no
+    // A disk loss during bootstrap must not create two clusters (protocol#bootstrap). A two-node cluster tolerates no
     // loss.
     if (this.#initialNames.length > 2 && chance(random, 0.3)) {
       const name = pick(random, this.#initialNames);
@@ -206,7 +206,7 @@ class MembershipStress {
 
   /** Picks a member whose disk can safely be lost now, or returns null. */
   #pickDiskLossVictim(membersMin: number, isEligible: (name: string) => boolean = () => true): string | null {
-    // A sole initial node would bootstrap again after a wipe; k = 1 does not prevent this (protocol#founding).
+    // A sole initial node would bootstrap again after a wipe; k = 1 does not prevent this (protocol#bootstrap).
     const canWipeInitialNode = this.#initialNames.length > 1;
     const members = this.#members();
     const candidates = members.filter(
