@@ -1,6 +1,6 @@
 /**
- * Assertions that stay in production: a broken invariant ends the process, because a node that goes on with a
- * wrong state can damage data that its peers hold right. Expected outcomes are unions, never assertions.
+ * Assertions stay enabled in production. A broken invariant terminates the process, because a node with invalid state
+ * could corrupt data on its peers. Expected failures are returned as unions, never asserted.
  * Source: [TigerStyle] "Safety".
  */
 export class AssertionFailure extends Error {
@@ -11,13 +11,13 @@ export function assert(condition: unknown, message: string): asserts condition {
   if (condition !== true) throw new AssertionFailure(message);
 }
 
-/** Ends every switch over a `kind`: the compiler proves that no member was forgotten. */
+/** Exhaustiveness check for a switch over a union. */
 export function assertNever(value: never): never {
   throw new AssertionFailure(`unexpected value ${JSON.stringify(value)}`);
 }
 
-/** The value, or an assertion failure that names what was missing. */
-export function must<T>(value: T | undefined | null, what: string): T {
-  if (value === undefined || value === null) throw new AssertionFailure(`${what} is missing`);
+/** Returns the value, asserting that it is neither null nor undefined. */
+export function must<T>(value: T | undefined | null, description: string): T {
+  if (value === undefined || value === null) throw new AssertionFailure(`${description} is missing`);
   return value;
 }

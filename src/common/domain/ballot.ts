@@ -1,9 +1,9 @@
 /**
- * Ballot: (epoch, hlc, nodeId), compared in this order. The epoch stands first so that a round begun in an older
- * layout can never outrank one of a newer layout, whatever the clocks say. The ballot of the write that made a value
- * is also that value's *version* and its ETag; internal re-accepts change the accepted ballot, not the version.
+ * A Paxos ballot, ordered by (epoch, hlc, nodeId). The epoch comes first so that a round from an older layout never
+ * outranks one from a newer layout, regardless of clock skew. The ballot of the write that created a value is also its
+ * version and ETag. A write-back changes the accepted ballot but not the version.
  *
- * hlc is a hybrid logical clock in one safe integer: milliseconds * 1024 + counter (good until the year 2248).
+ * `hlc` is a hybrid logical clock packed into a safe integer: milliseconds * 1024 + counter, valid until the year 2248.
  * Source: [CASPaxos] "Ballot numbers"; [HLC] "Hybrid Logical Clocks"; protocol R2.
  */
 import type { Epoch, NodeId } from './ids.ts';
@@ -21,15 +21,15 @@ export const HLC_STEPS_PER_MS = 1024;
 /** Below every real ballot. */
 export const ZERO_BALLOT: Ballot = { epoch: 0, hlc: 0, nodeId: '0'.repeat(32) as NodeId };
 
-/** No node has this id: a ballot with it is above all others of its clock value. */
-const LAST_NODE = 'f'.repeat(32) as NodeId;
+/** A reserved ID that sorts above every real node ID. */
+const MAX_NODE_ID = 'f'.repeat(32) as NodeId;
 
-/** The highest ballot with these first parts: a bound, never a round's own. */
+/** Returns the highest ballot with this epoch and clock value. It is only a bound and is never proposed. */
 export function ceilingOf({ epoch, hlc }: Pick<Ballot, 'epoch' | 'hlc'>): Ballot {
-  return { epoch, hlc, nodeId: LAST_NODE };
+  return { epoch, hlc, nodeId: MAX_NODE_ID };
 }
 
-/** Negative, zero or positive, as `a` is below, equal to or above `b`. */
+/** Returns a negative number if a < b, zero if they are equal, and a positive number if a > b. */
 export function compareBallots(a: Ballot, b: Ballot): number {
   if (a.epoch !== b.epoch) return a.epoch - b.epoch;
   if (a.hlc !== b.hlc) return a.hlc - b.hlc;
@@ -48,17 +48,17 @@ export function isZeroBallot(a: Ballot): boolean {
   return equalBallots(a, ZERO_BALLOT);
 }
 
-/** Milliseconds since 1970 in the clock part: an object's Last-Modified. */
+/** Returns the Unix time in milliseconds encoded in the ballot. Used as Last-Modified. */
 export function ballotWallMs(a: Ballot): number {
   return Math.floor(a.hlc / HLC_STEPS_PER_MS);
 }
 
-/** Text form `epoch-hlc-nodeId` in hex: the ETag's inside and `x-dht-version`. */
+/** Formats a ballot as hex `epoch-hlc-nodeId`, as used in ETags and `x-dht-version`. */
 export function ballotText(a: Ballot): string {
   return `${a.epoch.toString(16)}-${a.hlc.toString(16)}-${a.nodeId}`;
 }
 
-/** Reads what `ballotText` wrote; null for anything else. */
+/** Parses the output of `formatBallot`. Returns null for invalid input. */
 export function parseBallot(text: string): Ballot | null {
   const match = /^([0-9a-f]{1,12})-([0-9a-f]{1,14})-([0-9a-f]{32})$/.exec(text);
   if (match === null) return null;

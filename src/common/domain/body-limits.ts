@@ -1,6 +1,6 @@
 /**
- * Where bodies are cut and how long their transfers are waited for, as one value, so that the simulator can run the
- * very same code with bodies of a few kilobytes on both sides of every limit. A real node always runs with BODY_LIMITS.
+ * Size limits and timeouts for body transfers. They are injectable so that the simulator can exercise every limit with
+ * bodies of a few kilobytes. Production always uses BODY_LIMITS.
  */
 import { assert } from './assert.ts';
 import {
@@ -13,17 +13,17 @@ import {
 } from './limits.ts';
 
 export interface BodyLimits {
-  /** Bytes of a body that travels in a frame and lives in the log. At most a chunk. */
+  /** Largest body that is sent in one frame and stored in the log. At most one chunk. */
   readonly inlineBytesMax: number;
-  /** Bytes of a chunk: unit of checksums, of ranges and of going on at another replica. */
+  /** The unit of checksums, range reads and failover between replicas. */
   readonly chunkBytes: number;
-  /** Bytes by which a replica may be behind the sender before it is cut and repaired later. At least two chunks. */
+  /** How far a replica may lag the sender before it is dropped and left to repair. At least two chunks. */
   readonly lagBytesMax: number;
-  /** Milliseconds without progress after which a transfer is given up. */
+  /** A transfer is aborted after this long without progress. */
   readonly progressMs: number;
-  /** Milliseconds that a replaced body stays readable after it was last read. */
+  /** How long a replaced body remains readable after its last read. */
   readonly lingerMs: number;
-  /** Milliseconds that a staged body without a record is kept. */
+  /** How long a staged body without a record is kept. */
   readonly stagingTtlMs: number;
 }
 
@@ -36,8 +36,8 @@ export const BODY_LIMITS: BodyLimits = {
   stagingTtlMs: STAGING_TTL_MS,
 };
 
-/** Throws when they contradict each other. */
+/** Throws if the limits are inconsistent. */
 export function assertBodyLimits({ inlineBytesMax, chunkBytes, lagBytesMax }: BodyLimits): void {
-  assert(inlineBytesMax <= chunkBytes, 'an inline body is at most one chunk');
-  assert(2 * chunkBytes <= lagBytesMax, 'a replica may be a chunk behind without being cut');
+  assert(inlineBytesMax <= chunkBytes, 'an inline body must fit in one chunk');
+  assert(2 * chunkBytes <= lagBytesMax, 'the lag limit must be at least two chunks');
 }

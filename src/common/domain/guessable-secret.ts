@@ -1,11 +1,11 @@
-/** Secrets that people put where random text belongs. It costs a few microseconds. */
+/** Detects weak secrets: placeholders and repetitive text. */
 import { deflateRawSync } from 'node:zlib';
 
-/** What examples and templates have in the place of a secret. */
+/** Placeholders commonly found in examples and templates. */
 const PLACEHOLDER =
   /change[-_ ]?(me|this|it)|replace[-_ ]?(me|this|with)|example|placeholder|password|qwerty|your[-_ ]/i;
 
-/** Random text hardly gets shorter when compressed; what is repeated does. `bytesMin`: bytes that must be left. */
-export function isGuessable(secret: string, bytesMin: number): boolean {
-  return PLACEHOLDER.test(secret) || deflateRawSync(secret).length < bytesMin;
+/** Whether the secret contains a placeholder or compresses to fewer than `minBytes`. */
+export function isGuessable(secret: string, minBytes: number): boolean {
+  return PLACEHOLDER.test(secret) || deflateRawSync(secret).length < minBytes;
 }

@@ -1,13 +1,12 @@
 /**
- * Two clocks that never mix. Monotonic time measures how long something took and drives every time-out; wall time
- * only stamps versions (Last-Modified, the clock part of a ballot). Brands make handing one for the other a compile
- * error; arithmetic erases a number's brand, so instants are compared through these functions.
+ * Branded timestamps. Monotonic time is used for durations and timeouts. Wall time is used only for version timestamps
+ * (Last-Modified and ballots). Mixing them is a compile error. Arithmetic drops the brand, so use these helpers.
  */
 import type { Brand } from './ids.ts';
 
-/** Milliseconds since some start of this process; never goes back. */
+/** Milliseconds since an arbitrary origin. Never decreases. */
 export type MonotonicMs = Brand<number, 'MonotonicMs'>;
-/** Milliseconds since 1970-01-01T00:00Z as this machine believes; may jump. */
+/** Unix time in milliseconds according to the local clock. May jump. */
 export type WallMs = Brand<number, 'WallMs'>;
 
 export function elapsedMs(from: MonotonicMs, to: MonotonicMs): number {

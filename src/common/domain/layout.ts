@@ -1,9 +1,9 @@
 /**
- * The layout: the numbered, decided truth about who owns what. Pointers (successor, predecessor) are derived from it
- * and liveness; gossip can never change it. Epoch e+1 is decided by the voters of e (see layout/).
+ * A layout is the versioned, consensus-decided assignment of token ranges to nodes. The voters of epoch e decide epoch
+ * e + 1 (see cluster/layout). Gossip never changes a layout.
  *
- * `arcs` always covers the whole ring: sorted by `end` ascending, arc i is (arcs[i-1].end, arcs[i].end], the first one
- * wraps over 0. In a stable layout `old` and `new` are the same list. Each list is a preference list: best first.
+ * `ranges` covers the whole ring, sorted by `end`. Range i is (ranges[i-1].end, ranges[i].end], and the first range
+ * wraps around 0. `old` and `new` are preference lists and are equal in a stable layout.
  * Source: protocol#layouts.
  */
 import type { ClusterId, Epoch, NodeId } from './ids.ts';
@@ -13,66 +13,67 @@ export type MemberState = 'joining' | 'member' | 'leaving' | 'lost';
 
 export interface LayoutMember {
   readonly nodeId: NodeId;
-  /** `host:port`: the seed's name; gives key and token 0. */
+  /** `host:port`, which determines the node's key and token 0. */
   readonly name: string;
   /** `host:port` that peers dial. */
   readonly advertise: string;
   /** Positions of the member's tokens; tokens[0] is its key (`hasher(host + port)`). */
   readonly tokens: readonly Position[];
   readonly zone: string;
-  /** Relative capacity, 1 by default: tokens aim at a share proportional to it. */
+  /** Relative capacity (default 1). Token allocation targets a proportional share of the data. */
   readonly weight: number;
   /**
-   * joining: only in `new` lists. leaving: only in `old` lists, gone with the next stable layout. lost: the same, but
-   * the ring took it out because it was down for so long; should it return, it joins again.
+   * `joining` members appear only in `new` lists. `leaving` and `lost` members appear only in `old` lists and are
+   * dropped from the next stable layout. A `lost` member was removed while down and rejoins if it returns.
    */
   readonly state: MemberState;
 }
 
 export interface LayoutArc {
-  /** Last position of the arc, inclusive. */
+  /** Inclusive end of the range. */
   readonly end: Position;
-  /** Replica set that owns the arc until the move ends. */
+  /** The replica set until the rebalance completes. */
   readonly old: readonly NodeId[];
-  /** Replica set that owns it afterwards; the same list when nothing moves. */
+  /** The replica set after the rebalance. Equal to `old` if the range is not moving. */
   readonly new: readonly NodeId[];
-  /** First epoch of each member's present unbroken run in old or new here; left out once the member reported it. */
+  /**
+   * The epoch since which each member has continuously replicated this range. Omitted once it has persisted that epoch.
+   */
   readonly since: ReadonlyMap<NodeId, Epoch>;
 }
 
 /**
- * One recovery by an operator: members were given up for lost, without the votes or copies that this would need
- * (layout/recovery.ts). The list of them is the layout's descent: a layout follows another only when it continues its
- * list.
+ * A forced recovery, which removed lost members without a quorum (layout/recovery.ts). A layout descends from another
+ * only if it extends that layout's list of recoveries.
  */
 export interface RecoveryRecord {
-  /** Epoch of the layout that the recovery made. */
+  /** Epoch of the layout that the recovery created. */
   readonly epoch: Epoch;
-  /** Epoch of the layout that it was made from. */
+  /** Epoch of the layout that the recovery started from. */
   readonly fromEpoch: Epoch;
-  /** Wall clock of the node that the operator spoke to, in milliseconds; only for people. */
+  /** Wall-clock time on the coordinating node, for display only. */
   readonly atMs: number;
-  /** Name of that node. */
+  /** Name of the coordinating node. */
   readonly by: string;
-  /** Names of the members given up. */
+  /** Advertised addresses of the removed members. */
   readonly lost: readonly string[];
 }
 
 export interface Layout {
   readonly clusterId: ClusterId;
   readonly epoch: Epoch;
-  /** M. */
+  /** M: the ring has 2^M positions. */
   readonly keyBits: number;
-  /** n, the wanted number of copies; the effective number is min(n, members). */
+  /** The replication factor n. The effective value is min(n, members). */
   readonly replicas: number;
   readonly tokensPerNode: number;
   readonly candidatesPerToken: number;
   /** Sorted by nodeId. */
   readonly members: readonly LayoutMember[];
-  /** Sorted by nodeId; 1 for 1 to 2 members, 3 for 3 to 6, 5 from 7 up. */
+  /** Sorted by nodeId. There is 1 voter for 1-2 members, 3 for 3-6, and 5 for 7 or more. */
   readonly voters: readonly NodeId[];
   readonly phase: 'stable' | 'moving';
   readonly arcs: readonly LayoutArc[];
-  /** Oldest first; empty in almost every ring. */
+  /** Oldest first. Usually empty. */
   readonly recoveries: readonly RecoveryRecord[];
 }

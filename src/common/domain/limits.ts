@@ -1,81 +1,75 @@
 /**
- * Every limit that two modules have to agree on, with its unit and its reason. Limits of one module alone stay in its
- * options. The relations between them are asserted at start-up (`assertLimits`).
+ * Limits shared between modules. A limit used by only one module belongs in its options. `assertLimits` checks their
+ * consistency at startup.
  */
 import { assert } from './assert.ts';
 
-/** Bytes of an S3 object key in UTF-8. */
+/** Maximum UTF-8 length of an S3 object key. */
 export const OBJECT_KEY_BYTES_MAX = 1024;
-/** Bytes of an object's name in UTF-8, as a client gives it: a bucket of S3, a slash and a key of 1,024 bytes. */
+/** Maximum UTF-8 length of a client-supplied name: bucket, slash and object key. */
 export const OBJECT_NAME_BYTES_MAX = 63 + 1 + OBJECT_KEY_BYTES_MAX;
-/** Bytes of any name: what the service keeps beside an object lies under the object's name and a little more. */
+/** Maximum length of any name, including internal names derived from an object's name. */
 export const NAME_BYTES_MAX = 1280;
-/** Bytes of a body that travels in a frame and lives in the log (protocol#large-bodies). */
+/** Largest body that is sent in one frame and stored in the log (protocol#large-bodies). */
 export const INLINE_BODY_BYTES_MAX = 128 * 1024;
-/** Bytes of a body chunk: unit of checksums, of ranges and of going on at another replica. */
+/** The unit of checksums, range reads and failover between replicas. */
 export const CHUNK_BYTES = 256 * 1024;
-/** Bytes of the largest object: 5 TiB, S3's limit. One object has to fit each of its replicas' disks. */
+/** 5 TiB, as in S3. An object must also fit on the disk of each replica. */
 export const OBJECT_BYTES_MAX = 5 * 2 ** 40;
-/**
- * Bytes by which a replica may be behind the sender of a large body before it is cut and repaired later
- * (protocol#large-bodies).
- */
+/** How far a replica may lag an upload before it is dropped and left to repair (protocol#large-bodies). */
 export const BODY_LAG_BYTES_MAX = 8 * 1024 * 1024;
-/** Milliseconds that a replaced large body stays readable after it was last read: above any pause of a slow reader. */
+/** How long a replaced large body remains readable after its last read. Must exceed the stalls of a slow reader. */
 export const BODY_LINGER_MS = 60_000;
-/** Milliseconds without progress after which the transfer of a large body is given up. */
+/** A large-body transfer is aborted after this long without progress. */
 export const BODY_PROGRESS_MS = 30_000;
-/** Names in one page of a listing. */
+/** Maximum entries per listing page. */
 export const LIST_PAGE_MAX = 1000;
-/** Bytes of a frame's head (protocol#frames). */
+/** Maximum size of a frame header (protocol#frames). */
 export const FRAME_HEAD_BYTES_MAX = 64 * 1024;
-/** Bytes of a frame's body (protocol#frames). */
+/** Maximum size of a frame body (protocol#frames). */
 export const FRAME_BODY_BYTES_MAX = 1024 * 1024;
-/** Bytes of all user metadata names and values together, as S3 has it. */
+/** Maximum combined size of user metadata names and values, as in S3. */
 export const META_BYTES_MAX = 2048;
-/** User metadata entries of a new object; stored objects may have more. A listing decodes those of 1,000 objects. */
+/** Maximum user metadata entries on a new object, which bounds the cost of a listing. Stored objects may have more. */
 export const META_ENTRIES_MAX = 200;
-/** Bytes of a content type. */
 export const CONTENT_TYPE_BYTES_MAX = 256;
-/** Milliseconds between pings: the seed's 0.5 s. */
+/** The 0.5 s interval of the original Chord exercise. */
 export const PING_INTERVAL_MS = 500;
-/** Milliseconds until a ping counts as missed. */
 export const PING_TIMEOUT_MS = 500;
-/** Unanswered pings until a neighbour counts as down: the seed's rule. */
+/** Consecutive missed pings after which a neighbor is unreachable, as in the original Chord exercise. */
 export const PING_MISSES_MAX = 3;
-/** Nodes in the successor list. */
+/** Length of the successor list. */
 export const SUCCESSORS_MAX = 4;
-/** Milliseconds a small operation may take in all. */
+/** Overall deadline for an operation on a small object. */
 export const OPERATION_DEADLINE_MS = 30_000;
-/** Milliseconds a staged body that no record names is kept (24 h): far above every operation's deadline (R7). */
+/** How long an unreferenced staged body is kept. Must far exceed every operation deadline (R7). */
 export const STAGING_TTL_MS = 24 * 3600 * 1000;
-/** Milliseconds by which a refused ballot may be ahead and still move this node's clock (R2). */
+/** How far ahead a ballot in a rejection may be and still advance the local clock (R2). */
 export const HLC_SKEW_MAX_MS = 60_000;
-/** Milliseconds by which a client's clock may be ahead of the node's in the time of an operation id. */
+/** How far the timestamp in an idempotency key may be ahead of the node's clock. */
 export const CLIENT_CLOCK_AHEAD_MAX_MS = 5_000;
-/** Names in one page of `files` and `backUpFiles`. */
+/** Maximum names per page of `files` and `backUpFiles`. */
 export const FILES_PAGE_MAX = 10_000;
-/**
- * Highest number of a layout: the index keeps four bytes of it in every ballot. A change a second fills them in 136
- * years.
- */
+/** The index stores epochs in four bytes, enough for one layout change per second for 136 years. */
 export const EPOCH_MAX = 2 ** 32 - 1;
-/** Members of a layout: the size up to which one flat layout was designed (protocol#layouts). */
+/** The largest cluster that the flat layout is designed for (protocol#layouts). */
 export const MEMBERS_MAX = 1000;
-/** Recoveries that a layout remembers; a ring that needed so many is to be built anew. */
+/** A cluster that reaches this many forced recoveries must be rebuilt. */
 export const RECOVERIES_MAX = 64;
-/** Bytes of a cluster secret at least. */
 export const CLUSTER_SECRET_BYTES_MIN = 32;
 
-/** Throws when limits contradict each other: called once by each composition root. */
+/** Throws if the limits are inconsistent. Called once by each composition root. */
 export function assertLimits(): void {
-  assert(INLINE_BODY_BYTES_MAX <= CHUNK_BYTES, 'an inline body is at most one chunk');
-  assert(CHUNK_BYTES <= FRAME_BODY_BYTES_MAX, 'a chunk fits a frame');
-  assert(OBJECT_NAME_BYTES_MAX + 128 <= NAME_BYTES_MAX, 'a name has room for what belongs to the object');
+  assert(INLINE_BODY_BYTES_MAX <= CHUNK_BYTES, 'an inline body must fit in one chunk');
+  assert(CHUNK_BYTES <= FRAME_BODY_BYTES_MAX, 'a chunk must fit in one frame');
+  assert(OBJECT_NAME_BYTES_MAX + 128 <= NAME_BYTES_MAX, 'names must leave room for internal suffixes');
   assert(
     NAME_BYTES_MAX + META_BYTES_MAX + CONTENT_TYPE_BYTES_MAX < FRAME_HEAD_BYTES_MAX / 4,
-    'a record fits a frame head',
+    'a record must fit in a frame header',
   );
-  assert(PING_TIMEOUT_MS <= PING_INTERVAL_MS, 'a ping is settled before the next');
-  assert(STAGING_TTL_MS > 100 * OPERATION_DEADLINE_MS, 'a staged body outlives every operation that may name it');
+  assert(PING_TIMEOUT_MS <= PING_INTERVAL_MS, 'a ping must time out before the next one is due');
+  assert(
+    STAGING_TTL_MS > 100 * OPERATION_DEADLINE_MS,
+    'a staged body must outlive every operation that can reference it',
+  );
 }

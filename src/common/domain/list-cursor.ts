@@ -1,23 +1,23 @@
 /**
- * Where a page of a listing ended, as an opaque text: version, kind, and the last name or common prefix, in base64url.
- * The next page begins behind that name, or behind all names with that prefix, whatever was put or deleted in between:
- * so no name comes twice, and none that was there all the time is left out.
+ * Opaque listing cursor: the base64url encoding of a version, a kind, and the last name or common prefix returned. The
+ * next page starts after that name or prefix regardless of concurrent writes, so no name is repeated and no
+ * continuously existing name is skipped.
  */
 import { behindPrefix } from './name-order.ts';
 import { NAME_BYTES_MAX } from './limits.ts';
 
-/** The last of what a listing is through with. */
+/** The last entry that a listing returned. */
 export type ListPoint =
   | { readonly kind: 'name'; readonly text: string }
-  /** All names that begin with it. */
+  /** Covers all names with this prefix. */
   | { readonly kind: 'prefix'; readonly text: string };
 
-/** The first name that may be listed; null: nothing can follow. */
+/** The lower bound of the next page, or null if no name can follow. */
 export type ListFrom = { readonly name: string; readonly isInclusive: boolean } | null;
 
 const VERSION = 1;
 const KINDS = ['name', 'prefix'] as const;
-/** Names are UTF-8: another sequence of bytes is no cursor of ours. */
+/** Rejects cursors that contain invalid UTF-8. */
 const UTF8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
 export function cursorText(point: ListPoint): string {
@@ -26,7 +26,7 @@ export function cursorText(point: ListPoint): string {
   );
 }
 
-/** Null: no cursor of ours. */
+/** Returns null for an invalid cursor. */
 export function parseCursor(cursor: string): ListPoint | null {
   const bytes = Buffer.from(cursor, 'base64url');
   const kind = KINDS[bytes[1] ?? KINDS.length];
@@ -44,19 +44,19 @@ export function parseCursor(cursor: string): ListPoint | null {
   }
 }
 
-/** Where a listing goes on behind the point. */
+/** Returns the lower bound for resuming a listing after `point`. */
 export function behind(point: ListPoint): ListFrom {
   if (point.kind === 'name') return { name: point.text, isInclusive: false };
   const next = behindPrefix(point.text);
   if (next === null) return null;
-  // A prefix as long as a name can be has one name at most: itself.
+  // A prefix of the maximum name length matches only itself.
   return Buffer.byteLength(next) > NAME_BYTES_MAX
     ? { name: point.text, isInclusive: false }
     : { name: next, isInclusive: true };
 }
 
-/** The common prefix under which a name is shown; null: under its own name. */
+/** Returns the common prefix that the name rolls up into, or null if it is listed individually. */
 export function commonPrefix(name: string, prefix: string, delimiter: string | null): string | null {
-  const at = delimiter === null ? -1 : name.indexOf(delimiter, prefix.length);
-  return at < 0 || delimiter === null ? null : name.slice(0, at + delimiter.length);
+  const index = delimiter === null ? -1 : name.indexOf(delimiter, prefix.length);
+  return index < 0 || delimiter === null ? null : name.slice(0, index + delimiter.length);
 }

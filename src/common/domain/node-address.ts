@@ -1,19 +1,19 @@
 /**
- * The address that names a node: `host` and `port` of the seed. It gives the node its key (`hasher(host + port)`),
- * its directory (`host_port`) and its name in the layout (`host:port`). Peers dial `advertise`, which differs only
- * where the name isn't reachable itself.
+ * The address that identifies a node. It determines the node's key (`hasher(host + port)`), data directory
+ * (`host_port`) and layout name (`host:port`). Peers connect to `advertise`, which differs only if this address is not
+ * routable.
  */
 export interface NodeAddress {
   readonly host: string;
   readonly port: number;
 }
 
-/** `host:port`, the member's name in the layout. IPv6 hosts are bracketed. */
+/** Formats an address as `host:port`, with brackets around IPv6 hosts. */
 export function addressText(address: NodeAddress): string {
   return address.host.includes(':') ? `[${address.host}]:${address.port}` : `${address.host}:${address.port}`;
 }
 
-/** Reads `host:port` (or `[v6]:port`); null when the text is no address. Port 0 is allowed, it means "any". */
+/** Parses `host:port` or `[v6]:port`. Returns null for invalid input. Port 0 means any free port. */
 export function parseAddress(text: string): NodeAddress | null {
   const match = /^(?:\[([0-9a-fA-F:.]+)\]|([^:\s[\]/]+)):(\d{1,5})$/.exec(text);
   if (match === null) return null;
@@ -23,12 +23,12 @@ export function parseAddress(text: string): NodeAddress | null {
   return { host, port };
 }
 
-/** Whether two texts `host:port` are spellings of one address, as far as the texts alone tell. */
+/** Whether two `host:port` strings are equal after normalization. Does not resolve DNS names. */
 export function isSameAddress(a: string, b: string): boolean {
-  return a === b || normalAddress(a) === normalAddress(b);
+  return a === b || normalizeAddress(a) === normalizeAddress(b);
 }
 
-function normalAddress(text: string): string {
+function normalizeAddress(text: string): string {
   const address = parseAddress(text);
   if (address === null) return text;
   const host = address.host.toLowerCase().replace(/\.$/, '');

@@ -1,112 +1,109 @@
 /**
- * The vocabulary of object operations: what the gateway asks of the coordinator and every way it can end. An outcome
- * is never a guess: `unknown` says that the write may be there, `not-applied` that it certainly isn't.
+ * Requests and outcomes of the object operations between the gateway and the coordinator. A failed write is either
+ * `not-applied` (definitely had no effect) or `unknown` (may have been applied).
  */
 import type { Ballot } from './ballot.ts';
 import type { ErrorCode } from './error-catalogue.ts';
 import type { OpId } from './ids.ts';
 import type { LiveRecord, ObjectRecord } from './stored-object.ts';
 
-/** Evaluated inside the round, on the highest accepted value. */
+/** Evaluated within the Paxos round, against the highest accepted value. */
 export type WriteCondition =
   | { readonly kind: 'none' }
-  /** If-None-Match: * — only when there is no live object. */
+  /** `If-None-Match: *`. Requires that no live object exists. */
   | { readonly kind: 'absent' }
-  /** If-Match: * — only when there is a live object. */
+  /** `If-Match: *`. Requires a live object. */
   | { readonly kind: 'present' }
-  /** If-Match: "<etag>" — only when the live object has one of these versions. */
+  /** `If-Match: "<etag>"`. Requires a live object with one of these versions. */
   | { readonly kind: 'version'; readonly versions: readonly Ballot[] }
-  /** Only where there never was an object, as far as anybody remembers: a deleted one counts for a day. */
+  /** Requires that no record exists, not even a tombstone. Tombstones are kept for a day. */
   | { readonly kind: 'unused' }
   /**
-   * As a pure function of the present record says; null: there never was one. `id` tells the conditions of a client
-   * apart: two with the same id hold in the same cases.
+   * A custom pure predicate on the current record, which is null if there is none. Conditions with the same `id` must
+   * be equivalent. The `kind` names are part of the stored write fingerprint and must not change.
    */
   | { readonly kind: 'judged'; readonly id: string; readonly holds: (current: ObjectRecord | null) => boolean };
 
-/** Names and values, in order. */
+/** Ordered name-value pairs. */
 export type Meta = readonly (readonly [string, string])[];
 
 /**
- * Whether the client still waits for the outcome of a write. One that has gone may have sent it again elsewhere, so a
- * write that is not proposed yet by then is not applied any more: it could come long after the retry, and after other
- * writes.
+ * Whether the client is still waiting for the write. A disconnected client may have retried elsewhere, so a write that
+ * has not been proposed yet is dropped. It could otherwise be applied after the retry and after later writes.
  */
 export type IsAwaited = () => boolean;
 
 export const ALWAYS_AWAITED: IsAwaited = () => true;
 
 /**
- * Hears what a write is about to replace, each time that it is proposed; null: nothing. False: it stays, and the write
- * ends as if its condition didn't hold. A write that had been applied before doesn't know it any more.
+ * Called before each proposal with the record about to be replaced, or null. Returning false fails the write like an
+ * unmet precondition. The replaced record is not available for a retry of a write that was already applied.
  */
 export type OnReplace = (replaced: LiveRecord | null) => boolean;
 
-/** How a write is known when its client sends it again. */
+/** Identifies a write across client retries. */
 export interface WriteIdentity {
-  /** Given by a client that may send the write again; null: the coordinator picks one. Its fingerprint is filled in. */
-  readonly opId: OpId | null;
   /**
-   * Hex digits that stay the same when the client sends the write again, where what is written doesn't; left out: what
-   * is written tells.
+   * Supplied by clients that may retry. If null, the coordinator generates one. The coordinator adds the fingerprint.
    */
+  readonly opId: OpId | null;
+  /** A hex fingerprint for writes whose content changes between retries. Defaults to a hash of the content. */
   readonly fingerprint?: string;
-  /** The id by which nodes of version 0.1 know the same write. */
+  /** The ID that release 0.1 nodes use for the same write. */
   readonly opIdInVersion1?: OpId;
-  /** Milliseconds since 1970 when the client first sent it; null, or left out, when the client doesn't say. */
+  /** Unix time in milliseconds of the client's first attempt, if known. */
   readonly firstSentMs?: number | null;
 }
 
 export interface PutRequest extends WriteIdentity {
   readonly name: string;
-  /** Up to INLINE_BODY_BYTES_MAX. Owned by the operation. */
+  /** At most MAX_INLINE_BODY_BYTES. The operation takes ownership of the buffer. */
   readonly body: Buffer;
-  /** Of the body, in hex, where it is known. */
+  /** Hex SHA-256 of the body, if already known. */
   readonly sha256?: string;
   readonly contentType: string;
   readonly meta: Meta;
   readonly condition: WriteCondition;
-  /** Always, when left out. */
+  /** Defaults to ALWAYS_AWAITED. */
   readonly isAwaited?: IsAwaited;
   readonly onReplace?: OnReplace;
 }
 
-/** New metadata for an object whose body stays. Nothing is changed when it isn't `current` any more. */
+/** Replaces an object's metadata and keeps its body. Has no effect if the record is no longer `current`. */
 export interface AmendRequest extends WriteIdentity, Pick<PutRequest, 'name' | 'contentType' | 'meta' | 'isAwaited'> {
-  /** As it was read. */
+  /** The record that the caller read. */
   readonly current: LiveRecord;
 }
 
-/** A body that comes piece by piece; whoever reads sets the pace. */
+/** A pull-based stream of body chunks. */
 export interface BodySource {
-  /** The next bytes, of any length; null at the end. Rejects when the sender breaks off: then nothing is stored. */
+  /** Returns the next chunk, or null at the end. Rejects if the sender aborts, in which case nothing is stored. */
   next(): Promise<Buffer | null>;
-  /** The piece isn't used any more. Left out: whoever made it needs it still. */
-  free?(piece: Buffer): void;
-  /** Bytes of it all, as its sender says; null, or left out: unknown. */
+  /** Releases a consumed chunk. Omitted if the producer retains ownership. */
+  free?(chunk: Buffer): void;
+  /** Total size declared by the sender, if known. */
   readonly size?: number | null;
 }
 
 export interface PutStreamRequest extends Omit<PutRequest, 'body' | 'sha256'> {
   readonly source: BodySource;
-  /** Bytes announced by the client; null when unknown. Another length at the end is refused. */
+  /** Size declared by the client, or null if unknown. A body of any other length is rejected. */
   readonly expectedSize: number | null;
   /**
-   * Asked after the last byte and before anything is committed: null to go on, or why not (a digest that doesn't
-   * match).
+   * Called after the last byte and before the commit. Returns null to proceed, or an error such as a digest mismatch.
    */
   readonly verify: (sha256: () => string) => { readonly code: ErrorCode; readonly detail: string } | null;
-  /** Metadata that follows from the body, such as a checksum of it; asked after `verify`. */
+  /** Returns metadata derived from the body, such as a checksum. Called after `verify`. */
   readonly metaOfBody?: () => Meta;
 }
 
-/** A stored body, read in order; whoever reads sets the pace. */
+/** A pull-based sequential reader of a stored body. */
 export interface BodyReader {
-  /** The next bytes; null at the end. Rejects when no replica can give them any more. */
+  /** Returns the next chunk, or null at the end. Rejects if no replica can supply it. */
   next(): Promise<Buffer | null>;
-  /** The piece isn't used any more. Left out: whoever made it needs it still. */
-  free?(piece: Buffer): void;
-  /** The reader is of no more interest: what is on its way is dropped. */
+  /** Releases a consumed chunk. Omitted if the producer retains ownership. */
+  free?(chunk: Buffer): void;
+  /** Stops reading and discards the chunks in flight. */
   cancel(): void;
 }
 
@@ -118,26 +115,26 @@ export interface ByteRange {
 
 export interface ListRequest {
   readonly prefix: string;
-  /** Names that go on behind the prefix with this text in them are shown as one common prefix; null: all names. */
+  /** Names that contain the delimiter after the prefix are rolled up into common prefixes. Null disables grouping. */
   readonly delimiter: string | null;
-  /** 1 to LIST_PAGE_MAX entries and common prefixes together. */
+  /** Maximum objects and common prefixes combined, from 1 to MAX_LIST_PAGE_SIZE. */
   readonly limit: number;
-  /** As the page before returned it; null: from the beginning. */
+  /** The cursor from the previous page, or null for the first page. */
   readonly cursor: string | null;
-  /** The first name that is wanted, or the last that isn't; counts where there is no cursor. */
+  /** Lower bound of the listing. Ignored if there is a cursor. */
   readonly from?: { readonly name: string; readonly isInclusive: boolean } | null;
-  /** Which objects come with their records: none, when left out; those of 0 bytes; or all. */
+  /** Which entries include their record: none (the default), zero-byte objects, or all. */
   readonly records?: 'none' | 'empty' | 'all';
 }
 
 export interface ListedObject {
   readonly name: string;
   readonly size: number;
-  /** Strong, with its quotes. */
+  /** A strong ETag, including the quotes. */
   readonly etag: string;
   /** RFC 3339. */
   readonly modified: string;
-  /** Without history and chunk checksums. Left out: it wasn't asked for. */
+  /** Present only if requested. Excludes the operation history and chunk checksums. */
   readonly record?: LiveRecord;
 }
 
@@ -159,20 +156,20 @@ export interface DeleteRequest extends WriteIdentity {
 
 export interface GetRequest {
   readonly name: string;
-  /** one: the nearest copy, may be stale, and the answer says so. */
+  /** `one` reads the nearest replica and flags the result as possibly stale. */
   readonly consistency: 'linearizable' | 'one';
-  /** HEAD: the record alone. */
+  /** False for HEAD, which needs only the record. */
   readonly wantBody: boolean;
 }
 
-/** What the ring really held when the operation was answered. */
+/** Describes a committed write and its replication state at the time of the response. */
 export interface Receipt {
   readonly name: string;
   /** Position on the ring. */
   readonly key: number;
   readonly size: number;
   readonly sha256: string;
-  /** Strong, with its quotes. */
+  /** A strong ETag, including the quotes. */
   readonly etag: string;
   readonly version: string;
   /** Name (`host:port`) of the owner. */
@@ -184,9 +181,9 @@ export interface Receipt {
 
 export type WriteFailure =
   | { readonly kind: 'precondition-failed'; readonly current: Ballot | null }
-  /** Certainly nothing changed: no ACCEPT left this node, or it is proven that it took no effect. */
+  /** The write had no effect: no ACCEPT was sent, or it provably failed. */
   | { readonly kind: 'not-applied'; readonly code: ErrorCode; readonly detail: string }
-  /** DHT_ERR_EARLIER_TRY_UNKNOWN: this try changed nothing, only one that the client sent before it may have. */
+  /** With DHT_ERR_EARLIER_TRY_UNKNOWN, this attempt had no effect but an earlier attempt may have been applied. */
   | {
       readonly kind: 'unknown';
       readonly code: 'DHT_ERR_OUTCOME_UNKNOWN' | 'DHT_ERR_EARLIER_TRY_UNKNOWN';
@@ -200,24 +197,24 @@ export type GetOutcome =
   | {
       readonly kind: 'found';
       readonly record: LiveRecord;
-      /** The bytes of an inline body when they were wanted; null: not wanted, or large. */
+      /** The inline body. Null if it was not requested or the body is large. */
       readonly body: Buffer | null;
-      /** Reads a large body, or a range of it; throws nothing, opens nothing before the first `next`. */
+      /** Returns a reader for a byte range of a large body. Never throws, and does no I/O until the first `next`. */
       readonly open: (range: ByteRange) => BodyReader;
       readonly isStalePossible: boolean;
     }
   | { readonly kind: 'absent' }
   | { readonly kind: 'unavailable'; readonly code: ErrorCode; readonly detail: string };
 
-/** What a node does with objects for its clients. */
+/** The object operations that a node offers to the gateway. */
 export interface ObjectService {
-  /** Bodies up to INLINE_BODY_BYTES_MAX. */
+  /** Stores a body of at most MAX_INLINE_BODY_BYTES. */
   put(request: PutRequest): Promise<PutOutcome>;
-  /** Bodies of any length; ends up as `put` when the body turns out to be small. */
+  /** Stores a body of any size. Delegates to `put` if the body turns out to be small. */
   putStream(request: PutStreamRequest): Promise<PutOutcome>;
-  /** Other metadata for the same body. */
+  /** Replaces the metadata and keeps the body. */
   amend(request: AmendRequest): Promise<PutOutcome>;
-  /** Names over the whole ring. */
+  /** Lists names across the whole cluster. */
   list(request: ListRequest): Promise<ListOutcome>;
   get(request: GetRequest): Promise<GetOutcome>;
   delete(request: DeleteRequest): Promise<DeleteOutcome>;

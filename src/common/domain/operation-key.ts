@@ -1,9 +1,9 @@
 /**
- * The `Idempotency-Key` of a write: a UUID of version 7, whose first 48 bits say when the operation began. It is made
- * once and kept for all tries, so that a node can tell a late try from a new write.
+ * Generates `Idempotency-Key` values as UUIDv7, whose first 48 bits are the operation's start time. All attempts of a
+ * write share one key, so a node can distinguish a late retry from a new write.
  *
- * A node refuses a key that is ahead of its clock. `OperationKeys` then follows that node's clock, so that a computer
- * whose clock is wrong can write too.
+ * Nodes reject keys that are ahead of their clock. The generator can then sync to the node's clock, so a client with a
+ * skewed clock can still write.
  * Source: [RFC 9562] "UUID Version 7".
  */
 import type { WallMs } from './instant.ts';
@@ -18,10 +18,10 @@ interface WallClock {
 
 const TIME_DIGITS = 12;
 const RANDOM_BYTES = 10;
-const TIMED_KEY = /^"?([0-9a-f]{8})-([0-9a-f]{4})-7[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}"?$/i;
+const UUID_V7_PATTERN = /^"?([0-9a-f]{8})-([0-9a-f]{4})-7[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}"?$/i;
 
-export function operationKey(began: WallMs, random: HexSource): string {
-  const time = Math.floor(began).toString(16).padStart(TIME_DIGITS, '0');
+export function operationKey(startedAt: WallMs, random: HexSource): string {
+  const time = Math.floor(startedAt).toString(16).padStart(TIME_DIGITS, '0');
   const digits = random.hex(RANDOM_BYTES);
   const variant = (0b1000 | (Number.parseInt(digits.slice(3, 4), 16) & 0b11)).toString(16);
   return [
@@ -33,18 +33,18 @@ export function operationKey(began: WallMs, random: HexSource): string {
   ].join('-');
 }
 
-/** When the operation began, if the key is a UUID of version 7; it may stand in quotes. Null: the key doesn't say. */
+/** Returns the timestamp of an optionally quoted UUIDv7, or null for any other key. */
 export function beganAt(key: string): WallMs | null {
-  const time = TIMED_KEY.exec(key);
+  const time = UUID_V7_PATTERN.exec(key);
   return time === null ? null : (Number.parseInt(`${time[1]}${time[2]}`, 16) as WallMs);
 }
 
-/** Makes the keys of one client. */
+/** Generates idempotency keys for one client. */
 export class OperationKeys {
   readonly #clock: WallClock;
   readonly #random: HexSource;
-  /** Milliseconds to add to the own clock. */
-  #correction = 0;
+  /** Offset in milliseconds from the local clock. */
+  #clockOffsetMs = 0;
 
   constructor({ clock, random }: { readonly clock: WallClock; readonly random: HexSource }) {
     this.#clock = clock;
@@ -52,14 +52,14 @@ export class OperationKeys {
   }
 
   next(): string {
-    return operationKey((this.#clock.wallNow() + this.#correction) as WallMs, this.#random);
+    return operationKey((this.#clock.wallNow() + this.#clockOffsetMs) as WallMs, this.#random);
   }
 
-  /** Keys made from now on have the time of a node, as its answer's Date header says. False: that is no date. */
+  /** Syncs future keys to a response's Date header. Returns false if the header is missing or invalid. */
   follow(date: string | undefined): boolean {
     const nodeNow = Date.parse(date ?? '');
     if (Number.isNaN(nodeNow)) return false;
-    this.#correction = nodeNow - this.#clock.wallNow();
+    this.#clockOffsetMs = nodeNow - this.#clock.wallNow();
     return true;
   }
 }

@@ -1,20 +1,20 @@
 /**
- * A node's "no" as its clients read it. What another server sends in its place, such as a proxy's error page, is
- * none, whatever its status: a 404 alone doesn't say that an object is absent.
+ * A node's error response, as parsed by clients. Errors from other servers, such as a proxy's error page, do not parse
+ * as one: a bare 404 does not prove that an object is absent.
  * Source: [RFC 9457] "Problem Details for HTTP APIs".
  */
 export interface ProblemDocument {
-  /** Of the error catalogue of the node, which may be newer. */
+  /** An error catalog code. A newer node may send codes that this client does not recognize. */
   readonly code: string;
   readonly title: string;
   readonly detail: string;
   readonly requestId: string;
   readonly retryable: boolean;
-  /** Of a write: `not-applied` or `unknown`. */
+  /** For writes, `not-applied` or `unknown`. */
   readonly outcome: string | null;
 }
 
-/** Null: it doesn't come from a node. */
+/** Returns null if the body is not a node's problem document. */
 export function parseProblem(body: Buffer): ProblemDocument | null {
   let value: unknown;
   try {
@@ -25,13 +25,13 @@ export function parseProblem(body: Buffer): ProblemDocument | null {
   if (typeof value !== 'object' || value === null) return null;
   const { code, title, detail, requestId, retryable, outcome } = value as Readonly<Record<string, unknown>>;
   if (typeof code !== 'string' || !/^DHT_ERR_[A-Z_]+$/.test(code)) return null;
-  const text = (member: unknown): string => (typeof member === 'string' ? member : '');
+  const asString = (field: unknown): string => (typeof field === 'string' ? field : '');
   return {
     code,
-    title: text(title),
-    detail: text(detail),
-    requestId: text(requestId),
+    title: asString(title),
+    detail: asString(detail),
+    requestId: asString(requestId),
     retryable: retryable === true,
-    outcome: text(outcome) || null,
+    outcome: asString(outcome) || null,
   };
 }

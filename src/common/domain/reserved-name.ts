@@ -1,6 +1,6 @@
 /**
- * Names that no client can send begin with NUL. They are registers like all others, for what the service keeps beside
- * the objects.
+ * Prefix of internal names. Clients cannot send NUL, so these never collide with objects. They are stored in ordinary
+ * registers.
  */
 export const RESERVED_MARK = '\0';
 

@@ -1,93 +1,90 @@
 /**
- * The protocol's rules as switches. A real node always runs with ALL_RULES; only tests switch one off, to prove that
- * the simulator notices (a harness that can't find a planted bug proves nothing). There is no setting for them.
+ * One flag per protocol rule. Production always uses ALL_RULES, and no setting changes them. Tests disable one rule at
+ * a time to prove that the simulator detects the resulting bug.
  * Source: protocol#layouts, protocol#registers, protocol#tests.
  */
 export interface Rules {
-  /** L2: a layout that a voter accepted isn't taken for decided. */
+  /** L2: a layout accepted by one voter is not treated as decided. */
   readonly acceptedIsNotDecided: boolean;
-  /** L2: a proposer takes over the highest layout that voters report. */
+  /** L2: a proposer uses the highest-ballot layout that the voters report. */
   readonly adoptHighest: boolean;
-  /** L5: a move ends in its new layout only when a majority of each new replica set has caught up. */
+  /** L5: a rebalance completes only after a majority of each new replica set has caught up. */
   readonly waitsForCaught: boolean;
-  /** L5: what was caught up is forgotten at each adoption. */
+  /** L5: catch-up progress is reset whenever a layout is adopted. */
   readonly caughtReset: boolean;
-  /** L6: a move is given up, too, when an arc has lost a majority; not only when a joiner is down. */
+  /** L6: a rebalance is also aborted when a range loses its majority, not only when a joining node is down. */
   readonly abortsWithoutMajority: boolean;
-  /** L9: a leaver exits only after a majority of its newest layout's voters has that layout. */
+  /** L9: a leaving node exits only after a majority of the voters has persisted its latest layout. */
   readonly leaverWaits: boolean;
-  /** R1: every reply follows the fsync of the state it shows. */
+  /** R1: a reply is sent only after the state it reports is fsynced. */
   readonly replyAfterFsync: boolean;
-  /** R1: after a start a replica refuses whatever it may have promised to refuse, and forgotten in a crash. */
+  /** R1: after a restart, a replica rejects ballots up to its promise ceiling, because promises may have been lost. */
   readonly refusesToCeiling: boolean;
-  /** R8: a read that sees unequal accepted ballots re-accepts the highest value before it answers. */
+  /** R8: a read that sees different accepted ballots writes back the highest value before returning. */
   readonly readWriteBack: boolean;
-  /** R8: one-round reads need equal accepted *ballots*, not just equal versions. */
+  /** R8: a single-round read requires equal accepted ballots, not just equal versions. */
   readonly readEqualBallots: boolean;
-  /** R5: PREPARE needs a ballot strictly above the promise; at or above isn't enough. */
+  /** R5: PREPARE requires a ballot strictly above the promise. */
   readonly promiseStrictlyAbove: boolean;
-  /** R6: where no value is, ACCEPT needs a ballot above the watermark. */
+  /** R6: for a key without a value, ACCEPT requires a ballot above the watermark. */
   readonly watermarkStopsAccept: boolean;
-  /** R9: a retry after an ACCEPT left asks the op history first. */
+  /** R9: once an ACCEPT has been sent, a retry checks the operation history first. */
   readonly idempotentRetry: boolean;
-  /** R9: a retry whose history may have been erased in between ends as unknown. */
+  /** R9: a retry returns `unknown` if tombstone GC may have purged its history. */
   readonly retryAsksErased: boolean;
-  /**
-   * R9: a write that may have been sent before is applied only where the history reaches back to when it was first
-   * sent.
-   */
+  /** R9: a possible client retry is applied only if the history reaches back to its first attempt. */
   readonly retryAsksSinceSent: boolean;
-  /** R11: retained members of a moved arc catch up too, not only the joiners. */
+  /** R11: retained replicas of a moving range also catch up, not only the new ones. */
   readonly retainedCatchUp: boolean;
-  /** L10, R14: registers of an arc are discarded where `since` says that this member was away. */
+  /** L10, R14: a node discards a range's registers if `since` shows a gap in its replication of that range. */
   readonly sinceDiscard: boolean;
-  /** L10, R14: they are discarded with the layout that says so, not after it. */
+  /** L10, R14: that discard is atomic with the adoption of the layout. */
   readonly discardWithLayout: boolean;
-  /** R6: a replica accepts a record only when it holds the body durably. */
+  /** R6: a replica accepts a record only if it has durably stored the body. */
   readonly acceptNeedsBody: boolean;
-  /** R3, L7: messages of another epoch are refused. */
+  /** R3, L7: messages from another epoch are rejected. */
   readonly epochFence: boolean;
-  /** R4, L7: quorums count old and new replica sets while an arc moves. */
+  /** R4, L7: a moving range requires a quorum in both its old and new replica sets. */
   readonly jointQuorum: boolean;
-  /** R4, L7: they don't count the old replica set alone. */
+  /** R4, L7: a quorum in the old replica set alone is not enough. */
   readonly newSetCounts: boolean;
-  /** R10: a record is copied only with its body, in the same epoch, and obeys promises. */
+  /** R10: a record is replicated only with its body, within one epoch, and subject to promises. */
   readonly copyObeysPromise: boolean;
-  /** R11: catch-up hands over promises as well as records; a record below one of them is chosen again first. */
+  /** R11: catch-up transfers promises as well as records. A record below a promise is re-proposed first. */
   readonly catchUpKeepsPromises: boolean;
-  /** R12: anti-entropy leaves alone what is at or below the watermark of an absent key. */
+  /** R12: anti-entropy skips records at or below the watermark of an absent key. */
   readonly watermarkStopsCopy: boolean;
-  /** R7: an old body is dropped only after the record that replaces it is durable. */
+  /** R7: a replaced body is deleted only after the new record is durable. */
   readonly unlinkAfterAccept: boolean;
-  /** R15: a former owner deletes a record only after all of its new replicas confirmed it. */
+  /** R15: a previous replica deletes a record only after all new replicas have acknowledged it. */
   readonly releaseNeedsConfirmations: boolean;
-  /** R16: after a boot no register message is answered before a majority confirmed the log position. */
+  /** R16: after a restart, register messages are blocked until a majority confirms the log position. */
   readonly amnesiaCheck: boolean;
-  /** R16: an empty disk gets a new node id, so it never votes with promises it forgot. */
+  /** R16: an empty disk gets a new node ID, so the node cannot violate promises that it lost. */
   readonly emptyDiskIsNew: boolean;
-  /** R12: the re-accept round for a copy that a promise or watermark forbids has a ballot above both. */
+  /** R12: if a promise or watermark blocks a repair, the write-back uses a ballot above both. */
   readonly antiEntropyRaisesBallot: boolean;
-  /** R13: a tombstone is erased only when all replicas of its key have the same one; a quorum isn't enough. */
+  /** R13: a tombstone is purged only when all replicas hold it, not just a quorum. */
   readonly eraseNeedsAll: boolean;
-  /** R13: a replica raises its watermark in the very step in which it erases. */
+  /** R13: a replica raises its watermark atomically with the purge. */
   readonly eraseRaisesWatermark: boolean;
-  /** R13: a replica that is told to erase looks first whether the tombstone is still all it has. */
+  /** R13: before purging, a replica rechecks that the tombstone is still its latest state. */
   readonly eraseChecksAgain: boolean;
-  /** R13: a re-accept round makes replicas equal whose views of a tombstone differ. */
+  /** R13: a write-back reconciles replicas that disagree about a tombstone. */
   readonly eraseReconciles: boolean;
-  /** L12: a recovery is a move, in which the survivors' copies are read until the new owners have them. */
+  /** L12: a recovery is a rebalance, so the survivors' data is read until the new replicas have it. */
   readonly recoveryReadsSurvivors: boolean;
-  /** R17: who wrote an object looks afterwards whether its bucket is still there. */
+  /** R17: after writing an object, the writer verifies that the bucket still exists. */
   readonly writeConfirmsBucket: boolean;
-  /** R18: what becomes of an upload in parts is decided once. */
+  /** R18: a multipart upload is completed or aborted exactly once. */
   readonly partsDecidedOnce: boolean;
-  /** R19: a version is filed before it is replaced. */
+  /** R19: the current version is saved as noncurrent before it is replaced. */
   readonly versionFiledFirst: boolean;
-  /** R20: a deleted version leaves a tombstone where it would be filed. */
+  /** R20: deleting a version leaves a tombstone under its noncurrent name. */
   readonly deletedVersionBuried: boolean;
-  /** R21: a filed version says that somebody makes it the latest again. */
+  /** R21: a noncurrent version is marked before it is promoted to current. */
   readonly returningVersionMarked: boolean;
-  /** R22: parts are deleted only when they were found unused twice. */
+  /** R22: parts are deleted only after two checks find them unreferenced. */
   readonly partsLookedAtTwice: boolean;
 }
 

@@ -1,39 +1,39 @@
 /**
- * The value in a key's register: the small metadata record of an object or of a tombstone. The body is immutable and
- * named by a random id, so two writers never share one, and a record is complete without it (size, digest, place).
+ * The value of a register: the metadata record of an object or a tombstone. Bodies are immutable and have random IDs,
+ * so two writers never share one. The record holds the body's size, digest and location.
  * Source: protocol#registers.
  */
 import type { Ballot } from './ballot.ts';
 import type { BodyId, OpId } from './ids.ts';
 
-/** What an operation did, kept so that a retry gets the same answer (rule R9). */
+/** The result of an operation, kept so that a retry returns the same result (R9). */
 export interface OpResult {
   readonly opId: OpId;
-  /** The version that the operation made (its first ACCEPT's proposal). */
+  /** The version that the operation created, which is the ballot of its first ACCEPT. */
   readonly version: Ballot;
   readonly kind: 'created' | 'replaced' | 'deleted';
 }
 
-/** Where the body's bytes are: beside the record in the log, or in a body file (large bodies). */
+/** Whether the body is stored in the log with its record, or in its own file. */
 export type BodyPlace = 'inline' | 'file';
 
 export interface RecordBody {
   readonly bodyId: BodyId;
-  /** Bytes. */
+  /** In bytes. */
   readonly size: number;
-  /** Lower-case hex of the whole body. */
+  /** Lowercase hex digest of the whole body. */
   readonly sha256: string;
   readonly where: BodyPlace;
-  /** CRC32 of each chunk of 256 KiB, for bodies in files; empty for inline bodies (the log record has its own). */
+  /** CRC32 of each 256 KiB chunk. Empty for inline bodies, which the log record's checksum covers. */
   readonly chunkCrcs: readonly number[];
 }
 
 interface RecordBase {
-  /** The ballot of the write that made this value: ETag and token of conditional writes. */
+  /** The ballot of the write that created this value. Used as the ETag and for conditional writes. */
   readonly version: Ballot;
-  /** The latest operations on this key, oldest first, at most OPS_KEPT_MAX. */
+  /** The latest MAX_OP_HISTORY operations on this key, oldest first. */
   readonly ops: readonly OpResult[];
-  /** The highest watermark reported when the record arose from an absent key; later values copy it (rule R9). */
+  /** The highest watermark reported when the key was created. Later values inherit it (R9). */
   readonly historyWatermark: Ballot;
 }
 
@@ -41,9 +41,9 @@ export interface LiveRecord extends RecordBase {
   readonly kind: 'object';
   readonly body: RecordBody;
   readonly contentType: string;
-  /** User metadata: lower-case names without the `x-dht-meta-` prefix. */
+  /** User metadata, with lowercase names and without the `x-dht-meta-` prefix. */
   readonly meta: readonly (readonly [string, string])[];
-  /** Wall milliseconds of the object's first creation under this name. */
+  /** Unix time in milliseconds at which the object was first created under this name. */
   readonly createdMs: number;
 }
 
@@ -53,14 +53,14 @@ export interface TombstoneRecord extends RecordBase {
 
 export type ObjectRecord = LiveRecord | TombstoneRecord;
 
-/** Operations remembered in a record (protocol#retries). */
+/** Operations kept in a record's history (protocol#retries). */
 export const OPS_KEPT_MAX = 8;
 
-/** What one replica holds for a key. `accepted` null: no value here (a promise alone doesn't count). */
+/** One replica's state for a key. `accepted` is null if it has no value. */
 export interface RegisterState {
-  /** ZERO_BALLOT when nothing was promised. */
+  /** ZERO_BALLOT if there is no promise. */
   readonly promised: Ballot;
   readonly accepted: { readonly ballot: Ballot; readonly record: ObjectRecord } | null;
-  /** The watermark of the key's bucket; ZERO_BALLOT when none. */
+  /** The tombstone watermark of the index bucket that holds the key, or ZERO_BALLOT. */
   readonly watermark: Ballot;
 }

@@ -1,6 +1,6 @@
 /**
- * Appends fixed-layout binary fields to one growing buffer. Big-endian, no tags: the reader has to know the layout.
- * Integers above 32 bits are safe integers in 8 bytes (the upper 11 bits are zero). One allocation in the usual case.
+ * Appends big-endian, untagged fields to a growable buffer. 64-bit fields hold safe integers, so their upper 11 bits
+ * are zero. Typical messages need a single allocation.
  */
 import type { Ballot } from '../domain/ballot.ts';
 import { setHex, setU32, setU64 } from './bytes.ts';
@@ -17,21 +17,21 @@ export class BinaryWriter {
     return this.#length;
   }
 
-  #room(bytes: number): number {
-    const at = this.#length;
-    const end = at + bytes;
+  #reserve(bytes: number): number {
+    const offset = this.#length;
+    const end = offset + bytes;
     if (end > this.#buffer.length) {
       const grown = Buffer.allocUnsafe(Math.max(end, this.#buffer.length * 2));
-      this.#buffer.copy(grown, 0, 0, at);
+      this.#buffer.copy(grown, 0, 0, offset);
       this.#buffer = grown;
     }
     this.#length = end;
-    return at;
+    return offset;
   }
 
   u8(value: number): void {
-    const at = this.#room(1);
-    this.#buffer[at] = value;
+    const offset = this.#reserve(1);
+    this.#buffer[offset] = value;
   }
 
   bool(value: boolean): void {
@@ -39,60 +39,60 @@ export class BinaryWriter {
   }
 
   u16(value: number): void {
-    const at = this.#room(2);
-    this.#buffer.writeUInt16BE(value, at);
+    const offset = this.#reserve(2);
+    this.#buffer.writeUInt16BE(value, offset);
   }
 
   u32(value: number): void {
-    if (value < 0 || value >= 2 ** 32) throw new RangeError(`${value} does not fit 4 bytes`);
-    const at = this.#room(4);
-    setU32(this.#buffer, at, value);
+    if (value < 0 || value >= 2 ** 32) throw new RangeError(`${value} does not fit in 4 bytes`);
+    const offset = this.#reserve(4);
+    setU32(this.#buffer, offset, value);
   }
 
   /** A safe non-negative integer in 8 bytes. */
   u64(value: number): void {
-    if (value < 0 || value >= 2 ** 64) throw new RangeError(`${value} does not fit 8 bytes`);
-    const at = this.#room(8);
-    setU64(this.#buffer, at, value);
+    if (value < 0 || value >= 2 ** 64) throw new RangeError(`${value} does not fit in 8 bytes`);
+    const offset = this.#reserve(8);
+    setU64(this.#buffer, offset, value);
   }
 
   f64(value: number): void {
-    const at = this.#room(8);
-    this.#buffer.writeDoubleBE(value, at);
+    const offset = this.#reserve(8);
+    this.#buffer.writeDoubleBE(value, offset);
   }
 
-  /** Hex digits as raw bytes; `byteCount` is fixed by the layout (16 for ids, 20 for keys, 32 for SHA-256). */
+  /** Writes a hex string as `byteCount` raw bytes: 16 for IDs, 20 for keys, 32 for SHA-256. */
   hex(value: string, byteCount: number): void {
-    const at = this.#room(byteCount);
-    setHex(this.#buffer, at, value, byteCount);
+    const offset = this.#reserve(byteCount);
+    setHex(this.#buffer, offset, value, byteCount);
   }
 
   zeros(byteCount: number): void {
-    for (let at = this.#room(byteCount); at < this.#length; at++) this.#buffer[at] = 0;
+    for (let offset = this.#reserve(byteCount); offset < this.#length; offset++) this.#buffer[offset] = 0;
   }
 
-  /** Raw bytes without a length. */
+  /** Writes bytes without a length prefix. */
   raw(bytes: Uint8Array): void {
-    const at = this.#room(bytes.length);
-    this.#buffer.set(bytes, at);
+    const offset = this.#reserve(bytes.length);
+    this.#buffer.set(bytes, offset);
   }
 
-  /** Bytes behind a 32-bit length. */
+  /** Writes bytes with a 32-bit length prefix. */
   bytes(bytes: Uint8Array): void {
     this.u32(bytes.length);
     this.raw(bytes);
   }
 
-  /** UTF-8 behind a 16-bit length. */
+  /** Writes UTF-8 with a 16-bit length prefix. */
   text(value: string): void {
     const bytes = Buffer.byteLength(value, 'utf8');
     if (bytes > 0xffff) throw new RangeError(`text of ${bytes} bytes is longer than 65535`);
     this.u16(bytes);
-    const at = this.#room(bytes);
+    const offset = this.#reserve(bytes);
     const buffer = this.#buffer;
     const isAscii = bytes === value.length;
-    if (isAscii) for (let i = 0; i < bytes; i++) buffer[at + i] = value.charCodeAt(i);
-    else buffer.write(value, at, bytes, 'utf8');
+    if (isAscii) for (let i = 0; i < bytes; i++) buffer[offset + i] = value.charCodeAt(i);
+    else buffer.write(value, offset, bytes, 'utf8');
   }
 
   ballot(value: Ballot): void {
@@ -113,24 +113,24 @@ export class BinaryWriter {
     if (value !== null) writeValue(this, value);
   }
 
-  /** Takes back everything from `length` on; the memory is used again. */
+  /** Truncates the output to `length` and reuses the memory. */
   rewind(length: number): void {
     if (length > this.#length) throw new RangeError(`cannot rewind from ${this.#length} to ${length}`);
     this.#length = length;
   }
 
   /** Overwrites 4 bytes that were written before. */
-  patchU32(at: number, value: number): void {
-    if (at + 4 > this.#length) throw new RangeError(`nothing was written at ${at}`);
-    this.#buffer.writeUInt32BE(value, at);
+  patchU32(offset: number, value: number): void {
+    if (offset + 4 > this.#length) throw new RangeError(`offset ${offset} is beyond the written data`);
+    this.#buffer.writeUInt32BE(value, offset);
   }
 
-  /** The bytes written from `from` on, for a checksum; valid until the next write. */
+  /** Returns a view of the output starting at `from`. Valid until the next write. */
   view(from: number): Buffer {
     return this.#buffer.subarray(from, this.#length);
   }
 
-  /** What was written so far; shares memory with the writer, which must not be used until those bytes are done with. */
+  /** Returns the output without copying. Do not reuse the writer while the result is in use. */
   finish(): Buffer {
     return this.#buffer.subarray(0, this.#length);
   }

@@ -1,45 +1,45 @@
 /**
- * CRC32 (IEEE) of bytes that pass through several hands. A large body goes into a frame for each replica and into a
- * file, each with a checksum of its own around the same bytes: they are summed once and the rest is joined on.
+ * CRC32 (IEEE) with caching. A large chunk goes into one frame per replica and into a file, each with its own checksum.
+ * The chunk's CRC is computed once and combined with the CRC of each header.
  */
 import { crc32 } from './crc32.ts';
 
-/** Bytes from which remembering and joining cost less than summing again. */
-const LARGE_BYTES_MIN = 32 * 1024;
+/** Size from which caching and combining is cheaper than recomputing. */
+const MIN_CACHED_BYTES = 32 * 1024;
 const POLYNOMIAL = 0xedb88320;
 /** x^(2^i) modulo the polynomial, for i from 0 to 31; x^0 is the highest bit. */
-const POWERS = powers();
+const POWERS = computePowers();
 
-/** Of large bodies, for as long as they live. */
-const known = new WeakMap<Uint8Array, number>();
-/** The last length that was joined on, and what it multiplies by: most chunks are equally long. */
+/** Cached checksums of large buffers. */
+const cache = new WeakMap<Uint8Array, number>();
+/** Caches the factor for the most recent length, because most chunks have the same size. */
 let lastLength = 0;
 let lastFactor = 1 << 31;
 
-/** The bytes must not change any more. */
+/** Returns the CRC32. The result may be cached, so the bytes must not change afterward. */
 export function checksum(bytes: Uint8Array): number {
-  if (bytes.length < LARGE_BYTES_MIN) return crc32(bytes);
-  let sum = known.get(bytes);
+  if (bytes.length < MIN_CACHED_BYTES) return crc32(bytes);
+  let sum = cache.get(bytes);
   if (sum === undefined) {
     sum = crc32(bytes);
-    known.set(bytes, sum);
+    cache.set(bytes, sum);
   }
   return sum;
 }
 
-/** The checksum of `head` and `body` in a row. */
+/** Returns the CRC32 of `head` followed by `body`. */
 export function joinedChecksum(head: Uint8Array, body: Uint8Array): number {
-  const before = crc32(head);
-  if (body.length < LARGE_BYTES_MIN) return body.length === 0 ? before : crc32(body, before);
+  const headCrc = crc32(head);
+  if (body.length < MIN_CACHED_BYTES) return body.length === 0 ? headCrc : crc32(body, headCrc);
   if (body.length !== lastLength) {
-    lastFactor = factorOf(body.length);
+    lastFactor = computeShiftFactor(body.length);
     lastLength = body.length;
   }
-  return (multiply(lastFactor, before) ^ checksum(body)) >>> 0;
+  return (multiply(lastFactor, headCrc) ^ checksum(body)) >>> 0;
 }
 
-/** x^(8 * length): what a checksum is multiplied by when so many bytes follow. */
-function factorOf(length: number): number {
+/** Returns x^(8 * length), the factor that shifts a checksum by `length` bytes. */
+function computeShiftFactor(length: number): number {
   let factor = 1 << 31;
   for (let rest = length, i = 3; rest > 0; rest = Math.floor(rest / 2), i++)
     if (rest % 2 === 1) factor = multiply(POWERS[i % 32] ?? 0, factor);
@@ -56,11 +56,11 @@ function multiply(a: number, b: number): number {
   return product;
 }
 
-function powers(): readonly number[] {
-  const found = [1 << 30];
+function computePowers(): readonly number[] {
+  const result = [1 << 30];
   for (let i = 1; i < 32; i++) {
-    const last = found[i - 1] ?? 0;
-    found.push(multiply(last, last));
+    const last = result[i - 1] ?? 0;
+    result.push(multiply(last, last));
   }
-  return found;
+  return result;
 }

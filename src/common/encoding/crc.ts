@@ -1,6 +1,6 @@
 /**
- * Cyclic checksums that S3 clients send beside CRC32: CRC32C and CRC64NVME, by tables that take eight bytes a step; and
- * the checksum of joined bytes out of those of its parts, for all three.
+ * S3 CRC checksums. Implements CRC32C and CRC64NVME with slicing-by-8 tables, and combines part checksums for those two
+ * and CRC32.
  * Source: [CRC catalogue] "CRC-32/ISCSI", "CRC-64/NVME".
  */
 import { crc32 } from './crc32.ts';
@@ -18,7 +18,7 @@ const STEP_BYTES = 8;
 /** A running checksum. */
 export interface Crc {
   update(bytes: Uint8Array): void;
-  /** Big-endian, 4 or 8 bytes. May be asked again after more bytes. */
+  /** Returns 4 or 8 big-endian bytes. May be called again after further updates. */
   digest(): Buffer;
 }
 
@@ -34,17 +34,17 @@ class IeeeCrc32 implements Crc {
   }
 
   digest(): Buffer {
-    return bytesOf(BigInt(this.#sum), 4);
+    return toBytes(BigInt(this.#sum), 4);
   }
 }
 
-/** Halves of the entries, 256 for each of the eight bytes of a step. */
+/** High and low 32-bit halves of the eight 256-entry tables. */
 interface Tables {
   readonly high: Uint32Array;
   readonly low: Uint32Array;
 }
 
-const tablesOf = new Map<CrcAlgorithm, Tables>();
+const tableCache = new Map<CrcAlgorithm, Tables>();
 
 class TableCrc implements Crc {
   readonly #algorithm: CrcAlgorithm;
@@ -54,8 +54,8 @@ class TableCrc implements Crc {
 
   constructor(algorithm: CrcAlgorithm) {
     this.#algorithm = algorithm;
-    let tables = tablesOf.get(algorithm);
-    if (tables === undefined) tablesOf.set(algorithm, (tables = makeTables(algorithm)));
+    let tables = tableCache.get(algorithm);
+    if (tables === undefined) tableCache.set(algorithm, (tables = makeTables(algorithm)));
     this.#tables = tables;
     if (algorithm !== 'CRC64NVME') this.#high = 0;
   }
@@ -64,12 +64,12 @@ class TableCrc implements Crc {
     const { high: h, low: l } = this.#tables;
     let high = this.#high;
     let low = this.#low;
-    let at = 0;
+    let offset = 0;
     const end = bytes.length - STEP_BYTES;
     const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-    for (; at <= end; at += STEP_BYTES) {
-      const a = low ^ view.getUint32(at, true);
-      const b = high ^ view.getUint32(at + 4, true);
+    for (; offset <= end; offset += STEP_BYTES) {
+      const a = low ^ view.getUint32(offset, true);
+      const b = high ^ view.getUint32(offset + 4, true);
       const i0 = 0x700 | (a & 0xff);
       const i1 = 0x600 | ((a >>> 8) & 0xff);
       const i2 = 0x500 | ((a >>> 16) & 0xff);
@@ -97,8 +97,8 @@ class TableCrc implements Crc {
         (h[i6] as number) ^
         (h[i7] as number);
     }
-    for (; at < bytes.length; at++) {
-      const index = (low ^ (bytes[at] as number)) & 0xff;
+    for (; offset < bytes.length; offset++) {
+      const index = (low ^ (bytes[offset] as number)) & 0xff;
       low = ((low >>> 8) | (high << 24)) ^ (l[index] as number);
       high = (high >>> 8) ^ (h[index] as number);
     }
@@ -124,7 +124,7 @@ function makeTables(algorithm: CrcAlgorithm): Tables {
     high[i] = Number(entry >> 32n);
     low[i] = Number(entry & 0xffffffffn);
   }
-  // The entry of a byte that is followed by one byte more.
+  // Each table extends the previous one by a zero byte.
   for (let i = 256; i < 256 * STEP_BYTES; i++) {
     const h = high[i - 256] as number;
     const l = low[i - 256] as number;
@@ -144,27 +144,27 @@ export function joinCrcs(
   parts: readonly { readonly sum: Buffer; readonly length: number }[],
 ): Buffer {
   const byteCount = algorithm === 'CRC64NVME' ? 8 : 4;
-  const polynomial = halvesOf(bytesOf(POLYNOMIALS[algorithm], byteCount));
+  const polynomial = toHalves(toBytes(POLYNOMIALS[algorithm], byteCount));
   // Element i is x^(8 * 2^i), which appends 2^i zero bytes.
   const factors: Halves[] = [];
-  let joined: Halves = [0, 0];
+  let combined: Halves = [0, 0];
   for (const { sum, length } of parts) {
     let factor: Halves = [1 << 23, 0];
     for (let i = 0, rest = length; rest > 0; i++, rest = Math.floor(rest / 2)) {
       factor = factors[i] ??= i === 0 ? factor : multiply(factor, factor, polynomial);
-      if (rest % 2 === 1) joined = multiply(joined, factor, polynomial);
+      if (rest % 2 === 1) combined = multiply(combined, factor, polynomial);
     }
-    const [high, low] = halvesOf(sum);
-    joined = [joined[0] ^ high, joined[1] ^ low];
+    const [high, low] = toHalves(sum);
+    combined = [combined[0] ^ high, combined[1] ^ low];
   }
   const bytes = Buffer.alloc(8);
-  bytes.writeInt32BE(joined[0], 0);
-  bytes.writeInt32BE(joined[1], 4);
+  bytes.writeInt32BE(combined[0], 0);
+  bytes.writeInt32BE(combined[1], 4);
   return bytes.subarray(0, byteCount);
 }
 
 /** A 32-bit value takes the high half, so that x^0 is the same bit for both widths. */
-function halvesOf(bytes: Buffer): Halves {
+function toHalves(bytes: Buffer): Halves {
   const padded = Buffer.concat([bytes], 8);
   return [padded.readInt32BE(0), padded.readInt32BE(4)];
 }
@@ -186,6 +186,6 @@ function multiply(a: Halves, b: Halves, polynomial: Halves): Halves {
   return [productHigh, productLow];
 }
 
-function bytesOf(value: bigint, length: number): Buffer {
+function toBytes(value: bigint, length: number): Buffer {
   return Buffer.from(value.toString(16).padStart(2 * length, '0'), 'hex');
 }

@@ -1,11 +1,11 @@
 /**
- * CRC32 (IEEE). Node's zlib computes it by tables. The package uses the processor's instructions for it and is three to
- * four times as fast, but has no binary for every platform, and `npm ci --omit=optional` installs none.
+ * CRC32 (IEEE). @node-rs/crc32 uses CPU instructions and is three to four times faster than zlib. It is optional: some
+ * platforms have no binary, and `npm ci --omit=optional` skips it.
  */
 import { crc32 as zlibCrc32 } from 'node:zlib';
 
-/** Bytes from which the package makes up for its slower call. */
-const ACCELERATED_BYTES_MIN = 1024;
+/** Size from which the native speedup outweighs its call overhead. */
+const MIN_ACCELERATED_BYTES = 1024;
 
 const accelerated = await import('@node-rs/crc32').then(
   (loaded) => loaded.crc32,
@@ -14,9 +14,9 @@ const accelerated = await import('@node-rs/crc32').then(
 
 export const IS_CRC32_ACCELERATED = accelerated !== null;
 
-/** `before`: the checksum of the bytes that came before these. */
-export function crc32(bytes: Uint8Array, before = 0): number {
-  return accelerated === null || bytes.length < ACCELERATED_BYTES_MIN
-    ? zlibCrc32(bytes, before)
-    : accelerated(bytes, before);
+/** @param initial - The checksum of the preceding bytes. */
+export function crc32(bytes: Uint8Array, initial = 0): number {
+  return accelerated === null || bytes.length < MIN_ACCELERATED_BYTES
+    ? zlibCrc32(bytes, initial)
+    : accelerated(bytes, initial);
 }

@@ -1,6 +1,6 @@
 /**
- * A layout as bytes: on the wire and in the log. Arcs name members by index, so a ring of 30 nodes with 16 tokens each
- * takes about 20 KB.
+ * Binary encoding of a layout, used on the wire and in the log. Ranges refer to members by index, so 30 nodes with 16
+ * tokens each take about 20 KB.
  */
 import type { ClusterId, NodeId } from '../domain/ids.ts';
 import type { Layout, LayoutArc, LayoutMember, MemberState, RecoveryRecord } from '../domain/layout.ts';
@@ -11,17 +11,16 @@ import type { BinaryWriter } from './binary-writer.ts';
 
 const LAYOUT_ENCODING_VERSION = 1;
 const MEMBER_STATES: readonly MemberState[] = ['joining', 'member', 'leaving', 'lost'];
-/** Bits of the phase's byte. */
+/** Flags in the phase byte. */
 const PHASE_MOVING = 1;
 const HAS_RECOVERIES = 2;
-/** Entries of any list in a layout at most. */
-const LIST_MAX = 100_000;
+const MAX_LIST_LENGTH = 100_000;
 
 export function writeLayout(writer: BinaryWriter, layout: Layout): void {
-  const indexOf = new Map<NodeId, number>(layout.members.map((m, i) => [m.nodeId, i]));
+  const memberIndexes = new Map<NodeId, number>(layout.members.map((m, i) => [m.nodeId, i]));
   const writeIndex = (w: BinaryWriter, id: NodeId): void => {
-    const index = indexOf.get(id);
-    if (index === undefined) throw new RangeError(`layout names ${id}, which is no member`);
+    const index = memberIndexes.get(id);
+    if (index === undefined) throw new RangeError(`layout references non-member ${id}`);
     w.u16(index);
   };
   writer.u8(LAYOUT_ENCODING_VERSION);
@@ -44,11 +43,11 @@ export function writeLayout(writer: BinaryWriter, layout: Layout): void {
     w.u8(MEMBER_STATES.indexOf(m.state));
   });
   writer.list(layout.voters, writeIndex);
-  writer.list(layout.arcs, (w, arc) => {
-    w.u64(arc.end);
-    w.list(arc.old, writeIndex);
-    w.list(arc.new, writeIndex);
-    w.list([...arc.since], (v, [id, epoch]) => {
+  writer.list(layout.arcs, (w, range) => {
+    w.u64(range.end);
+    w.list(range.old, writeIndex);
+    w.list(range.new, writeIndex);
+    w.list([...range.since], (v, [id, epoch]) => {
       writeIndex(v, id);
       v.u64(epoch);
     });
@@ -67,40 +66,41 @@ export function writeLayout(writer: BinaryWriter, layout: Layout): void {
 
 export function readLayout(reader: BinaryReader): Layout {
   const encodingVersion = reader.u8();
-  if (encodingVersion !== LAYOUT_ENCODING_VERSION) throw new DecodeError(`layout encoding version ${encodingVersion}`);
+  if (encodingVersion !== LAYOUT_ENCODING_VERSION)
+    throw new DecodeError(`unsupported layout encoding version ${encodingVersion}`);
   const clusterId = reader.hex(16) as ClusterId;
   const epoch = reader.epoch();
   const keyBits = reader.u8();
-  if (keyBits < KEY_BITS_MIN || keyBits > KEY_BITS_MAX) throw new DecodeError(`M = ${keyBits}`);
+  if (keyBits < KEY_BITS_MIN || keyBits > KEY_BITS_MAX) throw new DecodeError(`invalid M = ${keyBits}`);
   const replicas = reader.u16();
   const tokensPerNode = reader.u16();
   const candidatesPerToken = reader.u16();
   const phase = reader.u8();
-  if (phase > (PHASE_MOVING | HAS_RECOVERIES)) throw new DecodeError(`layout phase ${phase}`);
+  if (phase > (PHASE_MOVING | HAS_RECOVERIES)) throw new DecodeError(`invalid layout phase ${phase}`);
   const readPosition = (r: BinaryReader): Position => {
     const position = r.u64();
-    if (position >= 2 ** keyBits) throw new DecodeError(`position ${position} with M = ${keyBits}`);
+    if (position >= 2 ** keyBits) throw new DecodeError(`position ${position} is out of range for M = ${keyBits}`);
     return position as Position;
   };
   const members = reader.list(MEMBERS_MAX, 40, (r): LayoutMember => {
     const nodeId = r.hex(16) as NodeId;
     const name = r.text();
     const advertise = r.text();
-    const tokens = r.list(LIST_MAX, 8, readPosition);
+    const tokens = r.list(MAX_LIST_LENGTH, 8, readPosition);
     if (tokens.length === 0) throw new DecodeError('member without a token');
     const zone = r.text();
     const weight = r.f64();
     const state = MEMBER_STATES[r.u8()];
-    if (state === undefined || !(weight > 0)) throw new DecodeError('member state or weight');
+    if (state === undefined || !(weight > 0)) throw new DecodeError('invalid member state or weight');
     return { nodeId, name, advertise, tokens, zone, weight, state };
   });
   const readMember = (r: BinaryReader): NodeId => {
     const member = members[r.u16()];
-    if (member === undefined) throw new DecodeError('index of no member');
+    if (member === undefined) throw new DecodeError('invalid member index');
     return member.nodeId;
   };
   const voters = reader.list(MEMBERS_MAX, 2, readMember);
-  const arcs = reader.list(LIST_MAX, 20, (r): LayoutArc => ({
+  const ranges = reader.list(MAX_LIST_LENGTH, 20, (r): LayoutArc => ({
     end: readPosition(r),
     old: r.list(MEMBERS_MAX, 2, readMember),
     new: r.list(MEMBERS_MAX, 2, readMember),
@@ -126,7 +126,7 @@ export function readLayout(reader: BinaryReader): Layout {
     members,
     voters,
     phase: (phase & PHASE_MOVING) === 0 ? 'stable' : 'moving',
-    arcs,
+    arcs: ranges,
     recoveries,
   };
 }

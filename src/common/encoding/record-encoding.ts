@@ -1,6 +1,6 @@
 /**
- * An object record as bytes: the same on the wire and in the log, so that catch-up copies what was stored. The first
- * byte is the version of this encoding; readers take versions up to their own.
+ * Binary encoding of an object record. The wire and the log use the same format, so catch-up transfers exactly what was
+ * stored. The first byte is the format version.
  */
 import { CONTENT_TYPE_BYTES_MAX, META_BYTES_MAX, OBJECT_BYTES_MAX } from '../domain/limits.ts';
 import type { BodyId, OpId } from '../domain/ids.ts';
@@ -9,11 +9,8 @@ import type { BinaryWriter } from './binary-writer.ts';
 import { DecodeError, type BinaryReader } from './binary-reader.ts';
 
 const RECORD_ENCODING_VERSION = 1;
-/**
- * Chunks of the largest body a record can name: 16 TiB at 256 KiB would not fit a head, so large tables stay with the
- * file.
- */
-const CHUNK_CRCS_MAX = 8192;
+/** Maximum chunk CRCs in a record. A larger table would not fit in a frame header and is kept in the body file only. */
+const MAX_CHUNK_CRCS = 8192;
 
 const OP_KINDS = ['created', 'replaced', 'deleted'] as const;
 
@@ -41,29 +38,30 @@ export function writeRecord(writer: BinaryWriter, record: ObjectRecord): void {
 
 export function readRecord(reader: BinaryReader): ObjectRecord {
   const encodingVersion = reader.u8();
-  if (encodingVersion !== RECORD_ENCODING_VERSION) throw new DecodeError(`record encoding version ${encodingVersion}`);
+  if (encodingVersion !== RECORD_ENCODING_VERSION)
+    throw new DecodeError(`unsupported record encoding version ${encodingVersion}`);
   const kind = reader.u8();
-  if (kind !== 1 && kind !== 2) throw new DecodeError(`record kind ${kind}`);
+  if (kind !== 1 && kind !== 2) throw new DecodeError(`invalid record kind ${kind}`);
   const version = reader.ballot();
   const historyWatermark = reader.ballot();
   const ops = reader.list(OPS_KEPT_MAX, OP_BYTES, readOp);
   if (kind === 2) return { kind: 'tombstone', version, historyWatermark, ops };
   const bodyId = reader.hex(16) as BodyId;
   const size = reader.u64();
-  if (size > OBJECT_BYTES_MAX) throw new DecodeError(`body of ${size} bytes`);
+  if (size > OBJECT_BYTES_MAX) throw new DecodeError(`invalid body size ${size}`);
   const sha256 = reader.hex(32);
-  const where = reader.u8();
-  if (where > 1) throw new DecodeError(`body place ${where}`);
-  const chunkCrcs = reader.list(CHUNK_CRCS_MAX, 4, (r) => r.u32());
-  const body: RecordBody = { bodyId, size, sha256, where: where === 0 ? 'inline' : 'file', chunkCrcs };
-  // Twice what is taken: it was counted in characters once, of up to two bytes each, and logs have such records.
+  const location = reader.u8();
+  if (location > 1) throw new DecodeError(`invalid body location ${location}`);
+  const chunkCrcs = reader.list(MAX_CHUNK_CRCS, 4, (r) => r.u32());
+  const body: RecordBody = { bodyId, size, sha256, where: location === 0 ? 'inline' : 'file', chunkCrcs };
+  // Allow twice the limit: older versions counted characters of up to two bytes, and such records remain in logs.
   const contentType = reader.text(2 * CONTENT_TYPE_BYTES_MAX);
   const meta = reader.list(META_BYTES_MAX, 4, (r) => [r.text(META_BYTES_MAX), r.text(META_BYTES_MAX)] as const);
   const createdMs = reader.u64();
   return { kind: 'object', version, historyWatermark, ops, body, contentType, meta, createdMs };
 }
 
-/** Bytes of one operation of a history. */
+/** Encoded size of one operation history entry. */
 export const OP_BYTES = 49;
 
 export function writeOp(writer: BinaryWriter, op: OpResult): void {
@@ -76,6 +74,6 @@ export function readOp(reader: BinaryReader): OpResult {
   const opId = reader.hex(16) as OpId;
   const version = reader.ballot();
   const kind = OP_KINDS[reader.u8()];
-  if (kind === undefined) throw new DecodeError('unknown kind of operation');
+  if (kind === undefined) throw new DecodeError('unknown operation kind');
   return { opId, version, kind };
 }

@@ -1,7 +1,7 @@
 /**
- * How fast background copies may move bytes, in each direction: as fast as the machines can while no client waits
- * longer than usual, otherwise as fast as leaves their latency below twice the usual. A node that joins has no clients
- * yet and takes its copies from others that do, so it also heeds how much those wait.
+ * Throttles background transfers in each direction. They run at full speed while client latency is at its baseline, and
+ * otherwise slow down to keep it below twice the baseline. A joining node has no clients yet but streams from nodes
+ * that do, so the receive rate also responds to its neighbors' slowdown.
  * Source: protocol#repair.
  */
 import { BytePacer, type BytePacerOptions } from './byte-pacer.ts';
@@ -12,9 +12,9 @@ import { RateLimit } from './rate-limit.ts';
 export type ClientOperation = 'read' | 'write';
 
 export interface BackgroundRateOptions {
-  /** Bytes a second, once for what this node receives and once for what it sends. */
+  /** Applied separately to receiving and sending. */
   readonly pacing: BytePacerOptions & {
-    /** Milliseconds that one piece may be held up: well below the time-out of the call that waits for it. */
+    /** Maximum delay per chunk. Must be well below the timeout of the call that waits for it. */
     readonly waitMsMax: number;
   };
   readonly clientLatency: LatencyWatchOptions;
@@ -23,43 +23,48 @@ export interface BackgroundRateOptions {
 export class BackgroundRate {
   readonly #receiving: RateLimit;
   readonly #sending: RateLimit;
-  /** One for each: a median of both would jump when their shares change. */
-  readonly #clients: Readonly<Record<ClientOperation, LatencyWatch>>;
+  /** Tracked separately, because a combined median would jump when the read/write mix changes. */
+  readonly #latencyMonitors: Readonly<Record<ClientOperation, LatencyWatch>>;
   #slowdown = 0;
 
-  constructor(pauses: Pauses, { pacing, clientLatency }: BackgroundRateOptions) {
-    const limit = (): RateLimit =>
-      new RateLimit(new BytePacer(pacing, pauses.clock.monotonicNow()), pauses, pacing.waitMsMax);
-    this.#receiving = limit();
-    this.#sending = limit();
-    this.#clients = { read: new LatencyWatch(clientLatency), write: new LatencyWatch(clientLatency) };
+  constructor(sleeper: Pauses, { pacing, clientLatency }: BackgroundRateOptions) {
+    const createLimit = (): RateLimit =>
+      new RateLimit(new BytePacer(pacing, sleeper.clock.monotonicNow()), sleeper, pacing.waitMsMax);
+    this.#receiving = createLimit();
+    this.#sending = createLimit();
+    this.#latencyMonitors = { read: new LatencyWatch(clientLatency), write: new LatencyWatch(clientLatency) };
   }
 
-  /** Bytes a second that one direction may move now. */
+  /** The current receive rate limit. */
   get bytesPerSecond(): number {
     return this.#receiving.rate;
   }
 
-  /** Call it after receiving so many bytes; resolves when the next piece may be requested. */
+  /** Call after receiving a chunk. Resolves when the next one may be requested. */
   readonly mayReceive = (bytes: number): Promise<void> => this.#receiving.spend(bytes);
 
-  /** Call it before sending so many bytes; resolves when they may go. */
+  /** Call before sending a chunk. Resolves when it may be sent. */
   readonly maySend = (bytes: number): Promise<void> => this.#sending.spend(bytes);
 
-  /** A client's operation took so long. */
+  /** Records the latency of a client operation. */
   clientWaited(operation: ClientOperation, durationMs: number): void {
-    this.#clients[operation].add(durationMs);
+    this.#latencyMonitors[operation].add(durationMs);
   }
 
-  /** Once a second. `neighbourSlowdown`: of the neighbour whose clients wait longest. Returns this node's own. */
-  adjust(neighbourSlowdown: number): number {
-    const slowdowns = [this.#clients.read.slowdown(), this.#clients.write.slowdown()];
-    const slowdown = Math.max(...slowdowns.map((known) => known ?? 0));
-    // While nobody knows how some clients are, the rates stay as they are.
+  /**
+   * Adjusts the rates. Call once per second.
+   *
+   * @param neighborSlowdown - The highest slowdown among the neighbors.
+   * @returns This node's own slowdown.
+   */
+  adjust(neighborSlowdown: number): number {
+    const slowdowns = [this.#latencyMonitors.read.slowdown(), this.#latencyMonitors.write.slowdown()];
+    const slowdown = Math.max(...slowdowns.map((value) => value ?? 0));
+    // Hold the rates while there are too few samples.
     const isKnown = slowdown > 0 || !slowdowns.includes(null);
     if (isKnown) this.#slowdown = slowdown;
     if (isKnown) this.#sending.follow(slowdown);
-    if (isKnown || neighbourSlowdown > 0) this.#receiving.follow(Math.max(slowdown, neighbourSlowdown));
+    if (isKnown || neighborSlowdown > 0) this.#receiving.follow(Math.max(slowdown, neighborSlowdown));
     return this.#slowdown;
   }
 }

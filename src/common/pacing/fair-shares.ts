@@ -1,53 +1,55 @@
 /**
- * Shares a bounded number of places among clients whose number nobody knows. A client may take one more place while it
- * has fewer than SHARE times as many as are free. So one client alone gets three quarters of the places, two get three
- * sevenths each, and some stay free for the next one, without reserving any for anybody.
+ * Shares a fixed number of slots among an unknown number of clients. A client may acquire a slot while it holds fewer
+ * than SHARE_FACTOR times the number of free slots. One client alone gets three quarters of the slots, and two get
+ * three sevenths each. Some slots always remain for a new client, without any reservation.
  * Source: [DynamicThresholds] "The DT scheme".
  */
-const SHARE = 3;
+const SHARE_FACTOR = 3;
 
 export class FairShares {
-  readonly #placesMax: number;
+  readonly #capacity: number;
   readonly #held = new Map<string, number>();
-  #taken = 0;
+  #used = 0;
 
-  constructor(placesMax: number) {
-    this.#placesMax = placesMax;
+  constructor(capacity: number) {
+    this.#capacity = capacity;
   }
 
   get taken(): number {
-    return this.#taken;
+    return this.#used;
   }
 
-  /** Whether the client may take a free place. */
+  /** Whether the client may acquire a free slot. */
   hasRoomFor(client: string): boolean {
-    return (this.#held.get(client) ?? 0) < SHARE * (this.#placesMax - this.#taken);
+    return (this.#held.get(client) ?? 0) < SHARE_FACTOR * (this.#capacity - this.#used);
   }
 
-  /** Whether the client may have the place of another one: none is free, and it has fewer than an equal part of all. */
+  /** Whether the client may evict another: no slot is free and it holds less than an equal share. */
   mayReplace(client: string): boolean {
     const held = this.#held.get(client) ?? 0;
     const clients = this.#held.size + (held === 0 ? 1 : 0);
-    return this.#taken >= this.#placesMax && held * clients < this.#placesMax;
+    return this.#used >= this.#capacity && held * clients < this.#capacity;
   }
 
-  /** Also over its share. */
+  /** Acquires a slot without checking the client's share. */
   take(client: string): void {
     this.#held.set(client, (this.#held.get(client) ?? 0) + 1);
-    this.#taken++;
+    this.#used++;
   }
 
   give(client: string): void {
-    const left = (this.#held.get(client) ?? 0) - 1;
-    if (left > 0) this.#held.set(client, left);
+    const remaining = (this.#held.get(client) ?? 0) - 1;
+    if (remaining > 0) this.#held.set(client, remaining);
     else this.#held.delete(client);
-    this.#taken--;
+    this.#used--;
   }
 }
 
 /**
- * Who counts as one client before it has said who it is. Whoever has an IPv6 address has all that share its first 64
- * bits. `address`: as the operating system gives it; undefined once the connection is gone.
+ * Returns the key that identifies an unauthenticated client. IPv6 addresses are grouped by /64, because one host
+ * usually controls the whole prefix.
+ *
+ * @param address - The socket's remote address, which is undefined after it closes.
  */
 export function clientAt(address: string | undefined): string {
   if (address === undefined) return '';
@@ -55,9 +57,9 @@ export function clientAt(address: string | undefined): string {
   if (mapped?.[1] !== undefined) return mapped[1];
   if (!address.includes(':')) return address;
   const [head = '', tail] = address.split('::');
-  const groups = (part: string): string[] => (part === '' ? [] : part.split(':'));
-  const first = groups(head);
-  const last = groups(tail ?? '');
+  const splitGroups = (part: string): string[] => (part === '' ? [] : part.split(':'));
+  const first = splitGroups(head);
+  const last = splitGroups(tail ?? '');
   const all = [...first, ...Array.from({ length: Math.max(0, 8 - first.length - last.length) }, () => '0'), ...last];
   return `${all.slice(0, 4).join(':')}::/64`;
 }

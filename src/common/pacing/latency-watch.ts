@@ -1,90 +1,90 @@
 /**
- * How much longer clients wait than usual, told once a second, so that background work gives way: their *slowdown* is 0
- * when they wait as usual, 1 when they wait twice as long.
+ * Measures client latency against a baseline so that background work can back off. The slowdown is 0 at the baseline
+ * and 1 at twice the baseline.
  *
- * What counts is the median of a second, smoothed over a few. "Usual" follows it as long as it is near, so that it is
- * what clients mostly see and not their best second. A wait that is clearly longer isn't usual, however long copies
- * cause it; only when it was more than twice the usual for half a minute: copies have given way by then, so it is the
- * clients' own load that lasts, and repair must not be held down by it for ever.
+ * Latency is the per-second median, exponentially smoothed. The baseline tracks it only while the two are close, so a
+ * slowdown caused by background work is not absorbed. If latency stays above twice the baseline for 30 seconds, the
+ * baseline is reset. Background work has backed off by then, so the cause is client load, which must not throttle
+ * repair forever.
  *
- * Below `noiseMs` a doubling is noise. Where clients do little, their samples are gathered for longer; until there are
- * enough nobody knows how they are. Stray requests after a rest count for a few seconds only.
- * Cost: one number for each sample, at most `samplesMax` a second.
+ * Latency below `noiseMs` is ignored. Under light load, samples are collected for longer and the slowdown is unknown
+ * until there are enough. Isolated requests on an idle node count for only a few seconds.
  * Source: protocol#repair.
  */
 
 export interface LatencyWatchOptions {
-  /** Samples of one second that are looked at; the rest are left out. */
+  /** Maximum samples per second. Further samples are dropped. */
   readonly samplesMax: number;
   readonly samplesMin: number;
-  /** Milliseconds below which a percentile counts as good whatever it was before. */
+  /** Latency up to this value never counts as a slowdown. */
   readonly noiseMs: number;
 }
 
-/** Part of a difference that one second makes up for: in the present latency, and in the usual one. */
-const PRESENT_SHARE = 0.5;
-const USUAL_SHARE = 0.2;
-/** Slowdown up to which a latency is near the usual. */
-const NEAR = 0.3;
-/** Seconds for which samples are gathered at most: who does less is no client to speak of. */
-const GATHERING_SECONDS = 20;
-/** Seconds without a sample after which the first few were stray requests. */
-const SILENT_SECONDS = 3;
-/** Seconds in which background work can have given way. */
-const PATIENCE_SECONDS = 30;
+/** Per-second smoothing factors for the current latency and the baseline. */
+const CURRENT_SMOOTHING = 0.5;
+const BASELINE_SMOOTHING = 0.2;
+/** The baseline is updated only up to this slowdown. */
+const BASELINE_TOLERANCE = 0.3;
+/** Maximum sample collection window. Lighter traffic is treated as idle. */
+const MAX_WINDOW_SECONDS = 20;
+/** After this long without a sample, an incomplete window is treated as idle. */
+const IDLE_SECONDS = 3;
+/** Duration of a sustained slowdown after which the baseline is reset. */
+const BASELINE_RESET_SECONDS = 30;
 
 export class LatencyWatch {
   readonly #options: LatencyWatchOptions;
   #samples: number[] = [];
-  /** Null: the first second tells. */
-  #usualMs: number | null = null;
-  #presentMs: number | null = null;
+  /** Null until the first complete window. */
+  #baselineMs: number | null = null;
+  #currentMs: number | null = null;
   #slowSeconds = 0;
-  #silentSeconds = 0;
-  /** The last gathering found enough samples: silence is then a pause of busy clients. */
+  #idleSeconds = 0;
+  /** Whether the last window had enough samples. If so, a gap is a break between bursts, not an idle node. */
   #hasClients = false;
-  /** Since there were enough samples. */
-  #gatheringSeconds = GATHERING_SECONDS;
+  /** Age of the current collection window. */
+  #windowSeconds = MAX_WINDOW_SECONDS;
 
   constructor(options: LatencyWatchOptions) {
     this.#options = options;
   }
 
-  /** It took so long. */
+  /** Records one latency sample. */
   add(durationMs: number): void {
-    this.#silentSeconds = 0;
+    this.#idleSeconds = 0;
     if (this.#samples.length < this.#options.samplesMax) this.#samples.push(durationMs);
   }
 
-  /** To be asked once a second. Null: nobody knows yet. */
+  /** Returns the slowdown, or null if there are too few samples. Call once per second. */
   slowdown(): number | null {
     const samples = this.#samples;
-    const isSilent = this.#silentSeconds++ >= SILENT_SECONDS && !this.#hasClients;
-    if (samples.length < this.#options.samplesMin && this.#isGathering()) return isSilent ? 0 : null;
+    const isIdle = this.#idleSeconds++ >= IDLE_SECONDS && !this.#hasClients;
+    if (samples.length < this.#options.samplesMin && this.#isCollecting()) return isIdle ? 0 : null;
     this.#samples = [];
     this.#hasClients = samples.length >= this.#options.samplesMin;
     if (!this.#hasClients) return 0;
-    this.#gatheringSeconds = 0;
+    this.#windowSeconds = 0;
     samples.sort((a, b) => a - b);
     const median = samples[Math.floor(samples.length / 2)] ?? 0;
-    const present = towards(this.#presentMs ?? median, median, PRESENT_SHARE);
-    const usual = this.#usualMs ?? median;
-    const slowdown = present > this.#options.noiseMs ? Math.max(0, present / usual - 1) : 0;
+    const current = interpolate(this.#currentMs ?? median, median, CURRENT_SMOOTHING);
+    const baseline = this.#baselineMs ?? median;
+    const slowdown = current > this.#options.noiseMs ? Math.max(0, current / baseline - 1) : 0;
     this.#slowSeconds = slowdown > 1 ? this.#slowSeconds + 1 : 0;
-    this.#presentMs = present;
-    if (this.#slowSeconds >= PATIENCE_SECONDS) this.#usualMs = present;
-    else this.#usualMs = slowdown <= NEAR ? towards(usual, present, USUAL_SHARE) : usual;
+    this.#currentMs = current;
+    if (this.#slowSeconds >= BASELINE_RESET_SECONDS) this.#baselineMs = current;
+    else
+      this.#baselineMs = slowdown <= BASELINE_TOLERANCE ? interpolate(baseline, current, BASELINE_SMOOTHING) : baseline;
     return slowdown;
   }
 
-  #isGathering(): boolean {
-    // The first sample after a rest.
-    if (this.#gatheringSeconds >= GATHERING_SECONDS && this.#samples.length > 0) this.#gatheringSeconds = 0;
-    this.#gatheringSeconds++;
-    return this.#gatheringSeconds < GATHERING_SECONDS;
+  #isCollecting(): boolean {
+    // The first sample after an idle period starts a new window.
+    if (this.#windowSeconds >= MAX_WINDOW_SECONDS && this.#samples.length > 0) this.#windowSeconds = 0;
+    this.#windowSeconds++;
+    return this.#windowSeconds < MAX_WINDOW_SECONDS;
   }
 }
 
-function towards(from: number, to: number, share: number): number {
-  return from + (to - from) * share;
+function interpolate(from: number, to: number, factor: number): number {
+  return from + (to - from) * factor;
 }

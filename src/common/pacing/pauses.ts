@@ -1,6 +1,6 @@
 /**
- * Pauses of running transfers. When the node stops every pause ends at once, and whoever waited sees that it is over,
- * so that no timer outlives the node and no transfer waits for an answer that never comes.
+ * Cancelable sleeps and timeouts for transfers. `stop` resolves all of them immediately, so no timer outlives the node
+ * and no transfer hangs during shutdown.
  */
 import type { Clock, Timer } from '../ports/clock.ts';
 
@@ -17,7 +17,7 @@ export class Pauses {
     return this.#isStopped;
   }
 
-  /** Resolves after `delayMs`, or when the node stops: then `isStopped` is true. */
+  /** Resolves after `delayMs`, or earlier on stop. Check `isStopped` afterward. */
   wait(delayMs: number): Promise<void> {
     if (this.#isStopped) return Promise.resolve();
     return new Promise((resolve) => {
@@ -29,14 +29,14 @@ export class Pauses {
     });
   }
 
-  /** The value of `promise`, or null when it takes longer than `delayMs`. A rejection is passed on. */
+  /** Resolves with the promise's value, or with null on timeout or stop. Rejections propagate. */
   within<T>(promise: Promise<T>, delayMs: number): Promise<T | null> {
     return new Promise((resolve, reject) => {
       const timer = this.clock.after(this.#isStopped ? 0 : delayMs, () => {
         this.#waiting.delete(timer);
         resolve(null);
       });
-      const end = (): void => {
+      const clearTimer = (): void => {
         timer.cancel();
         this.#waiting.delete(timer);
       };
@@ -45,11 +45,11 @@ export class Pauses {
       });
       promise.then(
         (value) => {
-          end();
+          clearTimer();
           resolve(value);
         },
         (error: unknown) => {
-          end();
+          clearTimer();
           reject(error instanceof Error ? error : new Error(String(error)));
         },
       );

@@ -1,32 +1,32 @@
-/** Rate limit of background work. Call `spend` after each piece; it resolves when the next one may start. */
+/** Rate limiter for background work. Call `spend` after each chunk; it resolves when the next one may start. */
 import type { BytePacer } from './byte-pacer.ts';
 import type { Pauses } from './pauses.ts';
 
 export class RateLimit {
   readonly #pacer: BytePacer;
-  readonly #pauses: Pauses;
-  readonly #waitMsMax: number;
+  readonly #sleeper: Pauses;
+  readonly #maxWaitMs: number;
 
-  /** `waitMsMax`: nobody waits longer at once; what is left of the debt is paid with the next piece. */
-  constructor(pacer: BytePacer, pauses: Pauses, waitMsMax: number) {
+  /** @param maxWaitMs - Caps a single wait. The remaining debt carries over to the next chunk. */
+  constructor(pacer: BytePacer, sleeper: Pauses, maxWaitMs: number) {
     this.#pacer = pacer;
-    this.#pauses = pauses;
-    this.#waitMsMax = waitMsMax;
+    this.#sleeper = sleeper;
+    this.#maxWaitMs = maxWaitMs;
   }
 
-  /** Bytes a second. */
+  /** In bytes per second. */
   get rate(): number {
     return this.#pacer.rate;
   }
 
-  /** Once a second, with the slowdown of clients (latency-watch.ts). */
+  /** Adjusts the rate to the client slowdown (latency-watch.ts). Call once per second. */
   follow(slowdown: number): void {
-    this.#pacer.follow(slowdown, this.#pauses.clock.monotonicNow());
+    this.#pacer.follow(slowdown, this.#sleeper.clock.monotonicNow());
   }
 
   async spend(bytes: number): Promise<void> {
     if (bytes === 0) return;
-    const waitMs = Math.min(this.#pacer.spend(bytes, this.#pauses.clock.monotonicNow()), this.#waitMsMax);
-    if (waitMs >= 1) await this.#pauses.wait(waitMs);
+    const waitMs = Math.min(this.#pacer.spend(bytes, this.#sleeper.clock.monotonicNow()), this.#maxWaitMs);
+    if (waitMs >= 1) await this.#sleeper.wait(waitMs);
   }
 }

@@ -1,67 +1,66 @@
 /**
- * The only port to the network: authenticated byte streams. TLS stays behind it (runtime/); the simulator replaces
- * bytes, not messages, so framing, pooling, time-outs and back-pressure are simulated too.
+ * Network port for authenticated byte streams. TLS is handled by the implementation. The simulator substitutes it at
+ * the byte level, so framing, pooling, timeouts and backpressure are all exercised.
  */
 import type { DhtError } from '../domain/error-catalogue.ts';
 import type { NodeAddress } from '../domain/node-address.ts';
 
 export interface ByteStreamHandlers {
-  /** Bytes in order. May be any split of what was written. The buffer is overwritten after the call. */
+  /** Delivers bytes in order, with arbitrary chunk boundaries. The buffer is valid only during the call. */
   onBytes(bytes: Buffer): void;
-  /** The write side has room again after `write` returned false. */
+  /** The write buffer has drained after `write` returned false. */
   onDrain(): void;
-  /** Called exactly once, last. `error` null: closed in order by either side. */
+  /** Called exactly once, after all other handlers. `error` is null for a graceful close by either side. */
   onClose(error: Error | null): void;
 }
 
 export interface ByteStream {
-  /** For the log only, never trusted. */
+  /** For logging only. Not trusted. */
   readonly remote: string;
-  /** Set once, synchronously after the stream was handed over; no handler is called before. */
+  /** Call once, synchronously after receiving the stream. No handler runs before that. */
   start(handlers: ByteStreamHandlers): void;
   /**
-   * Queues the chunks in order, as one write where the platform can. False: more than the high-water mark is queued,
-   * the caller waits for onDrain. The buffers belong to the stream until written. Ignored after close.
+   * Queues the chunks in order, as one vectored write where possible. The stream owns the buffers until they are
+   * written. Ignored after close.
+   *
+   * @returns False above the high-water mark. The caller should then wait for onDrain.
    */
   write(chunks: readonly Uint8Array[]): boolean;
-  /** Bytes queued and not yet taken by the operating system. */
+  /** Returns the bytes not yet handed to the operating system. */
   queuedBytes(): number;
-  /** Stops and restarts onBytes (back-pressure to the sender). */
+  /** Suspends onBytes until `resume`, which applies backpressure to the sender. */
   pause(): void;
   resume(): void;
   /** Flushes what is queued, then closes. */
   end(): void;
-  /** Closes at once; queued bytes are lost. */
+  /** Closes immediately and discards queued bytes. */
   destroy(): void;
 }
 
 export interface Listener {
-  /** The port really bound: the wanted one, or a free one for 0. */
+  /** The port actually bound, which matters if 0 was requested. */
   readonly port: number;
   close(): Promise<void>;
 }
 
-/** A connection that didn't get as far as a stream: its secret was wrong. */
+/** An inbound connection that failed authentication. */
 export interface RefusedStream {
-  /** For the log only. */
+  /** For logging only. */
   readonly remote: string;
   readonly error: DhtError;
 }
 
 export interface ByteNetwork {
   /**
-   * Connects. Rejects with a DhtError: DHT_ERR_PEER_UNAUTHENTICATED when the secret doesn't match, else with the
-   * platform's error. The caller bounds the time with `timeoutMs`.
+   * Opens a connection. Rejects with DHT_ERR_PEER_UNAUTHENTICATED if the secrets differ, and otherwise with the
+   * platform's error.
    */
   dial(address: NodeAddress, timeoutMs: number): Promise<ByteStream>;
-  /**
-   * Accepts streams on `port` (0: any free one) of the interface `host`; tells of those turned away before they were
-   * streams.
-   */
+  /** Accepts streams on `host` and `port`, where 0 picks a free port. `onRejected` reports failed handshakes. */
   listen(
     host: string,
     port: number,
     onStream: (stream: ByteStream) => void,
-    onRefused?: (refused: RefusedStream) => void,
+    onRejected?: (connection: RefusedStream) => void,
   ): Promise<Listener>;
 }

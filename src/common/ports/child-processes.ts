@@ -1,19 +1,19 @@
-/** The port through which a command starts programs. */
+/** Port for spawning child processes. */
 export interface ChildProcessOptions {
   readonly command: string;
   readonly args: readonly string[];
   readonly environment: Readonly<Record<string, string | undefined>>;
-  /** What it prints is appended there. */
+  /** The process's output is appended to this file. */
   readonly outputFile: string;
 }
 
-/** How a program ended, in words ("exit code 1", "SIGKILL"). */
+/** Describes how a process exited, such as "exit code 1" or "SIGKILL". */
 export type ChildEnd = string;
 
 export interface ChildProcess {
-  /** Null when it could not be started. */
+  /** Null if the spawn failed. */
   readonly pid: number | null;
-  /** Resolves once, when it has ended or could not be started. */
+  /** Resolves when the process exits or fails to spawn. */
   readonly ended: Promise<ChildEnd>;
   signal(name: 'SIGTERM' | 'SIGKILL'): void;
 }

@@ -1,8 +1,8 @@
-/** The only port to time. Monotonic for every time-out; wall time serves version stamps alone. */
+/** Port for time. Use monotonic time for timeouts and wall time only for version timestamps. */
 import type { MonotonicMs, WallMs } from '../domain/instant.ts';
 
 export interface Timer {
-  /** Cancels it; nothing happens when it already ran. */
+  /** Has no effect if the timer has already fired. */
   cancel(): void;
 }
 
@@ -10,8 +10,8 @@ export interface Clock {
   monotonicNow(): MonotonicMs;
   wallNow(): WallMs;
   /**
-   * Runs `fn` once after `delayMs`; after 0, as soon as what has arrived by now was looked at. The caller owns the
-   * timer and cancels it when it stops.
+   * Runs `fn` once after `delayMs`. A delay of 0 runs it after pending I/O. The caller must cancel the timer on
+   * shutdown.
    */
   after(delayMs: number, fn: () => void): Timer;
 }

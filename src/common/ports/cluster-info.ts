@@ -1,37 +1,37 @@
 /**
- * What an orchestrator (Kubernetes) knows and a node may ask: how many nodes are wanted, and the record that all nodes
- * of one installation share. Nothing here is ever truth about ownership or liveness, and nothing waits for it but
- * founding a ring: an orchestrator that doesn't answer is "unknown", and doubt is harmless.
+ * Port to the orchestrator (Kubernetes), which provides the desired node count and a record shared by the installation.
+ * It is never authoritative for ownership or liveness. Only bootstrap waits for it, so an `unknown` result is always
+ * safe.
  * Source: protocol#bootstrap; [K8s StatefulSet] "Deployment and Scaling Guarantees".
  */
 
-/** How many nodes are wanted, by a fresh read. */
+/** The desired node count, from an uncached read. */
 export type DesiredNodes =
   | {
       readonly kind: 'known';
-      /** Of the set itself: another one under the same name is another installation. */
+      /** UID of the StatefulSet. A recreated set with the same name is a different installation. */
       readonly uid: string;
       readonly replicas: number;
       /** Ordinal of the first node. */
       readonly firstOrdinal: number;
       readonly isDeleting: boolean;
     }
-  /** There is no such set (any more). */
+  /** The StatefulSet does not exist. */
   | { readonly kind: 'gone' }
-  /** No answer, no right to ask, or an answer that makes no sense. */
+  /** The request timed out, was forbidden, or returned an invalid response. */
   | { readonly kind: 'unknown'; readonly detail: string };
 
-/** State shared by the nodes of one installation. It outlives an uninstall. Null: the entry is empty. */
+/** State shared by the nodes of one installation. It survives an uninstall. Unset entries are null. */
 export interface ClusterRecord {
   readonly secret: string | null;
   readonly clusterId: string | null;
   /** UID of the StatefulSet in which cluster `clusterId` last started. */
   readonly statefulSetUid: string | null;
-  /** Who may use the gateway: lines of `name:token`, or EVERYBODY. */
+  /** Gateway credentials as `name:token` lines, or ANONYMOUS_ACCESS. */
   readonly tokens: string | null;
 }
 
-/** In place of tokens: the gateway needs none. */
+/** Value of `tokens` that disables gateway authentication. */
 export const EVERYBODY = 'anonymous';
 
 export type ClusterRecordOutcome =
@@ -40,7 +40,7 @@ export type ClusterRecordOutcome =
 
 export type FillOutcome =
   | { readonly kind: 'filled' }
-  /** Somebody else changed the record in between: read it again. */
+  /** The record was modified concurrently. Read it again. */
   | { readonly kind: 'conflict' }
   | { readonly kind: 'unknown'; readonly detail: string };
 
@@ -49,14 +49,14 @@ export type RetainedClaims =
   | { readonly kind: 'known'; readonly statefulSetUid: string; readonly names: readonly string[] }
   | { readonly kind: 'unknown'; readonly detail: string };
 
-/** Whether a node may found the ring of its installation. */
+/** Whether a node may bootstrap its installation's cluster. */
 export type FoundingPermit = { readonly kind: 'permitted' } | { readonly kind: 'refused'; readonly detail: string };
 
-/** Never rejects, and answers within a bounded time. */
+/** Methods never reject and always complete within a bounded time. */
 export interface ClusterInfo {
   desired(): Promise<DesiredNodes>;
   retainedClaims(): Promise<RetainedClaims>;
   record(): Promise<ClusterRecordOutcome>;
-  /** Writes these entries if the record still has the version. */
+  /** Writes the entries if the record is still at `version`. */
   fill(entries: Partial<ClusterRecord>, version: string): Promise<FillOutcome>;
 }

@@ -1,21 +1,22 @@
 /**
- * The only port to storage. What the simulator's disk promises is what POSIX does and no more: nothing survives a crash
- * before `sync` of the file, no new, renamed or removed name before `syncDirectory` of its directory. Paths are
- * absolute, `/`-separated. Errors reject with `code` like Node's (ENOENT, EIO, ENOSPC, EEXIST). DHT_ERR_OVERLOADED is
- * none of the disk: the process has no file descriptor or memory left for the operation, and it may succeed later.
+ * Port for storage, with POSIX durability guarantees and no more. File contents survive a crash only after `sync`.
+ * Creations, renames and removals survive only after `syncDirectory`. Paths are absolute and use `/`.
+ *
+ * Errors carry Node's `code` values (ENOENT, EIO, ENOSPC, EEXIST). DHT_ERR_OVERLOADED is not a disk failure: the
+ * process is out of file descriptors or memory, and the operation may be retried.
  * Source: [ALICE] "Persistence properties".
  */
 export interface DiskFile {
-  /** Up to `length` bytes from `position`; shorter only at the end of the file. */
+  /** Reads `length` bytes from `position`, or fewer at the end of the file. */
   read(position: number, length: number): Promise<Buffer>;
-  /** Writes all chunks one after the other at `position`, as one gathered write. */
+  /** Writes the chunks contiguously at `position` as one vectored write. */
   write(position: number, chunks: readonly Uint8Array[]): Promise<void>;
   /**
-   * `write` and `sync` of these bytes in one, which saves a log half of its trips to the disk. The file must still have
-   * the name that it was opened with. A rejection leaves the content unknown.
+   * Combines `write` and `sync`, which halves the disk round trips for a log. The file must not have been renamed since
+   * it was opened. On failure the contents are undefined.
    */
   writeDurably(position: number, chunks: readonly Uint8Array[]): Promise<void>;
-  /** fdatasync: data and size are on the medium when it resolves. A rejection leaves the content unknown. */
+  /** Flushes data and size with fdatasync. On failure the contents are undefined. */
   sync(): Promise<void>;
   truncate(length: number): Promise<void>;
   size(): Promise<number>;
@@ -25,7 +26,7 @@ export interface DiskFile {
 export interface DiskSpace {
   readonly totalBytes: number;
   readonly freeBytes: number;
-  /** Each file and each directory takes one. 0: there is no limit, or the file system doesn't tell. */
+  /** 0 if there is no limit or the file system does not report one. */
   readonly totalInodes: number;
   readonly freeInodes: number;
 }
@@ -37,9 +38,9 @@ export interface DiskLock {
 export interface Disk {
   /** Creates the directory and its missing parents, durably. */
   makeDirectory(path: string): Promise<void>;
-  /** Names in the directory, sorted; empty when it does not exist. */
+  /** Returns the sorted entry names, or an empty list if the directory does not exist. */
   list(path: string): Promise<string[]>;
-  /** `create`: must not exist yet. `read`, `update`: must exist. */
+  /** `create` requires that the file does not exist. `read` and `update` require that it does. */
   open(path: string, mode: 'create' | 'read' | 'update'): Promise<DiskFile>;
   /** Atomically replaces `to`. */
   rename(from: string, to: string): Promise<void>;
@@ -47,8 +48,8 @@ export interface Disk {
   syncDirectory(path: string): Promise<void>;
   space(path: string): Promise<DiskSpace>;
   /**
-   * Takes the directory for this process (a Unix socket in it: Node has no flock, and every container's PID is 1).
-   * Rejects with DHT_ERR_DATA_DIR_IN_USE while a living process holds it; a stale socket is replaced.
+   * Locks the directory with a Unix socket, because Node has no flock and PIDs are not unique across containers.
+   * Rejects with DHT_ERR_DATA_DIR_IN_USE if a running process holds the lock. A stale socket is replaced.
    */
   lock(directory: string): Promise<DiskLock>;
 }

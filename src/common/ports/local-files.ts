@@ -1,90 +1,90 @@
-/**
- * The port to the files of whoever runs a command (a node's own data goes through Disk). Everything rejects with an
- * Error whose message can be shown.
- */
+/** Port for the CLI user's files. Node data goes through Disk instead. All errors have user-facing messages. */
 import type { BodySource } from '../domain/object-operation.ts';
 
-/** The file was written to while it was read, and what came is no state of it. */
+/** The file was modified while being read, so the data is inconsistent. */
 export class FileChanged extends Error {
   constructor(path: string) {
-    super(`${path} changed while it was read: store a copy of it`);
+    super(`${path} changed while it was being read; upload a copy of it instead`);
   }
 }
 
-/** A file that is being read, from its beginning. */
+/** A file opened for sequential reading. */
 export interface OpenFile extends BodySource {
-  /** Bytes; null: known at the end. */
+  /** Size in bytes, or null if unknown. */
   readonly size: number | null;
   close(): Promise<void>;
 }
 
 export interface FoundFile {
   readonly path: string;
-  /** The names of its directories below the one that was walked, and its own. */
+  /** Path segments relative to the scanned directory. */
   readonly segments: readonly string[];
   readonly size: number;
 }
 
-/** What isn't handed out by a walk, and why. */
+/** An entry that a directory scan skipped. `skipped` is the reason. */
 export interface SkippedFile {
   readonly path: string;
   readonly skipped: string;
-  /** Whether a copy of the directory lacks something without it. */
+  /** Whether skipping it leaves a copy of the directory incomplete. */
   readonly isMissing: boolean;
 }
 
-/** Where a file is going to be. */
+/** The target of a download. */
 export interface FilePlace {
   readonly path: string;
-  /** What an earlier attempt left: the tag it was begun with. */
+  /** Returns the tag of a partial file from an earlier attempt, if any. */
   unfinished(): Promise<string | null>;
-  /** The unfinished file with this tag, or an empty one; those with other tags are removed. */
+  /** Opens or creates the partial file with this tag, and removes partial files with other tags. */
   begin(tag: string): Promise<PartFile>;
 }
 
-/** A file beside its place until it is whole. */
+/** A temporary file in the target's directory, used until the download completes. */
 export interface PartFile {
-  /** Bytes that were there when it was begun. */
+  /** Bytes already present when the file was opened. */
   readonly size: number;
-  /** Those bytes. */
+  /** Opens the already present bytes for reading. */
   kept(): Promise<OpenFile>;
   append(bytes: Uint8Array): Promise<void>;
-  /** Puts it in its place. A file that is there keeps its owner, its permissions and its other names. */
+  /** Moves the data to the target. An existing target keeps its owner, permissions and hard links. */
   finish(): Promise<void>;
-  /** Ends without it: kept for a later attempt, or dropped. */
-  abandon(how: 'keep' | 'drop'): Promise<void>;
+  /** Closes the file without committing it, and either keeps it for a later attempt or deletes it. */
+  abandon(action: 'keep' | 'drop'): Promise<void>;
 }
 
-/** A pipe, a device, or a file that this process was given open: it takes bytes in order and gives none back. */
+/** A write-only sequential output, such as a pipe, a device or an inherited file descriptor. */
 export interface OutputStream {
   append(bytes: Uint8Array): Promise<void>;
   close(): Promise<void>;
 }
 
-/** Where a path leads to that somebody wants written. */
+/** What an output path resolves to. */
 export type Destination =
   | { readonly kind: 'file'; readonly place: FilePlace }
-  /** `open` waits for the reader of a pipe. */
+  /** For a pipe, `open` blocks until there is a reader. */
   | { readonly kind: 'stream'; open(): Promise<OutputStream> }
   | { readonly kind: 'standard-output' };
 
 export interface LocalFiles {
-  /** The whole file; rejects when it is longer than `bytesMax` or a directory. */
-  read(path: string, bytesMax: number): Promise<Buffer>;
-  /** One state of the file: `next` rejects with FileChanged before the last piece. Rejects for what isn't a file. */
+  /** Reads the whole file. Rejects if it exceeds `maxBytes` or is a directory. */
+  read(path: string, maxBytes: number): Promise<Buffer>;
+  /**
+   * Opens a regular file. If it changes during the read, `next` rejects with FileChangedError before the last chunk.
+   */
   open(path: string): Promise<OpenFile>;
   isDirectory(path: string): Promise<boolean>;
-  /** All files below a directory, sorted in each, but those of nodes. */
+  /** Recursively yields files, sorted within each directory. Skips node data directories. */
   walk(directory: string): AsyncIterable<FoundFile | SkippedFile>;
-  /** Follows links. Rejects for a directory. */
+  /** Follows symbolic links. Rejects if the path is a directory. */
   destination(path: string): Promise<Destination>;
   /**
-   * The same below the current directory, making sub-directories. Rejects when a segment or a symbolic link leads out
-   * of it. Its path is relative to the current directory. Two places that are one file don't both finish.
+   * Resolves a target under the current directory and creates its parents. Rejects if a segment or symbolic link
+   * escapes that directory. The returned path is relative. If two targets resolve to the same file, only one can
+   * finish.
    */
   placeBelow(segments: readonly string[]): Promise<FilePlace>;
-  /** Makes the directory and its missing parents. */
+  /** Creates the directory and any missing parents. */
   makeDirectory(path: string): Promise<void>;
-  /** Creates a file that only its owner can read; keeps an existing one. */
+  /** Creates a file readable only by its owner. An existing file is left unchanged. */
   createSecret(path: string, text: string): Promise<void>;
 }

@@ -1,13 +1,13 @@
-/** The port to what the programs of this machine listen on. */
+/** Checks which local TCP ports are in use. */
 export interface BusyPort {
   readonly port: number;
-  /** The system's error for who tries to listen there as well: EADDRINUSE, EACCES. */
+  /** The bind error, such as EADDRINUSE or EACCES. */
   readonly code: string;
-  /** Who listens there; null: it can't be found out. */
+  /** The listening process, or null if it cannot be determined. */
   readonly holder: { readonly pid: number; readonly program: string } | null;
 }
 
 export interface LocalPorts {
-  /** Those of the ports that this process can't listen on, at localhost. */
+  /** Returns the ports that this process cannot bind on localhost. */
   busy(ports: readonly number[]): Promise<readonly BusyPort[]>;
 }

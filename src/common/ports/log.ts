@@ -1,4 +1,4 @@
-/** Structured log lines for operators. Messages are constant sentences; what varies goes into fields. */
+/** Structured logging. Messages are constant strings, and variable data goes in fields. */
 export type LogFields = Readonly<Record<string, string | number | boolean | null | undefined>>;
 
 export interface Log {
@@ -6,6 +6,6 @@ export interface Log {
   info(message: string, fields?: LogFields): void;
   warn(message: string, fields?: LogFields): void;
   error(message: string, fields?: LogFields): void;
-  /** A log whose lines all carry these fields too. */
+  /** Returns a logger that adds these fields to every line. */
   child(fields: LogFields): Log;
 }

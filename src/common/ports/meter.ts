@@ -1,4 +1,4 @@
-/** Where numbers for Prometheus go. Each metric is created once, at start, with every label set it will ever have. */
+/** Port for Prometheus metrics. Each metric is registered once at startup with all of its label sets. */
 export type Labels = Readonly<Record<string, string>>;
 
 export interface Counter {
@@ -6,7 +6,7 @@ export interface Counter {
 }
 export interface Gauge {
   set(value: number, labels?: Labels): void;
-  /** The series with these labels is shown no more. */
+  /** Removes the series with these labels. */
   remove(labels: Labels): void;
 }
 export interface Histogram {
@@ -18,7 +18,7 @@ export interface MetricOptions {
   readonly name: string;
   readonly help: string;
   readonly labelNames?: readonly string[];
-  /** Label sets that exist from the start with value 0. */
+  /** Label sets initialized to 0 at startup. */
   readonly initial?: readonly Labels[];
 }
 
@@ -27,6 +27,6 @@ export interface Meter {
   gauge(options: MetricOptions): Gauge;
   /** `buckets`: upper bounds in the metric's unit. */
   histogram(options: MetricOptions & { readonly buckets: readonly number[] }): Histogram;
-  /** Called before each scrape, to set gauges that are read rather than counted. */
+  /** Registers a callback that refreshes gauges before each scrape. */
   onScrape(refresh: () => void): void;
 }

@@ -1,14 +1,14 @@
-/** The port through which a command publishes numbers: a meter, and a port that serves `/metrics` and `/livez`. */
+/** Lets a CLI command serve `/metrics` and `/livez`. */
 import type { Meter } from './meter.ts';
 
 export interface MetricsServer {
   readonly meter: Meter;
-  /** Port 0: any free one. Rejects with the platform's error. */
-  listen(at: { readonly host: string; readonly port: number }): Promise<ListeningMetricsServer>;
+  /** Port 0 picks a free port. Rejects with the platform's error. */
+  listen(address: { readonly host: string; readonly port: number }): Promise<ListeningMetricsServer>;
 }
 
 export interface ListeningMetricsServer {
-  /** The port really bound. */
+  /** The port actually bound. */
   readonly port: number;
   close(): Promise<void>;
 }

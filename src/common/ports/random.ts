@@ -1,4 +1,4 @@
-/** The only port to chance. One forked stream a component, so that an extra draw in one doesn't shift another's. */
+/** Port for randomness. Each component forks its own stream, so an extra draw in one does not affect another. */
 export interface Random {
   /** Uniform in [0, 1). */
   float(): number;
@@ -6,6 +6,6 @@ export interface Random {
   below(bound: number): number;
   /** `byteCount` random bytes as lower-case hex. Unpredictable in production. */
   hex(byteCount: number): string;
-  /** A stream of its own that depends on this one's seed and the label alone. */
+  /** Returns an independent stream determined only by this stream's seed and the label. */
   fork(label: string): Random;
 }

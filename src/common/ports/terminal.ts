@@ -1,15 +1,15 @@
-/** The port to whoever runs a command: what it prints, and the wish to stop. */
+/** Port for CLI output and termination signals. */
 export interface Terminal {
-  /** Results: what a pipe gets. */
+  /** Writes to stdout. */
   print(content: string): void;
-  /** The same for a piece of a large result; resolves when there is room for the next. */
+  /** Writes a chunk to stdout and resolves when it can accept more. */
   pour(bytes: Uint8Array): Promise<void>;
-  /** Everything else: messages, progress. */
+  /** Writes messages and progress to stderr. */
   note(text: string): void;
-  /** Whether notes go to a person, who can be shown something that changes. */
+  /** Whether stderr is a TTY and can show live progress. */
   readonly isInteractive: boolean;
-  /** Characters in a line. */
+  /** Terminal width in characters. */
   readonly columns: number;
-  /** Calls `fn` at each interrupt or termination signal. */
+  /** Calls `fn` on each interrupt or termination signal. */
   onStop(fn: () => void): void;
 }

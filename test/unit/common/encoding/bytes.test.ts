@@ -22,7 +22,7 @@ test('hex digits of either case become their bytes', () => {
 });
 
 test.each(['', 'abc', 'abcde', 'abcg', 'g000', '00 0', '00\u01300'])('"%s" is refused as two bytes of hex', (text) => {
-  expect(() => setHex(Buffer.alloc(2), 0, text, 2)).toThrow('not 2 bytes of hex');
+  expect(() => setHex(Buffer.alloc(2), 0, text, 2)).toThrow('expected 2 bytes of hex');
 });
 
 test('text is UTF-8, whether it is ASCII or not', () => {
