@@ -1,17 +1,16 @@
 /**
- * Bootstrap: how k empty nodes found exactly one ring, whatever is started, wiped or cut off in which order.
+ * Ensures that k empty nodes bootstrap exactly one cluster, under any order of starts, disk wipes and partitions.
  *
- * Only the first initial name founds. Every other initial node asks that name who it is and durably promises to follow
- * the nodeId in the reply to its newest own question. The founder founds when, in one round of questions, all the
- * others are empty and promised to it; its founding layout names all k, so the first write already has its copies. A
- * promised node takes its first layout only from the ring of the promised founder, or from that founder's own hand.
+ * Only the first node in the initial list may bootstrap. Every other initial node queries its identity and durably
+ * promises to follow the nodeId in the latest reply. The bootstrap node proceeds when, within one query round, all the
+ * others are empty and have promised to it. The initial layout contains all k nodes, so the first write is fully
+ * replicated. A node that has promised accepts its first layout only from that node or from the cluster it created.
  *
- * Where an installation has a record of its ring (a Secret in Kubernetes), the founder asks before it founds
- * (`asksToFound`): a node that lost its disk, alone with other empty ones, must not make a second ring beside the
- * first.
+ * If the installation records its cluster ID (in a Kubernetes Secret), bootstrap also needs authorization. This stops
+ * wiped nodes from creating a second cluster.
  *
- * Rejected: founding with a majority of the initial nodes. With one disk wiped and one node cut off a second majority
- * of empty nodes can be found, and with it a second ring.
+ * Rejected: bootstrapping with a majority of the initial nodes. One wiped disk plus one partitioned node can form a
+ * second majority of empty nodes.
  * Source: protocol#bootstrap, I2.
  */
 import type { ClusterId, NodeId } from '../../common/domain/ids.ts';
@@ -31,52 +30,52 @@ export interface BootstrapDeps {
 
 export class Bootstrap {
   readonly #deps: BootstrapDeps;
-  #promised: NodeId | null;
+  #promisedNodeId: NodeId | null;
   #initialNames: readonly string[] = [];
-  /** Empty answers of the present round, by the address asked. */
-  readonly #empties = new Map<string, WhoAreYouReply>();
-  #waitsFor: readonly string[] = [];
-  #isPermitted: boolean;
-  #refusal: string | null = null;
+  /** Replies from empty nodes in the current round, by queried address. */
+  readonly #emptyReplies = new Map<string, WhoAreYouReply>();
+  #missingNodes: readonly string[] = [];
+  #isAuthorized: boolean;
+  #denialReason: string | null = null;
 
   constructor(deps: BootstrapDeps, promised: NodeId | null) {
     this.#deps = deps;
-    this.#promised = promised;
-    this.#isPermitted = !deps.options.asksToFound;
+    this.#promisedNodeId = promised;
+    this.#isAuthorized = !deps.options.asksToFound;
   }
 
-  /** Whether founding needs no further leave. It is never taken back. */
+  /** Whether bootstrap is authorized. Authorization is never revoked. */
   get isPermitted(): boolean {
-    return this.#isPermitted;
+    return this.#isAuthorized;
   }
 
-  /** Why founding was not permitted when last asked; null: it was, or nobody asked. */
+  /** Why the last authorization request was denied, or null. */
   get refusal(): string | null {
-    return this.#refusal;
+    return this.#denialReason;
   }
 
   permit(): void {
-    this.#isPermitted = true;
-    this.#refusal = null;
+    this.#isAuthorized = true;
+    this.#denialReason = null;
   }
 
   refuse(detail: string): void {
-    this.#refusal = detail;
+    this.#denialReason = detail;
   }
 
-  /** Takes part when this node is among the names. */
+  /** Enables bootstrap if this node is in the initial list. */
   begin(initialNames: readonly string[]): void {
     this.#initialNames = initialNames.some((name) => this.isSelf(name)) ? initialNames : [];
-    this.#waitsFor = this.#initialNames.filter((name) => !this.isSelf(name));
+    this.#missingNodes = this.#initialNames.filter((name) => !this.isSelf(name));
   }
 
   get promised(): NodeId | null {
-    return this.#promised;
+    return this.#promisedNodeId;
   }
 
-  /** The initial names that founding still waits for; empty when this node takes no part. */
+  /** The initial nodes that bootstrap is still waiting for. Empty if this node is not an initial node. */
   get waitsFor(): readonly string[] {
-    return this.#waitsFor;
+    return this.#missingNodes;
   }
 
   get isFounder(): boolean {
@@ -89,57 +88,68 @@ export class Bootstrap {
     return isSameAddress(address, self.name) || isSameAddress(address, self.advertise);
   }
 
-  /** Whether this node may take its first layout of this ring, from this node's hand. */
+  /** Whether this node may accept its first layout from the given cluster or sender. */
   mayFollow(clusterId: ClusterId | null, from: NodeId | null): boolean {
-    return this.#promised === null || this.#promised === from || clusterId === (this.#promised as string);
+    return (
+      this.#promisedNodeId === null || this.#promisedNodeId === from || clusterId === (this.#promisedNodeId as string)
+    );
   }
 
-  /** Where the promised founder is asked for its layout, when it is in another ring than its own. */
+  /** The promised bootstrap node. The first layout is fetched from it if it has joined a cluster it did not create. */
   get founder(): PeerTarget | null {
     const [first] = this.#initialNames;
-    return this.#promised === null || first === undefined ? null : { advertise: first, nodeId: this.#promised };
+    return this.#promisedNodeId === null || first === undefined
+      ? null
+      : { advertise: first, nodeId: this.#promisedNodeId };
   }
 
   beginRound(): void {
-    this.#empties.clear();
+    this.#emptyReplies.clear();
   }
 
-  /** The answer of an empty node in the present round. */
+  /** Records an empty node's reply in the current round. */
   heardEmpty(address: string, reply: WhoAreYouReply): void {
     if (!this.#initialNames.includes(address)) return;
-    this.#empties.set(address, reply);
+    this.#emptyReplies.set(address, reply);
     const { nodeId } = reply.from;
-    if (address !== this.#initialNames[0] || nodeId === this.#promised) return;
-    this.#promised = nodeId;
+    if (address !== this.#initialNames[0] || nodeId === this.#promisedNodeId) return;
+    this.#promisedNodeId = nodeId;
     this.#deps.exchange.write(
-      (tag) => ({ kind: 'save-founder', tag, founder: nodeId }),
+      (tag) => ({ kind: 'save-bootstrap-node', tag, founder: nodeId }),
       () => undefined,
     );
-    this.#log('follows the first initial node', { founder: nodeId });
+    this.#log('Promised to follow the bootstrap node', { founder: nodeId });
   }
 
-  /** At the end of a round in which nobody knew a ring: the founding layout, when this node is to found it now. */
+  /** Call after a round that found no cluster. Returns the initial layout if this node should bootstrap now. */
   founding(): Layout | null {
     if (this.#initialNames.length === 0) return null;
     const { self } = this.#deps.options;
-    const promises = this.isFounder
+    const hasPromised = this.isFounder
       ? (reply: WhoAreYouReply): boolean => reply.promisedFounder === self.nodeId
       : () => true;
     const others = this.#initialNames.filter((name) => !this.isSelf(name));
-    const waitsFor = others.filter((name) => {
-      const reply = this.#empties.get(name);
-      return reply === undefined || !promises(reply);
+    const missingNodes = others.filter((name) => {
+      const reply = this.#emptyReplies.get(name);
+      return reply === undefined || !hasPromised(reply);
     });
-    if (waitsFor.join() !== this.#waitsFor.join() && waitsFor.length > 0)
-      this.#log('founding waits for initial nodes', { missing: waitsFor.join(', ') });
-    this.#waitsFor = waitsFor;
-    if (!this.isFounder || waitsFor.length > 0 || (this.#promised !== null && this.#promised !== self.nodeId))
+    if (missingNodes.join() !== this.#missingNodes.join() && missingNodes.length > 0)
+      this.#log('Bootstrap is waiting for initial nodes', { missing: missingNodes.join(', ') });
+    this.#missingNodes = missingNodes;
+    if (
+      !this.isFounder ||
+      missingNodes.length > 0 ||
+      (this.#promisedNodeId !== null && this.#promisedNodeId !== self.nodeId)
+    )
       return null;
-    const members = others.map((name) => this.#empties.get(name)).filter((reply) => reply !== undefined);
+    const members = others.map((name) => this.#emptyReplies.get(name)).filter((reply) => reply !== undefined);
     if (new Set([self.nodeId, ...members.map((reply) => reply.from.nodeId)]).size !== others.length + 1) return null;
-    const strange = members.find((reply) => reply.keyBits !== this.#deps.options.ring.keyBits);
-    if (strange !== undefined) {
-      this.#log('an initial node has another M', { member: strange.from.name, keyBits: strange.keyBits });
+    const mismatched = members.find((reply) => reply.keyBits !== this.#deps.options.ring.keyBits);
+    if (mismatched !== undefined) {
+      this.#log('Initial node has a different M (key bits)', {
+        member: mismatched.from.name,
+        keyBits: mismatched.keyBits,
+      });
       return null;
     }
     return this.foundingOf(
@@ -153,7 +163,7 @@ export class Bootstrap {
     );
   }
 
-  /** The founding layout of this node and these others. */
+  /** Builds the initial layout for this node and `others`. */
   foundingOf(others: readonly Joiner[]): Layout {
     const { self, zone, weight, ring } = this.#deps.options;
     const clusterId = self.nodeId as string as ClusterId;
@@ -168,7 +178,7 @@ export class Bootstrap {
       from: self,
       state: layout === null ? 'empty' : 'member',
       clusterId: layout?.clusterId ?? null,
-      promisedFounder: layout === null ? this.#promised : null,
+      promisedFounder: layout === null ? this.#promisedNodeId : null,
       zone,
       weight,
       keyBits: ring.keyBits,

@@ -1,40 +1,42 @@
 /**
- * Contacts: when each member last gave this node a sign of life itself, and how long the silence of a watched one was
- * when it came to be avoided. A member that isn't pinged from here may say nothing for hours and be well, so only the
- * silence of watched ones tells how fast failures are found. Bounds: one entry for each member of the layout.
+ * Tracks the last direct contact with each member, to measure failure detection latency. Only monitored members are
+ * measured, because a healthy member that this node does not ping may send nothing for hours. Holds at most one entry
+ * per member.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 
 export class Contacts {
-  readonly #heardAt = new Map<NodeId, MonotonicMs>();
+  readonly #lastContactAt = new Map<NodeId, MonotonicMs>();
   readonly #watchedSince = new Map<NodeId, MonotonicMs>();
 
-  /** Null: not in this process life. */
+  /** Returns null if there has been no contact since this process started. */
   heardAt(nodeId: NodeId): MonotonicMs | null {
-    return this.#heardAt.get(nodeId) ?? null;
+    return this.#lastContactAt.get(nodeId) ?? null;
   }
 
   heard(nodeId: NodeId, now: MonotonicMs): void {
-    this.#heardAt.set(nodeId, now);
+    this.#lastContactAt.set(nodeId, now);
   }
 
-  /** Exactly these members are pinged from now on. */
+  /** Replaces the set of monitored members. */
   watch(targets: readonly NodeId[], now: MonotonicMs): void {
-    const wanted = new Set(targets);
-    for (const nodeId of this.#watchedSince.keys()) if (!wanted.has(nodeId)) this.#watchedSince.delete(nodeId);
+    const targetIds = new Set(targets);
+    for (const nodeId of this.#watchedSince.keys()) if (!targetIds.has(nodeId)) this.#watchedSince.delete(nodeId);
     for (const nodeId of targets) if (!this.#watchedSince.has(nodeId)) this.#watchedSince.set(nodeId, now);
   }
 
-  /** Forgets whoever is no member. */
+  /** Drops the entries of non-members. */
   keep(isMember: (nodeId: NodeId) => boolean): void {
-    for (const nodeId of this.#heardAt.keys()) if (!isMember(nodeId)) this.#heardAt.delete(nodeId);
+    for (const nodeId of this.#lastContactAt.keys()) if (!isMember(nodeId)) this.#lastContactAt.delete(nodeId);
   }
 
-  /** Milliseconds since the last sign of life; null: it isn't watched, or gave none since it is. */
+  /** Returns the time since the last contact, or null if the member is unmonitored or was not seen while monitored. */
   silenceMs(nodeId: NodeId, now: MonotonicMs): number | null {
     const since = this.#watchedSince.get(nodeId);
-    const heardAt = this.#heardAt.get(nodeId);
-    return since === undefined || heardAt === undefined || heardAt < since ? null : elapsedMs(heardAt, now);
+    const lastContactAt = this.#lastContactAt.get(nodeId);
+    return since === undefined || lastContactAt === undefined || lastContactAt < since
+      ? null
+      : elapsedMs(lastContactAt, now);
   }
 }

@@ -1,8 +1,7 @@
 /**
- * Exchange: pairs requests that this node sends with what comes of them. A part asks with a continuation; the tag in
- * the effect finds it again. Writes wait for `persisted` in the same way.
+ * Matches outgoing requests and writes with their results. Each effect carries a tag that identifies its callback.
  *
- * Invariant: each continuation runs at most once; the shell bounds each request's time, so none waits for ever.
+ * Each callback runs at most once. The driver applies a timeout to every request, so none waits forever.
  */
 import { must } from '../../common/domain/assert.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -17,32 +16,32 @@ export type Answer<K extends MembershipKind> =
 
 export interface NoAnswer {
   readonly kind: 'none';
-  /** fault: it answered that it can't. */
+  /** `fault`: the peer replied with an error. */
   readonly failure: CallFailureKind | 'fault';
   readonly detail: string;
 }
 
-type RawAnswer = { readonly kind: 'reply'; readonly from: NodeId; readonly reply: PeerReply } | NoAnswer;
-type Settle = (answer: RawAnswer, now: MonotonicMs) => void;
+type RawResult = { readonly kind: 'reply'; readonly from: NodeId; readonly reply: PeerReply } | NoAnswer;
+type ResultCallback = (result: RawResult, now: MonotonicMs) => void;
 
-interface Write {
+interface PendingWrite {
   readonly done: (now: MonotonicMs) => void;
   readonly refused: (now: MonotonicMs) => void;
 }
 
 export class Exchange {
   #nextTag = 1;
-  /** Tag of the newest write that is not durable yet. */
-  #lastWrite = 0;
-  readonly #asked = new Map<number, Settle>();
-  readonly #written = new Map<number, Write>();
+  /** Tag of the most recent write. */
+  #lastWriteTag = 0;
+  readonly #pendingRequests = new Map<number, ResultCallback>();
+  readonly #pendingWrites = new Map<number, PendingWrite>();
   #effects: MembershipEffect[] = [];
 
   emit(effect: MembershipEffect): void {
     this.#effects.push(effect);
   }
 
-  /** What has been emitted since the last call. */
+  /** Returns and clears the effects emitted since the last call. */
   takeEffects(): readonly MembershipEffect[] {
     const effects = this.#effects;
     this.#effects = [];
@@ -53,59 +52,61 @@ export class Exchange {
     target: PeerTarget,
     request: Extract<MembershipRequest, { readonly kind: K }>,
     timeoutMs: number,
-    then: (answer: Answer<K>, now: MonotonicMs) => void,
+    callback: (result: Answer<K>, now: MonotonicMs) => void,
   ): void {
     const tag = this.#nextTag++;
-    const wanted: MembershipRequest = request;
-    this.#asked.set(tag, (answer, now) => {
-      if (answer.kind === 'none') {
-        then(answer, now);
+    const message: MembershipRequest = request;
+    this.#pendingRequests.set(tag, (result, now) => {
+      if (result.kind === 'none') {
+        callback(result, now);
         return;
       }
-      const isExpected: boolean = answer.reply.kind !== 'fault' && isReplyTo(wanted.kind, answer.reply);
+      const isExpected: boolean = result.reply.kind !== 'fault' && isReplyTo(message.kind, result.reply);
       if (isExpected) {
-        then({ kind: 'reply', from: answer.from, reply: answer.reply as ReplyByRequest[K] }, now);
+        callback({ kind: 'reply', from: result.from, reply: result.reply as ReplyByRequest[K] }, now);
       } else {
-        then(
+        callback(
           {
             kind: 'none',
             failure: 'fault',
-            detail: answer.reply.kind === 'fault' ? answer.reply.detail : `answered with ${answer.reply.kind}`,
+            detail: result.reply.kind === 'fault' ? result.reply.detail : `unexpected reply ${result.reply.kind}`,
           },
           now,
         );
       }
     });
-    this.emit({ kind: 'send', tag, target, request: wanted, timeoutMs });
+    this.emit({ kind: 'send', tag, target, request: message, timeoutMs });
   }
 
-  /** The effect to emit for a write; `done` runs when it is durable. */
+  /** Emits a write effect. `onDurable` runs once the write is persisted. */
   write(
     effect: (tag: number) => MembershipEffect,
-    done: (now: MonotonicMs) => void,
-    refused: (now: MonotonicMs) => void = () => undefined,
+    onDurable: (now: MonotonicMs) => void,
+    onRejected: (now: MonotonicMs) => void = () => undefined,
   ): void {
     const tag = this.#nextTag++;
-    this.#written.set(tag, { done, refused });
-    this.#lastWrite = tag;
+    this.#pendingWrites.set(tag, { done: onDurable, refused: onRejected });
+    this.#lastWriteTag = tag;
     this.emit(effect(tag));
   }
 
-  /** Runs when all writes so far are durable; they become so in order. Now, when none is under way. */
-  afterWrites(then: (now: MonotonicMs) => void, now: MonotonicMs): void {
-    const write = this.#written.get(this.#lastWrite);
+  /**
+   * Runs the callback once all earlier writes are durable, or immediately if none is pending. Writes complete in order.
+   */
+  afterWrites(callback: (now: MonotonicMs) => void, now: MonotonicMs): void {
+    const write = this.#pendingWrites.get(this.#lastWriteTag);
     if (write === undefined) {
-      then(now);
+      callback(now);
       return;
     }
-    this.#written.set(this.#lastWrite, {
+    this.#pendingWrites.set(this.#lastWriteTag, {
       done: (at) => {
         write.done(at);
-        then(at);
+        callback(at);
       },
       refused: (at) => {
         write.refused(at);
-        then(at);
+        callback(at);
       },
     });
   }
@@ -126,15 +127,15 @@ export class Exchange {
     this.#takeWrite(tag).refused(now);
   }
 
-  #settle(tag: number, answer: RawAnswer, now: MonotonicMs): void {
-    const settle = must(this.#asked.get(tag), `the request with tag ${tag}`);
-    this.#asked.delete(tag);
-    settle(answer, now);
+  #settle(tag: number, result: RawResult, now: MonotonicMs): void {
+    const settle = must(this.#pendingRequests.get(tag), `request with tag ${tag}`);
+    this.#pendingRequests.delete(tag);
+    settle(result, now);
   }
 
-  #takeWrite(tag: number): Write {
-    const write = must(this.#written.get(tag), `the write with tag ${tag}`);
-    this.#written.delete(tag);
+  #takeWrite(tag: number): PendingWrite {
+    const write = must(this.#pendingWrites.get(tag), `write with tag ${tag}`);
+    this.#pendingWrites.delete(tag);
     return write;
   }
 }

@@ -1,11 +1,11 @@
 /**
- * Failure watch: pings the next nodes of the ring, asks others before it accuses, and spreads what it finds.
+ * SWIM failure detector: pings ring successors, probes indirectly before suspecting, and gossips the results.
  *
- * Each node pings its next three reachable ones (and those in between that aren't, so that their return is noticed).
- * What one node finds reaches all by gossip that rides on pings (see gossip.ts): to three random nodes as soon as there
- * is news, then every gossip interval, and with each detector ping.
+ * Each node pings its next three reachable successors, plus any unreachable nodes in between so that their recovery is
+ * detected. Gossip is piggybacked on every ping (gossip.ts). While updates are queued, three random nodes are also
+ * pinged once per gossip interval.
  *
- * Cost: 3 pings a period and node.
+ * Cost: 3 pings per node per period.
  * Source: [SWIM] "SWIM Failure Detector"; [Lifeguard] "Local Health Aware Probe"; protocol#liveness.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -38,8 +38,8 @@ import { NeighbourSlowdown } from './neighbour-slowdown.ts';
 import { PeerOverload } from './peer-overload.ts';
 import { watchedMembers } from './watched-members.ts';
 
-/** Nodes told directly of a planned stop. */
-const FAREWELLS_MAX = 16;
+/** Maximum nodes notified directly of a planned shutdown. */
+const MAX_SHUTDOWN_NOTICES = 16;
 
 export interface FailureWatchDeps {
   readonly self: NodeRef;
@@ -56,24 +56,24 @@ export type MemberLiveness = 'alive' | 'restarting' | 'suspect' | 'down' | 'unkn
 
 export class FailureWatch {
   readonly #deps: FailureWatchDeps;
-  readonly #detector: PingDetector;
+  readonly #pingDetector: PingDetector;
   readonly #health: LocalHealth;
   readonly #gossip: Gossip;
   readonly #contacts = new Contacts();
   #position = 0;
-  /** Of this node's clients. */
+  /** Client latency slowdown on this node. */
   #slowdown = 0;
-  readonly #neighbourSlowdown = new NeighbourSlowdown();
+  readonly #neighborSlowdown = new NeighbourSlowdown();
   #disk: DiskHealth = { diskUsed: 0, space: 'ample', isDiskSlow: false };
   readonly #overload = new PeerOverload();
   #lastGossip: MonotonicMs | null = null;
   #unreachable: ReadonlySet<NodeId> = new Set();
-  #watchedFor: { readonly layout: Layout | null; readonly unreachable: ReadonlySet<NodeId> } | null = null;
+  #monitoredInputs: { readonly layout: Layout | null; readonly unreachable: ReadonlySet<NodeId> } | null = null;
 
   constructor(deps: FailureWatchDeps) {
     this.#deps = deps;
     const { times } = deps;
-    this.#detector = new PingDetector({
+    this.#pingDetector = new PingDetector({
       periodMs: times.pingPeriodMs,
       missesMax: times.pingMissesMax,
       probeAfterMisses: times.probeAfterMisses,
@@ -83,10 +83,10 @@ export class FailureWatch {
       { ...deps, retransmitMultiplier: times.retransmitMultiplier },
       {
         onRenewed: (nodeId) => {
-          this.#detector.renewed(nodeId);
+          this.#pingDetector.renewed(nodeId);
         },
         onRefuted: (nodeId) => {
-          this.#detector.refuted(nodeId);
+          this.#pingDetector.refuted(nodeId);
         },
         onAccused: () => {
           this.#health.wasAccused();
@@ -95,9 +95,9 @@ export class FailureWatch {
     );
   }
 
-  // ------------------------------------------------------------------------------------------------- what it knows
+  // --------------------------------------------------------------------------------------------------------- state
 
-  /** Nodes avoided here and now; the same value as long as nothing changes. */
+  /** Nodes currently considered unreachable. The reference changes only when the contents do. */
   get unreachable(): ReadonlySet<NodeId> {
     return this.#unreachable;
   }
@@ -106,11 +106,11 @@ export class FailureWatch {
     return this.#gossip.incarnation;
   }
 
-  /** Whether the ring, as known here, holds this node for up: a bad link of this node alone doesn't count. */
+  /** Whether the node is alive according to gossip and probes. A faulty link from this node alone is ignored. */
   isUp(nodeId: NodeId): boolean {
     if (nodeId === this.#deps.self.nodeId) return true;
-    const verdict = this.#detector.verdict(nodeId);
-    return this.#deps.table.state(nodeId) === 'alive' && (verdict === 'up' || verdict === 'link-bad');
+    const status = this.#pingDetector.verdict(nodeId);
+    return this.#deps.table.state(nodeId) === 'alive' && (status === 'up' || status === 'link-bad');
   }
 
   liveness(nodeId: NodeId): MemberLiveness {
@@ -118,20 +118,19 @@ export class FailureWatch {
     const state = this.#deps.table.state(nodeId);
     if (state === null) return 'unknown';
     if (state === 'left') return 'down';
-    return state === 'alive' && this.#detector.verdict(nodeId) !== 'up' ? 'suspect' : state;
+    return state === 'alive' && this.#pingDetector.verdict(nodeId) !== 'up' ? 'suspect' : state;
   }
 
-  /** How much this node distrusts its own measurements: 0 to 8. */
+  /** Local health score, from 0 (healthy) to 8. */
   get awareness(): number {
     return this.#health.awareness;
   }
 
-  /** Pieces of news that this node still has to pass on. */
   get newsWaiting(): number {
     return this.#gossip.waiting;
   }
 
-  /** Of all other members. */
+  /** The suspicion level of every other member. */
   get suspicions(): readonly PeerSuspicion[] {
     const { table, times } = this.#deps;
     return table.others.map((nodeId) => {
@@ -141,56 +140,55 @@ export class FailureWatch {
           ? 2
           : state === 'suspect'
             ? 1
-            : Math.min(1, this.#detector.misses(nodeId) / times.pingMissesMax);
+            : Math.min(1, this.#pingDetector.misses(nodeId) / times.pingMissesMax);
       return { nodeId, level, heardAt: this.#contacts.heardAt(nodeId) };
     });
   }
 
-  // ----------------------------------------------------------------------------------------------------- its work
+  // -------------------------------------------------------------------------------------------------------- events
 
   tick(position: number, lateMs: number, now: MonotonicMs): void {
     this.#position = position;
-    if (this.#health.ranLate(lateMs, now)) this.#detector.stalled(now);
+    if (this.#health.ranLate(lateMs, now)) this.#pingDetector.stalled(now);
     this.#overload.forgetOld(now);
-    this.#chooseWatched(now);
-    for (const nodeId of this.#detector.takeDue(now)) this.#pingWatched(nodeId, now);
-    this.#accuseSilent(now);
+    this.#updateMonitoredNodes(now);
+    for (const nodeId of this.#pingDetector.takeDue(now)) this.#pingMonitored(nodeId, now);
+    this.#suspectUnresponsive(now);
     this.#deps.table.countDownTime(now);
-    for (const nodeId of this.#deps.table.expireSuspicions(now)) this.#gossip.warnOf(nodeId, 'a member is down');
+    for (const nodeId of this.#deps.table.expireSuspicions(now)) this.#gossip.warnOf(nodeId, 'Member marked down');
   }
 
-  /** Whom to watch follows from the layout and from who is reachable: chosen anew when one of them is another value. */
-  #chooseWatched(now: MonotonicMs): void {
+  /** Recomputes the monitored nodes when the layout or the unreachable set has changed. */
+  #updateMonitoredNodes(now: MonotonicMs): void {
     const {
       keeper: { layout },
       self,
       times,
     } = this.#deps;
-    if (this.#watchedFor?.layout === layout && this.#watchedFor.unreachable === this.#unreachable) return;
-    this.#watchedFor = { layout, unreachable: this.#unreachable };
+    if (this.#monitoredInputs?.layout === layout && this.#monitoredInputs.unreachable === this.#unreachable) return;
+    this.#monitoredInputs = { layout, unreachable: this.#unreachable };
     const watched =
       layout === null
         ? []
         : watchedMembers(layout, self.nodeId, this.#unreachable, times.watchedMax).map((member) => member.nodeId);
-    this.#detector.watch(watched);
+    this.#pingDetector.watch(watched);
     this.#contacts.watch(watched, now);
   }
 
-  /** All members are well, and there is nothing to tell. */
+  /** Whether all members are healthy and no gossip is queued. */
   get isAtRest(): boolean {
     return (
       this.#unreachable.size === 0 &&
       this.#gossip.waiting === 0 &&
-      this.#detector.watched.every((nodeId) => this.#detector.misses(nodeId) === 0)
+      this.#pingDetector.watched.every((nodeId) => this.#pingDetector.misses(nodeId) === 0)
     );
   }
 
-  /** Milliseconds until the next ping is due. */
   nextPingMs(now: MonotonicMs): number {
-    return this.#detector.nextDueMs(now);
+    return this.#pingDetector.nextDueMs(now);
   }
 
-  /** At the end of each step: passes news on, and brings `unreachable` up to date. */
+  /** Refreshes `unreachable` and sends queued gossip. Call at the end of each step. */
   flush(now: MonotonicMs): void {
     this.#refreshUnreachable(now);
     if (
@@ -199,74 +197,75 @@ export class FailureWatch {
     )
       return;
     this.#lastGossip = now;
-    for (const nodeId of this.#someOthers(this.#deps.times.fanOut, null)) this.#tell(nodeId);
+    for (const nodeId of this.#pickRandomPeers(this.#deps.times.fanOut, null)) this.#sendGossip(nodeId);
   }
 
-  /** Whose disks are overloaded; the same value as long as nothing changes. */
+  /** Nodes with slow or full disks. The reference changes only when the contents do. */
   get overload(): Overload {
     return this.#overload.current;
   }
 
   neighbourSlowdown(now: MonotonicMs): number {
-    return this.#neighbourSlowdown.most(now) / SLOWDOWN_UNIT;
+    return this.#neighborSlowdown.most(now) / SLOWDOWN_UNIT;
   }
 
   healthSample({ loopDelayMs, slowdown, disk }: HealthSample, now: MonotonicMs): void {
     this.#slowdown = slowdown;
     this.#disk = disk;
     this.#overload.heard(this.#deps.self.nodeId, disk, now);
-    if (this.#health.ranLate(loopDelayMs, now)) this.#detector.stalled(now);
+    if (this.#health.ranLate(loopDelayMs, now)) this.#pingDetector.stalled(now);
   }
 
-  /** There may be members that never heard of this node: it is news itself. */
+  /** Gossips this node's own state, which new members may not have yet. */
   layoutChanged(): void {
     this.#contacts.keep((nodeId) => this.#deps.table.state(nodeId) !== null);
     this.#gossip.pushSelf();
   }
 
-  /** Tells the neighbours that this node stops, for a restart or for good. */
+  /** Notifies peers that this node is restarting or leaving permanently. */
   farewell(state: 'restarting' | 'left'): void {
     this.#gossip.goes(state);
-    for (const nodeId of this.#someOthers(FAREWELLS_MAX, null)) this.#tell(nodeId);
+    for (const nodeId of this.#pickRandomPeers(MAX_SHUTDOWN_NOTICES, null)) this.#sendGossip(nodeId);
   }
 
-  /** It is a member again after its farewell. */
+  /** Announces that this node is a member again after it announced its departure. */
   comesBack(): void {
     this.#gossip.comesBack();
   }
 
-  /** One ping outside the detector: to the successor of a node that isn't a member yet. */
-  ping(target: PeerTarget, then: (answer: Answer<'ping'>, now: MonotonicMs) => void): void {
+  /** Sends one ping and processes the gossip in its reply. Does not count toward failure detection by itself. */
+  ping(target: PeerTarget, callback: (result: Answer<'ping'>, now: MonotonicMs) => void): void {
     const timeoutMs = this.#deps.times.pingTimeoutMs * this.#health.timeoutFactor;
-    this.#deps.exchange.ask<'ping'>(target, this.#pingRequest(target.nodeId), timeoutMs, (answer, now) => {
-      if (answer.kind === 'reply') {
-        this.#remember(answer.reply.from.nodeId, answer.reply.boot);
-        this.#heardHealth(answer.reply.from.nodeId, answer.reply.health, now);
-        this.#heardFrom(answer.reply.from.nodeId, now);
-        this.#gossip.hear(answer.reply.gossip, now);
+    this.#deps.exchange.ask<'ping'>(target, this.#buildPingRequest(target.nodeId), timeoutMs, (result, now) => {
+      if (result.kind === 'reply') {
+        this.#recordPeerPosition(result.reply.from.nodeId, result.reply.boot);
+        this.#recordPeerHealth(result.reply.from.nodeId, result.reply.health, now);
+        this.#recordContact(result.reply.from.nodeId, now);
+        this.#gossip.hear(result.reply.gossip, now);
       }
-      then(answer, now);
+      callback(result, now);
     });
   }
 
   servePing(id: number, request: PingRequest, now: MonotonicMs): void {
-    const { exchange, keeper, self } = this.#deps;
-    this.#remember(request.from.nodeId, request.boot);
-    this.#heardHealth(request.from.nodeId, request.health, now);
-    this.#heardFrom(request.from.nodeId, now);
+    const { exchange, keeper: layoutState, self } = this.#deps;
+    this.#recordPeerPosition(request.from.nodeId, request.boot);
+    this.#recordPeerHealth(request.from.nodeId, request.health, now);
+    this.#recordContact(request.from.nodeId, now);
     const corrections = this.#gossip.hear(request.gossip, now);
     this.#refreshUnreachable(now);
-    const here = keeper.layout === null ? null : pointers(keeper.layout, self.nodeId, this.#unreachable);
+    const ringPointers =
+      layoutState.layout === null ? null : pointers(layoutState.layout, self.nodeId, this.#unreachable);
     exchange.emit({
       kind: 'reply',
       id,
       reply: {
         kind: 'ping-reply',
         from: self,
-        boot: this.#bootPosition(),
-        health: this.#nodeHealth(),
-        predecessor: here === null ? null : refOf(here.predecessor),
-        successors: here === null ? [] : here.successors.map(refOf),
+        boot: this.#getBootPosition(),
+        health: this.#getNodeHealth(),
+        predecessor: ringPointers === null ? null : toNodeRef(ringPointers.predecessor),
+        successors: ringPointers === null ? [] : ringPointers.successors.map(toNodeRef),
         gossip: this.#gossip.entriesFor(request.from.nodeId, corrections),
       },
     });
@@ -276,38 +275,38 @@ export class FailureWatch {
     const { exchange, times } = this.#deps;
     exchange.ask<'ping'>(
       request.target,
-      this.#pingRequest(request.target.nodeId),
+      this.#buildPingRequest(request.target.nodeId),
       times.probeTimeoutMs,
-      (answer, now) => {
-        if (answer.kind === 'reply') this.#gossip.hear(answer.reply.gossip, now);
-        exchange.emit({ kind: 'reply', id, reply: { kind: 'probe-reply', isAnswered: answer.kind === 'reply' } });
+      (result, now) => {
+        if (result.kind === 'reply') this.#gossip.hear(result.reply.gossip, now);
+        exchange.emit({ kind: 'reply', id, reply: { kind: 'probe-reply', isAnswered: result.kind === 'reply' } });
       },
     );
   }
 
   // ------------------------------------------------------------------------------------------------------- pinging
 
-  #pingWatched(nodeId: NodeId, sentAt: MonotonicMs): void {
-    const { notes, table } = this.#deps;
+  #pingMonitored(nodeId: NodeId, sentAt: MonotonicMs): void {
+    const { notes: metrics, table } = this.#deps;
     const target = table.ref(nodeId);
     if (target === null) return;
-    this.ping(target, (answer, now) => {
-      notes.probed('direct', probeResult(answer, answer.kind === 'reply'), elapsedMs(sentAt, now));
-      if (answer.kind === 'reply') {
-        this.#detector.answered(nodeId);
+    this.ping(target, (result, now) => {
+      metrics.probed('direct', probeResult(result, result.kind === 'reply'), elapsedMs(sentAt, now));
+      if (result.kind === 'reply') {
+        this.#pingDetector.answered(nodeId);
         return;
       }
-      const probeRound = this.#detector.missed(nodeId, sentAt);
+      const probeRound = this.#pingDetector.missed(nodeId, sentAt);
       if (probeRound !== null) this.#probe(nodeId, target, probeRound, now);
-      this.#accuseSilent(now);
+      this.#suspectUnresponsive(now);
     });
   }
 
   #probe(nodeId: NodeId, target: NodeRef, round: number, sentAt: MonotonicMs): void {
-    const { exchange, notes, table, times } = this.#deps;
-    const probers = this.#someOthers(times.fanOut, nodeId);
-    let waiting = probers.length;
-    if (waiting === 0) this.#detector.probed(nodeId, round, false);
+    const { exchange, notes: metrics, table, times } = this.#deps;
+    const probers = this.#pickRandomPeers(times.fanOut, nodeId);
+    let outstanding = probers.length;
+    if (outstanding === 0) this.#pingDetector.probed(nodeId, round, false);
     for (const prober of probers) {
       const ref = table.ref(prober);
       if (ref === null) continue;
@@ -315,48 +314,48 @@ export class FailureWatch {
         ref,
         { kind: 'probe', target },
         times.pingTimeoutMs * this.#health.timeoutFactor,
-        (answer, now) => {
-          waiting -= 1;
-          notes.probed(
+        (result, now) => {
+          outstanding -= 1;
+          metrics.probed(
             'indirect',
-            probeResult(answer, answer.kind === 'reply' && answer.reply.isAnswered),
+            probeResult(result, result.kind === 'reply' && result.reply.isAnswered),
             elapsedMs(sentAt, now),
           );
-          if (answer.kind === 'reply' && answer.reply.isAnswered) this.#detector.probed(nodeId, round, true);
-          else if (waiting === 0) this.#detector.probed(nodeId, round, false);
-          this.#accuseSilent(now);
+          if (result.kind === 'reply' && result.reply.isAnswered) this.#pingDetector.probed(nodeId, round, true);
+          else if (outstanding === 0) this.#pingDetector.probed(nodeId, round, false);
+          this.#suspectUnresponsive(now);
         },
       );
     }
   }
 
-  #accuseSilent(now: MonotonicMs): void {
+  #suspectUnresponsive(now: MonotonicMs): void {
     if (!this.#health.mayAccuse(now)) return;
-    for (const nodeId of this.#detector.watched) {
-      if (this.#detector.verdict(nodeId) !== 'silent' || !this.#deps.table.accuse(nodeId, now)) continue;
-      this.#gossip.warnOf(nodeId, 'a member does not answer');
+    for (const nodeId of this.#pingDetector.watched) {
+      if (this.#pingDetector.verdict(nodeId) !== 'silent' || !this.#deps.table.accuse(nodeId, now)) continue;
+      this.#gossip.warnOf(nodeId, 'Member is not responding');
     }
   }
 
   // -------------------------------------------------------------------------------------------------------- gossip
 
-  #tell(nodeId: NodeId): void {
+  #sendGossip(nodeId: NodeId): void {
     const target = this.#deps.table.ref(nodeId);
     if (target !== null) this.ping(target, () => undefined);
   }
 
-  #pingRequest(to: NodeId | null): PingRequest {
+  #buildPingRequest(to: NodeId | null): PingRequest {
     return {
       kind: 'ping',
       from: this.#deps.self,
-      boot: this.#bootPosition(),
-      health: this.#nodeHealth(),
+      boot: this.#getBootPosition(),
+      health: this.#getNodeHealth(),
       gossip: this.#gossip.entriesFor(to, []),
     };
   }
 
-  /** Up to `count` random reachable members, without this node and `except`. */
-  #someOthers(count: number, except: NodeId | null): readonly NodeId[] {
+  /** Returns up to `count` random reachable members, excluding this node and `except`. */
+  #pickRandomPeers(count: number, except: NodeId | null): readonly NodeId[] {
     const pool = this.#deps.table.others.filter((nodeId) => nodeId !== except && !this.#unreachable.has(nodeId));
     const picked: NodeId[] = [];
     while (picked.length < count && pool.length > 0)
@@ -364,46 +363,46 @@ export class FailureWatch {
     return picked;
   }
 
-  #heardHealth(nodeId: NodeId, health: NodeHealth, now: MonotonicMs): void {
+  #recordPeerHealth(nodeId: NodeId, health: NodeHealth, now: MonotonicMs): void {
     this.#overload.heard(nodeId, health, now);
-    this.#neighbourSlowdown.heard(nodeId, health.slowdown, now);
+    this.#neighborSlowdown.heard(nodeId, health.slowdown, now);
   }
 
-  #heardFrom(nodeId: NodeId, now: MonotonicMs): void {
+  #recordContact(nodeId: NodeId, now: MonotonicMs): void {
     if (this.#deps.table.state(nodeId) !== null) this.#contacts.heard(nodeId, now);
   }
 
   #refreshUnreachable(now: MonotonicMs): void {
     const { table } = this.#deps;
-    const present = table.others.filter(
-      (nodeId) => table.state(nodeId) !== 'alive' || this.#detector.verdict(nodeId) !== 'up',
+    const current = table.others.filter(
+      (nodeId) => table.state(nodeId) !== 'alive' || this.#pingDetector.verdict(nodeId) !== 'up',
     );
-    const added = present.filter((nodeId) => !this.#unreachable.has(nodeId));
-    if (added.length === 0 && present.length === this.#unreachable.size) return;
-    this.#unreachable = new Set(present);
-    for (const nodeId of added) this.#noteDetection(nodeId, now);
+    const added = current.filter((nodeId) => !this.#unreachable.has(nodeId));
+    if (added.length === 0 && current.length === this.#unreachable.size) return;
+    this.#unreachable = new Set(current);
+    for (const nodeId of added) this.#recordDetection(nodeId, now);
   }
 
-  /** One that announced its end was not detected. */
-  #noteDetection(nodeId: NodeId, now: MonotonicMs): void {
+  /** Records the detection latency, unless the member announced its shutdown. */
+  #recordDetection(nodeId: NodeId, now: MonotonicMs): void {
     const state = this.#deps.table.state(nodeId);
-    const silentMs = this.#contacts.silenceMs(nodeId, now);
-    if (silentMs !== null && state !== 'restarting' && state !== 'left') this.#deps.notes.detected(silentMs);
+    const latencyMs = this.#contacts.silenceMs(nodeId, now);
+    if (latencyMs !== null && state !== 'restarting' && state !== 'left') this.#deps.notes.detected(latencyMs);
   }
 
-  #remember(peer: NodeId, { boot, position }: BootPosition): void {
-    this.#deps.exchange.emit({ kind: 'remember', peer, boot, position });
+  #recordPeerPosition(peer: NodeId, { boot, position }: BootPosition): void {
+    this.#deps.exchange.emit({ kind: 'record-peer-position', peer, boot, position });
   }
 
-  #bootPosition(): BootPosition {
+  #getBootPosition(): BootPosition {
     return { boot: this.#deps.boot, position: this.#position };
   }
 
-  #nodeHealth(): NodeHealth {
+  #getNodeHealth(): NodeHealth {
     return { awareness: this.#health.awareness, slowdown: this.#slowdown * SLOWDOWN_UNIT, ...this.#disk };
   }
 }
 
-function refOf({ nodeId, name, advertise }: LayoutMember): NodeRef {
+function toNodeRef({ nodeId, name, advertise }: LayoutMember): NodeRef {
   return { nodeId, name, advertise };
 }

@@ -1,14 +1,14 @@
 /**
- * Fork watch: what a node makes of a layout that came out of a recovery it took no part in.
+ * Handles a layout produced by a forced recovery in which this node did not take part. There are three cases:
  *
- * - Its own ring can't live without those who were recovered: the layout is the ring's future, and this node, which was
- *   given up for lost, joins again (its copies are a cache then).
- * - Members of its own ring that weren't recovered answer for some arc among themselves: the operator's word was wrong,
- *   or a cut ring was recovered on one side. Writes were acknowledged on both sides, so this node stays, and says so.
- * - The layouts forked: both sides were recovered. Neither ever takes the other's.
+ * - The members left out of the recovery have no quorum. This node adopts the layout and rejoins, and its data becomes
+ *   a cache.
+ * - The members left out still have a quorum for some range, so the recovery ran on one side of a partition. Both sides
+ *   may have acknowledged writes. This node keeps its layout and reports a fork.
+ * - Both sides were recovered. Neither ever adopts the other's layout.
  *
- * In a ring that was recovered every member also asks now and then at the addresses of those given up: so two rings
- * that nobody else would bring together find out about each other, and one that returned learns what happened.
+ * Members of a recovered cluster also poll the addresses of the lost members. This detects forks and informs returning
+ * nodes of the recovery.
  * Source: protocol L12; layout/descent.ts.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -22,10 +22,10 @@ import type { Exchange } from './exchange.ts';
 import type { LayoutKeeper } from './layout-keeper.ts';
 import type { MembershipTimes } from './membership-options.ts';
 
-/** Unanswered questions in a row after which a member of this node's ring counts as gone. */
-const SILENT_MAX = 3;
-/** Looks for which a fork that isn't seen any more stays known. */
-const LOOKS_REMEMBERED = 4;
+/** Consecutive failed checks after which a member is considered lost. */
+const MAX_FAILED_CHECKS = 3;
+/** A fork expires if it is not seen again within this many poll intervals. */
+const FORK_EXPIRY_POLLS = 4;
 
 export interface ForkWatchDeps {
   readonly self: NodeRef;
@@ -34,16 +34,16 @@ export interface ForkWatchDeps {
   readonly times: MembershipTimes;
 }
 
-interface Check {
-  /** It answered, and is in this node's ring. */
+interface MemberCheck {
+  /** The member replied and is still on this node's side of the fork. */
   readonly isThere: boolean;
-  /** Questions in a row without such an answer. */
+  /** Consecutive checks without such a reply. */
   readonly silent: number;
 }
 
 export interface Fork {
   readonly epoch: number;
-  /** Names of the other ring's members. */
+  /** Member names of the other cluster. */
   readonly members: readonly string[];
 }
 
@@ -51,89 +51,90 @@ export class ForkWatch {
   readonly #deps: ForkWatchDeps;
   #fork: Fork | null = null;
   #seenAt: MonotonicMs | null = null;
-  #lookedAt: MonotonicMs | null = null;
+  #polledAt: MonotonicMs | null = null;
   #now: MonotonicMs | null = null;
-  #turn = 0;
-  /** Of the members of this node's ring that are not in the recovered one. */
-  readonly #checks = new Map<NodeId, Check>();
+  #pollIndex = 0;
+  /** Check results for the members that are not in the recovered layout. */
+  readonly #checks = new Map<NodeId, MemberCheck>();
   #checkedAt: MonotonicMs | null = null;
 
   constructor(deps: ForkWatchDeps) {
     this.#deps = deps;
   }
 
-  /** Another ring that came out of this one; null: none is known. */
+  /** The forked cluster, if one has been detected. */
   get fork(): Fork | null {
     return this.#fork;
   }
 
-  /** Whether this node adopts a layout that came out of a recovery; `present` is what it has. */
-  mayTake(shown: Layout, present: Layout): boolean {
+  /** Whether this node should adopt a layout produced by a forced recovery. */
+  mayTake(incoming: Layout, current: Layout): boolean {
     const { self } = this.#deps;
-    const here = memberById(shown, self.nodeId);
-    if (here !== undefined) return here.state !== 'lost';
-    if (memberById(present, self.nodeId) === undefined) return true;
-    const elsewhere = new Set(shown.members.filter((member) => member.state !== 'lost').map((member) => member.nodeId));
-    const others = present.members.filter(({ nodeId }) => nodeId !== self.nodeId && !elsewhere.has(nodeId));
-    this.#askOthers(others, present);
-    const withSelf = (condition: (check: Check | undefined) => boolean): ReadonlySet<NodeId> =>
+    const ownEntry = memberById(incoming, self.nodeId);
+    if (ownEntry !== undefined) return ownEntry.state !== 'lost';
+    if (memberById(current, self.nodeId) === undefined) return true;
+    const recoveredIds = new Set(
+      incoming.members.filter((member) => member.state !== 'lost').map((member) => member.nodeId),
+    );
+    const others = current.members.filter(({ nodeId }) => nodeId !== self.nodeId && !recoveredIds.has(nodeId));
+    this.#checkMembers(others, current);
+    const selectWithSelf = (condition: (check: MemberCheck | undefined) => boolean): ReadonlySet<NodeId> =>
       new Set([
         self.nodeId,
         ...others.map(({ nodeId }) => nodeId).filter((nodeId) => condition(this.#checks.get(nodeId))),
       ]);
     if (
       !servesWithout(
-        present,
-        withSelf((check) => (check?.silent ?? 0) < SILENT_MAX),
-        elsewhere,
+        current,
+        selectWithSelf((check) => (check?.silent ?? 0) < MAX_FAILED_CHECKS),
+        recoveredIds,
       )
     )
       return true;
     if (
       servesWithout(
-        present,
-        withSelf((check) => check?.isThere === true),
-        elsewhere,
+        current,
+        selectWithSelf((check) => check?.isThere === true),
+        recoveredIds,
       )
     )
-      this.noteFork(shown);
+      this.noteFork(incoming);
     return false;
   }
 
   /**
-   * What the failure detector knows isn't enough here: it asks only neighbours, and takes those it never heard of for
-   * up.
+   * Queries members directly, because the failure detector pings only neighbors and presumes all other nodes are up.
    */
-  #askOthers(others: readonly LayoutMember[], present: Layout): void {
+  #checkMembers(others: readonly LayoutMember[], current: Layout): void {
     const { exchange, times } = this.#deps;
     if (this.#checkedAt !== null && this.#now !== null && elapsedMs(this.#checkedAt, this.#now) < times.askTimeoutMs)
       return;
     this.#checkedAt = this.#now;
     for (const member of others) {
-      exchange.ask<'layout-fetch'>(member, { kind: 'layout-fetch' }, times.askTimeoutMs, (answer) => {
-        const silent = this.#checks.get(member.nodeId)?.silent ?? 0;
-        const layout = answer.kind === 'reply' ? answer.reply.layout : null;
-        const isThere = layout !== null && ['older', 'follows'].includes(descentOf(layout, present));
-        this.#checks.set(member.nodeId, { isThere, silent: isThere ? 0 : silent + 1 });
+      exchange.ask<'layout-fetch'>(member, { kind: 'layout-fetch' }, times.askTimeoutMs, (result) => {
+        const failures = this.#checks.get(member.nodeId)?.silent ?? 0;
+        const layout = result.kind === 'reply' ? result.reply.layout : null;
+        const isPresent = layout !== null && ['older', 'follows'].includes(descentOf(layout, current));
+        this.#checks.set(member.nodeId, { isThere: isPresent, silent: isPresent ? 0 : failures + 1 });
       });
     }
   }
 
-  noteFork(shown: Layout): void {
-    const isNew = this.#fork?.epoch !== shown.epoch;
+  noteFork(incoming: Layout): void {
+    const isNew = this.#fork?.epoch !== incoming.epoch;
     this.#seenAt = this.#now;
     this.#fork = {
-      epoch: shown.epoch,
-      members: shown.members.filter((member) => member.state !== 'lost').map((member) => member.name),
+      epoch: incoming.epoch,
+      members: incoming.members.filter((member) => member.state !== 'lost').map((member) => member.name),
     };
     if (!isNew) return;
     this.#deps.exchange.emit({
       kind: 'log',
       level: 'warn',
-      message: 'two rings: another one was recovered from the same members, and the two never merge',
+      message: 'Cluster fork detected: another cluster was recovered from the same members and cannot be merged',
       fields: {
         ownEpoch: this.#deps.keeper.layout?.epoch,
-        otherEpoch: shown.epoch,
+        otherEpoch: incoming.epoch,
         otherMembers: this.#fork.members.join(', '),
       },
     });
@@ -147,30 +148,30 @@ export class ForkWatch {
   tick(now: MonotonicMs): void {
     this.#now = now;
     const { forkLookMs } = this.#deps.times;
-    if (this.#fork !== null && this.#seenAt !== null && elapsedMs(this.#seenAt, now) > LOOKS_REMEMBERED * forkLookMs)
+    if (this.#fork !== null && this.#seenAt !== null && elapsedMs(this.#seenAt, now) > FORK_EXPIRY_POLLS * forkLookMs)
       this.#fork = null;
-    if (this.#lookedAt !== null && elapsedMs(this.#lookedAt, now) < forkLookMs) return;
-    this.#lookedAt = now;
+    if (this.#polledAt !== null && elapsedMs(this.#polledAt, now) < forkLookMs) return;
+    this.#polledAt = now;
     const { layout } = this.#deps.keeper;
     if (layout === null || layout.recoveries.length === 0) return;
-    const given = new Set(layout.recoveries.flatMap((recovery) => recovery.lost));
-    for (const member of layout.members) if (member.state !== 'lost') given.delete(member.advertise);
-    const address = [...given][this.#turn++ % given.size];
-    if (address !== undefined) this.#askAt(address, layout);
+    const lostAddresses = new Set(layout.recoveries.flatMap((recovery) => recovery.lost));
+    for (const member of layout.members) if (member.state !== 'lost') lostAddresses.delete(member.advertise);
+    const address = [...lostAddresses][this.#pollIndex++ % lostAddresses.size];
+    if (address !== undefined) this.#pollAddress(address, layout);
   }
 
-  #askAt(advertise: string, layout: Layout): void {
-    const { exchange, keeper, times } = this.#deps;
+  #pollAddress(advertise: string, layout: Layout): void {
+    const { exchange, keeper: layoutState, times } = this.#deps;
     exchange.ask<'layout-fetch'>(
       { advertise, nodeId: null },
       { kind: 'layout-fetch' },
       times.askTimeoutMs,
-      (answer) => {
-        if (answer.kind === 'none' || answer.reply.layout === null || keeper.layout !== layout) return;
-        const shown = answer.reply.layout;
-        if (descentOf(shown, layout) !== 'older') return void keeper.offer(shown, answer.from);
+      (result) => {
+        if (result.kind === 'none' || result.reply.layout === null || layoutState.layout !== layout) return;
+        const incoming = result.reply.layout;
+        if (descentOf(incoming, layout) !== 'older') return void layoutState.offer(incoming, result.from);
         exchange.ask<'layout-announce'>(
-          { advertise, nodeId: answer.from },
+          { advertise, nodeId: result.from },
           { kind: 'layout-announce', layout },
           times.askTimeoutMs,
           () => undefined,

@@ -1,38 +1,38 @@
 /**
- * Gossip queue: news about nodes that this node still has to pass on. Each piece rides on pings; the one told least
- * often goes first, and after multiplier * ceil(log10(n + 1)) tellings it has reached everybody with high probability.
+ * Queue of gossip updates to piggyback on pings. The least-transmitted update goes first. After multiplier *
+ * ceil(log10(n + 1)) transmissions it has reached every node with high probability and is dropped.
  *
- * Only the node is queued, not the text: what is sent is always the newest rumour known of it.
- * Cost: O(queue log queue) a ping; the queue is bounded by the members of the layout.
+ * Only node IDs are queued, so the latest state is always what gets sent. The queue is bounded by the member count.
+ * Cost: O(q log q) per ping for q queued updates.
  * Source: [SWIM] "Infection-Style Dissemination Component"; [memberlist] `queue.go`, `util.go` (retransmitLimit).
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 
 export class GossipQueue {
   readonly #multiplier: number;
-  readonly #tellings = new Map<NodeId, number>();
+  readonly #transmitCounts = new Map<NodeId, number>();
 
   constructor(multiplier: number) {
     this.#multiplier = multiplier;
   }
 
-  /** There is news of this node: it is to be told anew. */
+  /** Queues an update about the node and resets its transmit count. */
   push(nodeId: NodeId): void {
-    this.#tellings.set(nodeId, 0);
+    this.#transmitCounts.set(nodeId, 0);
   }
 
   get size(): number {
-    return this.#tellings.size;
+    return this.#transmitCounts.size;
   }
 
-  /** Up to `count` nodes to tell of now, in a ring of `members`. */
+  /** Returns up to `count` nodes to gossip about. `members` is the cluster size. */
   take(count: number, members: number): readonly NodeId[] {
     const limit = this.#multiplier * Math.ceil(Math.log10(members + 1));
-    const picked = [...this.#tellings].sort((a, b) => a[1] - b[1]).slice(0, count);
-    for (const [nodeId, tellings] of picked) {
-      if (tellings + 1 >= limit) this.#tellings.delete(nodeId);
-      else this.#tellings.set(nodeId, tellings + 1);
+    const selected = [...this.#transmitCounts].sort((a, b) => a[1] - b[1]).slice(0, count);
+    for (const [nodeId, transmitCount] of selected) {
+      if (transmitCount + 1 >= limit) this.#transmitCounts.delete(nodeId);
+      else this.#transmitCounts.set(nodeId, transmitCount + 1);
     }
-    return picked.map(([nodeId]) => nodeId);
+    return selected.map(([nodeId]) => nodeId);
   }
 }

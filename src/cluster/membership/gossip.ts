@@ -1,11 +1,11 @@
 /**
- * Gossip: what a ping says of this node and of others, and what comes of that which others say.
+ * Builds the gossip piggybacked on pings and applies the gossip received.
  *
- * Beside the news a ping carries what is held against anybody, first of all against its receiver, so that an accusation
- * lost on the way is heard again, and a wrong one is refuted by the next reply.
+ * In addition to queued updates, a ping carries the current suspicions, starting with any about its receiver. A lost
+ * suspicion is therefore repeated, and a false one is refuted in the next reply.
  *
- * Invariant: of itself a node believes nobody; it refutes with a higher incarnation, unless it is true that it goes.
- * Cost: a piece of news is told about 4 log10(n) times by each node; at most some 50 entries of 130 bytes a ping.
+ * A node never accepts gossip about itself. It refutes with a higher incarnation, unless it really is shutting down.
+ * Cost: each node sends an update about 4 log10(n) times, and a ping carries at most about 50 entries.
  * Source: [SWIM] "Infection-Style Dissemination Component"; protocol#liveness.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -18,8 +18,8 @@ import type { Exchange } from './exchange.ts';
 import { GossipQueue } from './gossip-queue.ts';
 import type { MemberTable } from './member-table.ts';
 
-/** Entries of each sort in one ping; about 130 bytes each. */
-const GOSSIP_ENTRIES_MAX = 16;
+/** Maximum entries per category in one ping. An entry is about 130 bytes. */
+const MAX_GOSSIP_ENTRIES = 16;
 
 export interface GossipDeps {
   readonly self: NodeRef;
@@ -31,11 +31,11 @@ export interface GossipDeps {
 }
 
 export interface GossipEvents {
-  /** A new process of this member was heard of. */
+  /** The member restarted. */
   onRenewed(nodeId: NodeId): void;
-  /** The member said itself that it is up. */
+  /** The member announced that it is alive. */
   onRefuted(nodeId: NodeId): void;
-  /** Somebody missed this node, which is up. */
+  /** A peer falsely suspected this node. */
   onAccused(): void;
 }
 
@@ -45,7 +45,7 @@ export class Gossip {
   readonly #queue: GossipQueue;
   #incarnation: number;
   #selfState: RumourState = 'alive';
-  #troubledOffset = 0;
+  #unhealthyOffset = 0;
 
   constructor(deps: GossipDeps, events: GossipEvents) {
     this.#deps = deps;
@@ -58,98 +58,101 @@ export class Gossip {
     return this.#incarnation;
   }
 
-  /** What this node says of itself. */
+  /** The state that this node advertises for itself. */
   get selfState(): RumourState {
     return this.#selfState;
   }
 
-  /** Pieces of news that this node still has to pass on. */
+  /** Number of queued updates. */
   get waiting(): number {
     return this.#queue.size;
   }
 
-  /** This node itself is news. */
+  /** Queues an update about this node. */
   pushSelf(): void {
     this.#queue.push(this.#deps.self.nodeId);
   }
 
-  /** From now on this node says that it goes. */
+  /** Starts advertising that this node is shutting down. */
   goes(state: 'restarting' | 'left'): void {
     this.#selfState = state;
   }
 
-  /** It said that it goes, and is up after all: only a higher incarnation is believed. */
+  /** Advertises `alive` again. Overriding the announced shutdown requires a higher incarnation. */
   comesBack(): void {
     this.#selfState = 'alive';
     this.#incarnation += 1;
     this.pushSelf();
   }
 
-  /** What this node found out about a member: passed on, and logged. */
+  /** Queues and logs a locally detected state change. */
   warnOf(nodeId: NodeId, message: string): void {
     this.#queue.push(nodeId);
     this.#log('warn', message, nodeId);
   }
 
-  /** Takes in what another node says; returns the nodes of which it had something old to say. */
+  /** Applies received gossip. Returns the nodes for which the sender's state is stale. */
   hear(entries: readonly GossipEntry[], now: MonotonicMs): readonly NodeId[] {
     const { self, table } = this.#deps;
     const corrections: NodeId[] = [];
     for (const entry of entries) {
       if (entry.nodeId === self.nodeId) {
-        this.#hearOfSelf(entry);
+        this.#applyEntryAboutSelf(entry);
         continue;
       }
-      const before = table.state(entry.nodeId);
-      const bootBefore = table.boot(entry.nodeId);
+      const previousState = table.state(entry.nodeId);
+      const previousBoot = table.boot(entry.nodeId);
       const outcome = table.hear(entry, now);
       if (outcome === 'correction') corrections.push(entry.nodeId);
-      if (outcome !== 'news') continue;
+      if (outcome !== 'updated') continue;
       this.#queue.push(entry.nodeId);
-      if (bootBefore !== 0 && table.boot(entry.nodeId) !== bootBefore) this.#events.onRenewed(entry.nodeId);
-      const after = table.state(entry.nodeId);
-      if (after === 'alive') this.#events.onRefuted(entry.nodeId);
-      if (after !== before)
+      if (previousBoot !== 0 && table.boot(entry.nodeId) !== previousBoot) this.#events.onRenewed(entry.nodeId);
+      const newState = table.state(entry.nodeId);
+      if (newState === 'alive') this.#events.onRefuted(entry.nodeId);
+      if (newState !== previousState)
         this.#log(
-          after === 'alive' ? 'info' : 'warn',
-          after === 'alive' ? 'a member is back' : 'a member is said not to be up',
+          newState === 'alive' ? 'info' : 'warn',
+          newState === 'alive' ? 'Member is up again' : 'Member reported unavailable',
           entry.nodeId,
         );
     }
-    return corrections.slice(0, GOSSIP_ENTRIES_MAX);
+    return corrections.slice(0, MAX_GOSSIP_ENTRIES);
   }
 
-  /** This node itself, what is held against the receiver, what it has wrong, the news, and a turn of other troubles. */
+  /**
+   * Selects the entries for a ping: this node, any suspicion of the receiver, corrections, queued updates, and a
+   * rotating sample of other unhealthy members.
+   */
   entriesFor(to: NodeId | null, corrections: readonly NodeId[]): readonly GossipEntry[] {
     const { self, table } = this.#deps;
-    const chosen = new Set<NodeId>();
-    if (to !== null && table.state(to) !== 'alive') chosen.add(to);
-    for (const nodeId of corrections) chosen.add(nodeId);
-    for (const nodeId of this.#queue.take(GOSSIP_ENTRIES_MAX, table.others.length + 1)) chosen.add(nodeId);
-    const { troubled } = table;
-    for (let i = 0; i < Math.min(GOSSIP_ENTRIES_MAX, troubled.length); i++) {
-      const nodeId = troubled[(this.#troubledOffset + i) % troubled.length];
-      if (nodeId !== undefined) chosen.add(nodeId);
+    const selected = new Set<NodeId>();
+    if (to !== null && table.state(to) !== 'alive') selected.add(to);
+    for (const nodeId of corrections) selected.add(nodeId);
+    for (const nodeId of this.#queue.take(MAX_GOSSIP_ENTRIES, table.others.length + 1)) selected.add(nodeId);
+    const { troubled: unhealthy } = table;
+    for (let i = 0; i < Math.min(MAX_GOSSIP_ENTRIES, unhealthy.length); i++) {
+      const nodeId = unhealthy[(this.#unhealthyOffset + i) % unhealthy.length];
+      if (nodeId !== undefined) selected.add(nodeId);
     }
-    this.#troubledOffset += 1;
-    chosen.delete(self.nodeId);
+    this.#unhealthyOffset += 1;
+    selected.delete(self.nodeId);
     const entries: GossipEntry[] = [
       { ...self, incarnation: this.#incarnation, state: this.#selfState, accusers: [], downForMs: 0 },
     ];
-    for (const nodeId of chosen) {
+    for (const nodeId of selected) {
       const entry = table.gossipEntry(nodeId);
       if (entry !== null) entries.push(entry);
     }
     return entries;
   }
 
-  #hearOfSelf(entry: GossipEntry): void {
+  #applyEntryAboutSelf(entry: GossipEntry): void {
     if (entry.incarnation > this.#incarnation) {
       this.#deps.exchange.emit({
-        kind: 'identity-doubled',
+        kind: 'duplicate-identity',
         detail:
-          `another process runs with the identity of this node (its incarnation is ${entry.incarnation}, here it ` +
-          `is ${this.#incarnation}): its disk was copied`,
+          `another process has this node's identity (incarnation ${entry.incarnation}, local incarnation ` +
+          `${this.#incarnation}); the data directory was probably cloned`,
       });
       return;
     }

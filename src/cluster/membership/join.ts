@@ -1,19 +1,18 @@
 /**
- * Join: how this node becomes a member, and becomes one again when it was dropped while away.
+ * Joins this node to a cluster, or rejoins it after it was removed while offline.
  *
  * ```
- *   searching --a seed knows a ring--> FIND_SUCCESSOR --> asking (JOIN to that successor, pinged from now on)
- *      ^   \                                                |          |
- *      |    +--no ring, all initial nodes promised--> found |          | the layout names this node: member
- *      +--------------- it is silent or of no use ----------+          v
+ *   discovery --a seed is in a cluster--> FIND_SUCCESSOR --> JOIN to the successor --layout includes node--> member
+ *      ^   \                                                     |
+ *      |    +--no cluster, all initial nodes promised--> bootstrap
+ *      +------------------- no reply or timeout -----------------+
  * ```
- * JOIN is repeated until the layout has this node, because what a steward remembers of joiners is volatile; seeds and
- * known members take turns.
+ * JOIN is repeated until the layout includes this node, because the layout leader does not persist pending joins.
  *
- * A node whose name another nodeId has taken over while it ran doesn't come back: one of both has to give way. One that
- * was started again and finds the other registered at its own address takes the name back, because a process that
- * listens there shows that the other has gone. So a disk that was missing at one start serves again at the next. It
- * does so once: should the other live after all, the second one to lose the name gives way.
+ * If another nodeId takes over this node's name while it is running, this node does not rejoin. If it restarts and
+ * finds the other nodeId registered at its own address, it reclaims the name, because holding the address proves that
+ * the other process is gone. This lets a disk that was missing at one start serve again at the next. The name is
+ * reclaimed only once, so two live nodes cannot keep replacing each other.
  * Source: [Chord] "Node Joins"; protocol#liveness, protocol#bootstrap.
  */
 import type { ErrorCode } from '../../common/domain/error-catalogue.ts';
@@ -37,16 +36,16 @@ import type { MembershipOptions } from './membership-options.ts';
 
 export type JoinCommand = Extract<MembershipEvent, { kind: 'join' }>;
 
-/** Milliseconds without a ring after which the log says what may be wrong. */
-const NO_RING_WARN_MS = 10_000;
-const NO_RING_ADVICE =
-  'the first nodes of a ring all need the same --join list in the same order, themselves included, and its ' +
-  'length as --bootstrap-expect';
-const NO_ANSWER_ADVICE =
-  'a node answers when it runs, --join has its address, and both have the same cluster secret: give this node a ' +
-  "copy of the file with the other's, --cluster-secret-file FILE";
-/** Members of its last layout that a dropped node asks besides the seeds. */
-const KNOWN_MEMBERS_MAX = 8;
+/** Time without finding a cluster before a troubleshooting hint is logged. */
+const NO_CLUSTER_WARN_MS = 10_000;
+const NO_CLUSTER_ADVICE =
+  'start all initial nodes with the same --join list (including themselves, in the same order) and set ' +
+  '--bootstrap-expect to its length';
+const NO_RESPONSE_ADVICE =
+  'check that the seed is running, that --join has its address, and that both nodes use the same cluster secret ' +
+  '(--cluster-secret-file FILE)';
+/** Maximum members of its last layout that a removed node contacts in addition to the seeds. */
+const MAX_KNOWN_MEMBERS = 8;
 
 export interface JoinDeps {
   readonly options: MembershipOptions;
@@ -58,49 +57,46 @@ export interface JoinDeps {
   readonly notes: MembershipMetrics;
 }
 
-interface Order {
+interface JoinTask {
   readonly seeds: readonly string[];
   readonly whenMember: JoinCommand['whenMember'];
-  /** Until when a seed has to know a ring; null: for ever. */
+  /** Deadline for finding a cluster, or null to retry forever. */
   readonly deadline: MonotonicMs | null;
   readonly beganAt: MonotonicMs;
 }
 
-/** The member that JOIN goes to. */
+/** The member that receives JOIN requests. */
 interface Contact {
   readonly target: PeerTarget;
-  /** Whose hand may give this node its first layout. */
+  /** The node from which to fetch the first layout. */
   readonly giver: PeerTarget;
   readonly until: MonotonicMs;
 }
 
 export class Join {
   readonly #deps: JoinDeps;
-  #order: Order | null = null;
+  #task: JoinTask | null = null;
   #contact: Contact | null = null;
-  /** Questions of the present round that are not settled. */
-  #asked = 0;
-  #nextAt: MonotonicMs | null = null;
-  /** Someone knew a ring in this process life: then this node never founds one. */
-  #isRingKnown = false;
+  /** Outstanding queries in the current discovery round. */
+  #outstandingQueries = 0;
+  #nextAttemptAt: MonotonicMs | null = null;
+  /** Once this process has seen an existing cluster, it never bootstraps one. */
+  #hasSeenCluster = false;
   #failure: string | null = null;
-  /**
-   * Where this node met itself under another name than its own. That may be a balancer's address, so it is only
-   * reported.
-   */
-  #ownOtherAddress: string | null = null;
-  /** Seeds that didn't answer when they were last asked, and why. */
-  readonly #silentSeeds = new Map<string, string>();
+  /** A seed address that led back to this node. It may be a load balancer, so it is only reported. */
+  #selfAlias: string | null = null;
+  /** Seeds whose last query failed, with the reason. */
+  readonly #failedSeeds = new Map<string, string>();
   #hasWarned = false;
   /**
-   * Not a full member yet: a node of its name is then the one that it is to replace, back because the move was given
-   * up.
+   * True until this node is a full member. For a candidate, a member with the same name is the node it was replacing,
+   * restored by an aborted rebalance.
    */
   #isCandidate: boolean;
-  /** It was a member of the ring's present layout in this process life. */
+  /** Whether this process has been a member of the cluster's current layout. */
   #hasServed = false;
-  /** When a member that meets nobody it knows asks who lives at the old addresses. */
-  #hailAt: MonotonicMs | null = null;
+  /** When to next probe the addresses of the last known members. */
+  #nextProbeAt: MonotonicMs | null = null;
 
   constructor(deps: JoinDeps) {
     this.#deps = deps;
@@ -108,179 +104,184 @@ export class Join {
       keeper: { layout },
       options: { self },
     } = deps;
-    const here = layout === null ? undefined : memberById(layout, self.nodeId);
-    this.#isCandidate = layout === null || here?.state === 'joining';
+    const ownEntry = layout === null ? undefined : memberById(layout, self.nodeId);
+    this.#isCandidate = layout === null || ownEntry?.state === 'joining';
   }
 
-  /** A member that doesn't look for another ring. */
+  /** Whether this node is a member and is not trying to join another cluster. */
   get isAtRest(): boolean {
-    return this.#hasServed && (this.#order === null || this.#order.whenMember === 'stay');
+    return this.#hasServed && (this.#task === null || this.#task.whenMember === 'stay');
   }
 
   get isUnderWay(): boolean {
-    return this.#order !== null;
+    return this.#task !== null;
   }
 
-  /** In words: for whom it waits, or why it gave up. */
+  /** Describes what the join is waiting for, or why it failed. */
   get detail(): string {
     const { bootstrap } = this.#deps;
-    if (this.#order === null) return this.#failure ?? '';
-    if (this.#contact !== null) return `asked ${this.#contact.target.advertise} to join, waits for the layout`;
-    if (bootstrap.refusal !== null) return `no ring found, and founding one is not permitted: ${bootstrap.refusal}`;
-    const notes = [...this.#silentSeeds].map(([seed, why]) => `; ${seed} doesn't answer: ${why}`);
-    if (this.#ownOtherAddress !== null)
-      notes.push(
-        `; ${this.#ownOtherAddress} is this node itself, which --join has to call ${this.#deps.options.self.name}`,
-      );
+    if (this.#task === null) return this.#failure ?? '';
+    if (this.#contact !== null)
+      return `sent a join request to ${this.#contact.target.advertise}; waiting for the layout`;
+    if (bootstrap.refusal !== null) return `no cluster found, and bootstrap is not authorized: ${bootstrap.refusal}`;
+    const hints = [...this.#failedSeeds].map(([seed, reason]) => `; no response from ${seed}: ${reason}`);
+    if (this.#selfAlias !== null)
+      hints.push(`; ${this.#selfAlias} is this node, which --join must list as ${this.#deps.options.self.name}`);
     if (bootstrap.waitsFor.length > 0)
-      return `no ring found, founding waits for ${bootstrap.waitsFor.join(', ')}${notes.join('')}`;
-    return `looks for a ring through ${this.#order.seeds.join(', ') || 'known members'}${notes.join('')}`;
+      return `no cluster found; bootstrap is waiting for ${bootstrap.waitsFor.join(', ')}${hints.join('')}`;
+    return `searching for a cluster through ${this.#task.seeds.join(', ') || 'known members'}${hints.join('')}`;
   }
 
   begin(command: JoinCommand, now: MonotonicMs): void {
-    const { keeper } = this.#deps;
-    if (keeper.isMember && command.whenMember === 'stay') {
+    const { keeper: layoutState } = this.#deps;
+    if (layoutState.isMember && command.whenMember === 'stay') {
       this.#deps.exchange.emit({ kind: 'joined' });
       return;
     }
-    this.#deps.bootstrap.begin(keeper.layout === null ? command.initialNames : []);
+    this.#deps.bootstrap.begin(layoutState.layout === null ? command.initialNames : []);
     const seeds = [...new Set([...command.seeds, ...command.initialNames])];
-    const whenMember = keeper.isMember ? command.whenMember : 'stay';
+    const whenMember = layoutState.isMember ? command.whenMember : 'stay';
     this.#start(
       { seeds, whenMember, deadline: command.timeoutMs === null ? null : plusMs(now, command.timeoutMs), beganAt: now },
       now,
     );
   }
 
-  /** Founds a ring of this node alone. */
+  /** Bootstraps a single-node cluster. */
   found(now: MonotonicMs): void {
-    const { bootstrap, exchange, keeper } = this.#deps;
-    if (keeper.isMember) exchange.emit({ kind: 'joined' });
-    else if (keeper.layout !== null)
-      this.#fail('DHT_ERR_CONFLICT', 'this node knows a ring; it can only join that again');
+    const { bootstrap, exchange, keeper: layoutState } = this.#deps;
+    if (layoutState.isMember) exchange.emit({ kind: 'joined' });
+    else if (layoutState.layout !== null)
+      this.#fail('DHT_ERR_CONFLICT', 'this node previously belonged to a cluster and can only rejoin it');
     else if (!bootstrap.isPermitted)
-      this.#fail('DHT_ERR_CONFLICT', 'this node may found a ring only together with its installation');
+      this.#fail('DHT_ERR_CONFLICT', 'this node can bootstrap a cluster only as part of its installation');
     else if (bootstrap.promised !== null)
-      this.#fail('DHT_ERR_CONFLICT', 'this node promised to follow another founder');
+      this.#fail('DHT_ERR_CONFLICT', 'this node has promised to follow another bootstrap node');
     else {
       this.#start({ seeds: [], whenMember: 'stay', deadline: null, beganAt: now }, now);
-      this.#takeFounding(bootstrap.foundingOf([]), now);
+      this.#adoptInitialLayout(bootstrap.foundingOf([]), now);
     }
   }
 
   stop(): void {
-    this.#order = null;
+    this.#task = null;
     this.#contact = null;
   }
 
-  /** Whether a layout may be this node's first one. */
+  /** Whether this node may adopt `layout` as its first layout. */
   mayTakeFirst(layout: Layout, from: NodeId | null): boolean {
     const { bootstrap, options } = this.#deps;
-    if (this.#order === null || memberById(layout, options.self.nodeId) === undefined) return false;
+    if (this.#task === null || memberById(layout, options.self.nodeId) === undefined) return false;
     return from === options.self.nodeId || bootstrap.mayFollow(layout.clusterId, from);
   }
 
   layoutChanged(layout: Layout | null, now: MonotonicMs): void {
-    const { exchange, notes, options } = this.#deps;
-    this.#nextAt = now;
+    const { exchange, notes: metrics, options } = this.#deps;
+    this.#nextAttemptAt = now;
     this.#contact = null;
     if (layout === null) {
-      if (this.#order !== null) this.#order = { ...this.#order, whenMember: 'stay' };
+      if (this.#task !== null) this.#task = { ...this.#task, whenMember: 'stay' };
       return;
     }
-    const here = memberById(layout, options.self.nodeId);
-    if (here !== undefined) this.#isCandidate = here.state === 'joining';
-    if (here === undefined) this.#dropped(layout, now);
-    else if (here.state === 'member' && this.#order !== null) {
-      this.#order = null;
+    const ownEntry = memberById(layout, options.self.nodeId);
+    if (ownEntry !== undefined) this.#isCandidate = ownEntry.state === 'joining';
+    if (ownEntry === undefined) this.#onRemoved(layout, now);
+    else if (ownEntry.state === 'member' && this.#task !== null) {
+      this.#task = null;
       this.#hasServed = true;
-      notes.joinAttempted('ok');
+      metrics.joinAttempted('ok');
       exchange.emit({ kind: 'joined' });
     }
   }
 
   tick(now: MonotonicMs): void {
-    const { keeper, options } = this.#deps;
+    const { keeper: layoutState, options } = this.#deps;
     this.#hasServed ||= this.#isServing();
-    if (keeper.isMember && !this.#hasServed) this.#hail(now);
-    const order = this.#order;
-    if (order === null || keeper.isChanging || (this.#nextAt !== null && !isAtOrAfter(now, this.#nextAt))) return;
-    if (keeper.isMember && order.whenMember === 'stay') return;
-    if (this.#contact === null && order.deadline !== null && isAtOrAfter(now, order.deadline)) {
-      this.#fail('DHT_ERR_NO_SEED_ANSWERED', `none of ${order.seeds.join(', ')} knows a ring`);
+    if (layoutState.isMember && !this.#hasServed) this.#probeKnownAddresses(now);
+    const task = this.#task;
+    if (
+      task === null ||
+      layoutState.isChanging ||
+      (this.#nextAttemptAt !== null && !isAtOrAfter(now, this.#nextAttemptAt))
+    )
+      return;
+    if (layoutState.isMember && task.whenMember === 'stay') return;
+    if (this.#contact === null && task.deadline !== null && isAtOrAfter(now, task.deadline)) {
+      this.#fail('DHT_ERR_NO_SEED_ANSWERED', `no cluster found through ${task.seeds.join(', ')}`);
       return;
     }
-    this.#nextAt = plusMs(now, options.times.retryMs);
-    this.#warnWithoutRing(order, now);
+    this.#nextAttemptAt = plusMs(now, options.times.retryMs);
+    this.#warnIfNoCluster(task, now);
     if (this.#contact !== null && isAtOrAfter(now, this.#contact.until)) this.#contact = null;
-    if (this.#contact !== null) this.#askToJoin(this.#contact);
-    else if (this.#asked === 0) this.#search(order, [...new Set([...order.seeds, ...this.#knownMembers()])], now);
+    if (this.#contact !== null) this.#sendJoin(this.#contact);
+    else if (this.#outstandingQueries === 0)
+      this.#discover(task, [...new Set([...task.seeds, ...this.#listKnownMembers()])], now);
   }
 
-  #warnWithoutRing(order: Order, now: MonotonicMs): void {
+  #warnIfNoCluster(task: JoinTask, now: MonotonicMs): void {
     if (
       this.#hasWarned ||
-      this.#isRingKnown ||
+      this.#hasSeenCluster ||
       this.#deps.keeper.layout !== null ||
-      !isAtOrAfter(now, plusMs(order.beganAt, NO_RING_WARN_MS))
+      !isAtOrAfter(now, plusMs(task.beganAt, NO_CLUSTER_WARN_MS))
     )
       return;
     this.#hasWarned = true;
     this.#deps.exchange.emit({
       kind: 'log',
       level: 'warn',
-      message: 'no ring to join yet',
-      fields: { detail: this.detail, advice: this.#silentSeeds.size > 0 ? NO_ANSWER_ADVICE : NO_RING_ADVICE },
+      message: 'No cluster found yet',
+      fields: { detail: this.detail, advice: this.#failedSeeds.size > 0 ? NO_RESPONSE_ADVICE : NO_CLUSTER_ADVICE },
     });
   }
 
-  // ----------------------------------------------------------------------------------------------------- searching
+  // ----------------------------------------------------------------------------------------------------- discovery
 
-  #search(order: Order, addresses: readonly string[], now: MonotonicMs): void {
-    const { bootstrap, exchange, notes, options } = this.#deps;
+  #discover(task: JoinTask, addresses: readonly string[], now: MonotonicMs): void {
+    const { bootstrap, exchange, notes: metrics, options } = this.#deps;
     const others = addresses.filter((address) => !bootstrap.isSelf(address));
-    this.#asked = others.length;
+    this.#outstandingQueries = others.length;
     bootstrap.beginRound();
     for (const advertise of others) {
       exchange.ask<'who-are-you'>(
         { advertise, nodeId: null },
         { kind: 'who-are-you', from: options.self },
         options.times.askTimeoutMs,
-        (answer, at) => {
-          this.#asked -= 1;
-          if (this.#order !== order) return;
-          this.#silentSeeds.delete(advertise);
-          if (answer.kind === 'reply') this.#heard(advertise, answer.reply);
+        (result, at) => {
+          this.#outstandingQueries -= 1;
+          if (this.#task !== task) return;
+          this.#failedSeeds.delete(advertise);
+          if (result.kind === 'reply') this.#onSeedReply(advertise, result.reply);
           else {
-            this.#silentSeeds.set(advertise, answer.detail);
-            notes.joinAttempted(answer.failure === 'wrong-node' ? 'rejected' : 'unreachable');
-            if (answer.failure === 'wrong-node') this.#heardForeign(advertise);
+            this.#failedSeeds.set(advertise, result.detail);
+            metrics.joinAttempted(result.failure === 'wrong-node' ? 'rejected' : 'unreachable');
+            if (result.failure === 'wrong-node') this.#onForeignCluster(advertise);
           }
-          if (this.#asked === 0) this.#roundEnded(at);
+          if (this.#outstandingQueries === 0) this.#onRoundEnd(at);
         },
       );
     }
-    if (others.length === 0) this.#roundEnded(now);
+    if (others.length === 0) this.#onRoundEnd(now);
   }
 
-  #roundEnded(now: MonotonicMs): void {
-    const { bootstrap, keeper } = this.#deps;
-    if (this.#isRingKnown || keeper.layout !== null || keeper.isChanging) return;
-    const founding = bootstrap.founding();
-    if (founding === null) return;
-    if (bootstrap.isPermitted) this.#takeFounding(founding, now);
-    else this.#deps.exchange.emit({ kind: 'ask-to-found' });
+  #onRoundEnd(now: MonotonicMs): void {
+    const { bootstrap, keeper: layoutState } = this.#deps;
+    if (this.#hasSeenCluster || layoutState.layout !== null || layoutState.isChanging) return;
+    const initialLayout = bootstrap.founding();
+    if (initialLayout === null) return;
+    if (bootstrap.isPermitted) this.#adoptInitialLayout(initialLayout, now);
+    else this.#deps.exchange.emit({ kind: 'authorize-bootstrap' });
   }
 
-  #takeFounding(founding: Layout, now: MonotonicMs): void {
-    const { exchange, keeper, options } = this.#deps;
-    keeper.offer(founding, options.self.nodeId);
-    keeper.whenSettled(() => {
-      for (const { nodeId, advertise } of founding.members) {
+  #adoptInitialLayout(initialLayout: Layout, now: MonotonicMs): void {
+    const { exchange, keeper: layoutState, options } = this.#deps;
+    layoutState.offer(initialLayout, options.self.nodeId);
+    layoutState.whenSettled(() => {
+      for (const { nodeId, advertise } of initialLayout.members) {
         if (nodeId === options.self.nodeId) continue;
         exchange.ask<'layout-announce'>(
           { nodeId, advertise },
-          { kind: 'layout-announce', layout: founding },
+          { kind: 'layout-announce', layout: initialLayout },
           options.times.askTimeoutMs,
           () => undefined,
         );
@@ -288,56 +289,59 @@ export class Join {
     }, now);
   }
 
-  #heard(address: string, reply: WhoAreYouReply): void {
-    const { bootstrap, keeper, options } = this.#deps;
+  #onSeedReply(address: string, reply: WhoAreYouReply): void {
+    const { bootstrap, keeper: layoutState, options } = this.#deps;
     if (reply.from.nodeId === options.self.nodeId) {
-      this.#ownOtherAddress = address;
+      this.#selfAlias = address;
       return;
     }
     if (reply.state === 'empty' || reply.clusterId === null) {
       this.#deps.notes.joinAttempted('no_ring');
-      if (keeper.layout === null) bootstrap.heardEmpty(address, reply);
+      if (layoutState.layout === null) bootstrap.heardEmpty(address, reply);
       return;
     }
-    this.#isRingKnown = true;
-    if (this.#contact !== null || keeper.isChanging) return;
-    if (keeper.layout !== null && this.#isSettledByRing(keeper.layout, reply)) return;
+    this.#hasSeenCluster = true;
+    if (this.#contact !== null || layoutState.isChanging) return;
+    if (layoutState.layout !== null && this.#resolveWithExistingLayout(layoutState.layout, reply)) return;
     const seed: PeerTarget = { advertise: address, nodeId: reply.from.nodeId };
-    const giver = bootstrap.mayFollow(reply.clusterId, null) ? null : bootstrap.founder;
-    this.#findSuccessor(seed, giver);
+    const layoutSource = bootstrap.mayFollow(reply.clusterId, null) ? null : bootstrap.founder;
+    this.#findSuccessor(seed, layoutSource);
   }
 
-  /** For a node that has a layout: whether the seed's ring already answers the order. */
-  #isSettledByRing(layout: Layout, reply: WhoAreYouReply): boolean {
-    const { exchange, keeper, notes } = this.#deps;
+  /** Resolves the join for a node that already has a layout. Returns false if it must rejoin the seed's cluster. */
+  #resolveWithExistingLayout(layout: Layout, reply: WhoAreYouReply): boolean {
+    const { exchange, keeper: layoutState, notes: metrics } = this.#deps;
     if (reply.clusterId === layout.clusterId) {
-      if (!keeper.isMember) return false;
-      this.#order = null;
-      notes.joinAttempted('ok');
+      if (!layoutState.isMember) return false;
+      this.#task = null;
+      metrics.joinAttempted('ok');
       exchange.emit({ kind: 'joined' });
       return true;
     }
-    this.#heardForeign(reply.from.name);
+    this.#onForeignCluster(reply.from.name);
     return true;
   }
 
-  /** At that address lives a node of another ring: for it this node gives up its own, if that may be. */
-  #heardForeign(address: string): void {
-    const { keeper } = this.#deps;
-    const { layout } = keeper;
-    this.#isRingKnown = true;
-    if (layout === null || keeper.isChanging || this.#order === null || this.#order.whenMember === 'stay') return;
+  /** Handles a seed in another cluster. Abandons the local cluster if requested and if it is an empty single node. */
+  #onForeignCluster(address: string): void {
+    const { keeper: layoutState } = this.#deps;
+    const { layout } = layoutState;
+    this.#hasSeenCluster = true;
+    if (layout === null || layoutState.isChanging || this.#task === null || this.#task.whenMember === 'stay') return;
     const isAlone =
-      keeper.isMember && layout.members.length === 1 && layout.phase === 'stable' && keeper.slot.accepted === null;
-    if (this.#order.whenMember === 'compare' || !isAlone)
-      this.#fail('DHT_ERR_CONFLICT', `this node is in a ring already, ${address} in another`);
+      layoutState.isMember &&
+      layout.members.length === 1 &&
+      layout.phase === 'stable' &&
+      layoutState.slot.accepted === null;
+    if (this.#task.whenMember === 'compare' || !isAlone)
+      this.#fail('DHT_ERR_CONFLICT', `this node is already in a cluster, and ${address} is in another cluster`);
     else
-      keeper.abandon(layout, () => {
-        this.#fail('DHT_ERR_CONFLICT', `this node's own ring holds objects, ${address} is in another ring`);
+      layoutState.abandon(layout, () => {
+        this.#fail('DHT_ERR_CONFLICT', `this node's cluster holds objects, and ${address} is in another cluster`);
       });
   }
 
-  #findSuccessor(seed: PeerTarget, giver: PeerTarget | null): void {
+  #findSuccessor(seed: PeerTarget, layoutSource: PeerTarget | null): void {
     const { bootstrap, exchange, options } = this.#deps;
     const address = parseAddress(options.self.name);
     if (address === null) return;
@@ -346,76 +350,77 @@ export class Join {
       seed,
       { kind: 'find-successor', position, hops: 0 },
       options.times.askTimeoutMs,
-      (answer, now) => {
-        if (answer.kind === 'none') this.#deps.notes.joinAttempted('unreachable');
-        if (answer.kind === 'none' || this.#order === null || this.#contact !== null) return;
-        const { node } = answer.reply;
+      (result, now) => {
+        if (result.kind === 'none') this.#deps.notes.joinAttempted('unreachable');
+        if (result.kind === 'none' || this.#task === null || this.#contact !== null) return;
+        const { node } = result.reply;
         const target = bootstrap.isSelf(node.advertise) || bootstrap.isSelf(node.name) ? seed : node;
-        this.#contact = { target, giver: giver ?? target, until: plusMs(now, options.times.contactMs) };
-        this.#nextAt = plusMs(now, options.times.retryMs);
-        this.#askToJoin(this.#contact);
+        this.#contact = { target, giver: layoutSource ?? target, until: plusMs(now, options.times.contactMs) };
+        this.#nextAttemptAt = plusMs(now, options.times.retryMs);
+        this.#sendJoin(this.#contact);
       },
     );
   }
 
-  // -------------------------------------------------------------------------------------------------------- asking
+  // ------------------------------------------------------------------------------------------------- join requests
 
-  #askToJoin(contact: Contact): void {
-    const { exchange, notes, options, watch } = this.#deps;
+  #sendJoin(contact: Contact): void {
+    const { exchange, notes: metrics, options, watch: failureDetector } = this.#deps;
     const { self, zone, weight, ring, times } = options;
-    watch.ping(contact.target, () => undefined);
+    failureDetector.ping(contact.target, () => undefined);
     exchange.ask<'join'>(
       contact.target,
       { kind: 'join', node: self, zone, weight, keyBits: ring.keyBits },
       times.askTimeoutMs,
-      (answer) => {
-        if (this.#contact !== contact || this.#order === null) return;
-        if (answer.kind === 'none') {
-          notes.joinAttempted('unreachable');
+      (result) => {
+        if (this.#contact !== contact || this.#task === null) return;
+        if (result.kind === 'none') {
+          metrics.joinAttempted('unreachable');
           this.#contact = null;
           return;
         }
-        switch (answer.reply.state) {
+        switch (result.reply.state) {
           case 'accepted':
             return;
           case 'member':
             this.#fetch(contact.giver);
             return;
           case 'refused':
-            notes.joinAttempted('rejected');
-            this.#fail('DHT_ERR_CONFLICT', answer.reply.detail);
+            metrics.joinAttempted('rejected');
+            this.#fail('DHT_ERR_CONFLICT', result.reply.detail);
             return;
         }
       },
     );
   }
 
-  #fetch(giver: PeerTarget): void {
-    const { exchange, keeper, options } = this.#deps;
-    exchange.ask<'layout-fetch'>(giver, { kind: 'layout-fetch' }, options.times.askTimeoutMs, (answer) => {
-      if (answer.kind === 'reply' && answer.reply.layout !== null) keeper.offer(answer.reply.layout, answer.from);
+  #fetch(layoutSource: PeerTarget): void {
+    const { exchange, keeper: layoutState, options } = this.#deps;
+    exchange.ask<'layout-fetch'>(layoutSource, { kind: 'layout-fetch' }, options.times.askTimeoutMs, (result) => {
+      if (result.kind === 'reply' && result.reply.layout !== null) layoutState.offer(result.reply.layout, result.from);
     });
   }
 
-  // -------------------------------------------------------------------------------------------------------- others
+  // ------------------------------------------------------------------------------------------------------- helpers
 
-  #start(order: Order, now: MonotonicMs): void {
-    const { keeper } = this.#deps;
+  #start(task: JoinTask, now: MonotonicMs): void {
+    const { keeper: layoutState } = this.#deps;
     this.#failure = null;
     this.#contact = null;
-    this.#order = order;
-    this.#nextAt = now;
-    if (keeper.layout !== null && !keeper.isMember && this.#isReplaced(keeper.layout)) this.#replaced(keeper.layout);
+    this.#task = task;
+    this.#nextAttemptAt = now;
+    if (layoutState.layout !== null && !layoutState.isMember && this.#isReplaced(layoutState.layout))
+      this.#onReplaced(layoutState.layout);
   }
 
-  /** The newest layout doesn't have this node: it asks to be a member again, unless it was replaced. */
-  #dropped(layout: Layout, now: MonotonicMs): void {
-    if (this.#isReplaced(layout)) this.#replaced(layout);
-    else if (this.#order === null) {
+  /** Rejoins after being removed from the layout, unless another node has replaced this one. */
+  #onRemoved(layout: Layout, now: MonotonicMs): void {
+    if (this.#isReplaced(layout)) this.#onReplaced(layout);
+    else if (this.#task === null) {
       this.#deps.exchange.emit({
         kind: 'log',
         level: 'warn',
-        message: 'no member of the newest layout, asks to join again',
+        message: 'Node is not in the latest layout; rejoining',
         fields: { epoch: layout.epoch },
       });
       this.#start({ seeds: [], whenMember: 'stay', deadline: null, beganAt: now }, now);
@@ -424,12 +429,12 @@ export class Join {
 
   #isReplaced(layout: Layout): boolean {
     const { self } = this.#deps.options;
-    const namesake = namesakeOf(layout, self);
-    if (namesake === null || this.#isCandidate) return false;
-    return this.#hasServed || namesake.advertise !== self.advertise;
+    const replacement = namesakeOf(layout, self);
+    if (replacement === null || this.#isCandidate) return false;
+    return this.#hasServed || replacement.advertise !== self.advertise;
   }
 
-  /** A member, and a majority of the voters has the same layout: this node isn't just back with an old one. */
+  /** Whether this node is a member and a majority of voters is at its epoch, which rules out a stale layout. */
   #isServing(): boolean {
     const {
       keeper: { layout },
@@ -441,20 +446,20 @@ export class Join {
   }
 
   /**
-   * All others may have been replaced while this node was away: then no id that it knows answers. Whoever does shows
-   * its epoch.
+   * Probes the last known addresses without a node ID. All other members may have been replaced while this node was
+   * offline, and any reply reveals the current epoch.
    */
-  #hail(now: MonotonicMs): void {
+  #probeKnownAddresses(now: MonotonicMs): void {
     const {
       exchange,
       keeper: { layout },
       options: { self, times },
     } = this.#deps;
-    if (this.#hailAt !== null && !isAtOrAfter(now, this.#hailAt)) return;
-    const isFirst = this.#hailAt === null;
-    this.#hailAt = plusMs(now, times.contactMs);
+    if (this.#nextProbeAt !== null && !isAtOrAfter(now, this.#nextProbeAt)) return;
+    const isFirst = this.#nextProbeAt === null;
+    this.#nextProbeAt = plusMs(now, times.contactMs);
     if (isFirst) return;
-    for (const { nodeId, advertise } of layout?.members.slice(0, KNOWN_MEMBERS_MAX) ?? []) {
+    for (const { nodeId, advertise } of layout?.members.slice(0, MAX_KNOWN_MEMBERS) ?? []) {
       if (nodeId !== self.nodeId)
         exchange.ask<'who-are-you'>(
           { advertise, nodeId: null },
@@ -465,21 +470,21 @@ export class Join {
     }
   }
 
-  #replaced(layout: Layout): void {
+  #onReplaced(layout: Layout): void {
     const detail = replacedText(layout, this.#deps.options.self);
     this.#deps.exchange.emit({
       kind: 'log',
       level: 'warn',
-      message: 'another node took the place of this one',
+      message: 'Node was replaced by another node with the same name',
       fields: { detail },
     });
     this.#fail('DHT_ERR_CONFLICT', detail);
   }
 
-  #knownMembers(): readonly string[] {
-    const { keeper } = this.#deps;
-    if (keeper.layout === null || keeper.isMember) return [];
-    return keeper.layout.members.slice(0, KNOWN_MEMBERS_MAX).map((member) => member.advertise);
+  #listKnownMembers(): readonly string[] {
+    const { keeper: layoutState } = this.#deps;
+    if (layoutState.layout === null || layoutState.isMember) return [];
+    return layoutState.layout.members.slice(0, MAX_KNOWN_MEMBERS).map((member) => member.advertise);
   }
 
   #fail(code: ErrorCode, detail: string): void {
@@ -489,17 +494,17 @@ export class Join {
   }
 }
 
-/** The member that has this node's name under another nodeId. */
+/** Returns the member that has this node's name but a different nodeId. */
 export function namesakeOf(layout: Layout, self: NodeRef): NodeRef | null {
   return layout.members.find((member) => member.name === self.name && member.nodeId !== self.nodeId) ?? null;
 }
 
-/** Why a node whose name another one has stays out, and what to do. */
+/** Explains that this node was replaced and how to fix it. */
 export function replacedText(layout: Layout, self: NodeRef): string {
   const other = namesakeOf(layout, self);
-  const where = other === null || other.advertise === self.advertise ? '' : ` and is at ${other.advertise}`;
+  const location = other === null || other.advertise === self.advertise ? '' : ` (at ${other.advertise})`;
   return (
-    `another node took over this name${where}. Give each node a name of its own, or stop the other one and start ` +
-    'this one again'
+    `another node took over this name${location}. Give each node a unique name, or stop the other node and restart ` +
+    'this one'
   );
 }

@@ -1,12 +1,12 @@
 /**
- * Layout keeper: the newest layout durable here, the acceptor's slot that belongs to it, and the change to a newer one.
+ * Holds the newest locally persisted layout and its acceptor slot, and manages the adoption of newer layouts.
  *
  * ```
- *   settled --newer layout shown--> changing --durable--> settled, slot empty, waiting work runs
+ *   settled --newer layout offered--> changing --persisted--> settled (slot cleared, queued work runs)
  * ```
- * While it changes nothing may look at the slot (L1), so work that needs the layout waits; it is bounded. Of several
- * newer layouts shown meanwhile only the newest is kept: those between aren't needed. Invariant I1: the epoch never
- * goes back, except that a ring of one may be given up as a whole.
+ * The slot must not be read during an adoption (L1), so dependent work waits in a bounded queue. Of the layouts offered
+ * in the meantime, only the newest is kept. Invariant I1: the epoch never decreases, unless a single-node cluster is
+ * abandoned.
  */
 import { assertNever } from '../../common/domain/assert.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -18,22 +18,21 @@ import { descentOf } from '../layout/descent.ts';
 import { memberById } from '../ring/placement.ts';
 import type { Exchange } from './exchange.ts';
 
-/** Requests that wait for a layout to become durable, at most. */
-const WAITING_MAX = 1000;
+/** Maximum requests queued behind an adoption. */
+const MAX_QUEUED_WORK = 1000;
 
 export interface LayoutKeeperDeps {
   readonly self: NodeId;
   readonly exchange: Exchange;
   /**
-   * Whether this node without a layout takes its first one from this sender (protocol#bootstrap); null: nobody in
-   * particular.
+   * Whether a node without a layout may adopt this one (protocol#bootstrap). `from` is null if the sender is unknown.
    */
   readonly mayTakeFirst: (layout: Layout, from: NodeId | null) => boolean;
-  /** Whether a layout that came out of a recovery is taken, by a node that has `present`. */
-  readonly mayTakeRecovered: (shown: Layout, present: Layout) => boolean;
-  /** A layout was shown that neither follows the present one nor came before it. */
-  readonly onForked: (shown: Layout) => void;
-  /** A newer layout is durable, or (null) the ring of one was given up. */
+  /** Whether to adopt a layout produced by a forced recovery. */
+  readonly mayTakeRecovered: (incoming: Layout, current: Layout) => boolean;
+  /** An offered layout has forked from the current one. */
+  readonly onForked: (incoming: Layout) => void;
+  /** A newer layout is durable. Null means that the single-node cluster was abandoned. */
   readonly onChanged: (layout: Layout | null, now: MonotonicMs) => void;
 }
 
@@ -41,14 +40,14 @@ export class LayoutKeeper {
   readonly #deps: LayoutKeeperDeps;
   #layout: Layout | null;
   #slot: LayoutSlot;
-  #changingTo: Layout | 'nothing' | null = null;
+  #changingTo: Layout | 'no-layout' | null = null;
   #next: Layout | null = null;
-  #waiting: ((now: MonotonicMs) => void)[] = [];
-  #since: MonotonicMs;
+  #queuedWork: ((now: MonotonicMs) => void)[] = [];
+  #adoptedAt: MonotonicMs;
 
   constructor(deps: LayoutKeeperDeps, layout: Layout | null, slot: LayoutSlot, now: MonotonicMs) {
     this.#deps = deps;
-    this.#since = now;
+    this.#adoptedAt = now;
     this.#layout = layout;
     this.#slot = slot;
   }
@@ -61,12 +60,12 @@ export class LayoutKeeper {
     return this.#slot;
   }
 
-  /** Since when this process has had the present layout. */
+  /** When this process adopted or loaded the current layout. */
   get since(): MonotonicMs {
-    return this.#since;
+    return this.#adoptedAt;
   }
 
-  /** This node is a member, and no change of the layout is under way. */
+  /** Whether this node is a member and no layout change is in progress. */
   get isAtRest(): boolean {
     return this.isMember && !this.isChanging && this.#layout?.phase === 'stable' && this.slot.accepted === null;
   }
@@ -79,64 +78,65 @@ export class LayoutKeeper {
     return this.#layout !== null && memberById(this.#layout, this.#deps.self) !== undefined;
   }
 
-  /** Takes over a layout that someone showed, if it is newer. False: it is not to be taken from this sender. */
+  /** Adopts the layout if it is newer. Returns false if it cannot be this node's first layout. */
   offer(layout: Layout, from: NodeId | null): boolean {
     if (this.#layout === null && this.#changingTo === null && !this.#deps.mayTakeFirst(layout, from)) return false;
     if (this.#changingTo === null) {
-      if (this.#isTaken(layout, this.#layout)) this.#adopt(layout);
+      if (this.#shouldAdopt(layout, this.#layout)) this.#adopt(layout);
       return true;
     }
-    if (this.#changingTo !== 'nothing' && this.#isTaken(layout, this.#next ?? this.#changingTo)) this.#next = layout;
+    if (this.#changingTo !== 'no-layout' && this.#shouldAdopt(layout, this.#next ?? this.#changingTo))
+      this.#next = layout;
     return true;
   }
 
-  #isTaken(shown: Layout, present: Layout | null): boolean {
-    const descent = present === null ? 'follows' : descentOf(shown, present);
-    switch (descent) {
+  #shouldAdopt(incoming: Layout, current: Layout | null): boolean {
+    const lineage = current === null ? 'follows' : descentOf(incoming, current);
+    switch (lineage) {
       case 'follows':
         return true;
       case 'recovered':
-        return present !== null && this.#deps.mayTakeRecovered(shown, present);
+        return current !== null && this.#deps.mayTakeRecovered(incoming, current);
       case 'forked':
-        this.#deps.onForked(shown);
+        this.#deps.onForked(incoming);
         return false;
       case 'older':
       case 'foreign':
         return false;
       default:
-        return assertNever(descent);
+        return assertNever(lineage);
     }
   }
 
-  /** A vote: the caller writes it and replies only when it is durable. */
+  /** Updates the slot in memory. The caller must persist it before replying. */
   vote(slot: LayoutSlot): void {
     this.#slot = slot;
   }
 
-  /** Gives up a ring of one; `refused` when the store holds something. */
-  abandon(layout: Layout, refused: (now: MonotonicMs) => void): void {
-    this.#changingTo = 'nothing';
+  /** Abandons a single-node cluster. Calls `onRejected` if the store is not empty. */
+  abandon(layout: Layout, onRejected: (now: MonotonicMs) => void): void {
+    this.#changingTo = 'no-layout';
     this.#deps.exchange.write(
       (tag) => ({ kind: 'abandon', tag, clusterId: layout.clusterId }),
       (now) => {
-        this.#changed(null, now);
+        this.#completeChange(null, now);
       },
       (now) => {
         this.#changingTo = null;
-        this.#runWaiting(now);
-        refused(now);
+        this.#runQueuedWork(now);
+        onRejected(now);
       },
     );
   }
 
-  /** Runs when no change is under way: now, or later. False: too many wait already. */
+  /** Runs `work` as soon as no adoption is in progress. Returns false if the queue is full. */
   whenSettled(work: (now: MonotonicMs) => void, now: MonotonicMs): boolean {
     if (this.#changingTo === null) {
       work(now);
       return true;
     }
-    if (this.#waiting.length >= WAITING_MAX) return false;
-    this.#waiting.push(work);
+    if (this.#queuedWork.length >= MAX_QUEUED_WORK) return false;
+    this.#queuedWork.push(work);
     return true;
   }
 
@@ -146,26 +146,26 @@ export class LayoutKeeper {
     this.#deps.exchange.write(
       (tag) => ({ kind: 'adopt', tag, layout, discards }),
       (now) => {
-        this.#changed(layout, now);
+        this.#completeChange(layout, now);
       },
     );
   }
 
-  #changed(layout: Layout | null, now: MonotonicMs): void {
+  #completeChange(layout: Layout | null, now: MonotonicMs): void {
     this.#layout = layout;
     this.#slot = EMPTY_SLOT;
-    this.#since = now;
+    this.#adoptedAt = now;
     this.#changingTo = null;
     const next = this.#next;
     this.#next = null;
     this.#deps.onChanged(layout, now);
     if (next !== null && isNewer(next, layout) && this.#changingTo === null) this.#adopt(next);
-    if (this.#changingTo === null) this.#runWaiting(now);
+    if (this.#changingTo === null) this.#runQueuedWork(now);
   }
 
-  #runWaiting(now: MonotonicMs): void {
-    const waiting = this.#waiting;
-    this.#waiting = [];
-    for (const work of waiting) this.whenSettled(work, now);
+  #runQueuedWork(now: MonotonicMs): void {
+    const queuedWork = this.#queuedWork;
+    this.#queuedWork = [];
+    for (const work of queuedWork) this.whenSettled(work, now);
   }
 }

@@ -1,14 +1,14 @@
 /**
- * Leave: how this node gets out of the ring for good without taking anything along.
+ * Permanently removes this node from the cluster after handing off its data.
  *
  * ```
- *   asking --layout: leaving--> handing over --layout without it--> following --majority of voters--> left
+ *   requested --marked leaving--> handing off --removed from layout--> waiting for voters --majority--> left
  * ```
- * It repeats its wish until the layout has it as leaving; a move that is given up brings it back to asking. Out of the
- * layout it stays until a majority of its newest layout's voters has persisted that layout: otherwise it could be the
- * last that knows it. Then it tells its predecessor, as a hint, and may stop. The last member just stops, with its
- * data. Whoever is a member again before it has stopped begins anew.
- * Source: protocol#cleanup, L9; `leave` of the original Chord exercise.
+ * The request is repeated until the layout marks this node as leaving, and again if the rebalance is aborted. After
+ * removal, the node waits until a majority of the voters has persisted the new layout, because it might hold the only
+ * copy. It then notifies its predecessor (best effort) and may stop. The last member simply stops and keeps its data. A
+ * node that becomes a member again before stopping starts over.
+ * Source: protocol#cleanup, L9; `leave` in the original Chord exercise.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, isAtOrAfter, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
@@ -28,10 +28,10 @@ import type { MemberTable } from './member-table.ts';
 import type { MembershipTimes } from './membership-options.ts';
 
 /**
- * Milliseconds that a leaver waits when it has become the only member: a joiner whose move was given up asks again
- * within a second of being reachable, and then takes everything over.
+ * How long a leaving node waits after becoming the only member. A joining node whose rebalance was aborted retries
+ * within a second of becoming reachable and can then take over the data.
  */
-const ALONE_MS = 5_000;
+const LAST_MEMBER_WAIT_MS = 5_000;
 
 export interface LeaveDeps {
   readonly self: NodeRef;
@@ -45,12 +45,12 @@ export interface LeaveDeps {
 
 export class Leave {
   readonly #deps: LeaveDeps;
-  #stage: 'none' | 'wanted' | 'left' = 'none';
-  #nextAt: MonotonicMs | null = null;
-  /** Since when a leaver that had company is the only member. */
+  #stage: 'none' | 'requested' | 'left' = 'none';
+  #nextAttemptAt: MonotonicMs | null = null;
+  /** When this node became the only member while leaving. */
   #aloneSince: MonotonicMs | null = null;
-  /** Members asked for a newer layout since this node left. */
-  #followed = 0;
+  /** Round-robin index for polling members after leaving. */
+  #pollIndex = 0;
 
   constructor(deps: LeaveDeps) {
     this.#deps = deps;
@@ -58,72 +58,72 @@ export class Leave {
   }
 
   get isWanted(): boolean {
-    return this.#stage === 'wanted';
+    return this.#stage === 'requested';
   }
 
   get hasLeft(): boolean {
     return this.#stage === 'left';
   }
 
-  /** In words: how far it is. */
+  /** Describes the progress of the leave. */
   get detail(): string {
-    const { keeper, self } = this.#deps;
-    const here = keeper.layout === null ? undefined : memberById(keeper.layout, self.nodeId);
-    if (this.#stage === 'left') return 'left the ring';
-    if (here === undefined) return 'out of the layout, waits until a majority of its voters has it';
-    return here.state === 'leaving' ? 'hands over its arcs' : 'asked to leave, waits for the layout';
+    const { keeper: layoutState, self } = this.#deps;
+    const ownEntry = layoutState.layout === null ? undefined : memberById(layoutState.layout, self.nodeId);
+    if (this.#stage === 'left') return 'left the cluster';
+    if (ownEntry === undefined) return 'removed from the layout; waiting for a majority of voters to persist it';
+    return ownEntry.state === 'leaving' ? 'handing off its token ranges' : 'leave requested; waiting for the layout';
   }
 
   begin(now: MonotonicMs): void {
     if (this.#stage !== 'none') return;
-    const { keeper } = this.#deps;
-    const { layout } = keeper;
-    // A joiner may be in the layout that is being adopted: then this node isn't the last.
-    if (layout === null || (layout.members.length === 1 && keeper.isMember && !keeper.isChanging)) {
+    const { keeper: layoutState } = this.#deps;
+    const { layout } = layoutState;
+    // The layout being adopted may contain a joining node, in which case this node is not the last member.
+    if (layout === null || (layout.members.length === 1 && layoutState.isMember && !layoutState.isChanging)) {
       this.#stage = 'left';
       this.#deps.exchange.emit({ kind: 'left' });
       return;
     }
-    this.#stage = 'wanted';
-    this.#nextAt = now;
+    this.#stage = 'requested';
+    this.#nextAttemptAt = now;
   }
 
   layoutChanged(layout: Layout | null, now: MonotonicMs): void {
-    this.#nextAt = now;
+    this.#nextAttemptAt = now;
     this.#aloneSince = null;
     if (layout === null) return;
     this.#resume(layout);
-    // A wish to join that was long under way brought it back: it holds arcs again, and has to hand them over again.
+    // A delayed join request added this node again, so it must hand off its ranges again.
     if (this.#stage !== 'left' || memberById(layout, this.#deps.self.nodeId) === undefined) return;
-    this.#stage = 'wanted';
+    this.#stage = 'requested';
     this.#deps.watch.comesBack();
   }
 
   tick(now: MonotonicMs): void {
-    const { keeper, rules, self, times } = this.#deps;
-    const { layout } = keeper;
-    if (this.#stage === 'none' || layout === null || keeper.isChanging) return;
+    const { keeper: layoutState, rules, self, times } = this.#deps;
+    const { layout } = layoutState;
+    if (this.#stage === 'none' || layout === null || layoutState.isChanging) return;
     if (this.#stage === 'left') {
-      this.#follow(layout, now);
+      this.#pollLayout(layout, now);
       return;
     }
-    const here = memberById(layout, self.nodeId);
-    if (here === undefined && (this.#hasMajority(layout) || !rules.leaverWaits)) {
+    const ownEntry = memberById(layout, self.nodeId);
+    if (ownEntry === undefined && (this.#hasMajority(layout) || !rules.leaverWaits)) {
       this.#finish(layout);
       return;
     }
-    if (this.#nextAt !== null && !isAtOrAfter(now, this.#nextAt)) return;
-    this.#nextAt = plusMs(now, times.retryMs);
-    if (here === undefined) this.#showVoters(layout);
+    if (this.#nextAttemptAt !== null && !isAtOrAfter(now, this.#nextAttemptAt)) return;
+    this.#nextAttemptAt = plusMs(now, times.retryMs);
+    if (ownEntry === undefined) this.#announceToVoters(layout);
     else if (layout.members.length === 1) {
       this.#aloneSince ??= now;
-      if (elapsedMs(this.#aloneSince, now) < ALONE_MS) return;
+      if (elapsedMs(this.#aloneSince, now) < LAST_MEMBER_WAIT_MS) return;
       this.#stage = 'left';
       this.#deps.exchange.emit({ kind: 'left' });
-    } else if (here.state !== 'leaving') this.#ask(layout);
+    } else if (ownEntry.state !== 'leaving') this.#sendLeave(layout);
   }
 
-  /** A leave that an earlier process life began goes on. Being replaced is no leave. */
+  /** Resumes a leave that started before a restart. Being replaced does not count as leaving. */
   #resume(layout: Layout): void {
     const { self } = this.#deps;
     if (
@@ -131,31 +131,33 @@ export class Leave {
       memberById(layout, self.nodeId)?.state === 'leaving' &&
       namesakeOf(layout, self) === null
     )
-      this.#stage = 'wanted';
+      this.#stage = 'requested';
   }
 
-  #ask(layout: Layout): void {
-    const { exchange, self, times, watch } = this.#deps;
-    const voter = layout.voters.find((nodeId) => !watch.unreachable.has(nodeId)) ?? layout.voters[0];
+  #sendLeave(layout: Layout): void {
+    const { exchange, self, times, watch: failureDetector } = this.#deps;
+    const voter = layout.voters.find((nodeId) => !failureDetector.unreachable.has(nodeId)) ?? layout.voters[0];
     const target = voter === undefined ? undefined : memberById(layout, voter);
     if (target === undefined) return;
-    exchange.ask<'leave'>(target, { kind: 'leave', nodeId: self.nodeId }, times.askTimeoutMs, (answer) => {
-      if (answer.kind === 'reply' && answer.reply.state === 'gone') this.#fetch(target);
+    exchange.ask<'leave'>(target, { kind: 'leave', nodeId: self.nodeId }, times.askTimeoutMs, (result) => {
+      if (result.kind === 'reply' && result.reply.state === 'gone') this.#fetch(target);
     });
   }
 
   #fetch(target: LayoutMember): void {
-    const { exchange, keeper, times } = this.#deps;
-    exchange.ask<'layout-fetch'>(target, { kind: 'layout-fetch' }, times.askTimeoutMs, (answer) => {
-      if (answer.kind === 'reply' && answer.reply.layout !== null) keeper.offer(answer.reply.layout, answer.from);
+    const { exchange, keeper: layoutState, times } = this.#deps;
+    exchange.ask<'layout-fetch'>(target, { kind: 'layout-fetch' }, times.askTimeoutMs, (result) => {
+      if (result.kind === 'reply' && result.reply.layout !== null) layoutState.offer(result.reply.layout, result.from);
     });
   }
 
-  /** Nobody tells a node that left of newer layouts, but it asks their owners for confirmations until it ends. */
-  #follow(layout: Layout, now: MonotonicMs): void {
-    if (this.#nextAt !== null && !isAtOrAfter(now, this.#nextAt)) return;
-    this.#nextAt = plusMs(now, this.#deps.times.retryMs);
-    const target = layout.members[this.#followed++ % layout.members.length];
+  /**
+   * Polls for newer layouts. They are no longer announced to this node, but replica cleanup needs them until it exits.
+   */
+  #pollLayout(layout: Layout, now: MonotonicMs): void {
+    if (this.#nextAttemptAt !== null && !isAtOrAfter(now, this.#nextAttemptAt)) return;
+    this.#nextAttemptAt = plusMs(now, this.#deps.times.retryMs);
+    const target = layout.members[this.#pollIndex++ % layout.members.length];
     if (target !== undefined && target.nodeId !== this.#deps.self.nodeId) this.#fetch(target);
   }
 
@@ -167,38 +169,41 @@ export class Leave {
     return (this.#deps.table.seen.get(voter) ?? 0) >= layout.epoch;
   }
 
-  #showVoters(layout: Layout): void {
-    const { exchange, keeper, times } = this.#deps;
+  #announceToVoters(layout: Layout): void {
+    const { exchange, keeper: layoutState, times } = this.#deps;
     for (const voter of layout.voters) {
       const target = memberById(layout, voter);
       if (target === undefined || this.#hasReported(layout, voter)) continue;
-      exchange.ask<'layout-announce'>(target, { kind: 'layout-announce', layout }, times.askTimeoutMs, (answer) => {
-        if (answer.kind === 'reply' && answer.reply.layout !== null) keeper.offer(answer.reply.layout, answer.from);
+      exchange.ask<'layout-announce'>(target, { kind: 'layout-announce', layout }, times.askTimeoutMs, (result) => {
+        if (result.kind === 'reply' && result.reply.layout !== null)
+          layoutState.offer(result.reply.layout, result.from);
       });
     }
   }
 
   #finish(layout: Layout): void {
-    const { exchange, self, times, watch } = this.#deps;
+    const { exchange, self, times, watch: failureDetector } = this.#deps;
     this.#stage = 'left';
     const address = parseAddress(self.name);
     const successor =
-      address === null ? null : successorAt(layout, nodeKey(address, layout.keyBits), watch.unreachable);
+      address === null ? null : successorAt(layout, nodeKey(address, layout.keyBits), failureDetector.unreachable);
     const predecessor =
-      successor === null ? null : (pointers(layout, successor.nodeId, watch.unreachable)?.predecessor ?? null);
+      successor === null
+        ? null
+        : (pointers(layout, successor.nodeId, failureDetector.unreachable)?.predecessor ?? null);
     if (successor !== null && predecessor !== null) {
       exchange.ask<'notify'>(
         predecessor,
-        { kind: 'notify', leaver: self, successor: refOf(successor) },
+        { kind: 'notify', leaver: self, successor: toNodeRef(successor) },
         times.askTimeoutMs,
         () => undefined,
       );
     }
-    watch.farewell('left');
+    failureDetector.farewell('left');
     exchange.emit({ kind: 'left' });
   }
 }
 
-function refOf({ nodeId, name, advertise }: LayoutMember): NodeRef {
+function toNodeRef({ nodeId, name, advertise }: LayoutMember): NodeRef {
   return { nodeId, name, advertise };
 }

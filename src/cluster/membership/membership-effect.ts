@@ -1,6 +1,6 @@
 /**
- * What the membership machine wants done. The shell in node/ carries effects out in order; writes go to the node's
- * durable state, and what depends on them waits for `persisted`.
+ * Side effects requested by the membership state machine. The driver executes them in order. Work that depends on a
+ * write waits for the `persisted` event.
  */
 import type { ErrorCode } from '../../common/domain/error-catalogue.ts';
 import type { ClusterId, NodeId } from '../../common/domain/ids.ts';
@@ -13,7 +13,7 @@ import type { LayoutSlot } from '../layout/chain-acceptor.ts';
 import type { MembershipRequest } from './membership-event.ts';
 
 export type MembershipEffect =
-  /** Answered by one event `reply` or `no-reply` with the tag. A target that is this node itself is served as well. */
+  /** Completed by one `reply` or `no-reply` event with the same tag. The target may be this node. */
   | {
       readonly kind: 'send';
       readonly tag: number;
@@ -22,27 +22,28 @@ export type MembershipEffect =
       readonly timeoutMs: number;
     }
   | { readonly kind: 'reply'; readonly id: number; readonly reply: PeerReply }
-  /** Writes, each answered by `persisted`. adopt: discards registers of the arcs and clears slot and caught with it. */
+  /**
+   * Writes, each completed by `persisted`. `adopt` also discards the given ranges, the slot and the catch-up progress.
+   */
   | { readonly kind: 'adopt'; readonly tag: number; readonly layout: Layout; readonly discards: readonly RingArc[] }
   | { readonly kind: 'save-slot'; readonly tag: number; readonly slot: LayoutSlot }
-  | { readonly kind: 'save-founder'; readonly tag: number; readonly founder: NodeId }
-  /** Gives up a ring of one. The shell looks once more whether nothing is stored, or answers `abandon-refused`. */
-  | { readonly kind: 'abandon'; readonly tag: number; readonly clusterId: ClusterId }
-  /** What a peer said of its own log (rule R16). */
-  | { readonly kind: 'remember'; readonly peer: NodeId; readonly boot: number; readonly position: number }
+  | { readonly kind: 'save-bootstrap-node'; readonly tag: number; readonly founder: NodeId }
   /**
-   * All is ready to found a ring, and nobody permitted it yet. Answered, when it is, by the event `founding-permitted`
-   * or `founding-refused`.
+   * Abandons a single-node cluster. The driver rechecks that the store is empty, or responds with `abandon-rejected`.
    */
-  | { readonly kind: 'ask-to-found' }
-  /** The command join or found is fulfilled, or never will be. */
+  | { readonly kind: 'abandon'; readonly tag: number; readonly clusterId: ClusterId }
+  /** Records the log position that a peer reported (R16). */
+  | { readonly kind: 'record-peer-position'; readonly peer: NodeId; readonly boot: number; readonly position: number }
+  /** Requests authorization to bootstrap. Completed by `bootstrap-authorized` or `bootstrap-denied`. */
+  | { readonly kind: 'authorize-bootstrap' }
+  /** Result of the join or bootstrap command. */
   | { readonly kind: 'joined' }
   | { readonly kind: 'join-failed'; readonly code: ErrorCode; readonly detail: string }
-  /** The command recover: done, or why not. */
+  /** Result of the recover command. */
   | { readonly kind: 'recovered'; readonly layout: Layout }
-  | { readonly kind: 'recover-refused'; readonly detail: string }
-  /** Another process speaks as this node: one of them has to end. */
-  | { readonly kind: 'identity-doubled'; readonly detail: string }
-  /** The ring needs this node no more; it may stop once all new owners have confirmed its records. */
+  | { readonly kind: 'recovery-rejected'; readonly detail: string }
+  /** Another process has this node's identity, so one of them must exit. */
+  | { readonly kind: 'duplicate-identity'; readonly detail: string }
+  /** This node has left the cluster. It may stop once the new replicas have acknowledged all of its records. */
   | { readonly kind: 'left' }
   | { readonly kind: 'log'; readonly level: 'info' | 'warn'; readonly message: string; readonly fields: LogFields };

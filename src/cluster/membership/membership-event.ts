@@ -1,6 +1,6 @@
 /**
- * What the membership machine hears of: the passing of time, messages, the outcome of its own requests and writes, and
- * the commands of this node's operator. A closed union; the shell in node/ translates everything into it.
+ * Inputs to the membership state machine: ticks, peer messages, results of its own requests and writes, and operator
+ * commands.
  */
 import type { ClusterId, Epoch, NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
@@ -8,7 +8,7 @@ import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
 import type { DiskHealth, PeerReply, PeerRequest } from '../../rpc/protocol/message.ts';
 
-/** The kinds of the ring family that membership answers. A position check is the node's own affair (rule R16). */
+/** Request kinds handled by the state machine. Position checks (R16) are handled outside it. */
 export const MEMBERSHIP_KINDS = [
   'ping',
   'probe',
@@ -23,35 +23,34 @@ export const MEMBERSHIP_KINDS = [
   'layout-accept',
   'recover-prepare',
   'recover-adopt',
-  'caught',
+  'caught', // Catch-up report.
 ] as const;
 
 export type MembershipKind = (typeof MEMBERSHIP_KINDS)[number];
 export type MembershipRequest = Extract<PeerRequest, { kind: MembershipKind }>;
 
 /**
- * not-sent: it never left. no-answer: it may have arrived. wrong-node: another node, or a node of another ring, lives
- * there.
+ * `not-sent`: the request was never sent. `no-answer`: it may have been delivered. `wrong-node`: the address belongs to
+ * a different node or cluster.
  */
 export type CallFailureKind = 'not-sent' | 'no-answer' | 'wrong-node';
 
-/** Measured by the shell once a second. */
+/** Sampled once per second. */
 export interface HealthSample {
-  /** p99 of the event loop's delay. */
+  /** p99 event-loop delay. */
   readonly loopDelayMs: number;
-  /** Of this node's clients: 0 when they wait as usual, 1 when they wait twice as long. */
+  /** Client latency slowdown on this node: 0 at the baseline, 1 at twice the baseline. */
   readonly slowdown: number;
   readonly disk: DiskHealth;
 }
 
 export type MembershipEvent =
   /**
-   * When `nextTickMs` are over, `lateMs` later than asked for. `position`: the fsynced log position, told to peers in
-   * pings (rule R16).
+   * Fires after `nextTickMs`. `lateMs` is the timer lag. `position` is the fsynced log position sent in pings (R16).
    */
   | { readonly kind: 'tick'; readonly position: number; readonly lateMs: number }
-  /** A request that wants one `reply` effect with the same id. */
-  /** `epoch`: of the sender's layout when it sent this. */
+  /** A peer request. Requires exactly one `reply` effect with the same ID. */
+  /** `epoch` is the sender's layout epoch at the time of sending. */
   | {
       readonly kind: 'request';
       readonly id: number;
@@ -59,30 +58,33 @@ export type MembershipEvent =
       readonly epoch: Epoch;
       readonly request: MembershipRequest;
     }
-  /** What came of the `send` effect with this tag: exactly one of these two, within its time-out. */
+  /** Result of the `send` effect with this tag. Exactly one of these two arrives within the timeout. */
   | { readonly kind: 'reply'; readonly tag: number; readonly from: NodeId; readonly reply: PeerReply }
   | { readonly kind: 'no-reply'; readonly tag: number; readonly failure: CallFailureKind; readonly detail: string }
-  /** The write that an effect with this tag asked for is durable. A write that fails ends the process. */
+  /** The write with this tag is durable. A failed write terminates the process instead. */
   | { readonly kind: 'persisted'; readonly tag: number }
-  /** The ring of one was not given up, because something is stored in it. */
-  | { readonly kind: 'abandon-refused'; readonly tag: number }
-  /** Any frame or HELLO of a peer: it persisted that epoch of that cluster (null and 0: it has no layout). */
+  /** The single-node cluster was not abandoned because it holds data. */
+  | { readonly kind: 'abandon-rejected'; readonly tag: number }
+  /** The cluster and persisted epoch from a peer's frame or HELLO. Null and 0 if the peer has no layout. */
   | {
       readonly kind: 'peer-seen';
       readonly peer: PeerIdentity;
       readonly clusterId: ClusterId | null;
       readonly epoch: Epoch;
     }
-  /** A layout that came with another message (a register reply of a newer epoch). */
+  /** A layout attached to another message, such as a register reply from a newer epoch. */
   | { readonly kind: 'layout-seen'; readonly layout: Layout }
-  /** This node has caught up those arcs of that epoch, durably. */
+  /** This node has durably caught up on these ranges in this epoch. */
   | { readonly kind: 'caught'; readonly epoch: Epoch; readonly arcEnds: readonly Position[] }
   | ({ readonly kind: 'health' } & HealthSample)
   /**
-   * Become a member through any of the seeds (`host:port`). With `initialNames`, and itself among them, it takes part
-   * in founding when no seed knows a ring (protocol#bootstrap). `whenMember` says what to do in a ring already: `stay`
-   * (a restart), `compare` with the seeds' ring and fail if it is another, or `abandon` a ring of one that never stored
-   * anything for theirs. `timeoutMs`: how long to look for a seed that knows a ring; null: for ever.
+   * Joins through any of the seeds (`host:port`). If no seed is in a cluster and this node is in `initialNames`, it
+   * takes part in bootstrap (protocol#bootstrap). `timeoutMs` limits discovery; null retries forever.
+   *
+   * `whenMember` applies if the node is already in a cluster:
+   * - `stay`: remain in it, as after a restart.
+   * - `compare`: fail if the seeds are in another cluster.
+   * - `abandon`: switch to the seeds' cluster if this one is a single node that has never stored data.
    */
   | {
       readonly kind: 'join';
@@ -91,22 +93,19 @@ export type MembershipEvent =
       readonly whenMember: 'stay' | 'compare' | 'abandon';
       readonly timeoutMs: number | null;
     }
-  /** This node may found a ring: nothing records another one for its installation. */
-  | { readonly kind: 'founding-permitted' }
-  /** It may not (yet), because of this. */
-  | { readonly kind: 'founding-refused'; readonly detail: string }
-  /** Become a ring of one. */
-  | { readonly kind: 'found' }
-  /**
-   * These members are down and nobody wants them back (an orchestrator says so): they are to leave without their own
-   * asking.
-   */
+  /** Bootstrap is authorized: the installation has no record of another cluster. */
+  | { readonly kind: 'bootstrap-authorized' }
+  /** Bootstrap is not authorized, at least for now. */
+  | { readonly kind: 'bootstrap-denied'; readonly detail: string }
+  /** Bootstraps a single-node cluster. */
+  | { readonly kind: 'bootstrap' }
+  /** Removes down members that the orchestrator has scaled away. */
   | { readonly kind: 'orphans'; readonly names: readonly string[] }
-  /** This member is to hand everything over and leave for good; said again until it does. */
+  /** Decommissions a member. The caller repeats the event until the member has left. */
   | { readonly kind: 'remove'; readonly nodeId: NodeId }
-  /** Hand everything over and leave for good. */
+  /** Hands off all data and leaves permanently. */
   | { readonly kind: 'leave' }
-  /** The operator's word that the members that are down are gone for good. `atMs`: the wall clock, for people. */
+  /** Forces a recovery without the down members. `atMs` is wall-clock time, for display only. */
   | { readonly kind: 'recover'; readonly acceptDataLoss: boolean; readonly atMs: number }
-  /** A planned restart: peers are told that it is on purpose. */
+  /** Announces a planned restart to peers. */
   | { readonly kind: 'stopping' };

@@ -1,56 +1,52 @@
 /**
- * Membership notes: what the machine tells whoever counts (metrics). Nothing of it comes back, so a machine does the
- * same whether anybody listens or not. Called in the middle of a step: only to be counted.
+ * Metrics callbacks of the membership state machine. They run in the middle of a step and must not affect its behavior.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type { Answer } from './exchange.ts';
 
-/** direct: this node's own ping. indirect: another node was asked to try. */
+/** `direct`: a ping from this node. `indirect`: a probe through another node. */
 export type ProbeKind = 'direct' | 'indirect';
-/** error: it never left, or somebody else lives at that address. */
+/** `error`: the probe was not sent, or the address belongs to a different node. */
 export type ProbeResult = 'ack' | 'timeout' | 'error';
-/** no_ring: that seed knows none. rejected: a ring doesn't want this node, or it is another ring. */
+/** `no_ring`: the seed is not in a cluster. `rejected`: the join was rejected, or the seed is in another cluster. */
 export type JoinAttempt = 'ok' | 'no_ring' | 'rejected' | 'unreachable';
 
 export interface MembershipMetrics {
   probed(kind: ProbeKind, result: ProbeResult, durationMs: number): void;
-  /** A member counts as suspect here from now on, by this node's finding or another's. */
+  /** A member became suspect, through local detection or gossip. */
   suspected(): void;
-  /** A suspect, or one held for down, turned out to live: the same process said so. */
+  /** A suspect or down member refuted that state without restarting. */
   refuted(): void;
-  /** A member counts as down here from now on. */
+  /** A member was marked down. */
   down(): void;
-  /** A member that this node pings is avoided here from now on; `silentMs`: since its last sign of life. */
-  detected(silentMs: number): void;
+  /** A monitored member became unreachable, `latencyMs` after the last contact. */
+  detected(latencyMs: number): void;
   joinAttempted(result: JoinAttempt): void;
 }
 
-/** What this node makes of another member, for a gauge of each. */
+/** The failure detector's view of one peer, for the per-peer gauges. */
 export interface PeerSuspicion {
   readonly nodeId: NodeId;
-  /**
-   * 0: trusted. Up to 1: which part of the misses in a row it has that make it silent; 1 also while it is suspect. 2:
-   * down.
-   */
+  /** 0 if healthy, the fraction of the miss limit while pings are failing, 1 if suspect, and 2 if down. */
   readonly level: number;
-  /** Null: no sign of life in this process life. */
+  /** Null if there has been no contact since this process started. */
   readonly heardAt: MonotonicMs | null;
 }
 
-/** `isAnswered`: the member that the probe was for did answer. */
-export function probeResult(answer: Answer<'ping' | 'probe'>, isAnswered: boolean): ProbeResult {
-  if (isAnswered) return 'ack';
-  return answer.kind === 'reply' || answer.failure === 'no-answer' ? 'timeout' : 'error';
+/** @param isReachable - Whether the probed member responded. */
+export function probeResult(result: Answer<'ping' | 'probe'>, isReachable: boolean): ProbeResult {
+  if (isReachable) return 'ack';
+  return result.kind === 'reply' || result.failure === 'no-answer' ? 'timeout' : 'error';
 }
 
-const IGNORE = (): void => {};
+const noop = (): void => {};
 
 export const NO_METRICS: MembershipMetrics = {
-  probed: IGNORE,
-  suspected: IGNORE,
-  refuted: IGNORE,
-  down: IGNORE,
-  detected: IGNORE,
-  joinAttempted: IGNORE,
+  probed: noop,
+  suspected: noop,
+  refuted: noop,
+  down: noop,
+  detected: noop,
+  joinAttempted: noop,
 };

@@ -1,4 +1,4 @@
-/** Who this node is, what ring it would found, and the times of the membership machine, each with its reason. */
+/** Identity, ring parameters and timing of the membership state machine. */
 import { PING_INTERVAL_MS, PING_MISSES_MAX, PING_TIMEOUT_MS } from '../../common/domain/limits.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
@@ -8,78 +8,80 @@ import type { LayoutSlot } from '../layout/chain-acceptor.ts';
 import type { NodeRef } from '../../rpc/protocol/message.ts';
 import type { TokenAllocationOptions } from '../ring/token-allocation.ts';
 
-/** What the node's disk remembers at start. */
+/** State loaded from disk at startup. */
 export interface DurableState {
   readonly layout: Layout | null;
   readonly slot: LayoutSlot;
-  /** Ends of arcs caught up in the present epoch. */
+  /** Ends of the ranges caught up in the current epoch. */
   readonly caught: ReadonlySet<Position>;
   readonly promisedFounder: NodeId | null;
 }
 
 export interface MembershipOptions {
   readonly self: NodeRef;
-  /** Number of this process life: persisted, grows with each. */
+  /** Persisted counter that increases on every start. */
   readonly boot: number;
   readonly zone: string;
   readonly weight: number;
-  /** The ring that this node would found; M has to be that of a ring it joins. */
+  /** Ring parameters used when bootstrapping. When joining, M must match the cluster's. */
   readonly ring: TokenAllocationOptions;
-  /** Before it founds a ring this node asks whether it may. */
+  /** Whether bootstrap requires authorization. */
   readonly asksToFound: boolean;
   readonly times: MembershipTimes;
   readonly rules: Rules;
 }
 
 export interface MembershipTimes {
-  /** Milliseconds between two `tick` events. */
+  /** Interval between `tick` events. */
   readonly tickMs: number;
   readonly pingPeriodMs: number;
   readonly pingTimeoutMs: number;
   readonly pingMissesMax: number;
-  /** Misses after which other nodes are asked to try. */
+  /** Consecutive misses before indirect probing. */
   readonly probeAfterMisses: number;
-  /** Milliseconds a prober gives its own ping: below pingTimeoutMs, so that its answer comes in time. */
+  /**
+   * Timeout of a ping sent on another node's behalf. Must be below pingTimeoutMs so that the result arrives in time.
+   */
   readonly probeTimeoutMs: number;
-  /** Reachable nodes that each node pings: more find a failure from more sides and cost more messages. */
+  /** Reachable successors that each node pings. More gives more independent detections at the cost of more messages. */
   readonly watchedMax: number;
-  /** Nodes told in one round of gossip, and asked in one round of probes. */
+  /** Nodes contacted per gossip round and per indirect probe round. */
   readonly fanOut: number;
   readonly gossipIntervalMs: number;
-  /** Tellings of one piece of news: this * ceil(log10(n + 1)). */
+  /** Each update is transmitted retransmitMultiplier * ceil(log10(n + 1)) times. */
   readonly retransmitMultiplier: number;
-  /** Milliseconds a suspect has to refute: this * max(1, log10 n). */
+  /** A suspect has suspicionBaseMs * max(1, log10 n) to refute. */
   readonly suspicionBaseMs: number;
-  /** Milliseconds a node that announced a restart isn't accused. */
+  /** How long a node that announced a restart is exempt from suspicion. */
   readonly restartGraceMs: number;
-  /** Milliseconds that a member is down until it is taken out of the ring; null: never. */
+  /** Downtime before automatic removal. Null disables it. */
   readonly outAfterMs: number | null;
-  /** Milliseconds that a node has to have watched that itself, before it proposes it. */
+  /** Downtime that a node must observe directly before proposing a removal. */
   readonly outWatchMs: number;
-  /** Milliseconds that a survivor gets to answer a recovery; a layout may have to become durable first. */
+  /** Timeout of recovery requests. The survivor may have to persist a layout first. */
   readonly recoverAskMs: number;
-  /** Milliseconds after promising a recovery in which a node gives no vote in the layout chain: both rounds fit. */
+  /** How long a node abstains from layout votes after promising a recovery. Covers both recovery phases. */
   readonly recoverFenceMs: number;
-  /** Milliseconds between two looks at the addresses of members that were given up. */
+  /** Interval for polling the addresses of members removed by a recovery. */
   readonly forkLookMs: number;
-  /** Milliseconds between two attempts to join, found or leave. */
+  /** Retry interval for join, bootstrap and leave. */
   readonly retryMs: number;
-  /** Milliseconds until a question about rings, layouts or votes counts as unanswered. */
+  /** Timeout of discovery, layout and vote requests. */
   readonly askTimeoutMs: number;
-  /** Milliseconds after which a wish to join or to leave is forgotten when it isn't repeated. */
+  /** A pending join or leave expires unless it is repeated within this time. */
   readonly wishSilentMs: number;
-  /** Milliseconds that a joiner stays with one member of the ring before it tries another. */
+  /** How long a joining node uses one contact before trying another. */
   readonly contactMs: number;
-  /** Milliseconds between two reports of caught arcs: a new steward has to learn of them. */
+  /** Interval for repeating catch-up reports, so that a new layout leader receives them. */
   readonly reportMs: number;
-  /** Milliseconds that a change is left to the steward, before another voter steps in; a random part of it is added. */
+  /** Delay before another voter takes over a change from the layout leader. Jitter is added. */
   readonly stepInMs: number;
-  /** Milliseconds of rest after a round of votes that failed, at least; doubles up to proposalRestMaxMs. */
+  /** Initial backoff after a failed voting round. Doubles up to proposalBackoffMaxMs. */
   readonly proposalRestMs: number;
   readonly proposalRestMaxMs: number;
-  /** Age of a move at which a hopeless one is given up (L6). */
+  /** Age at which a blocked rebalance is aborted (L6). */
   readonly abortAfterMs: number;
-  /** Milliseconds that a finished move waits for live stragglers. */
+  /** How long a finished rebalance waits for live stragglers. */
   readonly settleMs: number;
 }
 

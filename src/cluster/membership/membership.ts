@@ -1,19 +1,18 @@
 /**
- * Membership: the whole ring brain of one node, as one pure state machine: an event and the time go in, effects come
- * out.
+ * Cluster membership for one node, as a pure state machine: each step takes an event and the time, and returns effects.
  *
  * ```
- *                    Bootstrap   Join   Leave        who wants in or out
+ *                    Bootstrap   Join   Leave             membership requests
  *                         \       |       /
- *   FailureWatch ------> Steward -> ChainDriver      what should change, and the votes on it
+ *   FailureDetector --> LayoutLeader -> ChainDriver       planning and voting
  *   (MemberTable)               \   /
- *                            LayoutKeeper            the newest layout durable here
+ *                            LayoutState                  newest persisted layout
  *                                 |
- *                             Exchange               requests, replies, writes
+ *                             Exchange                    requests, replies, writes
  * ```
- * Liveness chooses whom to ask and what to propose; only a decided layout says who owns what. Nothing here waits, reads
- * a clock or draws but from the given stream, so a ring of machines can be run on a seed
- * (test/simulation/harness/membership).
+ * Liveness only affects which nodes are contacted and what is proposed. Ownership comes solely from decided layouts.
+ * The machine does no I/O and uses only the injected time and randomness, so whole clusters can be simulated
+ * deterministically (test/simulation/harness/membership).
  * Source: protocol#identities, protocol#liveness, protocol#layouts, protocol#bootstrap.
  */
 import { assertNever } from '../../common/domain/assert.ts';
@@ -47,26 +46,25 @@ export interface MembershipDeps {
   readonly random: Random;
   readonly durable: DurableState;
   readonly now: MonotonicMs;
-  /** Left out: nobody counts. */
   readonly notes?: MembershipMetrics;
 }
 
-/** idle: alone until told. replaced: another node has its name. failed: the order to join was given up. */
+/** `idle`: waiting for a join command. `replaced`: another node took this node's name. `failed`: the join failed. */
 export interface MembershipState {
   readonly kind: 'idle' | 'joining' | 'member' | 'leaving' | 'left' | 'replaced' | 'failed';
-  /** In words: for whom it waits, or why. */
+  /** Human-readable reason for the state. */
   readonly detail: string;
 }
 
 export interface PendingMoves {
-  /** Names of nodes that wait for the next move. */
+  /** Names of the nodes waiting for the next rebalance. */
   readonly joins: readonly string[];
   readonly leaves: readonly string[];
-  /** Arcs that the present move is about. */
+  /** Number of token ranges in the current rebalance. */
   readonly arcs: number;
 }
 
-interface NewerAt {
+interface NewerEpochPeer {
   readonly target: NodeRef;
   readonly epoch: Epoch;
 }
@@ -75,175 +73,189 @@ export class Membership {
   readonly #options: MembershipOptions;
   readonly #exchange = new Exchange();
   readonly #table: MemberTable;
-  readonly #keeper: LayoutKeeper;
-  readonly #watch: FailureWatch;
+  readonly #layoutState: LayoutKeeper;
+  readonly #failureDetector: FailureWatch;
   readonly #chain: ChainDriver;
-  readonly #steward: Steward;
-  readonly #recover: Recover;
-  readonly #forks: ForkWatch;
+  readonly #leader: Steward;
+  readonly #recovery: Recover;
+  readonly #forkDetector: ForkWatch;
   readonly #bootstrap: Bootstrap;
   readonly #join: Join;
   readonly #leave: Leave;
-  /** Who reported a newer layout than the one here. They say it once, so it is kept until one has shown theirs. */
-  readonly #newerAt = new Map<NodeId, NewerAt>();
+  /** Peers that reported a newer epoch. Each reports it only once, so the entry is kept until a fetch succeeds. */
+  readonly #newerEpochPeers = new Map<NodeId, NewerEpochPeer>();
   #isFetching = false;
   #view: ClusterView | null = null;
 
   constructor(deps: MembershipDeps, options: MembershipOptions) {
     this.#options = options;
     const { self, boot, times } = options;
-    const { random, durable, now, notes = NO_METRICS } = deps;
+    const { random, durable, now, notes: metrics = NO_METRICS } = deps;
     const exchange = this.#exchange;
-    this.#table = new MemberTable(self, times, notes);
-    this.#keeper = new LayoutKeeper(
+    this.#table = new MemberTable(self, times, metrics);
+    this.#layoutState = new LayoutKeeper(
       {
         self: self.nodeId,
         exchange,
         mayTakeFirst: (layout, from) => this.#join.mayTakeFirst(layout, from),
-        mayTakeRecovered: (shown, present) => this.#forks.mayTake(shown, present),
-        onForked: (shown) => {
-          this.#forks.noteFork(shown);
+        mayTakeRecovered: (incoming, current) => this.#forkDetector.mayTake(incoming, current),
+        onForked: (incoming) => {
+          this.#forkDetector.noteFork(incoming);
         },
         onChanged: (layout, at) => {
-          this.#layoutChanged(layout, at);
+          this.#onLayoutChanged(layout, at);
         },
       },
       durable.layout,
       durable.slot,
       now,
     );
-    const keeper = this.#keeper;
+    const layoutState = this.#layoutState;
     const table = this.#table;
     const { rules } = options;
-    const shared = { self, exchange, keeper, table, times, rules };
-    const watch = new FailureWatch({ ...shared, boot, notes, random: random.fork('failure-watch') });
-    this.#watch = watch;
-    const isUp = (nodeId: NodeId): boolean => watch.isUp(nodeId);
-    const isFenced: ChainDriverDeps['isFenced'] = (at) => this.#recover.isFenced(at);
+    const shared = { self, exchange, keeper: layoutState, table, times, rules };
+    // The fork labels seed the random streams, so renaming one changes every simulated run.
+    const failureDetector = new FailureWatch({ ...shared, boot, notes: metrics, random: random.fork('failure-watch') });
+    this.#failureDetector = failureDetector;
+    const isUp = (nodeId: NodeId): boolean => failureDetector.isUp(nodeId);
+    const isFenced: ChainDriverDeps['isFenced'] = (at) => this.#recovery.isFenced(at);
     this.#chain = new ChainDriver({ ...shared, self: self.nodeId, boot, isFenced, random: random.fork('chain') });
-    this.#recover = new Recover({ ...shared, isUp, random: random.fork('recover') });
-    this.#forks = new ForkWatch(shared);
-    this.#steward = new Steward(
-      { ...shared, isUp, chain: this.#chain, unreachable: () => watch.unreachable, random: random.fork('steward') },
+    this.#recovery = new Recover({ ...shared, isUp, random: random.fork('recover') });
+    this.#forkDetector = new ForkWatch(shared);
+    this.#leader = new Steward(
+      {
+        ...shared,
+        isUp,
+        chain: this.#chain,
+        unreachable: () => failureDetector.unreachable,
+        random: random.fork('steward'),
+      },
       durable.caught,
     );
     this.#bootstrap = new Bootstrap({ exchange, options }, durable.promisedFounder);
-    this.#join = new Join({ options, exchange, keeper, bootstrap: this.#bootstrap, watch, table, notes });
-    this.#leave = new Leave({ ...shared, watch });
+    this.#join = new Join({
+      options,
+      exchange,
+      keeper: layoutState,
+      bootstrap: this.#bootstrap,
+      watch: failureDetector,
+      table,
+      notes: metrics,
+    });
+    this.#leave = new Leave({ ...shared, watch: failureDetector });
     if (durable.layout !== null) {
       table.follow(durable.layout, now);
-      watch.layoutChanged();
-      // Out of the layout when it stopped: it comes back, unless another has its name.
+      failureDetector.layoutChanged();
+      // A node that was removed before it stopped rejoins, unless another node has taken its name.
       if (!this.#leave.isWanted) this.#join.layoutChanged(durable.layout, now);
     }
     this.#refreshView();
   }
 
-  /** Takes in one event; `now` never goes back. The effects are to be carried out in order. */
+  /** Processes one event. `now` must be monotonic. The caller must execute the returned effects in order. */
   step(event: MembershipEvent, now: MonotonicMs): readonly MembershipEffect[] {
     this.#dispatch(event, now);
-    this.#watch.flush(now);
+    this.#failureDetector.flush(now);
     this.#refreshView();
     return this.#exchange.takeEffects();
   }
 
-  /** Milliseconds until the next tick is to come. */
+  /** Returns the delay until the next tick. */
   nextTickMs(now: MonotonicMs): number {
     const { tickMs } = this.#options.times;
-    return this.isAtRest ? Math.max(tickMs, this.#watch.nextPingMs(now)) : tickMs;
+    return this.isAtRest ? Math.max(tickMs, this.#failureDetector.nextPingMs(now)) : tickMs;
   }
 
-  /** Nothing but pings is due: a ring at rest wakes its nodes as seldom as it can. */
+  /** Whether only pings are due. An idle node ticks less often. */
   get isAtRest(): boolean {
     return (
-      this.#keeper.isAtRest &&
+      this.#layoutState.isAtRest &&
       this.#join.isAtRest &&
       !this.#leave.isWanted &&
-      this.#newerAt.size === 0 &&
-      this.#steward.isAtRest &&
-      this.#watch.isAtRest
+      this.#newerEpochPeers.size === 0 &&
+      this.#leader.isAtRest &&
+      this.#failureDetector.isAtRest
     );
   }
 
   // ------------------------------------------------------------------------------------------------------- getters
 
-  /** The same value as long as nothing changes. Null: no layout. A node that is no member any more still has one. */
+  /**
+   * Returns the current view, or null without a layout. The reference changes only when the contents do. A removed node
+   * still has a view.
+   */
   clusterView(): ClusterView | null {
     return this.#view;
   }
 
-  /**
-   * How much longer than usual the clients wait where they wait longest among the neighbours: 0 as usual, 1 twice as
-   * long.
-   */
+  /** Returns the highest client slowdown among the neighbors: 0 at baseline latency, 1 at twice the baseline. */
   neighbourSlowdown(now: MonotonicMs): number {
-    return this.#watch.neighbourSlowdown(now);
+    return this.#failureDetector.neighbourSlowdown(now);
   }
 
   memberLiveness(nodeId: NodeId): MemberLiveness {
-    return this.#watch.liveness(nodeId);
+    return this.#failureDetector.liveness(nodeId);
   }
 
   get incarnation(): number {
-    return this.#watch.incarnation;
+    return this.#failureDetector.incarnation;
   }
 
   get state(): MembershipState {
     if (this.#leave.hasLeft) return { kind: 'left', detail: this.#leave.detail };
     if (this.#leave.isWanted) return { kind: 'leaving', detail: this.#leave.detail };
-    const { layout } = this.#keeper;
-    const here = layout === null ? undefined : memberById(layout, this.#options.self.nodeId);
-    if (here?.state === 'member') return { kind: 'member', detail: '' };
-    if (here?.state === 'joining') return { kind: 'joining', detail: 'in the layout, catches up its arcs' };
-    if (here?.state === 'lost')
-      return { kind: 'joining', detail: 'was taken out of the ring while it was down, joins again when that is done' };
-    if (here === undefined && this.#join.isUnderWay) return { kind: 'joining', detail: this.#join.detail };
-    if (layout !== null && (here !== undefined || namesakeOf(layout, this.#options.self) !== null)) {
+    const { layout } = this.#layoutState;
+    const ownEntry = layout === null ? undefined : memberById(layout, this.#options.self.nodeId);
+    if (ownEntry?.state === 'member') return { kind: 'member', detail: '' };
+    if (ownEntry?.state === 'joining')
+      return { kind: 'joining', detail: 'added to the layout; catching up on its token ranges' };
+    if (ownEntry?.state === 'lost')
+      return { kind: 'joining', detail: 'removed from the cluster while down; will rejoin once the removal completes' };
+    if (ownEntry === undefined && this.#join.isUnderWay) return { kind: 'joining', detail: this.#join.detail };
+    if (layout !== null && (ownEntry !== undefined || namesakeOf(layout, this.#options.self) !== null)) {
       return { kind: 'replaced', detail: replacedText(layout, this.#options.self) };
     }
     return this.#join.detail === ''
-      ? { kind: 'idle', detail: 'waits for the command to join' }
+      ? { kind: 'idle', detail: 'waiting for a join command' }
       : { kind: 'failed', detail: this.#join.detail };
   }
 
   get pendingMoves(): PendingMoves {
-    const arcs = this.#keeper.layout?.arcs.filter(isMovingArc).length ?? 0;
-    return { ...this.#steward.pending, arcs };
+    const ranges = this.#layoutState.layout?.arcs.filter(isMovingArc).length ?? 0;
+    return { ...this.#leader.pending, arcs: ranges };
   }
 
-  /** What is to become of each member that is down, as seen here. */
+  /** The downtime and automatic removal decision of each down member. */
   get downMembers(): ReadonlyMap<NodeId, DownMember & { readonly verdict: OutVerdict }> {
     const { down } = this.#table;
-    const verdicts = [...this.#steward.outVerdicts];
+    const decisions = [...this.#leader.outVerdicts];
     return new Map(
-      verdicts.flatMap(([nodeId, verdict]) => {
+      decisions.flatMap(([nodeId, decision]) => {
         const member = down.get(nodeId);
-        return member === undefined ? [] : [[nodeId, { ...member, verdict }]];
+        return member === undefined ? [] : [[nodeId, { ...member, verdict: decision }]];
       }),
     );
   }
 
-  /** Another ring that came out of this one by a recovery; null: none is known. */
+  /** The cluster that forked from this one through a recovery, if one has been detected. */
   get fork(): Fork | null {
-    return this.#forks.fork;
+    return this.#forkDetector.fork;
   }
 
-  /** How much this node distrusts its own measurements: 0 to 8. */
+  /** Local health score, from 0 (healthy) to 8. */
   get awareness(): number {
-    return this.#watch.awareness;
+    return this.#failureDetector.awareness;
   }
 
-  /** Pieces of news that this node still has to pass on. */
   get newsWaiting(): number {
-    return this.#watch.newsWaiting;
+    return this.#failureDetector.newsWaiting;
   }
 
-  /** What this node makes of each other member. */
+  /** The suspicion level of every other member. */
   get suspicions(): readonly PeerSuspicion[] {
-    return this.#watch.suspicions;
+    return this.#failureDetector.suspicions;
   }
 
-  /** The ring needs this node no more. */
   get hasLeft(): boolean {
     return this.#leave.hasLeft;
   }
@@ -262,75 +274,75 @@ export class Membership {
         return this.#exchange.failed(event.tag, event.failure, event.detail, now);
       case 'persisted':
         return this.#exchange.persisted(event.tag, now);
-      case 'abandon-refused':
+      case 'abandon-rejected':
         return this.#exchange.refused(event.tag, now);
       case 'peer-seen':
-        return this.#peerSeen(event, now);
+        return this.#onPeerSeen(event, now);
       case 'layout-seen':
-        return void this.#keeper.offer(event.layout, null);
+        return void this.#layoutState.offer(event.layout, null);
       case 'caught':
-        return this.#steward.caughtHere(event.epoch, event.arcEnds, now);
+        return this.#leader.caughtHere(event.epoch, event.arcEnds, now);
       case 'health':
-        return this.#watch.healthSample(event, now);
+        return this.#failureDetector.healthSample(event, now);
       case 'join':
         this.#join.begin(event, now);
         return this.#join.tick(now);
-      case 'founding-permitted':
+      case 'bootstrap-authorized':
         return this.#bootstrap.permit();
-      case 'founding-refused':
+      case 'bootstrap-denied':
         return this.#bootstrap.refuse(event.detail);
-      case 'found':
+      case 'bootstrap':
         return this.#join.found(now);
       case 'orphans':
-        return this.#steward.orphaned(event.names, now);
+        return this.#leader.orphaned(event.names, now);
       case 'remove':
-        this.#steward.remove(event.nodeId, now);
-        return this.#steward.look(now);
+        this.#leader.remove(event.nodeId, now);
+        return this.#leader.look(now);
       case 'leave':
         this.#join.stop();
         this.#leave.begin(now);
         return this.#leave.tick(now);
       case 'recover':
-        return this.#recover.begin(event.acceptDataLoss, event.atMs, now);
+        return this.#recovery.begin(event.acceptDataLoss, event.atMs, now);
       case 'stopping':
-        return this.#watch.farewell('restarting');
+        return this.#failureDetector.farewell('restarting');
       default:
         assertNever(event);
     }
   }
 
   #tick({ position, lateMs }: Extract<MembershipEvent, { kind: 'tick' }>, now: MonotonicMs): void {
-    this.#watch.tick(position, lateMs, now);
+    this.#failureDetector.tick(position, lateMs, now);
     this.#join.tick(now);
     this.#leave.tick(now);
-    this.#forks.tick(now);
+    this.#forkDetector.tick(now);
     this.#fetchNewer();
-    this.#steward.tick(now);
+    this.#leader.tick(now);
   }
 
   #serve({ id, from, epoch, request }: Extract<MembershipEvent, { kind: 'request' }>, now: MonotonicMs): void {
-    const { layout } = this.#keeper;
+    const { layout } = this.#layoutState;
     switch (request.kind) {
       case 'ping':
-        return this.#watch.servePing(id, request, now);
+        return this.#failureDetector.servePing(id, request, now);
       case 'probe':
-        return this.#watch.serveProbe(id, request);
+        return this.#failureDetector.serveProbe(id, request);
       case 'who-are-you':
         return this.#bootstrap.serve(id, layout, now);
       case 'find-successor': {
-        const node = layout === null ? null : successorAt(layout, request.position, this.#watch.unreachable);
-        if (node === null) return this.#reply(id, notReady('knows no ring'));
+        const node = layout === null ? null : successorAt(layout, request.position, this.#failureDetector.unreachable);
+        if (node === null) return this.#reply(id, buildNotReadyFault('is not in a cluster'));
         const { nodeId, name, advertise } = node;
         return this.#reply(id, { kind: 'find-successor-reply', node: { nodeId, name, advertise }, hops: request.hops });
       }
       case 'join':
-        if (!this.#isServing) return this.#reply(id, notReady('is no member'));
-        this.#reply(id, this.#steward.serveJoin(from.nodeId, request, now));
-        return this.#steward.look(now);
+        if (!this.#isServing) return this.#reply(id, buildNotReadyFault('is not a member'));
+        this.#reply(id, this.#leader.serveJoin(from.nodeId, request, now));
+        return this.#leader.look(now);
       case 'leave':
-        if (!this.#isServing) return this.#reply(id, notReady('is no member'));
-        this.#reply(id, this.#steward.serveLeave({ nodeId: from.nodeId, epoch }, request, now));
-        return this.#steward.look(now);
+        if (!this.#isServing) return this.#reply(id, buildNotReadyFault('is not a member'));
+        this.#reply(id, this.#leader.serveLeave({ nodeId: from.nodeId, epoch }, request, now));
+        return this.#leader.look(now);
       case 'notify':
         this.#fetchFrom(request.successor);
         return this.#reply(id, { kind: 'notify-reply' });
@@ -342,88 +354,89 @@ export class Membership {
       case 'layout-accept':
         return this.#chain.serve(id, from.nodeId, request, now);
       case 'recover-prepare':
-        return this.#recover.servePrepare(id, from.nodeId, request, now);
+        return this.#recovery.servePrepare(id, from.nodeId, request, now);
       case 'recover-adopt':
-        return this.#recover.serveAdopt(id, from.nodeId, request, now);
+        return this.#recovery.serveAdopt(id, from.nodeId, request, now);
       case 'caught':
-        this.#steward.serveCaught(request, now);
+        this.#leader.serveCaught(request, now);
         this.#reply(id, { kind: 'caught-reply' });
-        return this.#steward.look(now);
+        return this.#leader.look(now);
       default:
         assertNever(request);
     }
   }
 
-  /** Answers when the layout is durable, and shows its own only where that is newer. */
-  #serveAnnounce(id: number, from: NodeId, shown: Layout, now: MonotonicMs): void {
-    this.#keeper.offer(shown, from);
-    const isKept = this.#keeper.whenSettled(() => {
-      const { layout } = this.#keeper;
-      // Shown a layout that it may not take: who showed it must not take it for told.
-      if (layout !== null && layout.epoch < shown.epoch) return this.#reply(id, notReady('stays in its own ring'));
-      this.#reply(id, { kind: 'layout-reply', layout: layout !== null && isNewer(layout, shown) ? layout : null });
+  /** Replies once the layout is durable. Includes the local layout only if it is newer. */
+  #serveAnnounce(id: number, from: NodeId, incoming: Layout, now: MonotonicMs): void {
+    this.#layoutState.offer(incoming, from);
+    const isQueued = this.#layoutState.whenSettled(() => {
+      const { layout } = this.#layoutState;
+      // The layout was not adopted, so the sender must not count this as an acknowledgment.
+      if (layout !== null && layout.epoch < incoming.epoch)
+        return this.#reply(id, buildNotReadyFault('did not adopt the layout'));
+      this.#reply(id, { kind: 'layout-reply', layout: layout !== null && isNewer(layout, incoming) ? layout : null });
     }, now);
-    if (!isKept) this.#reply(id, notReady('too much waits for a layout'));
+    if (!isQueued) this.#reply(id, buildNotReadyFault('has too many requests waiting for a layout change'));
   }
 
-  #peerSeen({ peer, clusterId, epoch }: Extract<MembershipEvent, { kind: 'peer-seen' }>, now: MonotonicMs): void {
-    const { layout } = this.#keeper;
+  #onPeerSeen({ peer, clusterId, epoch }: Extract<MembershipEvent, { kind: 'peer-seen' }>, now: MonotonicMs): void {
+    const { layout } = this.#layoutState;
     if (layout === null || clusterId !== layout.clusterId || peer.nodeId === this.#options.self.nodeId) return;
-    if (this.#table.sawEpoch(peer.nodeId, epoch)) this.#steward.noticed(now);
+    if (this.#table.sawEpoch(peer.nodeId, epoch)) this.#leader.noticed(now);
     const { nodeId, name, advertise } = peer;
-    if (epoch > layout.epoch) this.#newerAt.set(nodeId, { target: { nodeId, name, advertise }, epoch });
+    if (epoch > layout.epoch) this.#newerEpochPeers.set(nodeId, { target: { nodeId, name, advertise }, epoch });
   }
 
-  /** A tick after it was noticed, for mostly the announcement comes by itself. */
+  /** Fetches a newer layout. Deferred to the next tick because the announcement usually arrives first. */
   #fetchNewer(): void {
-    const { layout, isChanging } = this.#keeper;
+    const { layout, isChanging } = this.#layoutState;
     if (layout === null || isChanging || this.#isFetching) return;
-    for (const [nodeId, newer] of this.#newerAt) {
-      this.#newerAt.delete(nodeId);
+    for (const [nodeId, newer] of this.#newerEpochPeers) {
+      this.#newerEpochPeers.delete(nodeId);
       if (newer.epoch <= layout.epoch) continue;
       this.#fetchFrom(newer.target, () => {
-        this.#newerAt.set(nodeId, newer);
+        this.#newerEpochPeers.set(nodeId, newer);
       });
       return;
     }
   }
 
-  #fetchFrom(target: NodeRef, onNoAnswer: () => void = () => undefined): void {
-    if (this.#isFetching || this.#keeper.layout === null) return;
+  #fetchFrom(target: NodeRef, onNoReply: () => void = () => undefined): void {
+    if (this.#isFetching || this.#layoutState.layout === null) return;
     this.#isFetching = true;
-    this.#exchange.ask<'layout-fetch'>(target, { kind: 'layout-fetch' }, this.#options.times.askTimeoutMs, (answer) => {
+    this.#exchange.ask<'layout-fetch'>(target, { kind: 'layout-fetch' }, this.#options.times.askTimeoutMs, (result) => {
       this.#isFetching = false;
-      if (answer.kind === 'none') {
-        if (answer.failure !== 'wrong-node') onNoAnswer();
-      } else if (answer.reply.layout !== null) this.#keeper.offer(answer.reply.layout, answer.from);
+      if (result.kind === 'none') {
+        if (result.failure !== 'wrong-node') onNoReply();
+      } else if (result.reply.layout !== null) this.#layoutState.offer(result.reply.layout, result.from);
     });
   }
 
-  #layoutChanged(layout: Layout | null, now: MonotonicMs): void {
+  #onLayoutChanged(layout: Layout | null, now: MonotonicMs): void {
     if (layout === null) {
       this.#table.clear();
-      this.#newerAt.clear();
+      this.#newerEpochPeers.clear();
     } else {
       this.#table.follow(layout, now);
       this.#exchange.emit({
         kind: 'log',
         level: 'info',
-        message: 'layout adopted',
+        message: 'Layout persisted',
         fields: { epoch: layout.epoch, phase: layout.phase, members: layout.members.length },
       });
     }
-    this.#watch.layoutChanged();
+    this.#failureDetector.layoutChanged();
     this.#chain.layoutChanged();
-    this.#recover.layoutChanged();
-    this.#forks.layoutChanged();
-    this.#steward.layoutChanged(layout);
+    this.#recovery.layoutChanged();
+    this.#forkDetector.layoutChanged();
+    this.#leader.layoutChanged(layout);
     this.#leave.layoutChanged(layout, now);
     if (!this.#leave.isWanted && !this.#leave.hasLeft) this.#join.layoutChanged(layout, now);
   }
 
   #refreshView(): void {
-    const { layout } = this.#keeper;
-    const { unreachable, overload } = this.#watch;
+    const { layout } = this.#layoutState;
+    const { unreachable, overload } = this.#failureDetector;
     if (layout === null) this.#view = null;
     else if (
       this.#view?.layout !== layout ||
@@ -435,7 +448,7 @@ export class Membership {
   }
 
   get #isServing(): boolean {
-    return this.#keeper.isMember && !this.#leave.hasLeft;
+    return this.#layoutState.isMember && !this.#leave.hasLeft;
   }
 
   #reply(id: number, reply: PeerReply): void {
@@ -443,6 +456,6 @@ export class Membership {
   }
 }
 
-function notReady(why: string): FaultReply {
-  return { kind: 'fault', code: 'DHT_ERR_NOT_READY', detail: `this node ${why}` };
+function buildNotReadyFault(reason: string): FaultReply {
+  return { kind: 'fault', code: 'DHT_ERR_NOT_READY', detail: `this node ${reason}` };
 }

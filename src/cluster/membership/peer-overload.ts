@@ -1,7 +1,7 @@
 /**
- * Peer overload: which nodes said lately that their disk is slow or nearly full. Heard with pings, so in a large ring a
- * node knows it of its neighbours only; it is advice about whom to ask first and what not to begin, never a part of a
- * quorum's rules. What wasn't said again for FRESH_MS is forgotten. Source: protocol#liveness, protocol#overload.
+ * Tracks the nodes that recently reported a slow or nearly full disk. Reports arrive with pings, so in a large cluster
+ * they cover only neighbors. They influence replica ordering and admission, never quorum rules.
+ * Source: protocol#liveness, protocol#overload.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
@@ -9,36 +9,36 @@ import { isAtLeast } from '../../common/domain/space-level.ts';
 import type { DiskHealth } from '../../rpc/protocol/message.ts';
 import { NO_OVERLOAD, type Overload } from '../ring/cluster-view.ts';
 
-/** Milliseconds that a report counts: twenty pings. */
-const FRESH_MS = 10_000;
-/** Reports kept at most: all members of the largest ring. */
-const REPORTS_MAX = 1_000;
+/** Twenty ping periods. */
+const REPORT_TTL_MS = 10_000;
+/** The maximum cluster size. */
+const MAX_REPORTS = 1_000;
 
 export class PeerOverload {
-  /** Only nodes with something to report. */
+  /** Contains only overloaded nodes. */
   readonly #reports = new Map<
     NodeId,
     { readonly isSlow: boolean; readonly isFull: boolean; readonly at: MonotonicMs }
   >();
   #overload: Overload = NO_OVERLOAD;
 
-  /** The same value as long as nothing changes. */
+  /** The reference changes only when the contents do. */
   get current(): Overload {
     return this.#overload;
   }
 
   heard(nodeId: NodeId, { space, isDiskSlow }: DiskHealth, now: MonotonicMs): void {
     const report = { isSlow: isDiskSlow, isFull: isAtLeast(space, 'full'), at: now };
-    const before = this.#reports.get(nodeId);
+    const previous = this.#reports.get(nodeId);
     this.#reports.delete(nodeId);
-    if ((report.isSlow || report.isFull) && this.#reports.size < REPORTS_MAX) this.#reports.set(nodeId, report);
-    if (before?.isSlow !== report.isSlow || before.isFull !== report.isFull) this.#refresh();
+    if ((report.isSlow || report.isFull) && this.#reports.size < MAX_REPORTS) this.#reports.set(nodeId, report);
+    if (previous?.isSlow !== report.isSlow || previous.isFull !== report.isFull) this.#refresh();
   }
 
   forgetOld(now: MonotonicMs): void {
     let isChanged = false;
     for (const [nodeId, { at }] of this.#reports) {
-      if (elapsedMs(at, now) < FRESH_MS) break;
+      if (elapsedMs(at, now) < REPORT_TTL_MS) break;
       this.#reports.delete(nodeId);
       isChanged = true;
     }
@@ -47,10 +47,12 @@ export class PeerOverload {
 
   #refresh(): void {
     const reports = [...this.#reports];
-    const of = (
-      isIt: (report: { readonly isSlow: boolean; readonly isFull: boolean }) => boolean,
-    ): ReadonlySet<NodeId> => new Set(reports.filter(([, report]) => isIt(report)).map(([nodeId]) => nodeId));
+    const selectNodes = (
+      predicate: (report: { readonly isSlow: boolean; readonly isFull: boolean }) => boolean,
+    ): ReadonlySet<NodeId> => new Set(reports.filter(([, report]) => predicate(report)).map(([nodeId]) => nodeId));
     this.#overload =
-      reports.length === 0 ? NO_OVERLOAD : { slow: of(({ isSlow }) => isSlow), full: of(({ isFull }) => isFull) };
+      reports.length === 0
+        ? NO_OVERLOAD
+        : { slow: selectNodes(({ isSlow }) => isSlow), full: selectNodes(({ isFull }) => isFull) };
   }
 }

@@ -1,21 +1,20 @@
 /**
- * Recover: an operator's word that members are gone for good, turned into one layout that all survivors share.
+ * Coordinates an operator-requested forced recovery so that all survivors adopt the same layout.
  *
  * ```
- *   asked --needed, cost accepted--> preparing --all survivors promised--> adopting --all took it--> recovered
- *              |                        |  one refuses, is silent,            |
- *              v                        v  or knows a newer layout            v  one is silent
- *           refused                  refused                              unknown: ask dht status
+ *   requested --needed, loss accepted--> preparing --all promised--> adopting --all adopted--> recovered
+ *       |                                   |  rejection, timeout       |
+ *       v                                   v  or newer layout          v  timeout
+ *    rejected                            rejected                    unknown (check dht status)
  * ```
- * There is no majority to rely on, so *every* survivor has to agree: on the layout to set out from, and that each lost
- * member is down for it too. Two operators at two nodes don't make two rings: a survivor takes the layout only of the
- * ballot that it promised last, and the node that was spoken to takes it last. A promise is volatile, because a node
- * that was restarted in between has promised nothing and refuses. For a while after a promise the node gives no vote in
- * the layout chain, so that votes and recovery can't pass each other by.
+ * Without a majority, every survivor must agree on the base layout and that each lost member is down. Concurrent
+ * recoveries cannot create two clusters: a survivor adopts only the layout of its latest promised ballot, and the
+ * coordinator adopts last. Promises need not be persisted, because a restarted node has none and rejects the adoption.
+ * After promising, a node abstains from layout votes for a while, so that a vote cannot race the recovery.
  *
- * A cut between survivors can't be told from their loss: both sides may then be recovered, and are two rings for good
- * (layout/descent.ts), which fork-watch.ts finds out.
- * Source: protocol L12; the two rounds are [PaxosSimple] "Choosing a Value" with all as the only quorum.
+ * A partition is indistinguishable from node loss. Recovering both sides creates a permanent fork (layout/descent.ts),
+ * which fork-watch.ts detects.
+ * Source: protocol L12; [PaxosSimple] "Choosing a Value", with all survivors as the only quorum.
  */
 import type { Ballot } from '../../common/domain/ballot.ts';
 import { compareBallots } from '../../common/domain/ballot.ts';
@@ -34,11 +33,10 @@ import type { MemberTable } from './member-table.ts';
 import type { MembershipTimes } from './membership-options.ts';
 
 /**
- * The epoch jumps by this and a random part: above what the lost members may have decided meanwhile, and far from where
- * another recovery of the same ring lands. RECOVERIES_MAX of them stay below 2^32, which is what the key index has room
- * for.
+ * The epoch jumps by this plus a random amount, to exceed anything the lost members may have decided and to avoid
+ * colliding with another recovery. MAX_RECOVERIES jumps stay below 2^32, the limit of the key index.
  */
-const EPOCH_JUMP_MIN = 2 ** 16;
+const MIN_EPOCH_JUMP = 2 ** 16;
 const EPOCH_JUMP_RANGE = 2 ** 25;
 
 export interface RecoverDeps {
@@ -67,14 +65,14 @@ export class Recover {
   readonly #deps: RecoverDeps;
   #attempt: Attempt | null = null;
   #rounds = 0;
-  /** The newest promise given to a recovery, by this node to itself too. */
+  /** The latest recovery promise, including one to this node's own attempt. */
   #promise: { readonly ballot: Ballot; readonly at: MonotonicMs } | null = null;
 
   constructor(deps: RecoverDeps) {
     this.#deps = deps;
   }
 
-  /** No vote in the layout chain while a recovery may come to its end. */
+  /** Whether layout voting is suspended because a recovery may still complete. */
   isFenced(now: MonotonicMs): boolean {
     return this.#promise !== null && elapsedMs(this.#promise.at, now) < this.#deps.times.recoverFenceMs;
   }
@@ -83,35 +81,30 @@ export class Recover {
     this.#promise = null;
   }
 
-  // ------------------------------------------------------------------------------------------------ the operator's
-  // node
+  // --------------------------------------------------------------------------------------------------- coordinator
 
-  begin(isCostAccepted: boolean, atMs: number, now: MonotonicMs): void {
-    const { keeper, self, table } = this.#deps;
-    const { layout } = keeper;
-    if (layout === null || keeper.isChanging || memberById(layout, self.nodeId) === undefined)
-      return this.#refuse('this node is no member of a ring that could be recovered, or a layout is just arriving');
-    if (this.#attempt !== null) return this.#refuse('a recovery is under way');
-    const gone = new Set(
+  begin(acceptDataLoss: boolean, atMs: number, now: MonotonicMs): void {
+    const { keeper: layoutState, self, table } = this.#deps;
+    const { layout } = layoutState;
+    if (layout === null || layoutState.isChanging || memberById(layout, self.nodeId) === undefined)
+      return this.#reject('this node is not a cluster member, or is currently adopting a layout');
+    if (this.#attempt !== null) return this.#reject('a recovery is in progress');
+    const lostIds = new Set(
       layout.members.map((member) => member.nodeId).filter((nodeId) => table.state(nodeId) === 'down'),
     );
-    const { isNeeded, hasVoters } = assessRecovery(layout, gone);
+    const { isNeeded, hasVoters: hasVoterQuorum } = assessRecovery(layout, lostIds);
     if (!isNeeded) {
-      const doubtful = layout.members
-        .filter((member) => !gone.has(member.nodeId) && !this.#deps.isUp(member.nodeId))
+      const unconfirmed = layout.members
+        .filter((member) => !lostIds.has(member.nodeId) && !this.#deps.isUp(member.nodeId))
         .map((member) => member.name);
-      const wait =
-        doubtful.length === 0
-          ? ''
-          : ` It is not certain yet that ${doubtful.join(', ')} is down: ask again in a minute.`;
-      return this.#refuse(
-        `nothing to recover: a majority of the voters and of the replicas of every arc is up.${wait}`,
-      );
+      const retryHint =
+        unconfirmed.length === 0 ? '' : ` ${unconfirmed.join(', ')} is not yet confirmed down; retry in a minute.`;
+      return this.#reject(`nothing to recover: the voters and every token range have a live majority.${retryHint}`);
     }
     if (layout.recoveries.length >= RECOVERIES_MAX)
-      return this.#refuse(`this ring was recovered ${RECOVERIES_MAX} times; build a new one`);
-    if (!isCostAccepted) return this.#refuse(`acceptDataLoss is missing. ${costInWords(layout, gone)}`);
-    const others = layout.members.filter((member) => !gone.has(member.nodeId) && member.nodeId !== self.nodeId);
+      return this.#reject(`this cluster has reached the limit of ${RECOVERIES_MAX} recoveries; create a new cluster`);
+    if (!acceptDataLoss) return this.#reject(`acceptDataLoss is missing. ${costInWords(layout, lostIds)}`);
+    const others = layout.members.filter((member) => !lostIds.has(member.nodeId) && member.nodeId !== self.nodeId);
     this.#rounds += 1;
     const ballot: Ballot = {
       epoch: layout.epoch + 1,
@@ -120,155 +113,173 @@ export class Recover {
     };
     this.#rounds = ballot.hlc;
     this.#promise = { ballot, at: now };
-    const isHalfDone = hasVoters && keeper.slot.accepted !== null;
-    const attempt: Attempt = { layout, gone, ballot, others, atMs, startedAt: now, isHalfDone, waiting: others.length };
+    const hasPendingVote = hasVoterQuorum && layoutState.slot.accepted !== null;
+    const attempt: Attempt = {
+      layout,
+      gone: lostIds,
+      ballot,
+      others,
+      atMs,
+      startedAt: now,
+      isHalfDone: hasPendingVote,
+      waiting: others.length,
+    };
     this.#attempt = attempt;
-    this.#log('a recovery begins', attempt);
-    if (others.length === 0) return this.#prepared(attempt, now);
-    for (const member of others) this.#prepare(attempt, member, hasVoters);
+    this.#log('Recovery started', attempt);
+    if (others.length === 0) return this.#onPrepared(attempt, now);
+    for (const member of others) this.#prepare(attempt, member, hasVoterQuorum);
   }
 
-  #prepare(attempt: Attempt, member: LayoutMember, hasVoters: boolean): void {
-    const { exchange, keeper, times } = this.#deps;
+  #prepare(attempt: Attempt, member: LayoutMember, hasVoterQuorum: boolean): void {
+    const { exchange, keeper: layoutState, times } = this.#deps;
     const request: RecoverPrepareRequest = {
       kind: 'recover-prepare',
       layout: attempt.layout,
       ballot: attempt.ballot,
       lost: [...attempt.gone],
     };
-    exchange.ask<'recover-prepare'>(member, request, times.recoverAskMs, (answer, now) => {
+    exchange.ask<'recover-prepare'>(member, request, times.recoverAskMs, (result, now) => {
       if (this.#attempt !== attempt) return;
-      if (answer.kind === 'none') return this.#refuse(`${member.name} is up but did not agree: ${answer.detail}`);
-      if (answer.reply.kind === 'layout-reply') {
-        if (answer.reply.layout !== null) keeper.offer(answer.reply.layout, answer.from);
-        return this.#refuse(`${member.name} has another layout; ask again in a few seconds`);
+      if (result.kind === 'none') return this.#reject(`${member.name} is up but did not agree: ${result.detail}`);
+      if (result.reply.kind === 'layout-reply') {
+        if (result.reply.layout !== null) layoutState.offer(result.reply.layout, result.from);
+        return this.#reject(`${member.name} has a different layout; retry in a few seconds`);
       }
-      if (answer.reply.state === 'refused') return this.#refuse(`${member.name}: ${answer.reply.detail}`);
-      attempt.isHalfDone ||= hasVoters && answer.reply.isHalfDone;
+      if (result.reply.state === 'refused') return this.#reject(`${member.name}: ${result.reply.detail}`);
+      attempt.isHalfDone ||= hasVoterQuorum && result.reply.isHalfDone;
       attempt.waiting -= 1;
-      if (attempt.waiting === 0) this.#prepared(attempt, now);
+      if (attempt.waiting === 0) this.#onPrepared(attempt, now);
     });
   }
 
-  #prepared(attempt: Attempt, now: MonotonicMs): void {
-    const { exchange, keeper, random, self, times } = this.#deps;
-    if (attempt.isHalfDone) return this.#refuse('a change of the layout is being decided; ask again in a few seconds');
-    if (keeper.layout !== attempt.layout || keeper.isChanging || !this.#isPromised(attempt.ballot, now))
-      return this.#refuse('the layout changed meanwhile; look at dht status');
-    const { layout, gone } = attempt;
-    const lost = layout.members.filter((member) => gone.has(member.nodeId)).map((member) => member.advertise);
-    const epoch = layout.epoch + EPOCH_JUMP_MIN + random.below(EPOCH_JUMP_RANGE);
+  #onPrepared(attempt: Attempt, now: MonotonicMs): void {
+    const { exchange, keeper: layoutState, random, self, times } = this.#deps;
+    if (attempt.isHalfDone) return this.#reject('a layout change is being decided; retry in a few seconds');
+    if (layoutState.layout !== attempt.layout || layoutState.isChanging || !this.#isPromised(attempt.ballot, now))
+      return this.#reject('the layout changed during the recovery; check dht status');
+    const { layout, gone: lostIds } = attempt;
+    const lost = layout.members.filter((member) => lostIds.has(member.nodeId)).map((member) => member.advertise);
+    const epoch = layout.epoch + MIN_EPOCH_JUMP + random.below(EPOCH_JUMP_RANGE);
     const recovered = recoveredLayout(
       layout,
-      gone,
+      lostIds,
       { epoch, fromEpoch: layout.epoch, atMs: attempt.atMs, by: self.name, lost },
       this.#deps.rules,
     );
     attempt.waiting = attempt.others.length;
-    if (attempt.waiting === 0) return this.#decided(attempt, recovered, now);
+    if (attempt.waiting === 0) return this.#onDecided(attempt, recovered, now);
     for (const member of attempt.others) {
       const request: RecoverAdoptRequest = { kind: 'recover-adopt', layout: recovered, ballot: attempt.ballot };
-      exchange.ask<'recover-adopt'>(member, request, times.recoverAskMs, (answer, at) => {
+      exchange.ask<'recover-adopt'>(member, request, times.recoverAskMs, (result, at) => {
         if (this.#attempt !== attempt) return;
-        if (answer.kind === 'none')
-          return this.#refuse(
-            `whether ${member.name} took the new layout is unknown (${answer.detail}); look at dht status, and ` +
-              'ask again if it shows the old one',
+        if (result.kind === 'none')
+          return this.#reject(
+            `unknown whether ${member.name} adopted the new layout (${result.detail}); check dht status and ` +
+              'retry if it shows the old layout',
           );
-        if (answer.reply.state === 'refused') return this.#refuse(`${member.name}: ${answer.reply.detail}`);
+        if (result.reply.state === 'refused') return this.#reject(`${member.name}: ${result.reply.detail}`);
         attempt.waiting -= 1;
-        if (attempt.waiting === 0) this.#decided(attempt, recovered, at);
+        if (attempt.waiting === 0) this.#onDecided(attempt, recovered, at);
       });
     }
   }
 
-  #decided(attempt: Attempt, recovered: Layout, now: MonotonicMs): void {
-    const { exchange, keeper } = this.#deps;
-    if (keeper.layout === attempt.layout && !keeper.isChanging && !this.#isPromised(attempt.ballot, now))
-      return this.#refuse('this node promised another recovery meanwhile');
-    keeper.offer(recovered, this.#deps.self.nodeId);
-    const isKept = keeper.whenSettled(() => {
+  #onDecided(attempt: Attempt, recovered: Layout, now: MonotonicMs): void {
+    const { exchange, keeper: layoutState } = this.#deps;
+    if (layoutState.layout === attempt.layout && !layoutState.isChanging && !this.#isPromised(attempt.ballot, now))
+      return this.#reject('this node has since promised another recovery');
+    layoutState.offer(recovered, this.#deps.self.nodeId);
+    const isQueued = layoutState.whenSettled(() => {
       this.#attempt = null;
-      if (keeper.layout === null || keeper.layout.epoch < recovered.epoch)
-        return this.#refuse('another layout came first; look at dht status');
-      this.#log('the ring was recovered: members were given up for lost', attempt);
+      if (layoutState.layout === null || layoutState.layout.epoch < recovered.epoch)
+        return this.#reject('another layout was adopted first; check dht status');
+      this.#log('Cluster recovered without the lost members', attempt);
       exchange.emit({ kind: 'recovered', layout: recovered });
     }, now);
-    if (!isKept) this.#refuse('too much waits for a layout');
+    if (!isQueued) this.#reject('too many requests are waiting for a layout change');
   }
 
-  #refuse(detail: string): void {
+  #reject(detail: string): void {
     this.#attempt = null;
-    this.#deps.exchange.emit({ kind: 'recover-refused', detail });
+    this.#deps.exchange.emit({ kind: 'recovery-rejected', detail });
   }
 
-  // ------------------------------------------------------------------------------------------------- every survivor
+  // ------------------------------------------------------------------------------------------------------ survivor
 
-  /** Answers recover-prepare. */
+  /** Handles recover-prepare. */
   servePrepare(id: number, from: NodeId, request: RecoverPrepareRequest, now: MonotonicMs): void {
-    const { exchange, keeper } = this.#deps;
-    keeper.offer(request.layout, from);
-    const isKept = keeper.whenSettled((at) => {
-      const reply = this.#promiseTo(request, at);
+    const { exchange, keeper: layoutState } = this.#deps;
+    layoutState.offer(request.layout, from);
+    const isQueued = layoutState.whenSettled((at) => {
+      const reply = this.#tryPromise(request, at);
       exchange.afterWrites(() => {
         exchange.emit({ kind: 'reply', id, reply });
       }, at);
     }, now);
-    if (!isKept)
+    if (!isQueued)
       exchange.emit({
         kind: 'reply',
         id,
-        reply: { kind: 'fault', code: 'DHT_ERR_OVERLOADED', detail: 'too much waits for a layout' },
+        reply: {
+          kind: 'fault',
+          code: 'DHT_ERR_OVERLOADED',
+          detail: 'too many requests are waiting for a layout change',
+        },
       });
   }
 
-  #promiseTo(request: RecoverPrepareRequest, now: MonotonicMs): PeerReply {
-    const { isUp, keeper, table } = this.#deps;
-    const { layout } = keeper;
+  #tryPromise(request: RecoverPrepareRequest, now: MonotonicMs): PeerReply {
+    const { isUp, keeper: layoutState, table } = this.#deps;
+    const { layout } = layoutState;
     if (layout === null || !isSameLayout(layout, request.layout)) return { kind: 'layout-reply', layout };
-    const refused = (detail: string): PeerReply => ({
+    const reject = (detail: string): PeerReply => ({
       kind: 'recover-prepare-reply',
       state: 'refused',
       isHalfDone: false,
       detail,
     });
-    const seenUp = request.lost.find((nodeId) => isUp(nodeId));
-    if (seenUp !== undefined) return refused(`it sees ${table.ref(seenUp)?.name ?? seenUp} up`);
+    const reachableId = request.lost.find((nodeId) => isUp(nodeId));
+    if (reachableId !== undefined) return reject(`${table.ref(reachableId)?.name ?? reachableId} is still reachable`);
     if (this.#promise !== null && compareBallots(request.ballot, this.#promise.ballot) <= 0)
-      return refused('another recovery is under way; look at dht status');
+      return reject('another recovery is in progress; check dht status');
     this.#promise = { ballot: request.ballot, at: now };
-    return { kind: 'recover-prepare-reply', state: 'promised', isHalfDone: keeper.slot.accepted !== null, detail: '' };
+    return {
+      kind: 'recover-prepare-reply',
+      state: 'promised',
+      isHalfDone: layoutState.slot.accepted !== null,
+      detail: '',
+    };
   }
 
-  /** Answers recover-adopt, when the layout is durable. */
+  /** Handles recover-adopt. Replies once the layout is durable. */
   serveAdopt(id: number, from: NodeId, request: RecoverAdoptRequest, now: MonotonicMs): void {
-    const { exchange, keeper } = this.#deps;
-    const refused = (detail: string): void => {
+    const { exchange, keeper: layoutState } = this.#deps;
+    const reject = (detail: string): void => {
       exchange.emit({ kind: 'reply', id, reply: { kind: 'recover-adopt-reply', state: 'refused', detail } });
     };
-    const { layout } = keeper;
-    const hasIt = layout !== null && isSameLayout(layout, request.layout);
-    const isMeant =
+    const { layout } = layoutState;
+    const isAlreadyAdopted = layout !== null && isSameLayout(layout, request.layout);
+    const matchesPromise =
       layout !== null &&
-      !keeper.isChanging &&
+      !layoutState.isChanging &&
       request.layout.recoveries.at(-1)?.fromEpoch === layout.epoch &&
       this.#isPromised(request.ballot, now);
-    if (!hasIt && !isMeant) return refused('it has promised another recovery, or none');
-    keeper.offer(request.layout, from);
-    const isKept = keeper.whenSettled(() => {
-      if ((keeper.layout?.epoch ?? 0) >= request.layout.epoch)
+    if (!isAlreadyAdopted && !matchesPromise) return reject('no matching recovery promise');
+    layoutState.offer(request.layout, from);
+    const isQueued = layoutState.whenSettled(() => {
+      if ((layoutState.layout?.epoch ?? 0) >= request.layout.epoch)
         exchange.emit({ kind: 'reply', id, reply: { kind: 'recover-adopt-reply', state: 'adopted', detail: '' } });
-      else refused('it did not take the layout');
+      else reject('the layout was not adopted');
     }, now);
-    if (!isKept) refused('too much waits for a layout');
+    if (!isQueued) reject('too many requests are waiting for a layout change');
   }
 
   #isPromised(ballot: Ballot, now: MonotonicMs): boolean {
     return this.#promise !== null && compareBallots(ballot, this.#promise.ballot) === 0 && this.isFenced(now);
   }
 
-  #log(message: string, { layout, gone, others, ballot }: Attempt): void {
-    const nameOf = (nodeId: NodeId): string => memberById(layout, nodeId)?.name ?? nodeId;
+  #log(message: string, { layout, gone: lostIds, others, ballot }: Attempt): void {
+    const getName = (nodeId: NodeId): string => memberById(layout, nodeId)?.name ?? nodeId;
     this.#deps.exchange.emit({
       kind: 'log',
       level: 'warn',
@@ -276,7 +287,7 @@ export class Recover {
       fields: {
         fromEpoch: layout.epoch,
         round: ballot.hlc,
-        lost: [...gone].map(nameOf).join(', '),
+        lost: [...lostIds].map(getName).join(', '),
         survivors: [this.#deps.self.name, ...others.map((member) => member.name)].join(', '),
       },
     });

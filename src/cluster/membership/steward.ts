@@ -1,10 +1,11 @@
 /**
- * Steward: what this node knows of wanted changes, and when it proposes one.
+ * Collects pending membership changes and decides when to propose a new layout.
  *
- * The lowest live voter acts at once; what arrives while a move is under way waits and goes into the next one together.
- * A member that has been down for outAfter is taken out without its asking (layout/automatic-out.ts).
- * Any other voter steps in after a random while, so a steward that is stuck holds nothing up. Everything here is
- * volatile: joiners and leavers repeat their wish, and members repeat what they have caught up.
+ * The live voter with the lowest ID is the leader and proposes immediately. Any other voter takes over after a jittered
+ * delay, so a stuck leader cannot block progress. Changes that arrive during a rebalance are batched into the next one.
+ * Members that stay down for outAfterMs are removed automatically (layout/automatic-out.ts).
+ *
+ * Nothing here is persisted: nodes repeat their join requests, leave requests and catch-up reports.
  * Source: protocol L2, L4, L5, L6.
  */
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
@@ -32,14 +33,14 @@ import type { LayoutKeeper } from './layout-keeper.ts';
 import type { MemberTable } from './member-table.ts';
 import type { MembershipTimes } from './membership-options.ts';
 
-/** Nodes that wait to join, remembered at most; the others ask again. */
-const PENDING_MAX = 100;
-/** Arc ends in one report: a frame's head holds more than 8,000. */
-const REPORTED_ENDS_MAX = 4_000;
-/** Milliseconds until a change that is impossible now is looked at again: planning costs time. */
-const LOOK_AGAIN_MS = 250;
+/** Further joining nodes are not queued and must retry. */
+const MAX_PENDING_JOINS = 100;
+/** Range ends per catch-up report. A frame header holds over 8,000. */
+const MAX_RANGES_PER_REPORT = 4_000;
+/** Delay before replanning an infeasible change, because planning is expensive. */
+const REPLAN_DELAY_MS = 250;
 
-const NOBODY: ReadonlySet<NodeId> = new Set();
+const NO_NODES: ReadonlySet<NodeId> = new Set();
 
 export interface StewardDeps {
   readonly self: NodeRef;
@@ -54,75 +55,78 @@ export interface StewardDeps {
   readonly unreachable: () => ReadonlySet<NodeId>;
 }
 
-interface Pending {
+interface PendingJoin {
   readonly joiner: Joiner;
   lastHeard: MonotonicMs;
 }
 
 export class Steward {
   readonly #deps: StewardDeps;
-  readonly #joins = new Map<NodeId, Pending>();
-  /** When each leaver was last heard. */
+  readonly #joins = new Map<NodeId, PendingJoin>();
+  /** Time of the latest request from each leaving node. */
   readonly #leaves = new Map<NodeId, MonotonicMs>();
-  readonly #caught = new Map<NodeId, Set<Position>>();
-  #caughtSince: MonotonicMs | null = null;
-  /** When this node proposes, if the work is still there and another is steward. */
-  #stepInAt: MonotonicMs | null = null;
-  #lookAt: MonotonicMs | null = null;
+  readonly #caughtUp = new Map<NodeId, Set<Position>>();
+  #caughtUpSince: MonotonicMs | null = null;
+  /** When this node takes over if the leader has not completed the pending work. */
+  #takeoverAt: MonotonicMs | null = null;
+  #nextPlanAt: MonotonicMs | null = null;
   #reportAt: MonotonicMs | null = null;
 
-  constructor(deps: StewardDeps, caught: ReadonlySet<Position>) {
+  constructor(deps: StewardDeps, caughtUp: ReadonlySet<Position>) {
     this.#deps = deps;
-    if (caught.size > 0) this.#caught.set(deps.self.nodeId, new Set(caught));
+    if (caughtUp.size > 0) this.#caughtUp.set(deps.self.nodeId, new Set(caughtUp));
   }
 
-  /** Nobody waits to join or to leave. */
+  /** Whether no joins or leaves are pending. */
   get isAtRest(): boolean {
     return this.#joins.size + this.#leaves.size === 0;
   }
 
-  /** Names of the nodes that wait to join and to leave. */
+  /** Names of the nodes waiting to join or leave. */
   get pending(): { readonly joins: readonly string[]; readonly leaves: readonly string[] } {
     return {
-      joins: [...this.#joins.values()].map(({ joiner }) => joiner.name),
+      joins: [...this.#joins.values()].map(({ joiner: joiningNode }) => joiningNode.name),
       leaves: [...this.#leaves.keys()].map((nodeId) => this.#deps.table.ref(nodeId)?.name ?? nodeId),
     };
   }
 
-  /** What is to become of each member that is down, as seen here. */
+  /** The automatic removal decision for each down member. */
   get outVerdicts(): ReadonlyMap<NodeId, OutVerdict> {
     const { layout } = this.#deps.keeper;
-    return layout === null ? new Map() : outVerdicts(layout, this.#outSituation(layout), this.#deps.times);
+    return layout === null ? new Map() : outVerdicts(layout, this.#buildRemovalInput(layout), this.#deps.times);
   }
 
-  // ------------------------------------------------------------------------------------------------------- wishes
+  // --------------------------------------------------------------------------------------- join and leave requests
 
   serveJoin(from: NodeId, request: JoinRequest, now: MonotonicMs): JoinReply {
-    const { keeper } = this.#deps;
-    const { layout } = keeper;
-    if (layout === null) return joinReply('refused', 'this node has no ring');
-    if (memberById(layout, request.node.nodeId) !== undefined) return joinReply('member', '');
+    const { keeper: layoutState } = this.#deps;
+    const { layout } = layoutState;
+    if (layout === null) return buildJoinReply('refused', 'this node is not in a cluster');
+    if (memberById(layout, request.node.nodeId) !== undefined) return buildJoinReply('member', '');
     if (request.keyBits !== layout.keyBits)
-      return joinReply('refused', `the ring has M = ${layout.keyBits}, the joiner ${request.keyBits}`);
+      return buildJoinReply(
+        'refused',
+        `the cluster has M = ${layout.keyBits}, but the joining node has M = ${request.keyBits}`,
+      );
     if (layout.members.length >= MEMBERS_MAX)
-      return joinReply('refused', `the ring has ${MEMBERS_MAX} members, the most that one layout takes`);
+      return buildJoinReply('refused', `the cluster has reached the limit of ${MEMBERS_MAX} members`);
     const { nodeId, name, advertise } = request.node;
-    const known = this.#joins.get(nodeId);
-    if (known === undefined) {
-      if (this.#joins.size >= PENDING_MAX) return joinReply('accepted', '');
+    const pendingJoin = this.#joins.get(nodeId);
+    if (pendingJoin === undefined) {
+      if (this.#joins.size >= MAX_PENDING_JOINS) return buildJoinReply('accepted', '');
       this.#joins.set(nodeId, {
         joiner: { nodeId, name, advertise, zone: request.zone, weight: request.weight },
         lastHeard: now,
       });
-      this.#lookAt = now;
-    } else known.lastHeard = now;
-    if (from === nodeId) this.#passOn(layout, request);
-    return joinReply('accepted', '');
+      this.#nextPlanAt = now;
+    } else pendingJoin.lastHeard = now;
+    if (from === nodeId) this.#forwardToVoters(layout, request);
+    return buildJoinReply('accepted', '');
   }
 
   /**
-   * A wish that was said under an older layout isn't taken: a network that repeats it late may bring it after its
-   * sender has left and joined again. Who still wants to leave says so again under the present layout.
+   * Rejects requests sent under an older epoch, because a delayed duplicate could arrive after the sender has left and
+   * rejoined. A node that is still leaving retries under the current epoch.
    */
   serveLeave(
     from: { readonly nodeId: NodeId; readonly epoch: Epoch },
@@ -133,33 +137,32 @@ export class Steward {
     if (layout === null) return { kind: 'leave-reply', state: 'refused' };
     if (memberById(layout, request.nodeId) === undefined) return { kind: 'leave-reply', state: 'gone' };
     if (layout.members.length === 1 || from.epoch < layout.epoch) return { kind: 'leave-reply', state: 'refused' };
-    if (!this.#leaves.has(request.nodeId)) this.#lookAt = now;
+    if (!this.#leaves.has(request.nodeId)) this.#nextPlanAt = now;
     this.#leaves.set(request.nodeId, now);
-    if (from.nodeId === request.nodeId) this.#passOn(layout, request);
+    if (from.nodeId === request.nodeId) this.#forwardToVoters(layout, request);
     return { kind: 'leave-reply', state: 'accepted' };
   }
 
-  /**
-   * Members that are down and not wanted back leave without their own asking; the caller says so again while it is
-   * true.
-   */
+  /** Removes down members that the orchestrator has scaled away. The caller repeats the call while that holds. */
   orphaned(names: readonly string[], now: MonotonicMs): void {
-    const { exchange, keeper, table } = this.#deps;
-    const { layout } = keeper;
+    const { exchange, keeper: layoutState, table } = this.#deps;
+    const { layout } = layoutState;
     if (layout === null) return;
     for (const { nodeId, name } of layout.members) {
       if (!names.includes(name) || !table.down.has(nodeId)) continue;
       exchange.emit({
         kind: 'log',
         level: 'warn',
-        message: 'a member that nobody wants back is removed',
+        message: 'Removing orphaned member',
         fields: { member: name },
       });
       this.remove(nodeId, now);
     }
   }
 
-  /** This member is to leave, up or down, without its own asking; the caller says so again until it does. */
+  /**
+   * Requests a leave on behalf of a member, whether it is up or down. The caller repeats the call until it has left.
+   */
   remove(nodeId: NodeId, now: MonotonicMs): void {
     const {
       keeper: { layout },
@@ -168,31 +171,31 @@ export class Steward {
     if (layout === null || memberById(layout, nodeId) === undefined) return;
     const request: LeaveRequest = { kind: 'leave', nodeId };
     this.serveLeave({ nodeId: self.nodeId, epoch: layout.epoch }, request, now);
-    this.#passOn(layout, request);
+    this.#forwardToVoters(layout, request);
   }
 
-  /** To the other voters, one of which is the steward; what comes from another member isn't passed on again. */
-  #passOn(layout: Layout, request: JoinRequest | LeaveRequest): void {
-    for (const voter of this.#otherVoters(layout)) {
+  /** Forwards a request to the other voters, which include the leader. Forwarded requests are not forwarded again. */
+  #forwardToVoters(layout: Layout, request: JoinRequest | LeaveRequest): void {
+    for (const voter of this.#getOtherVoters(layout)) {
       if (request.kind === 'join')
         this.#deps.exchange.ask<'join'>(voter, request, this.#deps.times.askTimeoutMs, () => undefined);
       else this.#deps.exchange.ask<'leave'>(voter, request, this.#deps.times.askTimeoutMs, () => undefined);
     }
   }
 
-  // ------------------------------------------------------------------------------------------------------- caught
+  // ---------------------------------------------------------------------------------------------- catch-up reports
 
   serveCaught(request: CaughtRequest, now: MonotonicMs): void {
-    this.#noteCaught(request.nodeId, request.epoch, request.arcEnds, now);
+    this.#recordCaughtUp(request.nodeId, request.epoch, request.arcEnds, now);
   }
 
-  /** This node itself has caught up these arcs. */
-  caughtHere(epoch: Epoch, arcEnds: readonly Position[], now: MonotonicMs): void {
-    this.#noteCaught(this.#deps.self.nodeId, epoch, arcEnds, now);
+  /** Records and reports the ranges that this node has caught up on. */
+  caughtHere(epoch: Epoch, rangeEnds: readonly Position[], now: MonotonicMs): void {
+    this.#recordCaughtUp(this.#deps.self.nodeId, epoch, rangeEnds, now);
     this.#report(now);
   }
 
-  #noteCaught(nodeId: NodeId, epoch: Epoch, arcEnds: readonly Position[], now: MonotonicMs): void {
+  #recordCaughtUp(nodeId: NodeId, epoch: Epoch, rangeEnds: readonly Position[], now: MonotonicMs): void {
     const { layout } = this.#deps.keeper;
     if (
       layout === null ||
@@ -201,24 +204,24 @@ export class Steward {
       memberById(layout, nodeId) === undefined
     )
       return;
-    const ends = this.#caught.get(nodeId) ?? new Set<Position>();
-    this.#caught.set(nodeId, ends);
-    for (const end of arcEnds) ends.add(end);
-    this.#lookAt = now;
+    const ends = this.#caughtUp.get(nodeId) ?? new Set<Position>();
+    this.#caughtUp.set(nodeId, ends);
+    for (const end of rangeEnds) ends.add(end);
+    this.#nextPlanAt = now;
   }
 
   #report(now: MonotonicMs): void {
-    const { exchange, keeper, self, times } = this.#deps;
+    const { exchange, keeper: layoutState, self, times } = this.#deps;
     this.#reportAt = plusMs(now, times.reportMs);
-    const ends = [...(this.#caught.get(self.nodeId) ?? [])];
-    if (keeper.layout === null || keeper.layout.phase === 'stable' || ends.length === 0) return;
-    for (const voter of this.#otherVoters(keeper.layout)) {
-      for (let i = 0; i < ends.length; i += REPORTED_ENDS_MAX) {
+    const ends = [...(this.#caughtUp.get(self.nodeId) ?? [])];
+    if (layoutState.layout === null || layoutState.layout.phase === 'stable' || ends.length === 0) return;
+    for (const voter of this.#getOtherVoters(layoutState.layout)) {
+      for (let i = 0; i < ends.length; i += MAX_RANGES_PER_REPORT) {
         const request: CaughtRequest = {
           kind: 'caught',
           nodeId: self.nodeId,
-          epoch: keeper.layout.epoch,
-          arcEnds: ends.slice(i, i + REPORTED_ENDS_MAX),
+          epoch: layoutState.layout.epoch,
+          arcEnds: ends.slice(i, i + MAX_RANGES_PER_REPORT),
         };
         exchange.ask<'caught'>(voter, request, times.askTimeoutMs, () => undefined);
       }
@@ -229,17 +232,17 @@ export class Steward {
 
   layoutChanged(layout: Layout | null): void {
     const { rules } = this.#deps;
-    if (rules.caughtReset) this.#caught.clear();
-    this.#caughtSince = null;
-    this.#stepInAt = null;
-    this.#lookAt = null;
+    if (rules.caughtReset) this.#caughtUp.clear();
+    this.#caughtUpSince = null;
+    this.#takeoverAt = null;
+    this.#nextPlanAt = null;
     if (layout === null) {
       this.#joins.clear();
       this.#leaves.clear();
       return;
     }
     if (!rules.waitsForCaught)
-      for (const { nodeId } of layout.members) this.#caught.set(nodeId, new Set(layout.arcs.map(({ end }) => end)));
+      for (const { nodeId } of layout.members) this.#caughtUp.set(nodeId, new Set(layout.arcs.map(({ end }) => end)));
     for (const nodeId of this.#joins.keys()) if (memberById(layout, nodeId) !== undefined) this.#joins.delete(nodeId);
     for (const nodeId of this.#leaves.keys()) {
       const member = memberById(layout, nodeId);
@@ -247,74 +250,74 @@ export class Steward {
     }
   }
 
-  /** Something that a proposal depends on has changed. */
+  /** Allows immediate replanning after a planning input has changed. */
   noticed(now: MonotonicMs): void {
-    this.#lookAt = now;
+    this.#nextPlanAt = now;
   }
 
   tick(now: MonotonicMs): void {
-    this.#forgetSilent(now);
+    this.#expirePending(now);
     if (this.#reportAt === null || isAtOrAfter(now, this.#reportAt)) this.#report(now);
     this.look(now);
   }
 
-  /** Proposes what is to be done, if it is this node's turn. */
+  /** Proposes the next layout if there is work to do and this node is the leader or has taken over. */
   look(now: MonotonicMs): void {
-    const { chain, keeper, rules, self, times } = this.#deps;
-    const { layout } = keeper;
+    const { chain, keeper: layoutState, rules, self, times } = this.#deps;
+    const { layout } = layoutState;
     if (layout === null || !layout.voters.includes(self.nodeId)) return;
-    const isHalfDone = keeper.slot.accepted !== null;
-    const outs = this.#outs(layout);
-    if (!isHalfDone && layout.phase === 'stable' && this.#joins.size + this.#leaves.size + outs.size === 0) {
-      this.#stepInAt = null;
+    const hasPendingVote = layoutState.slot.accepted !== null;
+    const removals = this.#findDueRemovals(layout);
+    if (!hasPendingVote && layout.phase === 'stable' && this.#joins.size + this.#leaves.size + removals.size === 0) {
+      this.#takeoverAt = null;
       return;
     }
-    if (layout.phase === 'moving') this.#noteProgress(layout, now);
+    if (layout.phase === 'moving') this.#updateProgress(layout, now);
     if (
       !chain.isFree(now) ||
-      !this.#isMyTurn(layout, now) ||
-      (this.#lookAt !== null && !isAtOrAfter(now, this.#lookAt))
+      !this.#shouldPropose(layout, now) ||
+      (this.#nextPlanAt !== null && !isAtOrAfter(now, this.#nextPlanAt))
     )
       return;
-    const wish = nextLayout(layout, this.#situation(layout, outs, now), times, rules);
-    if (wish !== null || isHalfDone) chain.propose(wish, now);
-    else this.#lookAt = plusMs(now, LOOK_AGAIN_MS);
+    const proposal = nextLayout(layout, this.#buildPlanInput(layout, removals, now), times, rules);
+    if (proposal !== null || hasPendingVote) chain.propose(proposal, now);
+    else this.#nextPlanAt = plusMs(now, REPLAN_DELAY_MS);
   }
 
-  #isMyTurn(layout: Layout, now: MonotonicMs): boolean {
+  #shouldPropose(layout: Layout, now: MonotonicMs): boolean {
     const { random, self, times, unreachable } = this.#deps;
     if (layout.voters.find((voter) => !unreachable().has(voter)) === self.nodeId) return true;
-    this.#stepInAt ??= plusMs(now, times.stepInMs * (1 + random.float()));
-    return isAtOrAfter(now, this.#stepInAt);
+    this.#takeoverAt ??= plusMs(now, times.stepInMs * (1 + random.float()));
+    return isAtOrAfter(now, this.#takeoverAt);
   }
 
-  #noteProgress(layout: Layout, now: MonotonicMs): void {
-    if (moveProgress(layout, { live: this.#live(layout), caught: this.#caught }) === 'waiting')
-      this.#caughtSince = null;
-    else this.#caughtSince ??= now;
+  #updateProgress(layout: Layout, now: MonotonicMs): void {
+    if (moveProgress(layout, { live: this.#getLiveNodes(layout), caught: this.#caughtUp }) === 'waiting')
+      this.#caughtUpSince = null;
+    else this.#caughtUpSince ??= now;
   }
 
-  #situation(layout: Layout, outs: ReadonlySet<NodeId>, now: MonotonicMs): Situation {
-    const { keeper, self, table } = this.#deps;
+  #buildPlanInput(layout: Layout, removals: ReadonlySet<NodeId>, now: MonotonicMs): Situation {
+    const { keeper: layoutState, self, table } = this.#deps;
     return {
       joins: [...this.#joins.values()].map((pending) => pending.joiner),
       leaves: new Set(this.#leaves.keys()),
-      outs,
-      live: this.#live(layout),
+      outs: removals,
+      live: this.#getLiveNodes(layout),
       seen: new Map([...table.seen, [self.nodeId, layout.epoch]]),
-      caught: this.#caught,
-      layoutAgeMs: elapsedMs(keeper.since, now),
-      caughtForMs: this.#caughtSince === null ? 0 : elapsedMs(this.#caughtSince, now),
+      caught: this.#caughtUp,
+      layoutAgeMs: elapsedMs(layoutState.since, now),
+      caughtForMs: this.#caughtUpSince === null ? 0 : elapsedMs(this.#caughtUpSince, now),
     };
   }
 
-  /** Members to be taken out because they have been down for so long. */
-  #outs(layout: Layout): ReadonlySet<NodeId> {
-    if (layout.phase !== 'stable' || !this.#deps.table.hasDown) return NOBODY;
-    return membersDue(layout, this.#outSituation(layout), this.#deps.times);
+  /** Returns the members that are due for automatic removal. */
+  #findDueRemovals(layout: Layout): ReadonlySet<NodeId> {
+    if (layout.phase !== 'stable' || !this.#deps.table.hasDown) return NO_NODES;
+    return membersDue(layout, this.#buildRemovalInput(layout), this.#deps.times);
   }
 
-  #outSituation(layout: Layout): OutSituation {
+  #buildRemovalInput(layout: Layout): OutSituation {
     const { table, isUp } = this.#deps;
     return {
       notUp: new Set(layout.members.map((member) => member.nodeId).filter((nodeId) => !isUp(nodeId))),
@@ -322,20 +325,20 @@ export class Steward {
     };
   }
 
-  #live(layout: Layout): ReadonlySet<NodeId> {
+  #getLiveNodes(layout: Layout): ReadonlySet<NodeId> {
     const members = layout.members.map((member) => member.nodeId).filter((nodeId) => this.#deps.isUp(nodeId));
     return new Set([...members, ...this.#joins.keys()]);
   }
 
-  #forgetSilent(now: MonotonicMs): void {
+  #expirePending(now: MonotonicMs): void {
     const { wishSilentMs } = this.#deps.times;
-    for (const [nodeId, { lastHeard }] of this.#joins)
-      if (elapsedMs(lastHeard, now) > wishSilentMs) this.#joins.delete(nodeId);
-    for (const [nodeId, lastHeard] of this.#leaves)
-      if (elapsedMs(lastHeard, now) > wishSilentMs) this.#leaves.delete(nodeId);
+    for (const [nodeId, { lastHeard: lastRequestAt }] of this.#joins)
+      if (elapsedMs(lastRequestAt, now) > wishSilentMs) this.#joins.delete(nodeId);
+    for (const [nodeId, lastRequestAt] of this.#leaves)
+      if (elapsedMs(lastRequestAt, now) > wishSilentMs) this.#leaves.delete(nodeId);
   }
 
-  #otherVoters(layout: Layout): readonly NodeRef[] {
+  #getOtherVoters(layout: Layout): readonly NodeRef[] {
     return layout.voters
       .map((voter) => memberById(layout, voter))
       .filter((member) => member !== undefined)
@@ -343,6 +346,6 @@ export class Steward {
   }
 }
 
-function joinReply(state: JoinReply['state'], detail: string): JoinReply {
+function buildJoinReply(state: JoinReply['state'], detail: string): JoinReply {
   return { kind: 'join-reply', state, detail };
 }

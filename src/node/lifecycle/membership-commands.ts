@@ -58,7 +58,7 @@ export class MembershipCommands {
         timeoutMs: null,
       });
     } else if (layout === null && !isJoinOff) {
-      driver.dispatch({ kind: 'found' });
+      driver.dispatch({ kind: 'bootstrap' });
     }
   }
 
@@ -87,7 +87,7 @@ export class MembershipCommands {
         timer.cancel();
         resolve(outcome);
       });
-      if (seeds.length === 0) driver.dispatch({ kind: 'found' });
+      if (seeds.length === 0) driver.dispatch({ kind: 'bootstrap' });
       else
         driver.dispatch({
           kind: 'join',

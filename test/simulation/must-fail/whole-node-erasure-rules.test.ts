@@ -16,7 +16,7 @@ describe('the full-node simulation finds a violation with a tombstone GC or iden
       /not linearizable|was absent|never purged|at the end|not repaired/,
     ],
     ['R13, a replica purges without a recheck', 'eraseChecksAgain', /regressed on/],
-    ['R16, a wiped node keeps its node ID', 'emptyDiskIsNew', /regressed on|its disk was copied/],
+    ['R16, a wiped node keeps its node ID', 'emptyDiskIsNew', /regressed on|data directory was probably cloned/],
     ['R13, divergent tombstones are not reconciled', 'eraseReconciles', /never purged/],
   ];
   test.each(cases)(

@@ -231,17 +231,17 @@ export class MembershipDriver implements ViewSource {
       case 'save-slot':
         this.#persist(effect.tag, deps.state.saveSlot(effect.slot), false);
         return;
-      case 'save-founder':
+      case 'save-bootstrap-node':
         this.#persist(effect.tag, deps.state.savePromisedFounder(effect.founder), false);
         return;
       case 'abandon':
         if (deps.isEmpty()) this.#persist(effect.tag, deps.state.abandonLayout(effect.clusterId), false);
-        else this.#queue.push({ kind: 'abandon-refused', tag: effect.tag });
+        else this.#queue.push({ kind: 'abandon-rejected', tag: effect.tag });
         return;
-      case 'remember':
+      case 'record-peer-position':
         deps.remember(effect.peer, effect.boot, effect.position);
         return;
-      case 'ask-to-found':
+      case 'authorize-bootstrap':
         void this.#askToFound();
         return;
       case 'joined':
@@ -253,13 +253,13 @@ export class MembershipDriver implements ViewSource {
       case 'left':
         deps.events.onLeft();
         return;
-      case 'identity-doubled':
+      case 'duplicate-identity':
         deps.events.onIdentityLost(effect.detail);
         return;
       case 'recovered':
         deps.events.onRecovered(effect.layout);
         return;
-      case 'recover-refused':
+      case 'recovery-rejected':
         deps.events.onRecoverRefused(effect.detail);
         return;
       case 'log':
@@ -296,8 +296,8 @@ export class MembershipDriver implements ViewSource {
     this.#isAskingToFound = false;
     this.dispatch(
       permit.kind === 'permitted'
-        ? { kind: 'founding-permitted' }
-        : { kind: 'founding-refused', detail: permit.detail },
+        ? { kind: 'bootstrap-authorized' }
+        : { kind: 'bootstrap-denied', detail: permit.detail },
     );
   }
 

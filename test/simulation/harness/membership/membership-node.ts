@@ -24,7 +24,10 @@ export interface MembershipDisk {
   promisedFounder: NodeId | null;
 }
 
-export type WriteEffect = Extract<MembershipEffect, { kind: 'adopt' | 'save-slot' | 'save-founder' | 'abandon' }>;
+export type WriteEffect = Extract<
+  MembershipEffect,
+  { kind: 'adopt' | 'save-slot' | 'save-bootstrap-node' | 'abandon' }
+>;
 
 export interface MembershipOutcome {
   joined: boolean;
@@ -116,7 +119,7 @@ export class MembershipNode {
       case 'save-slot':
         disk.slot = write.slot;
         return;
-      case 'save-founder':
+      case 'save-bootstrap-node':
         disk.promisedFounder = write.founder;
         return;
       case 'abandon':

@@ -215,7 +215,7 @@ export class MembershipRing {
       }
       case 'adopt':
       case 'save-slot':
-      case 'save-founder':
+      case 'save-bootstrap-node':
       case 'abandon':
         return this.#write(node, effect);
       case 'joined':
@@ -227,23 +227,23 @@ export class MembershipRing {
       case 'left':
         node.outcome.left = true;
         return;
-      case 'identity-doubled':
+      case 'duplicate-identity':
         throw new Error(`${node.name}: ${effect.detail}`);
       case 'recovered':
         node.outcome.recovery = 'recovered';
         return;
-      case 'recover-refused':
+      case 'recovery-rejected':
         node.outcome.recovery = effect.detail;
         return;
-      case 'ask-to-found':
+      case 'authorize-bootstrap':
         this.recordedFounder ??= node.disk.nodeId;
         return this.#deliverLater(
           node,
           this.recordedFounder === node.disk.nodeId
-            ? { kind: 'founding-permitted' }
-            : { kind: 'founding-refused', detail: `cluster ${this.recordedFounder} is already recorded` },
+            ? { kind: 'bootstrap-authorized' }
+            : { kind: 'bootstrap-denied', detail: `cluster ${this.recordedFounder} is already recorded` },
         );
-      case 'remember':
+      case 'record-peer-position':
       case 'log':
         return;
       default:

@@ -135,7 +135,7 @@ class MembershipStress {
     const { random } = this.#ring;
     if (!this.#expectedMembers.has(name) || this.#ring.node(name).machine !== null) return;
     const isInitial = this.#initialNames.includes(name);
-    const bootstrap: MembershipEvent = { kind: 'found' };
+    const bootstrap: MembershipEvent = { kind: 'bootstrap' };
     const seeds = isInitial ? this.#initialNames : [...new Set([...this.#initialNames, pick(random, NAMES)])];
     const join: MembershipEvent = {
       kind: 'join',

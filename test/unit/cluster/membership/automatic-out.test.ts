@@ -25,7 +25,7 @@ const join = (seeds: readonly string[]): MembershipEvent => ({
 function ringOf(...names: readonly string[]): MembershipRing {
   const ring = new MembershipRing(1, options);
   names.forEach((name, i) => {
-    ring.start(name, i === 0 ? { kind: 'found' } : join([names[0] as string]));
+    ring.start(name, i === 0 ? { kind: 'bootstrap' } : join([names[0] as string]));
     ring.run(ring.nowMs + 3000, () => ring.node(name).outcome.joined);
   });
   ring.run(ring.nowMs + 5000);
@@ -130,7 +130,7 @@ describe('a member that returns after it was taken out', () => {
   test("in the middle of the move that takes it out doesn't take that for a leave of its own", () => {
     const slow = new MembershipRing(2, { ...options, catchUpMs: [3000, 4000] });
     [a, b, c, d].forEach((name, i) => {
-      slow.start(name, i === 0 ? { kind: 'found' } : join([a]));
+      slow.start(name, i === 0 ? { kind: 'bootstrap' } : join([a]));
       slow.run(slow.nowMs + 20_000, () => slow.node(name).outcome.joined);
     });
     slow.run(slow.nowMs + 10_000);

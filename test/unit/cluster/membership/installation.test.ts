@@ -44,7 +44,7 @@ describe('a recorded ring', () => {
       ring.run(ring.nowMs + 60_000);
       expect(ring.clusters.size).toBe(1);
       for (const name of FIRST) expect(ring.machine(name).state.kind).toBe('joining');
-      expect(ring.machine(FIRST[0] as string).state.detail).toContain('not permitted');
+      expect(ring.machine(FIRST[0] as string).state.detail).toContain('not authorized');
     },
   );
 

@@ -18,7 +18,7 @@ function grownRing(seed: number, members: readonly string[]): { ring: Membership
   let slowestMs = 0;
   members.forEach((name, i) => {
     const startedMs = ring.nowMs;
-    ring.start(name, i === 0 ? { kind: 'found' } : join(members[ring.random.below(i)] as string));
+    ring.start(name, i === 0 ? { kind: 'bootstrap' } : join(members[ring.random.below(i)] as string));
     const present = members.slice(0, i + 1);
     const isDone = (): boolean => ring.wrongPointers(present).length === 0 && ring.node(name).outcome.joined;
     if (!ring.run(startedMs + 10_000, isDone))

@@ -16,7 +16,7 @@ function join(seeds: readonly string[], more: Partial<JoinEvent> = {}): JoinEven
 function ringOf(...names: readonly string[]): MembershipRing {
   const ring = new MembershipRing(1, options);
   names.forEach((name, i) => {
-    ring.start(name, i === 0 ? { kind: 'found' } : join([names[0] as string]));
+    ring.start(name, i === 0 ? { kind: 'bootstrap' } : join([names[0] as string]));
     ring.run(ring.nowMs + 3000, () => ring.node(name).outcome.joined);
   });
   ring.run(ring.nowMs + 1000, () => ring.wrongPointers(names).length === 0);
@@ -112,7 +112,7 @@ describe('joining', () => {
 
   test("a ring of one that never stored anything is given up for the seeds' ring", () => {
     const ring = ringOf(a, b);
-    ring.start(c, { kind: 'found' });
+    ring.start(c, { kind: 'bootstrap' });
     ring.run(ring.nowMs + 1000);
     ring.give(c, join([a], { whenMember: 'abandon', timeoutMs: 10_000 }));
     expect(ring.run(ring.nowMs + 5000, () => ring.wrongPointers([a, b, c]).length === 0)).toBe(true);
@@ -121,11 +121,11 @@ describe('joining', () => {
 
   test('a node in a ring of its own that may not give it up is told so', () => {
     const ring = ringOf(a, b);
-    ring.start(c, { kind: 'found' });
+    ring.start(c, { kind: 'bootstrap' });
     ring.run(ring.nowMs + 1000);
     ring.give(c, join([a], { whenMember: 'compare', timeoutMs: 10_000 }));
     ring.run(ring.nowMs + 3000);
-    expect(ring.node(c).outcome.joinFailure).toContain('in a ring already');
+    expect(ring.node(c).outcome.joinFailure).toContain('already in a cluster');
     expect(ring.machine(c).state.kind).toBe('member');
   });
 

@@ -26,7 +26,7 @@ const join = (seeds: readonly string[]): MembershipEvent => ({
 function ringOf(...names: readonly string[]): MembershipRing {
   const ring = new MembershipRing(1, options);
   names.forEach((name, i) => {
-    ring.start(name, i === 0 ? { kind: 'found' } : join([names[0] as string]));
+    ring.start(name, i === 0 ? { kind: 'bootstrap' } : join([names[0] as string]));
     ring.run(ring.nowMs + 3000, () => ring.node(name).outcome.joined);
   });
   ring.run(ring.nowMs + 5000);
@@ -70,7 +70,7 @@ describe('a recovery is refused', () => {
     const ring = ringOf(a, b);
     ring.crash(b);
     ring.run(ring.nowMs + 2_000);
-    expect(recover(ring, a)).toContain(`It is not certain yet that ${b} is down`);
+    expect(recover(ring, a)).toContain(`${b} is not yet confirmed down`);
   });
 
   test('without the flag, with what would be lost and what to start instead', () => {
@@ -92,7 +92,7 @@ describe('a recovery is refused', () => {
     ring.run(ring.nowMs + CERTAIN_MS);
     ring.cut(a, e);
     ring.run(ring.nowMs + CERTAIN_MS);
-    expect(recover(ring, a)).toMatch(/did not agree|sees|nothing to recover/);
+    expect(recover(ring, a)).toMatch(/did not agree|is still reachable|nothing to recover/);
     expect(layoutAt(ring, a)?.recoveries).toEqual([]);
   });
 });
@@ -219,7 +219,7 @@ describe('a recovery of three and five nodes', () => {
   test("a survivor that is lost in the middle of the recovery's move is given up by another one", () => {
     const slow = new MembershipRing(3, { ...options, catchUpMs: [60_000, 60_000] });
     NAMES.forEach((name, i) => {
-      slow.start(name, i === 0 ? { kind: 'found' } : join([a]));
+      slow.start(name, i === 0 ? { kind: 'bootstrap' } : join([a]));
       slow.run(slow.nowMs + 200_000, () => slow.node(name).outcome.joined);
     });
     slow.run(slow.nowMs + 100_000);

@@ -78,14 +78,14 @@ class Machine {
   }
 
   writes(
-    kind: 'save-slot' | 'save-founder' | 'adopt',
-  ): readonly Extract<MembershipEffect, { kind: 'save-slot' | 'save-founder' | 'adopt' }>[] {
+    kind: 'save-slot' | 'save-bootstrap-node' | 'adopt',
+  ): readonly Extract<MembershipEffect, { kind: 'save-slot' | 'save-bootstrap-node' | 'adopt' }>[] {
     return this.effects.flatMap((effect) => (effect.kind === kind ? [effect] : []));
   }
 
   /** All writes so far become durable. */
   persist(): void {
-    const writes = [...this.writes('save-slot'), ...this.writes('save-founder'), ...this.writes('adopt')].sort(
+    const writes = [...this.writes('save-slot'), ...this.writes('save-bootstrap-node'), ...this.writes('adopt')].sort(
       (x, y) => x.tag - y.tag,
     );
     this.effects = this.effects.filter((effect) => !writes.some((write) => write === effect));
@@ -273,7 +273,7 @@ describe('founding', () => {
     const machine = new Machine('b:1');
     machine.step(FOUNDING);
     machine.introduce(null);
-    expect(machine.writes('save-founder')).toHaveLength(1);
+    expect(machine.writes('save-bootstrap-node')).toHaveLength(1);
     const id = machine.request('a:1', { kind: 'who-are-you', from: refOf('a:1') });
     expect(machine.replyTo(id)).toBeNull();
     machine.persist();
@@ -317,7 +317,7 @@ describe('a node that finds no ring', () => {
     }
     expect(machine.epoch).toBe(0);
     expect(warnings(machine)).toEqual([
-      { detail: 'looks for a ring through b:1', advice: expect.stringContaining('--bootstrap-expect') },
+      { detail: 'searching for a cluster through b:1', advice: expect.stringContaining('--bootstrap-expect') },
     ]);
   });
 
@@ -333,7 +333,7 @@ describe('a node that finds no ring', () => {
     }
     expect(warnings(machine)).toEqual([
       {
-        detail: "looks for a ring through b:1; b:1 doesn't answer: the secrets differ",
+        detail: 'searching for a cluster through b:1; no response from b:1: the secrets differ',
         advice: expect.stringContaining('--cluster-secret-file'),
       },
     ]);
@@ -356,7 +356,7 @@ describe('a node that finds no ring', () => {
     machine.step({ kind: 'reply', tag: asked?.kind === 'send' ? asked.tag : 0, from: idOf('a:1'), reply });
     for (let i = 0; i < 20; i++) machine.tick();
     expect(warnings(machine)).toMatchObject([
-      { detail: expect.stringContaining('10.0.0.1:1 is this node itself, which --join has to call a:1') },
+      { detail: expect.stringContaining('10.0.0.1:1 is this node, which --join must list as a:1') },
     ]);
   });
 });

@@ -31,7 +31,7 @@ test('a node that was frozen at rest learns how late it is, though another event
   const driver = new MembershipDriver(deps as unknown as MembershipDriverDeps, { tickMs: 100, requestsMax: 10 });
   driver.start();
   clock.nowMs = 500 + FROZEN_MS;
-  driver.dispatch({ kind: 'founding-permitted' });
+  driver.dispatch({ kind: 'bootstrap-authorized' });
   clock.step();
   expect(late.at(-1)).toBeGreaterThanOrEqual(FROZEN_MS);
   driver.stop();
