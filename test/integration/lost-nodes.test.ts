@@ -71,7 +71,7 @@ describe('permanent node loss', () => {
       const dryRun = await runCli(survivor, 'recover');
       expect(dryRun.exitCode).toBe(3);
       expect(dryRun.text).toContain(
-        `Given up for good: ${lost
+        `Members to remove permanently: ${lost
           .map((node) => node.name)
           .sort()
           .join(', ')}.`,

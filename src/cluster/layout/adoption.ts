@@ -1,9 +1,9 @@
 /**
- * Adoption: what a node has to forget when it adopts a newer layout. Registers of an arc that this node has not
- * held without a break since its present epoch are from an earlier run: meanwhile others may have decided without it,
- * and its old promises and values must not vote again. The newest layout alone tells; those between aren't needed.
+ * Determines which registers a node must discard when it adopts a newer layout. If the node has not replicated a token
+ * range continuously since its current epoch, the other replicas may have chosen values without it. Its old promises
+ * and values for that range must not count toward a quorum again. The newest layout is enough to decide this.
  *
- * The discard is durable before or together with the layout, never after it. Bodies may stay as a cache.
+ * The discard must be durable no later than the layout. Bodies may remain as a cache.
  * Source: protocol L10, R14.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -13,19 +13,21 @@ import { descentOf } from './descent.ts';
 import { arcsWhere } from '../ring/held-arcs.ts';
 
 export interface Adoption {
-  /** Arcs whose registers go; a bucket's watermark goes only when the whole bucket lies in them. */
+  /**
+   * Token ranges whose registers are discarded. A bucket's watermark is cleared only if they cover the whole bucket.
+   */
   readonly discards: readonly RingArc[];
 }
 
-/** `present`: the layout durable here, null for none. `next` is newer. */
-export function adoption(present: Layout | null, next: Layout, self: NodeId): Adoption {
-  const presentEpoch = present?.epoch ?? 0;
-  return { discards: arcsWhere(next, (_sets, i) => (next.arcs[i]?.since.get(self) ?? 0) > presentEpoch) };
+/** @param current - The locally persisted layout, or null if there is none. Must be older than `next`. */
+export function adoption(current: Layout | null, next: Layout, self: NodeId): Adoption {
+  const currentEpoch = current?.epoch ?? 0;
+  return { discards: arcsWhere(next, (_sets, i) => (next.arcs[i]?.since.get(self) ?? 0) > currentEpoch) };
 }
 
-/** Whether a node that shows the layout `shown` should make its holder take it over. */
-export function isNewer(shown: Layout, present: Layout | null): boolean {
-  if (present === null) return true;
-  const descent = descentOf(shown, present);
-  return descent === 'follows' || descent === 'recovered';
+/** Whether `incoming` supersedes `current`. */
+export function isNewer(incoming: Layout, current: Layout | null): boolean {
+  if (current === null) return true;
+  const lineage = descentOf(incoming, current);
+  return lineage === 'follows' || lineage === 'recovered';
 }

@@ -1,101 +1,97 @@
 /**
- * Automatic out: which members that are down are to be taken out of the ring, so that their arcs are copied again from
- * the survivors. It is the only change of the layout that nobody asked for, hence these limits:
+ * Automatic removal: selects the down members to remove so that their token ranges are re-replicated. This is the only
+ * layout change that happens without a request, so all of these guards must pass:
  *
- * - down for outAfter without a break: pods and machines come back with their disks, and waiting beats copying;
- * - n other members are up, otherwise nobody can take over the copies;
- * - no more than max(1, 1/4 of the members) are not up: more at once is a cut network or an outage, no lost disk;
- * - never a whole zone (of two members at least), for the same reason.
+ * - The member has been continuously down for outAfterMs. Waiting for a restart is cheaper than re-replicating.
+ * - At least n other members are up to hold the replicas.
+ * - At most max(1, members / 4) members are unavailable. More suggests a partition or an outage, not a lost disk.
+ * - The member is not part of a zone (of two or more members) that is entirely down, for the same reason.
  *
- * A pure function of what one node sees. It may see wrongly: the outcome is only a wish for the next layout, needs a
- * majority of the voters, and a member taken out by mistake joins again. What that costs is copying, never data.
- * Source: protocol L11; the delay is that of Ceph's mon_osd_down_out_interval, the rails in its spirit.
+ * The decision uses one node's local view and may be wrong. It is only a proposal that needs a majority of the voters,
+ * and a member removed by mistake rejoins. A mistake costs data transfer but never loses data.
+ * Source: protocol L11; the delay follows Ceph's mon_osd_down_out_interval.
  */
 import { assertNever } from '../../common/domain/assert.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
 
 export interface DownMember {
-  /** Milliseconds that the ring has held it for down without a break, as far as is known here. */
+  /** Continuous downtime, including downtime reported through gossip. */
   readonly downForMs: number;
-  /** Milliseconds for which this node itself has watched that, awake. */
+  /** The part of the downtime that this node observed directly. */
   readonly watchedForMs: number;
 }
 
 export interface OutSituation {
-  /** Members that are not up here and now, for whatever reason: down, suspected, restarting. */
+  /** Members that are currently down, suspect or restarting. */
   readonly notUp: ReadonlySet<NodeId>;
-  /** Those of them that count as down. */
+  /** The subset of `notUp` that is marked down. */
   readonly down: ReadonlyMap<NodeId, DownMember>;
 }
 
 export interface OutOptions {
-  /** Milliseconds; null: never. */
+  /** Downtime before removal. Null disables automatic removal. */
   readonly outAfterMs: number | null;
-  /** Milliseconds that this node itself has to have watched it: what it only heard of may be old. */
+  /** Minimum directly observed downtime, because gossip may be stale. */
   readonly outWatchMs: number;
 }
 
-/** due: to be taken out now. waits: in so many milliseconds. kept: not, as things are. */
+/** `due`: remove now. `scheduled`: remove in `remainingMs`. `blocked`: a guard prevents removal. */
 export type OutVerdict =
   | { readonly kind: 'due' }
-  | { readonly kind: 'waits'; readonly leftMs: number }
-  | { readonly kind: 'kept'; readonly reason: OutRail };
+  | { readonly kind: 'scheduled'; readonly leftMs: number }
+  | { readonly kind: 'blocked'; readonly reason: OutRail };
 
 export type OutRail =
-  | { readonly kind: 'switched-off' }
-  | { readonly kind: 'nobody-to-replace'; readonly up: number; readonly members: number; readonly needed: number }
+  | { readonly kind: 'disabled' }
+  | { readonly kind: 'no-spare-node'; readonly up: number; readonly members: number; readonly needed: number }
   | { readonly kind: 'too-many-down'; readonly down: number; readonly members: number }
   | { readonly kind: 'whole-zone'; readonly zone: string };
 
-/** A verdict for each member that is down. */
-export function outVerdicts(
-  layout: Layout,
-  situation: OutSituation,
-  options: OutOptions,
-): ReadonlyMap<NodeId, OutVerdict> {
-  const verdicts = new Map<NodeId, OutVerdict>();
+/** Returns a removal decision for each down member. */
+export function outVerdicts(layout: Layout, input: OutSituation, options: OutOptions): ReadonlyMap<NodeId, OutVerdict> {
+  const decisions = new Map<NodeId, OutVerdict>();
   for (const member of layout.members) {
-    const down = situation.down.get(member.nodeId);
+    const down = input.down.get(member.nodeId);
     if (down !== undefined && member.state === 'member')
-      verdicts.set(member.nodeId, verdict(layout, situation, options, member, down));
+      decisions.set(member.nodeId, decideRemoval(layout, input, options, member, down));
   }
-  return verdicts;
+  return decisions;
 }
 
-/** The members whose verdict is `due`. */
-export function membersDue(layout: Layout, situation: OutSituation, options: OutOptions): ReadonlySet<NodeId> {
+/** Returns the members that are due for removal. */
+export function membersDue(layout: Layout, input: OutSituation, options: OutOptions): ReadonlySet<NodeId> {
   return new Set(
-    [...outVerdicts(layout, situation, options)].filter(([, { kind }]) => kind === 'due').map(([nodeId]) => nodeId),
+    [...outVerdicts(layout, input, options)].filter(([, { kind }]) => kind === 'due').map(([nodeId]) => nodeId),
   );
 }
 
-function verdict(
+function decideRemoval(
   layout: Layout,
-  situation: OutSituation,
+  input: OutSituation,
   options: OutOptions,
   member: LayoutMember,
   down: DownMember,
 ): OutVerdict {
-  const reason = railInTheWay(layout, situation, options, member);
-  if (reason !== null) return { kind: 'kept', reason };
+  const reason = findBlockingGuard(layout, input, options, member);
+  if (reason !== null) return { kind: 'blocked', reason };
   const leftMs = Math.max(
     (options.outAfterMs ?? 0) - down.downForMs,
     Math.min(options.outWatchMs, options.outAfterMs ?? 0) - down.watchedForMs,
   );
-  return leftMs <= 0 ? { kind: 'due' } : { kind: 'waits', leftMs };
+  return leftMs <= 0 ? { kind: 'due' } : { kind: 'scheduled', leftMs };
 }
 
-function railInTheWay(
+function findBlockingGuard(
   layout: Layout,
   { notUp }: OutSituation,
   { outAfterMs }: OutOptions,
   member: LayoutMember,
 ): OutRail | null {
-  if (outAfterMs === null) return { kind: 'switched-off' };
+  if (outAfterMs === null) return { kind: 'disabled' };
   const members = layout.members.filter((other) => other.state !== 'joining');
   const up = members.filter((other) => !notUp.has(other.nodeId)).length;
-  if (up < layout.replicas) return { kind: 'nobody-to-replace', up, members: members.length, needed: layout.replicas };
+  if (up < layout.replicas) return { kind: 'no-spare-node', up, members: members.length, needed: layout.replicas };
   if (members.length - up > Math.max(1, Math.floor(members.length / 4)))
     return { kind: 'too-many-down', down: members.length - up, members: members.length };
   const zone = members.filter((other) => other.zone === member.zone);
@@ -104,20 +100,20 @@ function railInTheWay(
   return null;
 }
 
-/** Why a member that is down stays in the ring, in words. */
-export function railInWords(rail: OutRail): string {
-  switch (rail.kind) {
-    case 'switched-off':
-      return 'members are never taken out by themselves here (--out-after 0)';
-    case 'nobody-to-replace':
-      return rail.members <= rail.needed
-        ? `only ${rail.members} members: nobody can replace it`
-        : `only ${rail.up} of ${rail.members} members are up and ${rail.needed} are needed to replace it`;
+/** Explains why a down member is not being removed. */
+export function railInWords(guard: OutRail): string {
+  switch (guard.kind) {
+    case 'disabled':
+      return 'automatic removal is disabled (--out-after 0)';
+    case 'no-spare-node':
+      return guard.members <= guard.needed
+        ? `only ${guard.members} members: no spare node can replace it`
+        : `only ${guard.up} of ${guard.members} members are up and ${guard.needed} are needed to replace it`;
     case 'too-many-down':
-      return `${rail.down} of ${rail.members} members are down: too many at once to be taken for lost`;
+      return `${guard.down} of ${guard.members} members are down: too many for automatic removal`;
     case 'whole-zone':
-      return `all of the zone ${rail.zone} is down: that is taken for an outage`;
+      return `zone ${guard.zone} is entirely down, which is treated as an outage`;
     default:
-      return assertNever(rail);
+      return assertNever(guard);
   }
 }

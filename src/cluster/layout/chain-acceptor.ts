@@ -1,10 +1,10 @@
 /**
- * Acceptor of the layout chain: instance e + 1 is one Paxos decree, decided by the voters of layout e. A node keeps one
- * slot, for the instance after its own layout; adopting a newer layout clears it.
+ * Paxos acceptor for the layout chain. Instance e + 1 is a single decree decided by the voters of layout e. A node
+ * keeps one slot, for the instance after its own layout, and clears it when it adopts a newer layout.
  *
- * The order is the safety: first adopt the carried layout e when it is newer, durably, only *then* look at the slot;
- * when the own layout is newer, answer with that. The caller carries the steps out and makes a slot durable before it
- * sends the reply that came with it.
+ * Safety depends on ordering: if the request carries a newer layout, the node must durably adopt it before reading the
+ * slot. If the local layout is newer, the node replies with it. The caller executes each step and must persist the slot
+ * before sending the reply.
  * Source: [PaxosSimple] "Choosing a Value"; protocol L1.
  */
 import { assert, assertNever } from '../../common/domain/assert.ts';
@@ -12,7 +12,7 @@ import { compareBallots, ZERO_BALLOT, type Ballot } from '../../common/domain/ba
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 
-/** What a voter promised and accepted for instance layout.epoch + 1. */
+/** A voter's promise and accepted value for instance layout.epoch + 1. */
 export interface LayoutSlot {
   readonly promised: Ballot;
   readonly accepted: ChainVote | null;
@@ -25,7 +25,7 @@ export interface ChainVote {
 
 export const EMPTY_SLOT: LayoutSlot = { promised: ZERO_BALLOT, accepted: null };
 
-/** Both carry the layout e whose voters decide. */
+/** Both requests carry layout e, whose voters decide the instance. */
 export type ChainRequest =
   | { readonly kind: 'prepare'; readonly layout: Layout; readonly ballot: Ballot }
   | { readonly kind: 'accept'; readonly layout: Layout; readonly ballot: Ballot; readonly value: Layout };
@@ -33,24 +33,24 @@ export type ChainRequest =
 export type ChainReply =
   | { readonly kind: 'promised'; readonly ballot: Ballot; readonly accepted: ChainVote | null }
   | { readonly kind: 'accepted'; readonly ballot: Ballot }
-  /** To a prepare or an accept: the slot promised this higher (or the same) ballot already. */
+  /** Rejects a prepare or accept because the slot holds an equal or higher promise. */
   | { readonly kind: 'refused'; readonly promised: Ballot }
-  /** The voter's own layout: newer than the carried one, or one in which it has no vote. */
+  /** Returns the local layout, which is newer than the request's or does not list this node as a voter. */
   | { readonly kind: 'layout'; readonly layout: Layout };
 
 export interface AcceptorState {
   readonly self: NodeId;
-  /** The newest layout durable here; null: none. */
+  /** The newest locally persisted layout, if any. */
   readonly layout: Layout | null;
   readonly slot: LayoutSlot;
 }
 
 export type AcceptorStep =
-  /** Make this layout durable (the slot is empty then), then ask again with the same request. */
+  /** Persist this layout, which clears the slot, then process the request again. */
   | { readonly kind: 'adopt'; readonly layout: Layout }
-  /** Make the slot durable, then send the reply. */
+  /** Persist the slot, then send the reply. */
   | { readonly kind: 'vote'; readonly slot: LayoutSlot; readonly reply: ChainReply }
-  /** Nothing changed; send the reply (after earlier votes are durable). */
+  /** No state change. Send the reply once earlier votes are durable. */
   | { readonly kind: 'reply'; readonly reply: ChainReply };
 
 export function acceptorStep(state: AcceptorState, request: ChainRequest): AcceptorStep {
@@ -61,12 +61,12 @@ export function acceptorStep(state: AcceptorState, request: ChainRequest): Accep
   const { ballot } = request;
   switch (request.kind) {
     case 'prepare':
-      // Strictly above: a proposer that restarted and drew the same ballot again must not share its old promises.
-      if (compareBallots(ballot, slot.promised) <= 0) return refusal(slot);
+      // Require a strictly higher ballot: a restarted proposer that reuses a ballot must not inherit its old promises.
+      if (compareBallots(ballot, slot.promised) <= 0) return reject(slot);
       return vote({ promised: ballot, accepted: slot.accepted }, { kind: 'promised', ballot, accepted: slot.accepted });
     case 'accept':
-      assert(request.value.epoch === layout.epoch + 1, 'a layout is decided for the next epoch');
-      if (compareBallots(ballot, slot.promised) < 0) return refusal(slot);
+      assert(request.value.epoch === layout.epoch + 1, 'accepted layout must be for the next epoch');
+      if (compareBallots(ballot, slot.promised) < 0) return reject(slot);
       return vote({ promised: ballot, accepted: { ballot, value: request.value } }, { kind: 'accepted', ballot });
     default:
       return assertNever(request);
@@ -77,6 +77,6 @@ function vote(slot: LayoutSlot, reply: ChainReply): AcceptorStep {
   return { kind: 'vote', slot, reply };
 }
 
-function refusal(slot: LayoutSlot): AcceptorStep {
+function reject(slot: LayoutSlot): AcceptorStep {
   return { kind: 'reply', reply: { kind: 'refused', promised: slot.promised } };
 }

@@ -1,15 +1,15 @@
 /**
- * Proposer of the layout chain: one round with one ballot, from PREPARE to a decision or a reason why not.
+ * Paxos proposer for the layout chain. Runs a single round with a single ballot.
  *
  * ```
  *   start --prepare--> preparing --majority promised--> accepting --majority accepted--> decided
  *                        |   nothing to propose: idle       |
- *                        +--- refused / newer layout -------+--> refused / superseded
+ *                        +--- rejected / newer layout ------+--> refused / superseded
  * ```
- * It adopts the accepted value with the highest ballot that a majority reported, whatever it wanted itself. An
- * accepted value is not a decided one: only a majority of voters that accepted the same ballot is. With nothing of its
- * own it probes: a round that was left half done comes to its end, otherwise it stops after PREPARE.
- * A round that gets no answers is simply dropped by its owner, who starts another with a higher ballot later.
+ * The proposer uses the highest-ballot accepted value reported by the majority in preference to its own. A value is
+ * decided only when a majority of voters accepts it under the same ballot. A round without a proposal is a probe: it
+ * completes an unfinished round, or stops after PREPARE. If a round gets no replies, the caller discards it and later
+ * starts another with a higher ballot.
  * Source: [PaxosSimple] "Choosing a Value"; protocol L2.
  */
 import { assert, assertNever } from '../../common/domain/assert.ts';
@@ -19,10 +19,10 @@ import type { Layout } from '../../common/domain/layout.ts';
 import type { ChainReply, ChainRequest, ChainVote } from './chain-acceptor.ts';
 
 export interface ProposerState {
-  /** Layout e: its voters decide. */
+  /** Layout e, whose voters decide the instance. */
   readonly layout: Layout;
   readonly ballot: Ballot;
-  /** What the proposer would like; null: a probe. */
+  /** The proposer's own value, or null for a probe. */
   readonly wish: Layout | null;
   readonly phase: 'preparing' | 'accepting' | 'ended';
   readonly promises: ReadonlyMap<NodeId, ChainVote | null>;
@@ -33,13 +33,13 @@ export interface ProposerState {
 
 export type ProposerEffect =
   | { readonly kind: 'send'; readonly to: readonly NodeId[]; readonly request: ChainRequest }
-  /** The value is layout e + 1: adopt and announce it. */
+  /** The value is chosen as layout e + 1. Adopt and announce it. */
   | { readonly kind: 'decided'; readonly layout: Layout }
-  /** Someone showed a newer layout: adopt it; this round is over. */
+  /** A peer returned a newer layout. Adopt it; the round is over. */
   | { readonly kind: 'superseded'; readonly layout: Layout }
-  /** A voter promised this higher ballot: try again later with a higher clock. */
+  /** A voter promised a higher ballot. Retry later above it. */
   | { readonly kind: 'refused'; readonly promised: Ballot }
-  /** A probe found nothing. */
+  /** The probe found no accepted value. */
   | { readonly kind: 'idle' };
 
 export interface ProposerStep {
@@ -47,15 +47,15 @@ export interface ProposerStep {
   readonly effects: readonly ProposerEffect[];
 }
 
-/** Ballots of instance layout.epoch + 1; `hlc` has to be above every one this node used or was refused by. */
+/** Builds a ballot for instance layout.epoch + 1. `hlc` must exceed every value this node has used or seen rejected. */
 export function chainBallot(layout: Layout, hlc: number, self: NodeId): Ballot {
   return { epoch: layout.epoch + 1, hlc, nodeId: self };
 }
 
-export function startProposal(layout: Layout, ballot: Ballot, wish: Layout | null): ProposerStep {
-  assert(wish === null || wish.epoch === layout.epoch + 1, 'a proposal is for the next epoch');
+export function startProposal(layout: Layout, ballot: Ballot, proposal: Layout | null): ProposerStep {
+  assert(proposal === null || proposal.epoch === layout.epoch + 1, 'proposal must be for the next epoch');
   return {
-    state: { layout, ballot, wish, phase: 'preparing', promises: new Map(), value: null, accepts: new Set() },
+    state: { layout, ballot, wish: proposal, phase: 'preparing', promises: new Map(), value: null, accepts: new Set() },
     effects: [{ kind: 'send', to: layout.voters, request: { kind: 'prepare', layout, ballot } }],
   };
 }
@@ -64,49 +64,49 @@ export function proposerStep(state: ProposerState, from: NodeId, reply: ChainRep
   if (state.phase === 'ended') return { state, effects: [] };
   if (reply.kind === 'layout') {
     return reply.layout.epoch > state.layout.epoch
-      ? ended(state, { kind: 'superseded', layout: reply.layout })
+      ? endRound(state, { kind: 'superseded', layout: reply.layout })
       : { state, effects: [] };
   }
   if (!state.layout.voters.includes(from)) return { state, effects: [] };
   switch (reply.kind) {
     case 'refused':
-      // Not above: an answer to a duplicate of this round's own request.
+      // A promise that is not higher is the reply to a duplicate of this round's own request.
       return compareBallots(reply.promised, state.ballot) > 0
-        ? ended(state, { kind: 'refused', promised: reply.promised })
+        ? endRound(state, { kind: 'refused', promised: reply.promised })
         : { state, effects: [] };
     case 'promised':
-      return promised(state, from, reply);
+      return onPromise(state, from, reply);
     case 'accepted':
-      return accepted(state, from, reply.ballot);
+      return onAccepted(state, from, reply.ballot);
     default:
       return assertNever(reply);
   }
 }
 
-function promised(state: ProposerState, from: NodeId, reply: ChainReply & { kind: 'promised' }): ProposerStep {
+function onPromise(state: ProposerState, from: NodeId, reply: ChainReply & { kind: 'promised' }): ProposerStep {
   if (state.phase !== 'preparing' || compareBallots(reply.ballot, state.ballot) !== 0) return { state, effects: [] };
   const promises = new Map(state.promises).set(from, reply.accepted);
   if (!isQuorum(state, promises.size)) return { state: { ...state, promises }, effects: [] };
   const { layout, ballot } = state;
-  const value = highestVote([...promises.values()])?.value ?? state.wish;
-  if (value === null) return ended({ ...state, promises }, { kind: 'idle' });
+  const value = findHighestVote([...promises.values()])?.value ?? state.wish;
+  if (value === null) return endRound({ ...state, promises }, { kind: 'idle' });
   return {
     state: { ...state, promises, phase: 'accepting', value },
     effects: [{ kind: 'send', to: layout.voters, request: { kind: 'accept', layout, ballot, value } }],
   };
 }
 
-function accepted(state: ProposerState, from: NodeId, ballot: Ballot): ProposerStep {
+function onAccepted(state: ProposerState, from: NodeId, ballot: Ballot): ProposerStep {
   if (state.phase !== 'accepting' || state.value === null || compareBallots(ballot, state.ballot) !== 0)
     return { state, effects: [] };
   const accepts = new Set(state.accepts).add(from);
   const next = { ...state, accepts };
   return isQuorum(state, accepts.size)
-    ? ended(next, { kind: 'decided', layout: state.value })
+    ? endRound(next, { kind: 'decided', layout: state.value })
     : { state: next, effects: [] };
 }
 
-function highestVote(votes: readonly (ChainVote | null)[]): ChainVote | null {
+function findHighestVote(votes: readonly (ChainVote | null)[]): ChainVote | null {
   return votes.reduce(
     (best, vote) => (vote !== null && (best === null || compareBallots(vote.ballot, best.ballot) > 0) ? vote : best),
     null,
@@ -117,6 +117,6 @@ function isQuorum(state: ProposerState, count: number): boolean {
   return count > state.layout.voters.length / 2;
 }
 
-function ended(state: ProposerState, effect: ProposerEffect): ProposerStep {
+function endRound(state: ProposerState, effect: ProposerEffect): ProposerStep {
   return { state: { ...state, phase: 'ended' }, effects: [effect] };
 }

@@ -1,41 +1,42 @@
 /**
- * Descent: whether one layout follows another. Mostly the higher epoch of the same cluster does. A recovery
- * (recovery.ts) breaks that: it makes a layout without the votes that would forbid another one beside it, so two parts
- * of a cut ring may each make theirs, and epochs alone would let the one with the higher number swallow the other.
+ * Layout lineage: whether one layout descends from another. Normally the higher epoch in the same cluster wins. A
+ * forced recovery (recovery.ts) bypasses voting, so both sides of a partition can create their own layout. Comparing
+ * epochs alone would then let one side overwrite the other.
  *
- * So each layout carries its recoveries, and follows another only if it continues the other's list, and if the first
- * recovery beyond it started at or above the other's epoch. Everything else is a *fork*: two rings that must never
- * merge by themselves, because writes were acknowledged in both.
+ * Each layout therefore carries its recovery history. It descends from another layout only if it extends that layout's
+ * history and its first additional recovery started at or above that layout's epoch. Anything else is a fork. Forks
+ * must never merge automatically, because both sides have acknowledged writes.
  *
  * ```
- *   e7 -- e8 -- e9 --recovery from e9--> e123 -- e124       e9 is followed by e124 (recovered)
+ *   e7 -- e8 -- e9 --recovery from e9--> e123 -- e124       e124 descends from e9 (recovered)
  *                \-- e10 -- e11                             e10 and e124 are forked
  * ```
- * Rejected: a new clusterId for each recovery, because then a node that was only away can't tell its own ring from a
+ * Rejected: a new clusterId per recovery. A node that was only offline could not distinguish its own cluster from a
  * foreign one.
  */
 import type { Layout, RecoveryRecord } from '../../common/domain/layout.ts';
 
-/** older: equal too. follows: newer, decided by votes. recovered: newer, by a recovery that this one didn't see. */
+/** `older` includes equal. `follows` is newer by consensus. `recovered` is newer through a forced recovery. */
 export type Descent = 'older' | 'follows' | 'recovered' | 'forked' | 'foreign';
 
-/** What `shown` is to a node that has `present`. */
-export function descentOf(shown: Layout, present: Layout): Descent {
-  if (shown.clusterId !== present.clusterId) return 'foreign';
-  const common = Math.min(shown.recoveries.length, present.recoveries.length);
-  for (let i = 0; i < common; i++) if (!isSame(shown.recoveries[i], present.recoveries[i])) return 'forked';
-  const further = shown.recoveries[common];
-  if (further !== undefined) return further.fromEpoch >= present.epoch ? 'recovered' : 'forked';
-  const known = present.recoveries[common];
-  if (known !== undefined) return known.fromEpoch >= shown.epoch ? 'older' : 'forked';
-  return shown.epoch > present.epoch ? 'follows' : 'older';
+/** Classifies `incoming` relative to `current`. */
+export function descentOf(incoming: Layout, current: Layout): Descent {
+  if (incoming.clusterId !== current.clusterId) return 'foreign';
+  const commonLength = Math.min(incoming.recoveries.length, current.recoveries.length);
+  for (let i = 0; i < commonLength; i++)
+    if (!isSameRecovery(incoming.recoveries[i], current.recoveries[i])) return 'forked';
+  const incomingRecovery = incoming.recoveries[commonLength];
+  if (incomingRecovery !== undefined) return incomingRecovery.fromEpoch >= current.epoch ? 'recovered' : 'forked';
+  const currentRecovery = current.recoveries[commonLength];
+  if (currentRecovery !== undefined) return currentRecovery.fromEpoch >= incoming.epoch ? 'older' : 'forked';
+  return incoming.epoch > current.epoch ? 'follows' : 'older';
 }
 
-/** Whether the layout is the very one that a recovery made. */
+/** Whether this layout was created directly by a forced recovery. */
 export function isRecoveryMove(layout: Layout): boolean {
   return layout.recoveries.at(-1)?.epoch === layout.epoch;
 }
 
-function isSame(a: RecoveryRecord | undefined, b: RecoveryRecord | undefined): boolean {
+function isSameRecovery(a: RecoveryRecord | undefined, b: RecoveryRecord | undefined): boolean {
   return a?.epoch === b?.epoch && a?.fromEpoch === b?.fromEpoch && a?.by === b?.by && a?.atMs === b?.atMs;
 }

@@ -1,7 +1,6 @@
 /**
- * The founding layout: epoch 1, stable, decided by the founding rules (protocol#bootstrap) instead of by voters. Members
- * take their tokens one after the other in the given order, so it is the same ring that joins in that order would have
- * made.
+ * Builds the initial layout (epoch 1, stable), which the bootstrap rules (protocol#bootstrap) decide without a
+ * vote. Tokens are allocated in member order, so the ring is the same as if the nodes had joined one by one.
  */
 import type { ClusterId, NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
@@ -9,7 +8,7 @@ import { allocateTokens, type TokenAllocationOptions } from '../ring/token-alloc
 import { foundingArcs } from './layout-arcs.ts';
 import { voterCount } from './voter-choice.ts';
 
-/** A node that wants to be a member. */
+/** A node that has requested to join. */
 export interface Joiner {
   readonly nodeId: NodeId;
   /** `host:port`. */
@@ -21,15 +20,15 @@ export interface Joiner {
 
 export interface Founding extends TokenAllocationOptions {
   readonly clusterId: ClusterId;
-  /** The initial nodes, in the order of the initial names; at least one. */
+  /** At least one node, in the order of the initial node list. */
   readonly members: readonly Joiner[];
 }
 
-export function foundingLayout(founding: Founding): Layout {
-  const { clusterId, keyBits, replicas, tokensPerNode, candidatesPerToken } = founding;
+export function foundingLayout(options: Founding): Layout {
+  const { clusterId, keyBits, replicas, tokensPerNode, candidatesPerToken } = options;
   const members: LayoutMember[] = [];
-  for (const joiner of founding.members)
-    members.push({ ...joiner, tokens: allocateTokens(joiner, members, founding), state: 'member' });
+  for (const joiningNode of options.members)
+    members.push({ ...joiningNode, tokens: allocateTokens(joiningNode, members, options), state: 'member' });
   members.sort(byNodeId);
   return {
     clusterId,

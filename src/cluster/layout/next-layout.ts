@@ -1,22 +1,21 @@
 /**
- * What the ring should become next, as far as one node can see: a pure function of the decided layout and of the
- * situation. Whatever it returns is only a proposal for instance epoch + 1; if the situation was seen wrongly, time is
- * lost, never data, because quorums and catch-up don't trust it.
+ * Computes the next layout from the decided layout and one node's local view. The result is only a proposal for
+ * instance epoch + 1. A wrong view can cost time but never data, because quorums and catch-up do not depend on it.
  *
  * ```
- *            something is pending, every moved arc has live majorities
+ *            changes are pending and every moving range has live majorities
  *   stable ------------------------------------------------------------> moving
  *      ^                                                                  |  |
- *      |   every moved arc: a majority of new has caught up;              |  |
- *      |   every joiner has persisted the moving layout                   |  |
+ *      |   a majority of each new replica set has caught up, and          |  |
+ *      |   every joining node has persisted the transitional layout       |  |
  *      +------------------------------------------- stable(new) ----------+  |
  *      +------------------------------------------- stable(old) -------------+
- *          after abortAfterMs: a joiner is down, or a moved arc has no live majority
+ *          after abortAfterMs: a joining node is down, or a moving range has no live majority
  * ```
- * A move takes everything pending at once; if that is impossible now, the first change that is possible alone. What
- * arrives during a move waits for the next. A member taken out for lost (automatic-out.ts) is a leaver that didn't ask.
- * A new nodeId under an existing name takes over its tokens. The last member can't leave. The number of copies follows
- * min(n, members) by itself, since the lists are computed anew.
+ * A rebalance batches all pending changes. If the batch is not feasible, it applies the first change that is feasible
+ * alone. Changes that arrive during a rebalance wait for the next one. An automatic removal (automatic-out.ts) is
+ * handled like a leave. A new nodeId with an existing name inherits that member's tokens. The last member cannot leave.
+ * The effective replication factor is min(n, members).
  * Source: protocol L3, L4, L5, L6, L11.
  */
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
@@ -31,59 +30,61 @@ import { nextArcs } from './layout-arcs.ts';
 import { chooseVoters } from './voter-choice.ts';
 
 export interface Situation {
-  /** Nodes that asked to join, in order of arrival; members among them are ignored. */
+  /** Pending join requests in arrival order. Existing members are ignored. */
   readonly joins: readonly Joiner[];
-  /** Members that asked to leave; others are ignored. */
+  /** Pending leave requests. Non-members are ignored. */
   readonly leaves: ReadonlySet<NodeId>;
-  /** Members that are to be taken out because they are down (automatic-out.ts); others are ignored. */
+  /** Members due for automatic removal (automatic-out.ts). Non-members are ignored. */
   readonly outs: ReadonlySet<NodeId>;
-  /** Nodes, members or not, that are up here and now, self included. */
+  /** Nodes that are currently up, including non-members and this node. */
   readonly live: ReadonlySet<NodeId>;
-  /** Highest epoch that each node itself reported as persisted, self included. */
+  /** The highest epoch that each node has reported as persisted, including this node. */
   readonly seen: ReadonlyMap<NodeId, Epoch>;
-  /** Ends of the arcs of the *present* epoch that each node reported as caught up, self included. */
+  /** Per node, the ends of the ranges it has caught up on in the current epoch, including this node. */
   readonly caught: ReadonlyMap<NodeId, ReadonlySet<Position>>;
-  /** How long this node has known the present layout. */
+  /** Time since this node adopted the current layout. */
   readonly layoutAgeMs: number;
-  /** How long `moveProgress` has not been `waiting` here; 0 when it just changed. */
+  /** Time since the rebalance progress left `waiting`, or 0 if it has not. */
   readonly caughtForMs: number;
 }
 
 export interface NextLayoutOptions {
   /**
-   * Age of a move at which a hopeless one is given up. Higher: a joiner may be down longer; lower: joins fail in a
-   * storm.
+   * Age at which a blocked rebalance is aborted. A higher value tolerates longer downtime of a joining node; a lower
+   * value makes joins fail under churn.
    */
   readonly abortAfterMs: number;
-  /** How long a finished move waits for live stragglers, so that old owners can release their copies soon. */
+  /** How long a finished rebalance waits for live stragglers, so that previous replicas can be cleaned up promptly. */
   readonly settleMs: number;
 }
 
 /**
- * waiting: some moved arc lacks a majority of new. enough: all have it. complete: every live member of new has caught
- * up.
+ * `waiting`: a majority of some new replica set has not caught up. `quorum`: a majority of every new set has.
+ * `complete`: every live member of every new set has.
  */
-export type MoveProgress = 'waiting' | 'enough' | 'complete';
+export type MoveProgress = 'waiting' | 'quorum' | 'complete';
 
-/** The value to propose for instance layout.epoch + 1; null: nothing to do now. */
+/** Returns the value to propose for instance layout.epoch + 1, or null if there is nothing to propose. */
 export function nextLayout(
   layout: Layout,
-  situation: Situation,
+  input: Situation,
   options: NextLayoutOptions,
   rules: Rules = ALL_RULES,
 ): Layout | null {
-  return layout.phase === 'stable' ? startedMove(layout, situation) : endedMove(layout, situation, options, rules);
+  return layout.phase === 'stable'
+    ? planRebalanceStart(layout, input)
+    : planRebalanceEnd(layout, input, options, rules);
 }
 
-/** How far the move of a moving layout is. */
-export function moveProgress(layout: Layout, situation: Pick<Situation, 'live' | 'caught'>): MoveProgress {
-  const hasCaught = (nodeId: NodeId, end: Position): boolean => situation.caught.get(nodeId)?.has(end) === true;
-  const moved = movedArcs(layout);
-  if (!moved.every((sets) => isMajority(sets.new, (nodeId) => hasCaught(nodeId, sets.end)))) return 'waiting';
-  const isComplete = moved.every((sets) =>
-    sets.new.every((nodeId) => hasCaught(nodeId, sets.end) || !situation.live.has(nodeId)),
+/** Returns the catch-up progress of a transitional layout. */
+export function moveProgress(layout: Layout, input: Pick<Situation, 'live' | 'caught'>): MoveProgress {
+  const hasCaughtUp = (nodeId: NodeId, end: Position): boolean => input.caught.get(nodeId)?.has(end) === true;
+  const movingRanges = getMovingRanges(layout);
+  if (!movingRanges.every((sets) => isMajority(sets.new, (nodeId) => hasCaughtUp(nodeId, sets.end)))) return 'waiting';
+  const isComplete = movingRanges.every((sets) =>
+    sets.new.every((nodeId) => hasCaughtUp(nodeId, sets.end) || !input.live.has(nodeId)),
   );
-  return isComplete ? 'complete' : 'enough';
+  return isComplete ? 'complete' : 'quorum';
 }
 
 /** Whether more than half of the nodes satisfy the condition. */
@@ -99,119 +100,121 @@ interface Changes {
   readonly outs: readonly NodeId[];
 }
 
-function startedMove(layout: Layout, situation: Situation): Layout | null {
-  const { live } = situation;
+function planRebalanceStart(layout: Layout, input: Situation): Layout | null {
+  const { live } = input;
   const isMember = (nodeId: NodeId): boolean => layout.members.some((member) => member.nodeId === nodeId);
-  const joins = situation.joins.filter(
-    (joiner, i) =>
-      !isMember(joiner.nodeId) &&
-      live.has(joiner.nodeId) &&
-      situation.joins.findIndex((other) => other.name === joiner.name && live.has(other.nodeId)) === i,
+  const joins = input.joins.filter(
+    (joiningNode, i) =>
+      !isMember(joiningNode.nodeId) &&
+      live.has(joiningNode.nodeId) &&
+      input.joins.findIndex((other) => other.name === joiningNode.name && live.has(other.nodeId)) === i,
   );
-  const leaves = layout.members.map((member) => member.nodeId).filter((nodeId) => situation.leaves.has(nodeId));
-  const outs = layout.members
+  const leaves = layout.members.map((member) => member.nodeId).filter((nodeId) => input.leaves.has(nodeId));
+  const removals = layout.members
     .map((member) => member.nodeId)
-    .filter((nodeId) => situation.outs.has(nodeId) && !situation.leaves.has(nodeId));
-  const tries: Changes[] = [{ joins, leaves, outs }];
-  if (joins.length + leaves.length + outs.length > 1) {
-    for (const joiner of joins) tries.push({ joins: [joiner], leaves: [], outs: [] });
-    for (const nodeId of leaves) tries.push({ joins: [], leaves: [nodeId], outs: [] });
-    for (const nodeId of outs) tries.push({ joins: [], leaves: [], outs: [nodeId] });
+    .filter((nodeId) => input.outs.has(nodeId) && !input.leaves.has(nodeId));
+  const candidates: Changes[] = [{ joins, leaves, outs: removals }];
+  if (joins.length + leaves.length + removals.length > 1) {
+    for (const joiningNode of joins) candidates.push({ joins: [joiningNode], leaves: [], outs: [] });
+    for (const nodeId of leaves) candidates.push({ joins: [], leaves: [nodeId], outs: [] });
+    for (const nodeId of removals) candidates.push({ joins: [], leaves: [], outs: [nodeId] });
   }
-  for (const changes of tries) {
+  for (const changes of candidates) {
     if (changes.joins.length + changes.leaves.length + changes.outs.length === 0) continue;
-    const moving = movingLayout(layout, changes, situation.seen);
-    if (moving !== null && movedArcs(moving).every((sets) => hasLiveMajorities(sets, live))) return moving;
+    const moving = buildTransitionalLayout(layout, changes, input.seen);
+    if (moving !== null && getMovingRanges(moving).every((sets) => hasLiveMajorities(sets, live))) return moving;
   }
   return null;
 }
 
-function movingLayout(layout: Layout, changes: Changes, seen: Situation['seen']): Layout | null {
-  const joined: LayoutMember[] = [];
-  let staying = layout.members.filter(
+function buildTransitionalLayout(layout: Layout, changes: Changes, seen: Situation['seen']): Layout | null {
+  const joining: LayoutMember[] = [];
+  let remaining = layout.members.filter(
     ({ nodeId }) => !changes.leaves.includes(nodeId) && !changes.outs.includes(nodeId),
   );
-  for (const joiner of changes.joins) {
-    const namesake = layout.members.find((member) => member.name === joiner.name);
-    staying = staying.filter((member) => member !== namesake);
-    const tokens = namesake?.tokens ?? tokensOf(joiner, [...staying, ...joined], layout);
-    joined.push({ ...joiner, tokens, state: 'joining' });
+  for (const joiningNode of changes.joins) {
+    const replacedMember = layout.members.find((member) => member.name === joiningNode.name);
+    remaining = remaining.filter((member) => member !== replacedMember);
+    const tokens = replacedMember?.tokens ?? allocateTokensCached(joiningNode, [...remaining, ...joining], layout);
+    joining.push({ ...joiningNode, tokens, state: 'joining' });
   }
-  const after = [...staying, ...joined];
+  const after = [...remaining, ...joining];
   if (after.length === 0) return null;
-  const isReplaced = ({ name }: LayoutMember): boolean => joined.some((member) => member.name === name);
-  const going = layout.members
-    .filter((member) => !staying.includes(member))
-    .map((member) => inState(member, changes.outs.includes(member.nodeId) && !isReplaced(member) ? 'lost' : 'leaving'));
+  const isReplaced = ({ name }: LayoutMember): boolean => joining.some((member) => member.name === name);
+  const departing = layout.members
+    .filter((member) => !remaining.includes(member))
+    .map((member) =>
+      withState(member, changes.outs.includes(member.nodeId) && !isReplaced(member) ? 'lost' : 'leaving'),
+    );
   return {
     ...layout,
     epoch: layout.epoch + 1,
     phase: 'moving',
-    members: [...after, ...going].sort(byNodeId),
+    members: [...after, ...departing].sort(byNodeId),
     arcs: nextArcs(layout, { before: layout.members, after }, seen),
   };
 }
 
-/** Tokens that were chosen for joiners of a layout: the steward looks at the same wishes several times a second. */
-const chosenTokens = new WeakMap<Layout, Map<string, readonly Position[]>>();
-const CHOSEN_MAX = 100;
+/** Caches token allocations per layout, because the leader re-evaluates pending joins several times per second. */
+const tokenCache = new WeakMap<Layout, Map<string, readonly Position[]>>();
+const MAX_CACHED_ALLOCATIONS = 100;
 
-function tokensOf(joiner: Joiner, present: readonly LayoutMember[], layout: Layout): readonly Position[] {
-  const chosen = chosenTokens.get(layout) ?? new Map<string, readonly Position[]>();
-  chosenTokens.set(layout, chosen);
-  const key = JSON.stringify([joiner, present.map(({ nodeId }) => nodeId)]);
-  const known = chosen.get(key);
-  if (known !== undefined) return known;
-  if (chosen.size >= CHOSEN_MAX) chosen.clear();
-  const tokens = allocateTokens(joiner, present, layout);
-  chosen.set(key, tokens);
+function allocateTokensCached(
+  joiningNode: Joiner,
+  current: readonly LayoutMember[],
+  layout: Layout,
+): readonly Position[] {
+  const cache = tokenCache.get(layout) ?? new Map<string, readonly Position[]>();
+  tokenCache.set(layout, cache);
+  const key = JSON.stringify([joiningNode, current.map(({ nodeId }) => nodeId)]);
+  const cached = cache.get(key);
+  if (cached !== undefined) return cached;
+  if (cache.size >= MAX_CACHED_ALLOCATIONS) cache.clear();
+  const tokens = allocateTokens(joiningNode, current, layout);
+  cache.set(key, tokens);
   return tokens;
 }
 
 // ----------------------------------------------------------------------------------------------- moving -> stable
 
-function endedMove(layout: Layout, situation: Situation, options: NextLayoutOptions, rules: Rules): Layout | null {
-  const progress = moveProgress(layout, situation);
-  // A joiner that never showed the moving layout may be gone: its request arrived late. Better no member than a dead
-  // one.
+function planRebalanceEnd(layout: Layout, input: Situation, options: NextLayoutOptions, rules: Rules): Layout | null {
+  const progress = moveProgress(layout, input);
+  // A joining node that has not persisted the transitional layout may be gone (its request arrived late). Do not
+  // promote a dead node to a member.
   const hasJoined = layout.members.every(
-    (member) => member.state !== 'joining' || (situation.seen.get(member.nodeId) ?? 0) >= layout.epoch,
+    (member) => member.state !== 'joining' || (input.seen.get(member.nodeId) ?? 0) >= layout.epoch,
   );
-  if (hasJoined && (progress === 'complete' || (progress === 'enough' && situation.caughtForMs >= options.settleMs))) {
+  if (hasJoined && (progress === 'complete' || (progress === 'quorum' && input.caughtForMs >= options.settleMs))) {
     const after = layout.members.filter((member) => member.state !== 'leaving' && member.state !== 'lost');
     const voters = chooseVoters(
       layout,
       after.map((member) => member.nodeId),
-      situation.live,
-      situation.seen,
+      input.live,
+      input.seen,
     );
-    if (voters !== null) return stableLayout(layout, after, voters, situation.seen);
+    if (voters !== null) return buildStableLayout(layout, after, voters, input.seen);
   }
-  // What a recovery set out from is no layout that anybody could go back to.
-  if (
-    situation.layoutAgeMs < options.abortAfterMs ||
-    isRecoveryMove(layout) ||
-    !isHopeless(layout, situation.live, rules)
-  )
+  // A recovery cannot be aborted, because the layout before it has no quorum.
+  if (input.layoutAgeMs < options.abortAfterMs || isRecoveryMove(layout) || !isBlocked(layout, input.live, rules))
     return null;
   const before = layout.members.filter((member) => member.state !== 'joining');
-  return stableLayout(layout, before, layout.voters, situation.seen);
+  return buildStableLayout(layout, before, layout.voters, input.seen);
 }
 
-function isHopeless(layout: Layout, live: ReadonlySet<NodeId>, rules: Rules): boolean {
+function isBlocked(layout: Layout, live: ReadonlySet<NodeId>, rules: Rules): boolean {
   return (
     layout.members.some((member) => member.state === 'joining' && !live.has(member.nodeId)) ||
-    (rules.abortsWithoutMajority && movedArcs(layout).some((sets) => !hasLiveMajorities(sets, live)))
+    (rules.abortsWithoutMajority && getMovingRanges(layout).some((sets) => !hasLiveMajorities(sets, live)))
   );
 }
 
-function stableLayout(
+function buildStableLayout(
   layout: Layout,
   owners: readonly LayoutMember[],
   voters: readonly NodeId[],
   seen: Situation['seen'],
 ): Layout {
-  const members = owners.map((member) => inState(member, 'member'));
+  const members = owners.map((member) => withState(member, 'member'));
   return {
     ...layout,
     epoch: layout.epoch + 1,
@@ -224,16 +227,16 @@ function stableLayout(
 
 // --------------------------------------------------------------------------------------------------------- shared
 
-function movedArcs(layout: Layout): ReplicaSets[] {
+function getMovingRanges(layout: Layout): ReplicaSets[] {
   return allReplicaSets(layout).filter((sets) => sets.isMoving);
 }
 
-/** Whether quorums of the arc's old and new owners can be had. */
+/** Whether both the old and the new replica set have a live majority. */
 export function hasLiveMajorities(sets: ReplicaSets, live: ReadonlySet<NodeId>): boolean {
   const isLive = (nodeId: NodeId): boolean => live.has(nodeId);
   return isMajority(sets.old, isLive) && isMajority(sets.new, isLive);
 }
 
-function inState(member: LayoutMember, state: MemberState): LayoutMember {
+function withState(member: LayoutMember, state: MemberState): LayoutMember {
   return { ...member, state };
 }

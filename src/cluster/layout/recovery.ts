@@ -1,21 +1,21 @@
 /**
- * Recovery: a layout of the survivors alone, made on an operator's word when the voters or an arc's majority are gone
- * for good. It is the one change that votes don't allow, so it is refused while they would, and it says beforehand what
- * it costs.
+ * Forced recovery: builds a layout from the surviving members after the voters or a token range have permanently lost
+ * their majority. It is the only layout change that bypasses voting, so an operator must request it and accept the data
+ * loss, and it is rejected while a normal change is possible.
  *
- * The layout is a *moving* one: old sets are those before, new sets the preference lists of the survivors, and the
- * normal catch-up copies from one to the other. What differs is the old set of an arc that has no majority left:
+ * The result is a transitional layout. The old sets are the previous replica sets, the new sets are the survivors'
+ * preference lists, and normal catch-up streams between them. A range that has lost its majority gets a special old
+ * set:
  *
- * - Some replicas survive: a record may be on any one of them alone, so all of them have to be read. A majority is all
- *   of them when as many lost ones, less one, stay in the list beside them: [A, B, C] becomes [A, B, C, X, Y].
- * - None survives: all survivors of the ring take its place, with whatever copies of an earlier life they still have.
- *   What they have isn't discarded (no `since`): it is all there is.
+ * - If some replicas survive, a record may exist on only one of them, so all must be read. Padding k survivors with
+ *   k - 1 lost members makes every majority include all survivors: [A, B, C] becomes [A, B, C, X, Y].
+ * - If none survives, the old set is all surviving members, which may still hold data from earlier layouts.
+ *   That data is not discarded (no `since`), because nothing else is left.
  *
- * So nothing that a survivor holds is dropped, and no rule about quorums knows of recoveries. The move is never given
- * up. The epoch jumps by a random number, so that the epochs of two rings recovered apart don't meet; `recoveries`
- * tells them apart for good (descent.ts). Lost members aren't asked again: a node that finds itself lost waits until it
- * is out, and joins again.
- * Source: protocol L12; in its spirit etcd's and Consul's recovery from the loss of a majority.
+ * No surviving data is dropped, and the quorum rules need no special case. A recovery is never aborted. The epoch jumps
+ * by a random amount so that independently recovered clusters do not share epochs, and `recoveries` distinguishes them
+ * permanently (descent.ts). A lost member that returns waits for its removal to finish, then rejoins.
+ * Source: protocol L12; similar to quorum-loss recovery in etcd and Consul.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutArc, RecoveryRecord } from '../../common/domain/layout.ts';
@@ -27,78 +27,76 @@ import { recoveryArcs } from './layout-arcs.ts';
 import { isMajority } from './next-layout.ts';
 import { voterCount } from './voter-choice.ts';
 
-/** What is left without the members that are gone. */
+/** The impact of permanently losing a set of members. */
 export interface RecoveryAssessment {
-  /** False: voters and every arc have a majority without them; nothing is to be recovered. */
+  /** False if the voters and every range still have a majority. */
   readonly isNeeded: boolean;
   readonly hasVoters: boolean;
-  /** Part of the ring, 0 to 1, of which no replica is left: its objects are lost. */
+  /** Fraction of the ring with no surviving replica. Its objects are lost. */
   readonly lostShare: number;
-  /** Part of the ring of which some replicas are left, but no majority: its newest writes may be lost. */
+  /** Fraction of the ring with surviving replicas but no majority. Its latest writes may be lost. */
   readonly doubtfulShare: number;
-  /** As few as possible of those gone whose return, with their disks, would make a recovery unnecessary. */
+  /** A minimal set of down members whose restart, with their disks, would make recovery unnecessary. */
   readonly startInstead: readonly NodeId[];
 }
 
-export function assessRecovery(layout: Layout, gone: ReadonlySet<NodeId>): RecoveryAssessment {
-  const isLeft = (nodeId: NodeId): boolean => !gone.has(nodeId);
-  const shares = { lost: 0, doubtful: 0 };
+export function assessRecovery(layout: Layout, lostIds: ReadonlySet<NodeId>): RecoveryAssessment {
+  const isSurvivor = (nodeId: NodeId): boolean => !lostIds.has(nodeId);
+  const shares = { lost: 0, atRisk: 0 };
   for (const sets of allReplicaSets(layout)) {
-    if (isMajority(sets.old, isLeft)) continue;
-    shares[sets.all.some(isLeft) ? 'doubtful' : 'lost'] += shareOf(sets, layout);
+    if (isMajority(sets.old, isSurvivor)) continue;
+    shares[sets.all.some(isSurvivor) ? 'atRisk' : 'lost'] += getRingFraction(sets, layout);
   }
-  const hasVoters = isMajority(layout.voters, isLeft);
+  const hasVoters = isMajority(layout.voters, isSurvivor);
   return {
-    isNeeded: isHelpless(layout, gone),
+    isNeeded: needsRecovery(layout, lostIds),
     hasVoters,
     lostShare: shares.lost,
-    doubtfulShare: shares.doubtful,
-    startInstead: startInstead(layout, gone),
+    doubtfulShare: shares.atRisk,
+    startInstead: findMembersToRestart(layout, lostIds),
   };
 }
 
-/**
- * Whether members outside `except` have all that is needed to answer for some arc: their ring lives without the others.
- */
+/** Whether the live members outside `except` have a quorum for at least one range. */
 export function servesWithout(layout: Layout, live: ReadonlySet<NodeId>, except: ReadonlySet<NodeId>): boolean {
-  const isThere = (nodeId: NodeId): boolean => live.has(nodeId) && !except.has(nodeId);
-  return allReplicaSets(layout).some((sets) => isMajority(sets.old, isThere) && isMajority(sets.new, isThere));
+  const isAvailable = (nodeId: NodeId): boolean => live.has(nodeId) && !except.has(nodeId);
+  return allReplicaSets(layout).some((sets) => isMajority(sets.old, isAvailable) && isMajority(sets.new, isAvailable));
 }
 
-/** The layout of the members that are not gone. */
+/** Builds the recovery layout that removes the `lostIds` members. */
 export function recoveredLayout(
   layout: Layout,
-  gone: ReadonlySet<NodeId>,
+  lostIds: ReadonlySet<NodeId>,
   record: RecoveryRecord,
   { recoveryReadsSurvivors }: Pick<Rules, 'recoveryReadsSurvivors'> = ALL_RULES,
 ): Layout {
   const survivors = layout.members
-    .filter((member) => !gone.has(member.nodeId))
+    .filter((member) => !lostIds.has(member.nodeId))
     .map((member) => ({ ...member, state: 'member' as const }));
   const lost = layout.members
-    .filter((member) => gone.has(member.nodeId))
+    .filter((member) => lostIds.has(member.nodeId))
     .map((member) => ({ ...member, state: 'lost' as const }));
-  const oldAt = (sets: ReplicaSets): { readonly old: readonly NodeId[]; readonly keepsAll: boolean } => {
-    // A majority of old knows all that was acknowledged, also in the middle of a move.
-    if (isMajority(sets.old, (nodeId) => !gone.has(nodeId))) return { old: sets.old, keepsAll: false };
-    const left = sets.all.filter((nodeId) => !gone.has(nodeId));
-    if (left.length > 0)
+  const getOldSet = (sets: ReplicaSets): { readonly old: readonly NodeId[]; readonly skipsDiscard: boolean } => {
+    // A majority of the old set holds every acknowledged write, even during a rebalance.
+    if (isMajority(sets.old, (nodeId) => !lostIds.has(nodeId))) return { old: sets.old, skipsDiscard: false };
+    const remaining = sets.all.filter((nodeId) => !lostIds.has(nodeId));
+    if (remaining.length > 0)
       return {
-        old: padded(
-          left,
-          sets.all.filter((nodeId) => gone.has(nodeId)),
+        old: padWithLostMembers(
+          remaining,
+          sets.all.filter((nodeId) => lostIds.has(nodeId)),
         ),
-        keepsAll: false,
+        skipsDiscard: false,
       };
     return {
-      old: padded(
+      old: padWithLostMembers(
         survivors.map((member) => member.nodeId),
         lost.map((member) => member.nodeId),
       ),
-      keepsAll: true,
+      skipsDiscard: true,
     };
   };
-  const arcs: LayoutArc[] = recoveryArcs(layout, survivors, record.epoch, oldAt);
+  const ranges: LayoutArc[] = recoveryArcs(layout, survivors, record.epoch, getOldSet);
   return {
     ...layout,
     epoch: record.epoch,
@@ -108,78 +106,78 @@ export function recoveredLayout(
       .map((member) => member.nodeId)
       .sort()
       .slice(0, voterCount(survivors.length)),
-    arcs: recoveryReadsSurvivors ? arcs : arcs.map((arc) => ({ ...arc, old: arc.new })),
+    arcs: recoveryReadsSurvivors ? ranges : ranges.map((range) => ({ ...range, old: range.new })),
     recoveries: [...layout.recoveries, record],
   };
 }
 
-/** `left` and so many of the others that a majority is all of `left`. */
-function padded(left: readonly NodeId[], others: readonly NodeId[]): readonly NodeId[] {
-  return [...left, ...others.slice(0, left.length - 1)];
+/** Pads `remaining` with lost members so that a majority of the result requires all of `remaining`. */
+function padWithLostMembers(remaining: readonly NodeId[], others: readonly NodeId[]): readonly NodeId[] {
+  return [...remaining, ...others.slice(0, remaining.length - 1)];
 }
 
-function isHelpless(layout: Layout, gone: ReadonlySet<NodeId>): boolean {
+function needsRecovery(layout: Layout, lostIds: ReadonlySet<NodeId>): boolean {
   return (
-    !isMajority(layout.voters, (nodeId) => !gone.has(nodeId)) ||
-    !allReplicaSets(layout).every((sets) => hasMajorities(sets, gone, isRecoveryMove(layout)))
+    !isMajority(layout.voters, (nodeId) => !lostIds.has(nodeId)) ||
+    !allReplicaSets(layout).every((sets) => hasMajorities(sets, lostIds, isRecoveryMove(layout)))
   );
 }
 
-/** `mustEnd`: the move can't be given up, as every other can by the voters. */
-function hasMajorities(sets: ReplicaSets, gone: ReadonlySet<NodeId>, mustEnd: boolean): boolean {
-  const isLeft = (nodeId: NodeId): boolean => !gone.has(nodeId);
-  return isMajority(sets.old, isLeft) && (!mustEnd || isMajority(sets.new, isLeft));
+/** @param mustComplete - True for a recovery layout, which cannot be aborted and so also needs the new set. */
+function hasMajorities(sets: ReplicaSets, lostIds: ReadonlySet<NodeId>, mustComplete: boolean): boolean {
+  const isSurvivor = (nodeId: NodeId): boolean => !lostIds.has(nodeId);
+  return isMajority(sets.old, isSurvivor) && (!mustComplete || isMajority(sets.new, isSurvivor));
 }
 
-function shareOf(sets: ReplicaSets, layout: Layout): number {
+function getRingFraction(sets: ReplicaSets, layout: Layout): number {
   const size = ringSize(layout.keyBits);
   return ((sets.end - sets.from + size) % size || size) / size;
 }
 
-/**
- * Gives one after the other back as long as that is needed, those first that help most; then drops who wasn't needed.
- */
-function startInstead(layout: Layout, gone: ReadonlySet<NodeId>): readonly NodeId[] {
-  const helpless = (missing: ReadonlySet<NodeId>): number =>
+/** Greedily adds the member that restores the most quorums until none is missing, then drops redundant members. */
+function findMembersToRestart(layout: Layout, lostIds: ReadonlySet<NodeId>): readonly NodeId[] {
+  const countLostQuorums = (missing: ReadonlySet<NodeId>): number =>
     allReplicaSets(layout).filter((sets) => !hasMajorities(sets, missing, isRecoveryMove(layout))).length +
     (isMajority(layout.voters, (id) => !missing.has(id)) ? 0 : 1);
   const without = (set: ReadonlySet<NodeId>, nodeId: NodeId): ReadonlySet<NodeId> =>
     new Set([...set].filter((other) => other !== nodeId));
-  let missing: ReadonlySet<NodeId> = gone;
-  const back: NodeId[] = [];
-  while (isHelpless(layout, missing) && missing.size > 0) {
+  let missing: ReadonlySet<NodeId> = lostIds;
+  const restarted: NodeId[] = [];
+  while (needsRecovery(layout, missing) && missing.size > 0) {
     const [best] = [...missing]
-      .map((nodeId) => ({ nodeId, left: helpless(without(missing, nodeId)) }))
-      .sort((a, b) => a.left - b.left || (a.nodeId < b.nodeId ? -1 : 1));
+      .map((nodeId) => ({ nodeId, lostQuorums: countLostQuorums(without(missing, nodeId)) }))
+      .sort((a, b) => a.lostQuorums - b.lostQuorums || (a.nodeId < b.nodeId ? -1 : 1));
     if (best === undefined) break;
-    back.push(best.nodeId);
+    restarted.push(best.nodeId);
     missing = without(missing, best.nodeId);
   }
-  return back.filter((nodeId, i) => {
-    const spared = new Set([...missing, nodeId]);
-    if (i === back.length - 1 || isHelpless(layout, spared)) return true;
-    missing = spared;
+  return restarted.filter((nodeId, i) => {
+    const withoutRestart = new Set([...missing, nodeId]);
+    if (i === restarted.length - 1 || needsRecovery(layout, withoutRestart)) return true;
+    missing = withoutRestart;
     return false;
   });
 }
 
-/** What a recovery would cost, and what to try first, in words. */
-export function costInWords(layout: Layout, gone: ReadonlySet<NodeId>): string {
-  const { hasVoters, lostShare, doubtfulShare, startInstead: first } = assessRecovery(layout, gone);
-  const nameOf = (nodeId: NodeId): string => memberById(layout, nodeId)?.name ?? nodeId;
-  const percent = (share: number): string => `${(share * 100).toFixed(share < 0.1 ? 2 : 1)} %`;
-  const costs = [`Given up for good: ${[...gone].map(nameOf).sort().join(', ')}.`];
-  if (lostShare > 0) costs.push(`No copy is left of ${percent(lostShare)} of all names: their objects are lost.`);
+/** Describes the data loss that a recovery would cause, and the lossless alternative. */
+export function costInWords(layout: Layout, lostIds: ReadonlySet<NodeId>): string {
+  const { hasVoters, lostShare, doubtfulShare, startInstead: toRestart } = assessRecovery(layout, lostIds);
+  const getName = (nodeId: NodeId): string => memberById(layout, nodeId)?.name ?? nodeId;
+  const formatPercent = (share: number): string => `${(share * 100).toFixed(share < 0.1 ? 2 : 1)} %`;
+  const sentences = [`Members to remove permanently: ${[...lostIds].map(getName).sort().join(', ')}.`];
+  if (lostShare > 0)
+    sentences.push(`No replica survives for ${formatPercent(lostShare)} of the key space; those objects are lost.`);
   if (doubtfulShare > 0)
-    costs.push(
-      `Of ${percent(doubtfulShare)} of all names fewer than a majority of the copies are left: the newest ` +
-        'acknowledged writes and deletes there may be lost, older versions may come back.',
+    sentences.push(
+      `Only a minority of replicas survives for ${formatPercent(doubtfulShare)} of the key space; recent ` +
+        'acknowledged writes and deletes there may be lost, and older versions may reappear.',
     );
-  if (lostShare + doubtfulShare === 0) costs.push('No object is lost: every arc has a majority of its replicas.');
-  if (!hasVoters) costs.push('The voters have no majority: a change of the layout that they decided last may be lost.');
-  costs.push(
-    `Instead, without any loss: start ${first.map(nameOf).sort().join(' and ')} with ` +
-      `${first.length === 1 ? 'its disk' : 'their disks'}.`,
+  if (lostShare + doubtfulShare === 0)
+    sentences.push('No object is lost: every token range has a majority of its replicas.');
+  if (!hasVoters) sentences.push('The voters have no majority, so the latest layout change may be lost.');
+  sentences.push(
+    `To avoid data loss, start ${toRestart.map(getName).sort().join(' and ')} with ` +
+      `${toRestart.length === 1 ? 'its disk' : 'their disks'} instead.`,
   );
-  return costs.join(' ');
+  return sentences.join(' ');
 }

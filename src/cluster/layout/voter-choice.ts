@@ -1,8 +1,6 @@
 /**
- * Voters: the few members that decide the next layout: 1 for 1 to 2 members, 3 for 3 to 6, 5 from 7 up. They change
- * only with a stable layout of new members. Present voters stay while they are up; a majority of the chosen has to be
- * up and has to have persisted the present epoch, otherwise the chain could be handed to nodes that can't go on with
- * it.
+ * Returns the number of voters, the members that decide the next layout: 1 for 1-2 members, 3 for 3-6, and 5 for 7 or
+ * more.
  * Source: protocol L1, L3.
  */
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
@@ -13,19 +11,22 @@ export function voterCount(memberCount: number): number {
 }
 
 /**
- * Voters among these members for the layout that follows; null: no choice has a majority that is up and has followed.
+ * Selects the voters for the next stable layout, keeping current voters that are up. A majority of the new voters must
+ * be up and must have persisted the current epoch, or the layout chain could stall.
+ *
+ * @returns Null if no selection meets that requirement.
  */
 export function chooseVoters(
-  present: Layout,
+  current: Layout,
   members: readonly NodeId[],
   live: ReadonlySet<NodeId>,
   seen: ReadonlyMap<NodeId, Epoch>,
 ): NodeId[] | null {
-  const hasFollowed = (nodeId: NodeId): boolean => live.has(nodeId) && (seen.get(nodeId) ?? 0) >= present.epoch;
+  const isUpToDate = (nodeId: NodeId): boolean => live.has(nodeId) && (seen.get(nodeId) ?? 0) >= current.epoch;
   const rank = (nodeId: NodeId): number => {
-    const isVoter = present.voters.includes(nodeId);
+    const isVoter = current.voters.includes(nodeId);
     if (isVoter && live.has(nodeId)) return 0;
-    if (hasFollowed(nodeId)) return 1;
+    if (isUpToDate(nodeId)) return 1;
     if (live.has(nodeId)) return 2;
     return isVoter ? 3 : 4;
   };
@@ -33,5 +34,5 @@ export function chooseVoters(
     .sort((a, b) => rank(a) - rank(b) || (a < b ? -1 : 1))
     .slice(0, voterCount(members.length))
     .sort();
-  return voters.filter(hasFollowed).length > voters.length / 2 ? voters : null;
+  return voters.filter(isUpToDate).length > voters.length / 2 ? voters : null;
 }

@@ -1,26 +1,24 @@
 /**
- * The number by which gossip orders what is said of a node: boot * 2^20 + refutations.
+ * Incarnation numbers order gossip about a node: boot * 2^20 + refutations.
  *
- * The boot is persisted and grows with each process life, so a new life outranks all that was said of the old one.
- * The lower 20 bits count refutations within one life and are volatile: losing them at a crash is harmless, because
- * the next boot is above all of them. 2^33 boots fit a safe integer.
+ * The boot counter is persisted and increases on every start, so a new process supersedes all gossip about the previous
+ * one. The low 20 bits count refutations and need not be persisted. A safe integer holds 2^33 boots.
  * Source: [SWIM] "Suspicion Mechanism: Reducing the Frequency of False Positives".
  */
 const REFUTATIONS_PER_BOOT = 2 ** 20;
 
 /**
- * Where a life begins to count: a random part keeps two processes apart that run with the same identity and boot, from
- * copies of one disk. Only a node itself raises its incarnation, so one that hears of a higher one of its own isn't
- * alone.
+ * A random starting offset distinguishes two processes started from clones of one disk. Only a node can raise its own
+ * incarnation, so gossip with a higher one reveals a duplicate.
  */
 const RANDOM_RANGE = 2 ** 16;
 
-/** The first incarnation of a boot; `draw`: a random number from 0 to below 1. */
-export function firstIncarnation(boot: number, draw: number): number {
-  return boot * REFUTATIONS_PER_BOOT + Math.floor(draw * RANDOM_RANGE);
+/** Returns the first incarnation of a boot. `randomFraction` is in [0, 1). */
+export function firstIncarnation(boot: number, randomFraction: number): number {
+  return boot * REFUTATIONS_PER_BOOT + Math.floor(randomFraction * RANDOM_RANGE);
 }
 
-/** The boot that an incarnation belongs to. */
+/** Extracts the boot counter from an incarnation. */
 export function bootOfIncarnation(incarnation: number): number {
   return Math.floor(incarnation / REFUTATIONS_PER_BOOT);
 }

@@ -1,11 +1,12 @@
 /**
- * Local health: how much this node distrusts its own measurements.
+ * Lifeguard local health score.
  *
- * A node whose event loop stalls (garbage collection, CPU quota, a paused container) sees answers late and would accuse
- * healthy peers. It notices its own late timers, raises `awareness` (0 to 8), stretches its time-outs by it and, for
- * one period after a stall, accuses nobody. Each period on time lowers it by one; being accused wrongly raises it too.
+ * A node with a stalled event loop (garbage collection, CPU throttling, a paused container) processes acks late and
+ * would suspect healthy peers. Late timers therefore raise `awareness` (0 to 8), which scales the probe timeouts, and
+ * suppress new suspicions for one period. Being falsely suspected also raises the score. Each period without a stall
+ * lowers it by one.
  *
- * Rejected: judging by missed answers alone, because a dead neighbour would make a healthy node doubt itself.
+ * Rejected: raising the score on missed acks, because a dead neighbor would degrade a healthy node's score.
  * Source: [Lifeguard] "Local Health Multiplier"; [memberlist] `awareness.go`.
  */
 import { elapsedMs, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
@@ -13,40 +14,41 @@ import { elapsedMs, plusMs, type MonotonicMs } from '../../common/domain/instant
 export const AWARENESS_MAX = 8;
 
 export interface LocalHealthOptions {
-  /** Milliseconds of a ping round: lateness above half of it makes the round worthless. */
+  /** Ping period. A delay of more than half a period invalidates the current round. */
   readonly periodMs: number;
 }
 
 export class LocalHealth {
   readonly #options: LocalHealthOptions;
   #awareness = 0;
-  #calmSince: MonotonicMs | null = null;
-  #quietUntil: MonotonicMs | null = null;
+  #healthySince: MonotonicMs | null = null;
+  #suppressedUntil: MonotonicMs | null = null;
 
   constructor(options: LocalHealthOptions) {
     this.#options = options;
   }
 
   /**
-   * A timer ran so many milliseconds late, or the event loop did; to be called with every tick. True: so late that
-   * everything under way is to be judged anew.
+   * Records timer or event-loop lag. Call on every tick.
+   *
+   * @returns True if the lag invalidates the pings in flight.
    */
-  ranLate(latenessMs: number, now: MonotonicMs): boolean {
-    if (latenessMs > this.#options.periodMs / 2) {
-      this.#awareness = Math.min(AWARENESS_MAX, this.#awareness + Math.ceil(latenessMs / this.#options.periodMs));
-      this.#calmSince = now;
-      this.#quietUntil = plusMs(now, this.#options.periodMs);
+  ranLate(lagMs: number, now: MonotonicMs): boolean {
+    if (lagMs > this.#options.periodMs / 2) {
+      this.#awareness = Math.min(AWARENESS_MAX, this.#awareness + Math.ceil(lagMs / this.#options.periodMs));
+      this.#healthySince = now;
+      this.#suppressedUntil = plusMs(now, this.#options.periodMs);
       return true;
     }
-    this.#calmSince ??= now;
-    if (elapsedMs(this.#calmSince, now) >= this.#options.periodMs) {
+    this.#healthySince ??= now;
+    if (elapsedMs(this.#healthySince, now) >= this.#options.periodMs) {
       this.#awareness = Math.max(0, this.#awareness - 1);
-      this.#calmSince = now;
+      this.#healthySince = now;
     }
     return false;
   }
 
-  /** Somebody accused this node although it lives: perhaps it answers late. */
+  /** Records that a peer falsely suspected this node, which suggests that it is responding slowly. */
   wasAccused(): void {
     this.#awareness = Math.min(AWARENESS_MAX, this.#awareness + 1);
   }
@@ -55,13 +57,13 @@ export class LocalHealth {
     return this.#awareness;
   }
 
-  /** What time-outs are multiplied by: 1 to 8. */
+  /** Timeout multiplier, from 1 to 8. */
   get timeoutFactor(): number {
     return Math.min(AWARENESS_MAX, 1 + this.#awareness);
   }
 
-  /** Whether this node has been on time long enough to accuse others. */
+  /** False for one period after a local stall. */
   mayAccuse(now: MonotonicMs): boolean {
-    return this.#quietUntil === null || now >= this.#quietUntil;
+    return this.#suppressedUntil === null || now >= this.#suppressedUntil;
   }
 }

@@ -1,81 +1,83 @@
 /**
- * Ping detector: what this node itself finds out about the neighbours it pings.
+ * Direct failure detection for the neighbors that this node pings.
  *
- * Every period each watched node is pinged once. Three unanswered pings in a row make it *down here*, so that pointers
- * skip it; after the second miss other nodes are asked to try (indirect probes). If one of them gets an answer only the
- * link is bad and nobody else is told; if none does the node may be accused before all.
+ * Each monitored node is pinged once per period. After two consecutive misses, other nodes probe it indirectly. After
+ * three it is locally unreachable and the ring pointers skip it. If an indirect probe succeeds, only the link is faulty
+ * and nothing is gossiped. Otherwise the node becomes a suspect.
  *
- *     up --miss--> missing(1) --miss--> missing(2), probe --miss--> down --probes unanswered--> to be accused
- *      ^                                                             |---probe answered-------> link is bad
- *      +------------------------- an answer, from any state ---------+
- *
- * Pure bookkeeping: the caller sends, and says what came of it. A round that this node itself overslept doesn't count.
- * Cost: O(1) an event, O(watched) a tick; a node watches about three others.
- * Source: the seed's rule (0.5 s, three misses); [SWIM] "SWIM Failure Detector".
+ * ```
+ *   up --miss--> 1 miss --miss--> 2 misses, probe --miss--> unconfirmed --probes fail----> unresponsive
+ *    ^                                                           |-------probe succeeds--> link-bad
+ *    +----------------------- ack, from any state ---------------+
+ * ```
+ * This class does no I/O: the caller sends pings and reports the results. Pings in flight during a local stall are
+ * ignored. Cost: O(1) per event and O(monitored nodes) per tick, typically three.
+ * Source: the original Chord exercise (0.5 s, three misses); [SWIM] "SWIM Failure Detector".
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 
 export interface PingDetectorOptions {
   readonly periodMs: number;
-  /** Misses in a row until down. */
+  /** Consecutive misses after which a node is unreachable. */
   readonly missesMax: number;
-  /** Misses in a row until others are asked; asked again after each further `missesMax` misses. */
+  /** Consecutive misses before indirect probing, which repeats every `missesMax` further misses. */
   readonly probeAfterMisses: number;
 }
 
 /**
- * up: answers, or hasn't missed enough. link-bad: others reach it. unconfirmed: probes are out. silent: nobody reaches
- * it.
+ * `up`: fewer than `missesMax` misses. `link-bad`: reachable only indirectly. `unconfirmed`: indirect probes are
+ * pending. `unresponsive`: direct and indirect probes failed.
  */
-export type PingVerdict = 'up' | 'link-bad' | 'unconfirmed' | 'silent';
+export type PingVerdict = 'up' | 'link-bad' | 'unconfirmed' | 'unresponsive';
 
-/** Timers may fire some milliseconds early: a ping due so soon goes out now, not with the next tick. */
-const EARLY_MS = 5;
+/** Timers can fire slightly early. A ping due within this margin is sent now instead of on the next tick. */
+const TIMER_SLACK_MS = 5;
 
-interface Watched {
+interface TargetState {
   lastPingAt: MonotonicMs | null;
   isPingOut: boolean;
   misses: number;
-  /** Number of the newest probe round, so that answers of an older one don't count. */
+  /** The latest indirect probe round. Results of older rounds are ignored. */
   probeRound: number;
-  probe: 'none' | 'out' | 'answered' | 'unanswered';
+  probe: 'none' | 'pending' | 'acked' | 'failed';
 }
 
 export class PingDetector {
   readonly #options: PingDetectorOptions;
-  readonly #watched = new Map<NodeId, Watched>();
-  /** Pings sent before it were overslept. */
+  readonly #targets = new Map<NodeId, TargetState>();
+  /** Time of the last local stall. Misses of earlier pings are ignored. */
   #validFrom: MonotonicMs | null = null;
 
   constructor(options: PingDetectorOptions) {
     this.#options = options;
   }
 
-  /** Watches exactly these nodes; what is known of those already watched stays. */
+  /** Replaces the set of monitored nodes, keeping the state of those that remain. */
   watch(targets: readonly NodeId[]): void {
-    const wanted = new Set(targets);
-    for (const id of this.#watched.keys()) if (!wanted.has(id)) this.#watched.delete(id);
+    const targetIds = new Set(targets);
+    for (const id of this.#targets.keys()) if (!targetIds.has(id)) this.#targets.delete(id);
     for (const id of targets) {
-      if (!this.#watched.has(id)) {
-        this.#watched.set(id, { lastPingAt: null, isPingOut: false, misses: 0, probeRound: 0, probe: 'none' });
+      if (!this.#targets.has(id)) {
+        this.#targets.set(id, { lastPingAt: null, isPingOut: false, misses: 0, probeRound: 0, probe: 'none' });
       }
     }
   }
 
   /**
-   * The nodes whose next ping is due; they count as pinged from now on. When there are any, those that are half due go
-   * along: the fewer moments there are to ping, the less often an idle process wakes.
+   * Returns the nodes to ping now and marks them as pinged. Nodes at least halfway through their period are batched in,
+   * which reduces wakeups on an idle process.
    */
   takeDue(now: MonotonicMs): readonly NodeId[] {
-    const sinceMs = ({ lastPingAt }: Watched): number => (lastPingAt === null ? Infinity : elapsedMs(lastPingAt, now));
-    const waiting = [...this.#watched].filter(([, w]) => !w.isPingOut);
+    const sinceMs = ({ lastPingAt }: TargetState): number =>
+      lastPingAt === null ? Infinity : elapsedMs(lastPingAt, now);
+    const idle = [...this.#targets].filter(([, target]) => !target.isPingOut);
     const { periodMs } = this.#options;
-    if (!waiting.some(([, w]) => sinceMs(w) >= periodMs - EARLY_MS)) return [];
-    const due = waiting.filter(([, w]) => sinceMs(w) >= periodMs / 2);
-    for (const [, w] of due) {
-      w.lastPingAt = now;
-      w.isPingOut = true;
+    if (!idle.some(([, target]) => sinceMs(target) >= periodMs - TIMER_SLACK_MS)) return [];
+    const due = idle.filter(([, target]) => sinceMs(target) >= periodMs / 2);
+    for (const [, target] of due) {
+      target.lastPingAt = now;
+      target.isPingOut = true;
     }
     return due.map(([id]) => id);
   }
@@ -84,83 +86,84 @@ export class PingDetector {
   nextDueMs(now: MonotonicMs): number {
     const { periodMs } = this.#options;
     let dueMs = periodMs;
-    for (const { lastPingAt } of this.#watched.values())
+    for (const { lastPingAt } of this.#targets.values())
       dueMs = Math.min(dueMs, lastPingAt === null ? 0 : periodMs - elapsedMs(lastPingAt, now));
     return Math.max(0, dueMs);
   }
 
   answered(id: NodeId): void {
-    const w = this.#watched.get(id);
-    if (w === undefined) return;
-    w.isPingOut = false;
-    w.misses = 0;
-    w.probe = 'none';
+    const target = this.#targets.get(id);
+    if (target === undefined) return;
+    target.isPingOut = false;
+    target.misses = 0;
+    target.probe = 'none';
   }
 
-  /** A ping sent at `sentAt` stayed unanswered. Returns the number of the probe round to start now, or null. */
+  /** Records a missed ping. Returns the number of the indirect probe round to start, or null. */
   missed(id: NodeId, sentAt: MonotonicMs): number | null {
-    const w = this.#watched.get(id);
-    if (w === undefined || w.lastPingAt !== sentAt) return null;
-    w.isPingOut = false;
+    const target = this.#targets.get(id);
+    if (target === undefined || target.lastPingAt !== sentAt) return null;
+    target.isPingOut = false;
     if (this.#validFrom !== null && sentAt < this.#validFrom) return null;
-    w.misses += 1;
-    const beyond = w.misses - this.#options.probeAfterMisses;
-    if (beyond < 0 || beyond % this.#options.missesMax !== 0) return null;
-    w.probeRound += 1;
-    if (w.probe !== 'answered') w.probe = 'out';
-    return w.probeRound;
+    target.misses += 1;
+    const extraMisses = target.misses - this.#options.probeAfterMisses;
+    if (extraMisses < 0 || extraMisses % this.#options.missesMax !== 0) return null;
+    target.probeRound += 1;
+    if (target.probe !== 'acked') target.probe = 'pending';
+    return target.probeRound;
   }
 
-  /** Outcome of a whole probe round: whether anybody got an answer. */
-  probed(id: NodeId, round: number, isAnswered: boolean): void {
-    const w = this.#watched.get(id);
-    if (w === undefined || w.probeRound !== round || w.misses === 0) return;
-    w.probe = isAnswered ? 'answered' : 'unanswered';
+  /** Records the result of an indirect probe round. */
+  probed(id: NodeId, round: number, isReachable: boolean): void {
+    const target = this.#targets.get(id);
+    if (target === undefined || target.probeRound !== round || target.misses === 0) return;
+    target.probe = isReachable ? 'acked' : 'failed';
   }
 
-  /** The node is a new process: what its last life missed says nothing about it, and neither do pings under way. */
+  /** Resets a node that restarted. Earlier misses and pings in flight refer to its previous process. */
   renewed(id: NodeId): void {
-    const w = this.#watched.get(id);
-    if (w !== undefined) this.#watched.set(id, { ...w, lastPingAt: null, isPingOut: false, misses: 0, probe: 'none' });
+    const target = this.#targets.get(id);
+    if (target !== undefined)
+      this.#targets.set(id, { ...target, lastPingAt: null, isPingOut: false, misses: 0, probe: 'none' });
   }
 
   /**
-   * The node says that it lives, after it was accused: that nobody reached it before is no reason to accuse it again.
-   * It is avoided here until a ping is answered, and accused when others don't reach it now.
+   * Discards indirect probe failures after the node refutes a suspicion. It stays locally unreachable until it acks a
+   * ping, and is suspected again only if new probes fail.
    */
   refuted(id: NodeId): void {
-    const w = this.#watched.get(id);
-    if (w === undefined || w.probe === 'none' || w.probe === 'answered') return;
-    w.probe = 'none';
-    w.probeRound += 1;
+    const target = this.#targets.get(id);
+    if (target === undefined || target.probe === 'none' || target.probe === 'acked') return;
+    target.probe = 'none';
+    target.probeRound += 1;
   }
 
-  /** This node overslept: pings under way say nothing. */
+  /** Invalidates the pings in flight after a local stall. */
   stalled(now: MonotonicMs): void {
     this.#validFrom = now;
   }
 
   verdict(id: NodeId): PingVerdict {
-    const w = this.#watched.get(id);
-    if (w === undefined || w.misses < this.#options.missesMax) return 'up';
-    switch (w.probe) {
-      case 'answered':
+    const target = this.#targets.get(id);
+    if (target === undefined || target.misses < this.#options.missesMax) return 'up';
+    switch (target.probe) {
+      case 'acked':
         return 'link-bad';
-      case 'unanswered':
-        return 'silent';
+      case 'failed':
+        return 'unresponsive';
       case 'none':
-      case 'out':
+      case 'pending':
         return 'unconfirmed';
     }
   }
 
-  /** Unanswered pings in a row; 0 for nodes that aren't watched. */
+  /** Returns the number of consecutive misses, or 0 for an unmonitored node. */
   misses(id: NodeId): number {
-    return this.#watched.get(id)?.misses ?? 0;
+    return this.#targets.get(id)?.misses ?? 0;
   }
 
-  /** The watched nodes, in the order given to `watch`. */
+  /** The monitored nodes, in the order they were added. */
   get watched(): readonly NodeId[] {
-    return [...this.#watched.keys()];
+    return [...this.#targets.keys()];
   }
 }

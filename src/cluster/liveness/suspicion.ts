@@ -1,17 +1,17 @@
 /**
- * Suspicion: what the ring says of a node, and which of two sayings wins.
+ * SWIM member states and the rules for merging conflicting rumors.
  *
- *            nobody answers for it               time over, enough accusers
+ * ```
+ *            all probes fail                     timeout, enough accusers
  *    alive ------------------------> suspect --------------------------------> down
  *      ^  \                             |                                        |
- *      |   +--> restarting (announced by the node itself), left (gone for good)  |
+ *      |   +--> restarting, left (both announced by the node itself)             |
  *      +--------------------------------+----------------------------------------+
- *                       the accused says so with a higher incarnation
- *
- * The higher incarnation wins; at the same one left > down > suspect > restarting > alive, and the accusers of a
- * suspect are joined. So merging is commutative, associative and idempotent: gossip may come in any order, any number
- * of times. An unrefuted suspect is avoided by every node at once; `down` is the lasting verdict (alerts, hints, later
- * the move out).
+ *                       the node refutes with a higher incarnation
+ * ```
+ * The higher incarnation wins. At equal incarnations, left > down > suspect > restarting > alive, and the accuser sets
+ * are merged. The merge is commutative, associative and idempotent, so gossip may be reordered or duplicated. All nodes
+ * avoid a suspect immediately. `down` also triggers alerts, hints and eventually automatic removal.
  * Source: [SWIM] "Suspicion Mechanism: Reducing the Frequency of False Positives"; [memberlist] `suspicion.go`.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -21,38 +21,38 @@ export type RumourState = 'alive' | 'restarting' | 'suspect' | 'down' | 'left';
 export interface Rumour {
   readonly incarnation: number;
   readonly state: RumourState;
-  /** Sorted; empty unless suspect or down. */
+  /** The nodes that independently suspect this one, sorted. Empty unless the state is suspect or down. */
   readonly accusers: readonly NodeId[];
 }
 
-/** Accusers kept of one suspect: two are needed, a few more survive the loss of one. */
+/** Two accusers are required. Keeping a few more tolerates the loss of one. */
 export const ACCUSERS_MAX = 4;
 
 const RANK: Readonly<Record<RumourState, number>> = { alive: 0, restarting: 1, suspect: 2, down: 3, left: 4 };
 
-/** The stronger of two rumours of one node; `present` itself when `incoming` adds nothing. */
-export function mergeRumours(present: Rumour, incoming: Rumour): Rumour {
-  if (incoming.incarnation !== present.incarnation)
-    return incoming.incarnation > present.incarnation ? incoming : present;
-  if (RANK[incoming.state] !== RANK[present.state])
-    return RANK[incoming.state] > RANK[present.state] ? incoming : present;
-  const accusers = [...new Set([...present.accusers, ...incoming.accusers])].sort().slice(0, ACCUSERS_MAX);
-  return accusers.every((a, i) => a === present.accusers[i]) && accusers.length === present.accusers.length
-    ? present
-    : { ...present, accusers };
+/** Merges two rumors about one node. Returns `current` itself if `incoming` adds nothing. */
+export function mergeRumours(current: Rumour, incoming: Rumour): Rumour {
+  if (incoming.incarnation !== current.incarnation)
+    return incoming.incarnation > current.incarnation ? incoming : current;
+  if (RANK[incoming.state] !== RANK[current.state])
+    return RANK[incoming.state] > RANK[current.state] ? incoming : current;
+  const accusers = [...new Set([...current.accusers, ...incoming.accusers])].sort().slice(0, ACCUSERS_MAX);
+  return accusers.every((a, i) => a === current.accusers[i]) && accusers.length === current.accusers.length
+    ? current
+    : { ...current, accusers };
 }
 
-/** What `accuser` says of a node that it knows by `present`. A node that is down or gone isn't accused again. */
-export function accuse(present: Rumour, accuser: NodeId): Rumour {
-  return mergeRumours(present, { incarnation: present.incarnation, state: 'suspect', accusers: [accuser] });
+/** Adds a suspicion by `accuser`. Has no effect on a node that is down or has left. */
+export function accuse(current: Rumour, accuser: NodeId): Rumour {
+  return mergeRumours(current, { incarnation: current.incarnation, state: 'suspect', accusers: [accuser] });
 }
 
-/** Milliseconds that a suspect has to refute before it is down: base * max(1, log10 n). */
+/** Returns the time a suspect has to refute before it is marked down: base * max(1, log10 n). */
 export function suspicionMs(baseMs: number, members: number): number {
   return baseMs * Math.max(1, Math.log10(members));
 }
 
-/** Accusers that make a suspect down: two, where the ring has two others that could accuse. */
+/** Returns the accusers required to mark a suspect down: two, or one if only one other member is live. */
 export function accusersNeeded(liveOthers: number): number {
   return Math.max(1, Math.min(2, liveOthers));
 }

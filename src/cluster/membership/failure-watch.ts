@@ -332,7 +332,7 @@ export class FailureWatch {
   #suspectUnresponsive(now: MonotonicMs): void {
     if (!this.#health.mayAccuse(now)) return;
     for (const nodeId of this.#pingDetector.watched) {
-      if (this.#pingDetector.verdict(nodeId) !== 'silent' || !this.#deps.table.accuse(nodeId, now)) continue;
+      if (this.#pingDetector.verdict(nodeId) !== 'unresponsive' || !this.#deps.table.accuse(nodeId, now)) continue;
       this.#gossip.warnOf(nodeId, 'Member is not responding');
     }
   }

@@ -1,15 +1,15 @@
 /**
- * What a data operation sees of the cluster: one immutable value (layout, who is reachable), handed down so that every
- * placement decision is a function of something that can be printed in a test.
+ * An immutable snapshot of the layout and node reachability. It is passed to each data operation, so placement
+ * decisions are pure functions of it.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 
-/** Nodes with a overloaded disk, as far as they told this one; it may be among them. */
+/** Nodes that reported an overloaded disk, possibly including this node. */
 export interface Overload {
-  /** Answer slowly: asked after the others. */
+  /** Queried last. */
   readonly slow: ReadonlySet<NodeId>;
-  /** Take no clients' bodies. */
+  /** These reject client uploads. */
   readonly full: ReadonlySet<NodeId>;
 }
 
@@ -18,23 +18,21 @@ export const NO_OVERLOAD: Overload = { slow: new Set(), full: new Set() };
 export interface ClusterView {
   readonly self: NodeId;
   readonly layout: Layout;
-  /** Nodes that count as down or suspect here and now: asked last, skipped by pointers. */
+  /** Nodes that are down or suspect. They are queried last and skipped by the ring pointers. */
   readonly unreachable: ReadonlySet<NodeId>;
   readonly overload: Overload;
 }
 
-/** Where shells get the present view, and what they do when a message shows that it is old. */
+/** Provides the current view and accepts newer layouts. */
 export interface ViewSource {
-  /** Null: no layout yet. Never held over an await: ask again. */
+  /** Returns null until there is a layout. Do not keep the result across an await. */
   current(): ClusterView | null;
   /**
-   * Null when register messages may be answered now; otherwise wait for it and look again. Closed while a newer layout
-   * is being made durable (rule R14) and after a boot until the recovered log position is confirmed (rule R16).
+   * Returns null if register messages may be served now. Otherwise, await the promise and check again. The gate is
+   * closed while a newer layout is being persisted (R14), and after a restart until the log position is confirmed
+   * (R16).
    */
   gate(): Promise<void> | null;
-  /**
-   * Takes over a layout that a peer showed, when it is newer; resolves when it is durable and current (or was not
-   * newer).
-   */
+  /** Adopts a layout received from a peer if it is newer. Resolves once it is durable and current, or was ignored. */
   adopt(layout: Layout): Promise<void>;
 }

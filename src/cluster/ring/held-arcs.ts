@@ -1,38 +1,39 @@
 /**
- * Held arcs: where on the ring a node is a replica, and where it isn't. Catch-up works on the first, release of copies
- * that a node needn't hold any more on the second. Neighbouring arcs are joined, also over 0.
+ * Finds the token ranges that a node does or does not replicate, for catch-up and cleanup respectively. Adjacent ranges
+ * are merged, including across position 0.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import type { RingArc } from '../../common/domain/ring-position.ts';
 import { allReplicaSets, type ReplicaSets } from './placement.ts';
 
-/** Where the node is in old or new. */
+/** Returns the ranges whose old or new replica set includes the node. */
 export function arcsHeldBy(layout: Layout, nodeId: NodeId): RingArc[] {
   return arcsWhere(layout, (sets) => sets.all.includes(nodeId));
 }
 
-/** Where the node is in neither: what it still has there is a former owner's leftover. */
+/** Returns the ranges that the node does not replicate. Any data it has there is left over from earlier layouts. */
 export function arcsNotHeldBy(layout: Layout, nodeId: NodeId): RingArc[] {
   return arcsWhere(layout, (sets) => !sets.all.includes(nodeId));
 }
 
-/** Where both nodes are replicas and nothing moves: there they should hold the same. Both find the same arcs. */
+/** Returns the non-moving ranges that both nodes replicate. The result is symmetric in `a` and `b`. */
 export function arcsSharedBy(layout: Layout, a: NodeId, b: NodeId): RingArc[] {
   return arcsWhere(layout, (sets) => !sets.isMoving && sets.all.includes(a) && sets.all.includes(b));
 }
 
-/** Arcs of the layout that satisfy the condition, clockwise, neighbours joined. */
-export function arcsWhere(layout: Layout, condition: (sets: ReplicaSets, arcIndex: number) => boolean): RingArc[] {
-  const arcs: RingArc[] = [];
-  allReplicaSets(layout).forEach((sets, arcIndex) => {
-    if (!condition(sets, arcIndex)) return;
-    const before = arcs.at(-1);
-    if (before !== undefined && before.to === sets.from) arcs[arcs.length - 1] = { from: before.from, to: sets.end };
-    else arcs.push({ from: sets.from, to: sets.end });
+/** Returns the ranges that satisfy the condition, in clockwise order with adjacent ranges merged. */
+export function arcsWhere(layout: Layout, condition: (sets: ReplicaSets, rangeIndex: number) => boolean): RingArc[] {
+  const ranges: RingArc[] = [];
+  allReplicaSets(layout).forEach((sets, rangeIndex) => {
+    if (!condition(sets, rangeIndex)) return;
+    const previous = ranges.at(-1);
+    if (previous !== undefined && previous.to === sets.from)
+      ranges[ranges.length - 1] = { from: previous.from, to: sets.end };
+    else ranges.push({ from: sets.from, to: sets.end });
   });
-  const first = arcs[0];
-  const last = arcs.at(-1);
-  if (first === undefined || last === undefined || arcs.length === 1 || last.to !== first.from) return arcs;
-  return [...arcs.slice(1, -1), { from: last.from, to: first.to }];
+  const first = ranges[0];
+  const last = ranges.at(-1);
+  if (first === undefined || last === undefined || ranges.length === 1 || last.to !== first.from) return ranges;
+  return [...ranges.slice(1, -1), { from: last.from, to: first.to }];
 }

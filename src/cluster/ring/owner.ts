@@ -1,6 +1,6 @@
 /**
- * Owner: the first reachable node of a position's preference list. The lists are those of `old` until the move ends:
- * ownership switches with the stable layout, at once for the whole ring.
+ * The owner of a position is the first reachable node in its preference list. The old lists apply throughout a
+ * rebalance, so ownership switches for the whole ring at once with the next stable layout.
  * Source: protocol#liveness, protocol#layouts; [Dynamo] "Execution of get () and put () operations" (coordinator).
  */
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -8,17 +8,17 @@ import type { Position } from '../../common/domain/ring-position.ts';
 import type { ClusterView } from './cluster-view.ts';
 import { replicaSets } from './placement.ts';
 
-/** Null: no replica of the position is reachable. */
+/** Returns null if no replica of the position is reachable. */
 export function ownerOf(view: ClusterView, position: Position): NodeId | null {
-  return reachableReplica(view, position, 0);
+  return findReachableReplica(view, position, 0);
 }
 
-/** Who becomes owner when the present one fails; null: nobody. */
+/** Returns the node that takes over if the current owner fails, or null. */
 export function nextOwner(view: ClusterView, position: Position): NodeId | null {
-  return reachableReplica(view, position, 1);
+  return findReachableReplica(view, position, 1);
 }
 
-function reachableReplica(view: ClusterView, position: Position, rank: number): NodeId | null {
+function findReachableReplica(view: ClusterView, position: Position, rank: number): NodeId | null {
   const { old } = replicaSets(view.layout, position);
   let skip = rank;
   for (const nodeId of old) {

@@ -1,41 +1,40 @@
 /**
- * Placement: which replica sets a layout gives a position. The arcs say it all; this file only makes the answer cheap,
- * because every operation asks. What is derived from a layout is computed once and kept as long as the layout value.
+ * Maps ring positions to replica sets. Every operation does this lookup, so an index is built once per layout. A lookup
+ * is a binary search and does not allocate.
  *
- * An arc counts as moving when its two *sets* differ: with equal sets every majority of one is a majority of the other,
- * so nothing has to be copied and one quorum is enough, whatever the order in the lists.
- * Cost: a binary search over doubles, no allocation.
+ * A range is moving only if its old and new replica sets have different members. A change of order needs no data
+ * transfer and no joint quorum.
  */
 import { must } from '../../common/domain/assert.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutArc, LayoutMember } from '../../common/domain/layout.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
 
-/** (from, end] and its replica sets; from === end is the whole ring. */
+/** The token range (from, end] and its replica sets. If from === end, it covers the whole ring. */
 export interface ReplicaSets {
   readonly from: Position;
   readonly end: Position;
-  /** Owns the arc until the move ends; best first. */
+  /** The replicas until the rebalance completes, in preference order. */
   readonly old: readonly NodeId[];
-  /** Owns it afterwards. */
+  /** The replicas after the rebalance. */
   readonly new: readonly NodeId[];
-  /** Quorums need majorities of both. */
+  /** If true, a quorum needs a majority of both sets. */
   readonly isMoving: boolean;
-  /** old ∪ new, each once, old first: whom an operation asks. */
+  /** The union of `old` and `new`, with `old` first. */
   readonly all: readonly NodeId[];
 }
 
-interface Derived {
+interface LayoutIndex {
   readonly ends: Float64Array;
   readonly sets: readonly ReplicaSets[];
   readonly members: ReadonlyMap<NodeId, LayoutMember>;
 }
 
-const derivedByLayout = new WeakMap<Layout, Derived>();
+const indexCache = new WeakMap<Layout, LayoutIndex>();
 
-/** The replica sets of the arc that holds the position. */
+/** Returns the replica sets of the range that contains the position. */
 export function replicaSets(layout: Layout, position: Position): ReplicaSets {
-  const { ends, sets } = derivedFrom(layout);
+  const { ends, sets } = getIndex(layout);
   let low = 0;
   let high = ends.length;
   while (low < high) {
@@ -46,42 +45,42 @@ export function replicaSets(layout: Layout, position: Position): ReplicaSets {
   return sets[low === ends.length ? 0 : low] as ReplicaSets;
 }
 
-/** The replica sets of all arcs, in the order of `layout.arcs`; together they are the whole ring. */
+/** Returns the replica sets of all ranges, in layout order. */
 export function allReplicaSets(layout: Layout): readonly ReplicaSets[] {
-  return derivedFrom(layout).sets;
+  return getIndex(layout).sets;
 }
 
 export function memberById(layout: Layout, nodeId: NodeId): LayoutMember | undefined {
-  return derivedFrom(layout).members.get(nodeId);
+  return getIndex(layout).members.get(nodeId);
 }
 
-/** Copies that each object has now: min(n, members). While the number of members changes, that of the owners. */
+/** Returns the effective replication factor, min(n, members), not counting joining members. */
 export function effectiveReplicas(layout: Layout): number {
   return Math.min(layout.replicas, layout.members.filter((member) => member.state !== 'joining').length);
 }
 
 /** Whether the two replica sets differ. */
-export function isMovingArc(arc: Pick<LayoutArc, 'old' | 'new'>): boolean {
-  return arc.old.length !== arc.new.length || arc.old.some((nodeId) => !arc.new.includes(nodeId));
+export function isMovingArc(range: Pick<LayoutArc, 'old' | 'new'>): boolean {
+  return range.old.length !== range.new.length || range.old.some((nodeId) => !range.new.includes(nodeId));
 }
 
-function derivedFrom(layout: Layout): Derived {
-  const known = derivedByLayout.get(layout);
-  if (known !== undefined) return known;
-  const { arcs } = layout;
-  const sets = arcs.map((arc, i): ReplicaSets => ({
-    from: must(arcs[i === 0 ? arcs.length - 1 : i - 1], 'the arc before').end,
-    end: arc.end,
-    old: arc.old,
-    new: arc.new,
-    isMoving: isMovingArc(arc),
-    all: [...arc.old, ...arc.new.filter((nodeId) => !arc.old.includes(nodeId))],
+function getIndex(layout: Layout): LayoutIndex {
+  const cached = indexCache.get(layout);
+  if (cached !== undefined) return cached;
+  const { arcs: ranges } = layout;
+  const sets = ranges.map((range, i): ReplicaSets => ({
+    from: must(ranges[i === 0 ? ranges.length - 1 : i - 1], 'previous range').end,
+    end: range.end,
+    old: range.old,
+    new: range.new,
+    isMoving: isMovingArc(range),
+    all: [...range.old, ...range.new.filter((nodeId) => !range.old.includes(nodeId))],
   }));
-  const derived: Derived = {
-    ends: Float64Array.from(arcs, (arc) => arc.end),
+  const index: LayoutIndex = {
+    ends: Float64Array.from(ranges, (range) => range.end),
     sets,
     members: new Map(layout.members.map((member) => [member.nodeId, member])),
   };
-  derivedByLayout.set(layout, derived);
-  return derived;
+  indexCache.set(layout, index);
+  return index;
 }

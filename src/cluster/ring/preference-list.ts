@@ -1,26 +1,27 @@
 /**
- * Preference list: the n distinct nodes that should hold a key, best first.
+ * Computes the preference list: the n distinct nodes that replicate a key, in order.
  *
- * Walk clockwise from the key's position and take the first token of each new node, skipping zones already used while
- * unused zones remain; then the skipped nodes come, in the order in which the walk met them.
+ * Walks clockwise from the key's position and takes each new node, skipping zones that are already used while unused
+ * zones remain. Skipped nodes are then appended in the order they were encountered.
  *
- * Invariants: no node twice; the same members and position give the same list on every node; length is min(n, members).
- * The list depends on the tokens walked alone, and a walk that starts later never ends earlier (token allocation relies
- * on both).
- * Cost: O(log T + tokens walked), T = tokens in the ring.
- * Rejected: hashing n times with salts, because ranges would not be contiguous and catch-up needs ranges.
- * Source: [Dynamo] "Replication"; zones depart from it, see docs/internals/divergences.md.
+ * Invariants: the list is deterministic, has no duplicates and has length min(n, members). It depends only on the
+ * tokens visited, and a walk that starts later never ends earlier. Token allocation relies on both properties.
+ * Cost: O(log T + tokens visited) for T tokens.
+ * Rejected: hashing n times with salts, because catch-up needs contiguous ranges.
+ * Source: [Dynamo] "Replication", extended with zones; see docs/internals/divergences.md.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
 import { tokenIndexAt, type TokenRing } from './token-ring.ts';
 
-/** The first min(count, members) nodes for the position. */
+/** Returns the first min(count, members) nodes for the position. */
 export function preferenceList(ring: TokenRing, position: Position, count: number): NodeId[] {
-  return preferenceWalk(ring, tokenIndexAt(ring, position), count).list.map((number) => ring.nodeIds[number] as NodeId);
+  return preferenceWalk(ring, tokenIndexAt(ring, position), count).list.map(
+    (memberIndex) => ring.nodeIds[memberIndex] as NodeId,
+  );
 }
 
-/** The walk from a token: the list as member numbers, and how many tokens it looked at. */
+/** Walks the ring from a token index. Returns the selected member indexes and the number of tokens visited. */
 export function preferenceWalk(
   ring: TokenRing,
   from: number,
@@ -30,18 +31,18 @@ export function preferenceWalk(
   const list: number[] = [];
   const skipped: number[] = [];
   const usedZones: number[] = [];
-  const wanted = Math.min(count, ring.nodeIds.length);
+  const targetCount = Math.min(count, ring.nodeIds.length);
   let steps = 0;
-  for (; steps < holders.length && list.length < wanted; steps++) {
-    const holder = holders[(from + steps) % holders.length] as number;
-    const zone = zones[holder] as number;
-    if (list.includes(holder) || skipped.includes(holder)) continue;
+  for (; steps < holders.length && list.length < targetCount; steps++) {
+    const memberIndex = holders[(from + steps) % holders.length] as number;
+    const zone = zones[memberIndex] as number;
+    if (list.includes(memberIndex) || skipped.includes(memberIndex)) continue;
     if (usedZones.includes(zone) && usedZones.length < zoneCount) {
-      skipped.push(holder);
+      skipped.push(memberIndex);
     } else {
       if (!usedZones.includes(zone)) usedZones.push(zone);
-      list.push(holder);
-      if (usedZones.length === zoneCount) list.push(...skipped.splice(0, wanted - list.length));
+      list.push(memberIndex);
+      if (usedZones.length === zoneCount) list.push(...skipped.splice(0, targetCount - list.length));
     }
   }
   return { list, steps };

@@ -1,17 +1,18 @@
 /**
- * Token allocation: where on the ring a joining member goes. Token 0 is its key, always; each further token is the best
- * of C candidates that are hashed from the member's name, where best means: the bytes stored per capacity vary least
- * over the members. Sixteen tokens chosen so balance better than 256 random ones, at the price of sixteen.
+ * Allocates tokens for a joining member. Token 0 is always its key. Each further token is the best of C candidates
+ * hashed from the member's name, where the best candidate minimizes the variance of load per unit of weight. Sixteen
+ * such tokens balance better than 256 random ones.
  *
- * "Stored" counts all copies, by the real preference lists (zones too). A small part of the score counts what members
- * own alone: it decides while every member holds everything (members <= n). Tokens are chosen one after the other,
- * then each is chosen again with the others in place, because the first ones were chosen blindly.
+ * Load counts all replicas, using the real zone-aware preference lists. Primary ownership adds a small term, which
+ * decides when every member stores everything (members <= n). Tokens are chosen greedily, then re-chosen with the
+ * others in place.
  *
- * Invariants: a function of the joiner, the members present and C alone; further tokens are unique on the ring (a taken
- * candidate makes room for the next); token 0 may meet another token, then the walk orders them by nodeId. On a ring
- * too small for all tokens a member gets fewer. `tokens = 1` is the seed's ring. Cost: passes * tokens * C evaluations,
- * each of the few arcs whose list meets the candidate. Rejected: bisecting the widest arc (1.4 times the mean for up to
- * ten nodes); more candidates instead of a second pass.
+ * Invariants: the result depends only on the joining node, the current members and C. Tokens after token 0 are unique
+ * on the ring. Token 0 may collide, in which case nodeId breaks the tie. If the ring is too small, the member gets
+ * fewer tokens. One token per node gives the classic Chord ring.
+ * Cost: passes * tokens * C evaluations, each covering only the ranges that the candidate affects.
+ * Rejected: bisecting the widest range (1.4 times the mean load for up to ten nodes); more candidates instead of a
+ * second pass.
  * Source: [Dynamo] "Ensuring Uniform Load distribution"; [Cassandra] "Token allocation".
  */
 import { must } from '../../common/domain/assert.ts';
@@ -36,40 +37,42 @@ export interface TokenWish {
 
 export interface TokenAllocationOptions {
   readonly keyBits: number;
-  /** n, the wanted number of copies. */
+  /** The replication factor n. */
   readonly replicas: number;
   readonly tokensPerNode: number;
   readonly candidatesPerToken: number;
 }
 
-/** How often each token is chosen: from the second time on with all others in place. A fourth pass gained nothing. */
+/** Optimization passes over all tokens. A fourth pass brought no improvement. */
 const PASSES = 3;
-/**
- * What the variance of owned bytes counts beside that of stored bytes: with half as much as stored ones 30 nodes exceed
- * 1.10.
- */
-const OWNED_PART = 0.2;
-/** Hashes tried for each wanted candidate until a ring counts as full. */
-const TRIES_PER_CANDIDATE = 8;
+/** Weight of primary ownership relative to stored load. At 0.5, the imbalance for 30 nodes exceeds 1.10. */
+const OWNERSHIP_WEIGHT = 0.2;
+/** Hash attempts per candidate before the ring is considered full. */
+const ATTEMPTS_PER_CANDIDATE = 8;
 
-/** The tokens of a member that joins those present; tokens[0] is its key. */
+/** Returns the tokens of a joining member. tokens[0] is its key. */
 export function allocateTokens(
-  joiner: TokenWish,
-  present: readonly WeightedMember[],
+  joiningNode: TokenWish,
+  current: readonly WeightedMember[],
   options: TokenAllocationOptions,
 ): Position[] {
-  const address = must(parseAddress(joiner.name), `address of ${joiner.name}`);
+  const address = must(parseAddress(joiningNode.name), `address of ${joiningNode.name}`);
   const tokens = [nodeKey(address, options.keyBits)];
   if (options.tokensPerNode === 1) return tokens;
 
-  const self: WeightedMember = { nodeId: joiner.nodeId, tokens, zone: joiner.zone, weight: joiner.weight };
-  const score = new BalanceScore([...present, self], options);
+  const self: WeightedMember = {
+    nodeId: joiningNode.nodeId,
+    tokens,
+    zone: joiningNode.zone,
+    weight: joiningNode.weight,
+  };
+  const score = new BalanceScore([...current, self], options);
   for (let pass = 0; pass < PASSES; pass++) {
     for (let i = 1; i < options.tokensPerNode; i++) {
-      const former = tokens[i];
-      if (former !== undefined) score.remove(former, self.nodeId);
-      const best = bestCandidate(score, joiner, i, options);
-      // Only a ring too small for all tokens has no free candidate; then this token and the later ones are left out.
+      const previous = tokens[i];
+      if (previous !== undefined) score.remove(previous, self.nodeId);
+      const best = findBestCandidate(score, joiningNode, i, options);
+      // No free candidate means that the ring is too small, so the remaining tokens are omitted.
       if (best === null) return tokens;
       score.insert(best, self.nodeId);
       tokens[i] = best;
@@ -78,21 +81,21 @@ export function allocateTokens(
   return tokens;
 }
 
-function bestCandidate(
+function findBestCandidate(
   score: BalanceScore,
-  joiner: TokenWish,
+  joiningNode: TokenWish,
   token: number,
   options: TokenAllocationOptions,
 ): Position | null {
   const { keyBits, candidatesPerToken } = options;
-  const { nodeId, name } = joiner;
+  const { nodeId, name } = joiningNode;
   let best: Position | null = null;
   let bestScore = Infinity;
-  let free = 0;
-  for (let c = 0; c < candidatesPerToken * TRIES_PER_CANDIDATE && free < candidatesPerToken; c++) {
+  let freeCandidates = 0;
+  for (let c = 0; c < candidatesPerToken * ATTEMPTS_PER_CANDIDATE && freeCandidates < candidatesPerToken; c++) {
     const candidate = hasher(`${name}#${token}.${c}`, keyBits);
     if (score.isTaken(candidate)) continue;
-    free++;
+    freeCandidates++;
     score.insert(candidate, nodeId);
     const value = score.value();
     score.remove(candidate, nodeId);
@@ -105,12 +108,12 @@ function bestCandidate(
 }
 
 /**
- * The ring with the bytes that each member stores and owns, in ring positions; kept up to date by inserting and
- * removing single tokens. All sums are integers below 2^53, so they never drift.
+ * Tracks each member's stored and owned load, in ring positions, as single tokens are inserted and removed. All sums
+ * are integers below 2^53, so there is no rounding drift.
  */
 class BalanceScore {
   readonly #ring: TokenRing;
-  readonly #copies: number;
+  readonly #replicas: number;
   readonly #size: number;
   readonly #weights: readonly number[];
   readonly #stored: number[];
@@ -118,26 +121,26 @@ class BalanceScore {
 
   constructor(members: readonly WeightedMember[], options: TokenAllocationOptions) {
     this.#ring = tokenRing(members);
-    this.#copies = Math.min(options.replicas, members.length);
+    this.#replicas = Math.min(options.replicas, members.length);
     this.#size = ringSize(options.keyBits);
     const weights = new Map(members.map((member) => [member.nodeId, member.weight]));
     this.#weights = this.#ring.nodeIds.map((nodeId) => weights.get(nodeId) ?? 1);
     this.#stored = members.map(() => 0);
     this.#owned = members.map(() => 0);
-    this.#count(0, this.#ring.positions.length, 1);
+    this.#addLoad(0, this.#ring.positions.length, 1);
   }
 
   isTaken(position: Position): boolean {
     return this.#ring.positions[tokenIndexAt(this.#ring, position)] === position;
   }
 
-  /** Sum of bytes²/weight: smallest when bytes are proportional to weights. */
+  /** Returns the sum of load²/weight, which is smallest when load is proportional to weight. */
   value(): number {
     let sum = 0;
     for (let i = 0; i < this.#weights.length; i++) {
       const stored = (this.#stored[i] as number) / this.#size;
       const owned = (this.#owned[i] as number) / this.#size;
-      sum += (stored * stored + OWNED_PART * owned * owned) / (this.#weights[i] as number);
+      sum += (stored * stored + OWNERSHIP_WEIGHT * owned * owned) / (this.#weights[i] as number);
     }
     return sum;
   }
@@ -150,58 +153,60 @@ class BalanceScore {
     this.#change(position, this.#ring.nodeIds.indexOf(nodeId), -1);
   }
 
-  /** With the token the arcs before it whose walk meets it, its own and the next one differ from those without it. */
-  #change(position: Position, holder: number, sign: 1 | -1): void {
+  /**
+   * Recounts only the affected ranges: the token's own, the next one, and earlier ones whose walk reaches the token.
+   */
+  #change(position: Position, memberIndex: number, sign: 1 | -1): void {
     const { positions, holders } = this.#ring;
     const next = tokenIndexAt(this.#ring, position);
-    const at = sign === -1 || (positions[next] as number) >= position ? next : positions.length;
+    const index = sign === -1 || (positions[next] as number) >= position ? next : positions.length;
     if (sign === 1) {
-      positions.splice(at, 0, position);
-      holders.splice(at, 0, holder);
+      positions.splice(index, 0, position);
+      holders.splice(index, 0, memberIndex);
     }
-    const reach = this.#reach(at);
-    const arcs = Math.min(reach + 2, positions.length);
-    this.#count(at - reach, arcs, sign);
-    positions.splice(at, 1);
-    holders.splice(at, 1);
-    this.#count(at - reach, arcs - 1, sign === 1 ? -1 : 1);
+    const affected = this.#countAffectedRanges(index);
+    const rangeCount = Math.min(affected + 2, positions.length);
+    this.#addLoad(index - affected, rangeCount, sign);
+    positions.splice(index, 1);
+    holders.splice(index, 1);
+    this.#addLoad(index - affected, rangeCount - 1, sign === 1 ? -1 : 1);
     if (sign === 1) {
-      positions.splice(at, 0, position);
-      holders.splice(at, 0, holder);
+      positions.splice(index, 0, position);
+      holders.splice(index, 0, memberIndex);
     }
   }
 
-  /** How many arcs before the token's own have a list whose walk meets it. */
-  #reach(at: number): number {
+  /** Counts the preceding ranges whose preference-list walk reaches the token. */
+  #countAffectedRanges(index: number): number {
     const count = this.#ring.positions.length;
-    let reach = 0;
+    let affected = 0;
     while (
-      reach + 1 < count &&
-      preferenceWalk(this.#ring, (at - reach - 1 + count) % count, this.#copies).steps > reach + 1
+      affected + 1 < count &&
+      preferenceWalk(this.#ring, (index - affected - 1 + count) % count, this.#replicas).steps > affected + 1
     )
-      reach++;
-    return reach;
+      affected++;
+    return affected;
   }
 
-  #count(from: number, arcs: number, sign: number): void {
+  #addLoad(from: number, rangeCount: number, sign: number): void {
     const { positions } = this.#ring;
     const total = positions.length;
-    for (let i = 0; i < arcs; i++) {
-      const at = (from + i + total) % total;
-      const length = this.#arcLength(at);
-      const { list } = preferenceWalk(this.#ring, at, this.#copies);
-      list.forEach((holder, rank) => {
-        this.#stored[holder] = (this.#stored[holder] as number) + sign * length;
-        if (rank === 0) this.#owned[holder] = (this.#owned[holder] as number) + sign * length;
+    for (let i = 0; i < rangeCount; i++) {
+      const index = (from + i + total) % total;
+      const length = this.#getRangeLength(index);
+      const { list } = preferenceWalk(this.#ring, index, this.#replicas);
+      list.forEach((memberIndex, rank) => {
+        this.#stored[memberIndex] = (this.#stored[memberIndex] as number) + sign * length;
+        if (rank === 0) this.#owned[memberIndex] = (this.#owned[memberIndex] as number) + sign * length;
       });
     }
   }
 
-  #arcLength(at: number): number {
+  #getRangeLength(index: number): number {
     const { positions } = this.#ring;
     if (positions.length === 1) return this.#size;
-    const before = positions[(at + positions.length - 1) % positions.length] as number;
-    const length = (positions[at] as number) - before;
-    return length > 0 || (length === 0 && at > 0) ? length : length + this.#size;
+    const before = positions[(index + positions.length - 1) % positions.length] as number;
+    const length = (positions[index] as number) - before;
+    return length > 0 || (length === 0 && index > 0) ? length : length + this.#size;
   }
 }

@@ -17,9 +17,9 @@ function describeAutomaticRemoval(verdict: OutVerdict): string {
   switch (verdict.kind) {
     case 'due':
       return 'is being removed from the cluster';
-    case 'waits':
+    case 'scheduled':
       return `will be removed in ${formatDuration(verdict.leftMs)} unless it returns`;
-    case 'kept':
+    case 'blocked':
       return `will not be removed: ${railInWords(verdict.reason)}`;
   }
 }

@@ -222,7 +222,7 @@ describe('a cloned disk', () => {
         });
       await cluster.until('one of the two processes has exited', () => exitReasons.length > 0);
       expect(exitReasons).toHaveLength(1);
-      expect(exitReasons[0]).toMatch(/another process has this node's identity|acknowledged state is gone/);
+      expect(exitReasons[0]).toMatch(/another process has this node's identity|acknowledged state was lost/);
       const loser = first.readiness().isOk ? second : first;
       const winner = loser === first ? second : first;
       await loser.stop();

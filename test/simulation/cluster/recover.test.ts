@@ -47,7 +47,7 @@ describe('recovery after permanent quorum loss', () => {
       await scenario.sleep(FAILURE_DETECTION_MS);
       const rejection = await recover(scenario, a, false);
       expect(rejection).toMatchObject({ kind: 'failed', code: 'DHT_ERR_CONFLICT' });
-      expect(rejection.kind === 'failed' ? rejection.detail : '').toContain('Given up for good: node:2.');
+      expect(rejection.kind === 'failed' ? rejection.detail : '').toContain('Members to remove permanently: node:2.');
       expect(await recover(scenario, a)).toMatchObject({ kind: 'recovered' });
       await scenario.rest();
       const ring = scenario.program(a).service.ring();

@@ -85,7 +85,7 @@ export class DisasterRun {
       !(await this.#recoverUntil(
         recoveryNode,
         false,
-        (outcome) => outcome.kind === 'failed' && outcome.detail.includes('Given up for good'),
+        (outcome) => outcome.kind === 'failed' && outcome.detail.includes('Members to remove permanently'),
       ))
     )
       return true;

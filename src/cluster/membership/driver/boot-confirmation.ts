@@ -1,13 +1,14 @@
 /**
- * Before a node that came back answers register messages, a majority of the layout's members (itself included) confirms
- * that its recovered log position isn't below what they remember. One "no" is enough to know that state was lost: the
- * node then gives up its identity and joins anew. A fresh node has nothing to confirm.
+ * Detects lost state after a restart. Before the node serves register messages, a majority of the members must confirm
+ * that its recovered log position is not below the last position they saw. A single rejection proves that state was
+ * lost, and the node must rejoin under a new identity. A new node has nothing to confirm.
  *
- *   asking --majority says yes--> confirmed
- *   asking --anyone says no----> lost
- *
- * The node counts itself, because otherwise a ring of three with one node down could not restart another; the nodes it
- * exchanged pings with are among those asked. Source: protocol R16.
+ * ```
+ *   pending --majority confirms---> confirmed
+ *   pending --any member rejects--> lost
+ * ```
+ * The node counts itself. Otherwise a three-node cluster with one node down could not restart another.
+ * Source: protocol R16.
  */
 import type { NodeId } from '../../../common/domain/ids.ts';
 import type { Layout } from '../../../common/domain/layout.ts';
@@ -22,7 +23,7 @@ export interface BootConfirmationDeps {
   readonly recovered: BootPosition;
   readonly layout: () => Layout | null;
   readonly onConfirmed: () => void;
-  readonly onLost: (remembered: BootPosition, by: NodeId) => void;
+  readonly onLost: (lastSeen: BootPosition, reportedBy: NodeId) => void;
 }
 
 export interface BootConfirmationOptions {
@@ -34,8 +35,8 @@ export class BootConfirmation {
   readonly #deps: BootConfirmationDeps;
   readonly #options: BootConfirmationOptions;
   readonly #confirmedBy = new Set<NodeId>();
-  #state: 'asking' | 'confirmed' | 'lost' | 'stopped' = 'asking';
-  #retry: Timer | null = null;
+  #state: 'pending' | 'confirmed' | 'lost' | 'stopped' = 'pending';
+  #retryTimer: Timer | null = null;
 
   constructor(deps: BootConfirmationDeps, options: BootConfirmationOptions) {
     this.#deps = deps;
@@ -47,64 +48,64 @@ export class BootConfirmation {
     return this.#state === 'confirmed';
   }
 
-  /** In words, for readiness. */
+  /** Progress text for the readiness check. */
   get waitsFor(): string {
-    const { have, needed } = this.#count();
-    return `${have} of ${needed} members confirmed that this node's log is complete`;
+    const { confirmed, needed } = this.#countConfirmations();
+    return `${confirmed} of ${needed} members confirmed that this node's log is complete`;
   }
 
   start(): void {
-    this.#ask();
+    this.#requestConfirmations();
   }
 
   stop(): void {
-    if (this.#state === 'asking') this.#state = 'stopped';
-    this.#retry?.cancel();
-    this.#retry = null;
+    if (this.#state === 'pending') this.#state = 'stopped';
+    this.#retryTimer?.cancel();
+    this.#retryTimer = null;
   }
 
-  #count(): { have: number; needed: number } {
-    // Those that the ring has given up can't confirm anything.
+  #countConfirmations(): { confirmed: number; needed: number } {
+    // Lost members cannot confirm, so they do not count toward the majority.
     const members = (this.#deps.layout()?.members ?? []).filter((m) => m.state !== 'lost');
-    const have = members.filter((m) => this.#confirmedBy.has(m.nodeId)).length;
-    return { have, needed: Math.floor(members.length / 2) + 1 };
+    const confirmed = members.filter((m) => this.#confirmedBy.has(m.nodeId)).length;
+    return { confirmed, needed: Math.floor(members.length / 2) + 1 };
   }
 
-  #ask(): void {
-    if (this.#state !== 'asking') return;
-    const { have, needed } = this.#count();
+  #requestConfirmations(): void {
+    if (this.#state !== 'pending') return;
+    const { confirmed, needed } = this.#countConfirmations();
     const layout = this.#deps.layout();
-    if (layout === null || have >= needed || !layout.members.some((m) => m.nodeId === this.#deps.self)) {
+    if (layout === null || confirmed >= needed || !layout.members.some((m) => m.nodeId === this.#deps.self)) {
       this.#state = 'confirmed';
       this.#deps.onConfirmed();
       return;
     }
     for (const { nodeId, advertise } of layout.members) {
-      if (!this.#confirmedBy.has(nodeId)) void this.#askOne(nodeId, advertise);
+      if (!this.#confirmedBy.has(nodeId)) void this.#requestConfirmation(nodeId, advertise);
     }
-    this.#retry = this.#deps.clock.after(this.#options.retryMs, () => {
-      this.#ask();
+    this.#retryTimer = this.#deps.clock.after(this.#options.retryMs, () => {
+      this.#requestConfirmations();
     });
   }
 
-  async #askOne(nodeId: NodeId, advertise: string): Promise<void> {
+  async #requestConfirmation(nodeId: NodeId, advertise: string): Promise<void> {
     const { self, recovered, caller } = this.#deps;
     const outcome = await caller.call<'position-check'>(
       { nodeId, advertise },
       { kind: 'position-check', nodeId: self, boot: recovered },
       this.#options.callTimeoutMs,
     );
-    if (this.#state !== 'asking' || outcome.kind !== 'reply' || outcome.reply.kind !== 'position-check-reply') return;
+    if (this.#state !== 'pending' || outcome.kind !== 'reply' || outcome.reply.kind !== 'position-check-reply') return;
     if (!outcome.reply.isConfirmed) {
       this.#state = 'lost';
-      this.#retry?.cancel();
+      this.#retryTimer?.cancel();
       this.#deps.onLost(outcome.reply.remembered, nodeId);
       return;
     }
     this.#confirmedBy.add(nodeId);
-    const { have, needed } = this.#count();
-    if (have < needed) return;
-    this.#retry?.cancel();
-    this.#ask();
+    const { confirmed, needed } = this.#countConfirmations();
+    if (confirmed < needed) return;
+    this.#retryTimer?.cancel();
+    this.#requestConfirmations();
   }
 }

@@ -1,9 +1,9 @@
 /**
- * Driver of the membership machine: feeds it time, messages and outcomes, one event at a time, and carries out
- * its effects in order. It also is where everyone asks for the present view.
+ * Runs the membership state machine: feeds it ticks, messages and results one at a time, executes its effects in order,
+ * and exposes the current cluster view.
  *
- * While a newer layout is being made durable the gate is closed: the store has already discarded registers for it, so
- * nothing may be answered in the old epoch any more, and not yet in the new one (rule R14).
+ * The gate is closed while a newer layout is being persisted. The store has already discarded registers for that
+ * layout, so the node can serve neither the old epoch nor the new one (R14).
  */
 import { assertNever, must } from '../../../common/domain/assert.ts';
 import type { ErrorCode } from '../../../common/domain/error-catalogue.ts';
@@ -27,17 +27,17 @@ import type { NodeStateStore } from '../../../storage/register-store.ts';
 export interface RingMemberEvents {
   /** A newer layout is durable and current. */
   onLayout: (layout: Layout) => void;
-  /** The view is another one: its layout, or who is reachable. */
+  /** The layout or the set of reachable nodes changed. */
   onView: () => void;
   onJoinAttempted: MembershipMetrics['joinAttempted'];
   onJoined: () => void;
   onJoinFailed: (code: ErrorCode, detail: string) => void;
   onLeft: () => void;
-  /** The log lost acknowledged state (rule R16), or another process runs with this identity. */
+  /** The log lost acknowledged state (R16), or another process has the same identity. */
   onIdentityLost: (detail: string) => void;
   onRecovered: (layout: Layout) => void;
   onRecoverRefused: (detail: string) => void;
-  /** The disk failed to keep a write. */
+  /** A disk write failed. */
   onDiskFailed: (error: unknown) => void;
 }
 
@@ -48,24 +48,24 @@ export interface MembershipDriverDeps {
   readonly state: NodeStateStore;
   readonly membership: Membership;
   readonly rules: Rules;
-  /** Fsynced log position to tell peers (the recovered one until the boot is confirmed, rule R16). */
+  /** The fsynced log position to report to peers. Stays at the recovered position until the boot is confirmed (R16). */
   readonly position: () => number;
-  /** Whether the local store never held a register: only then may a ring of one be given up. */
+  /** Whether the local store has never held a register. Only then may a single-node cluster be abandoned. */
   readonly isEmpty: () => boolean;
   readonly remember: (peer: NodeId, boot: number, position: number) => void;
-  /** Asked before a ring is founded; null: nobody has to be asked. */
+  /** Called before bootstrapping a cluster. Null if no authorization is required. */
   readonly mayFound: (() => Promise<FoundingPermit>) | null;
   readonly events: RingMemberEvents;
 }
 
 export interface MembershipDriverOptions {
   readonly tickMs: number;
-  /** Requests of peers waiting for an answer at most; more are refused. */
+  /** Maximum peer requests in flight. Further requests are rejected. */
   readonly requestsMax: number;
 }
 
-/** Events handled in one go before others get their turn. */
-const EVENTS_IN_A_ROW_MAX = 10_000;
+/** Maximum events processed in one dispatch call. */
+const MAX_EVENTS_PER_DISPATCH = 10_000;
 
 export class MembershipDriver implements ViewSource {
   readonly #deps: MembershipDriverDeps;
@@ -73,18 +73,18 @@ export class MembershipDriver implements ViewSource {
   readonly #replies = new Map<number, (reply: PeerReply) => void>();
   readonly #queue: MembershipEvent[] = [];
   #isStepping = false;
-  #isAskingToFound = false;
+  #isAuthorizing = false;
   #nextRequestId = 1;
   #timer: Timer | null = null;
-  /** When the next tick is to come. */
+  /** When the next tick is due. */
   #tickAt: MonotonicMs | null = null;
-  #isAtRest = false;
+  #isIdle = false;
   #isStopped = false;
   #layout: Layout | null;
   #view: ClusterView | null = null;
-  /** Adoptions that are not durable yet. */
-  #adoptions = 0;
-  /** Register messages wait for a confirmation of the recovered log (rule R16). */
+  /** Layout adoptions that are not yet durable. */
+  #pendingAdoptions = 0;
+  /** Register messages are blocked until the recovered log position is confirmed (R16). */
   #isConfirmed: boolean;
   #gate: { readonly promise: Promise<void>; readonly open: () => void } | null = null;
 
@@ -108,7 +108,7 @@ export class MembershipDriver implements ViewSource {
 
   async adopt(layout: Layout): Promise<void> {
     this.dispatch({ kind: 'layout-seen', layout });
-    while (this.#adoptions > 0 && this.#gate !== null && this.#isConfirmed) await this.#gate.promise;
+    while (this.#pendingAdoptions > 0 && this.#gate !== null && this.#isConfirmed) await this.#gate.promise;
   }
 
   // ----------------------------------------------------------------------------------------------------- running
@@ -117,27 +117,27 @@ export class MembershipDriver implements ViewSource {
     this.#tick();
   }
 
-  /** The recovered log position was confirmed by a majority, or there was nothing to confirm. */
+  /** Call once a majority has confirmed the recovered log position, or if there is nothing to confirm. */
   confirm(): void {
     this.#isConfirmed = true;
     this.#updateGate();
   }
 
-  /** No event is taken any more; waiting requests are answered with a fault. */
+  /** Stops processing events and fails all pending requests. */
   stop(): void {
     this.#isStopped = true;
     this.#timer?.cancel();
-    for (const reply of this.#replies.values()) reply(fault('the node is stopping'));
+    for (const reply of this.#replies.values()) reply(buildNotReadyFault('the node is stopping'));
     this.#replies.clear();
-    this.#adoptions = 0;
+    this.#pendingAdoptions = 0;
     this.#isConfirmed = true;
     this.#updateGate();
   }
 
-  /** A message of the ring family; answered when the machine replies. */
+  /** Handles a membership request. Resolves with the state machine's reply. */
   handle(from: PeerIdentity, request: MembershipRequest, epoch: Epoch): Promise<PeerReply> {
     if (this.#isStopped || this.#replies.size >= this.#options.requestsMax)
-      return Promise.resolve(fault('the node does not take ring messages now'));
+      return Promise.resolve(buildNotReadyFault('the node is not accepting membership requests'));
     const id = this.#nextRequestId++;
     return new Promise((resolve) => {
       this.#replies.set(id, resolve);
@@ -145,7 +145,7 @@ export class MembershipDriver implements ViewSource {
     });
   }
 
-  /** Any frame or HELLO: that peer has persisted this epoch. Layouts of another cluster never get this far. */
+  /** Records the persisted epoch from a peer's frame or HELLO. Peers of other clusters are rejected earlier. */
   peerSeen(peer: PeerIdentity, epoch: Epoch): void {
     this.dispatch({
       kind: 'peer-seen',
@@ -161,49 +161,50 @@ export class MembershipDriver implements ViewSource {
     if (this.#isStepping) return;
     this.#isStepping = true;
     try {
-      for (let handled = 0; handled < EVENTS_IN_A_ROW_MAX; handled++) {
+      for (let handled = 0; handled < MAX_EVENTS_PER_DISPATCH; handled++) {
         const next = this.#queue.shift();
         if (next === undefined) break;
-        for (const effect of this.#deps.membership.step(next, this.#deps.clock.monotonicNow())) this.#carryOut(effect);
+        for (const effect of this.#deps.membership.step(next, this.#deps.clock.monotonicNow()))
+          this.#applyEffect(effect);
       }
     } finally {
       this.#isStepping = false;
     }
     this.#wakeUp();
-    this.#noticeView();
+    this.#publishView();
   }
 
   #tick(): void {
     const lateMs = this.#tickAt === null ? 0 : elapsedMs(this.#tickAt, this.#deps.clock.monotonicNow());
-    this.#isAtRest = false;
+    this.#isIdle = false;
     this.dispatch({ kind: 'tick', position: this.#deps.position(), lateMs });
-    this.#awaitTick();
+    this.#scheduleTick();
   }
 
   /**
-   * There is something to do again: the next tick is brought forward. One that is late comes by itself and says how
-   * late.
+   * Moves the next tick earlier when the machine stops being idle. An overdue tick is left alone so that it reports its
+   * lag.
    */
   #wakeUp(): void {
     const { clock, membership } = this.#deps;
-    if (!this.#isAtRest || membership.isAtRest || this.#tickAt === null) return;
-    if (!isAtOrAfter(clock.monotonicNow(), this.#tickAt)) this.#awaitTick();
+    if (!this.#isIdle || membership.isAtRest || this.#tickAt === null) return;
+    if (!isAtOrAfter(clock.monotonicNow(), this.#tickAt)) this.#scheduleTick();
   }
 
-  #awaitTick(): void {
+  #scheduleTick(): void {
     if (this.#isStopped) return;
     const { clock, membership } = this.#deps;
     const now = clock.monotonicNow();
-    const inMs = membership.nextTickMs(now);
-    this.#isAtRest = membership.isAtRest;
-    this.#tickAt = plusMs(now, inMs);
+    const delayMs = membership.nextTickMs(now);
+    this.#isIdle = membership.isAtRest;
+    this.#tickAt = plusMs(now, delayMs);
     this.#timer?.cancel();
-    this.#timer = clock.after(inMs, () => {
+    this.#timer = clock.after(delayMs, () => {
       this.#tick();
     });
   }
 
-  #noticeView(): void {
+  #publishView(): void {
     const view = this.current();
     if (view === this.#view) return;
     this.#view = view;
@@ -215,7 +216,7 @@ export class MembershipDriver implements ViewSource {
     this.#deps.events.onView();
   }
 
-  #carryOut(effect: MembershipEffect): void {
+  #applyEffect(effect: MembershipEffect): void {
     const deps = this.#deps;
     switch (effect.kind) {
       case 'send':
@@ -242,7 +243,7 @@ export class MembershipDriver implements ViewSource {
         deps.remember(effect.peer, effect.boot, effect.position);
         return;
       case 'authorize-bootstrap':
-        void this.#askToFound();
+        void this.#requestBootstrapAuthorization();
         return;
       case 'joined':
         deps.events.onJoined();
@@ -272,10 +273,10 @@ export class MembershipDriver implements ViewSource {
 
   #adopt({ tag, layout, discards }: Extract<MembershipEffect, { kind: 'adopt' }>): void {
     const { clock, rules, state } = this.#deps;
-    const isDiscarded = rules.sinceDiscard && rules.discardWithLayout;
-    this.#adoptions += 1;
+    const shouldDiscard = rules.sinceDiscard && rules.discardWithLayout;
+    this.#pendingAdoptions += 1;
     this.#updateGate();
-    this.#persist(tag, state.adoptLayout(layout, isDiscarded ? discards : []), true);
+    this.#persist(tag, state.adoptLayout(layout, shouldDiscard ? discards : []), true);
     if (!rules.discardWithLayout)
       clock.after(this.#options.tickMs, () => {
         if (state.layout() === layout) void state.adoptLayout(layout, discards);
@@ -288,23 +289,23 @@ export class MembershipDriver implements ViewSource {
     else this.dispatch({ kind: 'no-reply', tag, failure: outcome.kind, detail: outcome.detail });
   }
 
-  async #askToFound(): Promise<void> {
-    const { mayFound } = this.#deps;
-    if (mayFound === null || this.#isAskingToFound) return;
-    this.#isAskingToFound = true;
-    const permit = await mayFound();
-    this.#isAskingToFound = false;
+  async #requestBootstrapAuthorization(): Promise<void> {
+    const { mayFound: authorizeBootstrap } = this.#deps;
+    if (authorizeBootstrap === null || this.#isAuthorizing) return;
+    this.#isAuthorizing = true;
+    const authorization = await authorizeBootstrap();
+    this.#isAuthorizing = false;
     this.dispatch(
-      permit.kind === 'permitted'
+      authorization.kind === 'permitted'
         ? { kind: 'bootstrap-authorized' }
-        : { kind: 'bootstrap-denied', detail: permit.detail },
+        : { kind: 'bootstrap-denied', detail: authorization.detail },
     );
   }
 
   #persist(tag: number, write: Promise<void>, isAdoption: boolean): void {
     write.then(
       () => {
-        if (isAdoption) this.#adoptions -= 1;
+        if (isAdoption) this.#pendingAdoptions -= 1;
         this.dispatch({ kind: 'persisted', tag });
         this.#updateGate();
       },
@@ -315,13 +316,13 @@ export class MembershipDriver implements ViewSource {
   }
 
   #updateGate(): void {
-    const isClosed = !this.#isConfirmed || this.#adoptions > 0;
+    const isClosed = !this.#isConfirmed || this.#pendingAdoptions > 0;
     if (isClosed && this.#gate === null) {
       let open: (() => void) | null = null;
       const promise = new Promise<void>((resolve) => {
         open = resolve;
       });
-      this.#gate = { promise, open: must<() => void>(open, 'the executor ran') };
+      this.#gate = { promise, open: must<() => void>(open, 'gate resolver') };
     } else if (!isClosed && this.#gate !== null) {
       const { open } = this.#gate;
       this.#gate = null;
@@ -330,6 +331,6 @@ export class MembershipDriver implements ViewSource {
   }
 }
 
-function fault(detail: string): FaultReply {
+function buildNotReadyFault(detail: string): FaultReply {
   return { kind: 'fault', code: 'DHT_ERR_NOT_READY', detail };
 }

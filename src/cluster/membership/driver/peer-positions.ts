@@ -1,8 +1,9 @@
 /**
- * What this node remembers of its peers' logs: the highest (boot, fsynced position) that each of them showed. When a
- * peer comes back with less, it lost acknowledged state (a restored snapshot, a corrupt tail) and must not vote.
+ * Tracks the highest (boot, fsynced log position) that each peer has reported. A peer that restarts with less has lost
+ * acknowledged state, for example through a restored snapshot or a corrupt log tail, and must not vote.
  *
- * Kept exactly in memory, and durably at most once in `saveIntervalMs` for each peer, so that pings don't fill the log.
+ * The in-memory value is exact. It is persisted at most once per `saveIntervalMs` per peer, so that pings do not fill
+ * the log.
  * Source: protocol R16; [Amnesia17] "Recovering from crash with amnesia".
  */
 import type { NodeId } from '../../../common/domain/ids.ts';
@@ -11,7 +12,7 @@ import type { Clock } from '../../../common/ports/clock.ts';
 import type { BootPosition, PositionCheckReply, PositionCheckRequest } from '../../../rpc/protocol/message.ts';
 import type { NodeStateStore } from '../../../storage/register-store.ts';
 
-interface Remembered extends BootPosition {
+interface TrackedPosition extends BootPosition {
   readonly savedAt: MonotonicMs;
   readonly savedBoot: number;
 }
@@ -20,7 +21,7 @@ export class PeerPositions {
   readonly #clock: Clock;
   readonly #state: NodeStateStore;
   readonly #saveIntervalMs: number;
-  readonly #peers = new Map<NodeId, Remembered>();
+  readonly #peers = new Map<NodeId, TrackedPosition>();
 
   constructor(
     deps: { readonly clock: Clock; readonly state: NodeStateStore },
@@ -31,31 +32,31 @@ export class PeerPositions {
     this.#saveIntervalMs = options.saveIntervalMs;
   }
 
-  /** Raises what is remembered of the peer; lower values are ignored. */
-  saw(peer: NodeId, seen: BootPosition): void {
-    const known = this.#peers.get(peer);
-    const before = this.of(peer);
-    const boot = Math.max(before.boot, seen.boot);
-    const position = Math.max(before.position, seen.position);
-    if (known !== undefined && boot === before.boot && position === before.position) return;
+  /** Records a reported position. Lower values are ignored. */
+  saw(peer: NodeId, reported: BootPosition): void {
+    const tracked = this.#peers.get(peer);
+    const previous = this.of(peer);
+    const boot = Math.max(previous.boot, reported.boot);
+    const position = Math.max(previous.position, reported.position);
+    if (tracked !== undefined && boot === previous.boot && position === previous.position) return;
     const now = this.#clock.monotonicNow();
     const isDue =
-      known === undefined || boot > known.savedBoot || elapsedMs(known.savedAt, now) >= this.#saveIntervalMs;
+      tracked === undefined || boot > tracked.savedBoot || elapsedMs(tracked.savedAt, now) >= this.#saveIntervalMs;
     if (isDue) this.#state.remember(peer, boot, position);
     this.#peers.set(peer, {
       boot,
       position,
-      savedAt: isDue ? now : known.savedAt,
-      savedBoot: isDue ? boot : known.savedBoot,
+      savedAt: isDue ? now : tracked.savedAt,
+      savedBoot: isDue ? boot : tracked.savedBoot,
     });
   }
 
   of(peer: NodeId): BootPosition {
-    const known = this.#peers.get(peer) ?? this.#state.remembered(peer);
-    return known === null ? { boot: 0, position: 0 } : { boot: known.boot, position: known.position };
+    const tracked = this.#peers.get(peer) ?? this.#state.remembered(peer);
+    return tracked === null ? { boot: 0, position: 0 } : { boot: tracked.boot, position: tracked.position };
   }
 
-  /** Answers a peer's question whether it came back with all it had. */
+  /** Checks whether a restarted peer has recovered all the state that it previously reported. */
   check({ nodeId, boot }: PositionCheckRequest): PositionCheckReply {
     return {
       kind: 'position-check-reply',
@@ -65,7 +66,7 @@ export class PeerPositions {
   }
 
   confirms(peer: NodeId, recovered: BootPosition): boolean {
-    const known = this.of(peer);
-    return recovered.boot >= known.boot && recovered.position >= known.position;
+    const tracked = this.of(peer);
+    return recovered.boot >= tracked.boot && recovered.position >= tracked.position;
   }
 }

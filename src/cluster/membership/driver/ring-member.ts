@@ -1,6 +1,6 @@
 /**
- * Entry point of this node's part in its ring: builds the membership machine and the driver that feeds it, remembers
- * its peers' logs and has its own confirmed, owns the metrics, answers the messages and stops it all.
+ * Entry point of the membership subsystem. Wires together the state machine, its driver, peer position tracking, boot
+ * confirmation and metrics, and routes reported requests.
  */
 import type { Epoch, NodeId } from '../../../common/domain/ids.ts';
 import { elapsedMs } from '../../../common/domain/instant.ts';
@@ -30,7 +30,7 @@ export interface RingMemberDeps {
   readonly rules: Rules;
   readonly store: RegisterStore & NodeStateStore;
   readonly caller: PeerCaller;
-  /** Asked with this node's id before it founds a ring; null: nobody has to be asked. */
+  /** Called with this node's ID before it bootstraps a cluster. Null if no authorization is required. */
   readonly mayFound: ((nodeId: NodeId) => Promise<FoundingPermit>) | null;
   readonly events: RingMemberEvents;
 }
@@ -68,7 +68,7 @@ export class RingMember {
   }
 
   #buildMembership(
-    { clock, random, meter, rules, store, mayFound, events }: RingMemberDeps,
+    { clock, random, meter, rules, store, mayFound: authorizeBootstrap, events }: RingMemberDeps,
     { zone, weight, ring, outAfterMs, metricsPerPeer, tuning }: RingMemberOptions,
     names: Pick<PeerIdentity, 'name' | 'advertise'>,
   ): Membership {
@@ -76,7 +76,7 @@ export class RingMember {
       awareness: this.membership.awareness,
       newsWaiting: this.membership.newsWaiting,
       suspicions: this.membership.suspicions,
-      wallTimeOf: (heardAt) => clock.wallNow() - elapsedMs(heardAt, clock.monotonicNow()),
+      wallTimeOf: (lastContactAt) => clock.wallNow() - elapsedMs(lastContactAt, clock.monotonicNow()),
     }));
     return new Membership(
       {
@@ -96,7 +96,7 @@ export class RingMember {
         zone,
         weight,
         ring,
-        asksToFound: mayFound !== null,
+        asksToFound: authorizeBootstrap !== null,
         times: { ...tuning.membership, tickMs: tuning.tickMs, outAfterMs },
         rules,
       },
@@ -104,7 +104,7 @@ export class RingMember {
   }
 
   #buildDriver(deps: RingMemberDeps, { tuning }: RingMemberOptions): MembershipDriver {
-    const { clock, log, caller, store, rules, mayFound, events } = deps;
+    const { clock, log, caller, store, rules, mayFound: authorizeBootstrap, events } = deps;
     return new MembershipDriver(
       {
         clock,
@@ -118,14 +118,14 @@ export class RingMember {
         remember: (peer, boot, position) => {
           this.#positions.saw(peer, { boot, position });
         },
-        mayFound: mayFound === null ? null : () => mayFound(store.nodeId),
+        mayFound: authorizeBootstrap === null ? null : () => authorizeBootstrap(store.nodeId),
         events,
       },
       { tickMs: tuning.tickMs, requestsMax: tuning.peerRequestsMax },
     );
   }
 
-  /** Asks the others whether the log that was read back is all that this node ever had (R16). */
+  /** Verifies with peers that the recovered log is complete (R16). */
   #buildConfirmation(
     { clock, caller, store, events }: RingMemberDeps,
     { tuning }: RingMemberOptions,
@@ -142,10 +142,10 @@ export class RingMember {
           this.driver.confirm();
           events.onView();
         },
-        onLost: (remembered, by) => {
+        onLost: (lastSeen, reportedBy) => {
           events.onIdentityLost(
-            `${by} remembers boot ${remembered.boot} and log position ${remembered.position} of this node, the ` +
-              `disk has boot ${recovered.boot} and ${recovered.position}: acknowledged state is gone`,
+            `acknowledged state was lost: ${reportedBy} last saw this node at boot ${lastSeen.boot}, log position ` +
+              `${lastSeen.position}, but the disk has boot ${recovered.boot}, position ${recovered.position}`,
           );
         },
       },
@@ -153,14 +153,14 @@ export class RingMember {
     );
   }
 
-  /** Log position to tell peers: the recovered one until it is confirmed. */
+  /** Returns the log position to report to peers, which stays at the recovered position until that is confirmed. */
   position(): number {
     return this.confirmation.isConfirmed ? this.#store.durablePosition() : this.#store.recoveredPosition;
   }
 
-  /** Any frame or HELLO: that peer has persisted this epoch. */
-  peerSeen(peer: PeerIdentity, epoch: Epoch, shown: { readonly boot: number; readonly position: number }): void {
-    this.#positions.saw(peer.nodeId, shown);
+  /** Records the persisted epoch and log position from a peer's frame or HELLO. */
+  peerSeen(peer: PeerIdentity, epoch: Epoch, reported: { readonly boot: number; readonly position: number }): void {
+    this.#positions.saw(peer.nodeId, reported);
     this.driver.peerSeen(peer, epoch);
   }
 

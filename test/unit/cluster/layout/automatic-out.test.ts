@@ -48,7 +48,7 @@ const due = (layout: Layout, situation: OutSituation, options = OPTIONS): number
   membersDue(layout, situation, options).size;
 const reason = (layout: Layout, situation: OutSituation, options = OPTIONS): string => {
   const [verdict] = outVerdicts(layout, situation, options).values();
-  return verdict?.kind === 'kept' ? railInWords(verdict.reason) : (verdict?.kind ?? 'no verdict');
+  return verdict?.kind === 'blocked' ? railInWords(verdict.reason) : (verdict?.kind ?? 'no verdict');
 };
 
 describe('a member that is down', () => {
@@ -56,16 +56,16 @@ describe('a member that is down', () => {
     expect(membersDue(ring(4), down([1]), OPTIONS)).toEqual(new Set([member(1)]));
     expect(
       outVerdicts(ring(4), down([1], { downForMs: 599_000, watchedForMs: 30_000 }), OPTIONS).get(member(1)),
-    ).toEqual({ kind: 'waits', leftMs: 1_000 });
+    ).toEqual({ kind: 'scheduled', leftMs: 1_000 });
     expect(outVerdicts(ring(4), down([1], { downForMs: 9e9, watchedForMs: 1_000 }), OPTIONS).get(member(1))).toEqual({
-      kind: 'waits',
+      kind: 'scheduled',
       leftMs: 9_000,
     });
   });
 
   test('stays where n others are not there to take over its copies', () => {
-    expect(reason(ring(3), down([1]))).toBe('only 3 members: nobody can replace it');
-    expect(reason(ring(2), down([1]))).toBe('only 2 members: nobody can replace it');
+    expect(reason(ring(3), down([1]))).toBe('only 3 members: no spare node can replace it');
+    expect(reason(ring(2), down([1]))).toBe('only 2 members: no spare node can replace it');
     expect(reason(ring(6, 5), down([1], LONG, [2]))).toBe('only 4 of 6 members are up and 5 are needed to replace it');
     expect(due(ring(6, 5), down([1]))).toBe(1);
   });
@@ -74,12 +74,12 @@ describe('a member that is down', () => {
     expect(due(ring(8), down([1, 2]))).toBe(2);
     expect(reason(ring(8), down([1, 2, 3]))).toContain('3 of 8 members are down');
     expect(due(ring(7), down([1, 2]))).toBe(0);
-    expect(reason(ring(7), down([1], LONG, [2]))).toContain('too many at once');
+    expect(reason(ring(7), down([1], LONG, [2]))).toContain('too many for automatic removal');
   });
 
   test('stays with its whole zone of two or more, and goes when it was alone there', () => {
     const zones = founded(['a', 'a', 'b', 'b', 'c', 'c', 'd', 'd']);
-    expect(reason(zones, down([0, 1]))).toContain('all of the zone a is down');
+    expect(reason(zones, down([0, 1]))).toContain('zone a is entirely down');
     expect(due(zones, down([0, 2]))).toBe(2);
     expect(due(founded(['a', 'b', 'b', 'c', 'c']), down([0]))).toBe(1);
     expect(due(founded(['a', 'a', 'a', 'a']), down([0]))).toBe(1);

@@ -238,7 +238,7 @@ describe('a moving layout', () => {
 
   test('waits a short time for live stragglers', () => {
     const enough = calm(moving, { caught: caughtBy(moving, after.slice(1)), caughtForMs: 2_999 });
-    expect(moveProgress(moving, enough)).toBe('enough');
+    expect(moveProgress(moving, enough)).toBe('quorum');
     expect(nextLayout(moving, enough, OPTIONS)).toBeNull();
     expect(next(moving, { ...enough, caughtForMs: 3_000 }).phase).toBe('stable');
   });

@@ -181,20 +181,23 @@ describe('the cost of a recovery', () => {
 
   test('is told in words', () => {
     expect(costInWords(ring(3, 3), members(1, 2))).toMatch(
-      /^Given up for good: n1:1, n2:1\. Of 100\.0 % of all names fewer than a majority /,
+      /^Members to remove permanently: n1:1, n2:1\. Only a minority of replicas survives for 100\.0 % /,
     );
     expect(costInWords(ring(3, 3), members(1, 2))).toMatch(
-      / Instead, without any loss: start n[12]:1 with its disk\.$/,
+      / To avoid data loss, start n[12]:1 with its disk instead\.$/,
     );
     const thin = ring(2, 1);
     const other = new Set(thin.members.map(({ nodeId }) => nodeId).filter((nodeId) => !thin.voters.includes(nodeId)));
     expect(costInWords(thin, other)).toMatch(
-      /^Given up for good: n\d:1\. No copy is left of \d+\.\d+ % of all names: their objects are lost\. Instead/,
+      new RegExp(
+        /^Members to remove permanently: n\d:1\. No replica survives for \d+\.\d+ % of the key space; /.source +
+          /those objects are lost\. To avoid/.source,
+      ),
     );
     const layout = ring(7, 7);
     const text = costInWords(layout, new Set(layout.voters.slice(0, 3)));
     expect(text).toMatch(
-      / No object is lost: every arc has a majority of its replicas\. The voters have no majority: /,
+      / No object is lost: every token range has a majority of its replicas\. The voters have no majority, /,
     );
   });
 });

@@ -60,7 +60,7 @@ describe('ping detector', () => {
   test('a node that refutes is avoided until it answers, and accused only when nobody reaches it now', () => {
     const [, before] = miss(3);
     detector.probed(a, before ?? 0, false);
-    expect(detector.verdict(a)).toBe('silent');
+    expect(detector.verdict(a)).toBe('unresponsive');
     detector.refuted(a);
     expect(detector.verdict(a)).toBe('unconfirmed');
     // What others tried before it refuted says nothing either.
@@ -68,7 +68,7 @@ describe('ping detector', () => {
     expect(detector.verdict(a)).toBe('unconfirmed');
     const [, after] = miss(2, 1_500);
     detector.probed(a, after ?? 0, false);
-    expect(detector.verdict(a)).toBe('silent');
+    expect(detector.verdict(a)).toBe('unresponsive');
   });
 
   test('a node that refutes stays one to whom only the link is bad, and one that answers stays up', () => {
@@ -108,7 +108,7 @@ describe('ping detector', () => {
     miss(2, 1500);
     expect(detector.verdict(a)).toBe('link-bad');
     detector.probed(a, 2, false);
-    expect(detector.verdict(a)).toBe('silent');
+    expect(detector.verdict(a)).toBe('unresponsive');
   });
 
   test("an answer of an older probe round doesn't count", () => {

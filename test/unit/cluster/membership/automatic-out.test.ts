@@ -59,7 +59,7 @@ describe('a member that stays down', () => {
     ring.crash(c);
     expect(outTime(ring, a, c, 120_000)).toBeNull();
     expect(ring.machine(a).downMembers.get(nodeId)).toMatchObject({
-      verdict: { kind: 'kept', reason: { kind: 'nobody-to-replace', up: 2, members: 3 } },
+      verdict: { kind: 'blocked', reason: { kind: 'no-spare-node', up: 2, members: 3 } },
     });
   });
 

@@ -80,9 +80,9 @@ describe('a recovery is refused', () => {
     ring.run(ring.nowMs + CERTAIN_MS);
     const epoch = layoutAt(ring, a)?.epoch;
     const refusal = recover(ring, a, { kind: 'recover', acceptDataLoss: false, atMs: 1 }) ?? '';
-    expect(refusal).toContain(`Given up for good: ${b}, ${c}.`);
-    expect(refusal).toContain('Of 100.0 % of all names fewer than a majority');
-    expect(refusal).toMatch(/Instead, without any loss: start localhost:740[12] with its disk/);
+    expect(refusal).toContain(`Members to remove permanently: ${b}, ${c}.`);
+    expect(refusal).toContain('Only a minority of replicas survives for 100.0 % of the key space');
+    expect(refusal).toMatch(/To avoid data loss, start localhost:740[12] with its disk/);
     expect(layoutAt(ring, a)?.epoch).toBe(epoch);
   });
 

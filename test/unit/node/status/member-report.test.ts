@@ -24,16 +24,16 @@ const allUpExcept =
 describe('down member status', () => {
   test('reports the downtime and the automatic removal status', () => {
     const down = { downForMs: 90_000, watchedForMs: 90_000 };
-    expect(downInWords({ ...down, verdict: { kind: 'waits', leftMs: 510_000 } })).toBe(
+    expect(downInWords({ ...down, verdict: { kind: 'scheduled', leftMs: 510_000 } })).toBe(
       'down for 90 s; will be removed in 9 min unless it returns',
     );
     expect(downInWords({ ...down, verdict: { kind: 'due' } })).toContain('is being removed');
     expect(
       downInWords({
         ...down,
-        verdict: { kind: 'kept', reason: { kind: 'nobody-to-replace', up: 2, members: 3, needed: 3 } },
+        verdict: { kind: 'blocked', reason: { kind: 'no-spare-node', up: 2, members: 3, needed: 3 } },
       }),
-    ).toBe('down for 90 s; will not be removed: only 3 members: nobody can replace it');
+    ).toBe('down for 90 s; will not be removed: only 3 members: no spare node can replace it');
   });
 });
 
