@@ -1,7 +1,9 @@
 /**
- * Listing against the obvious model: a name is there when its chosen record is a live object. Replicas lag behind, keep
- * leftovers of arcs they no longer hold, are down; arcs move; writes are half done. A write that no majority has isn't
- * shown: a read of the name finds what is chosen beneath it. Where one replica is all there is, its write is chosen.
+ * Checks listing against a model in which a key is listed if its chosen record is a live object. Replicas may lag, be
+ * down or hold stale data from ranges they no longer replicate. Ranges may move and writes may be incomplete.
+ *
+ * A write that has not reached a quorum is not listed, because a read returns the earlier chosen record. With a single
+ * replica, every write is chosen.
  */
 import { expect, test } from '@jest/globals';
 import { fc } from '../../support/property-testing.ts';
@@ -17,7 +19,7 @@ import { layoutOf, memberAt, position } from '../cluster/ring/ring-fixture.ts';
 type Draw = fc.GeneratorValue;
 
 const KEY_BITS = 8;
-/** Few characters, so that names share prefixes; and one on each side of the surrogates. */
+/** A small alphabet makes keys share prefixes. It includes characters whose UTF-16 and UTF-8 orders differ. */
 const NAME = fc
   .array(fc.constantFrom('a', 'b', '/', '\uffff', '\u{10000}', '\u{10ffff}'), { minLength: 1, maxLength: 5 })
   .map((parts) => parts.join(''));
@@ -27,15 +29,17 @@ function draw<T>(g: Draw, arbitrary: fc.Arbitrary<T>): T {
   return g(() => arbitrary);
 }
 
-/** Some arcs with any replica sets; `before` gives the old sets of a move its new ones. */
+/** Generates a layout with random ranges and replica sets. The new sets of `before` become the old sets. */
 function drawLayout(g: Draw, nodeCount: number, epoch: number, before: Layout | null): Layout {
   const members = Array.from({ length: nodeCount }, (_, i) => memberAt(`n${i}`, [i * 7]));
   const base = layoutOf(members, { keyBits: KEY_BITS, replicas: 3, epoch });
   const ids = base.members.map((member) => member.nodeId);
   const set = (): NodeId[] =>
     draw(g, fc.shuffledSubarray(ids, { minLength: Math.min(3, nodeCount), maxLength: Math.min(3, nodeCount) }));
-  const drawn = draw(g, fc.uniqueArray(fc.nat(2 ** KEY_BITS - 1), { minLength: 1, maxLength: 5 }));
-  const ends = [...new Set([...drawn, ...(before?.arcs.map((arc) => arc.end as number) ?? [])])].sort((a, b) => a - b);
+  const randomEnds = draw(g, fc.uniqueArray(fc.nat(2 ** KEY_BITS - 1), { minLength: 1, maxLength: 5 }));
+  const ends = [...new Set([...randomEnds, ...(before?.arcs.map((arc) => arc.end as number) ?? [])])].sort(
+    (a, b) => a - b,
+  );
   const arcs = ends.map((end) => {
     const old = before === null ? set() : replicaSets(before, position(end)).new;
     return { end: position(end), old, new: draw(g, fc.boolean()) ? old : set(), since: new Map() };
@@ -46,7 +50,7 @@ function drawLayout(g: Draw, nodeCount: number, epoch: number, before: Layout | 
 type Kind = 'object' | 'tombstone';
 const opposite = (kind: Kind): Kind => (kind === 'object' ? 'tombstone' : 'object');
 
-/** Without a joint quorum's worth of them, the others still are one. */
+/** Picks lagging replicas such that the rest still form a joint quorum. */
 function drawLaggards(
   g: Draw,
   sets: { readonly old: readonly NodeId[]; readonly new: readonly NodeId[]; readonly all: readonly NodeId[] },
@@ -67,30 +71,30 @@ function hasQuorums(layout: Layout, down: ReadonlySet<NodeId>): boolean {
   );
 }
 
-interface Shown {
+interface Listing {
   readonly objects: string[];
   readonly prefixes: string[];
   readonly pages: number;
 }
 
-async function walk(
+async function listAllPages(
   ring: ListingRing,
-  at: ListingNode,
+  coordinator: ListingNode,
   request: Partial<ListRequest> & { readonly limit: number },
-): Promise<Shown> {
-  const shown: Shown = { objects: [], prefixes: [], pages: 0 };
+): Promise<Listing> {
+  const listing: Listing = { objects: [], prefixes: [], pages: 0 };
   let pages = 0;
   for (let cursor: string | null = null; pages === 0 || cursor !== null;) {
-    const page = await ring.list(at, { ...request, cursor });
+    const page = await ring.list(coordinator, { ...request, cursor });
     if (page.kind === 'failed') throw new Error(`${page.code}: ${page.detail}`);
     expect(page.objects.length + page.commonPrefixes.length).toBeLessThanOrEqual(request.limit);
-    shown.objects.push(...page.objects.map(({ name }) => name));
-    shown.prefixes.push(...page.commonPrefixes);
+    listing.objects.push(...page.objects.map(({ name }) => name));
+    listing.prefixes.push(...page.commonPrefixes);
     cursor = page.cursor;
     pages += 1;
     expect(pages).toBeLessThan(300);
   }
-  return { ...shown, pages };
+  return { ...listing, pages };
 }
 
 function expectOrdered(names: readonly string[]): void {
@@ -98,37 +102,37 @@ function expectOrdered(names: readonly string[]): void {
     expect(Buffer.compare(Buffer.from(names[i - 1] ?? ''), Buffer.from(names[i] ?? ''))).toBe(-1);
 }
 
-/** What the names are shown as: themselves, and common prefixes. */
-function viewOf(
+/** Returns the objects and common prefixes expected for these keys. */
+function modelListing(
   names: readonly string[],
   prefix: string,
   delimiter: string | null,
 ): { objects: Set<string>; prefixes: Set<string> } {
   const objects = new Set<string>();
   const prefixes = new Set<string>();
-  for (const name of names.filter((one) => one.startsWith(prefix))) {
-    const at = delimiter === null ? -1 : name.indexOf(delimiter, prefix.length);
-    if (at < 0 || delimiter === null) objects.add(name);
-    else prefixes.add(name.slice(0, at + delimiter.length));
+  for (const name of names.filter((key) => key.startsWith(prefix))) {
+    const coordinator = delimiter === null ? -1 : name.indexOf(delimiter, prefix.length);
+    if (coordinator < 0 || delimiter === null) objects.add(name);
+    else prefixes.add(name.slice(0, coordinator + delimiter.length));
   }
   return { objects, prefixes };
 }
 
-function expectShown(
-  shown: Shown,
-  always: readonly string[],
-  maybe: readonly string[],
+function expectListing(
+  listing: Listing,
+  requiredKeys: readonly string[],
+  optionalKeys: readonly string[],
   prefix: string,
   delimiter: string | null,
 ): void {
-  expectOrdered(shown.objects);
-  expectOrdered(shown.prefixes);
-  const sure = viewOf(always, prefix, delimiter);
-  const possible = viewOf([...always, ...maybe], prefix, delimiter);
-  expect(shown.objects.filter((name) => !possible.objects.has(name))).toEqual([]);
-  expect(shown.prefixes.filter((text) => !possible.prefixes.has(text))).toEqual([]);
-  expect([...sure.objects].filter((name) => !shown.objects.includes(name))).toEqual([]);
-  expect([...sure.prefixes].filter((text) => !shown.prefixes.includes(text))).toEqual([]);
+  expectOrdered(listing.objects);
+  expectOrdered(listing.prefixes);
+  const required = modelListing(requiredKeys, prefix, delimiter);
+  const possible = modelListing([...requiredKeys, ...optionalKeys], prefix, delimiter);
+  expect(listing.objects.filter((name) => !possible.objects.has(name))).toEqual([]);
+  expect(listing.prefixes.filter((text) => !possible.prefixes.has(text))).toEqual([]);
+  expect([...required.objects].filter((name) => !listing.objects.includes(name))).toEqual([]);
+  expect([...required.prefixes].filter((text) => !listing.prefixes.includes(text))).toEqual([]);
 }
 
 const drawSelection = (g: Draw): { prefix: string; delimiter: string | null; limit: number } => ({
@@ -141,14 +145,14 @@ const drawOptions = (g: Draw) => ({
   looksMax: draw(g, fc.integer({ min: 1, max: 9 })),
 });
 
-test('shows every chosen live object once and in order, whoever lags, keeps leftovers, or is down', async () => {
+test('lists every chosen live object once and in order despite lagging, stale or down replicas', async () => {
   await fc.assert(
     fc.asyncProperty(fc.gen(), async (g) => {
       const nodeCount = draw(g, fc.integer({ min: 1, max: 6 }));
       const layout = drawLayout(g, nodeCount, 2, draw(g, fc.boolean()) ? drawLayout(g, nodeCount, 1, null) : null);
       const ring = new ListingRing(layout, drawOptions(g));
-      const always: string[] = [];
-      const maybe: string[] = [];
+      const requiredKeys: string[] = [];
+      const optionalKeys: string[] = [];
       const chosen = new Map<string, Kind>();
       ring.found = (name) => (chosen.get(name) === 'object' ? found(ballot(10)) : { kind: 'absent' });
       for (const name of draw(g, NAMES)) {
@@ -167,25 +171,25 @@ test('shows every chosen live object once and in order, whoever lags, keeps left
         }
         const isUnfinished = draw(g, fc.nat(4)) === 0;
         if (isUnfinished) ring.write(draw(g, fc.constantFrom(...sets.all)), name, ballot(20), opposite(kind));
-        if (isUnfinished && sets.all.length === 1) maybe.push(name);
-        else if (kind === 'object') always.push(name);
+        if (isUnfinished && sets.all.length === 1) optionalKeys.push(name);
+        else if (kind === 'object') requiredKeys.push(name);
       }
       const ids = ring.nodes.map((node) => node.id);
       const down = new Set(nodeCount >= 3 ? draw(g, fc.shuffledSubarray(ids, { maxLength: 3 })) : []);
       for (const id of ids) if (!hasQuorums(layout, down)) down.delete(id);
-      const how = draw(g, fc.constantFrom('lose', 'hang'));
-      ring.interfere = (to) => (down.has(to) ? how : undefined);
+      const failureMode = draw(g, fc.constantFrom('lose', 'hang'));
+      ring.interfere = (to) => (down.has(to) ? failureMode : undefined);
       const { prefix, delimiter, limit } = drawSelection(g);
-      const shown = await walk(ring, draw(g, fc.constantFrom(...ring.nodes)), { prefix, delimiter, limit });
-      expectShown(shown, always, maybe, prefix, delimiter);
-      // Nobody who is down is waited for while the others are a quorum.
+      const listing = await listAllPages(ring, draw(g, fc.constantFrom(...ring.nodes)), { prefix, delimiter, limit });
+      expectListing(listing, requiredKeys, optionalKeys, prefix, delimiter);
+      // The listing never waits for a down node while the others form a quorum.
       expect(ring.clock.nowMs).toBe(0);
     }),
     { numRuns: 400 },
   );
 });
 
-test('shows what is there all the time exactly once while other names come and go and the layout moves', async () => {
+test('lists every unmodified key exactly once during concurrent writes and layout changes', async () => {
   let moves = 0;
   await fc.assert(
     fc.asyncProperty(fc.gen(), async (g) => {
@@ -193,8 +197,8 @@ test('shows what is there all the time exactly once while other names come and g
       let layout = drawLayout(g, nodeCount, 1, null);
       const ring = new ListingRing(layout, drawOptions(g));
       const names = draw(g, NAMES);
-      const always = names.filter(() => draw(g, fc.boolean()));
-      const changing = names.filter((name) => !always.includes(name));
+      const requiredKeys = names.filter(() => draw(g, fc.boolean()));
+      const changing = names.filter((name) => !requiredKeys.includes(name));
       let hlc = 1;
       const kinds = new Map<string, Kind>(names.map((name) => [name, 'object']));
       ring.found = (name) => (kinds.get(name) === 'object' ? found(ballot(hlc, layout.epoch)) : { kind: 'absent' });
@@ -209,7 +213,7 @@ test('shows what is there all the time exactly once while other names come and g
       const move = (): void => {
         layout = drawLayout(g, nodeCount, layout.epoch + 1, layout);
         for (const name of names) write(name, false);
-        // Whoever hasn't adopted it is told by the listing, or tells it.
+        // Nodes that skip this adoption receive the layout through the listing's requests or replies.
         for (const node of ring.nodes) if (draw(g, fc.boolean())) void node.views.adopt(layout);
         moves += 1;
       };
@@ -224,8 +228,8 @@ test('shows what is there all the time exactly once while other names come and g
         return undefined;
       };
       const { prefix, delimiter, limit } = drawSelection(g);
-      const shown = await walk(ring, draw(g, fc.constantFrom(...ring.nodes)), { prefix, delimiter, limit });
-      expectShown(shown, always, changing, prefix, delimiter);
+      const listing = await listAllPages(ring, draw(g, fc.constantFrom(...ring.nodes)), { prefix, delimiter, limit });
+      expectListing(listing, requiredKeys, changing, prefix, delimiter);
     }),
     { numRuns: 200 },
   );

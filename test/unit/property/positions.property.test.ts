@@ -1,7 +1,4 @@
-/**
- * Arithmetic on rings of every size, M from 8 to 48, against big integers; and the allocation of tokens: what it may
- * depend on, and how evenly it spreads whatever the names.
- */
+/** Checks ring arithmetic against BigInt for M from 8 to 48, and token allocation for determinism and balance. */
 import { createHash } from 'node:crypto';
 import { describe, expect, test } from '@jest/globals';
 import { fc } from '../../support/property-testing.ts';
@@ -22,52 +19,52 @@ import { tokenRing } from '../../../src/cluster/ring/token-ring.ts';
 import { layoutOf, memberAt, position, randomIdOf } from '../cluster/ring/ring-fixture.ts';
 
 const keyBits = fc.integer({ min: KEY_BITS_MIN, max: KEY_BITS_MAX });
-/** A ring's M and some of its positions, often the first and last ones and neighbours of each other. */
-const ringAnd = (count: number): fc.Arbitrary<{ bits: number; at: number[] }> =>
+/** Generates M and `count` positions, biased toward boundary and adjacent values. */
+const ringWithPositions = (count: number): fc.Arbitrary<{ bits: number; at: number[] }> =>
   keyBits.chain((bits) => {
     const last = ringSize(bits) - 1;
-    const one = fc.oneof(fc.nat(last), fc.constantFrom(0, 1, last, last - 1, Math.floor(last / 2)));
-    return fc.record({ bits: fc.constant(bits), at: fc.array(one, { minLength: count, maxLength: count }) });
+    const anyPosition = fc.oneof(fc.nat(last), fc.constantFrom(0, 1, last, last - 1, Math.floor(last / 2)));
+    return fc.record({ bits: fc.constant(bits), at: fc.array(anyPosition, { minLength: count, maxLength: count }) });
   });
 
 describe('positions', () => {
-  test('lie in an arc exactly when they are met on the way from its beginning to its end', () => {
+  test('are in a range if and only if they lie clockwise between its start and end', () => {
     fc.assert(
-      fc.property(ringAnd(3), ({ bits, at: [x = 0, from = 0, to = 0] }) => {
+      fc.property(ringWithPositions(3), ({ bits, at: [x = 0, from = 0, to = 0] }) => {
         const length = from === to ? ringSize(bits) : clockwiseDistance(from, to, bits);
-        const way = x === from ? ringSize(bits) : clockwiseDistance(from, x, bits);
-        expect(isInArc(x, from, to)).toBe(way <= length);
+        const distance = x === from ? ringSize(bits) : clockwiseDistance(from, x, bits);
+        expect(isInArc(x, from, to)).toBe(distance <= length);
         if (from !== to) expect(isInArc(x, from, to)).toBe(!isInArc(x, to, from));
       }),
       { numRuns: 3000 },
     );
   });
 
-  test('are as far apart one way and the other as the ring is long', () => {
+  test('have clockwise distances in both directions that sum to the ring size', () => {
     fc.assert(
-      fc.property(ringAnd(2), ({ bits, at: [a = 0, b = 0] }) => {
-        const there = BigInt(clockwiseDistance(a, b, bits));
-        expect(there).toBe((BigInt(b) - BigInt(a) + (1n << BigInt(bits))) % (1n << BigInt(bits)));
-        expect(there + BigInt(clockwiseDistance(b, a, bits))).toBe(a === b ? 0n : 1n << BigInt(bits));
+      fc.property(ringWithPositions(2), ({ bits, at: [a = 0, b = 0] }) => {
+        const forward = BigInt(clockwiseDistance(a, b, bits));
+        expect(forward).toBe((BigInt(b) - BigInt(a) + (1n << BigInt(bits))) % (1n << BigInt(bits)));
+        expect(forward + BigInt(clockwiseDistance(b, a, bits))).toBe(a === b ? 0n : 1n << BigInt(bits));
       }),
       { numRuns: 3000 },
     );
   });
 
-  test('of names are SHA-256 modulo the size of the ring, also inside the key of the object', () => {
+  test('equal SHA-256 modulo the ring size and are embedded in the hashed key', () => {
     fc.assert(
       fc.property(keyBits, fc.string({ unit: 'grapheme', minLength: 1, maxLength: 40 }), (bits, name) => {
         const digest = createHash('sha256').update(name).digest('hex');
-        const wanted = Number(BigInt(`0x${digest}`) % (1n << BigInt(bits)));
-        expect(hasher(name, bits)).toBe(wanted);
-        expect(positionOfKey(objectKey(name, bits), bits)).toBe(wanted);
+        const expected = Number(BigInt(`0x${digest}`) % (1n << BigInt(bits)));
+        expect(hasher(name, bits)).toBe(expected);
+        expect(positionOfKey(objectKey(name, bits), bits)).toBe(expected);
         expect(objectKey(name, bits)).toMatch(/^[0-9a-f]{40}$/);
       }),
       { numRuns: 1000 },
     );
   });
 
-  test('sort as the keys of objects do', () => {
+  test('sort in the same order as hashed keys', () => {
     fc.assert(
       fc.property(keyBits, fc.string({ minLength: 1 }), fc.string({ minLength: 1 }), (bits, a, b) => {
         const difference = hasher(a, bits) - hasher(b, bits);
@@ -79,34 +76,30 @@ describe('positions', () => {
 });
 
 describe('a preference list', () => {
-  test(
-    'is the members by the way to their next token, on rings of every size, over zero, with equal tokens and more ' +
-      'copies than members',
-    () => {
-      fc.assert(
-        fc.property(
-          ringAnd(10),
-          fc.integer({ min: 1, max: 12 }),
-          fc.integer({ min: 1, max: 9 }),
-          ({ bits, at }, copies, nodes) => {
-            const [from = 0, ...tokens] = at;
-            const members = Array.from({ length: nodes }, (_, i) =>
-              memberAt(`n${i}`, [tokens[i % tokens.length] ?? 0, tokens[(i * 3 + 1) % tokens.length] ?? 0]),
-            );
-            const way = ({ tokens: own }: LayoutMember): number =>
-              Math.min(...own.map((token) => clockwiseDistance(from, token, bits)));
-            const naive = [...members]
-              .sort((a, b) => way(a) - way(b) || (a.nodeId < b.nodeId ? -1 : 1))
-              .map(({ nodeId }) => nodeId);
-            expect(preferenceList(tokenRing(members), position(from), copies)).toEqual(
-              naive.slice(0, Math.min(copies, nodes)),
-            );
-          },
-        ),
-        { numRuns: 2000 },
-      );
-    },
-  );
+  test('orders members by distance to their next token, including wraparound, equal tokens and too few members', () => {
+    fc.assert(
+      fc.property(
+        ringWithPositions(10),
+        fc.integer({ min: 1, max: 12 }),
+        fc.integer({ min: 1, max: 9 }),
+        ({ bits, at }, replicaCount, nodes) => {
+          const [from = 0, ...tokens] = at;
+          const members = Array.from({ length: nodes }, (_, i) =>
+            memberAt(`n${i}`, [tokens[i % tokens.length] ?? 0, tokens[(i * 3 + 1) % tokens.length] ?? 0]),
+          );
+          const distance = ({ tokens: own }: LayoutMember): number =>
+            Math.min(...own.map((token) => clockwiseDistance(from, token, bits)));
+          const naive = [...members]
+            .sort((a, b) => distance(a) - distance(b) || (a.nodeId < b.nodeId ? -1 : 1))
+            .map(({ nodeId }) => nodeId);
+          expect(preferenceList(tokenRing(members), position(from), replicaCount)).toEqual(
+            naive.slice(0, Math.min(replicaCount, nodes)),
+          );
+        },
+      ),
+      { numRuns: 2000 },
+    );
+  });
 });
 
 describe('token allocation', () => {
@@ -130,7 +123,7 @@ describe('token allocation', () => {
     return members;
   }
 
-  test('is the same on every node: it depends on who is there, not on the order in which they are listed', () => {
+  test('is deterministic and independent of member order', () => {
     fc.assert(
       fc.property(
         addresses({ min: 2, max: 7 }),
@@ -157,8 +150,8 @@ describe('token allocation', () => {
     );
   });
 
-  // The worst of 3,000 random rings was 1.154, one of four nodes.
-  test('spreads what is stored evenly whatever the names: nobody holds more than 1.2 times the mean', () => {
+  // The worst ratio in 3,000 random rings was 1.154, in a four-node ring.
+  test('keeps every node at or below 1.2 times the mean load for any node names', () => {
     fc.assert(
       fc.property(addresses({ min: 4, max: 12 }), (names) => {
         const members = grow(names, { keyBits: 48, replicas: 3, tokensPerNode: 16, candidatesPerToken: 8 });

@@ -1,4 +1,4 @@
-/** Ring arithmetic, preference lists and layouts against naive definitions, over random rings (invariants I3, I4). */
+/** Checks ring arithmetic, preference lists and layouts against reference implementations (invariants I3, I4). */
 import { describe, expect, test } from '@jest/globals';
 import { fc } from '../../support/property-testing.ts';
 import type { NodeId } from '../../../src/common/domain/ids.ts';
@@ -15,46 +15,48 @@ import { tokenRing } from '../../../src/cluster/ring/token-ring.ts';
 import { joinerOf, layoutOf, memberAt, nobody, nodeIdOf, position, randomIdOf } from '../cluster/ring/ring-fixture.ts';
 
 const KEY_BITS = 8;
-const RING = 256;
+const RING_SIZE = 256;
 
-/** Rings with equal tokens, several tokens a node, few or many zones. */
+/** Generates rings with colliding tokens, multiple tokens per node and up to four zones. */
 const members = fc
-  .array(fc.record({ tokens: fc.array(fc.nat(RING - 1), { minLength: 1, maxLength: 4 }), zone: fc.nat(3) }), {
+  .array(fc.record({ tokens: fc.array(fc.nat(RING_SIZE - 1), { minLength: 1, maxLength: 4 }), zone: fc.nat(3) }), {
     minLength: 1,
     maxLength: 9,
   })
   .map((list) => list.map(({ tokens, zone }, i) => memberAt(`n${i}`, tokens, `z${zone}`)));
-const copies = fc.integer({ min: 1, max: 5 });
+const replicaCount = fc.integer({ min: 1, max: 5 });
 
-/** The definition, slowly: tokens by distance from the position, zones first, then the skipped. */
+/** Reference implementation: walks tokens clockwise, taking unused zones first and then the skipped nodes. */
 function naiveList(all: readonly LayoutMember[], at: number, count: number): NodeId[] {
   const order = all
-    .flatMap((m) => m.tokens.map((token) => ({ nodeId: m.nodeId, zone: m.zone, distance: (token - at + RING) % RING })))
+    .flatMap((m) =>
+      m.tokens.map((token) => ({ nodeId: m.nodeId, zone: m.zone, distance: (token - at + RING_SIZE) % RING_SIZE })),
+    )
     .sort((x, y) => x.distance - y.distance || (x.nodeId < y.nodeId ? -1 : 1));
   const zoneCount = new Set(all.map((m) => m.zone)).size;
   const chosen: NodeId[] = [];
   const zones = new Set<string>();
-  let rest: NodeId[] = [];
+  let skipped: NodeId[] = [];
   for (const { nodeId, zone } of order) {
-    if (chosen.includes(nodeId) || rest.includes(nodeId)) continue;
+    if (chosen.includes(nodeId) || skipped.includes(nodeId)) continue;
     if (zones.size < zoneCount && zones.has(zone)) {
-      rest.push(nodeId);
+      skipped.push(nodeId);
       continue;
     }
     zones.add(zone);
     chosen.push(nodeId);
     if (zones.size === zoneCount) {
-      chosen.push(...rest);
-      rest = [];
+      chosen.push(...skipped);
+      skipped = [];
     }
   }
   return chosen.slice(0, Math.min(count, all.length));
 }
 
 describe('any ring', () => {
-  test('gives every position min(n, members) distinct nodes, of distinct zones while there are some (I3)', () => {
+  test('assigns each position min(n, members) distinct nodes, in distinct zones where possible (I3)', () => {
     fc.assert(
-      fc.property(members, copies, fc.nat(RING - 1), (all, n, at) => {
+      fc.property(members, replicaCount, fc.nat(RING_SIZE - 1), (all, n, at) => {
         const list = preferenceList(tokenRing(all), position(at), n);
         expect(list).toEqual(naiveList(all, at, n));
         expect(new Set(list).size).toBe(Math.min(n, all.length));
@@ -65,9 +67,9 @@ describe('any ring', () => {
     );
   });
 
-  test('gives the same lists whatever the order in which members are listed', () => {
+  test('yields preference lists that are independent of member order', () => {
     fc.assert(
-      fc.property(members, copies, fc.nat(RING - 1), (all, n, at) => {
+      fc.property(members, replicaCount, fc.nat(RING_SIZE - 1), (all, n, at) => {
         expect(preferenceList(tokenRing([...all].reverse()), position(at), n)).toEqual(
           preferenceList(tokenRing(all), position(at), n),
         );
@@ -75,34 +77,34 @@ describe('any ring', () => {
     );
   });
 
-  test('is covered by its arcs exactly once, and placement finds the right one', () => {
+  test('is covered exactly once by its token ranges, and placement finds the right range', () => {
     fc.assert(
-      fc.property(members, copies, (all, replicas) => {
+      fc.property(members, replicaCount, (all, replicas) => {
         const layout = layoutOf(all, { keyBits: KEY_BITS, replicas });
         const ends = layout.arcs.map((arc) => arc.end);
         expect(ends).toEqual([...new Set(ends)].sort((x, y) => x - y));
-        for (let at = 0; at < RING; at++) {
+        for (let at = 0; at < RING_SIZE; at++) {
           const covering = allReplicaSets(layout).filter((sets) => isInArc(at, sets.from, sets.end));
           expect(covering).toEqual([replicaSets(layout, position(at))]);
           expect(covering[0]?.old).toEqual(naiveList(all, at, replicas));
         }
-        const parts = [...shares(layout).values()];
-        expect(parts.reduce((sum, part) => sum + part.ownedShare, 0)).toBeCloseTo(1);
-        expect(parts.reduce((sum, part) => sum + part.heldShare, 0)).toBeCloseTo(Math.min(replicas, all.length));
-        const positions = Array.from({ length: RING }, (_, at) => at);
-        const times = (arcs: readonly RingArc[]): number[] =>
+        const nodeShares = [...shares(layout).values()];
+        expect(nodeShares.reduce((sum, part) => sum + part.ownedShare, 0)).toBeCloseTo(1);
+        expect(nodeShares.reduce((sum, part) => sum + part.heldShare, 0)).toBeCloseTo(Math.min(replicas, all.length));
+        const positions = Array.from({ length: RING_SIZE }, (_, at) => at);
+        const countCoverage = (arcs: readonly RingArc[]): number[] =>
           positions.map((at) => arcs.filter((arc) => isInArc(at, arc.from, arc.to)).length);
         for (const { nodeId } of all) {
           const isHeld = positions.map((at) => replicaSets(layout, position(at)).all.includes(nodeId));
-          expect(times(arcsHeldBy(layout, nodeId))).toEqual(isHeld.map((held) => (held ? 1 : 0)));
-          expect(times(arcsNotHeldBy(layout, nodeId))).toEqual(isHeld.map((held) => (held ? 0 : 1)));
+          expect(countCoverage(arcsHeldBy(layout, nodeId))).toEqual(isHeld.map((held) => (held ? 1 : 0)));
+          expect(countCoverage(arcsNotHeldBy(layout, nodeId))).toEqual(isHeld.map((held) => (held ? 0 : 1)));
         }
       }),
       { numRuns: 40 },
     );
   });
 
-  test("is one circle of successors, each other's predecessors, whose intervals cover the ring once (I4)", () => {
+  test('forms one cycle of successors and predecessors whose intervals cover the ring once (I4)', () => {
     fc.assert(
       fc.property(members, fc.array(fc.nat(8)), (all, down) => {
         const layout = layoutOf(all, { keyBits: KEY_BITS });
@@ -113,30 +115,31 @@ describe('any ring', () => {
         let at = up[0]?.nodeId;
         while (at !== undefined && !visited.has(at)) {
           visited.add(at);
-          const mine = pointers(layout, at, unreachable);
-          if (mine === null) throw new Error('a member has pointers');
-          expect(pointers(layout, mine.successor.nodeId, unreachable)?.predecessor.nodeId).toBe(at);
-          expect(mine.successors).toHaveLength(Math.max(1, Math.min(4, up.length - 1)));
+          const nodePointers = pointers(layout, at, unreachable);
+          if (nodePointers === null) throw new Error('Expected pointers for a member.');
+          expect(pointers(layout, nodePointers.successor.nodeId, unreachable)?.predecessor.nodeId).toBe(at);
+          expect(nodePointers.successors).toHaveLength(Math.max(1, Math.min(4, up.length - 1)));
           const self = up.find((m) => m.nodeId === at);
-          const distance = ((self?.tokens[0] ?? 0) - (mine.predecessor.tokens[0] as number) + RING) % RING;
+          const distance =
+            ((self?.tokens[0] ?? 0) - (nodePointers.predecessor.tokens[0] as number) + RING_SIZE) % RING_SIZE;
           covered += distance;
-          at = mine.successor.nodeId;
+          at = nodePointers.successor.nodeId;
         }
         expect(visited.size).toBe(up.length);
-        // Zero when all reachable keys are the same point: then one of the intervals is the whole ring.
-        if (up.length > 0) expect([RING, 0]).toContain(covered);
-        if (new Set(up.map((m) => m.tokens[0])).size > 1) expect(covered).toBe(RING);
+        // The sum is 0 if all reachable nodes have the same key. One interval is then the whole ring.
+        if (up.length > 0) expect([RING_SIZE, 0]).toContain(covered);
+        if (new Set(up.map((m) => m.tokens[0])).size > 1) expect(covered).toBe(RING_SIZE);
       }),
     );
   });
 });
 
-describe('a ring that changes', () => {
-  const keep = { abortAfterMs: 10_000, settleMs: 0 };
+describe('a membership change', () => {
+  const options = { abortAfterMs: 10_000, settleMs: 0 };
 
-  function decided(layout: Layout, change: Partial<Situation>): Layout {
+  function decideNext(layout: Layout, change: Partial<Situation>): Layout {
     const ids = [...layout.members.map((m) => m.nodeId), ...(change.joins ?? []).map((j) => j.nodeId)];
-    const found = nextLayout(
+    const result = nextLayout(
       layout,
       {
         joins: [],
@@ -149,13 +152,13 @@ describe('a ring that changes', () => {
         caught: new Map(ids.map((id) => [id, new Set(layout.arcs.map((arc) => arc.end))])),
         ...change,
       },
-      keep,
+      options,
     );
-    if (found === null) throw new Error('no next layout');
-    return found;
+    if (result === null) throw new Error('Expected a next layout.');
+    return result;
   }
 
-  test('moves only what the joiner takes, or what the leaver gives up', () => {
+  test('moves only the ranges of the joining or leaving node', () => {
     fc.assert(
       fc.property(fc.integer({ min: 3, max: 8 }), fc.nat(1000), (count, salt) => {
         const name = (i: number): string => `n${salt}-${i}:1`;
@@ -168,20 +171,20 @@ describe('a ring that changes', () => {
           members: Array.from({ length: count }, (_, i) => joinerOf(name(i))),
         });
         const joiner = joinerOf(name(count));
-        const joining = decided(start, { joins: [joiner] });
+        const joining = decideNext(start, { joins: [joiner] });
         for (const sets of allReplicaSets(joining)) {
           expect(sets.new.filter((id) => !sets.old.includes(id) && id !== joiner.nodeId)).toEqual([]);
           expect(sets.isMoving).toBe(sets.new.includes(joiner.nodeId));
         }
-        const leaver = randomIdOf(name(0));
-        const leaving = decided(decided(joining, {}), { leaves: new Set([leaver]) });
-        for (const sets of allReplicaSets(leaving)) expect(sets.isMoving).toBe(sets.old.includes(leaver));
+        const leavingNode = randomIdOf(name(0));
+        const leaving = decideNext(decideNext(joining, {}), { leaves: new Set([leavingNode]) });
+        for (const sets of allReplicaSets(leaving)) expect(sets.isMoving).toBe(sets.old.includes(leavingNode));
       }),
       { numRuns: 40 },
     );
   });
 
-  test('has old and new lists of each moving layout equal to the stable ones beside it (I3)', () => {
+  test('has `old` and `new` sets equal to those of the previous and next stable layouts (I3)', () => {
     fc.assert(
       fc.property(fc.array(fc.nat(9), { minLength: 1, maxLength: 8 }), (steps) => {
         let layout = foundingLayout({
@@ -196,10 +199,10 @@ describe('a ring that changes', () => {
           const id = randomIdOf(`n${step}:1`);
           const isMember = layout.members.some((m) => m.nodeId === id);
           if (isMember && layout.members.length === 1) continue;
-          const moving = decided(layout, isMember ? { leaves: new Set([id]) } : { joins: [joinerOf(`n${step}:1`)] });
-          const stable = decided(moving, {});
+          const moving = decideNext(layout, isMember ? { leaves: new Set([id]) } : { joins: [joinerOf(`n${step}:1`)] });
+          const stable = decideNext(moving, {});
           expect([moving.epoch, stable.epoch]).toEqual([layout.epoch + 1, layout.epoch + 2]);
-          for (let at = 0; at < RING; at++) {
+          for (let at = 0; at < RING_SIZE; at++) {
             expect(replicaSets(moving, position(at)).old).toEqual(replicaSets(layout, position(at)).old);
             expect(replicaSets(moving, position(at)).new).toEqual(replicaSets(stable, position(at)).old);
             expect(replicaSets(stable, position(at)).old).toHaveLength(Math.min(3, stable.members.length));

@@ -1,8 +1,8 @@
 /**
- * The store against a model map, with commands that fast-check draws and shrinks: every change by itself, several at
- * once, restarts, crashes between changes (nothing acknowledged may be lost, nothing else may have changed) and in the
- * middle of one (it is there as a whole or not at all). After each command everything a reader can ask for is compared:
- * heads, records, bodies, watermarks, the scan by key and the scan by name.
+ * Model-based test of the store. fast-check generates single and concurrent mutations, restarts and crashes. A crash
+ * between mutations must preserve exactly the acknowledged state, and an interrupted mutation must be atomic.
+ *
+ * After each command, the test compares heads, records, bodies, watermarks and both scan orders with the model.
  */
 import { createHash } from 'node:crypto';
 import { expect, test } from '@jest/globals';
@@ -33,13 +33,13 @@ interface Register {
   record: ObjectRecord | null;
 }
 
-/** What the store has to show. */
+/** Expected state of the store. */
 interface Model {
   readonly registers: Map<number, Register>;
-  /** Bodies held by key, staged or named. */
+  /** Staged and referenced bodies, per key. */
   readonly bodies: Map<number, Map<BodyId, Buffer>>;
   watermark: Ballot;
-  /** Grows with each change: ballots and bodies of their own. */
+  /** Mutation counter, used to generate unique ballots and body IDs. */
   count: number;
 }
 
@@ -48,24 +48,24 @@ interface Real {
   store: ObjectStore;
 }
 
-const keyOf = (k: number): ObjectKey => keyAt((k * 0x2aaaaaaaaaaa + 5) % 2 ** 48, k);
-const nameOf = (k: number): string => ['a', 'a/b', 'ä', 'b', 'b\u{10000}', 'b\uffff'][k] ?? '';
-const bytesOf = (n: number, size: number): Buffer =>
+const toKey = (k: number): ObjectKey => keyAt((k * 0x2aaaaaaaaaaa + 5) % 2 ** 48, k);
+const toName = (k: number): string => ['a', 'a/b', 'ä', 'b', 'b\u{10000}', 'b\uffff'][k] ?? '';
+const createBytes = (n: number, size: number): Buffer =>
   Buffer.from(Array.from({ length: size }, (_, i) => (i * 7 + (i >> 8) * 13 + n * 31) & 255));
 
-function register(model: Model, k: number): Register {
-  const found = model.registers.get(k) ?? { promised: ZERO_BALLOT, accepted: ZERO_BALLOT, record: null };
-  model.registers.set(k, found);
-  return found;
+function getRegister(model: Model, k: number): Register {
+  const entry = model.registers.get(k) ?? { promised: ZERO_BALLOT, accepted: ZERO_BALLOT, record: null };
+  model.registers.set(k, entry);
+  return entry;
 }
 
-function bodiesOf(model: Model, k: number): Map<BodyId, Buffer> {
-  const found = model.bodies.get(k) ?? new Map<BodyId, Buffer>();
-  model.bodies.set(k, found);
-  return found;
+function getBodies(model: Model, k: number): Map<BodyId, Buffer> {
+  const entry = model.bodies.get(k) ?? new Map<BodyId, Buffer>();
+  model.bodies.set(k, entry);
+  return entry;
 }
 
-/** A change: what it does to the store and, once it is durable, to the model. */
+/** A mutation of the store, and its effect on the model once durable. */
 interface Change {
   readonly begin: (store: ObjectStore) => Promise<unknown>;
   readonly apply: (model: Model) => void;
@@ -80,13 +80,13 @@ type Kind =
   | 'accept tombstone'
   | 'release'
   | 'raise watermark';
-interface Wish {
+interface ChangeSpec {
   readonly kind: Kind;
   readonly k: number;
   readonly size: number;
 }
 
-const wish = fc.record<Wish>({
+const changeSpec = fc.record<ChangeSpec>({
   kind: fc.constantFrom(
     'promise',
     'promise with body',
@@ -102,43 +102,43 @@ const wish = fc.record<Wish>({
   size: fc.constantFrom(0, 1, 100, 512),
 });
 
-/** The change that a wish means now; the model's count makes its ballot higher than all before. */
-function changeOf({ kind, k, size }: Wish, model: Model): Change {
+/** Builds the mutation for `spec`, with a ballot higher than all earlier ones. */
+function createChange({ kind, k, size }: ChangeSpec, model: Model): Change {
   const n = ++model.count;
-  const [key, name, b, id] = [keyOf(k), nameOf(k), ballot(n), bodyId(n)];
+  const [key, name, b, id] = [toKey(k), toName(k), ballot(n), bodyId(n)];
   const accept = (at: Model, record: ObjectRecord): void => {
-    const bodies = bodiesOf(at, k);
-    const named = record.kind === 'object' ? record.body.bodyId : null;
-    const before = register(at, k).record;
-    // R7: the replaced record's body goes; staged ones of later writes stay until their time is over.
-    if (before?.kind === 'object' && before.body.bodyId !== named) bodies.delete(before.body.bodyId);
-    Object.assign(register(at, k), { promised: b, accepted: b, record });
+    const bodies = getBodies(at, k);
+    const referencedId = record.kind === 'object' ? record.body.bodyId : null;
+    const before = getRegister(at, k).record;
+    // R7: the replaced record's body is deleted. Staged bodies remain until they expire.
+    if (before?.kind === 'object' && before.body.bodyId !== referencedId) bodies.delete(before.body.bodyId);
+    Object.assign(getRegister(at, k), { promised: b, accepted: b, record });
   };
   switch (kind) {
     case 'promise':
       return {
         begin: (store) => store.promise(key, name, b, null),
-        apply: (at) => void Object.assign(register(at, k), { promised: b }),
+        apply: (at) => void Object.assign(getRegister(at, k), { promised: b }),
       };
     case 'promise with body': {
-      const bytes = bytesOf(n, size);
+      const bytes = createBytes(n, size);
       return {
         begin: (store) => store.promise(key, name, b, { bodyId: id, bytes: Buffer.from(bytes) }),
         apply: (at) => {
-          register(at, k).promised = b;
-          bodiesOf(at, k).set(id, bytes);
+          getRegister(at, k).promised = b;
+          getBodies(at, k).set(id, bytes);
         },
       };
     }
     case 'stage': {
-      const bytes = bytesOf(n, size);
+      const bytes = createBytes(n, size);
       return {
         begin: (store) => store.stage(key, id, Buffer.from(bytes)),
-        apply: (at) => void bodiesOf(at, k).set(id, bytes),
+        apply: (at) => void getBodies(at, k).set(id, bytes),
       };
     }
     case 'accept object': {
-      const bytes = bytesOf(n, size);
+      const bytes = createBytes(n, size);
       const record = liveRecord(b, id, size);
       return {
         begin: async (store) => {
@@ -147,12 +147,12 @@ function changeOf({ kind, k, size }: Wish, model: Model): Change {
         },
         apply: (at) => {
           accept(at, record);
-          bodiesOf(at, k).set(id, bytes);
+          getBodies(at, k).set(id, bytes);
         },
       };
     }
     case 'accept large': {
-      const bytes = bytesOf(n, 513 + 5 * size);
+      const bytes = createBytes(n, 513 + 5 * size);
       const sha256 = createHash('sha256').update(bytes).digest('hex');
       const plain = liveRecord(b, id, bytes.length);
       const record: ObjectRecord = { ...plain, body: { ...plain.body, sha256, where: 'file' } };
@@ -166,19 +166,19 @@ function changeOf({ kind, k, size }: Wish, model: Model): Change {
         },
         apply: (at) => {
           accept(at, record);
-          bodiesOf(at, k).set(id, bytes);
+          getBodies(at, k).set(id, bytes);
         },
       };
     }
     case 'accept tombstone':
       return { begin: (store) => store.accept(key, name, b, tombstone(b)), apply: (at) => accept(at, tombstone(b)) };
     case 'release': {
-      const accepted = register(model, k).accepted;
+      const accepted = getRegister(model, k).accepted;
       return {
         begin: (store) => store.release([{ key, accepted }]),
         apply: (at) => {
-          const { record } = register(at, k);
-          if (record?.kind === 'object') bodiesOf(at, k).delete(record.body.bodyId);
+          const { record } = getRegister(at, k);
+          if (record?.kind === 'object') getBodies(at, k).delete(record.body.bodyId);
           at.registers.delete(k);
         },
       };
@@ -194,15 +194,15 @@ function changeOf({ kind, k, size }: Wish, model: Model): Change {
 }
 
 async function compare(model: Model, { store }: Real): Promise<void> {
-  expect(store.watermark(keyOf(0))).toEqual(model.watermark);
+  expect(store.watermark(toKey(0))).toEqual(model.watermark);
   const accepted = [...model.registers].filter(([, { record }]) => record !== null);
   for (let k = 0; k < KEYS; k++) {
-    const key = keyOf(k);
-    const wanted = model.registers.get(k) ?? null;
+    const key = toKey(k);
+    const expected = model.registers.get(k) ?? null;
     const head = store.head(key);
-    expect(compareBallots(head?.promised ?? ZERO_BALLOT, wanted?.promised ?? ZERO_BALLOT)).toBe(0);
-    expect(compareBallots(head?.accepted ?? ZERO_BALLOT, wanted?.accepted ?? ZERO_BALLOT)).toBe(0);
-    if (head !== null) expect((await store.load(key, head))?.record ?? null).toEqual(wanted?.record ?? null);
+    expect(compareBallots(head?.promised ?? ZERO_BALLOT, expected?.promised ?? ZERO_BALLOT)).toBe(0);
+    expect(compareBallots(head?.accepted ?? ZERO_BALLOT, expected?.accepted ?? ZERO_BALLOT)).toBe(0);
+    if (head !== null) expect((await store.load(key, head))?.record ?? null).toEqual(expected?.record ?? null);
     for (const [id, bytes] of model.bodies.get(k) ?? []) {
       expect(store.holdsBody(key, id)).toBe(true);
       const read = await store.readBody(key, id, 0, 10_000);
@@ -213,37 +213,37 @@ async function compare(model: Model, { store }: Real): Promise<void> {
     .scan(arc(0, 0), null, 100)
     .entries.filter(({ kind }) => kind !== 'none')
     .map(({ key }) => key);
-  expect(scanned).toEqual(accepted.map(([k]) => keyOf(k)).sort());
+  expect(scanned).toEqual(accepted.map(([k]) => toKey(k)).sort());
   const names = store.scanNames('', null, 100).entries.map(({ name, kind }) => `${name} ${kind}`);
   expect(names).toEqual(
     accepted
-      .sort(([a], [b]) => compareNames(nameOf(a), nameOf(b)))
-      .map(([k, { record }]) => `${nameOf(k)} ${record?.kind}`),
+      .sort(([a], [b]) => compareNames(toName(a), toName(b)))
+      .map(([k, { record }]) => `${toName(k)} ${record?.kind}`),
   );
 }
 
 type StoreCommand = fc.AsyncCommand<Model, Real>;
 
 class ChangeCommand implements StoreCommand {
-  readonly #wishes: readonly Wish[];
+  readonly #specs: readonly ChangeSpec[];
 
-  constructor(wishes: readonly Wish[]) {
-    this.#wishes = wishes;
+  constructor(specs: readonly ChangeSpec[]) {
+    this.#specs = specs;
   }
 
   check = (): boolean => true;
 
-  /** All at once, each of a key of its own; the log writes them in groups. */
+  /** Runs the mutations concurrently on distinct keys, which exercises group commit. */
   async run(model: Model, real: Real): Promise<void> {
-    const changes = [...new Map(this.#wishes.map((each) => [each.k, each])).values()].map((each) =>
-      changeOf(each, model),
+    const changes = [...new Map(this.#specs.map((spec) => [spec.k, spec])).values()].map((spec) =>
+      createChange(spec, model),
     );
     await Promise.all(changes.map(({ begin }) => begin(real.store)));
     for (const { apply } of changes) apply(model);
     await compare(model, real);
   }
 
-  toString = (): string => this.#wishes.map(({ kind, k, size }) => `${kind} ${k} (${size})`).join(' + ');
+  toString = (): string => this.#specs.map(({ kind, k, size }) => `${kind} ${k} (${size})`).join(' + ');
 }
 
 class RestartCommand implements StoreCommand {
@@ -270,57 +270,57 @@ class CrashCommand implements StoreCommand {
   toString = (): string => 'crash';
 }
 
-/** A crash while a promise, an acceptance or a watermark is on its way: after recovery it is there or it isn't. */
+/** Crashes during a mutation. After recovery, it must be either fully applied or absent. */
 class CrashInChangeCommand implements StoreCommand {
-  readonly #wish: Wish;
-  readonly #turns: number;
+  readonly #spec: ChangeSpec;
+  readonly #ticks: number;
 
-  constructor(one: Wish, turns: number) {
-    this.#wish = one;
-    this.#turns = turns;
+  constructor(spec: ChangeSpec, ticks: number) {
+    this.#spec = spec;
+    this.#ticks = ticks;
   }
 
   check = (): boolean => true;
 
   async run(model: Model, real: Real): Promise<void> {
-    const { k } = this.#wish;
-    const change = changeOf(this.#wish, model);
+    const { k } = this.#spec;
+    const change = createChange(this.#spec, model);
     change.begin(real.store).catch(() => undefined);
-    for (let i = 0; i < this.#turns; i++)
+    for (let i = 0; i < this.#ticks; i++)
       await new Promise((resolve) => {
         setImmediate(resolve);
       });
     real.disk.crash();
     real.store = await opened(real.disk.boot(), OPTIONS);
-    const head = real.store.head(keyOf(k));
+    const head = real.store.head(toKey(k));
     const n = model.count;
     if (
       compareBallots(head?.promised ?? ZERO_BALLOT, ballot(n)) === 0 ||
-      compareBallots(real.store.watermark(keyOf(0)), ballot(n)) === 0
+      compareBallots(real.store.watermark(toKey(0)), ballot(n)) === 0
     )
       change.apply(model);
-    else if (real.store.holdsBody(keyOf(k), bodyId(n))) {
-      // Staged and not yet named.
-      const read = await real.store.readBody(keyOf(k), bodyId(n), 0, 10_000);
-      bodiesOf(model, k).set(bodyId(n), read?.bytes ?? Buffer.alloc(0));
+    else if (real.store.holdsBody(toKey(k), bodyId(n))) {
+      // The body is staged, but no record references it yet.
+      const read = await real.store.readBody(toKey(k), bodyId(n), 0, 10_000);
+      getBodies(model, k).set(bodyId(n), read?.bytes ?? Buffer.alloc(0));
     }
     await compare(model, real);
   }
 
   toString = (): string =>
-    `crash in ${this.#wish.kind} ${this.#wish.k} (${this.#wish.size}) after ${this.#turns} turns`;
+    `crash in ${this.#spec.kind} ${this.#spec.k} (${this.#spec.size}) after ${this.#ticks} ticks`;
 }
 
-test('the store is its model, whatever changes, restarts and crashes come in whatever order', async () => {
+test('the store matches the model under any sequence of mutations, restarts and crashes', async () => {
   const commands = fc.commands(
     [
-      fc.array(wish, { minLength: 1, maxLength: 4 }).map((wishes) => new ChangeCommand(wishes)),
-      fc.array(wish, { minLength: 1, maxLength: 1 }).map((wishes) => new ChangeCommand(wishes)),
+      fc.array(changeSpec, { minLength: 1, maxLength: 4 }).map((specs) => new ChangeCommand(specs)),
+      fc.array(changeSpec, { minLength: 1, maxLength: 1 }).map((specs) => new ChangeCommand(specs)),
       fc.constant(new RestartCommand()),
       fc.constant(new CrashCommand()),
       fc
-        .record({ one: wish.filter(({ kind }) => kind !== 'release'), turns: fc.nat(6) })
-        .map(({ one, turns }) => new CrashInChangeCommand(one, turns)),
+        .record({ one: changeSpec.filter(({ kind }) => kind !== 'release'), turns: fc.nat(6) })
+        .map(({ one: spec, turns: ticks }) => new CrashInChangeCommand(spec, ticks)),
     ],
     { maxCommands: 40 },
   );

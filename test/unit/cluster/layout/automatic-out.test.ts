@@ -1,4 +1,4 @@
-/** Which members that are down are taken out, and which rail keeps the others. */
+/** Automatic removal of down members, and the safety checks that block it. */
 import { describe, expect, test } from '@jest/globals';
 import { fc } from '../../../support/property-testing.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
@@ -17,9 +17,9 @@ import { allReplicaSets } from '../../../../src/cluster/ring/placement.ts';
 import { joinerOf, nodeIdOf, randomIdOf as id } from '../ring/ring-fixture.ts';
 
 const OPTIONS: OutOptions = { outAfterMs: 600_000, outWatchMs: 10_000 };
-const LONG: DownMember = { downForMs: 600_000, watchedForMs: 10_000 };
+const LONG_OUTAGE: DownMember = { downForMs: 600_000, watchedForMs: 10_000 };
 
-function founded(zones: readonly string[], replicas = 3): Layout {
+function bootstrapLayout(zones: readonly string[], replicas = 3): Layout {
   return foundingLayout({
     clusterId: nodeIdOf('cluster') as unknown as Layout['clusterId'],
     keyBits: 16,
@@ -30,66 +30,76 @@ function founded(zones: readonly string[], replicas = 3): Layout {
   });
 }
 
-const ring = (count: number, replicas = 3): Layout =>
-  founded(
+const createLayout = (count: number, replicas = 3): Layout =>
+  bootstrapLayout(
     Array.from({ length: count }, () => ''),
     replicas,
   );
 const member = (i: number): NodeId => id(`n${i}:1`);
 
-function down(members: readonly number[], how: DownMember = LONG, alsoNotUp: readonly number[] = []): OutSituation {
+function withDown(
+  members: readonly number[],
+  outage: DownMember = LONG_OUTAGE,
+  alsoNotUp: readonly number[] = [],
+): OutSituation {
   return {
     notUp: new Set([...members, ...alsoNotUp].map(member)),
-    down: new Map(members.map((i) => [member(i), how])),
+    down: new Map(members.map((i) => [member(i), outage])),
   };
 }
 
-const due = (layout: Layout, situation: OutSituation, options = OPTIONS): number =>
+const countDue = (layout: Layout, situation: OutSituation, options = OPTIONS): number =>
   membersDue(layout, situation, options).size;
-const reason = (layout: Layout, situation: OutSituation, options = OPTIONS): string => {
-  const [verdict] = outVerdicts(layout, situation, options).values();
-  return verdict?.kind === 'blocked' ? railInWords(verdict.reason) : (verdict?.kind ?? 'no verdict');
+const getBlockReason = (layout: Layout, situation: OutSituation, options = OPTIONS): string => {
+  const [decision] = outVerdicts(layout, situation, options).values();
+  return decision?.kind === 'blocked' ? railInWords(decision.reason) : (decision?.kind ?? 'no decision');
 };
 
-describe('a member that is down', () => {
-  test('is taken out when it has been down for outAfter, and this node watched the end of it', () => {
-    expect(membersDue(ring(4), down([1]), OPTIONS)).toEqual(new Set([member(1)]));
+describe('automatic removal of a down member', () => {
+  test('is due after outAfterMs of downtime and outWatchMs of local observation', () => {
+    expect(membersDue(createLayout(4), withDown([1]), OPTIONS)).toEqual(new Set([member(1)]));
     expect(
-      outVerdicts(ring(4), down([1], { downForMs: 599_000, watchedForMs: 30_000 }), OPTIONS).get(member(1)),
+      outVerdicts(createLayout(4), withDown([1], { downForMs: 599_000, watchedForMs: 30_000 }), OPTIONS).get(member(1)),
     ).toEqual({ kind: 'scheduled', leftMs: 1_000 });
-    expect(outVerdicts(ring(4), down([1], { downForMs: 9e9, watchedForMs: 1_000 }), OPTIONS).get(member(1))).toEqual({
+    expect(
+      outVerdicts(createLayout(4), withDown([1], { downForMs: 9e9, watchedForMs: 1_000 }), OPTIONS).get(member(1)),
+    ).toEqual({
       kind: 'scheduled',
       leftMs: 9_000,
     });
   });
 
-  test('stays where n others are not there to take over its copies', () => {
-    expect(reason(ring(3), down([1]))).toBe('only 3 members: no spare node can replace it');
-    expect(reason(ring(2), down([1]))).toBe('only 2 members: no spare node can replace it');
-    expect(reason(ring(6, 5), down([1], LONG, [2]))).toBe('only 4 of 6 members are up and 5 are needed to replace it');
-    expect(due(ring(6, 5), down([1]))).toBe(1);
+  test('is blocked if fewer members are up than the replication factor', () => {
+    expect(getBlockReason(createLayout(3), withDown([1]))).toBe('only 3 members: no spare node can replace it');
+    expect(getBlockReason(createLayout(2), withDown([1]))).toBe('only 2 members: no spare node can replace it');
+    expect(getBlockReason(createLayout(6, 5), withDown([1], LONG_OUTAGE, [2]))).toBe(
+      'only 4 of 6 members are up and 5 are needed to replace it',
+    );
+    expect(countDue(createLayout(6, 5), withDown([1]))).toBe(1);
   });
 
-  test('stays when more than a quarter are not up, restarting and suspected ones counted', () => {
-    expect(due(ring(8), down([1, 2]))).toBe(2);
-    expect(reason(ring(8), down([1, 2, 3]))).toContain('3 of 8 members are down');
-    expect(due(ring(7), down([1, 2]))).toBe(0);
-    expect(reason(ring(7), down([1], LONG, [2]))).toContain('too many for automatic removal');
+  test('is blocked if over a quarter of the members are down, restarting or suspected', () => {
+    expect(countDue(createLayout(8), withDown([1, 2]))).toBe(2);
+    expect(getBlockReason(createLayout(8), withDown([1, 2, 3]))).toContain('3 of 8 members are down');
+    expect(countDue(createLayout(7), withDown([1, 2]))).toBe(0);
+    expect(getBlockReason(createLayout(7), withDown([1], LONG_OUTAGE, [2]))).toContain(
+      'too many for automatic removal',
+    );
   });
 
-  test('stays with its whole zone of two or more, and goes when it was alone there', () => {
-    const zones = founded(['a', 'a', 'b', 'b', 'c', 'c', 'd', 'd']);
-    expect(reason(zones, down([0, 1]))).toContain('zone a is entirely down');
-    expect(due(zones, down([0, 2]))).toBe(2);
-    expect(due(founded(['a', 'b', 'b', 'c', 'c']), down([0]))).toBe(1);
-    expect(due(founded(['a', 'a', 'a', 'a']), down([0]))).toBe(1);
+  test('is blocked by a whole-zone outage, unless the zone has only one member', () => {
+    const zones = bootstrapLayout(['a', 'a', 'b', 'b', 'c', 'c', 'd', 'd']);
+    expect(getBlockReason(zones, withDown([0, 1]))).toContain('zone a is entirely down');
+    expect(countDue(zones, withDown([0, 2]))).toBe(2);
+    expect(countDue(bootstrapLayout(['a', 'b', 'b', 'c', 'c']), withDown([0]))).toBe(1);
+    expect(countDue(bootstrapLayout(['a', 'a', 'a', 'a']), withDown([0]))).toBe(1);
   });
 
-  test('stays for ever when that is switched off', () => {
-    expect(reason(ring(5), down([1]), { ...OPTIONS, outAfterMs: null })).toContain('--out-after 0');
+  test('is blocked when disabled', () => {
+    expect(getBlockReason(createLayout(5), withDown([1]), { ...OPTIONS, outAfterMs: null })).toContain('--out-after 0');
   });
 
-  test('is never taken out beyond the rails, whoever is down (property)', () => {
+  test('never violates a safety check for any set of down members (property)', () => {
     const arbitrary = fc.record({
       zones: fc.array(fc.constantFrom('a', 'b', 'c', 'd'), { minLength: 1, maxLength: 12 }),
       replicas: fc.integer({ min: 1, max: 5 }),
@@ -97,29 +107,29 @@ describe('a member that is down', () => {
     });
     fc.assert(
       fc.property(arbitrary, ({ zones, replicas, states }) => {
-        const layout = founded(zones, replicas);
+        const layout = bootstrapLayout(zones, replicas);
         const all = zones.map((_zone, i) => i);
         const notUp = all.filter((i) => states[i] !== 'up');
-        const isLong = (i: number): boolean => states[i] === 'long down';
-        const outs = membersDue(
+        const isLongOutage = (i: number): boolean => states[i] === 'long down';
+        const removals = membersDue(
           layout,
           {
             notUp: new Set(notUp.map(member)),
             down: new Map(
               notUp
                 .filter((i) => states[i] !== 'suspect')
-                .map((i) => [member(i), isLong(i) ? LONG : { downForMs: 5_000, watchedForMs: 5_000 }]),
+                .map((i) => [member(i), isLongOutage(i) ? LONG_OUTAGE : { downForMs: 5_000, watchedForMs: 5_000 }]),
             ),
           },
           OPTIONS,
         );
         const up = all.length - notUp.length;
-        if (outs.size > 0) {
+        if (removals.size > 0) {
           expect(up).toBeGreaterThanOrEqual(replicas);
           expect(notUp.length).toBeLessThanOrEqual(Math.max(1, Math.floor(all.length / 4)));
         }
-        for (const i of all.filter((j) => outs.has(member(j)))) {
-          expect(isLong(i)).toBe(true);
+        for (const i of all.filter((j) => removals.has(member(j)))) {
+          expect(isLongOutage(i)).toBe(true);
           const zone = all.filter((j) => zones[j] === zones[i]);
           expect(zone.length === 1 || zone.some((j) => states[j] === 'up')).toBe(true);
         }
@@ -129,8 +139,8 @@ describe('a member that is down', () => {
   });
 });
 
-describe('the move that takes a member out', () => {
-  const layout = ring(5);
+describe('the rebalance that removes a member', () => {
+  const layout = createLayout(5);
   const ids = layout.members.map((m) => m.nodeId);
   const live = new Set(ids.filter((nodeId) => nodeId !== member(1)));
   const situation = {
@@ -145,7 +155,7 @@ describe('the move that takes a member out', () => {
   };
   const options = { abortAfterMs: 10_000, settleMs: 0 };
 
-  test('names it lost, gives its arcs to the survivors, and ends without it', () => {
+  test('marks it lost, reassigns its ranges and drops it from the stable layout', () => {
     const moving = nextLayout(layout, situation, options) as Layout;
     expect(moving.members.find((m) => m.nodeId === member(1))?.state).toBe('lost');
     for (const sets of allReplicaSets(moving)) {
@@ -160,15 +170,15 @@ describe('the move that takes a member out', () => {
     expect(stable.voters).toHaveLength(3);
   });
 
-  test('is a replacement instead when a new nodeId asks for its name', () => {
-    const heir = joinerOf('n1:1', '', id('heir'));
+  test('becomes a replacement if a new node ID joins under the same name', () => {
+    const replacement = joinerOf('n1:1', '', id('heir'));
     const moving = nextLayout(
       layout,
-      { ...situation, joins: [heir], live: new Set([...live, heir.nodeId]) },
+      { ...situation, joins: [replacement], live: new Set([...live, replacement.nodeId]) },
       options,
     ) as Layout;
     expect(moving.members.find((m) => m.nodeId === member(1))?.state).toBe('leaving');
-    expect(moving.members.find((m) => m.nodeId === heir.nodeId)?.tokens).toEqual(
+    expect(moving.members.find((m) => m.nodeId === replacement.nodeId)?.tokens).toEqual(
       layout.members.find((m) => m.nodeId === member(1))?.tokens,
     );
   });

@@ -33,21 +33,25 @@ const voter = (change: Partial<AcceptorState> = {}): AcceptorState => ({
   slot: EMPTY_SLOT,
   ...change,
 });
-const prepare = (ballot = low, carried = layout): ChainRequest => ({ kind: 'prepare', layout: carried, ballot });
+const prepare = (ballot = low, requestLayout = layout): ChainRequest => ({
+  kind: 'prepare',
+  layout: requestLayout,
+  ballot,
+});
 const accept = (ballot = low, value = valueX): ChainRequest => ({ kind: 'accept', layout, ballot, value });
 
-describe('chain acceptor', () => {
-  test('adopts a newer carried layout before it looks at its slot', () => {
+describe('layout acceptor', () => {
+  test('adopts a newer layout from the request before reading its slot', () => {
     const stale = { ...layout, epoch: 3 };
-    const voted = {
+    const staleSlot = {
       promised: chainBallot(stale, 99, c),
       accepted: { ballot: chainBallot(stale, 99, c), value: layout },
     };
-    expect(acceptorStep(voter({ layout: stale, slot: voted }), prepare())).toEqual({ kind: 'adopt', layout });
+    expect(acceptorStep(voter({ layout: stale, slot: staleSlot }), prepare())).toEqual({ kind: 'adopt', layout });
     expect(acceptorStep(voter({ layout: null }), accept())).toEqual({ kind: 'adopt', layout });
   });
 
-  test('answers a carried layout that is older with its own', () => {
+  test('replies with its own layout if the request has an older one', () => {
     const own = { ...layout, epoch: 5 };
     expect(acceptorStep(voter({ layout: own }), prepare())).toEqual({
       kind: 'reply',
@@ -55,14 +59,14 @@ describe('chain acceptor', () => {
     });
   });
 
-  test('has no vote where the layout names it not', () => {
+  test('does not vote unless it is a voter', () => {
     expect(acceptorStep(voter({ self: nodeIdOf('d') }), prepare())).toEqual({
       kind: 'reply',
       reply: { kind: 'layout', layout },
     });
   });
 
-  test('promises only strictly higher ballots and reports what it accepted', () => {
+  test('promises only strictly higher ballots and returns its accepted value', () => {
     const accepted = { ballot: low, value: valueX };
     const state = voter({ slot: { promised: low, accepted } });
     expect(acceptorStep(state, prepare(low))).toEqual({ kind: 'reply', reply: { kind: 'refused', promised: low } });
@@ -73,7 +77,7 @@ describe('chain acceptor', () => {
     });
   });
 
-  test('accepts at or above its promise, and the same again', () => {
+  test('accepts a ballot at or above its promise, idempotently', () => {
     const slot = { promised: low, accepted: { ballot: low, value: valueX } };
     expect(acceptorStep(voter({ slot: { promised: low, accepted: null } }), accept(low))).toEqual({
       kind: 'vote',
@@ -96,13 +100,13 @@ describe('chain acceptor', () => {
   });
 });
 
-/** Feeds replies to a proposer; returns its effects after the first. */
+/** Feeds replies to a proposer and returns the effects that follow the initial PREPARE. */
 function run(
-  wish: Layout | null,
+  proposal: Layout | null,
   replies: readonly (readonly [NodeId, ChainReply])[],
   ballot = high,
 ): { effects: ProposerEffect[]; state: ProposerState } {
-  let { state } = startProposal(layout, ballot, wish);
+  let { state } = startProposal(layout, ballot, proposal);
   const effects: ProposerEffect[] = [];
   for (const [from, reply] of replies) {
     const step = proposerStep(state, from, reply);
@@ -119,8 +123,8 @@ const promised = (accepted: { ballot: typeof low; value: Layout } | null = null)
 });
 const acceptedReply: ChainReply = { kind: 'accepted', ballot: high };
 
-describe('chain proposer', () => {
-  test('prepares at the voters of the carried layout', () => {
+describe('layout proposer', () => {
+  test('sends PREPARE to the voters of the current layout', () => {
     expect(startProposal(layout, high, valueX).effects).toEqual([
       { kind: 'send', to: layout.voters, request: prepare(high) },
     ]);
@@ -141,7 +145,7 @@ describe('chain proposer', () => {
     expect(state.phase).toBe('ended');
   });
 
-  test('takes over the accepted value with the highest ballot, but not as decided', () => {
+  test('proposes the accepted value with the highest ballot without treating it as decided', () => {
     const older = { ballot: chainBallot(layout, 1, c), value: valueX };
     const newer = { ballot: low, value: valueY };
     for (const [first, second] of [
@@ -156,7 +160,7 @@ describe('chain proposer', () => {
     }
   });
 
-  test('keeps to one value when a late promise shows another one', () => {
+  test('keeps its value when a late promise reports a different one', () => {
     const late = promised({ ballot: low, value: valueY });
     const { effects } = run(valueX, [
       [a, promised()],
@@ -171,7 +175,7 @@ describe('chain proposer', () => {
     ]);
   });
 
-  test('a probe brings a half-done round to its end, and stops where there is none', () => {
+  test('a probe completes a partially accepted round and is otherwise idle', () => {
     expect(
       run(null, [
         [a, promised({ ballot: low, value: valueX })],
@@ -186,7 +190,7 @@ describe('chain proposer', () => {
     ).toEqual([{ kind: 'idle' }]);
   });
 
-  test('counts each voter once, voters alone and its own ballot alone', () => {
+  test('ignores duplicate replies, non-voters and replies for other ballots', () => {
     const d = nodeIdOf('d');
     const other: ChainReply = { kind: 'promised', ballot: low, accepted: null };
     expect(
@@ -207,16 +211,16 @@ describe('chain proposer', () => {
     expect(accepts.effects).toHaveLength(1);
   });
 
-  test('ends when a higher ballot was promised or a newer layout is shown', () => {
+  test('stops on a higher promise or a newer layout', () => {
     const higher = chainBallot(layout, 30, c);
-    const refusal: ChainReply = { kind: 'refused', promised: higher };
+    const rejection: ChainReply = { kind: 'refused', promised: higher };
     expect(
       run(valueX, [
-        [a, refusal],
-        [b, refusal],
+        [a, rejection],
+        [b, rejection],
       ]).effects,
     ).toHaveLength(1);
-    expect(run(valueX, [[a, refusal]]).effects).toEqual([{ kind: 'refused', promised: higher }]);
+    expect(run(valueX, [[a, rejection]]).effects).toEqual([{ kind: 'refused', promised: higher }]);
     expect(run(valueX, [[a, { kind: 'refused', promised: high }]]).effects).toEqual([]);
     expect(
       run(valueX, [
@@ -228,24 +232,24 @@ describe('chain proposer', () => {
     expect(run(valueX, [[a, { kind: 'layout', layout }]]).effects).toEqual([]);
   });
 
-  test('works with an acceptor: two rounds, one decision', () => {
+  test('two competing rounds against real acceptors decide one value', () => {
     const slots = new Map([a, b, c].map((id) => [id, EMPTY_SLOT]));
     expect(slots.get(a)?.promised).toEqual(ZERO_BALLOT);
-    const ask = (id: NodeId, request: ChainRequest): ChainReply => {
+    const send = (id: NodeId, request: ChainRequest): ChainReply => {
       const step = acceptorStep({ self: id, layout, slot: slots.get(id) ?? EMPTY_SLOT }, request);
-      if (step.kind === 'adopt') throw new Error('same layout everywhere');
+      if (step.kind === 'adopt') throw new Error('Unexpected layout adoption.');
       if (step.kind === 'vote') slots.set(id, step.slot);
       return step.reply;
     };
-    // The first round reaches a and b, but its ACCEPT only b.
-    for (const id of [a, b]) ask(id, prepare(low));
-    ask(b, accept(low, valueX));
-    const replies = [b, c].map((id) => [id, ask(id, prepare(high))] as const);
+    // The first round's PREPARE reaches a and b, but its ACCEPT reaches only b.
+    for (const id of [a, b]) send(id, prepare(low));
+    send(b, accept(low, valueX));
+    const replies = [b, c].map((id) => [id, send(id, prepare(high))] as const);
     const second = run(valueY, replies);
-    const sent = second.effects[0];
-    if (sent?.kind !== 'send') throw new Error('an accept goes out');
-    const last = run(valueY, [...replies, ...[c, a].map((id) => [id, ask(id, sent.request)] as const)]);
+    const effect = second.effects[0];
+    if (effect?.kind !== 'send') throw new Error('Expected the proposer to send ACCEPT.');
+    const last = run(valueY, [...replies, ...[c, a].map((id) => [id, send(id, effect.request)] as const)]);
     expect(last.effects.at(-1)).toEqual({ kind: 'decided', layout: valueX });
-    expect(ask(b, accept(low, valueX))).toEqual({ kind: 'refused', promised: high });
+    expect(send(b, accept(low, valueX))).toEqual({ kind: 'refused', promised: high });
   });
 });

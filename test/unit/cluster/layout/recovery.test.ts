@@ -1,4 +1,4 @@
-/** The layout that a recovery makes, what it says it costs, and which layouts follow which. */
+/** Forced recovery: the resulting layout, the data loss estimate and layout ancestry. */
 import { describe, expect, test } from '@jest/globals';
 import { fc } from '../../../support/property-testing.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
@@ -22,7 +22,7 @@ import { joinerOf, nodeIdOf, randomIdOf as id } from '../ring/ring-fixture.ts';
 const RECORD: RecoveryRecord = { epoch: 1_000_001, fromEpoch: 1, atMs: 5, by: 'n0:1', lost: ['n1:1'] };
 const OPTIONS = { abortAfterMs: 10_000, settleMs: 0 };
 
-function ring(count: number, replicas: number): Layout {
+function createLayout(count: number, replicas: number): Layout {
   return foundingLayout({
     clusterId: nodeIdOf('cluster') as unknown as Layout['clusterId'],
     keyBits: 16,
@@ -41,22 +41,22 @@ const cases = fc
     lost: fc.uniqueArray(fc.nat(9), { minLength: 1, maxLength: 9 }),
   })
   .map(({ count, replicas, lost }) => ({
-    layout: ring(count, replicas),
+    layout: createLayout(count, replicas),
     gone: members(...lost.filter((i) => i < count).slice(0, count - 1)),
   }));
 
-/** Everybody that is left is up, has the layout and has caught up everything. */
-function settled(layout: Layout, gone: ReadonlySet<NodeId>, layoutAgeMs = 0): Layout | null {
-  const left = layout.members.map((member) => member.nodeId).filter((nodeId) => !gone.has(nodeId));
-  const caught = new Map(left.map((nodeId) => [nodeId, new Set(layout.arcs.map((arc) => arc.end))]));
+/** Returns the next layout once all survivors are up, have this layout and have caught up. */
+function completeRebalance(layout: Layout, lostIds: ReadonlySet<NodeId>, layoutAgeMs = 0): Layout | null {
+  const survivors = layout.members.map((member) => member.nodeId).filter((nodeId) => !lostIds.has(nodeId));
+  const caught = new Map(survivors.map((nodeId) => [nodeId, new Set(layout.arcs.map((arc) => arc.end))]));
   return nextLayout(
     layout,
     {
       joins: [],
       leaves: new Set(),
       outs: new Set(),
-      live: new Set(left),
-      seen: new Map(left.map((nodeId) => [nodeId, layout.epoch])),
+      live: new Set(survivors),
+      seen: new Map(survivors.map((nodeId) => [nodeId, layout.epoch])),
       caught,
       layoutAgeMs,
       caughtForMs: 0,
@@ -65,29 +65,29 @@ function settled(layout: Layout, gone: ReadonlySet<NodeId>, layoutAgeMs = 0): La
   );
 }
 
-describe('the layout of a recovery', () => {
-  test('reads every record that a survivor holds, and gives each arc its copies among the survivors (property)', () => {
+describe('a recovery layout', () => {
+  test('reads every surviving replica and places each range on survivors only (property)', () => {
     fc.assert(
-      fc.property(cases, ({ layout, gone }) => {
-        const recovered = recoveredLayout(layout, gone, RECORD);
-        const isLeft = (nodeId: NodeId): boolean => !gone.has(nodeId);
-        const leftCount = layout.members.filter((member) => isLeft(member.nodeId)).length;
+      fc.property(cases, ({ layout, gone: lostIds }) => {
+        const recovered = recoveredLayout(layout, lostIds, RECORD);
+        const isSurvivor = (nodeId: NodeId): boolean => !lostIds.has(nodeId);
+        const survivorCount = layout.members.filter((member) => isSurvivor(member.nodeId)).length;
         for (const { end } of [...layout.arcs, ...recovered.arcs]) {
           const sets = replicaSets(recovered, end);
           const before = replicaSets(layout, sets.end).old;
-          const left = before.filter(isLeft);
-          expect(sets.new.every(isLeft)).toBe(true);
-          expect(sets.new).toHaveLength(Math.min(layout.replicas, leftCount));
+          const survivors = before.filter(isSurvivor);
+          expect(sets.new.every(isSurvivor)).toBe(true);
+          expect(sets.new).toHaveLength(Math.min(layout.replicas, survivorCount));
           const majority = Math.floor(sets.old.length / 2) + 1;
-          const answering = sets.old.filter(isLeft);
-          // The move can end: those that are left are a majority of old.
-          expect(answering.length).toBeGreaterThanOrEqual(majority);
-          if (isMajority(before, isLeft)) expect(sets.old).toEqual(before);
+          const responders = sets.old.filter(isSurvivor);
+          // The survivors are a quorum of `old`, so the rebalance can complete.
+          expect(responders.length).toBeGreaterThanOrEqual(majority);
+          if (isMajority(before, isSurvivor)) expect(sets.old).toEqual(before);
           else {
-            // No majority leaves out anyone: any one of them may hold the only copy of a record.
-            expect(answering.length).toBe(left.length === 0 ? leftCount : left.length);
-            for (const nodeId of left) expect(answering).toContain(nodeId);
-            if (left.length > 0) expect(answering.length).toBe(majority);
+            // Every quorum must include every survivor, since any of them may hold the only replica of a record.
+            expect(responders.length).toBe(survivors.length === 0 ? survivorCount : survivors.length);
+            for (const nodeId of survivors) expect(responders).toContain(nodeId);
+            if (survivors.length > 0) expect(responders.length).toBe(majority);
           }
         }
       }),
@@ -95,21 +95,21 @@ describe('the layout of a recovery', () => {
     );
   });
 
-  test('ends in a stable ring of the survivors, and is never given up (property)', () => {
+  test('is never aborted and leads to a stable layout of the survivors (property)', () => {
     fc.assert(
-      fc.property(cases, ({ layout, gone }) => {
-        const recovered = recoveredLayout(layout, gone, RECORD);
-        expect(readLayout(new BinaryReader(Buffer.from(written(recovered))))).toEqual(recovered);
-        const stable = settled(recovered, gone);
+      fc.property(cases, ({ layout, gone: lostIds }) => {
+        const recovered = recoveredLayout(layout, lostIds, RECORD);
+        expect(readLayout(new BinaryReader(Buffer.from(encodeLayout(recovered))))).toEqual(recovered);
+        const stable = completeRebalance(recovered, lostIds);
         expect(stable?.members.map((member) => member.nodeId)).toEqual(
-          layout.members.map((member) => member.nodeId).filter((nodeId) => !gone.has(nodeId)),
+          layout.members.map((member) => member.nodeId).filter((nodeId) => !lostIds.has(nodeId)),
         );
         expect(stable).toMatchObject({ phase: 'stable', epoch: RECORD.epoch + 1, recoveries: [RECORD] });
-        const everybody = new Set(layout.members.map((member) => member.nodeId));
+        const allIds = new Set(layout.members.map((member) => member.nodeId));
         expect(
-          settled(
+          completeRebalance(
             { ...recovered, arcs: recovered.arcs.map((arc) => ({ ...arc, new: [...arc.new] })) },
-            everybody,
+            allIds,
             60_000,
           ),
         ).toBeNull();
@@ -118,35 +118,35 @@ describe('the layout of a recovery', () => {
     );
   });
 
-  test('discards nothing that a replica of the arc holds, and nothing at all where no replica is left', () => {
-    const layout = ring(6, 3);
-    const gone = members(1, 2, 3, 4);
-    const recovered = recoveredLayout(layout, gone, RECORD);
+  test('discards nothing from existing replicas or from ranges with no surviving replica', () => {
+    const layout = createLayout(6, 3);
+    const lostIds = members(1, 2, 3, 4);
+    const recovered = recoveredLayout(layout, lostIds, RECORD);
     for (const self of members(0, 5)) {
       const { discards } = adoption(layout, recovered, self);
       for (const arc of discards) {
         const { old } = replicaSets(layout, arc.to);
         expect(old).not.toContain(self);
-        expect(old.some((nodeId) => !gone.has(nodeId))).toBe(true);
+        expect(old.some((nodeId) => !lostIds.has(nodeId))).toBe(true);
       }
     }
   });
 
-  test('discards what a survivor has of an earlier time where it was no replica', () => {
-    const layout = ring(6, 3);
+  test("discards a survivor's stale data in ranges for which it was not a replica", () => {
+    const layout = createLayout(6, 3);
     const recovered = recoveredLayout(layout, members(1), RECORD);
-    let comes = 0;
+    let newReplicaCount = 0;
     for (const { end, new: next, since } of recovered.arcs) {
       for (const nodeId of next.filter((other) => !replicaSets(layout, end).old.includes(other))) {
-        comes++;
+        newReplicaCount++;
         expect(since.get(nodeId)).toBe(RECORD.epoch);
       }
     }
-    expect(comes).toBeGreaterThan(0);
+    expect(newReplicaCount).toBeGreaterThan(0);
   });
 
-  test('that a second recovery starts from keeps what the first one was reading', () => {
-    const layout = ring(5, 3);
+  test('keeps the source replicas of an unfinished earlier recovery', () => {
+    const layout = createLayout(5, 3);
     const first = recoveredLayout(layout, members(3, 4), RECORD);
     const second = recoveredLayout(first, members(2, 3, 4), {
       ...RECORD,
@@ -161,40 +161,43 @@ describe('the layout of a recovery', () => {
   });
 });
 
-describe('the cost of a recovery', () => {
-  test("is none, and it isn't needed, while voters and arcs have a majority (property)", () => {
+describe('recovery assessment', () => {
+  test('reports no need and no data loss while the voters and all ranges have a quorum (property)', () => {
     fc.assert(
-      fc.property(cases, ({ layout, gone }) => {
-        const isLeft = (nodeId: NodeId): boolean => !gone.has(nodeId);
-        const lives =
-          isMajority(layout.voters, isLeft) && allReplicaSets(layout).every((sets) => isMajority(sets.old, isLeft));
-        const { isNeeded, lostShare, doubtfulShare, startInstead } = assessRecovery(layout, gone);
-        expect(isNeeded).toBe(!lives);
-        if (lives) expect([lostShare, doubtfulShare, startInstead.length]).toEqual([0, 0, 0]);
+      fc.property(cases, ({ layout, gone: lostIds }) => {
+        const isSurvivor = (nodeId: NodeId): boolean => !lostIds.has(nodeId);
+        const hasQuorum =
+          isMajority(layout.voters, isSurvivor) &&
+          allReplicaSets(layout).every((sets) => isMajority(sets.old, isSurvivor));
+        const { isNeeded, lostShare, doubtfulShare, startInstead } = assessRecovery(layout, lostIds);
+        expect(isNeeded).toBe(!hasQuorum);
+        if (hasQuorum) expect([lostShare, doubtfulShare, startInstead.length]).toEqual([0, 0, 0]);
         expect(lostShare + doubtfulShare).toBeLessThan(1.000_001);
-        const back = new Set([...gone].filter((nodeId) => !startInstead.includes(nodeId)));
-        expect(assessRecovery(layout, back).isNeeded).toBe(false);
+        const stillLost = new Set([...lostIds].filter((nodeId) => !startInstead.includes(nodeId)));
+        expect(assessRecovery(layout, stillLost).isNeeded).toBe(false);
       }),
       { numRuns: 300 },
     );
   });
 
-  test('is told in words', () => {
-    expect(costInWords(ring(3, 3), members(1, 2))).toMatch(
+  test('describes the expected data loss', () => {
+    expect(costInWords(createLayout(3, 3), members(1, 2))).toMatch(
       /^Members to remove permanently: n1:1, n2:1\. Only a minority of replicas survives for 100\.0 % /,
     );
-    expect(costInWords(ring(3, 3), members(1, 2))).toMatch(
+    expect(costInWords(createLayout(3, 3), members(1, 2))).toMatch(
       / To avoid data loss, start n[12]:1 with its disk instead\.$/,
     );
-    const thin = ring(2, 1);
-    const other = new Set(thin.members.map(({ nodeId }) => nodeId).filter((nodeId) => !thin.voters.includes(nodeId)));
-    expect(costInWords(thin, other)).toMatch(
+    const unreplicated = createLayout(2, 1);
+    const other = new Set(
+      unreplicated.members.map(({ nodeId }) => nodeId).filter((nodeId) => !unreplicated.voters.includes(nodeId)),
+    );
+    expect(costInWords(unreplicated, other)).toMatch(
       new RegExp(
         /^Members to remove permanently: n\d:1\. No replica survives for \d+\.\d+ % of the key space; /.source +
           /those objects are lost\. To avoid/.source,
       ),
     );
-    const layout = ring(7, 7);
+    const layout = createLayout(7, 7);
     const text = costInWords(layout, new Set(layout.voters.slice(0, 3)));
     expect(text).toMatch(
       / No object is lost: every token range has a majority of its replicas\. The voters have no majority, /,
@@ -202,10 +205,10 @@ describe('the cost of a recovery', () => {
   });
 });
 
-describe('a ring', () => {
-  const layout = ring(3, 3);
+describe('cluster availability', () => {
+  const layout = createLayout(3, 3);
 
-  test('lives without some members while others have a majority of old and of new somewhere', () => {
+  test('survives without some members if the others have a quorum of `old` and `new` for some range', () => {
     const moving: Layout = {
       ...layout,
       phase: 'moving',
@@ -217,52 +220,54 @@ describe('a ring', () => {
     expect(servesWithout(moving, members(0, 2), members(0))).toBe(false);
   });
 
-  test('in a move that can be given up needs no majority of new; in the move of a recovery it does', () => {
+  test('needs a quorum of `new` only during a recovery, which cannot be aborted', () => {
     const moving: Layout = {
       ...layout,
       epoch: RECORD.epoch,
       phase: 'moving',
       arcs: layout.arcs.map((arc) => ({ ...arc, new: [...members(2)] })),
     };
-    const gone = new Set([...members(2)].filter((nodeId) => !isMajority(layout.voters, (voter) => voter === nodeId)));
-    expect(assessRecovery(moving, gone).isNeeded).toBe(false);
-    expect(assessRecovery({ ...moving, recoveries: [RECORD] }, gone).isNeeded).toBe(true);
+    const lostIds = new Set(
+      [...members(2)].filter((nodeId) => !isMajority(layout.voters, (voter) => voter === nodeId)),
+    );
+    expect(assessRecovery(moving, lostIds).isNeeded).toBe(false);
+    expect(assessRecovery({ ...moving, recoveries: [RECORD] }, lostIds).isNeeded).toBe(true);
     expect(assessRecovery({ ...moving, recoveries: [RECORD] }, new Set()).isNeeded).toBe(false);
   });
 });
 
-describe('a layout', () => {
-  const base: Layout = { ...ring(3, 3), epoch: 9 };
-  const at = (epoch: number, ...recoveries: readonly RecoveryRecord[]): Layout => ({ ...base, epoch, recoveries });
-  const one: RecoveryRecord = { ...RECORD, fromEpoch: 9, epoch: 100 };
+describe('layout ancestry', () => {
+  const base: Layout = { ...createLayout(3, 3), epoch: 9 };
+  const atEpoch = (epoch: number, ...recoveries: readonly RecoveryRecord[]): Layout => ({ ...base, epoch, recoveries });
+  const firstRecovery: RecoveryRecord = { ...RECORD, fromEpoch: 9, epoch: 100 };
   const other: RecoveryRecord = { ...RECORD, fromEpoch: 9, epoch: 200, by: 'n2:1' };
 
-  test('follows another by votes, or by a recovery that began at its epoch or later', () => {
-    expect(descentOf(at(10), base)).toBe('follows');
+  test('a layout descends from another by consensus, or by a recovery from that epoch or later', () => {
+    expect(descentOf(atEpoch(10), base)).toBe('follows');
     expect(descentOf(base, base)).toBe('older');
-    expect(descentOf(at(8), base)).toBe('older');
-    expect(descentOf(at(101, one), base)).toBe('recovered');
-    expect(descentOf(at(101, one), at(3))).toBe('recovered');
-    expect(descentOf(at(3), at(101, one))).toBe('older');
-    expect(descentOf(base, at(101, one))).toBe('older');
-    expect(descentOf(at(101, one), at(100, one))).toBe('follows');
+    expect(descentOf(atEpoch(8), base)).toBe('older');
+    expect(descentOf(atEpoch(101, firstRecovery), base)).toBe('recovered');
+    expect(descentOf(atEpoch(101, firstRecovery), atEpoch(3))).toBe('recovered');
+    expect(descentOf(atEpoch(3), atEpoch(101, firstRecovery))).toBe('older');
+    expect(descentOf(base, atEpoch(101, firstRecovery))).toBe('older');
+    expect(descentOf(atEpoch(101, firstRecovery), atEpoch(100, firstRecovery))).toBe('follows');
     expect(descentOf({ ...base, clusterId: nodeIdOf('another') as unknown as Layout['clusterId'] }, base)).toBe(
       'foreign',
     );
   });
 
-  test('is forked from one that went on without the recovery, or was recovered by itself', () => {
-    expect(descentOf(at(101, one), at(10))).toBe('forked');
-    expect(descentOf(at(10), at(101, one))).toBe('forked');
-    expect(descentOf(at(201, other), at(101, one))).toBe('forked');
-    expect(descentOf(at(101, one), at(201, other))).toBe('forked');
+  test('layouts are forked if one advanced without the recovery or was recovered separately', () => {
+    expect(descentOf(atEpoch(101, firstRecovery), atEpoch(10))).toBe('forked');
+    expect(descentOf(atEpoch(10), atEpoch(101, firstRecovery))).toBe('forked');
+    expect(descentOf(atEpoch(201, other), atEpoch(101, firstRecovery))).toBe('forked');
+    expect(descentOf(atEpoch(101, firstRecovery), atEpoch(201, other))).toBe('forked');
     for (const change of [{ epoch: 99 }, { fromEpoch: 8 }, { by: 'n2:1' }, { atMs: 6 }]) {
-      expect(descentOf(at(201, { ...one, ...change }), at(101, one))).toBe('forked');
+      expect(descentOf(atEpoch(201, { ...firstRecovery, ...change }), atEpoch(101, firstRecovery))).toBe('forked');
     }
   });
 });
 
-function written(layout: Layout): Uint8Array {
+function encodeLayout(layout: Layout): Uint8Array {
   const writer = new BinaryWriter();
   writeLayout(writer, layout);
   return writer.finish();

@@ -10,13 +10,13 @@ describe('local health', () => {
     health = new LocalHealth({ periodMs: 500 });
   });
 
-  test('lateness up to half a period is nothing', () => {
+  test('ignores a timer delay of up to half a period', () => {
     expect(health.ranLate(250, at(300))).toBe(false);
     expect(health.awareness).toBe(0);
     expect(health.timeoutFactor).toBe(1);
   });
 
-  test('running later discards the round, raises awareness and forbids accusations for a period', () => {
+  test('a longer delay discards the round, raises awareness and suppresses suspicion for one period', () => {
     expect(health.ranLate(1550, at(1600))).toBe(true);
     expect(health.awareness).toBe(4);
     expect(health.timeoutFactor).toBe(5);
@@ -24,20 +24,20 @@ describe('local health', () => {
     expect(health.mayAccuse(at(2100))).toBe(true);
   });
 
-  test('awareness ends at eight and its factor too', () => {
+  test('awareness and the timeout factor are capped at 8', () => {
     health.ranLate(59_950, at(60_000));
     expect(health.awareness).toBe(8);
     expect(health.timeoutFactor).toBe(8);
   });
 
-  test('each period on time lowers it by one', () => {
+  test('each on-time period lowers awareness by 1', () => {
     health.ranLate(950, at(1000));
     expect(health.awareness).toBe(2);
     for (let ms = 1050; ms <= 2000; ms += 50) health.ranLate(0, at(ms));
     expect(health.awareness).toBe(0);
   });
 
-  test('a wrong accusation raises it by one', () => {
+  test('being falsely suspected raises awareness by 1', () => {
     health.ranLate(900, at(10));
     expect(health.awareness).toBe(2);
     health.wasAccused();

@@ -14,7 +14,7 @@ describe('ping detector', () => {
     detector.watch([a, b]);
   });
 
-  /** Pings `a` in `count` periods from `fromMs`, unanswered; returns the probe rounds started. */
+  /** Simulates `count` missed pings to `a`, one per period from `fromMs`. Returns the indirect probe rounds started. */
   function miss(count: number, fromMs = 0): (number | null)[] {
     return Array.from({ length: count }, (_, i) => {
       const sentAt = at(fromMs + 500 * i);
@@ -23,14 +23,14 @@ describe('ping detector', () => {
     });
   }
 
-  test('pings each watched node once a period, and not again while a ping is out', () => {
+  test('pings each monitored node once per period, with at most one ping in flight', () => {
     expect(detector.takeDue(at(0))).toEqual([a, b]);
     detector.answered(a);
     expect(detector.takeDue(at(400))).toEqual([]);
     expect(detector.takeDue(at(500))).toEqual([a]);
   });
 
-  test('pings those that are half due along with one that is due, and says when that is', () => {
+  test('batches half-due pings with a due one and reports the next due time', () => {
     detector.watch([a]);
     expect(detector.takeDue(at(0))).toEqual([a]);
     detector.watch([a, b]);
@@ -46,7 +46,7 @@ describe('ping detector', () => {
     expect(detector.takeDue(at(990))).toEqual([]);
   });
 
-  test('forgets what the last life of a node missed, and the ping that was under way to it', () => {
+  test('discards misses and in-flight pings from before a node restarted', () => {
     miss(4);
     expect(detector.verdict(a)).toBe('unconfirmed');
     expect(detector.takeDue(at(2000))).toContain(a);
@@ -57,13 +57,13 @@ describe('ping detector', () => {
     expect(detector.verdict(a)).toBe('up');
   });
 
-  test('a node that refutes is avoided until it answers, and accused only when nobody reaches it now', () => {
+  test('after a refutation, a node stays unconfirmed until it replies or a new indirect probe fails', () => {
     const [, before] = miss(3);
     detector.probed(a, before ?? 0, false);
     expect(detector.verdict(a)).toBe('unresponsive');
     detector.refuted(a);
     expect(detector.verdict(a)).toBe('unconfirmed');
-    // What others tried before it refuted says nothing either.
+    // Indirect probes that started before the refutation are ignored.
     detector.probed(a, before ?? 0, false);
     expect(detector.verdict(a)).toBe('unconfirmed');
     const [, after] = miss(2, 1_500);
@@ -71,7 +71,7 @@ describe('ping detector', () => {
     expect(detector.verdict(a)).toBe('unresponsive');
   });
 
-  test('a node that refutes stays one to whom only the link is bad, and one that answers stays up', () => {
+  test('a refutation does not change the link-bad or up status', () => {
     const [, round] = miss(3);
     detector.probed(a, round ?? 0, true);
     detector.refuted(a);
@@ -81,7 +81,7 @@ describe('ping detector', () => {
     expect(detector.verdict(a)).toBe('up');
   });
 
-  test('two misses leave a node up, the third makes it down', () => {
+  test('a node stays up after two misses and becomes unconfirmed on the third', () => {
     miss(2);
     expect(detector.verdict(a)).toBe('up');
     miss(1, 1000);
@@ -89,7 +89,7 @@ describe('ping detector', () => {
     expect(detector.verdict(b)).toBe('up');
   });
 
-  test('an answer between forgets the misses', () => {
+  test('a reply resets the miss count', () => {
     miss(2);
     detector.takeDue(at(1000));
     detector.answered(a);
@@ -97,11 +97,11 @@ describe('ping detector', () => {
     expect(detector.verdict(a)).toBe('up');
   });
 
-  test('probes start after the second miss and again after three more', () => {
+  test('indirect probes start after the second miss and repeat every three misses', () => {
     expect(miss(5)).toEqual([null, 1, null, null, 2]);
   });
 
-  test('a node that others reach has a bad link only; one that nobody reaches is silent', () => {
+  test('a node is link-bad if an indirect probe succeeds and silent if it fails', () => {
     miss(3);
     detector.probed(a, 1, true);
     expect(detector.verdict(a)).toBe('link-bad');
@@ -111,20 +111,20 @@ describe('ping detector', () => {
     expect(detector.verdict(a)).toBe('unresponsive');
   });
 
-  test("an answer of an older probe round doesn't count", () => {
+  test('ignores the result of an earlier probe round', () => {
     miss(5);
     detector.probed(a, 1, true);
     expect(detector.verdict(a)).toBe('unconfirmed');
   });
 
-  test('an answer brings any node back', () => {
+  test('a reply marks a silent node up', () => {
     miss(3);
     detector.probed(a, 1, false);
     detector.answered(a);
     expect(detector.verdict(a)).toBe('up');
   });
 
-  test('pings that this node overslept say nothing', () => {
+  test('ignores pings missed during a local stall', () => {
     miss(2);
     detector.takeDue(at(1000));
     detector.stalled(at(3000));
@@ -134,7 +134,7 @@ describe('ping detector', () => {
     expect(detector.verdict(a)).toBe('unconfirmed');
   });
 
-  test('what is known of a node stays when the watched nodes change round it', () => {
+  test("keeps a node's state for as long as it is monitored", () => {
     miss(3);
     detector.watch([a]);
     expect(detector.verdict(a)).not.toBe('up');

@@ -1,4 +1,4 @@
-/** Members that stay down are taken out by the others, and only then; in small rings under a virtual clock. */
+/** Automatic removal of down members in small clusters, on a virtual clock. */
 import { describe, expect, test } from '@jest/globals';
 import type { MembershipEvent } from '../../../../src/cluster/membership/membership-event.ts';
 import { MembershipRing } from '../../../simulation/harness/membership/membership-ring.ts';
@@ -22,112 +22,112 @@ const join = (seeds: readonly string[]): MembershipEvent => ({
   timeoutMs: null,
 });
 
-function ringOf(...names: readonly string[]): MembershipRing {
-  const ring = new MembershipRing(1, options);
+function createCluster(...names: readonly string[]): MembershipRing {
+  const cluster = new MembershipRing(1, options);
   names.forEach((name, i) => {
-    ring.start(name, i === 0 ? { kind: 'bootstrap' } : join([names[0] as string]));
-    ring.run(ring.nowMs + 3000, () => ring.node(name).outcome.joined);
+    cluster.start(name, i === 0 ? { kind: 'bootstrap' } : join([names[0] as string]));
+    cluster.run(cluster.nowMs + 3000, () => cluster.node(name).outcome.joined);
   });
-  ring.run(ring.nowMs + 5000);
-  return ring;
+  cluster.run(cluster.nowMs + 5000);
+  return cluster;
 }
 
-const membersAt = (ring: MembershipRing, name: string): readonly string[] =>
-  (ring.machine(name).clusterView()?.layout.members ?? []).map((m) => m.name).sort();
-const isOutAt = (ring: MembershipRing, name: string, who: string): boolean =>
-  !membersAt(ring, name).includes(who) && ring.machine(name).clusterView()?.layout.phase === 'stable';
+const listMembers = (cluster: MembershipRing, name: string): readonly string[] =>
+  (cluster.machine(name).clusterView()?.layout.members ?? []).map((m) => m.name).sort();
+const isRemoved = (cluster: MembershipRing, name: string, target: string): boolean =>
+  !listMembers(cluster, name).includes(target) && cluster.machine(name).clusterView()?.layout.phase === 'stable';
 
-/** Milliseconds until `who` is out as `at` sees it; null: not within `msMax`. */
-function outTime(ring: MembershipRing, at: string, who: string, msMax: number): number | null {
-  const startMs = ring.nowMs;
-  return ring.run(startMs + msMax, () => isOutAt(ring, at, who)) ? ring.nowMs - startMs : null;
+/** Returns the milliseconds until `observer` sees `target` removed, or null on timeout. */
+function measureRemovalMs(cluster: MembershipRing, observer: string, target: string, timeoutMs: number): number | null {
+  const startMs = cluster.nowMs;
+  return cluster.run(startMs + timeoutMs, () => isRemoved(cluster, observer, target)) ? cluster.nowMs - startMs : null;
 }
 
 describe('a member that stays down', () => {
-  test('is out after outAfter and the time it takes to be sure of its failure, not earlier', () => {
-    const ring = ringOf(a, b, c, d);
-    ring.crash(c);
-    const tookMs = outTime(ring, a, c, 60_000) ?? 0;
-    expect(tookMs).toBeGreaterThan(OUT_AFTER_MS);
-    expect(tookMs).toBeLessThan(OUT_AFTER_MS + 10_000);
-    expect(ring.run(ring.nowMs + 2_000, () => ring.wrongPointers([a, b, d]).length === 0)).toBe(true);
+  test('is removed after the failure detection time plus outAfterMs', () => {
+    const cluster = createCluster(a, b, c, d);
+    cluster.crash(c);
+    const elapsedMs = measureRemovalMs(cluster, a, c, 60_000) ?? 0;
+    expect(elapsedMs).toBeGreaterThan(OUT_AFTER_MS);
+    expect(elapsedMs).toBeLessThan(OUT_AFTER_MS + 10_000);
+    expect(cluster.run(cluster.nowMs + 2_000, () => cluster.wrongPointers([a, b, d]).length === 0)).toBe(true);
   });
 
-  test('stays a member of a ring of three, which says why', () => {
-    const ring = ringOf(a, b, c);
-    const { nodeId } = ring.node(c).disk;
-    ring.crash(c);
-    expect(outTime(ring, a, c, 120_000)).toBeNull();
-    expect(ring.machine(a).downMembers.get(nodeId)).toMatchObject({
+  test('is kept in a three-node cluster, which reports the reason', () => {
+    const cluster = createCluster(a, b, c);
+    const { nodeId } = cluster.node(c).disk;
+    cluster.crash(c);
+    expect(measureRemovalMs(cluster, a, c, 120_000)).toBeNull();
+    expect(cluster.machine(a).downMembers.get(nodeId)).toMatchObject({
       verdict: { kind: 'blocked', reason: { kind: 'no-spare-node', up: 2, members: 3 } },
     });
   });
 
-  test('that comes back now and then begins anew each time', () => {
-    const ring = ringOf(a, b, c, d);
-    for (let spell = 0; spell < 4; spell++) {
-      ring.crash(c);
-      expect(outTime(ring, a, c, 25_000)).toBeNull();
-      ring.start(c, join([a]));
-      ring.run(ring.nowMs + 3000);
+  test('restarts its removal timer each time it returns', () => {
+    const cluster = createCluster(a, b, c, d);
+    for (let outage = 0; outage < 4; outage++) {
+      cluster.crash(c);
+      expect(measureRemovalMs(cluster, a, c, 25_000)).toBeNull();
+      cluster.start(c, join([a]));
+      cluster.run(cluster.nowMs + 3000);
     }
-    expect(ring.wrongPointers([a, b, c, d])).toEqual([]);
+    expect(cluster.wrongPointers([a, b, c, d])).toEqual([]);
   });
 
-  test('is counted on by a steward that was restarted meanwhile, which first looks for itself', () => {
-    const ring = ringOf(a, b, c, d, e);
+  test('keeps its downtime across a layout leader restart, but is observed again before removal', () => {
+    const cluster = createCluster(a, b, c, d, e);
     const victim = NAMES.find(
-      (name) => !ring.machine(a).clusterView()?.layout.voters.includes(ring.node(name).disk.nodeId),
+      (name) => !cluster.machine(a).clusterView()?.layout.voters.includes(cluster.node(name).disk.nodeId),
     ) as string;
     const others = NAMES.filter((name) => name !== victim);
-    ring.crash(victim);
-    ring.run(ring.nowMs + OUT_AFTER_MS + 3_000);
+    cluster.crash(victim);
+    cluster.run(cluster.nowMs + OUT_AFTER_MS + 3_000);
     for (const name of others) {
-      ring.crash(name);
-      ring.start(name, join([a]));
-      ring.run(ring.nowMs + 500);
+      cluster.crash(name);
+      cluster.start(name, join([a]));
+      cluster.run(cluster.nowMs + 500);
     }
-    const tookMs = outTime(ring, others[0] as string, victim, 60_000) ?? Infinity;
-    expect(tookMs).toBeLessThan(OUT_AFTER_MS - 5_000);
-    expect(tookMs).toBeGreaterThan(8_000);
+    const elapsedMs = measureRemovalMs(cluster, others[0] as string, victim, 60_000) ?? Infinity;
+    expect(elapsedMs).toBeLessThan(OUT_AFTER_MS - 5_000);
+    expect(elapsedMs).toBeGreaterThan(8_000);
   });
 
-  test('is not taken out by the smaller side of a cut, nor at once when the cut is healed', () => {
-    const ring = ringOf(a, b, c, d, e);
-    for (const cutOff of [d, e]) for (const other of [a, b, c]) ring.cut(cutOff, other);
-    ring.run(ring.nowMs + 3 * OUT_AFTER_MS);
-    for (const name of NAMES) expect(membersAt(ring, name)).toEqual([...NAMES]);
-    ring.cuts.clear();
-    ring.run(ring.nowMs + OUT_AFTER_MS);
-    expect(ring.wrongPointers(NAMES)).toEqual([]);
-    expect(membersAt(ring, a)).toEqual([...NAMES]);
+  test('is not removed by the minority side of a partition, or just after the partition heals', () => {
+    const cluster = createCluster(a, b, c, d, e);
+    for (const isolated of [d, e]) for (const other of [a, b, c]) cluster.cut(isolated, other);
+    cluster.run(cluster.nowMs + 3 * OUT_AFTER_MS);
+    for (const name of NAMES) expect(listMembers(cluster, name)).toEqual([...NAMES]);
+    cluster.cuts.clear();
+    cluster.run(cluster.nowMs + OUT_AFTER_MS);
+    expect(cluster.wrongPointers(NAMES)).toEqual([]);
+    expect(listMembers(cluster, a)).toEqual([...NAMES]);
   });
 
-  test('that announced a restart has until its deadline, and then outAfter like any other', () => {
-    const ring = ringOf(a, b, c, d);
-    ring.give(c, { kind: 'stopping' });
-    ring.run(ring.nowMs + 100);
-    ring.crash(c);
-    const tookMs = outTime(ring, a, c, 200_000) ?? 0;
-    expect(tookMs).toBeGreaterThan(60_000 + OUT_AFTER_MS);
+  test('gets the restart grace period plus outAfterMs if it announced a restart', () => {
+    const cluster = createCluster(a, b, c, d);
+    cluster.give(c, { kind: 'stopping' });
+    cluster.run(cluster.nowMs + 100);
+    cluster.crash(c);
+    const elapsedMs = measureRemovalMs(cluster, a, c, 200_000) ?? 0;
+    expect(elapsedMs).toBeGreaterThan(60_000 + OUT_AFTER_MS);
   });
 });
 
-describe('a member that returns after it was taken out', () => {
-  test('joins again by itself, without votes of its old life', () => {
-    const ring = ringOf(a, b, c, d);
-    const { nodeId } = ring.node(c).disk;
-    ring.crash(c);
-    expect(outTime(ring, a, c, 60_000)).not.toBeNull();
-    const outEpoch = ring.machine(a).clusterView()?.layout.epoch ?? 0;
-    ring.start(c, null);
-    expect(ring.run(ring.nowMs + 10_000, () => ring.wrongPointers([a, b, c, d]).length === 0)).toBe(true);
-    expect(ring.node(c).disk.nodeId).toBe(nodeId);
-    expect(ring.node(c).outcome.left).toBe(false);
-    expect(ring.machine(c).clusterView()?.layout.epoch).toBeGreaterThan(outEpoch);
+describe('a removed member that returns', () => {
+  test('rejoins automatically with its node ID at a later epoch', () => {
+    const cluster = createCluster(a, b, c, d);
+    const { nodeId } = cluster.node(c).disk;
+    cluster.crash(c);
+    expect(measureRemovalMs(cluster, a, c, 60_000)).not.toBeNull();
+    const removalEpoch = cluster.machine(a).clusterView()?.layout.epoch ?? 0;
+    cluster.start(c, null);
+    expect(cluster.run(cluster.nowMs + 10_000, () => cluster.wrongPointers([a, b, c, d]).length === 0)).toBe(true);
+    expect(cluster.node(c).disk.nodeId).toBe(nodeId);
+    expect(cluster.node(c).outcome.left).toBe(false);
+    expect(cluster.machine(c).clusterView()?.layout.epoch).toBeGreaterThan(removalEpoch);
   });
 
-  test("in the middle of the move that takes it out doesn't take that for a leave of its own", () => {
+  test('does not mistake its in-progress removal for a voluntary leave', () => {
     const slow = new MembershipRing(2, { ...options, catchUpMs: [3000, 4000] });
     [a, b, c, d].forEach((name, i) => {
       slow.start(name, i === 0 ? { kind: 'bootstrap' } : join([a]));

@@ -6,21 +6,21 @@ const a = 'a'.repeat(32) as NodeId;
 const b = 'b'.repeat(32) as NodeId;
 
 describe('gossip queue', () => {
-  test('tells a piece of news multiplier * ceil(log10(n + 1)) times', () => {
-    for (const [members, tellings] of [
+  test('transmits an update multiplier * ceil(log10(n + 1)) times', () => {
+    for (const [members, expectedCount] of [
       [3, 4],
       [10, 8],
       [1000, 16],
     ] as const) {
       const queue = new GossipQueue(4);
       queue.push(a);
-      let told = 0;
-      while (queue.size > 0) told += queue.take(5, members).length;
-      expect(told).toBe(tellings);
+      let transmitCount = 0;
+      while (queue.size > 0) transmitCount += queue.take(5, members).length;
+      expect(transmitCount).toBe(expectedCount);
     }
   });
 
-  test('what was told least often goes first', () => {
+  test('sends the least-transmitted update first', () => {
     const queue = new GossipQueue(4);
     queue.push(a);
     queue.take(1, 10);
@@ -29,7 +29,7 @@ describe('gossip queue', () => {
     expect(queue.take(2, 10)).toEqual([a, b]);
   });
 
-  test('news of a node already told begins anew', () => {
+  test('a new update for a node resets its transmit count', () => {
     const queue = new GossipQueue(1);
     queue.push(a);
     queue.take(1, 3);

@@ -1,19 +1,25 @@
 /**
- * What an installation adds to membership: a record of its ring that founders ask first, and members that nobody wants
- * back.
+ * Membership in a managed installation: the external cluster record that gates bootstrap, and removal of orphaned
+ * members.
  */
 import { describe, expect, test } from '@jest/globals';
 import type { MembershipEvent } from '../../../../src/cluster/membership/membership-event.ts';
 import { MembershipRing } from '../../../simulation/harness/membership/membership-ring.ts';
 
-const shape = { keyBits: 16, replicas: 3, tokensPerNode: 1, candidatesPerToken: 1 };
+const ringConfig = { keyBits: 16, replicas: 3, tokensPerNode: 1, candidatesPerToken: 1 };
 const NAMES = ['dht-0:7400', 'dht-1:7400', 'dht-2:7400', 'dht-3:7400', 'dht-4:7400'] as const;
-const FIRST = NAMES.slice(0, 3);
-const start: MembershipEvent = { kind: 'join', seeds: FIRST, initialNames: FIRST, whenMember: 'stay', timeoutMs: null };
+const INITIAL_NAMES = NAMES.slice(0, 3);
+const start: MembershipEvent = {
+  kind: 'join',
+  seeds: INITIAL_NAMES,
+  initialNames: INITIAL_NAMES,
+  whenMember: 'stay',
+  timeoutMs: null,
+};
 
-function ringOf(seed: number): MembershipRing {
+function createCluster(seed: number): MembershipRing {
   return new MembershipRing(seed, {
-    ring: shape,
+    ring: ringConfig,
     latencyMs: [0.2, 3],
     writeMs: [0.5, 5],
     catchUpMs: [5, 60],
@@ -22,70 +28,69 @@ function ringOf(seed: number): MembershipRing {
   });
 }
 
-const areMembers = (ring: MembershipRing, names: readonly string[]): boolean =>
-  ring.wrongPointers(names).length === 0 && names.every((name) => ring.machine(name).state.kind === 'member');
+const areMembers = (cluster: MembershipRing, names: readonly string[]): boolean =>
+  cluster.wrongPointers(names).length === 0 && names.every((name) => cluster.machine(name).state.kind === 'member');
 
-describe('a recorded ring', () => {
-  test('is founded once the record has its founder', () => {
-    const ring = ringOf(1);
-    for (const name of FIRST) ring.start(name, start);
-    expect(ring.run(20_000, () => areMembers(ring, FIRST))).toBe(true);
-    expect([...ring.clusters]).toEqual([ring.recordedFounder]);
+describe('a cluster with an external record', () => {
+  test('bootstraps once the record names the bootstrap node', () => {
+    const cluster = createCluster(1);
+    for (const name of INITIAL_NAMES) cluster.start(name, start);
+    expect(cluster.run(20_000, () => areMembers(cluster, INITIAL_NAMES))).toBe(true);
+    expect([...cluster.clusters]).toEqual([cluster.recordedFounder]);
   });
 
-  test.each([1, 2, 3, 4, 5])(
-    'stays the only one when the first node loses its disk and all others are away or empty (%d)',
-    (seed) => {
-      const ring = ringOf(seed);
-      for (const name of FIRST) ring.start(name, start);
-      expect(ring.run(20_000, () => areMembers(ring, FIRST))).toBe(true);
-      for (const name of FIRST) ring.wipe(name);
-      for (const name of FIRST) ring.start(name, start);
-      ring.run(ring.nowMs + 60_000);
-      expect(ring.clusters.size).toBe(1);
-      for (const name of FIRST) expect(ring.machine(name).state.kind).toBe('joining');
-      expect(ring.machine(FIRST[0] as string).state.detail).toContain('not authorized');
-    },
-  );
+  test.each([1, 2, 3, 4, 5])('is not bootstrapped again after all initial nodes are wiped (seed %d)', (seed) => {
+    const cluster = createCluster(seed);
+    for (const name of INITIAL_NAMES) cluster.start(name, start);
+    expect(cluster.run(20_000, () => areMembers(cluster, INITIAL_NAMES))).toBe(true);
+    for (const name of INITIAL_NAMES) cluster.wipe(name);
+    for (const name of INITIAL_NAMES) cluster.start(name, start);
+    cluster.run(cluster.nowMs + 60_000);
+    expect(cluster.clusters.size).toBe(1);
+    for (const name of INITIAL_NAMES) expect(cluster.machine(name).state.kind).toBe('joining');
+    expect(cluster.machine(INITIAL_NAMES[0] as string).state.detail).toContain('not authorized');
+  });
 
-  test('takes a node back that lost its disk', () => {
-    const ring = ringOf(7);
-    for (const name of FIRST) ring.start(name, start);
-    ring.run(20_000, () => areMembers(ring, FIRST));
-    ring.wipe(FIRST[0] as string);
-    ring.run(ring.nowMs + 5_000);
-    ring.start(FIRST[0] as string, start);
-    expect(ring.run(ring.nowMs + 30_000, () => areMembers(ring, FIRST))).toBe(true);
-    expect(ring.clusters.size).toBe(1);
+  test('readmits a node that lost its disk', () => {
+    const cluster = createCluster(7);
+    for (const name of INITIAL_NAMES) cluster.start(name, start);
+    cluster.run(20_000, () => areMembers(cluster, INITIAL_NAMES));
+    cluster.wipe(INITIAL_NAMES[0] as string);
+    cluster.run(cluster.nowMs + 5_000);
+    cluster.start(INITIAL_NAMES[0] as string, start);
+    expect(cluster.run(cluster.nowMs + 30_000, () => areMembers(cluster, INITIAL_NAMES))).toBe(true);
+    expect(cluster.clusters.size).toBe(1);
   });
 });
 
-describe('members that are down and not wanted back', () => {
-  function ringOfFive(): MembershipRing {
-    const ring = ringOf(11);
-    for (const name of NAMES) ring.start(name, start);
-    expect(ring.run(40_000, () => areMembers(ring, NAMES))).toBe(true);
-    return ring;
+describe('members reported as orphaned', () => {
+  function createFiveNodeCluster(): MembershipRing {
+    const cluster = createCluster(11);
+    for (const name of NAMES) cluster.start(name, start);
+    expect(cluster.run(40_000, () => areMembers(cluster, NAMES))).toBe(true);
+    return cluster;
   }
 
-  test.each(NAMES.slice(0, 3))('leave on the word of any member: %s', (teller) => {
-    const ring = ringOfFive();
-    let stayers: readonly string[] = NAMES;
-    for (const gone of ['dht-4:7400', 'dht-3:7400']) {
-      stayers = stayers.filter((name) => name !== gone);
-      ring.crash(gone);
-      ring.run(ring.nowMs + 15_000);
-      ring.give(teller, { kind: 'orphans', names: [gone] });
-      const isOut = (name: string): boolean =>
-        ring.machine(name).clusterView()?.layout.members.length === stayers.length;
-      expect(ring.run(ring.nowMs + 30_000, () => areMembers(ring, stayers) && stayers.every(isOut))).toBe(true);
+  test.each(NAMES.slice(0, 3))('are removed if down, whichever member reports them: %s', (reporter) => {
+    const cluster = createFiveNodeCluster();
+    let remaining: readonly string[] = NAMES;
+    for (const orphan of ['dht-4:7400', 'dht-3:7400']) {
+      remaining = remaining.filter((name) => name !== orphan);
+      cluster.crash(orphan);
+      cluster.run(cluster.nowMs + 15_000);
+      cluster.give(reporter, { kind: 'orphans', names: [orphan] });
+      const seesRemoval = (name: string): boolean =>
+        cluster.machine(name).clusterView()?.layout.members.length === remaining.length;
+      expect(
+        cluster.run(cluster.nowMs + 30_000, () => areMembers(cluster, remaining) && remaining.every(seesRemoval)),
+      ).toBe(true);
     }
   });
 
-  test('stay when they are up, whatever is said', () => {
-    const ring = ringOfFive();
-    ring.give('dht-0:7400', { kind: 'orphans', names: ['dht-4:7400', 'nobody:1'] });
-    ring.run(ring.nowMs + 20_000);
-    expect(areMembers(ring, NAMES)).toBe(true);
+  test('are kept if up', () => {
+    const cluster = createFiveNodeCluster();
+    cluster.give('dht-0:7400', { kind: 'orphans', names: ['dht-4:7400', 'nobody:1'] });
+    cluster.run(cluster.nowMs + 20_000);
+    expect(areMembers(cluster, NAMES)).toBe(true);
   });
 });

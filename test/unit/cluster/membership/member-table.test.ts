@@ -1,4 +1,4 @@
-/** How long a member has been down, as one node counts it. */
+/** Downtime tracking and failure detector counters in one node's member table. */
 import { describe, expect, test } from '@jest/globals';
 import type { MonotonicMs } from '../../../../src/common/domain/instant.ts';
 import { MemberTable } from '../../../../src/cluster/membership/member-table.ts';
@@ -17,13 +17,13 @@ const [self, other, third] = ['a:1', 'b:1', 'c:1'].map((name, i) => ({
 }));
 const at = (ms: number): MonotonicMs => ms as MonotonicMs;
 
-function table(): MemberTable {
-  const made = new MemberTable(self as never, { suspicionBaseMs: 4_000, restartGraceMs: 60_000 });
-  made.follow(layoutOf([self, other, third] as never), at(0));
-  return made;
+function createTable(): MemberTable {
+  const members = new MemberTable(self as never, { suspicionBaseMs: 4_000, restartGraceMs: 60_000 });
+  members.follow(layoutOf([self, other, third] as never), at(0));
+  return members;
 }
 
-const said = (state: GossipEntry['state'], incarnation: number, downForMs: number): GossipEntry => ({
+const gossipEntry = (state: GossipEntry['state'], incarnation: number, downForMs: number): GossipEntry => ({
   ...(other as never as GossipEntry),
   state,
   incarnation,
@@ -31,51 +31,51 @@ const said = (state: GossipEntry['state'], incarnation: number, downForMs: numbe
   accusers: [nodeIdOf('c:1')],
 });
 
-function watch(made: MemberTable, fromMs: number, toMs: number): void {
-  for (let ms = fromMs; ms <= toMs; ms += 50) made.countDownTime(at(ms));
+function runTicks(members: MemberTable, fromMs: number, toMs: number): void {
+  for (let ms = fromMs; ms <= toMs; ms += 50) members.countDownTime(at(ms));
 }
 
-describe('the time that a member is down', () => {
-  test('runs from what others know of it, and goes on with each tick', () => {
-    const made = table();
-    made.countDownTime(at(0));
-    made.hear(said('down', 7, 30_000), at(0));
-    watch(made, 50, 5_000);
-    expect(made.down.get(nodeIdOf('b:1'))).toMatchObject({ downForMs: 35_000, watchedForMs: 5_000 });
-    made.hear(said('down', 7, 40_000), at(5_000));
-    expect(made.down.get(nodeIdOf('b:1'))).toMatchObject({ downForMs: 40_000, watchedForMs: 5_000 });
+describe('member downtime', () => {
+  test('starts from the gossiped value and advances on each tick', () => {
+    const members = createTable();
+    members.countDownTime(at(0));
+    members.hear(gossipEntry('down', 7, 30_000), at(0));
+    runTicks(members, 50, 5_000);
+    expect(members.down.get(nodeIdOf('b:1'))).toMatchObject({ downForMs: 35_000, watchedForMs: 5_000 });
+    members.hear(gossipEntry('down', 7, 40_000), at(5_000));
+    expect(members.down.get(nodeIdOf('b:1'))).toMatchObject({ downForMs: 40_000, watchedForMs: 5_000 });
   });
 
-  test('does not count the sleep of the node that counts', () => {
-    const made = table();
-    made.countDownTime(at(0));
-    made.hear(said('down', 7, 0), at(0));
-    watch(made, 50, 1_000);
-    made.countDownTime(at(3_600_000));
-    expect(made.down.get(nodeIdOf('b:1'))?.downForMs).toBe(2_000);
+  test('excludes time during which the local node was suspended', () => {
+    const members = createTable();
+    members.countDownTime(at(0));
+    members.hear(gossipEntry('down', 7, 0), at(0));
+    runTicks(members, 50, 1_000);
+    members.countDownTime(at(3_600_000));
+    expect(members.down.get(nodeIdOf('b:1'))?.downForMs).toBe(2_000);
   });
 
-  test("begins anew with a new life of the member, and isn't told of an old one", () => {
-    const made = table();
-    made.hear(said('down', 7, 500_000), at(0));
-    made.hear(said('alive', 8, 0), at(10));
-    expect(made.down.size).toBe(0);
-    made.hear(said('down', 7, 600_000), at(20));
-    expect(made.down.size).toBe(0);
-    made.hear(said('down', 8, 100), at(30));
-    expect(made.down.get(nodeIdOf('b:1'))).toMatchObject({ downForMs: 100, watchedForMs: 0 });
+  test('resets on a new incarnation and ignores gossip about older ones', () => {
+    const members = createTable();
+    members.hear(gossipEntry('down', 7, 500_000), at(0));
+    members.hear(gossipEntry('alive', 8, 0), at(10));
+    expect(members.down.size).toBe(0);
+    members.hear(gossipEntry('down', 7, 600_000), at(20));
+    expect(members.down.size).toBe(0);
+    members.hear(gossipEntry('down', 8, 100), at(30));
+    expect(members.down.get(nodeIdOf('b:1'))).toMatchObject({ downForMs: 100, watchedForMs: 0 });
   });
 });
 
-describe('what is counted of a member', () => {
+describe('failure detector counters', () => {
   const BOOT = 2 ** 20;
 
-  function counted(): {
+  function createCountingTable(): {
     readonly made: MemberTable;
     readonly counts: { suspected: number; refuted: number; down: number };
   } {
     const counts = { suspected: 0, refuted: 0, down: 0 };
-    const notes = {
+    const metrics = {
       ...NO_METRICS,
       suspected: () => {
         counts.suspected += 1;
@@ -87,35 +87,35 @@ describe('what is counted of a member', () => {
         counts.down += 1;
       },
     };
-    const made = new MemberTable(self as never, { suspicionBaseMs: 4_000, restartGraceMs: 60_000 }, notes);
-    made.follow(layoutOf([self, other, third] as never), at(0));
-    made.hear(said('alive', BOOT, 0), at(0));
-    return { made, counts };
+    const members = new MemberTable(self as never, { suspicionBaseMs: 4_000, restartGraceMs: 60_000 }, metrics);
+    members.follow(layoutOf([self, other, third] as never), at(0));
+    members.hear(gossipEntry('alive', BOOT, 0), at(0));
+    return { made: members, counts };
   }
 
-  test('a suspicion counts once, whoever has it and whoever joins it', () => {
-    const { made, counts } = counted();
-    made.accuse(nodeIdOf('b:1'), at(10));
-    made.hear(said('suspect', BOOT, 0), at(20));
+  test('count a suspicion once, regardless of the number of accusers', () => {
+    const { made: members, counts } = createCountingTable();
+    members.accuse(nodeIdOf('b:1'), at(10));
+    members.hear(gossipEntry('suspect', BOOT, 0), at(20));
     expect(counts).toEqual({ suspected: 1, refuted: 0, down: 0 });
   });
 
-  test('it is refuted by the process that was suspected, also after it counted as down', () => {
-    const { made, counts } = counted();
-    made.hear(said('suspect', BOOT, 0), at(10));
-    made.hear(said('alive', BOOT + 1, 0), at(20));
+  test('count a refutation by the suspected process, even after it was marked down', () => {
+    const { made: members, counts } = createCountingTable();
+    members.hear(gossipEntry('suspect', BOOT, 0), at(10));
+    members.hear(gossipEntry('alive', BOOT + 1, 0), at(20));
     expect(counts).toEqual({ suspected: 1, refuted: 1, down: 0 });
-    made.hear(said('down', BOOT + 1, 0), at(30));
-    made.hear(said('alive', BOOT + 2, 0), at(40));
+    members.hear(gossipEntry('down', BOOT + 1, 0), at(30));
+    members.hear(gossipEntry('alive', BOOT + 2, 0), at(40));
     expect(counts).toEqual({ suspected: 1, refuted: 2, down: 1 });
   });
 
-  test('a new process of the member does not refute what was said of the old one, nor does a farewell', () => {
-    const { made, counts } = counted();
-    made.hear(said('down', BOOT, 0), at(10));
-    made.hear(said('alive', 2 * BOOT, 0), at(20));
-    made.hear(said('suspect', 2 * BOOT, 0), at(30));
-    made.hear(said('left', 2 * BOOT, 0), at(40));
+  test('do not count a restart or a leave as a refutation', () => {
+    const { made: members, counts } = createCountingTable();
+    members.hear(gossipEntry('down', BOOT, 0), at(10));
+    members.hear(gossipEntry('alive', 2 * BOOT, 0), at(20));
+    members.hear(gossipEntry('suspect', 2 * BOOT, 0), at(30));
+    members.hear(gossipEntry('left', 2 * BOOT, 0), at(40));
     expect(counts).toEqual({ suspected: 1, refuted: 0, down: 1 });
   });
 });

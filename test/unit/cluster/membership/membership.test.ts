@@ -1,334 +1,354 @@
-/** Joining, founding, leaving and being replaced, in small rings of the real machines under a virtual clock. */
+/** Bootstrap, join, leave and replacement, using the real state machines on a virtual clock. */
 import { describe, expect, test } from '@jest/globals';
 import type { MembershipEvent } from '../../../../src/cluster/membership/membership-event.ts';
 import { MembershipRing } from '../../../simulation/harness/membership/membership-ring.ts';
 
-const shape = { keyBits: 16, replicas: 3, tokensPerNode: 1, candidatesPerToken: 1 };
-const options = { ring: shape, latencyMs: [0.2, 3], writeMs: [0.5, 5], catchUpMs: [5, 60] } as const;
+const ringConfig = { keyBits: 16, replicas: 3, tokensPerNode: 1, candidatesPerToken: 1 };
+const options = { ring: ringConfig, latencyMs: [0.2, 3], writeMs: [0.5, 5], catchUpMs: [5, 60] } as const;
 const [a, b, c, d] = ['localhost:7400', 'localhost:7401', 'localhost:7402', 'localhost:7403'] as const;
 
 type JoinEvent = Extract<MembershipEvent, { kind: 'join' }>;
 
-function join(seeds: readonly string[], more: Partial<JoinEvent> = {}): JoinEvent {
-  return { kind: 'join', seeds, initialNames: [], whenMember: 'stay', timeoutMs: null, ...more };
+function join(seeds: readonly string[], overrides: Partial<JoinEvent> = {}): JoinEvent {
+  return { kind: 'join', seeds, initialNames: [], whenMember: 'stay', timeoutMs: null, ...overrides };
 }
 
-function ringOf(...names: readonly string[]): MembershipRing {
-  const ring = new MembershipRing(1, options);
+function createCluster(...names: readonly string[]): MembershipRing {
+  const cluster = new MembershipRing(1, options);
   names.forEach((name, i) => {
-    ring.start(name, i === 0 ? { kind: 'bootstrap' } : join([names[0] as string]));
-    ring.run(ring.nowMs + 3000, () => ring.node(name).outcome.joined);
+    cluster.start(name, i === 0 ? { kind: 'bootstrap' } : join([names[0] as string]));
+    cluster.run(cluster.nowMs + 3000, () => cluster.node(name).outcome.joined);
   });
-  ring.run(ring.nowMs + 1000, () => ring.wrongPointers(names).length === 0);
-  expect(ring.wrongPointers(names)).toEqual([]);
-  return ring;
+  cluster.run(cluster.nowMs + 1000, () => cluster.wrongPointers(names).length === 0);
+  expect(cluster.wrongPointers(names)).toEqual([]);
+  return cluster;
 }
 
-const epochOf = (ring: MembershipRing, name: string): number => ring.machine(name).clusterView()?.layout.epoch ?? 0;
+const getEpoch = (cluster: MembershipRing, name: string): number =>
+  cluster.machine(name).clusterView()?.layout.epoch ?? 0;
 
-describe('founding', () => {
-  test('a node told to found is a ring of one at epoch 1', () => {
-    const ring = ringOf(a);
-    expect(epochOf(ring, a)).toBe(1);
-    expect(ring.machine(a).state.kind).toBe('member');
+describe('bootstrap', () => {
+  test('bootstrapping creates a single-node cluster at epoch 1', () => {
+    const cluster = createCluster(a);
+    expect(getEpoch(cluster, a)).toBe(1);
+    expect(cluster.machine(a).state.kind).toBe('member');
   });
 
-  test('a node with no order stays alone', () => {
-    const ring = new MembershipRing(1, options);
-    ring.start(a, null);
-    ring.run(10_000);
-    expect(ring.machine(a).state.kind).toBe('idle');
-    expect(ring.machine(a).clusterView()).toBeNull();
+  test('a node stays idle without a bootstrap or join command', () => {
+    const cluster = new MembershipRing(1, options);
+    cluster.start(a, null);
+    cluster.run(10_000);
+    expect(cluster.machine(a).state.kind).toBe('idle');
+    expect(cluster.machine(a).clusterView()).toBeNull();
   });
 
-  test('three initial nodes found one ring when all three are there, and not before', () => {
-    const ring = new MembershipRing(1, options);
+  test('three initial nodes bootstrap one cluster only once all three are up', () => {
+    const cluster = new MembershipRing(1, options);
     const initialNames = [a, b, c];
-    const order = join(initialNames, { initialNames });
-    ring.start(a, order);
-    ring.start(b, order);
-    ring.run(5000);
-    expect(ring.machine(a).clusterView()).toBeNull();
-    expect(ring.machine(a).state.detail).toContain(c);
-    expect(ring.node(b).disk.promisedFounder).toBe(ring.node(a).disk.nodeId);
-    ring.start(c, order);
-    expect(ring.run(8000, () => ring.wrongPointers(initialNames).length === 0)).toBe(true);
-    expect(epochOf(ring, c)).toBe(1);
-    expect(ring.clusters.size).toBe(1);
+    const joinEvent = join(initialNames, { initialNames });
+    cluster.start(a, joinEvent);
+    cluster.start(b, joinEvent);
+    cluster.run(5000);
+    expect(cluster.machine(a).clusterView()).toBeNull();
+    expect(cluster.machine(a).state.detail).toContain(c);
+    expect(cluster.node(b).disk.promisedFounder).toBe(cluster.node(a).disk.nodeId);
+    cluster.start(c, joinEvent);
+    expect(cluster.run(8000, () => cluster.wrongPointers(initialNames).length === 0)).toBe(true);
+    expect(getEpoch(cluster, c)).toBe(1);
+    expect(cluster.clusters.size).toBe(1);
   });
 
-  test('initial nodes that write their own names in another way found one ring', () => {
-    const ring = new MembershipRing(1, options);
+  test('initial nodes that list themselves under an alias bootstrap one cluster', () => {
+    const cluster = new MembershipRing(1, options);
     for (const name of [a, b, c]) {
       const initialNames = [a, b, c].map((other) => (other === name ? name.replace('localhost', '127.0.0.1') : other));
-      ring.start(name, join(initialNames, { initialNames }));
+      cluster.start(name, join(initialNames, { initialNames }));
     }
-    expect(ring.run(8000, () => ring.wrongPointers([a, b, c]).length === 0)).toBe(true);
-    expect(ring.clusters.size).toBe(1);
+    expect(cluster.run(8000, () => cluster.wrongPointers([a, b, c]).length === 0)).toBe(true);
+    expect(cluster.clusters.size).toBe(1);
   });
 
-  test('a promise is durable before it is told: after a crash of all, the same founder is followed', () => {
-    const ring = new MembershipRing(1, options);
+  test('the promise to a bootstrap node survives a crash', () => {
+    const cluster = new MembershipRing(1, options);
     const initialNames = [a, b, c];
-    const order = join(initialNames, { initialNames });
-    ring.start(a, order);
-    ring.start(b, order);
-    ring.run(3000);
-    ring.crash(b);
-    ring.start(b, null);
-    expect(ring.node(b).disk.promisedFounder).toBe(ring.node(a).disk.nodeId);
+    const joinEvent = join(initialNames, { initialNames });
+    cluster.start(a, joinEvent);
+    cluster.start(b, joinEvent);
+    cluster.run(3000);
+    cluster.crash(b);
+    cluster.start(b, null);
+    expect(cluster.node(b).disk.promisedFounder).toBe(cluster.node(a).disk.nodeId);
   });
 
-  test('an initial node whose disk was wiped after the founding joins the ring and founds none', () => {
-    const ring = new MembershipRing(1, options);
+  test('an initial node that is wiped after bootstrap rejoins instead of creating a second cluster', () => {
+    const cluster = new MembershipRing(1, options);
     const initialNames = [a, b, c];
-    const order = join(initialNames, { initialNames });
-    for (const name of initialNames) ring.start(name, order);
-    ring.run(5000);
-    ring.wipe(a);
-    ring.start(a, order);
-    expect(ring.run(15_000, () => ring.wrongPointers(initialNames).length === 0)).toBe(true);
-    expect(ring.clusters.size).toBe(1);
+    const joinEvent = join(initialNames, { initialNames });
+    for (const name of initialNames) cluster.start(name, joinEvent);
+    cluster.run(5000);
+    cluster.wipe(a);
+    cluster.start(a, joinEvent);
+    expect(cluster.run(15_000, () => cluster.wrongPointers(initialNames).length === 0)).toBe(true);
+    expect(cluster.clusters.size).toBe(1);
   });
 });
 
 describe('joining', () => {
-  test('with no seed in time it fails with the reason', () => {
-    const ring = new MembershipRing(1, options);
-    ring.start(a, join([b], { timeoutMs: 2000 }));
-    ring.run(4000);
-    expect(ring.node(a).outcome.joinFailure).toContain(b);
-    expect(ring.machine(a).state.kind).toBe('failed');
+  test('fails with the seed address if no seed replies before the timeout', () => {
+    const cluster = new MembershipRing(1, options);
+    cluster.start(a, join([b], { timeoutMs: 2000 }));
+    cluster.run(4000);
+    expect(cluster.node(a).outcome.joinFailure).toContain(b);
+    expect(cluster.machine(a).state.kind).toBe('failed');
   });
 
-  test('a joiner with another M is refused', () => {
-    const ring = ringOf(a, b);
-    const other = new MembershipRing(2, { ...options, ring: { ...shape, keyBits: 20 } });
-    ring.nodes.set(d, other.node(d));
-    ring.start(d, join([a]));
-    ring.run(ring.nowMs + 3000);
-    expect(ring.node(d).outcome.joinFailure).toContain('M = 16');
+  test('rejects a node with a different M', () => {
+    const cluster = createCluster(a, b);
+    const other = new MembershipRing(2, { ...options, ring: { ...ringConfig, keyBits: 20 } });
+    cluster.nodes.set(d, other.node(d));
+    cluster.start(d, join([a]));
+    cluster.run(cluster.nowMs + 3000);
+    expect(cluster.node(d).outcome.joinFailure).toContain('M = 16');
   });
 
-  test("a ring of one that never stored anything is given up for the seeds' ring", () => {
-    const ring = ringOf(a, b);
-    ring.start(c, { kind: 'bootstrap' });
-    ring.run(ring.nowMs + 1000);
-    ring.give(c, join([a], { whenMember: 'abandon', timeoutMs: 10_000 }));
-    expect(ring.run(ring.nowMs + 5000, () => ring.wrongPointers([a, b, c]).length === 0)).toBe(true);
-    expect(ring.node(c).outcome.joinFailure).toBeNull();
+  test('an empty single-node cluster is abandoned to join the cluster of the seeds', () => {
+    const cluster = createCluster(a, b);
+    cluster.start(c, { kind: 'bootstrap' });
+    cluster.run(cluster.nowMs + 1000);
+    cluster.give(c, join([a], { whenMember: 'abandon', timeoutMs: 10_000 }));
+    expect(cluster.run(cluster.nowMs + 5000, () => cluster.wrongPointers([a, b, c]).length === 0)).toBe(true);
+    expect(cluster.node(c).outcome.joinFailure).toBeNull();
   });
 
-  test('a node in a ring of its own that may not give it up is told so', () => {
-    const ring = ringOf(a, b);
-    ring.start(c, { kind: 'bootstrap' });
-    ring.run(ring.nowMs + 1000);
-    ring.give(c, join([a], { whenMember: 'compare', timeoutMs: 10_000 }));
-    ring.run(ring.nowMs + 3000);
-    expect(ring.node(c).outcome.joinFailure).toContain('already in a cluster');
-    expect(ring.machine(c).state.kind).toBe('member');
+  test('fails if the node belongs to another cluster that it may not abandon', () => {
+    const cluster = createCluster(a, b);
+    cluster.start(c, { kind: 'bootstrap' });
+    cluster.run(cluster.nowMs + 1000);
+    cluster.give(c, join([a], { whenMember: 'compare', timeoutMs: 10_000 }));
+    cluster.run(cluster.nowMs + 3000);
+    expect(cluster.node(c).outcome.joinFailure).toContain('already in a cluster');
+    expect(cluster.machine(c).state.kind).toBe('member');
   });
 
-  test('joining the ring one is in already succeeds at once', () => {
-    const ring = ringOf(a, b);
-    ring.node(b).outcome.joined = false;
-    ring.give(b, join([a], { whenMember: 'compare', timeoutMs: 10_000 }));
-    expect(ring.run(ring.nowMs + 1000, () => ring.node(b).outcome.joined)).toBe(true);
-    expect(epochOf(ring, b)).toBe(epochOf(ring, a));
+  test('succeeds immediately if the node is already a member', () => {
+    const cluster = createCluster(a, b);
+    cluster.node(b).outcome.joined = false;
+    cluster.give(b, join([a], { whenMember: 'compare', timeoutMs: 10_000 }));
+    expect(cluster.run(cluster.nowMs + 1000, () => cluster.node(b).outcome.joined)).toBe(true);
+    expect(getEpoch(cluster, b)).toBe(getEpoch(cluster, a));
   });
 
-  test('a disk that was missing at one start takes its place back from the node that was started without it', () => {
-    const ring = ringOf(a, b, c, d);
-    const old = ring.node(d).disk;
-    const oldTokens = ring
+  test('a node restarted with its original disk reclaims its tokens from its replacement', () => {
+    const cluster = createCluster(a, b, c, d);
+    const originalDisk = cluster.node(d).disk;
+    const oldTokens = cluster
       .machine(a)
       .clusterView()
-      ?.layout.members.find((member) => member.nodeId === old.nodeId)?.tokens;
-    ring.wipe(d);
-    ring.start(d, join([a]));
+      ?.layout.members.find((member) => member.nodeId === originalDisk.nodeId)?.tokens;
+    cluster.wipe(d);
+    cluster.start(d, join([a]));
     expect(
-      ring.run(ring.nowMs + 10_000, () => ring.wrongPointers([a, b, c, d]).length === 0 && ring.node(d).outcome.joined),
+      cluster.run(
+        cluster.nowMs + 10_000,
+        () => cluster.wrongPointers([a, b, c, d]).length === 0 && cluster.node(d).outcome.joined,
+      ),
     ).toBe(true);
     const memberD = () =>
-      ring
+      cluster
         .machine(a)
         .clusterView()
         ?.layout.members.filter((member) => member.name === d) ?? [];
-    expect(memberD()).toMatchObject([{ tokens: oldTokens, nodeId: ring.node(d).disk.nodeId }]);
-    ring.crash(d);
-    ring.node(d).disk = old;
-    ring.start(d, join([a]));
+    expect(memberD()).toMatchObject([{ tokens: oldTokens, nodeId: cluster.node(d).disk.nodeId }]);
+    cluster.crash(d);
+    cluster.node(d).disk = originalDisk;
+    cluster.start(d, join([a]));
     expect(
-      ring.run(
-        ring.nowMs + 20_000,
-        () => ring.machine(d).state.kind === 'member' && ring.wrongPointers([a, b, c, d]).length === 0,
+      cluster.run(
+        cluster.nowMs + 20_000,
+        () => cluster.machine(d).state.kind === 'member' && cluster.wrongPointers([a, b, c, d]).length === 0,
       ),
     ).toBe(true);
-    expect(memberD()).toMatchObject([{ tokens: oldTokens, nodeId: old.nodeId, state: 'member' }]);
+    expect(memberD()).toMatchObject([{ tokens: oldTokens, nodeId: originalDisk.nodeId, state: 'member' }]);
   });
 
-  test('a disk that comes back after every other one was replaced finds the ring at the old addresses', () => {
-    const ring = ringOf(a, b, c);
-    const old = ring.node(c).disk;
+  test('a node with an old disk finds the cluster by address after all members were replaced', () => {
+    const cluster = createCluster(a, b, c);
+    const originalDisk = cluster.node(c).disk;
     const isIntact = (): boolean =>
-      ring.wrongPointers([a, b, c]).length === 0 &&
-      [a, b, c].every((name) => ring.machine(name).state.kind === 'member');
+      cluster.wrongPointers([a, b, c]).length === 0 &&
+      [a, b, c].every((name) => cluster.machine(name).state.kind === 'member');
     for (const name of [c, a, b]) {
-      ring.wipe(name);
-      ring.start(name, join([a, b, c].filter((other) => other !== name)));
-      expect(ring.run(ring.nowMs + 20_000, isIntact)).toBe(true);
+      cluster.wipe(name);
+      cluster.start(name, join([a, b, c].filter((other) => other !== name)));
+      expect(cluster.run(cluster.nowMs + 20_000, isIntact)).toBe(true);
     }
-    ring.crash(c);
-    ring.node(c).disk = old;
-    ring.start(c, join([a]));
-    expect(ring.run(ring.nowMs + 30_000, isIntact)).toBe(true);
+    cluster.crash(c);
+    cluster.node(c).disk = originalDisk;
+    cluster.start(c, join([a]));
+    expect(cluster.run(cluster.nowMs + 30_000, isIntact)).toBe(true);
   });
 });
 
 describe('leaving', () => {
-  test('the last member just stops and keeps its ring', () => {
-    const ring = ringOf(a);
-    ring.give(a, { kind: 'leave' });
-    expect(ring.node(a).outcome.left).toBe(true);
-    expect(ring.node(a).disk.layout).not.toBeNull();
+  test('the last member stops and keeps its layout', () => {
+    const cluster = createCluster(a);
+    cluster.give(a, { kind: 'leave' });
+    expect(cluster.node(a).outcome.left).toBe(true);
+    expect(cluster.node(a).disk.layout).not.toBeNull();
   });
 
-  test('two that leave at once: one hands over to the other, which then is the last', () => {
-    const ring = ringOf(a, b);
-    ring.give(a, { kind: 'leave' });
-    ring.give(b, { kind: 'leave' });
-    expect(ring.run(ring.nowMs + 8000, () => ring.node(a).outcome.left && ring.node(b).outcome.left)).toBe(true);
+  test('if both members leave concurrently, one hands off to the other and both finish', () => {
+    const cluster = createCluster(a, b);
+    cluster.give(a, { kind: 'leave' });
+    cluster.give(b, { kind: 'leave' });
+    expect(cluster.run(cluster.nowMs + 8000, () => cluster.node(a).outcome.left && cluster.node(b).outcome.left)).toBe(
+      true,
+    );
   });
 
-  test('a leaver stays until a majority of the newest voters has the layout without it', () => {
-    const ring = ringOf(a, b, c, d);
-    ring.give(d, { kind: 'leave' });
-    const isOut = (): boolean => ring.node(d).disk.layout?.members.every((member) => member.name !== d) === true;
+  test('a leaving node waits until a majority of the latest voters has the layout that excludes it', () => {
+    const cluster = createCluster(a, b, c, d);
+    cluster.give(d, { kind: 'leave' });
+    const isRemoved = (): boolean => cluster.node(d).disk.layout?.members.every((member) => member.name !== d) === true;
     expect(
-      ring.run(ring.nowMs + 5000, () => {
-        if (!ring.node(d).outcome.left) return false;
-        const layout = ring.node(d).disk.layout;
+      cluster.run(cluster.nowMs + 5000, () => {
+        if (!cluster.node(d).outcome.left) return false;
+        const layout = cluster.node(d).disk.layout;
         const reported = [a, b, c].filter(
           (name) =>
-            layout?.voters.includes(ring.node(name).disk.nodeId) &&
-            (ring.node(name).disk.layout?.epoch ?? 0) >= layout.epoch,
+            layout?.voters.includes(cluster.node(name).disk.nodeId) &&
+            (cluster.node(name).disk.layout?.epoch ?? 0) >= layout.epoch,
         );
-        expect(isOut()).toBe(true);
+        expect(isRemoved()).toBe(true);
         expect(reported.length).toBeGreaterThan((layout?.voters.length ?? 0) / 2);
         return true;
       }),
     ).toBe(true);
   });
 
-  test('a leaver that crashes on the way and returns goes on leaving', () => {
-    const ring = ringOf(a, b, c, d);
-    ring.give(d, { kind: 'leave' });
+  test('a leaving node resumes leaving after a crash', () => {
+    const cluster = createCluster(a, b, c, d);
+    cluster.give(d, { kind: 'leave' });
     expect(
-      ring.run(
-        ring.nowMs + 5000,
+      cluster.run(
+        cluster.nowMs + 5000,
         () =>
-          ring.node(d).disk.layout?.members.some((member) => member.name === d && member.state === 'leaving') === true,
+          cluster.node(d).disk.layout?.members.some((member) => member.name === d && member.state === 'leaving') ===
+          true,
       ),
     ).toBe(true);
-    ring.crash(d);
-    ring.start(d, join([a]));
-    expect(ring.run(ring.nowMs + 20_000, () => ring.node(d).outcome.left)).toBe(true);
-    expect(ring.wrongPointers([a, b, c])).toEqual([]);
+    cluster.crash(d);
+    cluster.start(d, join([a]));
+    expect(cluster.run(cluster.nowMs + 20_000, () => cluster.node(d).outcome.left)).toBe(true);
+    expect(cluster.wrongPointers([a, b, c])).toEqual([]);
   });
 
-  test('a leaver that an old wish to join brings back hands over and leaves once more', () => {
-    const ring = ringOf(a, b, c, d);
-    ring.give(d, { kind: 'leave' });
-    expect(ring.run(ring.nowMs + 5000, () => ring.node(d).outcome.left)).toBe(true);
+  test('a node that is readmitted by a stale join request leaves again', () => {
+    const cluster = createCluster(a, b, c, d);
+    cluster.give(d, { kind: 'leave' });
+    expect(cluster.run(cluster.nowMs + 5000, () => cluster.node(d).outcome.left)).toBe(true);
     const {
       identity: from,
       disk: { nodeId },
-    } = ring.node(d);
-    ring.give(a, {
+    } = cluster.node(d);
+    cluster.give(a, {
       kind: 'request',
       id: 1_000_000,
       from,
       epoch: 0,
-      request: { kind: 'join', node: { nodeId, name: d, advertise: d }, zone: '', weight: 1, keyBits: shape.keyBits },
+      request: {
+        kind: 'join',
+        node: { nodeId, name: d, advertise: d },
+        zone: '',
+        weight: 1,
+        keyBits: ringConfig.keyBits,
+      },
     });
     const isMemberFor = (name: string): boolean =>
-      ring.node(name).disk.layout?.members.some((member) => member.name === d) === true;
-    expect(ring.run(ring.nowMs + 5000, () => isMemberFor(a) && isMemberFor(d))).toBe(true);
-    ring.run(ring.nowMs + 10);
-    expect(ring.machine(d).state.kind).toBe('leaving');
-    expect(ring.run(ring.nowMs + 20_000, () => !isMemberFor(a) && ring.machine(d).state.kind === 'left')).toBe(true);
-    expect(ring.run(ring.nowMs + 5000, () => ring.wrongPointers([a, b, c]).length === 0)).toBe(true);
+      cluster.node(name).disk.layout?.members.some((member) => member.name === d) === true;
+    expect(cluster.run(cluster.nowMs + 5000, () => isMemberFor(a) && isMemberFor(d))).toBe(true);
+    cluster.run(cluster.nowMs + 10);
+    expect(cluster.machine(d).state.kind).toBe('leaving');
+    expect(cluster.run(cluster.nowMs + 20_000, () => !isMemberFor(a) && cluster.machine(d).state.kind === 'left')).toBe(
+      true,
+    );
+    expect(cluster.run(cluster.nowMs + 5000, () => cluster.wrongPointers([a, b, c]).length === 0)).toBe(true);
   });
 
-  test('a wish to leave that the network repeats after its sender has left and joined again takes nobody out', () => {
-    const ring = ringOf(a, b, c, d);
+  test('a duplicate leave request is ignored after its sender has left and rejoined', () => {
+    const cluster = createCluster(a, b, c, d);
     const {
       identity: from,
       disk: { nodeId, layout },
-    } = ring.node(d);
+    } = cluster.node(d);
     const epoch = layout?.epoch ?? 0;
-    ring.give(d, { kind: 'leave' });
-    expect(ring.run(ring.nowMs + 5000, () => ring.node(d).outcome.left)).toBe(true);
-    ring.crash(d);
-    ring.run(ring.nowMs + 3000);
-    ring.start(d, join([a]));
+    cluster.give(d, { kind: 'leave' });
+    expect(cluster.run(cluster.nowMs + 5000, () => cluster.node(d).outcome.left)).toBe(true);
+    cluster.crash(d);
+    cluster.run(cluster.nowMs + 3000);
+    cluster.start(d, join([a]));
     const isMember = (): boolean =>
-      ring.node(a).disk.layout?.members.some((member) => member.name === d && member.state === 'member') === true;
-    expect(ring.run(ring.nowMs + 5000, () => isMember() && ring.wrongPointers([a, b, c, d]).length === 0)).toBe(true);
+      cluster.node(a).disk.layout?.members.some((member) => member.name === d && member.state === 'member') === true;
+    expect(
+      cluster.run(cluster.nowMs + 5000, () => isMember() && cluster.wrongPointers([a, b, c, d]).length === 0),
+    ).toBe(true);
     for (const [i, name] of [a, b, c].entries())
-      ring.give(name, { kind: 'request', id: 1_000_000 + i, from, epoch, request: { kind: 'leave', nodeId } });
-    expect(ring.run(ring.nowMs + 5000, () => !isMember())).toBe(false);
+      cluster.give(name, { kind: 'request', id: 1_000_000 + i, from, epoch, request: { kind: 'leave', nodeId } });
+    expect(cluster.run(cluster.nowMs + 5000, () => !isMember())).toBe(false);
   });
 
-  test('a node that left may join again with the same disk', () => {
-    const ring = ringOf(a, b, c, d);
-    ring.give(d, { kind: 'leave' });
-    ring.run(ring.nowMs + 5000, () => ring.node(d).outcome.left);
-    ring.crash(d);
-    ring.run(ring.nowMs + 3000);
-    ring.start(d, join([a]));
+  test('a node that left can rejoin with the same disk', () => {
+    const cluster = createCluster(a, b, c, d);
+    cluster.give(d, { kind: 'leave' });
+    cluster.run(cluster.nowMs + 5000, () => cluster.node(d).outcome.left);
+    cluster.crash(d);
+    cluster.run(cluster.nowMs + 3000);
+    cluster.start(d, join([a]));
     expect(
-      ring.run(ring.nowMs + 5000, () => ring.wrongPointers([a, b, c, d]).length === 0 && ring.node(d).outcome.joined),
+      cluster.run(
+        cluster.nowMs + 5000,
+        () => cluster.wrongPointers([a, b, c, d]).length === 0 && cluster.node(d).outcome.joined,
+      ),
     ).toBe(true);
   });
 });
 
-describe('being away', () => {
-  test('a node that was away during a change learns the newest layout when it returns', () => {
-    const ring = ringOf(a, b, c);
-    ring.crash(c);
-    ring.start(d, join([a]));
-    ring.run(ring.nowMs + 8000, () => ring.node(d).outcome.joined);
-    ring.start(c, join([a]));
-    expect(ring.run(ring.nowMs + 3000, () => ring.wrongPointers([a, b, c, d]).length === 0)).toBe(true);
+describe('outages', () => {
+  test('a node that missed a layout change fetches the latest layout on restart', () => {
+    const cluster = createCluster(a, b, c);
+    cluster.crash(c);
+    cluster.start(d, join([a]));
+    cluster.run(cluster.nowMs + 8000, () => cluster.node(d).outcome.joined);
+    cluster.start(c, join([a]));
+    expect(cluster.run(cluster.nowMs + 3000, () => cluster.wrongPointers([a, b, c, d]).length === 0)).toBe(true);
   });
 
-  test('a broken link makes a node avoid its neighbour, while nobody else does', () => {
-    const ring = ringOf(a, b, c, d);
-    const neighbour = ring
+  test('a link failure makes a node unreachable only for the peer on that link', () => {
+    const cluster = createCluster(a, b, c, d);
+    const neighbor = cluster
       .machine(a)
       .clusterView()
       ?.layout.members.find((member) => member.name === b)?.nodeId;
-    ring.cut(a, b);
-    ring.run(ring.nowMs + 10_000);
-    const avoiders = [a, b, c, d].filter(
-      (name) => neighbour !== undefined && ring.machine(name).clusterView()?.unreachable.has(neighbour),
+    cluster.cut(a, b);
+    cluster.run(cluster.nowMs + 10_000);
+    const affectedNodes = [a, b, c, d].filter(
+      (name) => neighbor !== undefined && cluster.machine(name).clusterView()?.unreachable.has(neighbor),
     );
-    expect(avoiders).toEqual([a]);
-    ring.cuts.clear();
-    expect(ring.run(ring.nowMs + 1500, () => ring.wrongPointers([a, b, c, d]).length === 0)).toBe(true);
+    expect(affectedNodes).toEqual([a]);
+    cluster.cuts.clear();
+    expect(cluster.run(cluster.nowMs + 1500, () => cluster.wrongPointers([a, b, c, d]).length === 0)).toBe(true);
   });
 
-  test('without a majority of voters nothing changes, and everything goes on when they are back', () => {
-    const ring = ringOf(a, b, c);
-    ring.crash(b);
-    ring.crash(c);
-    ring.start(d, join([a]));
-    ring.run(ring.nowMs + 15_000);
-    expect(epochOf(ring, d)).toBe(0);
-    expect(ring.machine(a).pendingMoves.joins).toEqual([d]);
-    ring.start(b, join([a]));
-    ring.start(c, join([a]));
-    expect(ring.run(ring.nowMs + 10_000, () => ring.wrongPointers([a, b, c, d]).length === 0)).toBe(true);
+  test('membership changes block without a majority of voters and resume when it is restored', () => {
+    const cluster = createCluster(a, b, c);
+    cluster.crash(b);
+    cluster.crash(c);
+    cluster.start(d, join([a]));
+    cluster.run(cluster.nowMs + 15_000);
+    expect(getEpoch(cluster, d)).toBe(0);
+    expect(cluster.machine(a).pendingMoves.joins).toEqual([d]);
+    cluster.start(b, join([a]));
+    cluster.start(c, join([a]));
+    expect(cluster.run(cluster.nowMs + 10_000, () => cluster.wrongPointers([a, b, c, d]).length === 0)).toBe(true);
   });
 });

@@ -1,7 +1,4 @@
-/**
- * One machine with a hand on each of its messages and writes: orders of events that a ring of machines meets too rarely
- * for a random run to depend on.
- */
+/** Drives one membership state machine by hand to cover event orderings that randomized runs rarely reach. */
 import { describe, expect, test } from '@jest/globals';
 import { ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
 import type { ClusterId, NodeId } from '../../../../src/common/domain/ids.ts';
@@ -23,27 +20,27 @@ const RING = { keyBits: 16, replicas: 3, tokensPerNode: 1, candidatesPerToken: 1
 const NAMES = ['a:1', 'b:1', 'c:1'] as const;
 const NEW_DISK: DurableState = { layout: null, slot: EMPTY_SLOT, caught: new Set(), promisedFounder: null };
 
-const idOf = (name: string): NodeId => nodeIdOf(`disk of ${name}`);
-const refOf = (name: string) => ({ nodeId: idOf(name), name, advertise: name });
-const layoutOf = (founder: string): Layout =>
+const toNodeId = (name: string): NodeId => nodeIdOf(`disk of ${name}`);
+const toNodeRef = (name: string) => ({ nodeId: toNodeId(name), name, advertise: name });
+const bootstrapLayout = (bootstrapNode: string): Layout =>
   foundingLayout({
     ...RING,
-    clusterId: idOf(founder) as unknown as ClusterId,
-    members: NAMES.map((name) => joinerOf(name, '', idOf(name))),
+    clusterId: toNodeId(bootstrapNode) as unknown as ClusterId,
+    members: NAMES.map((name) => joinerOf(name, '', toNodeId(name))),
   });
 
 class Machine {
   readonly #membership: Membership;
   #now = 0;
   #requests = 0;
-  /** What it has wanted done, oldest first. */
+  /** Emitted effects, oldest first. */
   effects: MembershipEffect[] = [];
 
   constructor(name: string, durable: DurableState = NEW_DISK) {
     this.#membership = new Membership(
       { random: new SimRandom('one machine'), durable, now: 0 as MonotonicMs },
       {
-        self: refOf(name),
+        self: toNodeRef(name),
         boot: 1,
         zone: '',
         weight: 1,
@@ -64,10 +61,10 @@ class Machine {
     this.step({ kind: 'tick', position: 0, lateMs: 0 });
   }
 
-  /** A request of another node; returns its id. */
+  /** Delivers a request from a peer and returns the request ID. */
   request(from: string, request: MembershipRequest, epoch = 0): number {
     const id = ++this.#requests;
-    this.step({ kind: 'request', id, from: { ...refOf(from), incarnation: 1 }, epoch, request });
+    this.step({ kind: 'request', id, from: { ...toNodeRef(from), incarnation: 1 }, epoch, request });
     return id;
   }
 
@@ -83,7 +80,7 @@ class Machine {
     return this.effects.flatMap((effect) => (effect.kind === kind ? [effect] : []));
   }
 
-  /** All writes so far become durable. */
+  /** Completes all pending writes. */
   persist(): void {
     const writes = [...this.writes('save-slot'), ...this.writes('save-bootstrap-node'), ...this.writes('adopt')].sort(
       (x, y) => x.tag - y.tag,
@@ -92,16 +89,16 @@ class Machine {
     for (const { tag } of writes) this.step({ kind: 'persisted', tag });
   }
 
-  /** Answers every who-are-you as told; others stay unanswered. */
+  /** Replies to every pending who-are-you request as an empty node with the given bootstrap promise. */
   introduce(promised: NodeId | null): void {
-    const asked = this.effects.filter((effect) => effect.kind === 'send' && effect.request.kind === 'who-are-you');
-    this.effects = this.effects.filter((effect) => !asked.includes(effect));
-    for (const effect of asked) {
+    const requests = this.effects.filter((effect) => effect.kind === 'send' && effect.request.kind === 'who-are-you');
+    this.effects = this.effects.filter((effect) => !requests.includes(effect));
+    for (const effect of requests) {
       if (effect.kind !== 'send') continue;
       const name = effect.target.advertise;
       const reply: WhoAreYouReply = {
         kind: 'who-are-you-reply',
-        from: refOf(name),
+        from: toNodeRef(name),
         state: 'empty',
         clusterId: null,
         promisedFounder: promised,
@@ -109,7 +106,7 @@ class Machine {
         weight: 1,
         keyBits: RING.keyBits,
       };
-      this.step({ kind: 'reply', tag: effect.tag, from: idOf(name), reply });
+      this.step({ kind: 'reply', tag: effect.tag, from: toNodeId(name), reply });
     }
   }
 
@@ -122,7 +119,7 @@ class Machine {
   }
 }
 
-const FOUNDING: MembershipEvent = {
+const BOOTSTRAP_JOIN: MembershipEvent = {
   kind: 'join',
   seeds: NAMES,
   initialNames: NAMES,
@@ -130,18 +127,18 @@ const FOUNDING: MembershipEvent = {
   timeoutMs: null,
 };
 
-test('a newer layout is fetched again when the answer was lost, of everybody who reported it', () => {
-  const layout = layoutOf('a:1');
+test('retries a failed layout fetch, rotating through the peers that reported the epoch', () => {
+  const layout = bootstrapLayout('a:1');
   const machine = new Machine('b:1', { ...NEW_DISK, layout });
   const fetches = (): readonly Extract<MembershipEffect, { kind: 'send' }>[] =>
     machine.effects.flatMap((effect) =>
       effect.kind === 'send' && effect.request.kind === 'layout-fetch' ? [effect] : [],
     );
-  // Each peer says it once.
+  // Each peer reports the epoch only once.
   for (const name of ['a:1', 'c:1'])
     machine.step({
       kind: 'peer-seen',
-      peer: { ...refOf(name), incarnation: 1 },
+      peer: { ...toNodeRef(name), incarnation: 1 },
       clusterId: layout.clusterId,
       epoch: 2,
     });
@@ -152,48 +149,48 @@ test('a newer layout is fetched again when the answer was lost, of everybody who
   expect(fetches().map(({ target }) => target.advertise)).toEqual(['a:1', 'c:1', 'a:1']);
 });
 
-test('a leaver that a late wish to join brought back says that it is up', () => {
-  const present = layoutOf('a:1');
-  const without = present.members.filter(({ name }) => name !== 'b:1');
-  const machine = new Machine('b:1', { ...NEW_DISK, layout: present });
+test('a node readmitted by a stale join request gossips that it is alive', () => {
+  const current = bootstrapLayout('a:1');
+  const remaining = current.members.filter(({ name }) => name !== 'b:1');
+  const machine = new Machine('b:1', { ...NEW_DISK, layout: current });
   const adopt = (layout: Layout): void => {
     machine.step({ kind: 'layout-seen', layout });
     machine.persist();
   };
-  const said = (): { readonly state: string; readonly incarnation: number } | undefined =>
+  const lastGossip = (): { readonly state: string; readonly incarnation: number } | undefined =>
     machine.effects
       .flatMap((effect) => (effect.kind === 'send' && effect.request.kind === 'ping' ? [effect.request] : []))
       .at(-1)?.gossip[0];
   machine.step({ kind: 'leave' });
-  adopt({ ...present, epoch: 2, members: without, voters: without.map(({ nodeId }) => nodeId) });
+  adopt({ ...current, epoch: 2, members: remaining, voters: remaining.map(({ nodeId }) => nodeId) });
   for (const name of ['a:1', 'c:1'])
     machine.step({
       kind: 'peer-seen',
-      peer: { ...refOf(name), incarnation: 1 },
-      clusterId: present.clusterId,
+      peer: { ...toNodeRef(name), incarnation: 1 },
+      clusterId: current.clusterId,
       epoch: 2,
     });
   machine.tick();
-  const gone = said();
-  expect([machine.state, gone?.state]).toEqual(['left', 'left']);
-  adopt({ ...present, epoch: 3 });
+  const leftGossip = lastGossip();
+  expect([machine.state, leftGossip?.state]).toEqual(['left', 'left']);
+  adopt({ ...current, epoch: 3 });
   machine.tick();
-  expect([machine.state, said()?.state]).toEqual(['leaving', 'alive']);
-  // Otherwise the others would go on believing that it has left.
-  expect(said()?.incarnation).toBeGreaterThan(gone?.incarnation ?? 0);
+  expect([machine.state, lastGossip()?.state]).toEqual(['leaving', 'alive']);
+  // Without a higher incarnation, peers would keep the `left` state.
+  expect(lastGossip()?.incarnation).toBeGreaterThan(leftGossip?.incarnation ?? 0);
 });
 
 describe('a voter', () => {
-  const layout = layoutOf('a:1');
+  const layout = bootstrapLayout('a:1');
   const voter = (): Machine => new Machine('b:1', { ...NEW_DISK, layout });
-  const ballot = { epoch: 2, hlc: 7, nodeId: idOf('a:1') };
+  const ballot = { epoch: 2, hlc: 7, nodeId: toNodeId('a:1') };
   const value = nextLayout(
     layout,
     {
-      joins: [joinerOf('d:1', '', idOf('d:1'))],
+      joins: [joinerOf('d:1', '', toNodeId('d:1'))],
       leaves: new Set(),
       outs: new Set(),
-      live: new Set([...NAMES, 'd:1'].map(idOf)),
+      live: new Set([...NAMES, 'd:1'].map(toNodeId)),
       seen: new Map(),
       caught: new Map(),
       layoutAgeMs: 0,
@@ -202,7 +199,7 @@ describe('a voter', () => {
     { abortAfterMs: 1, settleMs: 1 },
   ) as Layout;
 
-  test.each(['layout-prepare', 'layout-accept'] as const)('answers %s when its vote is durable, not before', (kind) => {
+  test.each(['layout-prepare', 'layout-accept'] as const)('replies to %s only after its vote is durable', (kind) => {
     const machine = voter();
     const id = machine.request(
       'a:1',
@@ -215,7 +212,7 @@ describe('a voter', () => {
     expect(machine.replyTo(id)).toMatchObject({ kind: `${kind}-reply`, promised: ballot });
   });
 
-  test('refuses a lower ballot only after the promise that forbids it is durable', () => {
+  test('rejects a lower ballot only after the higher promise is durable', () => {
     const machine = voter();
     machine.request('a:1', { kind: 'layout-prepare', layout, ballot });
     const id = machine.request('c:1', { kind: 'layout-prepare', layout, ballot: { ...ballot, hlc: 3 } });
@@ -224,7 +221,7 @@ describe('a voter', () => {
     expect(machine.replyTo(id)).toMatchObject({ kind: 'layout-prepare-reply', state: 'refused' });
   });
 
-  test('gives no vote for a while after it promised a recovery', () => {
+  test('does not vote for recoverFenceMs after promising a recovery', () => {
     const machine = voter();
     expect(
       machine.replyTo(machine.request('a:1', { kind: 'recover-prepare', layout, ballot, lost: [] })),
@@ -238,67 +235,75 @@ describe('a voter', () => {
     expect(machine.replyTo(id)).toMatchObject({ state: 'promised' });
   });
 
-  test('takes no recovery of a ballot that it did not promise last', () => {
+  test('rejects a recovery whose ballot is not its latest promise', () => {
     const machine = voter();
-    const shown = { ...layout, epoch: 99, recoveries: [{ epoch: 99, fromEpoch: 1, atMs: 0, by: 'a:1', lost: [] }] };
-    expect(machine.replyTo(machine.request('a:1', { kind: 'recover-adopt', layout: shown, ballot }))).toMatchObject({
+    const recoveredLayout = {
+      ...layout,
+      epoch: 99,
+      recoveries: [{ epoch: 99, fromEpoch: 1, atMs: 0, by: 'a:1', lost: [] }],
+    };
+    expect(
+      machine.replyTo(machine.request('a:1', { kind: 'recover-adopt', layout: recoveredLayout, ballot })),
+    ).toMatchObject({
       state: 'refused',
     });
     machine.request('a:1', { kind: 'recover-prepare', layout, ballot, lost: [] });
     machine.request('c:1', { kind: 'recover-prepare', layout, ballot: { ...ballot, hlc: 8 }, lost: [] });
-    expect(machine.replyTo(machine.request('a:1', { kind: 'recover-adopt', layout: shown, ballot }))).toMatchObject({
+    expect(
+      machine.replyTo(machine.request('a:1', { kind: 'recover-adopt', layout: recoveredLayout, ballot })),
+    ).toMatchObject({
       state: 'refused',
     });
     expect(machine.writes('adopt')).toEqual([]);
   });
 });
 
-describe('founding', () => {
-  test('the founder waits until all empty nodes have promised to follow it', () => {
+describe('bootstrap', () => {
+  test('the bootstrap node waits for a promise from every initial node', () => {
     const machine = new Machine('a:1');
-    machine.step(FOUNDING);
-    for (const promised of [null, idOf('x:1'), null]) {
+    machine.step(BOOTSTRAP_JOIN);
+    for (const promised of [null, toNodeId('x:1'), null]) {
       machine.introduce(promised);
       machine.persist();
       expect(machine.epoch).toBe(0);
       expect(machine.writes('adopt')).toEqual([]);
       machine.tick();
     }
-    machine.introduce(idOf('a:1'));
+    machine.introduce(toNodeId('a:1'));
     machine.persist();
     expect(machine.epoch).toBe(1);
   });
 
-  test('a promise is told only when it is durable', () => {
+  test('a node reveals its promise only once it is durable', () => {
     const machine = new Machine('b:1');
-    machine.step(FOUNDING);
+    machine.step(BOOTSTRAP_JOIN);
     machine.introduce(null);
     expect(machine.writes('save-bootstrap-node')).toHaveLength(1);
-    const id = machine.request('a:1', { kind: 'who-are-you', from: refOf('a:1') });
+    const id = machine.request('a:1', { kind: 'who-are-you', from: toNodeRef('a:1') });
     expect(machine.replyTo(id)).toBeNull();
     machine.persist();
-    expect(machine.replyTo(id)).toMatchObject({ promisedFounder: idOf('a:1') });
+    expect(machine.replyTo(id)).toMatchObject({ promisedFounder: toNodeId('a:1') });
   });
 
-  test("a promised node takes its first layout of the founder's ring, and of no other that names it", () => {
-    const machine = new Machine('b:1', { ...NEW_DISK, promisedFounder: idOf('a:1') });
-    machine.step(FOUNDING);
-    machine.request('c:1', { kind: 'layout-announce', layout: layoutOf('c:1') });
+  test("after promising, a node accepts its first layout only from the bootstrap node's cluster", () => {
+    const machine = new Machine('b:1', { ...NEW_DISK, promisedFounder: toNodeId('a:1') });
+    machine.step(BOOTSTRAP_JOIN);
+    machine.request('c:1', { kind: 'layout-announce', layout: bootstrapLayout('c:1') });
     machine.request('c:1', {
       kind: 'layout-prepare',
-      layout: layoutOf('c:1'),
+      layout: bootstrapLayout('c:1'),
       ballot: { ...ZERO_BALLOT, epoch: 2, hlc: 1 },
     });
     machine.persist();
     expect(machine.epoch).toBe(0);
-    machine.request('c:1', { kind: 'layout-announce', layout: layoutOf('a:1') });
+    machine.request('c:1', { kind: 'layout-announce', layout: bootstrapLayout('a:1') });
     machine.persist();
     expect(machine.epoch).toBe(1);
   });
 });
 
-describe('a node that finds no ring', () => {
-  const order = (seeds: readonly string[]): MembershipEvent => ({
+describe('a node that finds no cluster', () => {
+  const joinEvent = (seeds: readonly string[]): MembershipEvent => ({
     kind: 'join',
     seeds,
     initialNames: seeds,
@@ -308,9 +313,9 @@ describe('a node that finds no ring', () => {
   const warnings = (machine: Machine) =>
     machine.effects.flatMap((effect) => (effect.kind === 'log' && effect.level === 'warn' ? [effect.fields] : []));
 
-  test('does not found one with a node that it is not listed beside, and says once what --join needs', () => {
+  test('does not bootstrap unless it is an initial node, and warns once about --join', () => {
     const machine = new Machine('a:1');
-    machine.step(order(['b:1']));
+    machine.step(joinEvent(['b:1']));
     for (let i = 0; i < 40; i++) {
       machine.introduce(null);
       machine.tick();
@@ -321,9 +326,9 @@ describe('a node that finds no ring', () => {
     ]);
   });
 
-  test('says which seed does not answer, and what may be wrong', () => {
+  test('logs the unreachable seed and the likely cause', () => {
     const machine = new Machine('a:1');
-    machine.step(order(['b:1']));
+    machine.step(joinEvent(['b:1']));
     for (let i = 0; i < 40; i++) {
       const sent = machine.effects.filter((effect) => effect.kind === 'send');
       machine.effects = machine.effects.filter((effect) => effect.kind !== 'send');
@@ -339,13 +344,13 @@ describe('a node that finds no ring', () => {
     ]);
   });
 
-  test('reports that it met itself under another name', () => {
+  test('warns if a seed address is an alias for the node itself', () => {
     const machine = new Machine('a:1');
-    machine.step(order(['10.0.0.1:1', 'b:1']));
-    const [asked] = machine.effects.filter((effect) => effect.kind === 'send');
+    machine.step(joinEvent(['10.0.0.1:1', 'b:1']));
+    const [requests] = machine.effects.filter((effect) => effect.kind === 'send');
     const reply: WhoAreYouReply = {
       kind: 'who-are-you-reply',
-      from: refOf('a:1'),
+      from: toNodeRef('a:1'),
       state: 'empty',
       clusterId: null,
       promisedFounder: null,
@@ -353,7 +358,7 @@ describe('a node that finds no ring', () => {
       weight: 1,
       keyBits: RING.keyBits,
     };
-    machine.step({ kind: 'reply', tag: asked?.kind === 'send' ? asked.tag : 0, from: idOf('a:1'), reply });
+    machine.step({ kind: 'reply', tag: requests?.kind === 'send' ? requests.tag : 0, from: toNodeId('a:1'), reply });
     for (let i = 0; i < 20; i++) machine.tick();
     expect(warnings(machine)).toMatchObject([
       { detail: expect.stringContaining('10.0.0.1:1 is this node, which --join must list as a:1') },
@@ -361,29 +366,29 @@ describe('a node that finds no ring', () => {
   });
 });
 
-describe('a node whose name another one takes over', () => {
+describe('a node whose name is taken by another node', () => {
   const [self, voter] = ['c:1', 'a:1'];
   const stable = (epoch: number, nodeId: NodeId): Layout => {
-    const layout = layoutOf(voter);
+    const layout = bootstrapLayout(voter);
     return {
       ...layout,
       epoch,
       members: layout.members.map((member) => (member.name === self ? { ...member, nodeId } : member)),
     };
   };
-  const other = idOf('another disk of c:1');
-  const show = (machine: Machine, layout: Layout): void => {
+  const other = toNodeId('another disk of c:1');
+  const announce = (machine: Machine, layout: Layout): void => {
     machine.request(voter, { kind: 'layout-announce', layout });
     machine.persist();
   };
 
-  test("takes the name back once after a start, and then gives way: two live ones don't take turns", () => {
-    const machine = new Machine(self, { ...NEW_DISK, layout: stable(1, idOf(self)) });
-    show(machine, stable(3, other));
+  test('reclaims the name only once per start, so two live nodes cannot alternate', () => {
+    const machine = new Machine(self, { ...NEW_DISK, layout: stable(1, toNodeId(self)) });
+    announce(machine, stable(3, other));
     expect(machine.state).toBe('joining');
-    show(machine, stable(5, idOf(self)));
+    announce(machine, stable(5, toNodeId(self)));
     expect(machine.state).toBe('member');
-    show(machine, stable(7, other));
+    announce(machine, stable(7, other));
     expect(machine.state).toBe('replaced');
   });
 });

@@ -16,7 +16,7 @@ const [a, b, c, d] = ['a', 'b', 'c', 'd'].map(nodeIdOf) as [
 const ring = layoutOf([memberAt('a', [64]), memberAt('b', [128]), memberAt('c', [192])], { replicas: 2 });
 
 describe('placement', () => {
-  test('finds the arc of a position, its ends included on the right side', () => {
+  test('finds the range of a position, with an exclusive start and an inclusive end', () => {
     expect(replicaSets(ring, position(65))).toMatchObject({
       from: 64,
       end: 128,
@@ -28,17 +28,17 @@ describe('placement', () => {
     expect(replicaSets(ring, position(129)).end).toBe(192);
   });
 
-  test('the first arc wraps over 0', () => {
+  test('the first range wraps around 0', () => {
     for (const at of [0, 64, 193, 255])
       expect(replicaSets(ring, position(at))).toMatchObject({ from: 192, end: 64, old: [a, b] });
   });
 
-  test('a ring of one is a single arc', () => {
+  test('a single-node ring has one range', () => {
     const one = layoutOf([memberAt('a', [64])]);
     for (const at of [0, 63, 64, 65, 255]) expect(replicaSets(one, position(at)).old).toEqual([a]);
   });
 
-  test('an arc moves when its sets differ, not when only their order does', () => {
+  test('a range is moving if its replica sets differ, ignoring order', () => {
     const layout: Layout = {
       ...ring,
       phase: 'moving',
@@ -54,19 +54,19 @@ describe('placement', () => {
     expect(replicaSets(layout, position(150)).isMoving).toBe(true);
   });
 
-  test('the number of copies is limited by the members that own already', () => {
+  test('the effective replication factor excludes joining members', () => {
     expect(effectiveReplicas(ring)).toBe(2);
     expect(effectiveReplicas(layoutOf([memberAt('a', [1]), { ...memberAt('b', [2]), state: 'joining' }]))).toBe(1);
   });
 
-  test('members are found by id', () => {
+  test('finds members by ID', () => {
     expect(memberById(ring, b)?.name).toBe('b:7000');
     expect(memberById(ring, d)).toBeUndefined();
   });
 });
 
 describe('owner', () => {
-  test('is the first reachable node of the list, then the next one', () => {
+  test('is the first reachable replica, and the next owner is the second', () => {
     const view = { self: a, layout: ring, unreachable: nobody, overload: NO_OVERLOAD };
     expect(ownerOf(view, position(100))).toBe(b);
     expect(nextOwner(view, position(100))).toBe(c);
@@ -75,7 +75,7 @@ describe('owner', () => {
     expect(ownerOf({ ...view, unreachable: new Set([b, c]) }, position(100))).toBeNull();
   });
 
-  test('is of the old set until the move ends', () => {
+  test('comes from the old replica set until the rebalance completes', () => {
     const layout: Layout = {
       ...ring,
       phase: 'moving',
@@ -86,20 +86,20 @@ describe('owner', () => {
 });
 
 describe('shares', () => {
-  test('are the lengths of the arcs owned and held', () => {
-    const parts = shares(ring);
-    expect(parts.get(a)).toEqual({ ownedShare: 0.5, heldShare: 0.75 });
-    expect(parts.get(b)).toEqual({ ownedShare: 0.25, heldShare: 0.75 });
-    expect(parts.get(c)).toEqual({ ownedShare: 0.25, heldShare: 0.5 });
+  test('are the fractions of the ring that a node owns and replicates', () => {
+    const shareByNode = shares(ring);
+    expect(shareByNode.get(a)).toEqual({ ownedShare: 0.5, heldShare: 0.75 });
+    expect(shareByNode.get(b)).toEqual({ ownedShare: 0.25, heldShare: 0.75 });
+    expect(shareByNode.get(c)).toEqual({ ownedShare: 0.25, heldShare: 0.5 });
   });
 
-  test('of a single node are the whole ring', () => {
+  test('are 1 for a single node', () => {
     expect(shares(layoutOf([memberAt('a', [9])])).get(a)).toEqual({ ownedShare: 1, heldShare: 1 });
   });
 });
 
-describe('held arcs', () => {
-  test('join neighbours, over 0 too', () => {
+describe('replicated ranges', () => {
+  test('are merged when adjacent, including across position 0', () => {
     expect(arcsHeldBy(ring, a)).toEqual([{ from: 128, to: 64 }]);
     expect(arcsHeldBy(ring, b)).toEqual([{ from: 192, to: 128 }]);
     expect(arcsHeldBy(ring, c)).toEqual([{ from: 64, to: 192 }]);
@@ -107,7 +107,7 @@ describe('held arcs', () => {
     expect(arcsNotHeldBy(ring, c)).toEqual([{ from: 192, to: 64 }]);
   });
 
-  test('are the whole ring or nothing where everybody holds everything', () => {
+  test('are the whole ring for members and empty for non-members under full replication', () => {
     const all = layoutOf(ring.members, { replicas: 3 });
     expect(arcsHeldBy(all, a)).toEqual([{ from: 192, to: 192 }]);
     expect(arcsNotHeldBy(all, a)).toEqual([]);

@@ -16,22 +16,22 @@ describe('pointers', () => {
   ]);
 
   test('follow token 0 clockwise and stop at four successors', () => {
-    const found = pointers(ring, nodeIdOf('c'), nobody);
-    expect(found?.predecessor.name).toBe('b:7000');
-    expect(found?.successor.name).toBe('d:7000');
-    expect(labels(found?.successors ?? [])).toBe('d f e a');
+    const result = pointers(ring, nodeIdOf('c'), nobody);
+    expect(result?.predecessor.name).toBe('b:7000');
+    expect(result?.successor.name).toBe('d:7000');
+    expect(labels(result?.successors ?? [])).toBe('d f e a');
   });
 
-  test('wrap over 0', () => {
-    const found = pointers(ring, nodeIdOf('e'), nobody);
-    expect(found?.predecessor.name).toBe('f:7000');
-    expect(found?.successor.name).toBe('a:7000');
+  test('wrap around 0', () => {
+    const result = pointers(ring, nodeIdOf('e'), nobody);
+    expect(result?.predecessor.name).toBe('f:7000');
+    expect(result?.successor.name).toBe('a:7000');
   });
 
   test('skip nodes that are down', () => {
-    const found = pointers(ring, nodeIdOf('c'), new Set([nodeIdOf('b'), nodeIdOf('d')]));
-    expect(found?.predecessor.name).toBe('a:7000');
-    expect(labels(found?.successors ?? [])).toBe('f e a');
+    const result = pointers(ring, nodeIdOf('c'), new Set([nodeIdOf('b'), nodeIdOf('d')]));
+    expect(result?.predecessor.name).toBe('a:7000');
+    expect(labels(result?.successors ?? [])).toBe('f e a');
   });
 
   test('a node that is alone is its own successor and predecessor', () => {
@@ -41,13 +41,13 @@ describe('pointers', () => {
       nodeIdOf('a'),
       new Set(ring.members.map((m) => m.nodeId).filter((id) => id !== nodeIdOf('a'))),
     );
-    for (const found of [alone, last]) {
-      expect(found?.predecessor.name).toBe('a:7000');
-      expect(labels(found?.successors ?? [])).toBe('a');
+    for (const result of [alone, last]) {
+      expect(result?.predecessor.name).toBe('a:7000');
+      expect(labels(result?.successors ?? [])).toBe('a');
     }
   });
 
-  test('show a decided join and a decided leave before the data has moved', () => {
+  test('reflect a decided join or leave before the data has moved', () => {
     const moving = layoutOf([
       memberAt('a', [50]),
       { ...memberAt('b', [100]), state: 'joining' },
@@ -59,14 +59,14 @@ describe('pointers', () => {
     expect(pointers(moving, nodeIdOf('c'), nobody)?.predecessor.name).toBe('b:7000');
   });
 
-  test('nodes on one position follow each other by nodeId', () => {
-    const twins = layoutOf([memberAt('a', [50]), memberAt('b', [50]), memberAt('c', [50])]);
-    expect(pointers(twins, nodeIdOf('a'), nobody)?.successor.name).toBe('b:7000');
-    expect(pointers(twins, nodeIdOf('c'), nobody)?.successor.name).toBe('a:7000');
-    expect(pointers(twins, nodeIdOf('b'), nobody)?.predecessor.name).toBe('a:7000');
+  test('order nodes at the same position by node ID', () => {
+    const colliding = layoutOf([memberAt('a', [50]), memberAt('b', [50]), memberAt('c', [50])]);
+    expect(pointers(colliding, nodeIdOf('a'), nobody)?.successor.name).toBe('b:7000');
+    expect(pointers(colliding, nodeIdOf('c'), nobody)?.successor.name).toBe('a:7000');
+    expect(pointers(colliding, nodeIdOf('b'), nobody)?.predecessor.name).toBe('a:7000');
   });
 
-  test('a node that is no member has none', () => {
+  test('are null for a non-member', () => {
     expect(pointers(ring, nodeIdOf('x'), nobody)).toBeNull();
   });
 

@@ -9,17 +9,17 @@ const list = (members: Parameters<typeof tokenRing>[0], at: number, count: numbe
   );
 
 describe('preference list', () => {
-  const plain = [memberAt('a', [10]), memberAt('b', [20]), memberAt('c', [30]), memberAt('d', [40])];
+  const unzoned = [memberAt('a', [10]), memberAt('b', [20]), memberAt('c', [30]), memberAt('d', [40])];
 
-  test('is the next distinct nodes clockwise, over 0 too', () => {
-    expect(list(plain, 15, 3)).toEqual(['b', 'c', 'd']);
-    expect(list(plain, 35, 3)).toEqual(['d', 'a', 'b']);
-    expect(list(plain, 200, 2)).toEqual(['a', 'b']);
+  test('is the next distinct nodes clockwise, wrapping around 0', () => {
+    expect(list(unzoned, 15, 3)).toEqual(['b', 'c', 'd']);
+    expect(list(unzoned, 35, 3)).toEqual(['d', 'a', 'b']);
+    expect(list(unzoned, 200, 2)).toEqual(['a', 'b']);
   });
 
-  test('a position on a token belongs to that token', () => {
-    expect(list(plain, 20, 1)).toEqual(['b']);
-    expect(list(plain, 21, 1)).toEqual(['c']);
+  test('assigns a position equal to a token to that token', () => {
+    expect(list(unzoned, 20, 1)).toEqual(['b']);
+    expect(list(unzoned, 21, 1)).toEqual(['c']);
   });
 
   test('counts a node with many tokens once', () => {
@@ -30,16 +30,16 @@ describe('preference list', () => {
     ]);
   });
 
-  test('has at most as many nodes as there are', () => {
+  test('is limited to the number of nodes', () => {
     expect(list([memberAt('a', [10, 30]), memberAt('b', [20])], 15, 3)).toEqual(['b', 'a']);
     expect(list([memberAt('a', [10])], 15, 3)).toEqual(['a']);
     expect(list([], 15, 3)).toEqual([]);
   });
 
-  test('orders nodes on the same position by nodeId', () => {
-    const twins = [memberAt('b', [20]), memberAt('a', [20]), memberAt('c', [30])];
-    expect(list(twins, 20, 3)).toEqual(['a', 'b', 'c']);
-    expect(list([...twins].reverse(), 20, 3)).toEqual(['a', 'b', 'c']);
+  test('orders nodes at the same position by node ID', () => {
+    const colliding = [memberAt('b', [20]), memberAt('a', [20]), memberAt('c', [30])];
+    expect(list(colliding, 20, 3)).toEqual(['a', 'b', 'c']);
+    expect(list([...colliding].reverse(), 20, 3)).toEqual(['a', 'b', 'c']);
   });
 
   const zoned = [
@@ -50,19 +50,19 @@ describe('preference list', () => {
     memberAt('e', [50], 'z'),
   ];
 
-  test('prefers a node of each zone while there are unused zones', () => {
+  test('prefers nodes in unused zones', () => {
     expect(list(zoned, 5, 3)).toEqual(['a', 'c', 'e']);
     expect(list(zoned, 15, 3)).toEqual(['b', 'c', 'e']);
     expect(list(zoned, 45, 2)).toEqual(['e', 'a']);
   });
 
-  test('takes the skipped nodes in walking order once every zone is used', () => {
+  test('appends skipped nodes in ring order once every zone is used', () => {
     expect(list(zoned, 5, 4)).toEqual(['a', 'c', 'e', 'b']);
     expect(list(zoned, 5, 5)).toEqual(['a', 'c', 'e', 'b', 'd']);
     expect(list(zoned.slice(0, 3), 5, 3)).toEqual(['a', 'c', 'b']);
   });
 
-  test('names nodes by id', () => {
-    expect(preferenceList(tokenRing(plain), position(0), 1)).toEqual([nodeIdOf('a')]);
+  test('returns node IDs', () => {
+    expect(preferenceList(tokenRing(unzoned), position(0), 1)).toEqual([nodeIdOf('a')]);
   });
 });

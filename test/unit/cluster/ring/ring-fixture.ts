@@ -1,4 +1,4 @@
-/** Small rings for tests: members with given tokens, layouts of them, ids and joiners by number. */
+/** Builders for node IDs, members and layouts of small test rings. */
 import { hash } from 'node:crypto';
 import type { ClusterId, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../../../src/common/domain/layout.ts';
@@ -7,13 +7,13 @@ import type { Joiner } from '../../../../src/cluster/layout/founding-layout.ts';
 import { foundingArcs } from '../../../../src/cluster/layout/layout-arcs.ts';
 import { voterCount } from '../../../../src/cluster/layout/voter-choice.ts';
 
-/** An id that begins with the text, so that members sort as their labels do. */
+/** Returns a node ID that starts with the hex-encoded label, so IDs sort in label order. */
 export function nodeIdOf(label: string): NodeId {
   const start = [...label].map((c) => c.charCodeAt(0).toString(16).padStart(2, '0')).join('');
   return start.padEnd(32, '0').slice(0, 32) as NodeId;
 }
 
-/** Ids like those of real nodes: in no order. */
+/** Returns a deterministic node ID that, like a real one, is uniformly distributed. */
 export function randomIdOf(label: string): NodeId {
   return hash('sha256', label, 'hex').slice(0, 32) as NodeId;
 }
@@ -31,7 +31,7 @@ export function memberAt(label: string, tokens: readonly number[], zone = ''): L
   };
 }
 
-/** A stable layout of these members; `keyBits` may be smaller than a node allows, for the papers' examples. */
+/** Builds a stable layout. `keyBits` may be below the production minimum, to reproduce examples from the papers. */
 export function layoutOf(
   members: readonly LayoutMember[],
   options: { keyBits?: number; replicas?: number; epoch?: number } = {},

@@ -4,7 +4,7 @@ import { expect, test } from '@jest/globals';
 import { chunkMemory, chunksInUse, fillsPages, freeBody } from '../../../../src/common/domain/body-memory.ts';
 import { CHUNK_BYTES } from '../../../../src/common/domain/limits.ts';
 
-test('a chunk fills whole pages, and its memory is used again once it was freed, however often', () => {
+test('chunks are page-aligned and reused after being freed, and a double free is harmless', () => {
   const before = chunksInUse();
   const [first, second] = [chunkMemory(CHUNK_BYTES), chunkMemory(CHUNK_BYTES)];
   expect([fillsPages(first), fillsPages(second), first.byteOffset === second.byteOffset]).toEqual([true, true, false]);
@@ -17,21 +17,21 @@ test('a chunk fills whole pages, and its memory is used again once it was freed,
   expect(chunksInUse()).toBe(before);
 });
 
-test('more chunks than there is room for get memory of their own', () => {
+test('allocates separate buffers when the pool is exhausted', () => {
   const chunks = Array.from({ length: 200 }, (_, i) => chunkMemory(CHUNK_BYTES).fill(i));
   expect(chunks.every((chunk, i) => chunk.length === CHUNK_BYTES && chunk[0] === i && chunk.at(-1) === i)).toBe(true);
   chunks.forEach(freeBody);
 });
 
-test('a chunk that nobody freed is used again once it is garbage', async () => {
+test('reclaims a leaked chunk after garbage collection', async () => {
   setFlagsFromString('--expose-gc');
   const collect = runInNewContext('gc') as () => void;
   const before = chunksInUse();
-  const lose = (): void => {
+  const leakChunks = (): void => {
     for (let i = 0; i < 10; i++) chunkMemory(CHUNK_BYTES);
   };
-  lose();
-  for (let tries = 0; chunksInUse() > before && tries < 100; tries++) {
+  leakChunks();
+  for (let attempts = 0; chunksInUse() > before && attempts < 100; attempts++) {
     collect();
     await new Promise((resolve) => setImmediate(resolve));
   }

@@ -11,11 +11,11 @@ test.each([
   'change-me-please-soon',
   'your-token-goes-here',
   'a'.repeat(500),
-])('%s can be guessed', (secret) => {
+])('%s is guessable', (secret) => {
   expect(isGuessable(secret, 12)).toBe(true);
 });
 
-test('random secrets of any alphabet are taken, from the shortest on', () => {
+test('accepts random secrets of 16 or more characters from any alphabet', () => {
   const random = new SimRandom('secrets');
   for (const alphabet of [
     '0123456789',
@@ -26,7 +26,7 @@ test('random secrets of any alphabet are taken, from the shortest on', () => {
     for (const length of [16, 17, 24, 32, 64]) {
       for (let run = 0; run < 500; run++) {
         const secret = Array.from({ length }, () => pick(random, [...alphabet])).join('');
-        if (isGuessable(secret, 12)) throw new Error(`${secret} is taken for a guessable one`);
+        if (isGuessable(secret, 12)) throw new Error(`${secret} was misclassified as guessable.`);
       }
     }
   }

@@ -12,8 +12,8 @@ const name = fc.oneof(
     .map((parts) => parts.join('')),
 );
 
-describe('the order of names', () => {
-  test('is that of their UTF-8 bytes', () => {
+describe('object key order', () => {
+  test('matches UTF-8 byte order', () => {
     fc.assert(
       fc.property(
         name,
@@ -23,12 +23,12 @@ describe('the order of names', () => {
     );
   });
 
-  test('has the surrogates of large characters behind all other units', () => {
+  test('sorts surrogate pairs after all other code units', () => {
     expect(compareNames('\uffff', '\u{10000}')).toBeLessThan(0);
     expect('\uffff' < '\u{10000}').toBe(false);
   });
 
-  test('behind a prefix is the first text above every name with it', () => {
+  test('the upper bound of a prefix is the smallest string above every key with that prefix', () => {
     fc.assert(
       fc.property(name, name, name, (prefix, rest, other) => {
         const next = behindPrefix(prefix);

@@ -5,10 +5,10 @@ import { beganAt, operationKey, OperationKeys } from '../../../../src/common/dom
 import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
 
 const random = new NodeRandom();
-const timeOf = (key: string): number => Number.parseInt(key.replaceAll('-', '').slice(0, 12), 16);
+const parseTimestamp = (key: string): number => Number.parseInt(key.replaceAll('-', '').slice(0, 12), 16);
 
-describe('the key of an operation', () => {
-  test('is a UUID of version 7 with the time when the operation began', () => {
+describe('an idempotency key', () => {
+  test('is a UUIDv7 that encodes the start time of the operation', () => {
     fc.assert(
       fc.property(fc.integer({ min: 0, max: 2 ** 48 - 1 }), (ms) => {
         const key = operationKey(ms as WallMs, random);
@@ -18,25 +18,25 @@ describe('the key of an operation', () => {
     );
   });
 
-  test('is another one each time, also within a millisecond', () => {
+  test('is unique within a millisecond', () => {
     const keys = Array.from({ length: 1000 }, () => operationKey(1 as WallMs, random));
     expect(new Set(keys).size).toBe(1000);
   });
 });
 
-describe('the keys of a client', () => {
-  test('follow the clock of a node once it has told its time', () => {
+describe('client-generated idempotency keys', () => {
+  test('use the server clock after receiving a Date header', () => {
     let now = Date.UTC(2030, 0, 1) as WallMs;
     const keys = new OperationKeys({ clock: { wallNow: () => now }, random });
-    expect(timeOf(keys.next())).toBe(now);
+    expect(parseTimestamp(keys.next())).toBe(now);
     expect(keys.follow('Tue, 01 Jan 2025 00:00:00 GMT')).toBe(true);
     now = (now + 500) as WallMs;
-    expect(timeOf(keys.next())).toBe(Date.UTC(2025, 0, 1) + 500);
+    expect(parseTimestamp(keys.next())).toBe(Date.UTC(2025, 0, 1) + 500);
   });
 
-  test.each([undefined, '', 'yesterday'])('stay as they are when the node said %j', (date) => {
+  test.each([undefined, '', 'yesterday'])('keep the local clock if the Date header is %j', (date) => {
     const keys = new OperationKeys({ clock: { wallNow: () => 5 as WallMs }, random });
     expect(keys.follow(date)).toBe(false);
-    expect(timeOf(keys.next())).toBe(5);
+    expect(parseTimestamp(keys.next())).toBe(5);
   });
 });

@@ -8,7 +8,7 @@ interface Item {
 }
 const item = (name: string): Item => ({ name });
 
-test('finds items under rising numbers until they are deleted', () => {
+test('stores items under increasing IDs until they are deleted', () => {
   const map = new SlotMap<Item>();
   expect(map.last).toBe(0);
   expect(map.get(0)).toBeUndefined();
@@ -23,31 +23,33 @@ test('finds items under rising numbers until they are deleted', () => {
   expect(map.size).toBe(1);
 });
 
-test('never takes one item for another, whatever stays and however many there are', () => {
+test('never confuses items under churn with long-lived entries', () => {
   const map = new SlotMap<Item>();
-  const present = new Map<number, Item>();
+  const expected = new Map<number, Item>();
   for (let i = 1; i <= 5_000; i++) {
     const added = item(`${i}`);
-    const number = map.add(added);
-    expect(present.has(number)).toBe(false);
-    present.set(number, added);
-    // Every hundredth stays for good; of the others some hundred are there at a time.
-    for (const old of i % 100 === 0 ? [...present.keys()].slice(0, 80) : []) {
+    const id = map.add(added);
+    expect(expected.has(id)).toBe(false);
+    expected.set(id, added);
+    // IDs divisible by 7 are never deleted, so long-lived entries accumulate among short-lived ones.
+    for (const old of i % 100 === 0 ? [...expected.keys()].slice(0, 80) : []) {
       if (old % 7 === 0) continue;
       expect(map.delete(old)).toBe(true);
-      present.delete(old);
+      expected.delete(old);
       expect(map.get(old)).toBeUndefined();
     }
   }
-  expect(map.size).toBe(present.size);
-  expect(map.values()).toEqual([...present.values()]);
-  for (const [number, added] of present) expect(map.get(number)).toBe(added);
+  expect(map.size).toBe(expected.size);
+  expect(map.values()).toEqual([...expected.values()]);
+  for (const [id, added] of expected) expect(map.get(id)).toBe(added);
 });
 
-test('leaves nothing for the full garbage collection, as a Set does', () => {
-  const collections = (what: string): number =>
-    Number(execFileSync(process.execPath, [path.join(import.meta.dirname, 'coming-and-going.ts'), what]).toString());
-  expect(collections('slot-map')).toBeLessThanOrEqual(1);
-  // If this fails, V8 has mended it, and SlotMap can go.
-  expect(collections('set')).toBeGreaterThan(3);
+test('avoids the major GCs that a Set causes under churn', () => {
+  const countMajorGcs = (collectionType: string): number =>
+    Number(
+      execFileSync(process.execPath, [path.join(import.meta.dirname, 'slot-map-churn.ts'), collectionType]).toString(),
+    );
+  expect(countMajorGcs('slot-map')).toBeLessThanOrEqual(1);
+  // If this fails, V8 has fixed the problem and SlotMap can be removed.
+  expect(countMajorGcs('set')).toBeGreaterThan(3);
 });

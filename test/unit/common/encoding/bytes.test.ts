@@ -5,7 +5,7 @@ import { getU64, setHex, setU64 } from '../../../../src/common/encoding/bytes.ts
 import { nodeIdAt } from '../../../../src/common/encoding/node-id-cache.ts';
 import { fc } from '../../../support/property-testing.ts';
 
-test('every safe integer has the bytes that Buffer gives it', () => {
+test('encodes every safe integer as Buffer does', () => {
   fc.assert(
     fc.property(fc.maxSafeNat(), (value) => {
       const bytes = Buffer.alloc(9);
@@ -15,17 +15,17 @@ test('every safe integer has the bytes that Buffer gives it', () => {
   );
 });
 
-test('hex digits of either case become their bytes', () => {
+test('decodes uppercase and lowercase hex', () => {
   const bytes = Buffer.alloc(12);
   setHex(bytes, 1, '0123456789abcdefABCDEF', 11);
   expect(bytes.toString('hex')).toBe('000123456789abcdefabcdef');
 });
 
-test.each(['', 'abc', 'abcde', 'abcg', 'g000', '00 0', '00\u01300'])('"%s" is refused as two bytes of hex', (text) => {
+test.each(['', 'abc', 'abcde', 'abcg', 'g000', '00 0', '00\u01300'])('rejects "%s" as two bytes of hex', (text) => {
   expect(() => setHex(Buffer.alloc(2), 0, text, 2)).toThrow('expected 2 bytes of hex');
 });
 
-test('text is UTF-8, whether it is ASCII or not', () => {
+test('round-trips ASCII and non-ASCII text as UTF-8', () => {
   fc.assert(
     fc.property(fc.oneof(fc.string(), fc.string({ unit: 'binary' }), fc.constant('caf\u00e9')), (text) => {
       const writer = new BinaryWriter(1);
@@ -35,10 +35,10 @@ test('text is UTF-8, whether it is ASCII or not', () => {
   );
 });
 
-test('node ids that differ in any one byte are told apart', () => {
-  for (let at = 0; at < 16; at++)
+test('distinguishes node IDs that differ in a single byte', () => {
+  for (let offset = 0; offset < 16; offset++)
     for (const byte of [0, 1, 1, 0]) {
-      const bytes = Buffer.alloc(17).fill(byte, at + 1, at + 2);
+      const bytes = Buffer.alloc(17).fill(byte, offset + 1, offset + 2);
       expect(nodeIdAt(bytes, 1)).toBe(bytes.toString('hex', 1));
     }
 });

@@ -4,11 +4,11 @@ import { expect, test } from '@jest/globals';
 import { checksum, joinedChecksum } from '../../../../src/common/encoding/checksum.ts';
 
 test.each([0, 1, 100, 32_767, 32_768, 32_769, 100_003, 262_144, 1_048_576])(
-  'a head and a body of %i bytes have the checksum of both in a row',
+  'the combined checksum of a header and a %i-byte body equals that of their concatenation',
   (length) => {
-    for (const headBytes of [0, 1, 97]) {
-      const [head, body] = [Buffer.alloc(headBytes, 7), randomFillSync(Buffer.alloc(length))];
-      expect(joinedChecksum(head, body)).toBe(crc32(Buffer.concat([head, body])));
+    for (const headerBytes of [0, 1, 97]) {
+      const [header, body] = [Buffer.alloc(headerBytes, 7), randomFillSync(Buffer.alloc(length))];
+      expect(joinedChecksum(header, body)).toBe(crc32(Buffer.concat([header, body])));
       expect(checksum(body)).toBe(crc32(body));
     }
   },

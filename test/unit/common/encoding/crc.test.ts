@@ -5,9 +5,9 @@ import { fc } from '../../../support/property-testing.ts';
 
 const ALGORITHMS: readonly CrcAlgorithm[] = ['CRC32', 'CRC32C', 'CRC64NVME'];
 
-function crcOf(algorithm: CrcAlgorithm, ...pieces: readonly Uint8Array[]): Buffer {
+function computeCrc(algorithm: CrcAlgorithm, ...chunks: readonly Uint8Array[]): Buffer {
   const crc = createCrc(algorithm);
-  for (const piece of pieces) crc.update(piece);
+  for (const chunk of chunks) crc.update(chunk);
   return crc.digest();
 }
 
@@ -16,26 +16,26 @@ test.each([
   ['CRC32', 'cbf43926', '00000000'],
   ['CRC32C', 'e3069283', '00000000'],
   ['CRC64NVME', 'ae8b14860a799888', '0000000000000000'],
-] as const)('%s has the check value of the catalogue', (algorithm, check, ofNothing) => {
-  expect(crcOf(algorithm, Buffer.from('123456789')).toString('hex')).toBe(check);
-  expect(crcOf(algorithm).toString('hex')).toBe(ofNothing);
+] as const)('%s matches the published check value', (algorithm, check, emptyCrc) => {
+  expect(computeCrc(algorithm, Buffer.from('123456789')).toString('hex')).toBe(check);
+  expect(computeCrc(algorithm).toString('hex')).toBe(emptyCrc);
 });
 
-const pieces = fc.array(fc.uint8Array({ maxLength: 100 }), { maxLength: 6 });
+const partLists = fc.array(fc.uint8Array({ maxLength: 100 }), { maxLength: 6 });
 
-test.each(ALGORITHMS)('%s of parts, joined, is that of the whole, in whatever pieces it comes', (algorithm) => {
+test.each(ALGORITHMS)('incremental and combined %s values equal the CRC of the whole input', (algorithm) => {
   fc.assert(
-    fc.property(pieces, (parts) => {
-      const whole = crcOf(algorithm, Buffer.concat(parts));
-      expect(crcOf(algorithm, ...parts)).toEqual(whole);
-      const sums = parts.map((part) => ({ sum: crcOf(algorithm, part), length: part.length }));
+    fc.property(partLists, (parts) => {
+      const whole = computeCrc(algorithm, Buffer.concat(parts));
+      expect(computeCrc(algorithm, ...parts)).toEqual(whole);
+      const sums = parts.map((part) => ({ sum: computeCrc(algorithm, part), length: part.length }));
       expect(joinCrcs(algorithm, sums)).toEqual(whole);
     }),
   );
 });
 
-test('parts as long as S3 has them are joined as well', () => {
+test('combines the CRCs of multipart-sized parts', () => {
   const [first, second] = [Buffer.alloc(5 * 2 ** 20 + 3, 1), Buffer.alloc(2 ** 20, 2)];
-  const parts = [first, second].map((part) => ({ sum: crcOf('CRC32', part), length: part.length }));
+  const parts = [first, second].map((part) => ({ sum: computeCrc('CRC32', part), length: part.length }));
   expect(joinCrcs('CRC32', parts).readUInt32BE()).toBe(crc32(second, crc32(first)));
 });

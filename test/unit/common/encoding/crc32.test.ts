@@ -4,16 +4,16 @@ import { expect, test } from '@jest/globals';
 import { crc32, IS_CRC32_ACCELERATED } from '../../../../src/common/encoding/crc32.ts';
 import { fc } from '../../../support/property-testing.ts';
 
-test('the binary for this platform is installed', () => {
+test('the native binding for this platform is installed', () => {
   expect(IS_CRC32_ACCELERATED).toBe(true);
 });
 
-test.each([ArrayBuffer, SharedArrayBuffer])('CRC32 equals that of zlib for every part of a %p', (Memory) => {
-  const bytes = Buffer.from(new Memory(20_000)).fill(randomBytes(20_000));
+test.each([ArrayBuffer, SharedArrayBuffer])('CRC32 matches zlib for any slice of a %p', (BufferType) => {
+  const bytes = Buffer.from(new BufferType(20_000)).fill(randomBytes(20_000));
   fc.assert(
-    fc.property(fc.nat(100), fc.nat(19_900), fc.nat(2 ** 32 - 1), (from, length, before) => {
+    fc.property(fc.nat(100), fc.nat(19_900), fc.nat(2 ** 32 - 1), (from, length, initialCrc) => {
       const part = bytes.subarray(from, from + length);
-      expect(crc32(part, before)).toBe(zlibCrc32(part, before));
+      expect(crc32(part, initialCrc)).toBe(zlibCrc32(part, initialCrc));
     }),
   );
 });

@@ -6,34 +6,31 @@ import { ManualClock } from '../../../support/replica-ring.ts';
 const MIB = 2 ** 20;
 const RATE_START = 64 * MIB;
 
-/**
- * After seconds in which clients waited so long, the neighbour whose clients wait longest told that, and copies went
- * on.
- */
+/** Returns the rate after streaming at the limit, given each second's client latency and worst neighbor slowdown. */
 function rateAfter(seconds: readonly (readonly [clientMs: number, neighbourSlowdown: number])[]): number {
   const clock = new ManualClock();
   const rate = new BackgroundRate(new Pauses(clock), {
     pacing: { rateMin: 3 * MIB, rateStart: RATE_START, rateMax: 2 ** 40, burstBytes: MIB, waitMsMax: 1000 },
     clientLatency: { samplesMax: 100, samplesMin: 1, noiseMs: 5 },
   });
-  for (const [clientMs, neighbourSlowdown] of seconds) {
+  for (const [clientMs, neighborSlowdown] of seconds) {
     rate.clientWaited('read', clientMs);
     void rate.mayReceive(rate.bytesPerSecond);
-    rate.adjust(neighbourSlowdown);
+    rate.adjust(neighborSlowdown);
   }
   return rate.bytesPerSecond;
 }
 
-describe('the rate of background copies', () => {
-  test('doubles each second while nobody waits', () => {
+describe('background streaming rate', () => {
+  test('doubles every second while clients are unaffected', () => {
     expect(rateAfter([[4, 0], [4, 0], [3, 0]])).toBe(8 * RATE_START); // prettier-ignore
   });
 
-  test('falls when clients wait longer than usual', () => {
+  test('falls when client latency exceeds the baseline', () => {
     expect(rateAfter([[10, 0], [40, 0], [40, 0]])).toBeLessThan(2 * RATE_START); // prettier-ignore
   });
 
-  test('falls when those of a neighbour do, for a node that joins has no clients of its own', () => {
+  test('falls when a neighbor reports a slowdown, since a joining node has no clients', () => {
     expect(rateAfter([[4, 0], [4, 3], [4, 3]])).toBe(RATE_START / 2); // prettier-ignore
   });
 });

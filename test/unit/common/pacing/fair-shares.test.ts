@@ -1,7 +1,7 @@
 import { describe, expect, test } from '@jest/globals';
 import { clientAt, FairShares } from '../../../../src/common/pacing/fair-shares.ts';
 
-/** Takes as many places as the client gets. */
+/** Acquires slots until the client is at its limit and returns the count. */
 function takeAll(shares: FairShares, client: string): number {
   let count = 0;
   for (; shares.hasRoomFor(client); count++) shares.take(client);
@@ -9,7 +9,7 @@ function takeAll(shares: FairShares, client: string): number {
 }
 
 describe('fair shares', () => {
-  test('give one client most of the places, and the next ones some of the rest', () => {
+  test('give the first client most slots and later clients part of the remainder', () => {
     const shares = new FairShares(1000);
     expect(takeAll(shares, 'a')).toBe(750);
     expect(takeAll(shares, 'b')).toBeGreaterThan(150);
@@ -17,7 +17,7 @@ describe('fair shares', () => {
     expect(shares.taken).toBeLessThan(1000);
   });
 
-  test('are equal for clients that all want as much as they can get', () => {
+  test('are equal among greedy clients', () => {
     const shares = new FairShares(1000);
     const held = new Map<string, number>();
     const clients = ['a', 'b', 'c'];
@@ -30,7 +30,7 @@ describe('fair shares', () => {
     expect([...held.values()]).toEqual([300, 300, 300]);
   });
 
-  test('come back with the places that are given back', () => {
+  test('are restored when slots are released', () => {
     const shares = new FairShares(100);
     takeAll(shares, 'a');
     expect(shares.hasRoomFor('a')).toBe(false);
@@ -39,7 +39,7 @@ describe('fair shares', () => {
     expect(takeAll(shares, 'a')).toBe(75);
   });
 
-  test('let a client replace another one only when nothing is free and it has less than an equal part', () => {
+  test('allow preemption only when all slots are taken and the client is below an equal share', () => {
     const shares = new FairShares(4);
     for (const client of ['a', 'a', 'a']) shares.take(client);
     expect(shares.mayReplace('b')).toBe(false);
@@ -49,7 +49,7 @@ describe('fair shares', () => {
     expect(shares.mayReplace('c')).toBe(true);
   });
 
-  test('serve one client also where there is one place', () => {
+  test('admit a client when there is only one slot', () => {
     expect(takeAll(new FairShares(1), 'a')).toBe(1);
   });
 });
@@ -63,6 +63,6 @@ test.each([
   ['::1', '0:0:0:0::/64'],
   ['fe80::1%eth0', 'fe80:0:0:0::/64'],
   [undefined, ''],
-])('the client at %s is %s', (address, client) => {
+])('address %s maps to client %s', (address, client) => {
   expect(clientAt(address)).toBe(client);
 });

@@ -19,29 +19,29 @@ const view = (...suspicions: SuspicionView['suspicions']): SuspicionView => ({
   wallTimeOf: (at) => 1_000_000 + at,
 });
 
-/** What is shown after each of the views, in the order of the registry. */
-async function shown(
+/** Scrapes the metrics once per view and returns the samples of each scrape. */
+async function scrape(
   isPerPeer: boolean,
   views: readonly (SuspicionView | null)[],
 ): Promise<readonly Readonly<Record<string, string>>[]> {
-  let present: SuspicionView | null = null;
+  let currentView: SuspicionView | null = null;
   const meter = new PromMeter({ version: '0', revision: '0', nodeVersion: '0' });
-  registerFailureDetectorMetrics(meter, { isPerPeer }, () => present);
-  const texts: Readonly<Record<string, string>>[] = [];
-  for (present of views)
-    texts.push(
+  registerFailureDetectorMetrics(meter, { isPerPeer }, () => currentView);
+  const scrapes: Readonly<Record<string, string>>[] = [];
+  for (currentView of views)
+    scrapes.push(
       Object.fromEntries(
         [...(await meter.text()).matchAll(/^(dht_\S+) (\S+)$/gm)].map(([, name, value]) => [name ?? '', value ?? '']),
       ),
     );
-  return texts;
+  return scrapes;
 }
 
 const peers = (values: Readonly<Record<string, string>> | undefined): Readonly<Record<string, string>> =>
   Object.fromEntries(Object.entries(values ?? {}).filter(([name]) => name.startsWith('dht_peer_')));
 
-test('every counter and histogram is there from the start, at 0', async () => {
-  const [values] = await shown(false, [null]);
+test('exports every counter and histogram as 0 from startup', async () => {
+  const [values] = await scrape(false, [null]);
   for (const kind of ['direct', 'indirect']) {
     for (const result of ['ack', 'timeout', 'error'])
       expect(values).toHaveProperty([`dht_failure_detector_probes_total{kind="${kind}",result="${result}"}`], '0');
@@ -51,18 +51,18 @@ test('every counter and histogram is there from the start, at 0', async () => {
     expect(values).toHaveProperty([`dht_failure_detector_${name}`], '0');
 });
 
-test('gauges follow the view', async () => {
-  const [values] = await shown(false, [view()]);
+test('gauges reflect the current view', async () => {
+  const [values] = await scrape(false, [view()]);
   expect(values).toMatchObject({ dht_failure_detector_local_health_score: '2', dht_gossip_queue_messages: '5' });
 });
 
-test('single members are shown only where that is wanted', async () => {
-  const [values] = await shown(false, [view(peer('n1', 1, 500))]);
+test('omits per-peer metrics unless enabled', async () => {
+  const [values] = await scrape(false, [view(peer('n1', 1, 500))]);
   expect(peers(values)).toEqual({});
 });
 
-test('a member is shown from its first sign of life on, and no more when it has left', async () => {
-  const [before, both, after] = await shown(true, [
+test("exports a peer's last contact time once known and drops its series when it leaves", async () => {
+  const [before, both, after] = await scrape(true, [
     view(peer('n1', 0, null)),
     view(peer('n1', 0.5, 500), peer('n2', 2, 250)),
     view(peer('n2', 2, 250)),

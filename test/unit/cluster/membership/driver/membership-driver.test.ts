@@ -8,15 +8,15 @@ import { ManualClock } from '../../../../support/replica-ring.ts';
 
 const FROZEN_MS = 10_000;
 
-test('a node that was frozen at rest learns how late it is, though another event comes before the tick', () => {
+test('reports the full tick delay after an idle node is frozen, even if another event precedes the tick', () => {
   const clock = new ManualClock();
-  const late: number[] = [];
+  const delaysMs: number[] = [];
   const membership = {
     isAtRest: true,
     nextTickMs: () => (membership.isAtRest ? 500 : 100),
     clusterView: () => null,
     step: (event: MembershipEvent) => {
-      if (event.kind === 'tick') late.push(event.lateMs);
+      if (event.kind === 'tick') delaysMs.push(event.lateMs);
       else membership.isAtRest = false;
       return [];
     },
@@ -33,6 +33,6 @@ test('a node that was frozen at rest learns how late it is, though another event
   clock.nowMs = 500 + FROZEN_MS;
   driver.dispatch({ kind: 'bootstrap-authorized' });
   clock.step();
-  expect(late.at(-1)).toBeGreaterThanOrEqual(FROZEN_MS);
+  expect(delaysMs.at(-1)).toBeGreaterThanOrEqual(FROZEN_MS);
   driver.stop();
 });
