@@ -26,14 +26,23 @@ const toUserPath = (name: string): string => `/v1/users/${encodeURIComponent(nam
 
 export function registerUserCommands(program: Command, context: CommandContext): void {
   const list = (): Promise<void> => listUsers(context);
-  const user = program.command('user').description('manage users and their permissions').action(list);
+  // Options are declared on the parent command so that they are accepted before and after the subcommand.
+  const user = program
+    .command('user')
+    .description('manage users and their permissions')
+    .option('--create-buckets', 'with add, allow the user to create buckets; the creator owns the bucket')
+    .option(
+      '--role <role>',
+      'with add, viewer, operator or admin (deprecated aliases: see, run, own); repeatable',
+      collectValues,
+    )
+    .action(list);
   user.command('list').description('list users with their roles and grants').action(list);
   user
     .command('add <name>')
     .description('create a user and its first access key')
-    .option('--create-buckets', 'allow the user to create buckets; the creator owns the bucket')
-    .option('--role <role>', 'viewer, operator or admin (deprecated aliases: see, run, own); repeatable', collectValues)
-    .action(async (name: string, flags: { createBuckets?: boolean; role?: readonly string[] }) => {
+    .action(async (name: string) => {
+      const flags = user.opts<{ createBuckets?: boolean; role?: readonly string[] }>();
       await new NodeClient(context).callGateway('PUT', toUserPath(name), {
         mode: 'create',
         mayCreateBuckets: flags.createBuckets ?? false,
@@ -63,6 +72,8 @@ export function registerKeyCommands(program: Command, context: CommandContext): 
   const key = program
     .command('key')
     .description('manage access keys')
+    .option('--expires <time>', 'with add, the expiration time, such as 2027-01-31T00:00:00Z')
+    .option('--key-file <file>', 'with add, import an existing key from a file containing ACCESS_KEY:SECRET_KEY')
     .action(() => listKeys(context, undefined));
   key
     .command('list [user]')
@@ -71,9 +82,7 @@ export function registerKeyCommands(program: Command, context: CommandContext): 
   key
     .command('add <user>')
     .description('create or import an access key')
-    .option('--expires <time>', 'expiration time, such as 2027-01-31T00:00:00Z')
-    .option('--key-file <file>', 'import an existing key from a file containing ACCESS_KEY:SECRET_KEY')
-    .action((user: string, flags: NewKeyFlags) => addKey(context, user, flags));
+    .action((user: string) => addKey(context, user, key.opts<NewKeyFlags>()));
   key
     .command('remove <access-key>')
     .description('revoke an access key; takes effect on all nodes within seconds')

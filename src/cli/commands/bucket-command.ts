@@ -20,7 +20,18 @@ export function registerBucketCommands(program: Command, context: CommandContext
   const callBucket = async (method: 'PUT' | 'DELETE', name: string): Promise<void> => {
     await new NodeClient(context).callGateway(method, `/${encodeURIComponent(name)}`);
   };
-  const bucket = program.command('bucket').description('manage buckets and quotas').action(list);
+  // Options are declared on the parent command so that they are accepted before and after the subcommand.
+  const bucket = program
+    .command('bucket')
+    .description('manage buckets and quotas')
+    .option('--size <size>', 'with quota, the maximum total size, such as 10GiB', parseByteSize)
+    .option(
+      '--objects <count>',
+      'with quota, the maximum number of objects',
+      createIntegerParser(0, Number.MAX_SAFE_INTEGER),
+    )
+    .option('--clear', 'with quota, remove the quota')
+    .action(list);
   bucket.command('list').description('list the buckets that you can access').action(list);
   bucket
     .command('add <name>')
@@ -33,10 +44,7 @@ export function registerBucketCommands(program: Command, context: CommandContext
   bucket
     .command('quota <name>')
     .description('show or replace the quota; an omitted limit is unlimited')
-    .option('--size <size>', 'maximum total size, such as 10GiB', parseByteSize)
-    .option('--objects <count>', 'maximum number of objects', createIntegerParser(0, Number.MAX_SAFE_INTEGER))
-    .option('--clear', 'remove the quota')
-    .action((name: string, flags: QuotaFlags) => runQuota(context, name, flags));
+    .action((name: string) => runQuota(context, name, bucket.opts<QuotaFlags>()));
 }
 
 export async function fetchBucketNames(client: NodeClient): Promise<readonly string[]> {

@@ -34,10 +34,8 @@ export async function runCommandLine(
     program.outputHelp();
     return EXIT.USAGE;
   }
-  // Not a global option: `dht get KEY --version 3` must fail instead of printing the program version.
-  const first = argv.findIndex((word) => word !== '--json');
   try {
-    await program.parseAsync(argv[first] === '--version' ? argv.with(first, 'version') : argv, { from: 'user' });
+    await program.parseAsync(expandCommandAliases(program, argv), { from: 'user' });
     return EXIT.OK;
   } catch (error) {
     // Commander also throws after printing the requested help.
@@ -47,6 +45,22 @@ export async function runCommandLine(
     const details = { message, code, exitCode, ...(failures.length > 0 && { failures }) };
     if (argv.includes('--json')) deps.terminal.print(`${JSON.stringify({ error: details })}\n`);
     return exitCode;
+  }
+}
+
+/**
+ * Treats `--version` and `--help` in the command position as commands. `--version` is not a global option, because
+ * `dht get KEY --version 3` must fail instead of printing the program version.
+ */
+function expandCommandAliases(program: Command, argv: readonly string[]): readonly string[] {
+  let index = 0;
+  for (;;) {
+    const argument = argv[index] ?? '';
+    if (argument === '--version') return argv.with(index, 'version');
+    if (argument === '--help' || argument === '-h') return argv.with(index, 'help');
+    const option = program.options.find(({ long }) => long === argument.split('=', 1)[0]);
+    if (option === undefined) return argv;
+    index += option.required && !argument.includes('=') ? 2 : 1;
   }
 }
 
@@ -108,7 +122,9 @@ export function toCommandFailure(error: unknown): CommandFailure {
   if (error instanceof CommandFailure) return error;
   if (error instanceof CommanderError) {
     if (error.code === 'commander.help') return createUsageError('missing or unknown command');
-    return createUsageError(error.message.replace(/^error: /, '').replaceAll('\n', ' '));
+    // The value of a misspelled option, such as `--tokn=VALUE`, may be a secret.
+    const message = error.message.replace(/^(error: unknown option '[^=]*)=.*'/s, "$1'");
+    return createUsageError(message.replace(/^error: /, '').replaceAll('\n', ' '));
   }
   // Thrown for an invalid cluster secret.
   if (error instanceof DhtError) return new CommandFailure(EXIT.USAGE, error.message, error.code);

@@ -62,7 +62,20 @@ export class NodeClient {
 
   async put(name: string, upload: FileUpload): Promise<PutResultJson> {
     const url = this.#toObjectUrl(name);
-    const response = await this.#write((headers) => this.#upload(url, headers, upload));
+    let lastFailure: CommandFailure | null = null;
+    // If the source cannot be reopened for a retry, report the failure that caused the retry.
+    const open = (): Promise<OpenFile> =>
+      upload.open().catch((error: unknown) => {
+        if (lastFailure === null) throw error;
+        const { exitCode, message, code } = lastFailure;
+        throw new CommandFailure(exitCode, `${message}; ${getErrorMessage(error)}`, code);
+      });
+    const response = await this.#write((headers) =>
+      this.#upload(url, headers, { ...upload, open }).catch((error: unknown) => {
+        if (error instanceof CommandFailure) lastFailure = error;
+        throw error;
+      }),
+    );
     return parseJsonResponse(putResultSchema, response, this.#gatewayUrl);
   }
 

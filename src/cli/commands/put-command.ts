@@ -112,10 +112,12 @@ async function uploadFile(
   let digest = createHash('sha256');
   const open = async (): Promise<OpenFile> => {
     const file = path === STDIN_PATH ? stdin.open() : await deps.files.open(path).catch(throwOpenError);
-    digest = createHash('sha256');
+    // A read from a failed attempt can complete late, so each attempt has its own digest.
+    const attemptDigest = createHash('sha256');
+    digest = attemptDigest;
     const next = async (): Promise<Buffer | null> => {
       const chunk = await file.next();
-      if (chunk !== null) digest.update(chunk);
+      if (chunk !== null) attemptDigest.update(chunk);
       return chunk;
     };
     return { size: file.size, next, close: () => file.close() };

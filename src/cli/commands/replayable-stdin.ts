@@ -6,7 +6,8 @@ const MAX_BUFFERED_BYTES = 8 * 1024 * 1024;
 /** Buffers the beginning of stdin, so that an upload that fails early can be retried. */
 export class ReplayableStdin {
   readonly #chunks: AsyncGenerator<Uint8Array, void>;
-  #buffer: Buffer[] = [];
+  readonly #reads: Promise<Buffer | null>[] = [];
+  #activeReader: symbol | null = null;
   #bytesRead = 0;
 
   constructor(openStdin: () => AsyncIterable<Uint8Array>) {
@@ -24,21 +25,28 @@ export class ReplayableStdin {
   open(): OpenFile {
     if (this.#bytesRead > MAX_BUFFERED_BYTES)
       throw new CommandFailure(EXIT.ERROR, 'cannot rewind stdin to retry the upload; upload from a file instead');
+    const reader = Symbol();
+    this.#activeReader = reader;
     let index = 0;
     return {
       size: null,
       next: async () => {
-        const buffered = this.#buffer[index++];
-        if (buffered !== undefined) return buffered;
-        const { value, done } = await this.#chunks.next();
-        if (done === true) return null;
-        const chunk = Buffer.from(value);
-        this.#bytesRead += chunk.length;
-        if (this.#bytesRead <= MAX_BUFFERED_BYTES) this.#buffer.push(chunk);
-        else this.#buffer = [];
-        return chunk;
+        if (this.#activeReader !== reader) throw new Error('stdin was reopened by a later upload attempt');
+        if (index < this.#reads.length) return await (this.#reads[index++] ?? null);
+        const read = this.#readChunk();
+        // Store the pending read, not its result. A retry can start while the failed attempt is waiting for input.
+        if (this.#bytesRead <= MAX_BUFFERED_BYTES) this.#reads.push(read);
+        index = this.#reads.length;
+        return await read;
       },
       close: () => Promise.resolve(),
     };
+  }
+
+  async #readChunk(): Promise<Buffer | null> {
+    const { value, done } = await this.#chunks.next();
+    if (done === true) return null;
+    this.#bytesRead += value.length;
+    return Buffer.from(value);
   }
 }

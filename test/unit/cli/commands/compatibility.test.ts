@@ -1,0 +1,98 @@
+import { createHash } from 'node:crypto';
+import { setImmediate } from 'node:timers/promises';
+import { beforeEach, describe, expect, test } from '@jest/globals';
+import { runCommandLine } from '../../../../src/cli/commands/command-line.ts';
+import { EXIT } from '../../../../src/cli/commands/exit-code.ts';
+import type { HttpResponse, HttpUpload } from '../../../../src/common/ports/http-client.ts';
+import { FakeAdapters, jsonResponse } from './fake-adapters.ts';
+
+const OPTIONS = { environment: {}, program: [], version: '1.2.3', nodeFlags: [] };
+let adapters: FakeAdapters;
+
+beforeEach(() => {
+  adapters = new FakeAdapters();
+});
+
+describe('argument forms', () => {
+  const run = (line: string): Promise<number> => runCommandLine(line.split(' '), adapters.deps(), OPTIONS);
+
+  test.each([
+    ['user --role see --create-buckets add bob --role=run', { roles: ['see', 'run'], mayCreateBuckets: true }],
+    ['key --expires 2030-01-01 add bob', { expires: '2030-01-01' }],
+    ['bucket --size 1MB quota photos --objects 2', { bytes: 1_000_000, objects: 2 }],
+  ])('accepts options before the subcommand: %s', async (line, body) => {
+    const response = { user: 'bob', accessKey: 'id', secretKey: 'secret', bytes: 1, objects: 2, used: null };
+    adapters.answer = () => jsonResponse(200, response);
+    expect(await run(line)).toBe(EXIT.OK);
+    expect(JSON.parse(String(adapters.requests[0]?.body))).toMatchObject(body);
+  });
+
+  test.each([
+    ['--url http://a --version', /^dht 1\.2\.3/],
+    ['--url=http://a --json --version', /^\{"version"/],
+    ['--help put', /^Usage: dht put/],
+  ])('accepts %s', async (line, output) => {
+    expect(await run(line)).toBe(EXIT.OK);
+    expect(adapters.printed).toMatch(output);
+  });
+
+  test('omits the value of an unknown option from the error', async () => {
+    expect(await run("ls --json --tokn=it's-hunter2")).toBe(EXIT.USAGE);
+    expect(adapters.noted).toContain("'--tokn'");
+    expect(adapters.noted + adapters.printed).not.toContain('hunter2');
+  });
+});
+
+describe('retrying an upload from stdin', () => {
+  const problem = {
+    code: 'DHT_ERR_NOT_READY',
+    title: 'Not ready',
+    detail: 'Starting.',
+    retryable: true,
+    requestId: 'r',
+  };
+  const rejection = { status: 503, headers: new Map(), body: Buffer.from(JSON.stringify(problem)) };
+
+  function putStdin(upload: (request: HttpUpload) => Promise<HttpResponse>): Promise<number> {
+    const deps = adapters.deps();
+    const http = Object.assign(deps.http, { upload });
+    return runCommandLine(['put', '-', '--name', 'a'], { ...deps, http }, OPTIONS);
+  }
+
+  test('keeps the chunk that the rejected attempt was waiting for', async () => {
+    const retryStarted = Promise.withResolvers<undefined>();
+    adapters.input = (async function* () {
+      yield Buffer.from('a');
+      await retryStarted.promise;
+      yield* [Buffer.from('b'), Buffer.from('c')];
+    })();
+    let attempts = 0;
+    let stored = '';
+    const exitCode = await putStdin(async ({ source }) => {
+      if (++attempts === 1) {
+        await source.next();
+        void source.next();
+        return rejection;
+      }
+      void setImmediate().then(() => retryStarted.resolve(undefined));
+      for (let chunk = await source.next(); chunk !== null; chunk = await source.next()) stored += chunk.toString();
+      const sha256 = createHash('sha256').update(stored).digest('hex');
+      const result = { name: 'a', size: 3, sha256, owner: 'a:1', replicationFactor: 3, durableCopies: 3 };
+      return { status: 200, headers: new Map(), body: Buffer.from(JSON.stringify(result)) };
+    });
+    expect(stored).toBe('abc');
+    expect(exitCode).toBe(EXIT.OK);
+  });
+
+  test('reports the original error if stdin cannot be rewound', async () => {
+    adapters.input = (async function* () {
+      yield await Promise.resolve(Buffer.alloc(9 * 1024 * 1024));
+    })();
+    const exitCode = await putStdin(async ({ source }) => {
+      await source.next();
+      return rejection;
+    });
+    expect(adapters.noted).toMatch(/DHT_ERR_NOT_READY.*cannot rewind stdin/);
+    expect(exitCode).toBe(EXIT.UNAVAILABLE);
+  });
+});
