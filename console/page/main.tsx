@@ -18,6 +18,8 @@ function useHash(): string {
   useEffect(() => {
     const onChange = (): void => setHash(location.hash);
     addEventListener('hashchange', onChange);
+    // The hash may have changed between the first render and this effect.
+    onChange();
     return () => removeEventListener('hashchange', onChange);
   }, []);
   return hash;

@@ -54,7 +54,7 @@ spec:
             - --bucket={{ $canary.bucket }}
             - --objects={{ $canary.objects }}
             - --rate={{ $canary.rate }}
-            - --size-max={{ int $canary.sizeMaxBytes }}
+            - --max-size={{ int $canary.sizeMaxBytes }}
             - --timeout={{ $canary.timeoutSeconds }}
             - --prefix={{ $canary.prefix }}
           securityContext:
